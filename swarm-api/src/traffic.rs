@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use swarm_core::agent_call::CallFailure;
 pub use swarm_core::agent_call::{
-    Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,
+    Connection, ConnectionState, DropReport, MapDifference, PolicyTraffic, ServiceTraffic,
+    Verification,
 };
 
 /// `GET`: a [`Report`] of [`Connection`]s.
@@ -14,6 +15,8 @@ pub const CONNECTIONS: &str = "/traffic/connections";
 pub const SERVICES: &str = "/traffic/services";
 /// `GET`: a [`Report`] of [`DropReport`]s.
 pub const DROPS: &str = "/traffic/drops";
+/// The route of the verdicts of policies.
+pub const POLICY: &str = "/traffic/policy";
 /// `POST`, because it repairs the maps: a [`Report`] with a [`Verification`] for each node.
 pub const VERIFY: &str = "/traffic/verify";
 

@@ -38,6 +38,9 @@ impl Addr {
     /// No address: a local endpoint's node, an absent gateway.
     pub const NONE: Self = Self { words_be: [0; 4] };
 
+    /// 255.255.255.255.
+    pub const BROADCAST: Self = Self::v4([255; 4]);
+
     /// `::1`.
     pub const LOOPBACK: Self = Self {
         words_be: [0, 0, 0, 1_u32.to_be()],
@@ -108,6 +111,47 @@ impl Addr {
     pub const fn is_none(self) -> bool {
         let [a, b, c, d] = self.words_be;
         a | b | c | d == 0
+    }
+
+    /// Whether this is an address of the loopback network, or `::1`.
+    #[inline(always)]
+    pub fn is_loopback(self) -> bool {
+        self == Self::LOOPBACK || (self.is_v4() && self.v4_octets()[0] == 127)
+    }
+
+    /// Whether this is in `ff00::/8`, or in 224.0.0.0/4 or above, as 255.255.255.255 is.
+    #[inline(always)]
+    pub const fn is_multicast(self) -> bool {
+        self.words_be[0].to_ne_bytes()[0] == 0xff || (self.is_v4() && self.v4_octets()[0] >= 224)
+    }
+
+    /// Whether this is in `fe80::/10`.
+    #[inline(always)]
+    pub const fn is_link_local(self) -> bool {
+        self.words_be[0] & 0xffc0_0000_u32.to_be() == 0xfe80_0000_u32.to_be()
+    }
+
+    /// The mask of a subnet around this address. `prefix_len` counts the bits of its own family.
+    pub const fn netmask(self, prefix_len: u8) -> Self {
+        let bits = prefix_len as u32 + if self.is_v4() { 96 } else { 0 };
+        Self::from_octets((!u128::MAX.unbounded_shr(bits)).to_be_bytes())
+    }
+
+    /// Whether this address and another are equal in the bits of a mask.
+    #[inline(always)]
+    pub const fn shares_prefix(&self, other: &Self, mask: &Self) -> bool {
+        let (a, b, mask) = (&self.words_be, &other.words_be, &mask.words_be);
+        (a[3] ^ b[3]) & mask[3] == 0
+            && (a[2] ^ b[2]) & mask[2] == 0
+            && (a[1] ^ b[1]) & mask[1] == 0
+            && (a[0] ^ b[0]) & mask[0] == 0
+    }
+
+    /// The address folded to 32 bits, as the input of a hash.
+    #[inline(always)]
+    pub const fn fold(self) -> u32 {
+        let [a, b, c, d] = self.words_be;
+        u32::from_be(a ^ b ^ c ^ d)
     }
 
     /// The IPv4 address, when this is an IPv4-mapped one.

@@ -41,33 +41,44 @@ pub struct AllowedValue {
 pub const TASK_SUBNETS: u32 = 0;
 /// The list of the subnets that the host routes through `swlocal0`. Masqueraded packets must not
 /// follow those routes.
-pub const ROUTED_SUBNETS: u32 = u32::MAX;
+pub const ROUTED_SUBNETS: u32 = IPV6_LIST - 1;
 /// Bits of a whole client: four bytes of list number, sixteen of address.
 pub const CLIENT_BITS: u32 = 160;
-/// Bits of an IPv4 address, which are the last ones.
-const IPV4_BITS: u32 = 32;
+
+impl AllowedClient {
+    /// The list in which a subnet or an address is kept. Each family has its own, because `::/0`
+    /// would contain the IPv4-mapped addresses.
+    #[inline(always)]
+    pub const fn list_of(list: u32, addr: Addr) -> u32 {
+        if addr.is_v4() { list } else { list ^ IPV6_LIST }
+    }
+}
+
+/// The bit in which the numbers of a list's two families differ.
+pub const IPV6_LIST: u32 = 1 << 31;
 
 impl AllowedKey {
-    /// A subnet to which a task of this node is attached.
-    pub const fn of_tasks(first: [u8; 4], prefix_len: u8) -> Self {
-        Self::subnet(TASK_SUBNETS, first, prefix_len)
-    }
-
-    /// The clients of an IPv4 subnet.
-    pub const fn subnet(list: u32, first: [u8; 4], prefix_len: u8) -> Self {
+    /// The clients of a subnet. `prefix_len` counts the bits of its own family.
+    pub const fn subnet(list: u32, addr: Addr, prefix_len: u8) -> Self {
         Self {
-            prefix_len: CLIENT_BITS - IPV4_BITS + prefix_len as u32,
+            prefix_len: bits_before(addr) + prefix_len as u32,
             client: AllowedClient {
-                list,
-                addr: Addr::v4(first),
+                list: AllowedClient::list_of(list, addr),
+                addr,
             },
         }
     }
 
-    /// The length of an IPv4 subnet's prefix.
-    pub const fn ipv4_prefix_len(&self) -> u32 {
-        self.prefix_len.saturating_sub(CLIENT_BITS - IPV4_BITS)
+    /// The prefix length of its subnet.
+    pub const fn subnet_prefix_len(&self) -> u32 {
+        self.prefix_len
+            .saturating_sub(bits_before(self.client.addr))
     }
+}
+
+/// The bits of a client before those of its address.
+const fn bits_before(addr: Addr) -> u32 {
+    CLIENT_BITS - if addr.is_v4() { 32 } else { 128 }
 }
 
 const _: () = assert!(size_of::<AllowedClient>() * 8 == CLIENT_BITS as usize);

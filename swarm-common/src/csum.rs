@@ -3,6 +3,8 @@
 //! Sums are over 16-bit words in native order of bytes as they lie in the packet; the result is
 //! stored the same way, so no byte order conversion happens anywhere.
 
+use crate::addr::Addr;
+
 /// Adds the carries back until 16 bits remain.
 #[inline(always)]
 #[expect(clippy::cast_possible_truncation, reason = "two folds leave 16 bits")]
@@ -34,6 +36,15 @@ pub fn checksum(bytes: &[u8]) -> u16 {
 #[inline(always)]
 pub const fn replace(csum: u16, from: u16, to: u16) -> u16 {
     !fold(!csum as u32 + !from as u32 + to as u32)
+}
+
+/// The sum of an address. That of an IPv4 address is the same as that of its IPv4-mapped form.
+#[inline(always)]
+#[expect(clippy::cast_possible_truncation, reason = "three numbers of 16 bits")]
+pub const fn of_addr(addr: &Addr) -> u32 {
+    let [a, b, c, d] = addr.words_be;
+    let sum = a as u64 + b as u64 + c as u64 + d as u64;
+    fold(((sum & 0xffff) + (sum >> 16 & 0xffff) + (sum >> 32)) as u32) as u32
 }
 
 /// What a sum gains when a 32-bit word changes. [`replace`] takes it as `to`.

@@ -65,13 +65,13 @@ impl PathOut {
     /// Its index in `paths_out`.
     #[inline(always)]
     pub const fn index(ifindex: u32, src: Addr, dst: Addr) -> u32 {
-        fold([ifindex, host_order(src), host_order(dst)])
+        fold([ifindex, src.fold(), dst.fold()])
     }
 
     /// Whether it says where this packet goes.
     #[inline(always)]
-    pub fn is_of(&self, stamp: Stamp, ifindex: u32, src: Addr, dst: Addr) -> bool {
-        self.ifindex == ifindex && self.dst == dst && self.src == src && self.stamp.is(stamp)
+    pub fn is_of(&self, stamp: Stamp, ifindex: u32, src: &Addr, dst: &Addr) -> bool {
+        self.ifindex == ifindex && self.dst == *dst && self.src == *src && self.stamp.is(stamp)
     }
 }
 
@@ -93,32 +93,32 @@ pub struct PathIn {
     pub endpoint: EndpointValue,
     /// Interface the packets come in through.
     pub ifindex: u32,
-}
-
-/// Where an encapsulated packet comes from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Origin {
-    /// Underlay address of the node.
-    pub node: Addr,
-    /// Interface of this node.
-    pub ifindex: u32,
+    /// Zero.
+    pub pad: u32,
 }
 
 impl PathIn {
     /// Its index in `paths_in`.
     #[inline(always)]
     pub const fn index(vni: u32, src: Addr, dst: Addr) -> u32 {
-        fold([vni, host_order(src), host_order(dst)])
+        fold([vni, src.fold(), dst.fold()])
     }
 
     /// Whether it says where this packet goes.
     #[inline(always)]
-    pub fn is_of(&self, stamp: Stamp, from: Origin, vni: u32, src: Addr, dst: Addr) -> bool {
+    pub fn is_of(
+        &self,
+        stamp: Stamp,
+        (node, ifindex): (&Addr, u32),
+        vni: u32,
+        src: &Addr,
+        dst: &Addr,
+    ) -> bool {
         self.vni == vni
-            && self.dst == dst
-            && self.src == src
-            && self.node == from.node
-            && self.ifindex == from.ifindex
+            && self.dst == *dst
+            && self.src == *src
+            && self.node == *node
+            && self.ifindex == ifindex
             && self.stamp.is(stamp)
     }
 }
@@ -141,11 +141,6 @@ const fn fold([a, b, c]: [u32; 3]) -> u32 {
     let word = (word ^ (word >> 15)).wrapping_add(b).wrapping_mul(GOLDEN);
     let word = (word ^ (word >> 15)).wrapping_add(c).wrapping_mul(GOLDEN);
     word >> MASK.leading_zeros()
-}
-
-#[inline(always)]
-const fn host_order(addr: Addr) -> u32 {
-    u32::from_be(addr.to_be32())
 }
 
 #[cfg(test)]
@@ -172,11 +167,11 @@ mod tests {
             ifindex: 9,
             ..PathOut::default()
         };
-        assert!(out.is_of(STAMP, 9, task(3), task(5)));
-        assert!(!out.is_of(STAMP, 8, task(3), task(5)), "another veth");
-        assert!(!out.is_of(STAMP, 9, task(4), task(5)), "another source");
+        assert!(out.is_of(STAMP, 9, &task(3), &task(5)));
+        assert!(!out.is_of(STAMP, 8, &task(3), &task(5)), "another veth");
+        assert!(!out.is_of(STAMP, 9, &task(4), &task(5)), "another source");
         assert!(
-            !out.is_of(STAMP, 9, task(3), task(6)),
+            !out.is_of(STAMP, 9, &task(3), &task(6)),
             "another destination"
         );
         let arrived = PathIn {
@@ -188,11 +183,9 @@ mod tests {
             ifindex: 2,
             ..PathIn::default()
         };
-        let from = |node, ifindex| Origin {
-            node: task(node),
-            ifindex,
-        };
-        assert!(arrived.is_of(STAMP, from(200, 2), 4097, task(3), task(5)));
+        let nodes = [task(200), task(201)];
+        let from = |node: usize, ifindex| (&nodes[node - 200], ifindex);
+        assert!(arrived.is_of(STAMP, from(200, 2), 4097, &task(3), &task(5)));
         for (name, from, vni, src, dst) in [
             ("another node", from(201, 2), 4097, 3, 5),
             ("another interface", from(200, 3), 4097, 3, 5),
@@ -200,7 +193,7 @@ mod tests {
             ("another source", from(200, 2), 4097, 4, 5),
             ("another destination", from(200, 2), 4097, 3, 6),
         ] {
-            let is_of = arrived.is_of(STAMP, from, vni, task(src), task(dst));
+            let is_of = arrived.is_of(STAMP, from, vni, &task(src), &task(dst));
             assert!(!is_of, "{name}");
         }
         for (name, stamp) in [
@@ -213,8 +206,8 @@ mod tests {
             ),
             ("later", Stamp { moment: 4, ..STAMP }),
         ] {
-            assert!(!out.is_of(stamp, 9, task(3), task(5)), "{name}");
-            let is_of = arrived.is_of(stamp, from(200, 2), 4097, task(3), task(5));
+            assert!(!out.is_of(stamp, 9, &task(3), &task(5)), "{name}");
+            let is_of = arrived.is_of(stamp, from(200, 2), 4097, &task(3), &task(5));
             assert!(!is_of, "{name}");
         }
     }
@@ -223,12 +216,9 @@ mod tests {
     fn an_empty_entry_is_of_nothing() {
         // Addresses in packets are never `Addr::NONE`, not even 0.0.0.0.
         let zero = Addr::v4([0; 4]);
-        assert!(!PathOut::default().is_of(Stamp::default(), 0, zero, zero));
-        let from = Origin {
-            node: zero,
-            ifindex: 0,
-        };
-        assert!(!PathIn::default().is_of(Stamp::default(), from, 0, zero, zero));
+        assert!(!PathOut::default().is_of(Stamp::default(), 0, &zero, &zero));
+        let from = (&zero, 0);
+        assert!(!PathIn::default().is_of(Stamp::default(), from, 0, &zero, &zero));
     }
 
     #[test]

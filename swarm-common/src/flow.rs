@@ -90,6 +90,32 @@ impl FiveTuple {
         }
     }
 
+    /// Writes the same into `key`, field by field: a program's stack has no room for a copy.
+    #[inline(always)]
+    pub const fn write_key(&self, key: &mut FlowKey, vni: u32, direction: u8) {
+        key.vni = vni;
+        key.src = self.src;
+        key.dst = self.dst;
+        key.sport_be = self.sport_be;
+        key.dport_be = self.dport_be;
+        key.proto = self.proto;
+        key.direction = direction;
+        key.pad = 0;
+    }
+
+    /// The same for the reversed tuple.
+    #[inline(always)]
+    pub const fn write_reversed_key(&self, key: &mut FlowKey, vni: u32, direction: u8) {
+        key.vni = vni;
+        key.src = self.dst;
+        key.dst = self.src;
+        key.sport_be = self.dport_be;
+        key.dport_be = self.sport_be;
+        key.proto = self.proto;
+        key.direction = direction;
+        key.pad = 0;
+    }
+
     #[inline(always)]
     const fn ports_word(&self) -> u64 {
         (u16::from_be(self.sport_be) as u64) << 32
@@ -129,11 +155,14 @@ pub const fn quota_key(kind: u32, key: &FlowKey, state: u8) -> QuotaKey {
     // stack left.
     let mask = if is_spoofable { 0 } else { u32::MAX };
     let [a, b, c, d] = key.src.words_be;
+    // An IPv6 host outside has a whole /64.
+    let is_prefix = key.vni == INGRESS_FORWARD_VNI && !key.src.is_v4();
+    let host_mask = if is_prefix { 0 } else { mask };
     QuotaKey {
         kind,
         vni: key.vni,
         addr: Addr {
-            words_be: [a & mask, b & mask, c & mask, d & mask],
+            words_be: [a & mask, b & mask, c & host_mask, d & host_mask],
         },
     }
 }
@@ -164,6 +193,12 @@ pub struct FlowEntry {
 }
 
 impl FlowEntry {
+    /// Whether its packets are translated from one IP family to the other.
+    #[inline(always)]
+    pub const fn changes_family(&self) -> bool {
+        self.key.dst.is_v4() != self.value.dst.is_v4()
+    }
+
     /// The opposite direction. Its packets are replies to the translated ones, and are translated
     /// into replies to the original ones.
     #[inline(always)]

@@ -11,13 +11,14 @@ use crate::config::{Config, SkbLayout};
 use crate::endpoint_cache::{PathIn, PathOut, Stamp};
 use crate::flow::FlowEntry;
 use crate::maps::{
-    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
-    EndpointValue, Event, FRAME_BYTES, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue,
-    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MAGLEV_SIZE,
-    MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
-    PublishedValue, QuotaKey, QuotaUsage, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue,
-    SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step,
-    Traced, VipClient,
+    Announcement, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount,
+    EndpointKey, EndpointValue, Event, FRAME_BYTES, FlowKey, FlowValue, Frame, HostFlowKey,
+    HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters,
+    MAGLEV_SIZE, MaglevKey, MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey,
+    PeerValue, PolicyFlow, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey,
+    RuleValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey,
+    SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, Traffic,
+    VerdictCount, VerdictKey, VipClient,
 };
 use crate::verdict;
 
@@ -57,20 +58,24 @@ layout! { FLOW_LAYOUT:
 layout! { LAYOUT:
     Addr { words_be: [u32; 4] = 0 } = 16;
     EndpointKey { vni: u32 = 0, addr: Addr = 4 } = 20;
-    EndpointValue { node: Addr = 0, ifindex: u32 = 16, flags: u32 = 20, mac: [u8; 6] = 24, pad: [u8; 2] = 30 } = 32;
-    InterfaceKey { ifindex: u32 = 0 } = 4;
+    EndpointValue {
+        node: Addr = 0, ifindex: u32 = 16, flags: u32 = 20, mac: [u8; 6] = 24, pad: [u8; 2] = 30, identity: u32 = 32,
+        other: Addr = 36,
+    } = 52;
+    InterfaceKey { ifindex: u32 = 0, version: u32 = 4 } = 8;
     InterfaceValue {
-        vni: u32 = 0, flags: u32 = 4, addr: Addr = 8, gateway: Addr = 24, netmask_be: u32 = 40,
-        mac: [u8; 6] = 44, pad: [u8; 2] = 50, ingress_ports: u32 = 52, host_ports: u32 = 56,
-    } = 60;
+        vni: u32 = 0, flags: u32 = 4, addr: Addr = 8, gateway: Addr = 24, netmask: Addr = 40,
+        mac: [u8; 6] = 56, pad: [u8; 2] = 62, ingress_ports: u32 = 64, host_ports: u32 = 68, name_be: u32 = 72,
+        identity: u32 = 76, policy: u32 = 80, egress_policy: u32 = 84, netns_id: u32 = 88,
+    } = 92;
     SourceKey { ifindex: u32 = 0, addr: Addr = 4 } = 20;
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
     ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8 } = 12;
     SocketLbKey { netns: u64 = 0, position: u32 = 8, pad: u32 = 12 } = 16;
     SocketLbValue { vni: u32 = 0, client: Addr = 4 } = 20;
-    SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54, client: Addr = 56, vni: u32 = 72, service: u32 = 76, opened_s: u32 = 80, proto: u8 = 84, is_replied: u8 = 85, pad: u16 = 86 } = 88;
-    SocketLbRecord { state: SocketLbState = 0, seen_s: u32 = 88, port: u16 = 92, tcp_state: u16 = 94 } = 96;
+    SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54, client: Addr = 56, vni: u32 = 72, service: u32 = 76, opened_s: u32 = 80, proto: u8 = 84, is_replied: u8 = 85, pad: u16 = 86, backend_be: u32 = 88 } = 92;
+    SocketLbRecord { state: SocketLbState = 0, seen_s: u32 = 92, port: u16 = 96, tcp_state: u16 = 98 } = 100;
     BackendKey { backend: u32 = 0 } = 4;
     BackendValue { vni: u32 = 0, addr: Addr = 4, flags: u32 = 20 } = 24;
     MaglevKey { service: u32 = 0 } = 4;
@@ -79,8 +84,8 @@ layout! { LAYOUT:
     PublishedValue {
         service: u32 = 0, target_port_be: u16 = 4, alias_port_be: u16 = 6, backend_count: u32 = 8,
         flags: u32 = 12,
-        allow_list: u32 = 16,
-    } = 20;
+        allow_list: u32 = 16, policy: u32 = 20,
+    } = 24;
     QuotaKey { kind: u32 = 0, vni: u32 = 4, addr: Addr = 8 } = 24;
     QuotaUsage { flows: u32 = 0 } = 4;
     AllowedClient { list: u32 = 0, addr: Addr = 4 } = 20;
@@ -93,7 +98,17 @@ layout! { LAYOUT:
     LocalAddressKey { addr: Addr = 0 } = 16;
     LocalAddressValue { ifindex: u32 = 0 } = 4;
     NicKey { ifindex: u32 = 0 } = 4;
-    NicValue { addr: Addr = 0, mtu: u32 = 16, flags: u32 = 20 } = 24;
+    NicValue { addr: Addr = 0, mtu: u32 = 16, flags: u32 = 20, addr6: Addr = 24 } = 40;
+    Traffic { policy: u32 = 0, peer: u32 = 4, pad: u8 = 8, proto: u8 = 9, port_be: u16 = 10 } = 12;
+    RuleKey { prefix_len: u32 = 0, traffic: Traffic = 4 } = 16;
+    RuleValue { rule: u32 = 0 } = 4;
+    RangeValue { peer: u32 = 0 } = 4;
+    PolicyFlow { seen_s: u32 = 0, is_outgoing: u32 = 4 } = 8;
+    VerdictKey { traffic: Traffic = 0, rule: u32 = 12, addr: Addr = 16 } = 32;
+    VerdictCount { packets: u64 = 0 } = 8;
+    MemberKey { vni: u32 = 0, group: Addr = 4, position: u32 = 20 } = 24;
+    MemberValue { addr: Addr = 0 } = 16;
+    Announcement { ifindex: u32 = 0 } = 4;
     Meta { layout_hash: u64 = 0, generation: u64 = 8, schema_version: u32 = 16, flags: u32 = 20 } = 24;
     VipClient { used: u32 = 0 } = 4;
     Stamp { generation: u64 = 0, moment: u64 = 8 } = 16;
@@ -103,8 +118,8 @@ layout! { LAYOUT:
     } = 80;
     PathIn {
         stamp: Stamp = 0, node: Addr = 16, src: Addr = 32, dst: Addr = 48, vni: u32 = 64,
-        endpoint: EndpointValue = 68, ifindex: u32 = 100,
-    } = 104;
+        endpoint: EndpointValue = 68, ifindex: u32 = 120, pad: u32 = 124,
+    } = 128;
     HostFlowKey { cookie: u64 = 0, addr: Addr = 8, port_be: u16 = 24, proto: u8 = 26, pad: [u8; 5] = 27 } = 32;
     HostFlowValue { addr: Addr = 0, port_be: u16 = 16, pad: u16 = 18 } = 20;
     ServiceStatsKey { service: u32 = 0, backend_be: u32 = 4 } = 8;
@@ -119,7 +134,7 @@ layout! { LAYOUT:
         time_ns: u64 = 0, program: u32 = 8, reason: u32 = 12, ifindex: u32 = 16, length: u32 = 20,
         flow: FlowKey = 24, pad: u32 = 68,
     } = 72;
-    Traced { wanted: u32 = 0, one: Addr = 4, other: Addr = 20, programs: u32 = 36, subnet_be: u32 = 40, netmask_be: u32 = 44 } = 48;
+    Traced { wanted: u32 = 0, one: Addr = 4, other: Addr = 20, programs: u32 = 36, subnet: Addr = 40, netmask: Addr = 56 } = 72;
     Step {
         time_ns: u64 = 0, program: u32 = 8, verdict: u32 = 12, reason: u32 = 16, ifindex: u32 = 20, length: u32 = 24,
         before: FlowKey = 28, after: FlowKey = 72, pad: u32 = 116,

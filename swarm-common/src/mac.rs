@@ -1,10 +1,52 @@
 //! MAC addresses of the overlay: a function of the address, so nothing has to be distributed.
 
+use crate::addr::Addr;
+
 /// 02:42:a:b:c:d for a.b.c.d (Docker's form).
 #[inline(always)]
 pub const fn of(address: [u8; 4]) -> [u8; 6] {
     let [a, b, c, d] = address;
     [0x02, 0x42, a, b, c, d]
+}
+
+/// The MAC address for an address of either family. That of an IPv6 address stands for nothing.
+#[inline(always)]
+pub const fn of_addr(addr: &Addr) -> [u8; 6] {
+    let [a, b, c, d] = addr.v4_octets();
+    [0x02, if addr.is_v4() { 0x42 } else { 0x43 }, a, b, c, d]
+}
+
+/// The MAC address of a multicast group (RFC 1112 section 6.4, RFC 2464 section 7), or else that
+/// for a broadcast.
+#[inline(always)]
+pub const fn of_group(group: &Addr) -> [u8; 6] {
+    match (group.is_v4(), group.v4_octets()) {
+        (false, [a, b, c, d]) => [0x33, 0x33, a, b, c, d],
+        (true, [224..=239, b, c, d]) => [0x01, 0x00, 0x5e, b & 0x7f, c, d],
+        (true, _) => [0xff; 6],
+    }
+}
+
+/// The IPv6 link-local address of the endpoint with this IPv4 address: the EUI-64 of its MAC
+/// address (RFC 4291 appendix A).
+#[inline(always)]
+pub const fn link_local([a, b, c, d]: [u8; 4]) -> Addr {
+    Addr::from_octets([
+        0xfe, 0x80, 0, 0, 0, 0, 0, 0, 0, 0x42, a, 0xff, 0xfe, b, c, d,
+    ])
+}
+
+/// The reverse of [`link_local`].
+#[inline(always)]
+pub const fn link_local_owner(addr: &Addr) -> Option<[u8; 4]> {
+    let [prefix, zero, third, fourth] = addr.words_be;
+    if prefix != 0xfe80_0000_u32.to_be() || zero != 0 {
+        return None;
+    }
+    match (third.to_ne_bytes(), fourth.to_ne_bytes()) {
+        ([0, 0x42, a, 0xff], [0xfe, b, c, d]) => Some([a, b, c, d]),
+        _ => None,
+    }
 }
 
 /// A bit in the first byte of the task's MAC address, in a client's packet to the backend node:
@@ -29,7 +71,7 @@ pub enum MeshProbe {
     Request(u32),
     /// It does not. The number is that of the request.
     NotFound(u32),
-    /// The task with this address, in network byte order, has it.
+    /// The task with this IPv4 address, in network byte order, has it.
     Found(u32),
 }
 

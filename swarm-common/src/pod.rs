@@ -1,12 +1,13 @@
 //! Marks keys and values as plain data, which aya may copy from and to the kernel.
 
 use crate::maps::{
-    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
-    EndpointValue, Event, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey,
-    InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta,
-    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
-    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord,
-    SocketLbValue, SourceKey, SourceValue, Step, Traced, VipClient,
+    Announcement, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount,
+    EndpointKey, EndpointValue, Event, FlowKey, FlowValue, HostFlowKey, HostFlowValue,
+    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey,
+    MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow,
+    PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey,
+    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbValue,
+    SourceKey, SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient,
 };
 
 macro_rules! pod {
@@ -18,6 +19,16 @@ macro_rules! pod {
     }
 
 pod!(
+    Announcement,
+    MemberKey,
+    MemberValue,
+    PolicyFlow,
+    RangeValue,
+    RuleKey,
+    RuleValue,
+    Traffic,
+    VerdictCount,
+    VerdictKey,
     BackendKey,
     BackendValue,
     Counter,

@@ -69,6 +69,8 @@ numbered! {
         Getpeername6 = "getpeername6",
         /// What only passes this node, before the kernel has it.
         XdpUnderlayIngress = "xdp_underlay_ingress",
+        /// Datagrams of IPv6 sockets.
+        Sendmsg6 = "sendmsg6",
     }
 }
 
@@ -130,6 +132,20 @@ numbered! {
         PublishedSearch = "published connection probed on other nodes",
         /// A task's socket was connected to a backend instead of its VIP.
         Shortcut = "vip translated in the socket",
+        /// A neighbour solicitation answered.
+        Neighbour = "neighbour solicitation answered",
+        /// A task's report of its groups or addresses, which the agent is told of.
+        Announcement = "announcement taken by the node",
+        /// Copied to the endpoints of this node, and to no other node.
+        MulticastLocal = "multicast copied to local endpoints",
+        /// The same, and encapsulated towards another node.
+        MulticastRemote = "multicast encapsulated to another node",
+        /// Sent to the task that its sender has as a router, or by such a task.
+        Routed = "routed through a task",
+        /// The node has no route for IPv6, and the sender was told so.
+        Unreachable = "no route: unreachable sent to the sender",
+        /// A connection that a policy forbids was reset.
+        PolicyReset = "connection reset by a policy",
     }
 }
 
@@ -142,7 +158,7 @@ numbered! {
         IpOptions = "ip options are not supported",
         /// A later fragment, or the first one of a translated packet.
         Fragment = "ip fragment of a flow that needs translation",
-        /// Not a protocol the overlay carries (IPv6, VLAN, ...).
+        /// Not a protocol the overlay carries (VLAN, IPv6 on a network without it, ...).
         Protocol = "protocol is not carried by the overlay",
         /// The interface is not in `interfaces`.
         UnknownInterface = "sent through an unknown interface",
@@ -170,8 +186,8 @@ numbered! {
         TtlExpired = "time to live expired",
         /// From a task to this node's own address, while the node has none on the ingress network.
         OwnNode = "to the node itself, which is not on the ingress network",
-        /// A multicast or broadcast destination.
-        Multicast = "multicast is not carried by the overlay",
+        /// A multicast or broadcast destination on the ingress network, or from a node.
+        Multicast = "multicast is not carried on this network",
         /// Published port: the forwarded packet names a port that is not published here.
         NotPublished = "forwarded packet names a port that is not published",
         /// UDP that would leave for the port on which nodes accept VXLAN: the receiver would take
@@ -196,6 +212,16 @@ numbered! {
         NoTunnel = "no encrypted tunnel to the node yet",
         /// A packet of an encrypted network that was not encrypted, or of another one that was.
         Cleartext = "encryption does not match the network",
+        /// An IPv6 extension header other than one fragment header.
+        ExtensionHeader = "ipv6 extension header is not supported",
+        /// A task's router advertisement or redirect, which would divert the traffic of others.
+        RouterAdvertisement = "router advertisement or redirect from a task",
+        /// No rule of the destination's policy admits the source.
+        Policy = "not allowed by the destination's policy",
+        /// No rule of the sender's policy admits the destination.
+        EgressPolicy = "not allowed by the sender's egress policy",
+        /// The sender has exceeded its rate of multicast packets.
+        MulticastRate = "multicast exceeds the rate limit",
     }
 }
 

@@ -11,15 +11,15 @@
 //! `docs/internals/releases.md` says what to do here for a new field, a new kind of object, or a
 //! new meaning.
 
-use alloc::format;
+use alloc::{format, string::String};
 
 use crate::{
     error::{Code, ControlError},
-    labels::traffic,
+    labels::{policy, traffic},
     logs::driver,
     model::{
-        FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, NetworkSpec,
-        Privileges, ReadOnlyBelow, TaskSpec,
+        FeatureLevel, FileKind, FileReference, Labels, LogDriver, Mount, MountKind, NetworkSpec,
+        NodeState, Privileges, ReadOnlyBelow, TaskSpec,
     },
     network_options,
     store::{Change, Kind, Object, Store, Transaction},
@@ -61,6 +61,12 @@ pub const ENCRYPTION: FeatureLevel = FeatureLevel(2);
 /// The first level with standalone containers on attachable networks.
 pub const ATTACHMENTS: FeatureLevel = FeatureLevel(3);
 
+/// The first level with IPv6, on networks and on published ports.
+pub const IPV6: FeatureLevel = FeatureLevel(3);
+/// The first level whose agents enforce a [`policy`].
+pub const POLICY: FeatureLevel = FeatureLevel(3);
+/// The first level with multicast, routers and floating addresses on networks.
+pub const ANNOUNCEMENTS: FeatureLevel = FeatureLevel(3);
 /// The first level with macvlan networks.
 const MACVLAN: FeatureLevel = FeatureLevel(3);
 
@@ -89,6 +95,11 @@ fn needed_by(object: &Object) -> FeatureLevel {
         Object::Service(service) if traffic::is_per_packet(&service.spec.annotations.labels) => {
             MORE_OPTIONS
         }
+        Object::Service(service)
+            if label_for_all_nodes(&service.spec.annotations.labels).is_some() =>
+        {
+            POLICY
+        }
         Object::Service(service) => needed_for_options(&service.spec.task),
         Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
         Object::Node(_) | Object::Task(_) => FIRST,
@@ -101,11 +112,39 @@ fn needed_by(object: &Object) -> FeatureLevel {
 pub fn needed_for_network(spec: &NetworkSpec) -> FeatureLevel {
     if spec.is_macvlan() {
         MACVLAN
+    } else if spec.ipv6.is_some() {
+        IPV6
+    } else if policy::is_set(&spec.annotations.labels) {
+        POLICY
     } else if network_options::is_encrypted(&spec.options) {
         ENCRYPTION
     } else {
         FIRST
     }
+}
+
+/// A label of a service that only agents of [`POLICY`] carry out.
+pub fn label_for_all_nodes(labels: &Labels) -> Option<&str> {
+    let is_new = |(name, value): &(&String, &String)| {
+        policy::is_label(name) || traffic::is_of_level_3(name, value)
+    };
+    labels.iter().find(is_new).map(|(name, _)| name.as_str())
+}
+
+/// Refuses `what` while a node that is up has an agent below a level.
+pub fn check_nodes(store: &Store, what: &str, needed: FeatureLevel) -> Result<(), ControlError> {
+    let up = store
+        .nodes()
+        .filter(|node| node.status.state != NodeState::Down);
+    let mut descriptions = up.filter_map(|node| node.description.as_ref());
+    let Some(older) = descriptions.find(|it| it.feature_level < needed) else {
+        return Ok(());
+    };
+    let (release, name) = (release(needed), &older.hostname);
+    let text = format!(
+        "{what} cannot be used yet: it needs version {release} on every node, and {name} is older"
+    );
+    Err(ControlError::new(Code::FailedPrecondition, text))
 }
 
 /// The level that the agent of a node needs to run a task. Agents ignore the assignments and fields

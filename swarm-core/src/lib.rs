@@ -18,7 +18,7 @@
 //! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
 //! | helpers | `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `error` |
-//! | replicated state | `store`, `model`, `autolock`, `id`, `time` |
+//! | replicated state | `store`, `model`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -37,6 +37,7 @@ pub mod datapath;
 pub mod dispatch;
 mod error;
 pub mod feature_level;
+mod hash;
 pub mod host_check;
 pub mod id;
 pub mod image_reference;

@@ -41,9 +41,9 @@ mod place {
 pub use place::set;
 
 macro_rules! read {
-    ($field:ident) => {{
+    ($($field:tt)+) => {{
         // SAFETY: points into a static that lives for the whole program.
-        let field = unsafe { &raw const (*place::config()).$field };
+        let field = unsafe { &raw const (*place::config()).$($field)+ };
         // SAFETY: as above, and aligned. Volatile, because the compiler must not use the value it
         // sees: the loader replaces it.
         unsafe { ptr::read_volatile(field) }
@@ -54,6 +54,19 @@ macro_rules! read {
 #[inline(always)]
 pub fn node_addr() -> Addr {
     read!(node_addr)
+}
+
+/// Whether the nodes have IPv6 addresses. No such address begins with 32 zero bits.
+#[inline(always)]
+pub fn is_underlay_v6() -> bool {
+    read!(node_addr.words_be[0]) != 0
+}
+
+/// Whether an address is [`node_addr`] or [`announced_addr`], judged by its words from `first` on.
+#[inline(always)]
+pub fn is_data_path_addr(first: usize, addr: &Addr) -> bool {
+    (first..4).all(|word| addr.words_be[word] == read!(node_addr.words_be[word]))
+        || (first..4).all(|word| addr.words_be[word] == read!(announced_addr.words_be[word]))
 }
 
 /// The address by which other nodes know this one.

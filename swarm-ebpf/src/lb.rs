@@ -3,13 +3,15 @@
 use swarm_common::flow::FiveTuple;
 use swarm_common::lb::maglev_slot;
 use swarm_common::maps::{
-    BackendKey, BackendValue, CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointKey, EndpointValue,
-    HOST_MODE, MaglevKey, PublishedValue,
+    BackendKey, BackendValue, CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointValue, HOST_MODE,
+    MaglevKey, PublishedValue,
 };
 use swarm_common::verdict::DropReason;
 
 use crate::conntrack::Scratch;
-use crate::maps;
+use crate::global::global;
+use crate::maps::{self, Endpoint};
+
 use crate::observe::explain::Reason;
 use crate::packet::Parsed;
 
@@ -37,14 +39,19 @@ pub fn select(service: u32, backends: u32, hash: u32) -> Result<BackendValue, Dr
     Err(DropReason::NoBackend)
 }
 
-/// The endpoint of a backend.
+/// The same with the backend's endpoint, for the packet programs.
 #[inline(always)]
-pub fn endpoint_of(backend: &BackendValue) -> Result<EndpointValue, DropReason> {
-    maps::endpoint(&EndpointKey {
-        vni: backend.vni,
-        addr: backend.addr,
-    })
-    .ok_or(DropReason::NoBackend)
+pub fn choose(service: u32, backends: u32, hash: u32) -> Result<&'static Endpoint, DropReason> {
+    find_backend(service, backends, hash)?;
+    maps::last_endpoint().ok_or(DropReason::NoBackend)
+}
+
+#[global]
+fn find_backend(service: u32, backends: u32, hash: u32) -> Result<(), DropReason> {
+    let backend = select(service, backends, hash)?;
+    maps::endpoint(backend.vni, &backend.addr)
+        .map(drop)
+        .ok_or(DropReason::NoBackend)
 }
 
 /// Whether the flow in the scratch memory should get another backend because its own is draining.
@@ -63,7 +70,7 @@ pub fn has_choice(port: &PublishedValue) -> bool {
 }
 
 /// What chooses the backend of a new connection.
-#[inline(always)]
+#[global]
 pub fn hash_published(published: &PublishedValue, tuple: &FiveTuple) -> u32 {
     if published.flags & CLIENT_AFFINITY == 0 {
         tuple.hash_published()
@@ -77,7 +84,7 @@ pub fn hash_published(published: &PublishedValue, tuple: &FiveTuple) -> u32 {
 pub fn select_published(
     parsed: &Parsed,
     published: &PublishedValue,
-) -> Result<BackendValue, DropReason> {
+) -> Result<&'static Endpoint, DropReason> {
     let hash = hash_published(published, &parsed.tuple);
-    select(published.service, published.backend_count, hash)
+    choose(published.service, published.backend_count, hash)
 }

@@ -24,17 +24,17 @@
 //! |---|---|
 //! | `programs` | the entry points, one file for each hook |
 //! | `flow_cache` | the fast path: repeats what was done with a flow's last packet |
-//! | `nat`, `socket_lb` | VIPs, the routing mesh and masquerading: per packet, and per socket |
+//! | `nat`, `socket_lb`, `multicast` | VIPs, the routing mesh and masquerading, per packet and per socket; copies for groups |
 //! | `forward` | delivery, VXLAN encapsulation, path MTU, caches of endpoints and of XDP |
-//! | `policy` | access checks and anti-spoofing |
+//! | `policy` | access checks, anti-spoofing, and the rules between services |
 //! | `lb` | backend selection (Maglev) |
 //! | `conntrack` | flows, TCP state, SNAT ports, quotas, rewriting of packets |
-//! | `reply`, `route` | ARP, echo and reject replies; FIB lookups |
+//! | `reply`, `route` | ARP, neighbour discovery, echo and reject replies; FIB lookups |
 //! | `observe`, `rate_limit` | counters and traces; limits for replies, new flows and probes |
 //! | `maps`, `socket` | the maps that the agent knows; socket addresses, lookups and storage |
-//! | `ip` | the IP family, and the only place that narrows an address |
+//! | `ip` | the IP families, and the only place that narrows an address |
 //! | `packet` | bounds-checked access to packet data |
-//! | `config`, `scratch` | load-time constants; the per-CPU scratch maps and their lifetimes |
+//! | `config`, `scratch`, `global` | load-time constants; per-CPU working memory; global BPF functions |
 //!
 //! # Two builds
 //!
@@ -72,9 +72,11 @@ pub mod config;
 mod conntrack;
 mod flow_cache;
 mod forward;
+mod global;
 mod ip;
 mod lb;
 pub mod maps;
+mod multicast;
 mod nat;
 mod observe;
 mod packet;

@@ -1,5 +1,5 @@
 //! Rate limits: how many resets and ICMP errors the programs send, how many flows to other nodes
-//! they track, and how many probes they send. An attacker who spoofs a victim's address could
+//! they track, and how many probes and copies of multicast they send. An attacker who spoofs a victim's address could
 //! otherwise make the nodes flood the victim.
 //!
 //! Each CPU counts for itself, as the kernel does not lock its counters here: a node sends at most
@@ -12,7 +12,7 @@ use swarm_common::Addr;
 use swarm_common::verdict::DropReason;
 
 use crate::config;
-use crate::ip::{Family, Ip, RawAddr};
+use crate::global::global;
 
 /// Replies to one address in a second.
 const REPLIES_PER_ADDRESS: u32 = 1_000;
@@ -41,6 +41,13 @@ const PROBES_LIMIT: u32 = 10_000;
 /// A probe counts once more for every so many bytes, because the whole packet travels.
 const PROBE_BYTES: u32 = 512;
 
+/// The first bucket for the multicast of tasks.
+const MULTICAST: u32 = PROBES + SERVICES;
+/// Interfaces with the same index modulo this one share a bucket.
+const SENDERS: u32 = 256;
+/// How many copies of a task's multicast packets are sent in a second.
+const MULTICAST_COPIES: u32 = 20_000;
+
 /// Who gets the replies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sender {
@@ -57,12 +64,12 @@ struct Bucket {
 }
 
 #[btf_map(name = "rate_limits")]
-static RATE_LIMITS: PerCpuArray<Bucket, { (PROBES + SERVICES) as usize }> = PerCpuArray::new();
+static RATE_LIMITS: PerCpuArray<Bucket, { (MULTICAST + SENDERS) as usize }> = PerCpuArray::new();
 
 /// Counts a reply, unless there were too many in this second.
 #[inline(always)]
-pub fn check_reply(sender: Sender, addr: Addr) -> Result<(), DropReason> {
-    if rate_limit_reply(Ip::narrow(addr), u32::from(sender == Sender::Client)) == 0 {
+pub fn check_reply(sender: Sender, addr: &Addr) -> Result<(), DropReason> {
+    if !rate_limit_reply(addr, sender == Sender::Client) {
         return Err(DropReason::Suppressed);
     }
     Ok(())
@@ -72,25 +79,34 @@ pub fn check_reply(sender: Sender, addr: Addr) -> Result<(), DropReason> {
 /// backend that their hash stands for, so a flood takes no room from those that began before.
 #[inline(always)]
 pub fn admits_remote_flow() -> bool {
-    rate_limit_flow(0) != 0
+    rate_limit_flow(false)
 }
 
 /// Whether a flow is tracked that the node's own network stack gets.
 #[inline(always)]
 pub fn admits_host_flow() -> bool {
-    rate_limit_flow(1) != 0
+    rate_limit_flow(true)
 }
 
-/// As [`rate_limit_reply`].
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn rate_limit_flow(is_host: u32) -> u32 {
-    let (index, limit) = if is_host == 0 {
-        (REMOTE_FLOWS, config::remote_flows_per_second())
-    } else {
+#[global]
+fn rate_limit_flow(is_host: bool) -> bool {
+    let (index, limit) = if is_host {
         (HOST_FLOWS, HOST_FLOWS_LIMIT)
+    } else {
+        (REMOTE_FLOWS, config::remote_flows_per_second())
     };
-    consume(index, second(), 1, limit).into()
+    consume(index, second(), 1, limit)
+}
+
+/// Counts copies of a task's multicast, unless there were too many in this second.
+#[global]
+pub fn admits_multicast(ifindex: u32, copies: u32) -> bool {
+    consume(
+        MULTICAST + ifindex % SENDERS,
+        second(),
+        copies,
+        MULTICAST_COPIES,
+    )
 }
 
 /// Counts a further probe for a connection, unless there were too many in this second. Otherwise
@@ -107,16 +123,13 @@ fn second() -> u32 {
     (unsafe { bpf_ktime_get_coarse_ns() } / 1_000_000_000) as u32
 }
 
-/// A global BPF function for the reason given at `conntrack::Kind`.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn rate_limit_reply(addr_be: RawAddr, is_client: u32) -> u32 {
+#[global]
+fn rate_limit_reply(addr: &Addr, is_client: bool) -> bool {
     const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
-    let index = u32::from_be(Ip::fold(addr_be)).wrapping_mul(GOLDEN) >> (32 - BUCKETS.ilog2());
+    let index = addr.fold().wrapping_mul(GOLDEN) >> (32 - BUCKETS.ilog2());
     let second = second();
-    let is_admitted = consume(index, second, 1, REPLIES_PER_ADDRESS)
-        && (is_client == 0 || consume(ALL_CLIENTS, second, 1, REPLIES_TO_CLIENTS));
-    is_admitted.into()
+    consume(index, second, 1, REPLIES_PER_ADDRESS)
+        && (!is_client || consume(ALL_CLIENTS, second, 1, REPLIES_TO_CLIENTS))
 }
 
 #[inline(always)]

@@ -1,36 +1,68 @@
-//! Per-CPU scratch maps: arguments and results that do not fit the stack of 512 bytes, or that a
-//! global BPF function cannot take, because its parameters are only numbers and the context.
+//! The per-CPU map `scratch`: what does not fit the stack of 512 bytes. An address takes 32 of
+//! those once the compiler spills it, so the slow path passes references into this map instead.
 //!
-//! Each map is defined beside its type. None is pinned or read by the agent, and nothing in one is
-//! valid after the program has returned. Packet programs of one CPU do not interrupt each other, so
-//! no locks are needed. A packet can interrupt a socket program, which therefore uses no scratch
-//! map except `trace_reasons`, where it can only lose an explanation.
-//!
-//! | map | filled by | valid until |
-//! |---|---|---|
-//! | `parsed` | `Parsed::keep`; translations update it | the program returns |
-//! | `sender` | `maps::interface` | the next call of that function |
-//! | `ct_scratch` | lookups and creation in `conntrack` | see `conntrack::Scratch` for each field |
-//! | `fib_params` | `route::fib::prepare`, then the kernel | the next FIB lookup |
-//! | `egress_route` | `route::source`, `send`, `with_macs` | the next of these calls |
-//! | `flow_arrived` | `flow_cache::forward` | the program returns |
-//! | `flow_notes` | the slow path, after a miss in the flow cache | the program returns |
-//! | `skb_copy` | `policy::check_csum_offload` | that function returns |
-//! | `saved_head` | `Packet::clear_csum_offload` | that function returns |
-//! | `trace_tuples` | `trace::save_tuple`, only while tracing | the packet is reported |
-//! | `trace_reasons` | `Reason::note`, only with `--explain` | the packet is reported |
-//!
-//! The other per-CPU maps are caches and counters, which outlive a packet.
+//! Nothing in it is valid after the program has returned. Packet programs of one CPU do not
+//! interrupt each other, so no locks are needed. A packet can interrupt a socket program, which
+//! therefore must not use it.
 
 use aya_ebpf::btf_maps::PerCpuArray;
+use aya_ebpf::macros::btf_map;
 
-/// This CPU's element of a scratch map. The caller must not keep it beyond the time in the table.
+/// An element of the map. Each has one type.
+#[derive(Clone, Copy)]
+pub enum Slot {
+    /// The current packet's headers; translations update them.
+    Parsed,
+    /// Other headers than those: a quoted packet's, or the packet's after the program.
+    OtherParsed,
+    /// The interface through which the packet has come.
+    Sender,
+    /// Any other interface, until the next one is looked up.
+    Interface,
+    /// Until the next endpoint is looked up.
+    Endpoint,
+    /// Until the next published port is looked up.
+    Port,
+    /// See `conntrack::Scratch` for each field.
+    Conntrack,
+    /// Where the packet goes to or comes from in VXLAN.
+    Tunnel,
+    /// Until the next FIB lookup.
+    FibParams,
+    /// Until the next route to the outside is looked up.
+    EgressRoute,
+    /// The packet as the flow cache has seen it.
+    Arrived,
+    /// The same for XDP.
+    #[cfg(target_arch = "bpf")]
+    XdpKey,
+    /// What the slow path has done, for the flow cache.
+    FlowNotes,
+    /// For the duration of one function that calls no other with this slot.
+    Temporary,
+}
+
+const SLOTS: usize = Slot::Temporary as usize + 1;
+
+type Element = [u64; 64];
+
+#[btf_map(name = "scratch")]
+static SCRATCH: PerCpuArray<Element, SLOTS> = PerCpuArray::new();
+
+/// This CPU's content of a slot. All zeros must be a valid `T`.
 #[inline(always)]
-#[expect(
-    clippy::mut_from_ref,
-    reason = "the element is the kernel's memory, not the map handle's"
-)]
-pub fn get<T: 'static>(map: &'static PerCpuArray<T, 1>) -> Option<&'static mut T> {
-    // SAFETY: this CPU's own element, which lives as long as the map.
-    map.get_ptr_mut(0).map(|element| unsafe { &mut *element })
+pub fn get<T>(slot: Slot) -> Option<&'static mut T> {
+    const { assert!(size_of::<T>() <= size_of::<Element>() && align_of::<T>() <= 8) }
+    let element = SCRATCH.get_ptr_mut(slot as u32)?;
+    // SAFETY: this CPU's own element, which lives as long as the map. The types in
+    // `Slot::Temporary` consist of integers.
+    Some(unsafe { &mut *element.cast() })
+}
+
+/// Copies a value between two places in maps. An assignment would call a function that allows for
+/// overlaps, and takes stack.
+#[inline(always)]
+pub fn copy<T: Copy>(to: &mut T, from: &T) {
+    // SAFETY: two references, one of which is exclusive.
+    unsafe { core::ptr::copy_nonoverlapping(from, to, 1) };
 }

@@ -4,7 +4,7 @@
 
 use std::{
     io::{Read as _, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     sync::mpsc,
     thread::JoinHandle,
     time::{Duration, Instant},
@@ -23,9 +23,9 @@ const CHUNK: usize = 256 * 1024;
 
 /// A namespace and an address where something listens.
 #[derive(Debug, Clone)]
-pub struct Endpoint {
+pub struct Endpoint<A = Ipv4Addr> {
     pub netns: Netns,
-    pub address: Ipv4Addr,
+    pub address: A,
 }
 
 /// The result of a bulk transfer.
@@ -59,14 +59,18 @@ pub fn bulk_through(
 }
 
 /// Sends `bytes` over one TCP stream as fast as it goes; only the count is checked.
-pub fn bulk_unchecked(from: &Netns, to: &Endpoint, bytes: u64) -> anyhow::Result<Bulk> {
+pub fn bulk_unchecked(
+    from: &Netns,
+    to: &Endpoint<impl Into<IpAddr> + Copy>,
+    bytes: u64,
+) -> anyhow::Result<Bulk> {
     transfer(from, to, to.address, bytes, false)
 }
 
-fn transfer(
+fn transfer<A: Into<IpAddr> + Copy>(
     from: &Netns,
-    to: &Endpoint,
-    address: Ipv4Addr,
+    to: &Endpoint<A>,
+    address: A,
     bytes: u64,
     hashed: bool,
 ) -> anyhow::Result<Bulk> {
@@ -292,7 +296,11 @@ pub struct Frontend {
 }
 
 /// A TCP request/response exchange of one byte over one connection, `count` times.
-pub fn exchange_tcp(from: &Netns, to: &Endpoint, count: usize) -> anyhow::Result<Rounds> {
+pub fn exchange_tcp(
+    from: &Netns,
+    to: &Endpoint<impl Into<IpAddr> + Copy>,
+    count: usize,
+) -> anyhow::Result<Rounds> {
     let (listener, address) = listen_tcp(to)?;
     exchange(from, listener, to, address, count)
 }
@@ -316,7 +324,7 @@ pub fn exchange_tcp_through(
 fn exchange(
     from: &Netns,
     listener: TcpListener,
-    to: &Endpoint,
+    to: &Endpoint<impl Sized>,
     frontend_addr: SocketAddr,
     count: usize,
 ) -> anyhow::Result<Rounds> {
@@ -428,14 +436,17 @@ pub fn connect_often(
     Ok(Rounds { times, lost: 0 })
 }
 
-fn listen_tcp(at: &Endpoint) -> anyhow::Result<(TcpListener, SocketAddr)> {
+fn listen_tcp(
+    at: &Endpoint<impl Into<IpAddr> + Copy>,
+) -> anyhow::Result<(TcpListener, SocketAddr)> {
     let listener = listen_at(at, 0)?;
     let address = listener.local_addr()?;
     Ok((listener, address))
 }
 
-fn listen_at(at: &Endpoint, port: u16) -> anyhow::Result<TcpListener> {
-    at.netns.run(|| Ok(TcpListener::bind((at.address, port))?))
+fn listen_at(at: &Endpoint<impl Into<IpAddr> + Copy>, port: u16) -> anyhow::Result<TcpListener> {
+    let address = SocketAddr::new(at.address.into(), port);
+    at.netns.run(|| Ok(TcpListener::bind(address)?))
 }
 
 /// Accepts one connection, or says that none came.

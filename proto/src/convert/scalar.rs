@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     time::Duration,
 };
 
@@ -74,6 +74,11 @@ wire_as!(String: SocketAddr; ToString::to_string, |text| {
 });
 wire_as!(Vec<u8>: Ipv4Addr; |address| address.octets().to_vec(), |bytes| {
     <[u8; 4]>::try_from(bytes.as_slice())
+        .map(Self::from)
+        .map_err(|_| ConvertError::Address { len: bytes.len() })
+});
+wire_as!(Vec<u8>: Ipv6Addr; |address| address.octets().to_vec(), |bytes| {
+    <[u8; 16]>::try_from(bytes.as_slice())
         .map(Self::from)
         .map_err(|_| ConvertError::Address { len: bytes.len() })
 });

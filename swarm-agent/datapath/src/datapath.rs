@@ -17,7 +17,8 @@ use swarm_common::maps::{ENDPOINT_DRAINING, EndpointKey, EndpointValue, SocketLb
 use swarm_core::datapath::{DesiredMaps, Nic, delays_drain};
 
 use crate::bpf::{bpffs, syscall};
-use crate::conntrack::half_open::{self, Keepalive};
+use crate::conntrack::half_open;
+use crate::conntrack::keepalive::{self, Keepalive};
 use crate::error::{DataPathError, StoreError};
 use crate::host::feature_probe::probe;
 use crate::host::snat_ports::{self, Reserved, SnatRange};
@@ -437,7 +438,7 @@ impl DataPath {
 }
 
 fn send_keepalives(keepalives: &[Keepalive]) {
-    if let Err(error) = half_open::send(keepalives) {
+    if let Err(error) = keepalive::send(keepalives) {
         tracing::warn!(%error, "cannot send keepalives; clients of a lost backend may wait until they time out");
     }
 }

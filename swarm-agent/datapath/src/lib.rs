@@ -45,6 +45,7 @@ pub use host::xdp::{IngressHook, xdp_nics};
 pub use inspect::drops::{DroppedPacket, Drops};
 pub use inspect::dump::Dump;
 pub use inspect::observer::Observer;
+pub use maps::announcements::AnnouncementRing;
 pub use maps::counters::Counters;
 pub use maps::pressure::MapPressure;
 pub use maps::store::MapStore;

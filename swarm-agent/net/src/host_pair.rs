@@ -6,7 +6,7 @@
 //! - `swlocal0` has the gateway addresses of the local networks, while there are standalone
 //!   containers. It stays as it is when the host joins or leaves a swarm.
 
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
 use crate::error::NetError;
 use crate::netlink::Netlink;
@@ -31,7 +31,7 @@ struct Pair<'a> {
     datapath: &'static str,
     mtu: u32,
     /// With their prefix lengths. The MAC address follows from the first.
-    addresses: &'a [(Ipv4Addr, u8)],
+    addresses: &'a [(IpAddr, u8)],
 }
 
 /// The requested properties of the pair.
@@ -40,7 +40,23 @@ pub struct HostPair {
     /// The node's address on the ingress network.
     pub address: Ipv4Addr,
     pub prefix_len: u8,
+    /// Its IPv6 addresses with their prefix lengths.
+    pub ipv6: Option<[(Ipv6Addr, u8); 2]>,
     pub mtu: u32,
+}
+
+impl HostPair {
+    fn addresses(self) -> Vec<(IpAddr, u8)> {
+        let ipv6 = self
+            .ipv6
+            .into_iter()
+            .flatten()
+            .map(|(address, bits)| (address.into(), bits));
+        [(self.address.into(), self.prefix_len)]
+            .into_iter()
+            .chain(ipv6)
+            .collect()
+    }
 }
 
 /// Indexes of the two ends.
@@ -54,7 +70,7 @@ pub struct HostPairIndexes {
 
 /// Creates or changes the pair so that it matches `wanted`. Another address is removed.
 pub async fn ensure(netlink: &Netlink, wanted: HostPair) -> Result<HostPairIndexes, NetError> {
-    let addresses = [(wanted.address, wanted.prefix_len)];
+    let addresses = wanted.addresses();
     Pair::ingress(&addresses, wanted.mtu).ensure(netlink).await
 }
 
@@ -65,7 +81,7 @@ pub async fn is_intact(
     wanted: HostPair,
     indexes: HostPairIndexes,
 ) -> Result<bool, NetError> {
-    let addresses = [(wanted.address, wanted.prefix_len)];
+    let addresses = wanted.addresses();
     let pair = Pair::ingress(&addresses, wanted.mtu);
     pair.is_intact(netlink, indexes).await
 }
@@ -74,7 +90,7 @@ pub async fn is_intact(
 /// to each subnet.
 pub async fn ensure_gateway(
     netlink: &Netlink,
-    addresses: &[(Ipv4Addr, u8)],
+    addresses: &[(IpAddr, u8)],
 ) -> Result<HostPairIndexes, NetError> {
     Pair::gateway(addresses).ensure(netlink).await
 }
@@ -82,14 +98,14 @@ pub async fn ensure_gateway(
 /// As [`is_intact`], for `swlocal0`.
 pub async fn is_gateway_intact(
     netlink: &Netlink,
-    addresses: &[(Ipv4Addr, u8)],
+    addresses: &[(IpAddr, u8)],
     indexes: HostPairIndexes,
 ) -> Result<bool, NetError> {
     Pair::gateway(addresses).is_intact(netlink, indexes).await
 }
 
 impl<'a> Pair<'a> {
-    fn ingress(addresses: &'a [(Ipv4Addr, u8)], mtu: u32) -> Self {
+    fn ingress(addresses: &'a [(IpAddr, u8)], mtu: u32) -> Self {
         Self {
             host: HOST_NAME,
             datapath: DATAPATH_NAME,
@@ -98,7 +114,7 @@ impl<'a> Pair<'a> {
         }
     }
 
-    fn gateway(addresses: &'a [(Ipv4Addr, u8)]) -> Self {
+    fn gateway(addresses: &'a [(IpAddr, u8)]) -> Self {
         Self {
             host: GATEWAY_NAME,
             datapath: GATEWAY_DATAPATH_NAME,
@@ -108,8 +124,10 @@ impl<'a> Pair<'a> {
     }
 
     fn mac(self) -> Mac {
-        let first = self.addresses.first();
-        Mac::of(first.map_or(Ipv4Addr::UNSPECIFIED, |(address, _)| *address))
+        Mac::of(match self.addresses.first() {
+            Some((IpAddr::V4(address), _)) => *address,
+            Some(_) | None => Ipv4Addr::UNSPECIFIED,
+        })
     }
 
     async fn ensure(self, netlink: &Netlink) -> Result<HostPairIndexes, NetError> {
@@ -125,7 +143,8 @@ impl<'a> Pair<'a> {
             netlink.delete_link(self.datapath).await?;
             ends = netlink.ensure_veth(pair, netlink).await?;
         }
-        write_sysctls(self.host, self.datapath).await?;
+        let has_ipv6 = self.addresses.iter().any(|(address, _)| address.is_ipv6());
+        write_sysctls(self.host, self.datapath, has_ipv6).await?;
         netlink.configure_link(&ends.host, self.mtu, None).await?;
         let (host, mac) = (ends.peer.index, Some(self.mac()));
         netlink.configure_link(&ends.peer, self.mtu, mac).await?;
@@ -162,34 +181,43 @@ impl<'a> Pair<'a> {
 ///
 /// The host sees its tasks come from the `gateway`. A UDP server on 0.0.0.0 replies from the source
 /// of the route there, which therefore has to be the address that tasks send to: the `node`'s.
+/// `gateway` is that of its family.
 pub async fn ensure_routes(
     netlink: &Netlink,
     wanted: HostPair,
     ifindex: u32,
-    gateway: Ipv4Addr,
+    gateway: Option<IpAddr>,
     node: IpAddr,
 ) -> Result<(), NetError> {
     let hosts = u32::MAX.unbounded_shr(wanted.prefix_len.into());
-    let subnet = (wanted.address & !Ipv4Addr::from(hosts), wanted.prefix_len);
+    let subnet = (
+        (wanted.address & !Ipv4Addr::from(hosts)).into(),
+        wanted.prefix_len,
+    );
     netlink
-        .ensure_link_route(subnet, ifindex, wanted.address)
+        .ensure_link_route(subnet, ifindex, wanted.address.into())
         .await?;
     // Otherwise the route exists, or the host's own network has the same subnet and keeps its
     // router.
-    if let IpAddr::V4(node) = node
-        && source_for(gateway).is_ok_and(|source| source == wanted.address)
-    {
+    let is_own = |source| wanted.addresses().iter().any(|(own, _)| *own == source);
+    if let Some(gateway) = gateway.filter(|it| source_for(*it).is_ok_and(is_own)) {
+        let bits = if gateway.is_ipv4() { 32 } else { 128 };
         netlink
-            .ensure_link_route((gateway, 32), ifindex, node)
+            .ensure_link_route((gateway, bits), ifindex, node)
             .await?;
     }
     Ok(())
 }
 
 /// The address from which the host would send to another one. Nothing is sent.
-fn source_for(to: Ipv4Addr) -> std::io::Result<IpAddr> {
+pub fn source_for(to: IpAddr) -> std::io::Result<IpAddr> {
     const DISCARD: u16 = 9;
-    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    let any: IpAddr = if to.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
+    let socket = UdpSocket::bind((any, 0))?;
     socket.connect((to, DISCARD))?;
     Ok(socket.local_addr()?.ip())
 }
@@ -199,10 +227,18 @@ pub async fn remove(netlink: &Netlink) -> Result<(), NetError> {
     netlink.delete_link(DATAPATH_NAME).await
 }
 
-async fn write_sysctls(name: &'static str, datapath: &'static str) -> Result<(), NetError> {
+async fn write_sysctls(
+    name: &'static str,
+    datapath: &'static str,
+    has_ipv6: bool,
+) -> Result<(), NetError> {
     let host = crate::netns::Netns::current()?;
     host.run_in_async(move || {
-        sysctl::disable_ipv6(name)?;
+        if has_ipv6 {
+            sysctl::write_all(&sysctl::enable_ipv6(name))?;
+        } else {
+            sysctl::disable_ipv6(name)?;
+        }
         sysctl::disable_ipv6(datapath)?;
         sysctl::write_all(&[
             (format!("net.ipv4.conf.{name}.rp_filter"), "0".to_owned()),

@@ -11,6 +11,7 @@ pub mod dns;
 mod error;
 pub mod host_pair;
 mod ifname;
+pub mod multicast;
 pub mod netlink;
 pub mod netns;
 pub mod sandbox;

@@ -16,7 +16,7 @@ use crate::host_pair;
 pub use crate::ifname::host_ifname;
 use crate::ifname::is_task_interface;
 use crate::netlink::Netlink;
-use crate::netlink::link::{Link, Mac, VethEnds, VethPair};
+use crate::netlink::link::{Link, Mac, VethPair};
 use crate::netlink::macvlan::{Macvlan, MacvlanLink};
 use crate::netns::{Netns, NetnsDir};
 use crate::{sysctl, vxlan};
@@ -29,6 +29,8 @@ pub struct TaskSandbox {
     /// Network settings of the service (`--sysctl net.*`), applied after the defaults.
     pub sysctls: BTreeMap<String, String>,
     pub attachments: Vec<Attachment>,
+    /// Whether the container may have changed its addresses and routes, which then stay.
+    pub is_self_managed: bool,
 }
 
 /// One interface of a task.
@@ -36,16 +38,31 @@ pub struct TaskSandbox {
 pub struct Attachment {
     /// `eth0`, `eth1` and so on.
     pub ifname: String,
-    pub address: Ipv4Addr,
-    pub prefix_len: u8,
-    /// Further addresses, in 169.254.0.0/16.
-    pub link_local: Vec<Ipv4Addr>,
+    /// With their prefix lengths, the main one first.
+    pub addresses: Vec<(IpAddr, u8)>,
     pub mac: Mac,
     pub mtu: u32,
-    /// Gateway of the default route. At most one attachment should have one.
-    pub default_gateway: Option<Ipv4Addr>,
+    /// Gateways of default routes. For each IP family at most one attachment should have one.
+    pub default_gateways: Vec<IpAddr>,
     /// `None` for a veth.
     pub macvlan: Option<Macvlan>,
+}
+
+impl Attachment {
+    fn ipv4(&self) -> Option<(Ipv4Addr, u8)> {
+        (self.addresses.iter()).find_map(|(address, bits)| Some((as_ipv4(address)?, *bits)))
+    }
+
+    fn ipv4_gateway(&self) -> Option<Ipv4Addr> {
+        self.default_gateways.iter().find_map(as_ipv4)
+    }
+}
+
+const fn as_ipv4(address: &IpAddr) -> Option<Ipv4Addr> {
+    match address {
+        IpAddr::V4(address) => Some(*address),
+        IpAddr::V6(_) => None,
+    }
 }
 
 /// The result of [`Sandboxes::apply`]. It is needed to program the data path and to start the
@@ -70,6 +87,8 @@ pub struct AppliedInterface {
     /// attached to it. A macvlan interface has none: the name is empty and the index 0.
     pub host_ifname: String,
     pub host_ifindex: u32,
+    /// See [`Link::peer_netns_id`].
+    pub netns_id: Option<u32>,
 }
 
 /// The present state of a namespace.
@@ -269,7 +288,12 @@ impl Sandboxes {
             peer_namespace: Some(namespace),
         };
         let ends = self.host.ensure_veth(pair, task).await?;
-        disable_ipv6(&ends, namespace).await?;
+        let host_name = ends.host.name.clone();
+        (Netns::current()?.run_in_async(move || sysctl::disable_ipv6(&host_name))).await??;
+        let is_kept = sandbox.is_self_managed && is_complete(task, &ends.peer, attachment).await?;
+        if !is_kept {
+            set_ipv6(namespace, attachment).await?;
+        }
         self.host
             .configure_link(&ends.host, attachment.mtu, None)
             .await?;
@@ -278,12 +302,15 @@ impl Sandboxes {
         if let Some(bytes) = *self.gso_max_size.read().await {
             task.set_gso_max_size(&ends.peer, bytes).await?;
         }
-        set_address(task, &ends.peer, attachment).await?;
-        set_route(task, namespace, ends.peer.index, attachment).await?;
+        if !is_kept {
+            set_route(task, namespace, ends.peer.index, attachment).await?;
+            (task.ensure_only_addresses(ends.peer.index, &attachment.addresses)).await?;
+        }
         Ok(AppliedInterface {
             ifname: attachment.ifname.clone(),
             task_ifindex: ends.peer.index,
             host_ifindex: ends.host.index,
+            netns_id: ends.host.peer_netns_id,
             host_ifname,
         })
     }
@@ -298,8 +325,8 @@ impl Sandboxes {
         task: &Netlink,
     ) -> Result<Option<AppliedInterface>, NetError> {
         let is_same = |it: &&Attachment| {
-            (&it.ifname, it.address, it.mac)
-                == (&attachment.ifname, attachment.address, attachment.mac)
+            (&it.ifname, &it.addresses, it.mac)
+                == (&attachment.ifname, &attachment.addresses, attachment.mac)
         };
         let Some(before) = former.attachments.iter().find(is_same) else {
             return Ok(None);
@@ -316,11 +343,12 @@ impl Sandboxes {
                     task_ifindex: host.peer_index?,
                     host_ifname,
                     host_ifindex: host.index,
+                    netns_id: host.peer_netns_id,
                 })
             })
         };
         if let Some(found) = &found
-            && before.default_gateway != attachment.default_gateway
+            && before.default_gateways != attachment.default_gateways
         {
             set_route(task, namespace, found.task_ifindex, attachment).await?;
         }
@@ -353,6 +381,7 @@ impl AppliedInterface {
             task_ifindex: link.index,
             host_ifname: String::new(),
             host_ifindex: 0,
+            netns_id: None,
         }
     }
 }
@@ -366,7 +395,9 @@ async fn set_up_macvlan(
     attachment: &Attachment,
 ) -> Result<AppliedInterface, NetError> {
     sysctl::write_in(namespace, vec![sysctl::arp_notify(&link.name)]).await?;
-    set_address(task, link, attachment).await?;
+    set_ipv6(namespace, attachment).await?;
+    task.ensure_only_addresses(link.index, &attachment.addresses)
+        .await?;
     task.set_up(&link.name).await?;
     set_route(task, namespace, link.index, attachment).await?;
     Ok(AppliedInterface::macvlan(link))
@@ -380,13 +411,13 @@ async fn route_replies(
 ) -> Result<(), NetError> {
     let mut veths = (wanted.attachments.iter().zip(applied)).filter(|it| it.0.macvlan.is_none());
     let egress = veths.find_map(|(veth, applied)| {
-        Some((veth.address, (veth.default_gateway?, applied.task_ifindex)))
+        Some((veth.ipv4()?.0, (veth.ipv4_gateway()?, applied.task_ifindex)))
     });
     let Some((own, via)) = egress else {
         return Ok(());
     };
-    for macvlan in wanted.attachments.iter().filter(|it| it.macvlan.is_some()) {
-        let subnet = (macvlan.address, macvlan.prefix_len);
+    let macvlans = wanted.attachments.iter().filter(|it| it.macvlan.is_some());
+    for subnet in macvlans.filter_map(Attachment::ipv4) {
         task.ensure_reply_route(subnet, own, via).await?;
     }
     Ok(())
@@ -404,11 +435,22 @@ pub fn is_overlay_interface(ifname: &str) -> bool {
     own.contains(&ifname) || is_task_interface(ifname)
 }
 
-async fn set_address(task: &Netlink, link: &Link, attachment: &Attachment) -> Result<(), NetError> {
-    const LINK_LOCAL_PREFIX_LEN: u8 = 16;
-    let mut wanted = vec![(attachment.address, attachment.prefix_len)];
-    wanted.extend((attachment.link_local.iter()).map(|own| (*own, LINK_LOCAL_PREFIX_LEN)));
-    task.ensure_only_addresses(link.index, &wanted).await
+/// Whether an interface was set up before. Its addresses come last.
+async fn is_complete(
+    task: &Netlink,
+    link: &Link,
+    attachment: &Attachment,
+) -> Result<bool, NetError> {
+    let present = task.addresses().await?;
+    let is_present = |address| {
+        present
+            .iter()
+            .any(|it| (it.ifindex, it.address) == (link.index, address))
+    };
+    Ok(attachment
+        .addresses
+        .iter()
+        .all(|(address, _)| is_present(*address)))
 }
 
 async fn set_route(
@@ -417,21 +459,25 @@ async fn set_route(
     ifindex: u32,
     attachment: &Attachment,
 ) -> Result<(), NetError> {
-    if let Some(gateway) = attachment.default_gateway {
-        task.ensure_default_route(gateway, ifindex).await?;
+    for gateway in &attachment.default_gateways {
+        task.ensure_default_route(*gateway, ifindex).await?;
     }
-    let filter = sysctl::rp_filter(&attachment.ifname, attachment.default_gateway.is_some());
+    let filter = sysctl::rp_filter(&attachment.ifname, attachment.ipv4_gateway().is_some());
     sysctl::write_in(namespace, vec![filter]).await
 }
 
-async fn disable_ipv6(ends: &VethEnds, namespace: &Netns) -> Result<(), NetError> {
-    let host_name = ends.host.name.clone();
-    Netns::current()?
-        .run_in_async(move || sysctl::disable_ipv6(&host_name))
-        .await??;
-    let task_name = ends.peer.name.clone();
+/// Turns IPv6 on if the interface is to have such an address, and off otherwise.
+async fn set_ipv6(namespace: &Netns, attachment: &Attachment) -> Result<(), NetError> {
+    let name = attachment.ifname.clone();
+    if attachment
+        .addresses
+        .iter()
+        .any(|(address, _)| address.is_ipv6())
+    {
+        return sysctl::write_in(namespace, sysctl::enable_ipv6(&name)).await;
+    }
     namespace
-        .run_in_async(move || sysctl::disable_ipv6(&task_name))
+        .run_in_async(move || sysctl::disable_ipv6(&name))
         .await?
 }
 

@@ -77,7 +77,32 @@ pub fn arp_notify(ifname: &str) -> (String, String) {
     (key, "1".to_owned())
 }
 
-/// Turns IPv6 off on one interface, because the overlay networks carry only IPv4. This avoids
+/// The settings that turn IPv6 on for an interface that gets all of its addresses and routes from
+/// the agent.
+pub fn enable_ipv6(ifname: &str) -> Vec<(String, String)> {
+    let key = |name| format!("net.ipv6.conf.{}.{name}", escape(ifname));
+    let settings = [
+        ("addr_gen_mode", "1"),
+        ("accept_ra", "0"),
+        ("ndisc_notify", "1"),
+        ("disable_ipv6", "0"),
+    ];
+    settings
+        .map(|(name, value)| (key(name), value.to_owned()))
+        .into()
+}
+
+/// Whether the kernel has IPv6.
+pub fn has_ipv6() -> bool {
+    std::path::Path::new("/proc/sys/net/ipv6").exists()
+}
+
+/// Whether the operator has left IPv6 on for new interfaces of this namespace.
+pub fn allows_ipv6() -> bool {
+    read("net.ipv6.conf.default.disable_ipv6").is_ok_and(|value| value == "0")
+}
+
+/// Turns IPv6 off on one interface without such an address. This avoids
 /// router solicitations and neighbour probes. Does nothing if the kernel has no IPv6.
 pub fn disable_ipv6(ifname: &str) -> Result<(), NetError> {
     match write(

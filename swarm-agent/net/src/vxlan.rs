@@ -27,6 +27,7 @@ pub async fn ensure(netlink: &Netlink, port: u16) -> Result<u32, NetError> {
         .collect_metadata(true)
         .learning(false)
         .port(port)
+        .udp_zero_csum6_rx(true)
         .build();
     let added = netlink.handle().link().add(message).execute().await;
     added.map_err(failed("create vxlan", NAME))?;

@@ -21,13 +21,11 @@ fn attachment(ifname: &str, address: [u8; 4], gateway: Option<[u8; 4]>) -> Attac
     let address = Ipv4Addr::from(address);
     Attachment {
         ifname: ifname.to_owned(),
-        address,
-        prefix_len: 24,
-        link_local: Vec::new(),
+        addresses: vec![(address.into(), 24)],
         mac: Mac::of(address),
         macvlan: None,
         mtu: 1450,
-        default_gateway: gateway.map(Ipv4Addr::from),
+        default_gateways: Vec::from_iter(gateway.map(Into::into)),
     }
 }
 
@@ -42,6 +40,7 @@ fn two_networks() -> TaskSandbox {
             attachment("eth0", [10, 0, 1, 3], Some([10, 0, 1, 1])),
             attachment("eth1", [10, 0, 2, 7], None),
         ],
+        is_self_managed: false,
     }
 }
 
@@ -112,7 +111,7 @@ fn a_sandbox_is_created_kept_changed_and_removed() {
         // Phase 3: a changed address is corrected, and a removed attachment is deleted.
         let mut changed = wanted.clone();
         changed.attachments.truncate(1);
-        changed.attachments[0].address = Ipv4Addr::new(10, 0, 1, 9);
+        changed.attachments[0].addresses[0].0 = [10, 0, 1, 9].into();
         changed.attachments[0].mac = Mac::of(Ipv4Addr::new(10, 0, 1, 9));
         let after = restarted.apply(&changed).await.unwrap();
         assert_eq!(after.interfaces, applied.interfaces[..1]);
@@ -202,6 +201,7 @@ fn the_host_pair_has_one_address_which_can_change() {
             address: Ipv4Addr::new(10, 0, 0, 2),
             prefix_len: 24,
             mtu: 1450,
+            ipv6: None,
         };
         let first = host_pair::ensure(&netlink, wanted).await.unwrap();
         assert_eq!(host_pair::ensure(&netlink, wanted).await.unwrap(), first);

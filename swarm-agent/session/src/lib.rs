@@ -10,6 +10,7 @@ mod startup;
 use std::{future::pending, io, net::SocketAddr, sync::Arc, thread, time::Duration};
 
 use serde::{Deserialize, Serialize};
+use swarm_core::model::Announcements;
 use swarm_core::{
     control::{Code, ControlError, Reason},
     dispatch::Delta,
@@ -111,6 +112,8 @@ pub struct Session {
     /// Warnings about this host for operators.
     pub warnings: watch::Receiver<Vec<String>>,
     pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    /// The multicast groups and floating addresses of the containers, for the other nodes.
+    pub announcements: watch::Receiver<Announcements>,
     /// Becomes true when the host reboots or powers off.
     pub shutting_down: watch::Receiver<bool>,
     /// Takes the roots to trust and the issuer that our certificate must have, as the managers send
@@ -253,6 +256,7 @@ impl Session {
         description
             .tunnel_keys
             .clone_from(&self.tunnel_keys.borrow());
+        description.announcements = self.announcements.borrow().clone();
         description.shutting_down = *self.shutting_down.borrow();
         hello
     }
@@ -323,6 +327,7 @@ impl Session {
         let mut held_ports = self.held_ports.clone();
         held_ports.mark_unchanged();
         let mut tunnel_keys = self.tunnel_keys.clone();
+        let mut announcements = self.announcements.clone();
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
         facts.mark_changed(); // the certificate may have changed since the hello, and the ports as well
         loop {
@@ -333,6 +338,7 @@ impl Session {
                 Ok(()) = held_ports.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = warnings.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = announcements.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = shutting_down.changed() => AgentEvent::Description(self.hello().description),
                 Some(report) = outbox.next() => report,
                 // Without it, the managers would wait for the node, and send connections to its

@@ -12,10 +12,11 @@ use std::{
 };
 
 use clap::{Args, value_parser};
+use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
 use swarm_agent_datapath::{IngressHook, SnatRange};
 use swarm_agent_executor::{InsecureRegistry, Mirror, Proxies, Registries};
-use swarm_core::{labels::traffic, model::Subnet};
+use swarm_core::labels::traffic;
 use swarm_proto::{client::LocalClient, tls};
 use tonic::transport::Channel;
 use tracing_subscriber::EnvFilter;
@@ -213,7 +214,7 @@ pub(crate) struct Options {
         value_name = "IP[/PREFIX]",
         value_parser = traffic::source
     )]
-    pub(crate) allow_published_from: Vec<Subnet>,
+    pub(crate) allow_published_from: Vec<IpNet>,
     /// SNAT source ports of the tasks' outbound connections, for a firewall that admits replies
     /// only to some [default: 61000-65535, then 10000-32767]
     #[arg(
@@ -341,7 +342,7 @@ impl Options {
     }
 
     /// The only sources that reach published ports on this node; `None`: any.
-    pub(crate) fn allowed_sources(&self) -> Option<Vec<Subnet>> {
+    pub(crate) fn allowed_sources(&self) -> Option<Vec<IpNet>> {
         let sources = self.allow_published_from.clone();
         Some(sources).filter(|sources| !sources.is_empty())
     }
@@ -461,10 +462,10 @@ mod tests {
             let options = Cli::try_parse_from(words)?.options;
             Ok::<_, clap::Error>(options.allowed_sources().unwrap_or_default())
         };
-        let sources = parsed("10.0.0.0/8,192.0.2.7").unwrap();
+        let sources = parsed("10.0.0.0/8,192.0.2.7,::1").unwrap();
         let shown: Vec<String> = sources.iter().map(ToString::to_string).collect();
-        assert_eq!(shown, ["10.0.0.0/8", "192.0.2.7/32"]);
-        for wrong in ["10.0.0.0/40", "eth0", "::1", ""] {
+        assert_eq!(shown, ["10.0.0.0/8", "192.0.2.7/32", "::1/128"]);
+        for wrong in ["10.0.0.0/40", "eth0", "::1/129", ""] {
             let refused = parsed(wrong).unwrap_err().to_string();
             assert!(refused.contains("--allow-published-from"), "{refused}");
         }

@@ -53,6 +53,7 @@ impl Node for LocalHost {
             ..EndpointConfig::default()
         };
         let client = Client {
+            has_net_admin: false,
             name: id.to_string(),
             id,
             spec: ContainerSpec::default(),

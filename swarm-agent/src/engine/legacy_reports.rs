@@ -18,6 +18,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         AgentRequest::Traffic => selector.services_of.push(node.clone()),
         AgentRequest::Drops
         | AgentRequest::Verify
+        | AgentRequest::Policy
         | AgentRequest::Exec(_)
         | AgentRequest::FindImage { .. }
         | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),

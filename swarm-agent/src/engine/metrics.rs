@@ -1,6 +1,7 @@
 //! The metrics that only this node's agent has: its data path, and the Raft log of its manager.
 
 use std::{path::Path, time::Duration};
+use swarm_core::agent_call::PolicyTraffic;
 
 use swarm_agent_datapath::{Counters, DataPath, DataPathError, inspect::map_usage::UsageTable};
 use swarm_agent_engine_api::HostError;
@@ -62,11 +63,12 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
     let (bpffs, directory) = (parts.options.bpffs.clone(), Names::of(&assigned));
     let read = tokio::task::spawn_blocking(move || read(&bpffs, &directory)).await;
     let read = read.map_err(|error| failed("reading the data path's metrics", &error))?;
-    let (counters, fills, backends) =
+    let (counters, fills, backends, verdicts) =
         read.map_err(|error| failed("reading the data path's metrics", &error))?;
     add_packets(&counters, metrics);
     add_services(&backends, metrics);
     add_map_usage(&fills, metrics);
+    add_policies(verdicts, metrics);
     if membership.manager {
         add_raft(member, metrics).await?;
     }
@@ -76,7 +78,7 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
 fn read(
     bpffs: &Path,
     directory: &Names,
-) -> Result<(Counters, UsageTable, Backends), DataPathError> {
+) -> Result<(Counters, UsageTable, Backends, Vec<PolicyTraffic>), DataPathError> {
     let observer = DataPath::attach_existing(bpffs)?;
     let counted = directory.counted(&observer)?.into_iter();
     let backends = counted.map(|((on, backend_be), stats)| {
@@ -93,6 +95,7 @@ fn read(
         observer.counters()?,
         observer.map_usage()?,
         backends.collect(),
+        directory.policy_traffic(&observer)?,
     ))
 }
 
@@ -152,6 +155,33 @@ fn add_services(backends: &Backends, metrics: &mut Metrics) {
         "Sum of the times from SYN to SYN+ACK of those connections",
         all().map(|(labels, stats)| (labels, seconds(stats))),
     );
+}
+
+/// Without ports and addresses, of which a scan would make thousands.
+fn add_policies(verdicts: Vec<PolicyTraffic>, metrics: &mut Metrics) {
+    let coarse = verdicts.into_iter().map(|row| PolicyTraffic {
+        destination: if row.is_egress {
+            String::new()
+        } else {
+            row.destination
+        },
+        protocol: String::new(),
+        port: 0,
+        ..row
+    });
+    let rows = PolicyTraffic::sum(coarse).into_iter().map(|row| {
+        let direction = if row.is_egress { "egress" } else { "ingress" };
+        let labels = [
+            ("direction", direction.to_owned()),
+            ("source", row.source),
+            ("destination", row.destination),
+            ("verdict", row.verdict),
+            ("rule", row.rule),
+        ];
+        (labels, row.packets)
+    });
+    let help = "Packets that policies have judged; of allowed TCP connections only the SYN";
+    metrics.add(Kind::Counter, "swarm_policy_packets_total", help, rows);
 }
 
 fn add_map_usage(fills: &UsageTable, metrics: &mut Metrics) {

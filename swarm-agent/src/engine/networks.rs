@@ -58,6 +58,7 @@ impl LocalHost {
             gateway: Some(bridge.gateway),
             mac_address: Mac::of(address).to_string(),
             aliases: Vec::new(),
+            ipv6: None,
         })
     }
 }

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use swarm_agent_datapath::{IngressHook, xdp_nics};
 use swarm_agent_net::sandbox::is_overlay_interface;
 use swarm_api::system::facts;
+use swarm_core::model::Announcements;
 use swarm_core::{
     feature_level,
     model::{GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
@@ -108,6 +109,7 @@ impl HostFacts {
             feature_level: feature_level::CURRENT,
             held_ports: Vec::new(),
             tunnel_keys: Vec::new(),
+            announcements: Announcements::default(),
             shutting_down: false,
         }
     }

@@ -28,9 +28,11 @@ const LOOPBACK: u32 = 1;
 /// Why a host cannot be a node with the addresses that it was given.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UnderlayError {
-    /// The overlay is carried by IPv4.
-    #[error("traffic between tasks needs an IPv4 address, not {0}; name one with --data-path-addr")]
-    NotIpv4(IpAddr),
+    /// The programs' packets name no interface.
+    #[error(
+        "traffic between tasks cannot use the link-local address {0}; name another one with --data-path-addr"
+    )]
+    LinkLocal(IpAddr),
     /// Neither is the address the host's own, nor is there one that a NAT could translate.
     #[error(
         "no interface of this host has the address {0}, and no route leads there; name one of this host's with --data-path-addr"
@@ -84,8 +86,8 @@ pub(crate) async fn underlay(
         listen,
         behind_nat,
     } = announced;
-    if address.is_ipv6() {
-        return Err(UnderlayError::NotIpv4(address));
+    if matches!(address, IpAddr::V6(address) if address.is_unicast_link_local()) {
+        return Err(UnderlayError::LinkLocal(address));
     }
     if !behind_nat || !is_foreign(netlink, address).await? {
         return usable(netlink.underlay(address).await?);
@@ -102,7 +104,8 @@ pub(crate) async fn underlay(
 pub(crate) async fn default_underlay(netlink: &Netlink) -> Result<Underlay, NetError> {
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let addresses = read(netlink, loopback).await?.addresses;
-    let address = default_source().or_else(|| Some(addresses.first()?.0));
+    let mut ipv4 = addresses.iter().map(|it| it.0).filter(IpAddr::is_ipv4);
+    let address = default_source().or_else(|| ipv4.next());
     netlink.underlay(address.unwrap_or(loopback)).await
 }
 
@@ -165,10 +168,12 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
     };
     let on = |link: &Link| {
         let index = link.index;
-        let of_link = addresses.iter().filter(move |found| found.ifindex == index);
+        let of_link = addresses
+            .iter()
+            .filter(move |it| it.ifindex == index && !it.is_link_scoped());
         of_link.map(|found| found.address)
     };
-    let reachable = |ip: &IpAddr| ip.is_ipv4() && !ip.is_loopback();
+    let reachable = |ip: &IpAddr| !ip.is_loopback();
     // Linux replies to ARP through a macvlan and its parent alike, so other nodes may send to
     // either.
     let own_links = links.iter().filter(|link| on(link).any(|ip| ip == own));
@@ -178,6 +183,10 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
         address: on(link).find_map(|ip| match ip {
             IpAddr::V4(ip) => Some(ip),
             IpAddr::V6(_) => None,
+        }),
+        ipv6: on(link).find_map(|ip| match ip {
+            IpAddr::V4(_) => None,
+            IpAddr::V6(ip) => Some(ip),
         }),
         mtu: link.mtu,
         has_ethernet: link.framing == Framing::Ethernet,
@@ -198,7 +207,9 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
 /// Whether an interface belongs to another network than the node's address `own`.
 fn is_elsewhere(link: &Link, addresses: &[InterfaceAddress], own: IpAddr) -> bool {
     let of_link = addresses.iter().filter(|found| found.ifindex == link.index);
-    let mut of_link = of_link.filter(|found| found.address.is_ipv4()).peekable();
+    let of_link =
+        of_link.filter(|it| it.address.is_ipv4() == own.is_ipv4() && !it.is_link_scoped());
+    let mut of_link = of_link.peekable();
     // Packets for an address that belongs to no subnet, such as one on a dummy interface, may come
     // through any interface.
     is_in_subnet(addresses, own)
@@ -209,7 +220,7 @@ fn is_elsewhere(link: &Link, addresses: &[InterfaceAddress], own: IpAddr) -> boo
 /// Whether other hosts share a subnet with this address of the host.
 fn is_in_subnet(addresses: &[InterfaceAddress], own: IpAddr) -> bool {
     let of_host = addresses.iter().find(|found| found.address == own);
-    of_host.is_some_and(|found| found.prefix_len < 32)
+    of_host.is_some_and(|found| found.prefix_len < if own.is_ipv4() { 32 } else { 128 })
 }
 
 #[cfg(test)]
@@ -230,6 +241,7 @@ mod tests {
             is_veth: false,
             peer_index: None,
             lower_index: index,
+            peer_netns_id: None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The names of the standalone containers on local networks. The agent keeps them in a file,
 //! because reports are made without it.
 
-use std::{fs, io, net::Ipv4Addr, path::PathBuf};
+use std::{fs, io, net::IpAddr, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 use swarm_disk::Survives;
@@ -12,7 +12,7 @@ use crate::config::Options;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ContainerName {
     pub(crate) vni: u32,
-    pub(crate) address: Ipv4Addr,
+    pub(crate) address: IpAddr,
     pub(crate) name: String,
 }
 

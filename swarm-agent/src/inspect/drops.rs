@@ -59,14 +59,30 @@ fn interface_name(ifindex: u32) -> String {
 }
 
 /// What the reason means for an operator.
+#[expect(clippy::too_many_lines, reason = "a table with a row for each reason")]
 fn advice(reason: DropReason) -> &'static str {
     use DropReason as R;
     match reason {
         R::Truncated | R::Checksum => {
             "The sender builds malformed packets. Processes that use ordinary sockets do not."
         }
-        R::IpOptions | R::Protocol | R::Multicast => {
-            "The overlay carries unicast IPv4 without options: TCP, UDP and ICMP. IPv6 and multicast need another network."
+        R::IpOptions | R::ExtensionHeader | R::Protocol => {
+            "Networks carry IPv4 without options, and IPv6 without other extension headers than that of fragments. Protocols without ports reach the outside only from containers with NET_ADMIN."
+        }
+        R::Multicast => {
+            "Multicast stays within one network, and the ingress network carries none. A task that publishes ports has to name the interface of its own network."
+        }
+        R::MulticastRate => {
+            "A container sends more multicast than its limit allows: see docs/limits.md."
+        }
+        R::RouterAdvertisement => {
+            "A container has sent a router advertisement or a redirect. Routes come from the agent alone."
+        }
+        R::Policy => {
+            "No rule of the destination's policy admits the source. `swarm-manager policy ls` names both, and `policy check` tries a rule."
+        }
+        R::EgressPolicy => {
+            "No rule in the label swarm.policy.egress of the source admits the destination. `swarm-manager policy ls` names both."
         }
         R::Fragment => {
             "A fragment arrived before the first fragment of its packet. If the number grows, have the application send shorter datagrams."

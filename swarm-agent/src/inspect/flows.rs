@@ -1,6 +1,7 @@
 //! The connections in the conntrack tables, with the names of their services and tasks.
 
 use std::collections::BTreeMap;
+use swarm_common::maps::FlowKey;
 
 use swarm_agent_datapath::{
     DataPathError,
@@ -30,14 +31,18 @@ impl Inspector {
         limit: usize,
     ) -> Result<Flows, DataPathError> {
         let ports = self.ports()?;
-        let mut flows = Flows::default();
+        let (mut flows, policies) = (Flows::default(), self.names.policies());
         for entry in self.observer.connections()? {
             let on = self.service(&entry, &ports);
             if service.is_some_and(|wanted| on.is_none_or(|on| on.service != wanted)) {
                 continue;
             }
             if flows.rows.len() < limit {
-                flows.rows.push(self.row(&entry, on));
+                let policy = self.names.verdict(&policies, &first_packet(&entry));
+                flows.rows.push(Connection {
+                    policy,
+                    ..self.row(&entry, on)
+                });
             } else {
                 flows.omitted += 1;
             }
@@ -86,6 +91,7 @@ impl Inspector {
                 State::Closing => ConnectionState::Closing,
             },
             idle: entry.idle.as_secs(),
+            policy: None,
         }
     }
 
@@ -94,10 +100,26 @@ impl Inspector {
     }
 }
 
+/// A connection's first packet as a policy sees it.
+fn first_packet(entry: &connections::Connection) -> FlowKey {
+    let (vni, to) = match entry.kind {
+        Kind::Vip | Kind::Published => (entry.translated.vni, entry.translated),
+        Kind::Outbound => (entry.client.vni, entry.original),
+    };
+    FlowKey {
+        vni,
+        src: entry.client.addr,
+        dst: to.addr,
+        dport_be: to.port.to_be(),
+        proto: entry.proto,
+        ..FlowKey::default()
+    }
+}
+
 /// The name of an IP protocol.
 pub(crate) fn protocol(number: u8) -> &'static str {
     match number {
-        1 => "icmp",
+        1 | 58 => "icmp",
         6 => "tcp",
         17 => "udp",
         _ => "other",

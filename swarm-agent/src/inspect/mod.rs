@@ -7,6 +7,7 @@ pub(crate) mod containers;
 mod drops;
 mod flows;
 pub(crate) mod names;
+mod policy;
 mod traffic;
 mod verify;
 

@@ -1,7 +1,11 @@
 //! Names for the numbers and addresses of the data path, from this node's last assignments.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+};
 
+use ipnet::IpNet;
 use swarm_agent_datapath::{
     DataPathError, Observer,
     maps::tables::{Published, Services},
@@ -13,7 +17,7 @@ use swarm_common::{
 use swarm_core::{
     dispatch::{Assignment, Assignments, EndpointInfo, ServiceInfo},
     id::NetworkId,
-    model::Subnet,
+    model::{NetworkAllocation, is_placeholder},
 };
 
 use super::containers::ContainerName;
@@ -34,13 +38,18 @@ pub(crate) type Counted = BTreeMap<(ServiceOn, u32), ServiceStats>;
 pub(crate) struct Names {
     services: BTreeMap<(u32, Addr), ServiceOn>,
     tasks: BTreeMap<(u32, Addr), String>,
-    subnets: BTreeMap<String, Subnet>,
+    subnets: BTreeMap<String, NetworkAllocation>,
+    pub(super) endpoints: BTreeMap<(u32, Addr), EndpointInfo>,
+    pub(super) assigned: Assignments,
 }
 
 impl Names {
     pub(crate) fn of(assigned: &Assignments) -> Self {
         let networks = networks(assigned);
-        let mut names = Self::default();
+        let mut names = Self {
+            assigned: assigned.clone(),
+            ..Self::default()
+        };
         for item in assigned.values() {
             match item {
                 Assignment::Service(service) => names.add_service(service, &networks),
@@ -49,7 +58,7 @@ impl Names {
                     let name = network.spec.annotations.name.clone();
                     names
                         .subnets
-                        .extend(network.allocation.map(|found| (name, found.subnet)));
+                        .extend(network.allocation.map(|found| (name, found)));
                 }
                 Assignment::Task(_)
                 | Assignment::Peer(_)
@@ -63,17 +72,17 @@ impl Names {
 
     fn add_service(&mut self, service: &ServiceInfo, networks: &Networks<'_>) {
         for vip in &service.virtual_ips {
-            if let Some((vni, network)) = networks.get(&vip.network).cloned() {
-                let service = service.name.clone();
-                self.services.insert(
-                    (vni, vip.address.into()),
-                    ServiceOn {
-                        service,
-                        network,
-                        vni,
-                    },
-                );
-            }
+            let Some((allocation, network)) = networks.get(&vip.network).cloned() else {
+                continue;
+            };
+            let (vni, service) = (allocation.vni, service.name.clone());
+            let on = ServiceOn {
+                service,
+                network,
+                vni,
+            };
+            let keys = keys(allocation, vip.address, None);
+            self.services.extend(keys.map(|key| (key, on.clone())));
         }
     }
 
@@ -83,9 +92,11 @@ impl Names {
             .names
             .first()
             .and_then(|name| name.rsplit_once('.'));
-        if let (Some((vni, _)), Some((name, _id))) = (networks.get(&endpoint.network), name) {
+        let network = networks.get(&endpoint.network).into_iter();
+        for key in network.flat_map(|(it, _)| keys(*it, endpoint.address, endpoint.ipv6)) {
             self.tasks
-                .insert((*vni, endpoint.address.into()), name.to_owned());
+                .extend(name.map(|(name, _id)| (key, name.to_owned())));
+            self.endpoints.insert(key, endpoint.clone());
         }
     }
 
@@ -93,9 +104,11 @@ impl Names {
         self.tasks.insert((vni, address.into()), name);
     }
 
-    /// The subnet of the network with this name.
-    pub(crate) fn subnet(&self, network: &str) -> Option<Subnet> {
-        self.subnets.get(network).copied()
+    /// The subnet of the network with this name: that for IPv4, unless it has none.
+    pub(crate) fn subnet(&self, network: &str) -> Option<IpNet> {
+        let found = self.subnets.get(network)?;
+        let ipv6 = found.ipv6.filter(|_| is_placeholder(found.gateway));
+        Some(ipv6.map_or_else(|| found.subnet.into(), |it| it.subnet.net().into()))
     }
 
     /// The service with this VIP, or the task with this address.
@@ -190,14 +203,24 @@ impl Names {
 
 /// An address and a port, followed by a name if there is one.
 pub(super) fn label(addr: Addr, port: u16, name: Option<&str>) -> String {
-    match name {
-        Some(name) => format!("{addr}:{port} {name}"),
-        None => format!("{addr}:{port}"),
-    }
+    let end = SocketAddr::new(addr.into(), port);
+    name.map_or_else(|| end.to_string(), |name| format!("{end} {name}"))
 }
 
-/// VNI and name of each network.
-type Networks<'a> = BTreeMap<&'a NetworkId, (u32, String)>;
+/// An attachment's keys in the maps.
+fn keys(
+    network: NetworkAllocation,
+    address: Ipv4Addr,
+    ipv6: Option<Ipv6Addr>,
+) -> impl Iterator<Item = (u32, Addr)> {
+    let ipv6 = network.ipv6_link(address, ipv6).map(|it| it.address.into());
+    ipv6.into_iter()
+        .chain([address.into()])
+        .map(move |addr| (network.vni, addr))
+}
+
+/// Allocation and name of each network.
+type Networks<'a> = BTreeMap<&'a NetworkId, (NetworkAllocation, String)>;
 
 fn networks(assigned: &Assignments) -> Networks<'_> {
     let networks = assigned.values().filter_map(|item| match item {
@@ -211,8 +234,10 @@ fn networks(assigned: &Assignments) -> Networks<'_> {
         | Assignment::Container(_) => None,
     });
     let numbered = networks.filter_map(|network| {
-        let vni = network.allocation?.vni;
-        Some((&network.id, (vni, network.spec.annotations.name.clone())))
+        Some((
+            &network.id,
+            (network.allocation?, network.spec.annotations.name.clone()),
+        ))
     });
     numbered.collect()
 }

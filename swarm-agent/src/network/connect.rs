@@ -11,6 +11,7 @@ use swarm_agent_net::{
     AppliedSandbox, Attachment, Mac, NetError, TaskSandbox,
     dns::{Resolver, Servers, SharedNames},
     netns::Netns,
+    sysctl,
 };
 use swarm_core::datapath::{
     EndpointSpec, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu,
@@ -56,9 +57,10 @@ impl Network {
     /// Connects a container, and returns the path of its network namespace. After a failure or a
     /// cancellation, [`Self::disconnect`] removes what was made. A standalone container that is
     /// connected already gets only the differences.
-    pub(crate) async fn connect(&self, endpoint: Endpoint) -> Result<PathBuf, NetworkError> {
-        let owner = &endpoint.spec.owner;
-        let wanted = sandbox(&endpoint.spec, self.register(owner).await?);
+    pub(crate) async fn connect(&self, mut endpoint: Endpoint) -> Result<PathBuf, NetworkError> {
+        let mtu = self.register(&endpoint.spec.owner).await?;
+        (endpoint.spec.limit_ipv6(sysctl::has_ipv6(), mtu)).map_err(NetworkError::NoIpv6)?;
+        let (owner, wanted) = (&endpoint.spec.owner, sandbox(&endpoint.spec, mtu));
         let former = (lock(&self.endpoints).get(owner)).and_then(|known| known.applied.clone());
         let former = former.map(|(sandbox, _)| sandbox);
         let interfaces = endpoint.spec.interfaces.iter();
@@ -70,8 +72,10 @@ impl Network {
 
     /// Takes over a running standalone container without changing its namespace or loading the
     /// programs.
-    pub(crate) async fn adopt(&self, endpoint: Endpoint) -> Result<(), NetworkError> {
-        let present = sandbox(&endpoint.spec, container_mtu(USUAL_MTU));
+    pub(crate) async fn adopt(&self, mut endpoint: Endpoint) -> Result<(), NetworkError> {
+        let mtu = container_mtu(USUAL_MTU, false);
+        (endpoint.spec.limit_ipv6(sysctl::has_ipv6(), mtu)).map_err(NetworkError::NoIpv6)?;
+        let present = sandbox(&endpoint.spec, mtu);
         (lock(&self.endpoints).entry(endpoint.spec.owner.clone())).or_default();
         let adopted = self.attach(endpoint, Some(&present), present.clone());
         adopted.await.map(drop)
@@ -99,6 +103,7 @@ impl Network {
         }
         let interfaces = local_interfaces(&spec, &applied);
         self.plane.attach(spec.owner.clone(), interfaces).await?;
+        self.announcer.watch(&spec, &applied);
         if let Some(dns) = dns {
             self.start_resolver(&spec, dns).await?;
         }
@@ -113,6 +118,7 @@ impl Network {
             resolver.stop().await;
             self.standby.forget(owner.name());
         }
+        self.announcer.forget(owner);
         let detached = self.plane.detach(owner.clone()).await;
         self.addresses().release(owner);
         // A macvlan interface has to go at once: the next one may have its MAC address.
@@ -182,6 +188,7 @@ impl Network {
         let forgotten = endpoints.extract_if(.., |owner, _| matches(owner));
         let owners: Vec<Owner> = forgotten.map(|(owner, _connection)| owner).collect();
         for owner in &owners {
+            self.announcer.forget(owner);
             self.standby.forget(owner.name());
         }
         owners
@@ -246,22 +253,19 @@ impl Network {
 }
 
 fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
-    let attachment = |interface: &InterfaceSpec| Attachment {
+    let attachment = |(index, interface): (usize, &InterfaceSpec)| Attachment {
         ifname: interface.name.clone(),
-        address: interface.address,
-        prefix_len: interface.subnet.prefix_len,
-        link_local: (interface.standalone.iter())
-            .flat_map(|own| own.link_local.iter().copied())
-            .collect(),
+        addresses: interface.configured_addresses(),
         mac: Mac(interface.mac()),
         mtu: interface.mtu(mtu),
-        default_gateway: interface.default_gateway(),
+        default_gateways: spec.default_gateways(index),
         macvlan: interface.macvlan.as_ref().map(macvlan::of_sandbox),
     };
     TaskSandbox {
         name: spec.owner.name().to_owned(),
         sysctls: spec.sysctls.clone(),
-        attachments: spec.interfaces.iter().map(attachment).collect(),
+        attachments: spec.interfaces.iter().enumerate().map(attachment).collect(),
+        is_self_managed: spec.has_net_admin,
     }
 }
 
@@ -279,6 +283,9 @@ fn local_interfaces(spec: &EndpointSpec, applied: &AppliedSandbox) -> Vec<LocalI
             ifindex: veth.host_ifindex,
             netns: applied.cookie,
             standalone: interface.standalone.clone(),
+            ipv6: interface.ipv6,
+            netns_id: veth.netns_id,
+            has_net_admin: spec.has_net_admin,
         })
     });
     known.collect()

@@ -7,13 +7,15 @@ use std::{
     time::Duration,
 };
 
+use ipnet::IpNet;
 use swarm_agent_net::{
     NetError, Netlink,
     host_pair::{self, GATEWAY_DATAPATH_NAME, GATEWAY_NAME, HostPairIndexes},
+    sysctl,
 };
 use swarm_core::{
     allocator::LocalNetwork,
-    datapath::{Owner, standalone::gateway_interfaces},
+    datapath::{LocalInterface, Owner, link_local, standalone::gateway_interfaces},
     model::Subnet,
 };
 use tokio::time::sleep;
@@ -43,7 +45,7 @@ struct Keeper {
 struct State {
     networks: Vec<LocalNetwork>,
     /// The pair with its addresses, as the data plane knows it.
-    present: Option<(HostPairIndexes, Vec<(Ipv4Addr, u8)>)>,
+    present: Option<(HostPairIndexes, Vec<(IpAddr, u8)>)>,
 }
 
 impl Gateway {
@@ -65,6 +67,12 @@ impl Gateway {
     /// Whether there has been a standalone container since the programs were loaded.
     pub(super) fn is_present(&self) -> bool {
         lock(&self.repair).is_some()
+    }
+
+    /// Whether one of the local networks has IPv6.
+    pub(super) async fn has_ipv6(&self) -> bool {
+        let state = self.keeper.state.lock().await;
+        state.networks.iter().any(|it| it.ipv6.is_some())
     }
 
     /// Whether the host has the pair, which an earlier agent may have left.
@@ -122,9 +130,22 @@ impl Keeper {
 
     async fn update(&self, state: &mut State) -> Result<(), NetworkError> {
         let foreign = foreign_subnets(&self.netlink).await?;
-        let mut interfaces = gateway_interfaces(&state.networks, &foreign);
-        let addresses = (interfaces.iter()).map(|own| (own.address, own.subnet.prefix_len));
-        let addresses: Vec<_> = addresses.collect();
+        let mut networks = state.networks.clone();
+        if !sysctl::allows_ipv6() {
+            for network in &mut networks {
+                network.ipv6 = None;
+            }
+        }
+        let mut interfaces = gateway_interfaces(&networks, &foreign);
+        let of =
+            |own: &LocalInterface| own.addresses().zip(own.subnets().map(|it| it.prefix_len()));
+        let mut addresses: Vec<_> = interfaces.iter().flat_map(of).collect();
+        let first = interfaces.first().filter(|it| it.ipv6.is_some());
+        addresses.extend(
+            first
+                .map(|it| link_local(it.address))
+                .map(|(it, bits)| (it.into(), bits)),
+        );
         if let Some((indexes, present)) = &state.present
             && *present == addresses
             && host_pair::is_gateway_intact(&self.netlink, &addresses, *indexes).await?
@@ -142,15 +163,12 @@ impl Keeper {
 }
 
 /// The subnets of the host's other interfaces.
-pub(super) async fn foreign_subnets(netlink: &Netlink) -> Result<Vec<Subnet>, NetError> {
+pub(super) async fn foreign_subnets(netlink: &Netlink) -> Result<Vec<IpNet>, NetError> {
     let own = netlink.link_by_name(GATEWAY_NAME).await?.map(|it| it.index);
     let others = netlink.addresses().await?.into_iter();
     let others = others.filter(|found| Some(found.ifindex) != own);
-    let subnets = others.filter_map(|found| match found.address {
-        IpAddr::V4(address) => Some(subnet(address, found.prefix_len)),
-        IpAddr::V6(_) => None,
-    });
-    Ok(subnets.collect())
+    let subnets = others.filter_map(|it| IpNet::new(it.address, it.prefix_len).ok());
+    Ok(subnets.map(|it| it.trunc()).collect())
 }
 
 /// The subnet around an address.

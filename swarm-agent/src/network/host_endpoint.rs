@@ -10,8 +10,12 @@ use std::{
 use swarm_agent_net::{
     Netlink, NetlinkMonitor,
     host_pair::{self, HostPair, HostPairIndexes},
+    sysctl,
 };
-use swarm_core::datapath::{LocalInterface, Owner, host_interface};
+use swarm_core::{
+    datapath::{LocalInterface, Owner, host_interface, link_local},
+    model::MIN_IPV6_MTU,
+};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -61,11 +65,17 @@ impl Network {
             return;
         };
         let has_containers = !lock(&self.endpoints).is_empty() || self.gateway.is_present();
-        let wanted = host_interface(assignments, has_containers).map(|interface| Spec {
-            interface,
-            mtu: loaded.mtu,
-            node: loaded.address,
-        });
+        let has_local_ipv6 = self.gateway.has_ipv6().await;
+        let allows_ipv6 = sysctl::allows_ipv6() && loaded.mtu >= MIN_IPV6_MTU;
+        let wanted =
+            host_interface(assignments, has_containers, has_local_ipv6).map(|interface| Spec {
+                interface: LocalInterface {
+                    ipv6: interface.ipv6.filter(|_| allows_ipv6),
+                    ..interface
+                },
+                mtu: loaded.mtu,
+                node: loaded.address,
+            });
         if wanted.as_ref() == loaded.host_endpoint.as_ref().map(|present| &present.spec) {
             return;
         }
@@ -120,6 +130,12 @@ impl Keeper {
         HostPair {
             address: self.spec.interface.address,
             prefix_len: self.spec.interface.subnet.prefix_len,
+            ipv6: (self.spec.interface.ipv6).map(|it| {
+                [
+                    (it.address, it.subnet.prefix_len),
+                    link_local(self.spec.interface.address),
+                ]
+            }),
             mtu: self.spec.mtu,
         }
     }
@@ -159,10 +175,16 @@ impl Keeper {
     /// Keeps the routes as long as the interface is intact.
     async fn until_damaged(&self, indexes: HostPairIndexes, changes: &mut NetlinkMonitor) {
         let (netlink, pair) = (&self.netlink, self.pair());
-        let (gateway, node) = (self.spec.interface.gateway, self.spec.node);
+        let Spec {
+            interface, node, ..
+        } = &self.spec;
+        let gateway = match node {
+            IpAddr::V4(_) => Some(interface.gateway.into()),
+            IpAddr::V6(_) => interface.ipv6.map(|it| it.gateway.into()),
+        };
         loop {
             if let Err(error) =
-                host_pair::ensure_routes(netlink, pair, indexes.host, gateway, node).await
+                host_pair::ensure_routes(netlink, pair, indexes.host, gateway, *node).await
             {
                 // The node's address is gone for the moment, or the interface.
                 debug!(%error, "cannot add a route to the ingress network");

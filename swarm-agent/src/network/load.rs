@@ -84,6 +84,8 @@ impl Network {
             own,
             advertised,
         ));
+        let (announcer, bpffs) = (self.announcer.clone(), self.options.bpffs.clone());
+        watchers.spawn(announcer.follow(bpffs, sandboxes.clone(), plane.clone()));
         watchers.spawn(big_tcp::follow(netlink.clone(), sandboxes, own));
         if let Some(ifindex) = vxlan {
             watchers.spawn(vxlan_device::follow(
@@ -94,7 +96,7 @@ impl Network {
         }
         Ok(slot.insert(Loaded {
             address: own,
-            mtu: container_mtu(underlay.mtu),
+            mtu: container_mtu(underlay.mtu, own.is_ipv6()),
             is_in_swarm: node.is_some(),
             assignments,
             host_endpoint,
@@ -123,6 +125,7 @@ impl Network {
             network,
             interfaces: Vec::new(),
             secure: BTreeMap::new(),
+            floating: BTreeMap::new(),
             allowed_sources: self.options.allowed_sources(),
         }
     }

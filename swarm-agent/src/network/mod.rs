@@ -12,6 +12,7 @@
 //! VXLAN port are constants of the programs: joining and leaving replace the programs in place, and
 //! keep maps, conntrack entries and namespaces.
 
+mod announcements;
 mod big_tcp;
 mod connect;
 pub(crate) mod datapath;
@@ -40,12 +41,13 @@ use swarm_core::{
     allocator::{LocalAllocator, LocalNetwork, local_networks::ConfigPools},
     datapath::Owner,
     dispatch::Assignments,
+    model::Announcements,
 };
 use tokio::sync::watch;
 
 use self::{
-    connect::Connection, datapath::DataPlaneError, dns_standby::Standby, gateway::Gateway,
-    load::Loaded,
+    announcements::Announcer, connect::Connection, datapath::DataPlaneError, dns_standby::Standby,
+    gateway::Gateway, load::Loaded,
 };
 pub(crate) use self::{
     connect::{Dns, Endpoint},
@@ -65,6 +67,9 @@ pub(crate) enum NetworkError {
     /// The parent interface of a macvlan network.
     #[error("{0}")]
     Parent(String),
+    /// An interface has no other addresses.
+    #[error("a network of the container has only IPv6, but {0}")]
+    NoIpv6(&'static str),
     /// A plan without them would cut them off.
     #[error(
         "tasks are running, but this node has not started or has lost its assignments, so the network cannot be changed; see the error in `docker info`, or leave the swarm"
@@ -89,6 +94,7 @@ pub(crate) struct Network {
     loaded: tokio::sync::Mutex<Option<Loaded>>,
     host_address: watch::Sender<Option<Ipv4Addr>>,
     gateway: Gateway,
+    announcer: Announcer,
     /// Those of the last plan; empty outside a swarm.
     assignments: watch::Sender<Arc<Assignments>>,
     /// Whether an earlier agent has connected tasks of which this one has no plan.
@@ -101,6 +107,7 @@ impl Network {
         let plane = DataPlane::start(options.datapath_verify_period())?;
         Ok(Self {
             gateway: Gateway::new(netlink.clone(), plane.clone()),
+            announcer: Announcer::default(),
             assignments: watch::Sender::default(),
             has_unknown_tasks: AtomicBool::default(),
             plane,
@@ -144,6 +151,11 @@ impl Network {
     /// The node's assignments, as the maps have them. They are empty outside a swarm.
     pub(crate) fn assignments(&self) -> watch::Receiver<Arc<Assignments>> {
         self.assignments.subscribe()
+    }
+
+    /// The multicast groups and floating addresses of the containers on the swarm's networks.
+    pub(crate) fn announcements(&self) -> watch::Receiver<Announcements> {
+        self.announcer.subscribe()
     }
 
     fn sandboxes(&self) -> Result<&Sandboxes, NetError> {

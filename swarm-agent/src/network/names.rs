@@ -110,11 +110,7 @@ pub(crate) fn name_table(names: TaskNames) -> NameTable {
     let networks = names.networks.into_iter().map(|view| NetworkNames {
         network: view.network,
         names: records(view.names),
-        reverse: view
-            .reverse
-            .into_iter()
-            .map(|(address, name)| (address.into(), name))
-            .collect(),
+        reverse: view.reverse,
     });
     NameTable {
         preferred: records(names.preferred),
@@ -122,9 +118,8 @@ pub(crate) fn name_table(names: TaskNames) -> NameTable {
     }
 }
 
-fn records(records: BTreeMap<String, BTreeSet<Ipv4Addr>>) -> BTreeMap<String, Vec<IpAddr>> {
-    let widened = |addresses: BTreeSet<Ipv4Addr>| addresses.into_iter().map(IpAddr::V4).collect();
+fn records(records: BTreeMap<String, BTreeSet<IpAddr>>) -> BTreeMap<String, Vec<IpAddr>> {
     let all = records.into_iter();
-    all.map(|(name, addresses)| (name, widened(addresses)))
+    all.map(|(name, addresses)| (name, Vec::from_iter(addresses)))
         .collect()
 }

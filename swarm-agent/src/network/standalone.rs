@@ -5,6 +5,7 @@
 //!   adopt, for each running container ─► the node starts, if there is one ─► resume
 //! ```
 
+use ipnet::IpNet;
 use std::sync::{Arc, atomic::Ordering};
 
 use swarm_agent_net::{NetError, Sandboxes};
@@ -25,7 +26,12 @@ impl Network {
 
     /// The subnets that a new local network should avoid.
     pub(crate) async fn host_subnets(&self) -> Result<HostSubnets, NetError> {
-        let mut attached = gateway::foreign_subnets(&self.netlink).await?;
+        let foreign = gateway::foreign_subnets(&self.netlink).await?.into_iter();
+        let ipv4 = foreign.filter_map(|it| match it {
+            IpNet::V4(it) => Some(gateway::subnet(it.addr(), it.prefix_len())),
+            IpNet::V6(_) => None,
+        });
+        let mut attached: Vec<_> = ipv4.collect();
         let assignments = Arc::clone(&self.assignments.borrow());
         for item in assignments.values() {
             if let Assignment::Network(network) = item {

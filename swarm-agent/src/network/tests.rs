@@ -83,7 +83,9 @@ fn router(dir: &Path) -> Netns {
 /// Connects a container to the node-local network. Its resolver knows the name `db`.
 async fn connect(network: &Network, owner: &Owner) -> (Netns, Ipv4Addr) {
     let address = network.addresses().allocate(owner.clone()).unwrap();
-    let LocalNetwork { subnet, gateway } = LocalNetwork::DEFAULT;
+    let LocalNetwork {
+        subnet, gateway, ..
+    } = LocalNetwork::DEFAULT;
     let mut names = NameTable::default();
     names.preferred.insert("db".into(), vec![address.into()]);
     let endpoint = Endpoint {
@@ -92,6 +94,7 @@ async fn connect(network: &Network, owner: &Owner) -> (Netns, Ipv4Addr) {
             mode: NetworkMode::Private,
             interfaces: vec![InterfaceSpec::local(address, subnet, gateway)],
             sysctls: BTreeMap::new(),
+            has_net_admin: false,
         },
         dns: Some(Dns {
             names: Arc::new(SharedNames::new(names)),

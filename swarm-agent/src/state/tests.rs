@@ -79,9 +79,25 @@ fn a_later_field_of_the_files_may_be_missing() {
         "PoolLease.prefix_len",
     ];
     assert_eq!(Vec::from_iter(demands::<LocalTasks>().unwrap()), tasks);
-    let durations = ["Duration.*", "Duration.nanos", "Duration.secs"];
+    // So are durations, addresses and subnets.
+    let whole = [
+        "Duration.*",
+        "Duration.nanos",
+        "Duration.secs",
+        "FloatingAddress.address",
+        "FloatingAddress.holder",
+        "FloatingAddress.network",
+        "FloatingAddress.since",
+        "GroupMembership.group",
+        "GroupMembership.network",
+        "Ipv6Allocation.gateway",
+        "Ipv6Allocation.range",
+        "Ipv6Allocation.subnet",
+        "Ipv6Cidr.address",
+        "Ipv6Cidr.prefix_len",
+    ];
     let assignments = demands::<Assignment>().unwrap();
-    assert_eq!(Vec::from_iter(assignments), durations);
+    assert_eq!(Vec::from_iter(assignments), whole);
 }
 
 #[test]

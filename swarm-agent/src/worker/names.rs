@@ -11,7 +11,7 @@ use swarm_core::{
     datapath,
     dispatch::Assignments,
     id::NetworkId,
-    model::{Network, Task},
+    model::{Network, Task, addresses},
     worker::{has_resolver, uses_host_network},
 };
 
@@ -42,8 +42,16 @@ pub(super) fn own_addresses(
     let all = task.attachments.iter();
     let has_others = all.clone().any(|attached| !is_ingress(&attached.network));
     let chosen = all.filter(|attached| !has_others || !is_ingress(&attached.network));
-    let chosen = chosen.map(|attached| attached.address).chain(local_address);
-    chosen.map(IpAddr::V4).collect()
+    let chosen = chosen.flat_map(|it| {
+        // Programs that bind to their hostname expect IPv4, unless the user has asked for more.
+        addresses(
+            it.address,
+            it.ipv6
+                .filter(|_| !is_ingress(&it.network))
+                .map(|it| it.address),
+        )
+    });
+    chosen.chain(local_address.map(IpAddr::V4)).collect()
 }
 
 /// The names that a task resolves.

@@ -186,6 +186,15 @@ pub struct ContainerNetwork {
     pub mac_address: String,
     /// Additional DNS names on the network.
     pub aliases: Vec<String>,
+    /// `None` without IPv6.
+    pub ipv6: Option<swarm_core::model::Ipv6Link>,
+}
+
+impl ContainerNetwork {
+    /// Its IPv4 address, unless the network has only IPv6.
+    pub fn ipv4(&self) -> Option<Ipv4Addr> {
+        Some(self.address).filter(|it| !swarm_core::model::is_placeholder(*it))
+    }
 }
 
 /// A mount.

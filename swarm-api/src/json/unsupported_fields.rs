@@ -21,17 +21,13 @@ const ONLY_VALUES: &[(&str, &str)] = &[
     ("Templating.Name", "golang"),
     // Clients before 1.44 send this field. Names are always unique.
     ("NetworkCreate.CheckDuplicate", "true"),
-    ("NetworkCreate.EnableIPv6", "false"),
     ("Ipam.Driver", "default"),
     ("Raft.ElectionTick", "10"),
     ("Raft.HeartbeatTick", "1"),
 ];
 
 /// Values that are not supported although they look like zero values or like supported ones.
-const REFUSED_VALUES: [(&str, &str); 2] = [
-    ("PortConfig.Protocol", "sctp"),
-    ("NetworkCreate.EnableIPv4", "false"),
-];
+const REFUSED_VALUES: [(&str, &str); 1] = [("PortConfig.Protocol", "sctp")];
 
 /// Members that are no settings. Client libraries repeat parameters and headers in the body, and
 /// tools that recreate a container send back what inspect has shown about its endpoints.
@@ -50,7 +46,6 @@ const KERNEL_MEMORY: &str = "Linux has deprecated this limit; Memory includes ke
 const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of a swarm run Linux";
 const PLUGINS: &str = "there are no plugins";
 const SELINUX: &str = "containers have no labels of SELinux";
-const IPV4: &str = "tasks have IPv4 addresses";
 
 /// Why a field, or all its values but one, cannot have an effect. The errors about other fields say
 /// "yet".
@@ -71,7 +66,6 @@ const REASONS: &[(&str, &str)] = &[
         "containers use the host's user namespace",
     ),
     ("HostConfig.VolumeDriver", PLUGINS),
-    ("EndpointIpam.IPv6Address", "containers have IPv4 addresses"),
     (
         "CaConfig.ExternalCAs",
         "the managers sign all node certificates themselves",
@@ -88,8 +82,6 @@ const REASONS: &[(&str, &str)] = &[
         "PortConfig.Protocol",
         "ports lead to tasks with TCP and UDP",
     ),
-    ("NetworkCreate.EnableIPv6", IPV4),
-    ("NetworkCreate.EnableIPv4", IPV4),
     (
         "Ipam.Driver",
         "the managers assign the addresses, and there are no plugins",
@@ -246,8 +238,7 @@ mod tests {
     #[test]
     fn the_error_names_an_unsupported_setting_of_a_network_or_cluster() {
         for (request, name) in [
-            (json!({"EnableIPv6": true}), "EnableIPv6"),
-            (json!({"EnableIPv4": false}), "EnableIPv4=false"),
+            (json!({"IPAM": {"Driver": "dhcp"}}), "IPAM.Driver \"dhcp\""),
             (
                 json!({"IPAM": {"Config": [{"New": "10.0.0.0/25"}]}}),
                 "IPAM.Config.New",

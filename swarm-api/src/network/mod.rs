@@ -1,11 +1,10 @@
 //! Networks: the request to create one, the entries of `/networks` for networks of the swarm and of
 //! the node, and the form that tasks contain.
 
-use core::net::{Ipv4Addr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_core::{
-    allocator::local_networks::NetworkRecord,
+    allocator::local_networks::{self, NetworkRecord},
     id::NodeId,
     model::{self, Labels, Subnet},
     network_options,
@@ -129,102 +128,20 @@ impl NetworkCreate {
         let wanted = self.ipam.config.take().unwrap_or_default().into_iter();
         // Compose sends an empty entry for an `ipam` section without a subnet.
         let wanted = wanted.filter(|pool| *pool != IpamConfig::default());
-        let ipam = wanted
-            .map(IpamConfig::into_core)
+        let (ipv6, ipv4): (Vec<_>, Vec<_>) = wanted.partition(|pool| pool.subnet.contains(':'));
+        let ipam = ipv4
+            .into_iter()
+            .map(IpamConfig::into_ipv4)
             .collect::<Result<_, _>>()?;
+        let [with_ipv4, with_ipv6] = local_networks::families(&self.options);
         Ok(model::NetworkSpec {
             driver: self.driver().to_owned(),
             config_from: self.config_name().to_owned(),
             ipam,
+            ipv6: ipam::ipv6(self.enable_ipv6.or(with_ipv6), ipv6)?,
+            no_ipv4: self.enable_ipv4.or(with_ipv4) == Some(false),
             ..convert::new(self)?
         })
-    }
-}
-
-impl IpamConfig {
-    fn into_core(self) -> Result<model::IpamConfig, HttpError> {
-        let subnet = exact_subnet(&self.subnet)?;
-        let gateway = match self.gateway.as_str() {
-            "" => None,
-            text => Some(gateway_in(subnet, text)?),
-        };
-        let range = match self.ip_range.as_str() {
-            "" => None,
-            text => Some(exact_subnet(text)?),
-        };
-        let reserved = self.auxiliary_addresses.into_iter();
-        let reserved = reserved.map(|(name, text)| {
-            let invalid = |_| invalid_config(&format!("invalid auxiliary address {text}"));
-            Ok((name, text.parse().map_err(invalid)?))
-        });
-        Ok(model::IpamConfig {
-            subnet,
-            gateway,
-            range,
-            reserved: reserved.collect::<Result<_, HttpError>>()?,
-        })
-    }
-}
-
-/// Makes the entry of a subnet and its gateway.
-pub(crate) fn config(subnet: Subnet, gateway: Option<Ipv4Addr>) -> IpamConfig {
-    IpamConfig {
-        subnet: subnet.to_string(),
-        gateway: gateway
-            .map(|gateway| gateway.to_string())
-            .unwrap_or_default(),
-        ..IpamConfig::default()
-    }
-}
-
-/// Makes the entry of a network's subnet, with what the user has asked for.
-fn pool(allocation: model::NetworkAllocation, spec: &model::NetworkSpec) -> IpamConfig {
-    let reserved = spec.ipam.iter().take(1).flat_map(|wanted| &wanted.reserved);
-    IpamConfig {
-        ip_range: spec.range().map(|it| it.to_string()).unwrap_or_default(),
-        auxiliary_addresses: reserved
-            .map(|(name, address)| (name.clone(), address.to_string()))
-            .collect(),
-        ..config(allocation.subnet, Some(allocation.gateway))
-    }
-}
-
-fn invalid_config(reason: &str) -> HttpError {
-    HttpError::invalid(format!("invalid network config:\n{reason}"))
-}
-
-/// Parses a gateway, which must be an address of its subnet.
-fn gateway_in(subnet: Subnet, text: &str) -> Result<Ipv4Addr, HttpError> {
-    let invalid = |what: &str| invalid_config(&format!("invalid gateway {text}: {what}"));
-    let gateway: Ipv4Addr = text.parse().map_err(|_| invalid("invalid address"))?;
-    if gateway.to_bits() & subnet.mask() == subnet.address.to_bits() {
-        Ok(gateway)
-    } else {
-        Err(invalid(&format!(
-            "parent subnet {subnet} doesn't contain this address"
-        )))
-    }
-}
-
-/// Parses a network's subnet. If host bits are set, this is an error and they are not cleared.
-fn exact_subnet(text: &str) -> Result<Subnet, HttpError> {
-    let invalid = |what: &str| invalid_config(&format!("invalid subnet {text}: {what}"));
-    let is_ipv6 = text
-        .split_once('/')
-        .is_some_and(|(address, _)| address.parse::<Ipv6Addr>().is_ok());
-    let subnet = parse_subnet(text).map_err(|refusal| {
-        // Docker would accept an IPv6 subnet, so the message must not call it invalid.
-        if is_ipv6 {
-            refusal
-        } else {
-            invalid("invalid CIDR block notation")
-        }
-    })?;
-    let network = subnet.to_string();
-    if network == text {
-        Ok(subnet)
-    } else {
-        Err(invalid(&format!("it should be {network}")))
     }
 }
 
@@ -268,11 +185,11 @@ pub struct NetworkResource {
     /// Driver.
     #[core(none)]
     pub driver: String,
-    /// Always true.
+    /// Whether its containers have IPv4 addresses.
     #[serde(rename = "EnableIPv4")]
-    #[always(true)]
+    #[core(none)]
     pub enable_ipv4: bool,
-    /// Always false.
+    /// Whether they have IPv6 addresses.
     #[serde(rename = "EnableIPv6")]
     #[core(none)]
     pub enable_ipv6: bool,
@@ -340,7 +257,7 @@ pub struct NetworkContainer {
     /// `address/prefix`.
     #[serde(rename = "IPv4Address")]
     pub ipv4_address: String,
-    /// Always empty.
+    /// The same for IPv6.
     #[serde(rename = "IPv6Address")]
     pub ipv6_address: String,
 }
@@ -398,10 +315,13 @@ impl NetworkResource {
             if !network.spec.is_macvlan() {
                 options.insert(VNI_OPTION.to_owned(), allocation.vni.to_string());
             }
-            shown.ipam.config = Some(vec![pool(allocation, &network.spec)]);
+            shown.ipam.config = Some(ipam::pools(allocation, &network.spec));
         }
         (shown.config_from.network).clone_from(&network.spec.config_from);
         shown.ipam.driver = String::from("default");
+        shown.enable_ipv4 = !network.spec.no_ipv4;
+        shown.enable_ipv6 =
+            network.spec.ipv6.is_some() || network.allocation.is_some_and(|it| it.ipv6.is_some());
         shown.options = Some(options).filter(|options| !options.is_empty());
         let attached = attached(network.id.as_str(), containers);
         shown.containers = Some(attached).filter(|attached| !attached.is_empty());
@@ -417,11 +337,12 @@ impl NetworkResource {
             created: rfc3339(network.created_at),
             scope: String::from("local"),
             driver: spec.driver.clone(),
-            enable_ipv4: true,
+            enable_ipv4: !spec.no_ipv4,
+            enable_ipv6: spec.ipv6.is_some(),
             ipam: Ipam {
                 driver: String::from("default"),
                 options: None,
-                config: network.allocation.map(|found| vec![pool(found, spec)]),
+                config: network.allocation.map(|found| ipam::pools(found, spec)),
             },
             internal: spec.internal,
             attachable: spec.attachable,
@@ -486,13 +407,12 @@ impl NetworkResource {
     /// The virtual IP of a service on this network.
     fn virtual_ip(&self, service: &model::Service) -> Option<String> {
         let endpoint = service.endpoint.as_ref()?;
-        self.attachment(&endpoint.virtual_ips)
-            .map(|attachment| attachment.address.to_string())
+        self.attachment(&endpoint.virtual_ips).map(first_address)
     }
 
     /// Describes a task on this network.
     fn describe_task(&self, task: &model::Task, nodes: &[model::Node]) -> Option<NetworkTask> {
-        let endpoint_ip = self.attachment(&task.attachments)?.address.to_string();
+        let endpoint_ip = first_address(self.attachment(&task.attachments)?);
         let host = underlay(nodes, &task.node).unwrap_or_default();
         Some(NetworkTask {
             name: task.container_name(),
@@ -506,6 +426,12 @@ impl NetworkResource {
         all.iter()
             .find(|attachment| attachment.network.as_str() == self.id)
     }
+}
+
+/// The IPv4 address, unless there is only an IPv6 address.
+fn first_address(attachment: &model::Attachment) -> String {
+    let mut all = model::addresses(attachment.address, attachment.ipv6.map(|it| it.address));
+    all.next().map(|it| it.to_string()).unwrap_or_default()
 }
 
 /// The address of a node on the underlay network.
@@ -526,8 +452,14 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
             name: container.name.clone(),
             endpoint_id: endpoint_id(&container.name, network),
             mac_address: attachment.mac_address.clone(),
-            ipv4_address: format!("{}/{}", attachment.address, attachment.prefix_len),
-            ipv6_address: String::new(),
+            ipv4_address: attachment
+                .ipv4()
+                .map(|it| format!("{it}/{}", attachment.prefix_len))
+                .unwrap_or_default(),
+            ipv6_address: attachment
+                .ipv6
+                .map(|it| it.cidr().to_string())
+                .unwrap_or_default(),
         };
         Some((container.id.clone(), entry))
     };
@@ -539,6 +471,7 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
 }
 
 mod driver;
+pub(crate) mod ipam;
 mod status;
 
 pub mod connect;

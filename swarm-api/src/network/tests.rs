@@ -17,7 +17,7 @@ fn subnets_are_parsed_and_host_bits_cleared() {
     }
 }
 
-/// The messages are those of Docker 28.5, except for IPv6, which Docker accepts.
+/// The messages are those of Docker 28.5.
 #[test]
 fn invalid_networks_are_refused_with_dockers_messages() {
     let refusal = |subnet: &str, gateway: &str| {
@@ -61,9 +61,9 @@ fn invalid_networks_are_refused_with_dockers_messages() {
             "invalid network config:\ninvalid gateway 11.0.0.1: parent subnet 10.9.0.0/24 doesn't contain this address",
         ),
         (
-            "fd00::/64",
+            "fd00::1/64",
             "",
-            "invalid subnet or address \"fd00::/64\": an IPv4 subnet such as 10.1.0.0/24 is expected",
+            "invalid network config:\ninvalid subnet fd00::1/64: it should be fd00::/64",
         ),
     ] {
         assert_eq!(refusal(subnet, gateway), text);
@@ -152,6 +152,7 @@ fn the_status_counts_used_and_available_addresses() {
             subnet,
             gateway: subnet.host(1),
             next_host: 2,
+            ipv6: None,
         }),
         ..model::Network::default()
     };

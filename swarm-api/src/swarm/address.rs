@@ -35,14 +35,20 @@ fn split(text: &str) -> Option<(&str, Option<u16>)> {
     }
 }
 
+const fn is_link_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    }
+}
+
 /// The address of an interface. IPv4 addresses are preferred.
 fn of_interface(name: &str, host: &[InterfaceAddress]) -> Option<IpAddr> {
-    let mut of_name = host
+    let of_name = host
         .iter()
         .filter(|address| address.interface == name)
         .map(|address| address.address);
-    let first = of_name.clone().next()?;
-    Some(of_name.find(IpAddr::is_ipv4).unwrap_or(first))
+    of_name.min_by_key(|it| (it.is_ipv6(), is_link_local(*it)))
 }
 
 /// The IP address that a text stands for, which may be the name of an interface, and the port if
@@ -119,16 +125,13 @@ fn is_docker_bridge(interface: &str) -> bool {
 }
 
 /// The host's address, if it has only one. Loopback and link-local addresses do not count, nor do
-/// Docker's bridges.
+/// Docker's bridges, nor IPv6 addresses beside an IPv4 address.
 fn only_address(host: &[InterfaceAddress]) -> Result<IpAddr, HttpError> {
-    let usable = |address: &&InterfaceAddress| match address.address {
-        IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
-        IpAddr::V6(_) => false,
-    };
-    let mut candidates = host
-        .iter()
-        .filter(usable)
-        .filter(|address| !is_docker_bridge(&address.interface));
+    let usable = host.iter().filter(|it| {
+        !it.address.is_loopback() && !is_link_local(it.address) && !is_docker_bridge(&it.interface)
+    });
+    let has_ipv4 = usable.clone().any(|it| it.address.is_ipv4());
+    let mut candidates = usable.filter(|it| it.address.is_ipv4() == has_ipv4);
     let none = || HttpError::invalid("could not find the system's IP address");
     let first = candidates.next().ok_or_else(none)?;
     let Some(second) = candidates.next() else {

@@ -58,7 +58,7 @@ impl ToJson<VirtualIp, Struct> for model::Attachment {
     fn to_json(&self) -> VirtualIp {
         VirtualIp {
             network_id: self.network.to_string(),
-            addr: self.cidr().unwrap_or_default(),
+            addr: self.cidrs().next().unwrap_or_default(),
         }
     }
 }

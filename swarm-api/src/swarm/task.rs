@@ -131,7 +131,7 @@ impl Task {
                 || SwarmNetwork::from_core(&removed(&attachment.network)),
                 SwarmNetwork::from_core,
             ),
-            addresses: Vec::from_iter(attachment.cidr()),
+            addresses: attachment.cidrs().collect(),
         };
         Self {
             networks_attachments: task.attachments.iter().map(attachment).collect(),

@@ -8,7 +8,7 @@ use swarm_derive::docker;
 
 use crate::{
     json::convert::to_json,
-    network::{IpamConfig, VNI_OPTION, config},
+    network::{IpamConfig, VNI_OPTION, ipam},
     swarm::service::Version,
 };
 
@@ -61,6 +61,11 @@ pub struct SwarmNetworkSpec {
     /// Whether this is the network of the routing mesh.
     #[omitempty]
     pub ingress: bool,
+    /// Whether the user has asked for IPv6.
+    #[serde(rename = "IPv6Enabled")]
+    #[omitempty]
+    #[core(none)]
+    pub ipv6_enabled: bool,
     /// Requested subnets.
     #[serde(rename = "IPAMOptions")]
     #[omitempty]
@@ -103,7 +108,7 @@ impl SwarmNetwork {
             };
             shown.ipam_options = Some(SwarmIpam {
                 driver: Driver::plain("default"),
-                configs: vec![config(allocation.subnet, Some(allocation.gateway))],
+                configs: ipam::pools(allocation, &network.spec),
             });
         }
         shown
@@ -115,16 +120,27 @@ impl SwarmNetworkSpec {
     /// without naming them.
     fn set_drivers(&mut self, spec: &model::NetworkSpec) {
         let driver = |name: &str| Driver::plain(if spec.ingress { "" } else { name });
+        self.ipv6_enabled = spec.ipv6.is_some();
         self.driver_configuration = Driver {
             options: spec.options.clone(),
             ..driver(&spec.driver)
         };
-        let wanted = spec.ipam.iter();
+        let config = |subnet: String, gateway: Option<String>| IpamConfig {
+            subnet,
+            gateway: gateway.unwrap_or_default(),
+            ..IpamConfig::default()
+        };
+        let ipv4 = (spec.ipam.iter())
+            .map(|it| config(it.subnet.to_string(), it.gateway.map(|it| it.to_string())));
+        let ipv6 = (spec.ipv6.iter()).filter_map(|it| {
+            Some(config(
+                it.subnet?.to_string(),
+                it.gateway.map(|it| it.to_string()),
+            ))
+        });
         self.ipam_options = Some(SwarmIpam {
             driver: driver("default"),
-            configs: wanted
-                .map(|ipam| config(ipam.subnet, ipam.gateway))
-                .collect(),
+            configs: ipv4.chain(ipv6).collect(),
         });
     }
 }

@@ -70,6 +70,7 @@ pub const fn implied_by_ack(state: u8, flags: u8) -> u8 {
 #[inline(always)]
 pub const fn confirms(state: u8, proto: u8, flags: u8) -> bool {
     let is_kept = proto == ipproto::UDP
+        || ipproto::is_portless(proto)
         || (proto == ipproto::TCP && flags & (tcp::SYN | tcp::ACK) == tcp::ACK);
     is_kept && state & (FLOW_REPLIED | CLOSING) == FLOW_REPLIED
 }

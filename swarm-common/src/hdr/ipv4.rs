@@ -110,16 +110,3 @@ impl Ipv4Hdr {
         bytes
     }
 }
-
-/// Whether packets to this address leave the unicast world (224.0.0.0/4 and the rest above it,
-/// which includes 255.255.255.255).
-#[inline(always)]
-pub const fn is_multicast(address: [u8; 4]) -> bool {
-    address[0] >= 224
-}
-
-/// Whether this is an address of the loopback network.
-#[inline(always)]
-pub const fn is_loopback(address: [u8; 4]) -> bool {
-    address[0] == 127
-}

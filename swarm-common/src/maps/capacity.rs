@@ -1,15 +1,15 @@
 //! Capacity of each map as built; the loader may resize the hash maps.
 
-/// Entries of `endpoints`.
-pub const ENDPOINTS: usize = 65_536;
-/// Entries of `interfaces`.
-pub const INTERFACES: usize = 4_096;
+/// Entries of `endpoints`: one for each IP family of an endpoint.
+pub const ENDPOINTS: usize = 131_072;
+/// Entries of `interfaces`: one for each IP family of a veth.
+pub const INTERFACES: usize = 8_192;
 /// Entries of `sources`.
-pub const SOURCES: usize = 8_192;
-/// Entries of `services`.
-pub const SERVICES: usize = 16_384;
+pub const SOURCES: usize = 16_384;
+/// Entries of `services`: one for each IP family of a VIP.
+pub const SERVICES: usize = 32_768;
 /// Entries of `shortcuts`.
-pub const SOCKET_LB: usize = INTERFACES;
+pub const SOCKET_LB: usize = 4_096;
 /// Entries of `backends`.
 pub const BACKENDS: usize = 65_536;
 /// Entries of `maglev`.
@@ -19,10 +19,20 @@ pub const PUBLISHED: usize = 2 * 65_536;
 /// Entries of `address_ports`: two for each port.
 pub const ADDRESS_PORTS: usize = 65_536;
 /// Entries of `sites`.
-pub const BACKEND_NODES: usize = ENDPOINTS;
+pub const BACKEND_NODES: usize = BACKENDS;
 /// Entries of `allowed`: one for each subnet of each distinct allow-list. A trie takes no memory
 /// for unused capacity.
 pub const ALLOWED: usize = 1_048_576;
+/// Entries of `policy_rules`, and of `policy_ranges`. Both are tries.
+pub const POLICY_RULES: usize = 1_048_576;
+/// Entries of `policy_flows`. An LRU map evicts before it is full.
+pub const POLICY_FLOWS: usize = 16_384;
+/// Entries of `policy_verdicts`, also an LRU map.
+pub const POLICY_VERDICTS: usize = 4_096;
+/// Entries of `members`.
+pub const MEMBERS: usize = 32_768;
+/// Bytes of `announcements` (a power of two of pages).
+pub const ANNOUNCEMENTS_BYTES: usize = 65_536;
 /// Entries of `peers`.
 pub const PEERS: usize = 16_384;
 /// Entries of `local_addresses`.
@@ -45,7 +55,7 @@ pub const HOST_FLOWS: usize = 16_384;
 /// Entries of `udp_sockets`. `tcp_sockets` has as many as a map of established flows.
 pub const UDP_SOCKETS: usize = 8_192;
 /// Entries of `service_stats`.
-pub const SERVICE_STATS: usize = SERVICES + BACKENDS;
+pub const SERVICE_STATS: usize = MAGLEV + BACKENDS;
 /// Bytes of `events` (a power of two of pages).
 pub const EVENTS_BYTES: usize = 262_144;
 /// Bytes of `steps` (a power of two of pages).

@@ -1,7 +1,7 @@
 //! Entries of the maps that say where overlay addresses are, and which task is behind each veth.
 
 #[cfg(doc)]
-use super::PublishedValue;
+use super::{PEER_NODES, PEER_UNKNOWN, PublishedValue};
 use crate::addr::Addr;
 
 /// `endpoints` key: an address inside one network.
@@ -22,12 +22,18 @@ pub struct EndpointValue {
     pub node: Addr,
     /// Host side of its veth when on this node, else 0.
     pub ifindex: u32,
-    /// [`ENDPOINT_HOST`], [`ENDPOINT_RESTRICTED`], [`ENDPOINT_DRAINING`].
+    /// [`ENDPOINT_HOST`], [`ENDPOINT_RESTRICTED`], [`ENDPOINT_DRAINING`], [`ENDPOINT_PROTECTED`],
+    /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`].
     pub flags: u32,
     /// Its MAC address (02:42:a:b:c:d).
     pub mac: [u8; 6],
     /// Zero.
     pub pad: [u8; 2],
+    /// Who it is to a policy: the number of its service, [`PEER_NODES`] or [`PEER_UNKNOWN`].
+    pub identity: u32,
+    /// Its address in the other IP family, or [`Addr::NONE`]. Every endpoint has an IPv4 address,
+    /// by which backends and MAC addresses name it.
+    pub other: Addr,
 }
 
 /// [`EndpointValue::flags`], [`InterfaceValue::flags`]: a node's own attachment, not a task's. That
@@ -44,6 +50,19 @@ pub const ENDPOINT_RESTRICTED: u32 = 4;
 /// draining.
 pub const ENDPOINT_DRAINING: u32 = 8;
 
+/// [`EndpointValue::flags`]: its interface has a [policy](InterfaceValue::policy).
+pub const ENDPOINT_PROTECTED: u32 = 32;
+
+/// [`EndpointValue::flags`], [`InterfaceValue::flags`]: other endpoints of its network may route
+/// through it, and it may send to them from addresses that none of them has.
+pub const ROUTER: u32 = 64;
+
+/// [`EndpointValue::flags`]: its IPv4 address only names it, and is on no interface.
+pub const ENDPOINT_IPV6_ONLY: u32 = 128;
+
+/// [`InterfaceValue::flags`]: its container has that capability, and may have tunnels to the outside.
+pub const NET_ADMIN: u32 = 256;
+
 /// [`InterfaceValue::flags`]: the network is internal. Packets reach its endpoints and VIPs, and
 /// nothing else.
 pub const INTERNAL: u32 = 2;
@@ -59,6 +78,22 @@ pub const HOST_ROUTED: u32 = 16;
 pub struct InterfaceKey {
     /// Interface index in the agent's namespace.
     pub ifindex: u32,
+    /// 4 or 6. An interface has an entry for each IP version that it has.
+    pub version: u32,
+}
+
+impl InterfaceKey {
+    /// The key for IPv4.
+    pub const fn v4(ifindex: u32) -> Self {
+        Self::new(ifindex, false)
+    }
+
+    /// The key for either family.
+    #[inline(always)]
+    pub const fn new(ifindex: u32, is_v6: bool) -> Self {
+        let version = if is_v6 { 6 } else { 4 };
+        Self { ifindex, version }
+    }
 }
 
 /// `interfaces` value: who sends through this veth.
@@ -67,14 +102,14 @@ pub struct InterfaceKey {
 pub struct InterfaceValue {
     /// The network it is attached to.
     pub vni: u32,
-    /// [`ENDPOINT_HOST`], [`INTERNAL`], [`HOST_ROUTED`].
+    /// [`ENDPOINT_HOST`], [`INTERNAL`], [`HOST_ROUTED`], [`ROUTER`], [`NET_ADMIN`].
     pub flags: u32,
     /// The address of the attachment.
     pub addr: Addr,
     /// The network's gateway (.1); also the source of hairpinned packets.
     pub gateway: Addr,
-    /// Netmask of the IPv4 subnet in network byte order (255.255.255.0 for a /24).
-    pub netmask_be: u32,
+    /// The mask of the subnet, see [`Addr::netmask`].
+    pub netmask: Addr,
     /// MAC address of the task's end (02:42:a:b:c:d).
     pub mac: [u8; 6],
     /// Zero.
@@ -83,6 +118,16 @@ pub struct InterfaceValue {
     pub ingress_ports: u32,
     /// The same for its host-mode ports.
     pub host_ports: u32,
+    /// The IPv4 address by which its endpoint is named, network byte order.
+    pub name_be: u32,
+    /// [`EndpointValue::identity`].
+    pub identity: u32,
+    /// The number of the policy for what it receives; 0 for none.
+    pub policy: u32,
+    /// The same for what it sends to the outside and to nodes.
+    pub egress_policy: u32,
+    /// The identifier of the task's network namespace (`ip netns list-id`), for socket lookups.
+    pub netns_id: u32,
 }
 
 /// `sources` key: a further address the task behind a veth owns (on its other attachments).

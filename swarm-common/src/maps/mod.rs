@@ -12,7 +12,9 @@ pub mod capacity;
 mod conntrack;
 mod counters;
 mod endpoints;
+mod multicast;
 pub mod names;
+mod policy;
 mod services;
 mod socket_lb;
 mod trace;
@@ -25,13 +27,19 @@ pub use conntrack::{
 };
 pub use counters::{Counter, DropCount, Event, LruCounters, ServiceStats, ServiceStatsKey};
 pub use endpoints::{
-    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, HOST_ROUTED,
-    INTERNAL, InterfaceKey, InterfaceValue, SourceKey, SourceValue,
+    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED,
+    EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, InterfaceKey, InterfaceValue, NET_ADMIN,
+    ROUTER, SourceKey, SourceValue,
+};
+pub use multicast::{Announcement, LOCAL_MEMBERS, MemberKey, MemberValue};
+pub use policy::{
+    FIRST_PEER, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, PolicyFlow,
+    RULE_AUDITED, RULE_DENIED, RangeValue, RuleKey, RuleValue, Traffic, VerdictCount, VerdictKey,
 };
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HOST_MODE,
-    MAGLEV_SIZE, MaglevKey, MaglevTable, PER_PACKET, PublishedKey, PublishedValue, STANDALONE,
-    ServiceKey, ServiceValue,
+    MAGLEV_SIZE, MASQUERADED, MaglevKey, MaglevTable, NO_IPV4, NO_IPV6, PER_PACKET, PublishedKey,
+    PublishedValue, STANDALONE, ServiceKey, ServiceValue,
 };
 pub use socket_lb::{
     SOCKET_LB_NETWORKS, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
@@ -39,7 +47,7 @@ pub use socket_lb::{
 pub use trace::{FRAME_BYTES, Frame, Step, Traced};
 pub use underlay::{
     LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_GRO,
-    PeerKey, PeerValue,
+    PEER_POLICY, PeerKey, PeerValue,
 };
 pub use vni::{
     ENCRYPTED, GATEWAY_VNI, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI,

@@ -23,6 +23,12 @@ pub const ADDRESS_PORTS: &str = "address_ports";
 pub const BACKEND_NODES: &str = "sites";
 /// `LpmTrie<AllowedClient, AllowedValue>`: the allow lists of restricted published ports. Agent.
 pub const ALLOWED: &str = "allowed";
+/// `LpmTrie<Traffic, RuleValue>`: what each policy admits. Agent.
+pub const POLICY_RULES: &str = "policy_rules";
+/// `LpmTrie<AllowedClient, RangeValue>`: the address ranges in the rules of each policy. Agent.
+pub const POLICY_RANGES: &str = "policy_ranges";
+/// `Hash<MemberKey, MemberValue>`: who gets the multicast of each network. Agent.
+pub const MEMBERS: &str = "members";
 /// `Hash<PeerKey, PeerValue>`: nodes whose VXLAN is accepted. Agent.
 pub const PEERS: &str = "peers";
 /// `Hash<LocalAddressKey, LocalAddressValue>`: this node's own addresses. Agent.
@@ -70,6 +76,12 @@ pub const TCP_SOCKETS: &str = "tcp_sockets";
 pub const UDP_SOCKETS: &str = "udp_sockets";
 /// `PerCpuHash<ServiceStatsKey, ServiceStats>`. Programs.
 pub const SERVICE_STATS: &str = "service_stats";
+/// `LruHash<FlowKey, PolicyFlow>`: the flows of tasks with a policy. Programs.
+pub const POLICY_FLOWS: &str = "policy_flows";
+/// `LruHash<VerdictKey, VerdictCount>`: what the policies have admitted and dropped. Programs.
+pub const POLICY_VERDICTS: &str = "policy_verdicts";
+/// Ring buffer of [`super::Announcement`]. Programs.
+pub const ANNOUNCEMENTS: &str = "announcements";
 /// `PerCpuArray<DropCount>`, index [`crate::verdict::DropReason`]. Programs.
 pub const DROPS: &str = "drops";
 /// `PerCpuArray<Counter>`, index [`crate::verdict::counter_index`]. Programs.
@@ -103,7 +115,7 @@ pub const FLOWS: [&str; 6] = [
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
 /// Every map, in the order above: what the loader pins.
-pub const ALL: [&str; 38] = [
+pub const ALL: [&str; 44] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -115,6 +127,9 @@ pub const ALL: [&str; 38] = [
     ADDRESS_PORTS,
     BACKEND_NODES,
     ALLOWED,
+    POLICY_RULES,
+    POLICY_RANGES,
+    MEMBERS,
     PEERS,
     LOCAL_ADDRESSES,
     NICS,
@@ -135,6 +150,9 @@ pub const ALL: [&str; 38] = [
     TCP_SOCKETS,
     UDP_SOCKETS,
     SERVICE_STATS,
+    POLICY_FLOWS,
+    POLICY_VERDICTS,
+    ANNOUNCEMENTS,
     DROPS,
     COUNTERS,
     EVENTS,

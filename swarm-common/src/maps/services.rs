@@ -54,7 +54,7 @@ pub struct BackendKey {
 pub struct BackendValue {
     /// Network of the endpoint.
     pub vni: u32,
-    /// Address of the endpoint in it.
+    /// The IPv4 address of the endpoint in it.
     pub addr: Addr,
     /// Zero.
     pub flags: u32,
@@ -111,10 +111,13 @@ pub struct PublishedValue {
     pub alias_port_be: u16,
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
-    /// [`CLIENT_AFFINITY`], [`HOST_MODE`], [`DSR`], [`STANDALONE`].
+    /// [`CLIENT_AFFINITY`], [`HOST_MODE`], [`DSR`], [`STANDALONE`], [`MASQUERADED`], [`NO_IPV4`],
+    /// [`NO_IPV6`].
     pub flags: u32,
     /// Number of the list in `allowed` whose sources reach the port; 0: every source does.
     pub allow_list: u32,
+    /// The [policy](super::InterfaceValue::policy) of its backends.
+    pub policy: u32,
 }
 
 /// [`PublishedValue::flags`]: only this node publishes the port.
@@ -126,6 +129,15 @@ pub const DSR: u32 = 8;
 /// [`PublishedValue::flags`]: the port leads to a standalone container. That sees its network's
 /// gateway in place of a client on this node.
 pub const STANDALONE: u32 = 16;
+
+/// [`PublishedValue::flags`]: the task sees its network's gateway in place of every client.
+pub const MASQUERADED: u32 = 32;
+
+/// [`PublishedValue::flags`]: the port is not published for IPv4 clients.
+pub const NO_IPV4: u32 = 64;
+
+/// [`PublishedValue::flags`]: the port is not published for IPv6 clients.
+pub const NO_IPV6: u32 = 128;
 
 /// `sites` key: a position in the list of the other nodes on which a published service has tasks.
 #[repr(C)]

@@ -24,7 +24,7 @@ pub struct SocketLbKey {
 pub struct SocketLbValue {
     /// The network.
     pub vni: u32,
-    /// The task's address on it.
+    /// The task's IPv4 address on it.
     pub client: Addr,
 }
 
@@ -59,6 +59,8 @@ pub struct SocketLbState {
     pub is_replied: u8,
     /// Zero.
     pub pad: u16,
+    /// The IPv4 address of the backend, network byte order.
+    pub backend_be: u32,
 }
 
 /// `tcp_sockets` and `udp_sockets` value. The key is the socket's cookie.

@@ -16,9 +16,9 @@ pub struct Traced {
     /// A bit for the number of each program that reports; 0 for all.
     pub programs: u32,
     /// A subnet in which an end must be.
-    pub subnet_be: u32,
-    /// Its mask; 0 for all packets.
-    pub netmask_be: u32,
+    pub subnet: Addr,
+    /// Its mask; [`Addr::NONE`] for all packets.
+    pub netmask: Addr,
 }
 
 /// A record of the `steps` ring buffer: what a program did with a packet.
@@ -91,8 +91,8 @@ impl Traced {
     /// Whether a program reports a packet that arrived as `before` and left as `after`.
     #[inline(always)]
     pub fn selects(&self, program: u32, before: &FlowKey, after: &FlowKey) -> bool {
-        let is_inside = |end: Addr| end.to_be32() & self.netmask_be == self.subnet_be;
-        let has_end_inside = |packet: &FlowKey| is_inside(packet.src) || is_inside(packet.dst);
+        let is_inside = |end: &Addr| end.shares_prefix(&self.subnet, &self.netmask);
+        let has_end_inside = |packet: &FlowKey| is_inside(&packet.src) || is_inside(&packet.dst);
         self.has(program)
             && (self.covers(before) || self.covers(after))
             && (has_end_inside(before) || has_end_inside(after))

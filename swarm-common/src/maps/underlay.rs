@@ -14,7 +14,7 @@ pub struct PeerKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PeerValue {
-    /// [`PEER_GRO`].
+    /// [`PEER_GRO`], [`PEER_POLICY`].
     pub flags: u32,
     /// The interface that encrypts what is sent to the node; 0 if there is none yet.
     pub secure_ifindex: u32,
@@ -23,6 +23,9 @@ pub struct PeerValue {
 /// The node's kernel may apply GRO to what it receives through the tunnel. Replies that the node
 /// forwards to a client must be marked, so that it does not ([`crate::hdr::eth::IPV4_NO_GRO_BE`]).
 pub const PEER_GRO: u32 = 1;
+
+/// The node checks what its tasks send to published ports against the policies of those.
+pub const PEER_POLICY: u32 = 2;
 
 /// `local_addresses` key.
 #[repr(C)]
@@ -59,6 +62,8 @@ pub struct NicValue {
     pub mtu: u32,
     /// [`NIC_UNTRUSTED`], [`NIC_WIREGUARD`].
     pub flags: u32,
+    /// As `addr`, for IPv6.
+    pub addr6: Addr,
 }
 
 /// [`NicValue::flags`]: the interface does not lead to the nodes' network. Behind it are only

@@ -5,11 +5,13 @@
 //! agent that does not know a request replies [`CallFailure::Unsupported`].
 
 mod exec;
+mod policy_traffic;
 mod reports;
 
 use alloc::{string::String, vec::Vec};
 
 pub use exec::{CallInput, ExecRequest, STDIN_CHUNK_BYTES, STDIN_WINDOW, exec_container};
+pub use policy_traffic::PolicyTraffic;
 pub use reports::{
     Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,
 };
@@ -31,6 +33,8 @@ pub enum AgentRequest {
     Traffic,
     /// The dropped packets by reason: [`ReplyItem::Drops`].
     Drops,
+    /// The verdicts of policies: [`ReplyItem::Policy`].
+    Policy,
     /// Compare the eBPF maps with the plan and repair them: one [`ReplyItem::Verification`].
     Verify,
     /// Run a command: [`ReplyItem::NotStarted`], or [`ReplyItem::Started`], its output and
@@ -64,6 +68,7 @@ pub enum ReplyItem {
     Traffic(ServiceTraffic),
     Drops(DropReport),
     Verification(Verification),
+    Policy(PolicyTraffic),
     /// The command runs, with this process identifier on its node.
     Started(u32),
     /// The command cannot be executed. `code` is Docker's exit code for the reason.

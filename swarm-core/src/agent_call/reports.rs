@@ -25,6 +25,9 @@ pub struct Connection {
     pub state: ConnectionState,
     /// Seconds since the client's last packet.
     pub idle: u64,
+    /// What a policy says about it, with the rule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<String>,
 }
 
 /// The state of a conntrack entry.

@@ -3,7 +3,6 @@
 //! ports.
 
 use alloc::vec::Vec;
-use core::net::Ipv4Addr;
 
 use super::{AllocationError, ipam, ports};
 use crate::{
@@ -126,20 +125,19 @@ pub(super) fn attach(
     for config in wanted {
         let kept = before.iter().find(|old| old.network == config.network);
         let network = draft.network(&config.network);
-        let (address, prefix_len) = if let Some(old) = kept {
-            (old.address, old.prefix_len)
+        let place = if let Some(old) = kept {
+            old.clone()
         } else if network.is_some_and(|network| !holder.needs_address(network)) {
-            (Ipv4Addr::UNSPECIFIED, 0)
+            Attachment::default()
         } else {
-            let (network, address, prefix_len) = ipam::free_address(draft, &config.network)?;
+            let (network, place) = ipam::free_address(draft, &config.network)?;
             moved.push(network);
-            (address, prefix_len)
+            place
         };
         attachments.push(Attachment {
             network: config.network.clone(),
-            address,
-            prefix_len,
             aliases: config.aliases.clone(),
+            ..place
         });
     }
     for network in moved {
@@ -161,14 +159,9 @@ pub(crate) fn allocate_node(
     if held.is_some_and(|attachment| attachment.network == *ingress) {
         return Ok(());
     }
-    let (network, address, prefix_len) = ipam::free_address(draft, ingress)?;
+    let (network, place) = ipam::free_address(draft, ingress)?;
     draft.put_network(network);
-    node.attachment = Some(Attachment {
-        network: ingress.clone(),
-        address,
-        prefix_len,
-        aliases: Vec::new(),
-    });
+    node.attachment = Some(place);
     draft.put_node(node);
     Ok(())
 }

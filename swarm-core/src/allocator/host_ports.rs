@@ -21,8 +21,9 @@ impl TakenPorts {
     fn conflicts(&self, port: &BoundPort) -> bool {
         let others = self.0.get(&(port.protocol, port.host_port));
         let own = port.host_address;
-        (others.into_iter().flatten())
-            .any(|other| other.is_none() || own.is_none() || *other == own)
+        // One entry of the map stands for both families.
+        let is_any = |address: Option<IpAddr>| address.is_none_or(|it| it.is_unspecified());
+        (others.into_iter().flatten()).any(|other| is_any(*other) || is_any(own) || *other == own)
     }
 
     /// The free ports that a binding may get, in the order in which they are tried. Without a range
@@ -55,9 +56,9 @@ impl TakenPorts {
 
 /// The binding with the address that it has in effect. `default` is that of its network.
 pub fn with_address(binding: PortBinding, default: Option<Ipv4Addr>) -> PortBinding {
-    let address = binding.host_address.or_else(|| default.map(IpAddr::V4));
+    let default = default.filter(|it| !it.is_unspecified()).map(IpAddr::V4);
     PortBinding {
-        host_address: address.filter(|address| !address.is_unspecified()),
+        host_address: binding.host_address.or(default),
         ..binding
     }
 }
@@ -65,11 +66,7 @@ pub fn with_address(binding: PortBinding, default: Option<Ipv4Addr>) -> PortBind
 /// Refuses a binding that the data path cannot publish.
 pub fn check(binding: &PortBinding) -> Result<(), String> {
     let target = binding.target;
-    if let Some(IpAddr::V6(address)) = binding.host_address {
-        return Err(format!(
-            "HostIp {address} of port {target} is not supported: ports are published on IPv4 addresses only"
-        ));
-    }
+
     if binding.protocol == Protocol::Sctp {
         return Err(format!(
             "port {target}/sctp is not supported: only TCP and UDP ports are published"

@@ -6,7 +6,7 @@ use core::net::Ipv4Addr;
 
 use swarm_common::config::HOST_GATEWAY;
 
-use crate::model::Subnet;
+use crate::model::{Ipv6Allocation, Subnet};
 
 /// A node-local network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct LocalNetwork {
     pub subnet: Subnet,
     /// The address at which its containers reach the host.
     pub gateway: Ipv4Addr,
+    /// Its IPv6 subnet.
+    pub ipv6: Option<Ipv6Allocation>,
 }
 
 impl LocalNetwork {
@@ -25,6 +27,7 @@ impl LocalNetwork {
             prefix_len: 16,
         },
         gateway: Ipv4Addr::from_octets(HOST_GATEWAY),
+        ipv6: None,
     };
 }
 
@@ -64,7 +67,9 @@ impl<Owner: Ord> LocalAllocator<Owner> {
         if let Some(address) = self.address_of(&owner) {
             return Ok(address);
         }
-        let LocalNetwork { subnet, gateway } = self.network;
+        let LocalNetwork {
+            subnet, gateway, ..
+        } = self.network;
         let taken: BTreeSet<Ipv4Addr> = self.leases.values().copied().chain([gateway]).collect();
         let (first, last) = subnet.hosts_in(None);
         let mut addresses = (first..=last).map(|host| subnet.host(host));
@@ -116,6 +121,7 @@ mod tests {
         let mut allocator = LocalAllocator::new(LocalNetwork {
             subnet: "10.9.0.4/30".parse().unwrap(),
             gateway: Ipv4Addr::new(10, 9, 0, 6),
+            ipv6: None,
         });
         assert_eq!(allocator.allocate('a'), Ok(Ipv4Addr::new(10, 9, 0, 5)));
         assert_eq!(

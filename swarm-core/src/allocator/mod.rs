@@ -13,12 +13,14 @@ mod ports;
 mod task;
 mod vni;
 
-use core::net::Ipv4Addr;
+use core::net::IpAddr;
+
+use ipnet::IpNet;
 
 use crate::model::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT};
 pub(crate) use container::allocate_container;
 pub(crate) use endpoint::{allocate_node, allocate_service, is_allocated};
-pub(crate) use ipam::allocate_network;
+pub(crate) use ipam::{allocate_network, is_pending};
 pub use ipam::{clashing_network, pool_is_exhausted};
 pub use local::{Exhausted, LocalAllocator, LocalNetwork};
 pub(crate) use task::allocate_tasks;
@@ -54,21 +56,24 @@ pub enum AllocationError {
         /// The network.
         network: NetworkId,
         /// Its subnet.
-        subnet: Subnet,
+        subnet: IpNet,
     },
     /// A static address is no host address of the subnet.
     #[error("invalid address {address}: it is no host address of the subnet {subnet}")]
     OutsideSubnet {
         /// The address.
-        address: Ipv4Addr,
+        address: IpAddr,
         /// The network's subnet.
-        subnet: Subnet,
+        subnet: IpNet,
     },
+    /// A static IPv6 address is wanted on a network without IPv6.
+    #[error("invalid IPv6 address: the network has no IPv6 subnet")]
+    NoIpv6,
     /// A static address is held or reserved.
     #[error("Address already in use: {address}")]
     AddressTaken {
         /// The address.
-        address: Ipv4Addr,
+        address: IpAddr,
     },
     /// The network was removed.
     #[error("network {network} not found")]

@@ -12,7 +12,7 @@ use crate::{
     id::{NetworkId, Random},
     model::{Annotations, INGRESS_NETWORK, Meta, Network, NetworkSpec},
     network_options,
-    store::{Conflict, Object, ObjectId, Store, Transaction, check_unused},
+    store::{Conflict, Object, ObjectId, Store, Transaction, check_unused, overlap_in_ipv6},
     time::Timestamp,
 };
 
@@ -62,6 +62,16 @@ pub fn create_network(
         spec,
         allocation: None,
     };
+    let is_ingress = |other: &&Network| other.spec.ingress || network.spec.ingress;
+    if let Some(other) = store
+        .networks()
+        .filter(is_ingress)
+        .find(|it| overlap_in_ipv6(&network, it))
+    {
+        let name = &other.spec.annotations.name;
+        let text = format!("the IPv6 subnet overlaps with that of network {name}");
+        return Err(ControlError::new(Code::InvalidArgument, text));
+    }
     let id = network.id.clone();
     Ok((id, Transaction::new(now).create(Object::Network(network))))
 }
@@ -85,7 +95,8 @@ fn check_subnets(store: &Store, spec: &NetworkSpec) -> Result<(), ControlError> 
             return Err(conflict.into());
         }
     }
-    if spec.ipam.is_empty() && !spec.is_configured_by_nodes() && pool_is_exhausted(store) {
+    let needs_subnet = spec.ipam.is_empty() && !spec.no_ipv4 && !spec.is_configured_by_nodes();
+    if needs_subnet && pool_is_exhausted(store) {
         return Err(ControlError::new(
             Code::FailedPrecondition,
             "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network",

@@ -11,12 +11,12 @@ use super::{
 use crate::{
     feature_level,
     id::{Random, ServiceId},
-    labels::{node_wait, traffic},
+    labels::{node_wait, policy, traffic},
     model::{
         FeatureLevel, JobStatus, Meta, Network, Service, ServiceSpec, UpdateState, UpdateStatus,
         Version,
     },
-    store::{Object, ObjectId, Store, Transaction, check_references, subnets},
+    store::{Object, ObjectId, Store, Transaction, check_references, overlap},
     time::Timestamp,
 };
 
@@ -147,6 +147,9 @@ fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError
 fn check_labels(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
     const NEEDED: FeatureLevel = FeatureLevel(2);
     let labels = &spec.annotations.labels;
+    if let Some(label) = feature_level::label_for_all_nodes(labels) {
+        feature_level::check_nodes(store, &format!("label {label}"), feature_level::POLICY)?;
+    }
     let checked = traffic::labels(labels).into_keys();
     let waits = labels.contains_key(node_wait::WAIT);
     match checked.chain(waits.then(|| node_wait::WAIT.into())).next() {
@@ -183,10 +186,12 @@ fn check_networks(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError>
                 "Service cannot be explicitly attached to the ingress network \"{name}\""
             ));
         }
-        let overlaps = |other: &&&Network| {
-            subnets(network).any(|subnet| subnets(other).any(|taken| taken.overlaps(subnet)))
-        };
-        if let Some(other) = seen.iter().find(overlaps) {
+        if network.spec.is_macvlan() && policy::is_set(&spec.annotations.labels) {
+            return refuse(format!(
+                "a policy has no effect on the macvlan network {name}: its packets bypass the data path"
+            ));
+        }
+        if let Some(other) = seen.iter().find(|other| overlap(network, other)) {
             let other = &other.spec.annotations.name;
             return refuse(format!(
                 "networks {other} and {name} have overlapping subnets: a service cannot be attached to both"

@@ -13,13 +13,15 @@ use swarm_common::{
 };
 
 use super::{
+    desired::DesiredMaps,
+    facts::{LocalInterface, Owner},
     maglev::maglev,
-    numbers::{hash_bytes, numbers},
-    plan::{DesiredMaps, LocalInterface, Owner, View},
-    published::published,
+    numbers::numbers,
+    view::View,
 };
 use crate::{
     dispatch::{EndpointInfo, ServiceInfo},
+    hash,
     id::{NetworkId, ServiceId, TaskId},
     labels::traffic::Rules,
     model::{Attachment, Labels},
@@ -40,10 +42,10 @@ impl Balanced<'_> {
     fn hash(&self) -> u64 {
         match self {
             Self::Service(service, network) => {
-                hash_bytes(&[service.as_str().as_bytes(), network.as_str().as_bytes()])
+                hash::of_bytes(&[service.as_str().as_bytes(), network.as_str().as_bytes()])
             }
-            Self::Task(task) => hash_bytes(&[task.as_str().as_bytes()]),
-            Self::Container(id) => hash_bytes(&[id.as_bytes()]),
+            Self::Task(task) => hash::of_bytes(&[task.as_str().as_bytes()]),
+            Self::Container(id) => hash::of_bytes(&[id.as_bytes()]),
         }
     }
 }
@@ -57,8 +59,8 @@ type Backends = BTreeMap<Backend, u32>;
 /// Number and backend count of everything with a table.
 pub(super) type Tables<'a> = BTreeMap<Balanced<'a>, (u32, u32)>;
 
-/// VIPs, published ports, their tables and backends.
-pub(super) fn balancing(view: &View<'_>, maps: &mut DesiredMaps) {
+/// VIPs, and the tables and backends for them and for published ports.
+pub(super) fn balancing<'a>(view: &View<'a>, maps: &mut DesiredMaps) -> Tables<'a> {
     retire(view, maps);
     let groups = groups(view);
     let tables = tables(&groups, maps);
@@ -71,7 +73,7 @@ pub(super) fn balancing(view: &View<'_>, maps: &mut DesiredMaps) {
             vips(view, service, &former.virtual_ips, &tables, maps);
         }
     }
-    published(view, &tables, maps);
+    tables
 }
 
 pub(super) fn by_client(labels: &Labels) -> u32 {
@@ -189,7 +191,7 @@ fn tables<'a>(groups: &BTreeMap<Balanced<'a>, Backends>, maps: &mut DesiredMaps)
         |(vni, address)| {
             (
                 (*vni, *address),
-                hash_bytes(&[&vni.to_be_bytes(), &address.octets()]),
+                hash::of_bytes(&[&vni.to_be_bytes(), &address.octets()]),
             )
         },
     ));
@@ -252,17 +254,21 @@ fn vips(
     let flags = by_client(&service.labels) | if is_per_packet { PER_PACKET } else { 0 };
     for vip in virtual_ips {
         let entry = tables.get(&Balanced::Service(&service.id, &vip.network));
-        if let (Some(vni), Some((number, backend_count))) = (view.vnis.get(&vip.network), entry) {
+        let (Some(network), Some(&(service, backend_count))) =
+            (view.allocations.get(&vip.network), entry)
+        else {
+            continue;
+        };
+        let ipv6 = network.ipv6_of(vip.address).map(Addr::from);
+        for addr in ipv6.into_iter().chain([vip.address.into()]) {
             let key = ServiceKey {
-                vni: *vni,
-                addr: Addr::from(vip.address),
-                port_be: 0,
-                proto: 0,
-                pad: 0,
+                vni: network.vni,
+                addr,
+                ..ServiceKey::default()
             };
             maps.services.entry(key).or_insert(ServiceValue {
-                service: *number,
-                backend_count: *backend_count,
+                service,
+                backend_count,
                 flags,
             });
         }

@@ -2,20 +2,19 @@
 //! interface through which the host itself meets its containers.
 
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
-use core::net::Ipv4Addr;
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use swarm_common::{
     hdr::{ENCAP_LEN, WIREGUARD_LEN},
     mac,
 };
 
-use super::plan::{LocalInterface, Owner};
+use super::facts::{LocalInterface, Owner, StandaloneSettings};
 use crate::{
     dispatch::{self, Assignment, AssignmentKey, Assignments},
     id::NetworkId,
     macvlan,
-    model::Subnet,
-    standalone::networking::BoundPort,
+    model::{Ipv6Cidr, Ipv6Link, MIN_IPV6_MTU, Subnet, addresses, is_placeholder},
 };
 
 /// A container's MTU as Docker has it: 1500 on the underlay less 50 of VXLAN (RFC 7348 section 5).
@@ -25,19 +24,30 @@ const _: () = assert!(VXLAN_OVERHEAD as usize == ENCAP_LEN);
 
 /// The host's interface while there is no ingress network. No host gives itself one of these
 /// link-local addresses (RFC 3927 section 2.1).
-const LINK_LOCAL: LocalInterface = LocalInterface {
-    owner: Owner::Host,
-    network: None,
-    address: Ipv4Addr::new(169, 254, 255, 2),
-    subnet: Subnet {
+const LINK_LOCAL: LocalInterface = LocalInterface::of_host(
+    Owner::Host,
+    Ipv4Addr::new(169, 254, 255, 2),
+    Subnet {
         address: Ipv4Addr::new(169, 254, 255, 0),
         prefix_len: 30,
     },
-    gateway: Ipv4Addr::new(169, 254, 255, 1),
-    ifindex: 0,
-    netns: 0,
-    standalone: None,
-};
+    Ipv4Addr::new(169, 254, 255, 1),
+);
+
+/// The IPv6 address of one of the host's veths that is on no network. It does not leave the host.
+pub(super) const fn host_link(number: u16) -> Ipv6Link {
+    const fn host(number: u16, host: u16) -> Ipv6Addr {
+        Ipv6Addr::new(0xfd73, 0x7761, 0x726d, number, 0, 0, 0, host)
+    }
+    Ipv6Link {
+        address: host(number, 2),
+        subnet: Ipv6Cidr {
+            address: host(number, 0),
+            prefix_len: 126,
+        },
+        gateway: host(number, 1),
+    }
+}
 
 /// The network of one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +60,8 @@ pub struct EndpointSpec {
     pub interfaces: Vec<InterfaceSpec>,
     /// The `net.*` parameters of that namespace.
     pub sysctls: BTreeMap<String, String>,
+    /// Whether the container has the capability `NET_ADMIN`.
+    pub has_net_admin: bool,
 }
 
 /// Which network namespace a container uses.
@@ -76,6 +88,8 @@ pub struct InterfaceSpec {
     pub gateway: Option<Ipv4Addr>,
     /// Whether the default route leads through it.
     pub has_default_route: bool,
+    /// Whether its network leads to the outside.
+    pub has_egress: bool,
     /// Whether its packets are encrypted between nodes.
     pub is_encrypted: bool,
     /// The MTU that the network's options ask for.
@@ -84,23 +98,8 @@ pub struct InterfaceSpec {
     pub standalone: Option<StandaloneSettings>,
     /// `None` for a veth, whose packets pass the data path.
     pub macvlan: Option<macvlan::Parent>,
-}
-
-/// What only the interface of a standalone container has.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StandaloneSettings {
-    /// The number of its network, if that is a local one.
-    pub vni: u32,
-    /// Whether its network has no route to the outside.
-    pub is_internal: bool,
-    /// Whether the other containers of its network may send it only replies.
-    pub is_isolated: bool,
-    /// `None` for the MAC address that follows from its IP address.
-    pub mac: Option<[u8; 6]>,
-    /// Its further addresses, in 169.254.0.0/16.
-    pub link_local: Vec<Ipv4Addr>,
-    /// The ports of the host that lead to it.
-    pub ports: Vec<BoundPort>,
+    /// `None` without IPv6.
+    pub ipv6: Option<Ipv6Link>,
 }
 
 impl EndpointSpec {
@@ -108,6 +107,48 @@ impl EndpointSpec {
     pub fn has_egress(&self) -> bool {
         let mut interfaces = self.interfaces.iter();
         interfaces.any(|interface| interface.default_gateway().is_some())
+    }
+
+    /// The gateways of the default routes through one interface. The interface with [the default
+    /// route](InterfaceSpec::has_default_route) may lack an IP family. That one then takes the
+    /// first interface that has it and leads outside.
+    pub fn default_gateways(&self, index: usize) -> Vec<IpAddr> {
+        let families: [fn(&InterfaceSpec) -> Option<IpAddr>; 2] = [
+            |it| it.gateway.filter(|it| !is_placeholder(*it)).map(IpAddr::V4),
+            |it| Some(it.ipv6?.gateway.into()),
+        ];
+        let of_family = families.into_iter().filter_map(|gateway| {
+            let all = self.interfaces.iter().enumerate();
+            let usable = all.filter(|(_, it)| it.has_egress && gateway(it).is_some());
+            let (best, interface) = usable.min_by_key(|(_, it)| !it.has_default_route)?;
+            gateway(interface).filter(|_| best == index)
+        });
+        of_family.collect()
+    }
+
+    /// Takes IPv6 from the interfaces that cannot have it, on a host whose containers have `mtu`.
+    /// Fails, with the reason, if one would be left without an address.
+    pub fn limit_ipv6(&mut self, has_kernel_support: bool, mtu: u32) -> Result<(), &'static str> {
+        for interface in &mut self.interfaces {
+            let is_off = |name: &str| {
+                let key = format!("net.ipv6.conf.{name}.disable_ipv6");
+                self.sysctls.get(&key).is_some_and(|value| value != "0")
+            };
+            let reason = if !has_kernel_support {
+                "the kernel of this node has none"
+            } else if interface.mtu(mtu) < MIN_IPV6_MTU {
+                "its MTU on this node is below 1280"
+            } else if is_off("all") || is_off(&interface.name) {
+                "a sysctl of the container disables it"
+            } else {
+                continue;
+            };
+            if is_placeholder(interface.address) {
+                return Err(reason);
+            }
+            interface.ipv6 = None;
+        }
+        Ok(())
     }
 }
 
@@ -121,10 +162,12 @@ impl InterfaceSpec {
             subnet,
             gateway: Some(gateway),
             has_default_route: true,
+            has_egress: true,
             is_encrypted: false,
             max_mtu: None,
             standalone: None,
             macvlan: None,
+            ipv6: None,
         }
     }
 
@@ -136,6 +179,39 @@ impl InterfaceSpec {
     /// The gateway of the default route, if that leads through this interface.
     pub fn default_gateway(&self) -> Option<Ipv4Addr> {
         self.gateway.filter(|_| self.has_default_route)
+    }
+
+    /// The addresses that it has.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + Clone + use<> {
+        addresses(self.address, self.ipv6.map(|it| it.address))
+    }
+
+    /// Those and its link-local ones, with their prefix lengths.
+    pub fn configured_addresses(&self) -> Vec<(IpAddr, u8)> {
+        const LINK_LOCAL_BITS: u8 = 16;
+        let ipv4 =
+            (!is_placeholder(self.address)).then_some((self.address, self.subnet.prefix_len));
+        let further = self.standalone.iter().flat_map(|own| &own.link_local);
+        let ipv4 = ipv4
+            .into_iter()
+            .chain(further.map(|it| (*it, LINK_LOCAL_BITS)));
+        let ipv6 = self
+            .ipv6
+            .map(|it| [(it.address, it.subnet.prefix_len), link_local(self.address)]);
+        let ipv6 = ipv6
+            .into_iter()
+            .flatten()
+            .map(|(it, bits)| (it.into(), bits));
+        ipv4.map(|(it, bits)| (it.into(), bits))
+            .chain(ipv6)
+            .collect()
+    }
+
+    /// Whether one address could be on its network and on that of another interface.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let ipv6 = self.ipv6.zip(other.ipv6);
+        (!is_placeholder(self.address) && self.subnet.overlaps(other.subnet))
+            || ipv6.is_some_and(|(own, other)| own.subnet.overlaps(other.subnet))
     }
 
     /// Its MAC address.
@@ -157,17 +233,35 @@ impl InterfaceSpec {
     }
 }
 
+/// The link-local IPv6 address of the interface with this IPv4 address, and its prefix length.
+pub fn link_local(address: Ipv4Addr) -> (Ipv6Addr, u8) {
+    (mac::link_local(address.octets()).octets().into(), 64)
+}
+
 /// The MTU of containers on this underlay: what fits when encapsulated. Never more than Docker's,
 /// because the path between two hosts with jumbo frames need not carry them.
-pub fn container_mtu(underlay_mtu: u32) -> u32 {
-    MAX_MTU.min(underlay_mtu.saturating_sub(VXLAN_OVERHEAD))
+pub fn container_mtu(underlay_mtu: u32, is_ipv6: bool) -> u32 {
+    const LONGER_HEADER: u32 = 20;
+    let fits = MAX_MTU.min(underlay_mtu.saturating_sub(VXLAN_OVERHEAD));
+    fits.saturating_sub(if is_ipv6 { LONGER_HEADER } else { 0 })
 }
 
 /// The interface that the host needs, without its index. Without an ingress network it needs one
-/// only to meet its own tasks, or containers that are connected.
-pub fn host_interface(assignments: &Assignments, has_containers: bool) -> Option<LocalInterface> {
+/// only to meet its own tasks, or containers that are connected. `has_local_ipv6`: a local network
+/// has IPv6.
+pub fn host_interface(
+    assignments: &Assignments,
+    has_containers: bool,
+    has_local_ipv6: bool,
+) -> Option<LocalInterface> {
     let is_needed = has_containers || dispatch::tasks(assignments).next().is_some();
-    on_ingress_network(assignments).or_else(|| is_needed.then_some(LINK_LOCAL))
+    let has_ipv6 =
+        |it: &Assignment| matches!(it, Assignment::Network(it) if it.spec.ipv6.is_some());
+    let link_local = || LocalInterface {
+        ipv6: (has_local_ipv6 || assignments.values().any(has_ipv6)).then_some(host_link(0)),
+        ..LINK_LOCAL
+    };
+    on_ingress_network(assignments).or_else(|| is_needed.then(link_local))
 }
 
 /// `None` without the network: a node keeps its address when that is removed.
@@ -187,6 +281,7 @@ fn on_ingress_network(assignments: &Assignments) -> Option<LocalInterface> {
         address: attachment.address,
         subnet: allocation.subnet,
         gateway: allocation.gateway,
+        ipv6: attachment.ipv6_link(network),
         ..LINK_LOCAL
     })
 }
@@ -205,7 +300,7 @@ mod tests {
             (1280, 1230),
             (40, 0),
         ] {
-            assert_eq!(container_mtu(underlay), expected, "{underlay}");
+            assert_eq!(container_mtu(underlay, false), expected, "{underlay}");
         }
     }
 
@@ -213,8 +308,8 @@ mod tests {
     fn without_an_ingress_network_the_host_has_an_interface_only_beside_containers() {
         let task = Assignment::Task(Task::default());
         let (none, one) = (Assignments::new(), [(dispatch::key_of(&task), task)].into());
-        assert_eq!(host_interface(&none, false), None);
-        assert_eq!(host_interface(&none, true), Some(LINK_LOCAL));
-        assert_eq!(host_interface(&one, false), Some(LINK_LOCAL));
+        assert_eq!(host_interface(&none, false, false), None);
+        assert_eq!(host_interface(&none, true, false), Some(LINK_LOCAL));
+        assert_eq!(host_interface(&one, false, false), Some(LINK_LOCAL));
     }
 }

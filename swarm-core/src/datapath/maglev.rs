@@ -4,6 +4,8 @@
 
 use alloc::{vec, vec::Vec};
 
+use crate::hash::mix;
+
 /// The table of `size` slots (a prime) for these backends: for each slot the backend's position in
 /// `backends`. Empty if there is no backend. Each has a stable number and a weight, in proportion
 /// to which it gets slots. The same set in the same order gives the same table anywhere.
@@ -79,13 +81,6 @@ impl Permutation {
 /// A value below a table's size.
 fn to_index(value: u64) -> usize {
     usize::try_from(value).unwrap_or(0)
-}
-
-/// Finalizer of SplitMix64 (Steele et al., OOPSLA 2014): every input bit changes every output bit.
-pub(super) fn mix(value: u64) -> u64 {
-    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ (value >> 31)
 }
 
 #[cfg(test)]

@@ -1,26 +1,36 @@
 //! Computes the desired content of a node's kernel maps, and the names that its tasks can resolve,
 //! from the node's assignments and its interfaces.
 
+mod announced;
 mod balancing;
+mod desired;
 mod diff;
 mod endpoint;
+mod endpoint_plan;
+mod facts;
+mod ipv6;
 mod maglev;
 mod maintenance;
 mod names;
 mod numbers;
 mod plan;
+mod policy;
 mod published;
 mod socket_lb;
 pub mod standalone;
 mod standalone_plan;
+mod view;
 
+pub use desired::DesiredMaps;
 pub use diff::{MapDelta, diff};
 pub use endpoint::{
-    EndpointSpec, InterfaceSpec, NetworkMode, StandaloneSettings, container_mtu, host_interface,
+    EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface, link_local,
 };
+pub use facts::{HostNetwork, LocalFacts, LocalInterface, Nic, Owner, StandaloneSettings};
 pub use maglev::maglev;
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NetworkNames, TaskNames, names, standalone_names};
 pub use numbers::numbers;
-pub use plan::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, plan};
+pub use plan::plan;
+pub use policy::Policies;
 pub use socket_lb::{SocketPhase, delays_drain, has_lost_backend};

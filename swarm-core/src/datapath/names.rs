@@ -10,16 +10,16 @@ use alloc::{
     string::String,
     vec::Vec,
 };
-use core::net::Ipv4Addr;
+use core::net::{IpAddr, Ipv4Addr};
 
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, ServiceInfo},
     id::{NetworkId, ServiceId},
-    model::{Network, Task},
+    model::{self, Network, Task},
 };
 
 /// Addresses by name in lower case.
-type Records = BTreeMap<String, BTreeSet<Ipv4Addr>>;
+type Records<A = IpAddr> = BTreeMap<String, BTreeSet<A>>;
 
 /// The names that one task resolves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -35,10 +35,10 @@ pub struct TaskNames {
 pub struct NetworkNames {
     /// The network's name; `name.network` resolves like `name`.
     pub network: String,
-    /// The A records.
+    /// The A and AAAA records.
     pub names: Records,
     /// The PTR records.
-    pub reverse: BTreeMap<Ipv4Addr, String>,
+    pub reverse: BTreeMap<IpAddr, String>,
 }
 
 /// The names that `task` resolves. Unless it has a health check, it finds itself among the tasks
@@ -106,27 +106,39 @@ impl Client<'_> {
             let is_own = !stack.is_empty() && service.is_some_and(|found| found.stack == stack);
             let service = service.filter(|service| !service.removed);
             let records = if is_own { &mut own } else { &mut others.names };
+            let fixed = tasks.iter().filter_map(|it| Some((it.address, it.ipv6?)));
+            let fixed: BTreeMap<_, _> = fixed.collect();
+            let both = |address: Ipv4Addr| {
+                let ipv6 = fixed.get(&address).copied();
+                model::addresses(
+                    address,
+                    ipv6.or_else(|| network.allocation?.ipv6_of(address)),
+                )
+            };
             for (name, addresses) in self.records(service, &network.id, &tasks) {
-                records.entry(name).or_default().extend(addresses);
+                records
+                    .entry(name)
+                    .or_default()
+                    .extend(addresses.into_iter().flat_map(both));
             }
             let named = tasks.iter().map(|task| (task.address, task.names.first()));
             let vip = service.and_then(|found| Some((vip(found, &network.id)?, Some(&found.name))));
             for (address, name) in named.chain(vip) {
                 others
                     .reverse
-                    .extend(name.map(|name| (address, suffix(name))));
+                    .extend(both(address).filter_map(|it| Some((it, suffix(name?)))));
             }
         }
         (own, others)
     }
 
-    /// The records of one service and of its tasks on a network.
+    /// The records of one service and of its tasks on a network, each by its IPv4 address.
     fn records(
         self,
         service: Option<&ServiceInfo>,
         network: &NetworkId,
         tasks: &[&EndpointInfo],
-    ) -> Records {
+    ) -> Records<Ipv4Addr> {
         let mut records = Records::new();
         let visible = self.visible(tasks);
         if let Some(service) = service {

@@ -6,10 +6,22 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
+use core::ops::RangeInclusive;
+
+use swarm_common::allow_list::ROUTED_SUBNETS;
 
 /// A number above zero for each name. A name keeps its number while others come and go, unless two
 /// hashes are equal.
 pub fn numbers<N: Ord + Clone>(names: impl IntoIterator<Item = (N, u64)>) -> BTreeMap<N, u32> {
+    numbers_in(1..=u32::MAX, names)
+}
+
+/// The same with numbers of a range, which has to be much larger than the set of names.
+pub(super) fn numbers_in<N: Ord + Clone>(
+    range: RangeInclusive<u32>,
+    names: impl IntoIterator<Item = (N, u64)>,
+) -> BTreeMap<N, u32> {
+    let (first, last) = range.into_inner();
     let mut sorted: Vec<(N, u64)> = names.into_iter().collect();
     sorted.sort();
     let mut taken = BTreeSet::new();
@@ -18,26 +30,18 @@ pub fn numbers<N: Ord + Clone>(names: impl IntoIterator<Item = (N, u64)>) -> BTr
         if numbered.contains_key(&name) {
             continue;
         }
-        let mut number = u32::try_from(super::maglev::mix(hash) >> 32)
-            .unwrap_or(1)
-            .max(1);
+        let bits = u32::try_from(crate::hash::mix(hash) >> 32).unwrap_or_default();
+        let mut number = first + bits.saturating_sub(first) % (last - first + 1);
         while !taken.insert(number) {
-            number = number.checked_add(1).unwrap_or(1);
+            number = if number == last { first } else { number + 1 };
         }
         numbered.insert(name, number);
     }
     numbered
 }
 
-/// FNV-1a (RFC 9923 section 2) over a name's bytes.
-pub(super) fn hash_bytes(parts: &[&[u8]]) -> u64 {
-    parts
-        .iter()
-        .flat_map(|part| part.iter())
-        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-            (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-        })
-}
+/// The numbers of lists in the tries `allowed` and `policy_ranges`.
+pub(super) const LISTS: RangeInclusive<u32> = 1..=ROUTED_SUBNETS - 1;
 
 #[cfg(test)]
 mod tests {

@@ -8,27 +8,32 @@ use alloc::{
 };
 use core::net::Ipv4Addr;
 
+use ipnet::IpNet;
 use swarm_common::{
     Addr,
     allow_list::{AllowedKey, AllowedValue},
     maps::{
-        BackendNodeKey, BackendNodeValue, DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE,
-        INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, PublishedKey, PublishedValue,
+        BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, DSR, ENDPOINT_RESTRICTED,
+        EndpointKey, HOST_MODE, INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, MASQUERADED,
+        NO_IPV6, PublishedValue,
     },
 };
 
 use super::{
     balancing::{Balanced, Tables, by_client},
-    numbers::{hash_bytes, numbers},
-    plan::{DesiredMaps, Owner, View},
+    desired::{DesiredMaps, flag, port_key},
+    facts::Owner,
+    numbers::{LISTS, numbers_in},
+    policy::Scope,
     standalone_plan,
+    view::View,
 };
 use crate::{
     dispatch::ServiceInfo,
-    feature_level,
+    feature_level, hash,
     id::{NodeId, ServiceId},
     labels::traffic::{Rules, intersection},
-    model::{Labels, PortConfig, Protocol, PublishMode, Subnet, Task},
+    model::{Labels, PortConfig, PublishMode, Task},
 };
 
 /// Plans the published ports and their allow-lists.
@@ -64,7 +69,7 @@ struct Planner<'a, 'v> {
     tables: &'a Tables<'v>,
     maps: &'a mut DesiredMaps,
     /// The distinct allow-lists, each with a provisional number from 1.
-    lists: BTreeMap<Vec<Subnet>, u32>,
+    lists: BTreeMap<Vec<IpNet>, u32>,
 }
 
 impl Planner<'_, '_> {
@@ -89,17 +94,23 @@ impl Planner<'_, '_> {
         };
         let rules = Rules::read(labels).ok();
         let is_direct = rules.as_ref().is_some_and(|rules| rules.direct);
-        let shared = PublishedValue {
-            service: number,
-            backend_count: if is_former { 0 } else { backends },
-            flags: by_client(labels) | if is_direct { DSR } else { 0 },
-            ..PublishedValue::default()
-        };
-        let is_restricted = self.publish(ports, rules.as_ref(), shared, is_former);
         let tasks = view.endpoints.iter().filter(|endpoint| {
             endpoint.service.as_ref() == Some(&service.id)
                 && Some(&endpoint.network) == view.ingress
         });
+        let mut nodes = tasks.clone().filter_map(|task| view.peers.get(&task.node));
+        let has_older_node = nodes.any(|node| node.feature_level < feature_level::IPV6);
+        let shared = PublishedValue {
+            service: number,
+            backend_count: if is_former { 0 } else { backends },
+            flags: by_client(labels) | flag(is_direct, DSR) | flag(has_older_node, NO_IPV6),
+            policy: view
+                .policies
+                .number(Scope::Incoming(Some(&service.id), view.ingress)),
+            ..PublishedValue::default()
+        };
+        let is_restricted = self.publish(ports, rules.as_ref(), shared, is_former);
+
         if is_restricted {
             for task in tasks.clone() {
                 restrict(INGRESS_VNI, task.address, self.maps);
@@ -130,6 +141,7 @@ impl Planner<'_, '_> {
             service: number,
             backend_count,
             flags: HOST_MODE,
+            policy: self.backend_policy(number),
             ..PublishedValue::default()
         };
         // A manager of an earlier release leaves ports without a number.
@@ -151,6 +163,18 @@ impl Planner<'_, '_> {
         }
     }
 
+    /// The policy of the only backend in a table, which is on this node.
+    fn backend_policy(&self, table: u32) -> u32 {
+        let maps = &*self.maps;
+        let backend = maps.maglev.get(&table).and_then(|slots| slots.first());
+        let policy = backend.and_then(|&backend| {
+            let BackendValue { vni, addr, .. } = *maps.backends.get(&BackendKey { backend })?;
+            let ifindex = maps.endpoints.get(&EndpointKey { vni, addr })?.ifindex;
+            Some(maps.interfaces.get(&InterfaceKey::v4(ifindex))?.policy)
+        });
+        policy.unwrap_or_default()
+    }
+
     /// Publishes ports that lead to the same backends; former ones only where they are free.
     /// Returns whether one of them is restricted.
     fn publish<'p>(
@@ -165,12 +189,13 @@ impl Planner<'_, '_> {
         let common = self.list(rules.map_or(Some(&[]), Rules::common_sources));
         let mut is_restricted = false;
         for (key, port) in
-            ports.filter_map(|port| Some((key(port.protocol, port.published_port)?, port)))
+            ports.filter_map(|port| Some((port_key(port.protocol, port.published_port)?, port)))
         {
             let own = rules.and_then(|rules| rules.own_sources(port));
             let value = PublishedValue {
                 target_port_be: port.target_port.to_be(),
                 allow_list: own.map_or(common, |own| self.list(Some(own))),
+                flags: shared.flags | flag(rules.is_some_and(|it| it.masquerades), MASQUERADED),
                 ..shared
             };
             is_restricted |= value.allow_list != 0;
@@ -183,7 +208,7 @@ impl Planner<'_, '_> {
 
     /// The provisional number of the list of sources that both the service and this node allow; 0
     /// if they allow all.
-    fn list(&mut self, of_service: Option<&[Subnet]>) -> u32 {
+    fn list(&mut self, of_service: Option<&[IpNet]>) -> u32 {
         let sources = match (of_service, self.view.facts.allowed_sources.as_deref()) {
             (None, None) => return 0,
             (Some(some), None) | (None, Some(some)) => some.to_vec(),
@@ -196,9 +221,9 @@ impl Planner<'_, '_> {
     /// Writes the lists that ports refer to. A list's number is a hash of its content, so a port
     /// changes from one complete list to another by a single update.
     fn allow_lists(self) {
-        let numbered = numbers(self.lists.keys().map(|list| (list, hash_of(list))));
+        let numbered = numbers_in(LISTS, self.lists.keys().map(|list| (list, hash_of(list))));
         let lists = self.lists.iter();
-        let lists: BTreeMap<u32, (u32, &Vec<Subnet>)> = lists
+        let lists: BTreeMap<u32, (u32, &Vec<IpNet>)> = lists
             .filter_map(|(list, provisional)| Some((*provisional, (*numbered.get(list)?, list))))
             .collect();
         let mut used = BTreeMap::new();
@@ -211,22 +236,21 @@ impl Planner<'_, '_> {
         }
         for (number, list) in used {
             for subnet in list {
-                let key = AllowedKey::subnet(number, subnet.address.octets(), subnet.prefix_len);
+                let key = AllowedKey::subnet(number, subnet.network().into(), subnet.prefix_len());
                 self.maps.allowed.insert(key, AllowedValue::default());
             }
         }
     }
 }
 
-fn hash_of(list: &[Subnet]) -> u64 {
-    let bytes = |subnet: &Subnet| {
-        subnet
-            .address
+fn hash_of(list: &[IpNet]) -> u64 {
+    let bytes = |it: &IpNet| {
+        Addr::from(it.network())
             .octets()
             .into_iter()
-            .chain([subnet.prefix_len])
+            .chain([it.prefix_len()])
     };
-    hash_bytes(&[&list.iter().flat_map(bytes).collect::<Vec<u8>>()])
+    hash::of_bytes(&[&list.iter().flat_map(bytes).collect::<Vec<u8>>()])
 }
 
 /// Number and backend count of a service's table on the ingress network.
@@ -244,9 +268,7 @@ fn mesh_table<'t>(
 fn mark_interfaces(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps) {
     let number = |table: Option<(u32, u32)>| table.map_or(0, |(number, _)| number);
     for interface in &view.facts.interfaces {
-        let key = InterfaceKey {
-            ifindex: interface.ifindex,
-        };
+        let key = InterfaceKey::v4(interface.ifindex);
         if let Owner::Task(id) = &interface.owner
             && let (Some(task), Some(value)) = (view.tasks.get(id), maps.interfaces.get_mut(&key))
         {
@@ -293,18 +315,4 @@ fn restrict(vni: u32, address: Ipv4Addr, maps: &mut DesiredMaps) {
     {
         endpoint.flags |= ENDPOINT_RESTRICTED;
     }
-}
-
-/// `None` for protocols whose ports the data path cannot publish.
-pub(super) fn key(protocol: Protocol, port: u16) -> Option<PublishedKey> {
-    let proto = match protocol {
-        Protocol::Tcp => swarm_common::hdr::ipproto::TCP,
-        Protocol::Udp => swarm_common::hdr::ipproto::UDP,
-        Protocol::Sctp => return None,
-    };
-    Some(PublishedKey {
-        port_be: port.to_be(),
-        proto,
-        pad: 0,
-    })
 }

@@ -12,7 +12,7 @@ use swarm_common::{
     },
 };
 
-use super::plan::{DesiredMaps, View};
+use super::{desired::DesiredMaps, view::View};
 
 /// Plans an entry for each overlay network of each task of this node. On the ingress network every
 /// packet has to be checked.

@@ -2,16 +2,17 @@
 //! networks, and their published ports.
 
 use alloc::vec::Vec;
-use core::net::{IpAddr, Ipv4Addr};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use ipnet::IpNet;
 use swarm_common::{
     Addr,
     allow_list::{AllowedKey, AllowedValue, ROUTED_SUBNETS},
     config::{PORTS_CLIENT, PORTS_GATEWAY},
     maps::{
-        ENDPOINT_RESTRICTED, EndpointKey, GATEWAY_VNI, HOST_MODE, HOST_ROUTED, InterfaceKey,
-        LocalAddressKey, LocalAddressValue, PublishedKey, PublishedValue, STANDALONE, ServiceKey,
-        SourceKey, SourceValue,
+        ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, GATEWAY_VNI, HOST_MODE, HOST_ROUTED,
+        InterfaceKey, LocalAddressKey, LocalAddressValue, NO_IPV4, NO_IPV6, PublishedKey,
+        PublishedValue, STANDALONE, ServiceKey, SourceKey, SourceValue,
     },
 };
 
@@ -19,12 +20,14 @@ use crate::{
     allocator::LocalNetwork,
     datapath::{
         balancing::{Balanced, Tables},
-        endpoint::StandaloneSettings,
-        maglev::mix,
-        plan::{DesiredMaps, LocalInterface, Owner, View, local_endpoint},
-        published::key,
+        desired::{DesiredMaps, port_key},
+        endpoint::host_link,
+        endpoint_plan::local_endpoint,
+        facts::{LocalInterface, Owner, StandaloneSettings},
+        view::View,
     },
-    model::Subnet,
+    hash::mix,
+    model::{Ipv6Link, Subnet},
 };
 
 /// The subnet of [`PORTS_CLIENT`] and [`PORTS_GATEWAY`].
@@ -36,21 +39,41 @@ const PORTS_SUBNET: Subnet = Subnet {
 /// The addresses of the host's veth to its local networks, without its index: first its link-local
 /// one, then the gateway of each network. A network is left out if the subnet of another interface
 /// (`foreign`) overlaps it, because the host needs its route for that one.
-pub fn gateway_interfaces(networks: &[LocalNetwork], foreign: &[Subnet]) -> Vec<LocalInterface> {
-    let interface = |address, subnet, gateway| LocalInterface {
-        owner: Owner::Gateway,
-        network: None,
-        address,
-        subnet,
-        gateway,
-        ifindex: 0,
-        netns: 0,
-        standalone: None,
+pub fn gateway_interfaces(networks: &[LocalNetwork], foreign: &[IpNet]) -> Vec<LocalInterface> {
+    let gateway = |network: &LocalNetwork| LocalInterface {
+        ipv6: network.ipv6.map(|it| Ipv6Link {
+            address: it.gateway,
+            subnet: it.subnet,
+            gateway: it.gateway,
+        }),
+        ..LocalInterface::of_host(
+            Owner::Gateway,
+            network.gateway,
+            network.subnet,
+            network.gateway,
+        )
     };
-    let routed = (networks.iter())
-        .filter(|network| !foreign.iter().any(|other| other.overlaps(network.subnet)))
-        .map(|network| interface(network.gateway, network.subnet, network.gateway));
-    let link_local = interface(PORTS_CLIENT.into(), PORTS_SUBNET, PORTS_GATEWAY.into());
+    let is_foreign = |own: IpNet| {
+        foreign
+            .iter()
+            .any(|it| it.contains(&own) || own.contains(it))
+    };
+    let routed = networks
+        .iter()
+        .map(gateway)
+        .filter(|it| !it.subnets().any(is_foreign));
+    let link_local = LocalInterface {
+        ipv6: networks
+            .iter()
+            .any(|it| it.ipv6.is_some())
+            .then_some(host_link(1)),
+        ..LocalInterface::of_host(
+            Owner::Gateway,
+            PORTS_CLIENT.into(),
+            PORTS_SUBNET,
+            PORTS_GATEWAY.into(),
+        )
+    };
     core::iter::once(link_local).chain(routed).collect()
 }
 
@@ -59,20 +82,24 @@ pub(super) fn plan_interfaces(view: &View<'_>, maps: &mut DesiredMaps) {
     let all = view.facts.interfaces.iter();
     let mut routed = Vec::new();
     for own in all.clone().filter(|own| own.owner == Owner::Gateway) {
-        let (subnet, ifindex) = (own.subnet, own.ifindex);
-        let key = AllowedKey::subnet(ROUTED_SUBNETS, subnet.address.octets(), subnet.prefix_len);
-        maps.allowed.insert(key, AllowedValue::default());
-        if own.address == own.gateway {
-            let addr = Addr::from(own.address);
-            (maps.local_addresses).insert(LocalAddressKey { addr }, LocalAddressValue { ifindex });
-            routed.push(subnet);
-        } else {
-            local_endpoint(own, GATEWAY_VNI, false, maps);
+        for subnet in own.subnets() {
+            let key =
+                AllowedKey::subnet(ROUTED_SUBNETS, subnet.network().into(), subnet.prefix_len());
+            maps.allowed.insert(key, AllowedValue::default());
         }
+        if own.address != own.gateway {
+            local_endpoint(view, own, GATEWAY_VNI, maps);
+            continue;
+        }
+        let ifindex = own.ifindex;
+        for addr in own.addresses().map(Addr::from) {
+            (maps.local_addresses).insert(LocalAddressKey { addr }, LocalAddressValue { ifindex });
+        }
+        routed.extend(own.subnets());
     }
     for interface in all {
         if let (None, Some(settings)) = (&interface.network, &interface.standalone) {
-            let is_routed = routed.contains(&interface.subnet);
+            let is_routed = interface.subnets().all(|it| routed.contains(&it));
             container(interface, settings, is_routed, maps);
         }
     }
@@ -89,16 +116,24 @@ fn container(
     let Some(mut endpoint) = maps.endpoints.get(&EndpointKey { vni, addr }).copied() else {
         return;
     };
-    if is_routed && let Some(sender) = maps.interfaces.get_mut(&InterfaceKey { ifindex }) {
+    if is_routed && let Some(sender) = maps.interfaces.get_mut(&InterfaceKey::v4(ifindex)) {
         sender.flags |= HOST_ROUTED;
         // The subnets of local networks do not overlap, so the host finds all in one.
-        let vni = GATEWAY_VNI;
-        maps.endpoints.insert(EndpointKey { vni, addr }, endpoint);
+        if let Some(addr) = interface.addresses().next().map(Addr::from) {
+            let other = if addr.is_v4() {
+                endpoint.other
+            } else {
+                interface.address.into()
+            };
+            let (vni, routed) = (GATEWAY_VNI, EndpointValue { other, ..endpoint });
+            maps.endpoints.insert(EndpointKey { vni, addr }, routed);
+        }
     }
     if settings.is_isolated {
         endpoint.flags |= ENDPOINT_RESTRICTED;
         maps.endpoints.insert(EndpointKey { vni, addr }, endpoint);
     }
+    endpoint.other = Addr::NONE;
     for addr in settings.link_local.iter().copied().map(Addr::from) {
         maps.endpoints.insert(EndpointKey { vni, addr }, endpoint);
         (maps.sources).insert(SourceKey { ifindex, addr }, SourceValue { vni });
@@ -120,20 +155,27 @@ pub(super) fn plan_ports(
             continue;
         };
         let ifindex = interface.ifindex;
-        if let Some(sender) = maps.interfaces.get_mut(&InterfaceKey { ifindex }) {
+        if let Some(sender) = maps.interfaces.get_mut(&InterfaceKey::v4(ifindex)) {
             sender.host_ports = service; // its outbound UDP keeps these ports
         }
         let ports = settings.ports.iter();
-        for (key, port) in ports.filter_map(|it| Some((key(it.protocol, it.host_port)?, it))) {
+        for (key, port) in ports.filter_map(|it| Some((port_key(it.protocol, it.host_port)?, it))) {
             let value = PublishedValue {
                 service,
                 target_port_be: port.target.to_be(),
                 alias_port_be: key.port_be,
                 backend_count,
-                flags: HOST_MODE | STANDALONE,
+                flags: HOST_MODE
+                    | STANDALONE
+                    | match port.host_address {
+                        Some(IpAddr::V4(Ipv4Addr::UNSPECIFIED)) => NO_IPV6,
+                        Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => NO_IPV4,
+                        Some(_) | None => 0,
+                    },
                 allow_list,
+                policy: 0,
             };
-            if let Some(IpAddr::V4(address)) = port.host_address {
+            if let Some(address) = port.host_address.filter(|it| !it.is_unspecified()) {
                 // An entry without a service keeps the port from masqueraded flows.
                 maps.published.entry(key).or_insert_with(|| PublishedValue {
                     flags: HOST_MODE,
@@ -152,15 +194,15 @@ pub(super) fn plan_ports(
 
 /// Publishes a port at one address. Host processes reach all addresses through [`PORTS_GATEWAY`],
 /// so the port gets a number of its own there. That is a hash, and stays while others come and go.
-fn publish_at(address: Ipv4Addr, key: PublishedKey, value: PublishedValue, maps: &mut DesiredMaps) {
-    let at = |address: Ipv4Addr, port_be| ServiceKey {
+fn publish_at(address: IpAddr, key: PublishedKey, value: PublishedValue, maps: &mut DesiredMaps) {
+    let at = |address: IpAddr, port_be| ServiceKey {
         addr: Addr::from(address),
         port_be,
         proto: key.proto,
         ..ServiceKey::default()
     };
-    let gateway = Ipv4Addr::from(PORTS_GATEWAY);
-    let hash = mix(u64::from(address.to_bits()) << 16 | u64::from(key.port_be));
+    let gateway = IpAddr::from(PORTS_GATEWAY);
+    let hash = mix(u64::from(Addr::from(address).fold()) << 16 | u64::from(key.port_be));
     let [first, second, ..] = hash.to_be_bytes();
     let start = u16::from_be_bytes([first, second]);
     let is_free = |&port_be: &u16| {

@@ -2,15 +2,15 @@
 //! path. A delta between two sets holds the changed items and the keys of the removed ones.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
-use core::net::{IpAddr, Ipv4Addr};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        AttachedContainer, Attachment, EndpointMode, FeatureLevel, FileData, Labels, Network,
-        NetworkAttachmentConfig, PortConfig, Task, TunnelKey,
+        Announcements, AttachedContainer, Attachment, EndpointMode, FeatureLevel, FileData, Labels,
+        Network, NetworkAttachmentConfig, PortConfig, Task, TunnelKey,
     },
 };
 
@@ -23,8 +23,8 @@ pub enum AssignmentKey {
     Network(NetworkId),
     /// A live task or standalone container anywhere on one of those networks.
     Endpoint(NetworkId, Ipv4Addr),
-    /// A service on one of those networks, one with ports in the mesh, or one whose task publishes
-    /// ports on this node.
+    /// A service on one of those networks, one with ports in the mesh, or one with a task on this
+    /// node.
     Service(ServiceId),
     /// Another node of the data path.
     Peer(NodeId),
@@ -88,6 +88,10 @@ pub struct EndpointInfo {
     pub weight: u32,
     /// Whether it is Starting only because it does not listen yet. Its peers can resolve it.
     pub discoverable: bool,
+    /// Its IPv6 address, see [`crate::model::NetworkAllocation::ipv6_link`].
+    pub ipv6: Option<Ipv6Addr>,
+    /// Whether its container has the capability `NET_ADMIN`.
+    pub has_net_admin: bool,
 }
 
 /// What an endpoint takes part in. One that is gone is in no assignments.
@@ -144,6 +148,8 @@ impl Default for EndpointInfo {
             draining: false,
             weight: 0,
             discoverable: false,
+            ipv6: None,
+            has_net_admin: false,
         }
     }
 }
@@ -163,8 +169,10 @@ pub struct ServiceInfo {
     pub virtual_ips: Vec<Attachment>,
     /// Published ports.
     pub ports: Vec<PortConfig>,
-    /// The labels that concern its connections, see [`crate::labels::traffic`].
+    /// The labels that concern its connections, see [`crate::labels`].
     pub labels: Labels,
+    /// A [digest](crate::labels::policy::digest) of each of its labels, for the rules that name one.
+    pub label_digests: Vec<u64>,
     /// Whether its VIPs are translated in each packet, and not in the clients' sockets.
     pub per_packet: bool,
     /// The stack that it belongs to, or empty.
@@ -207,6 +215,8 @@ pub struct Peer {
     pub feature_level: FeatureLevel,
     /// With which to encrypt what is sent to it on encrypted networks.
     pub tunnel_keys: Vec<TunnelKey>,
+    /// The multicast groups and floating addresses of its containers.
+    pub announcements: Announcements,
 }
 
 impl Default for Peer {
@@ -218,6 +228,7 @@ impl Default for Peer {
             data_path_addr: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
             feature_level: FeatureLevel::default(),
             tunnel_keys: Vec::new(),
+            announcements: Announcements::default(),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! all that the container is to have, so it can be repeated, and it also detaches.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
-use core::net::Ipv4Addr;
+use core::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,8 @@ pub struct AttachRequest {
     pub names: Vec<String>,
     /// The container is detached from all other networks.
     pub networks: Vec<WantedNetwork>,
+    /// See [`AttachedContainer::has_net_admin`].
+    pub has_net_admin: bool,
 }
 
 /// One network of an [`AttachRequest`].
@@ -27,6 +29,8 @@ pub struct WantedNetwork {
     pub network: String,
     /// `None` keeps the container's address, or takes a free one.
     pub address: Option<Ipv4Addr>,
+    /// The same for IPv6.
+    pub ipv6: Option<Ipv6Addr>,
     /// Its additional DNS names there.
     pub aliases: Vec<String>,
 }
@@ -46,10 +50,12 @@ impl AttachRequest {
             network: attachment.network.as_str().into(),
             address: attachment.has_address().then_some(attachment.address),
             aliases: attachment.aliases.clone(),
+            ipv6: attachment.ipv6.map(|it| it.address),
         };
         Self {
             container: container.id.clone(),
             names: container.names.clone(),
+            has_net_admin: container.has_net_admin,
             networks: container.attachments.iter().map(wanted).collect(),
         }
     }

@@ -6,7 +6,7 @@ use core::net::Ipv4Addr;
 use super::{Assignment, EndpointInfo, FileInfo, Peer, ServiceInfo};
 use crate::{
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
-    labels::traffic,
+    labels::{for_agents, policy, traffic},
     model::{
         Attachment, EndpointMode, Meta, Network, Node, NodeState, PublishMode, Service, StoredFile,
         Task, TaskState,
@@ -53,11 +53,12 @@ pub(super) fn networks_of(store: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
         .collect()
 }
 
-/// The services whose tasks publish ports on this node alone.
+/// The services of the node's tasks, whose labels have their policies and allow-lists.
 pub(super) fn services_on(store: &Store, node: &NodeId) -> BTreeSet<ServiceId> {
-    let live = store.tasks_of_node(node).filter(|task| is_live(task));
-    let publishing = live.filter(|task| task.host_ports().next().is_some());
-    publishing.map(|task| task.service.clone()).collect()
+    // A task that has ended stays, and so its end costs no delta.
+    tasks(store, node)
+        .map(|task| task.service.clone())
+        .collect()
 }
 
 /// Whether the network has a subnet or needs none, so that nodes can carry it.
@@ -124,6 +125,8 @@ fn node_endpoint(node: &Node, network: &Network, address: Ipv4Addr) -> EndpointI
         endpoint.task = Some(task.unwrap_or_default());
         endpoint.names = [&container.names[..], &attachment.aliases].concat();
         endpoint.serving = true;
+        endpoint.ipv6 = attachment.ipv6.map(|it| it.address);
+        endpoint.has_net_admin = container.has_net_admin;
     }
     endpoint
 }
@@ -158,6 +161,8 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
         draining,
         weight: traffic::weight(&node.spec.annotations.labels).unwrap_or(1),
         discoverable,
+        ipv6: None, // that of its host number
+        has_net_admin: task.spec.container.has_net_admin(),
     }
 }
 
@@ -195,7 +200,8 @@ pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -
         mode: endpoint.spec.mode,
         virtual_ips,
         ports: endpoint.ports,
-        labels: traffic::labels_for_agents(&service.spec.annotations.labels),
+        labels: for_agents(&service.spec.annotations.labels),
+        label_digests: policy::digests(&service.spec.annotations.labels),
         per_packet: traffic::is_per_packet(&service.spec.annotations.labels),
         stack: service.spec.annotations.stack().into(),
         dnsrr_networks,
@@ -225,6 +231,9 @@ pub(super) fn peer(node: &Node) -> Option<Peer> {
             .unwrap_or_default(),
         tunnel_keys: description
             .map(|found| found.tunnel_keys.clone())
+            .unwrap_or_default(),
+        announcements: description
+            .map(|found| found.announcements.clone())
             .unwrap_or_default(),
     };
     is_reachable(node).then_some(peer)

@@ -8,6 +8,7 @@
 //! | `swarm.traffic.prefer=local` | a node gives connections to its own tasks of the service as long as it has one |
 //! | `swarm.traffic.translate=packet` | the VIP is translated in each packet, not once in the client's socket |
 //! | `swarm.traffic.translate=connect` | socket-level load balancing, which is the default |
+//! | `swarm.traffic.source=gateway` | tasks see their network's gateway in place of the clients of published ports |
 //! | `swarm.traffic.drain-timeout=30s` | a task is stopped after this time even if some nodes still send it new connections |
 //! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
 //! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
@@ -23,11 +24,12 @@ use alloc::{
     string::String,
     vec::Vec,
 };
-use core::time::Duration;
+use core::{net::IpAddr, time::Duration};
+
+use ipnet::{AddrParseError, IpNet};
 
 use crate::model::{
-    EndpointMode, InvalidSubnet, Labels, NodeNetwork, PortConfig, Protocol, PublishMode,
-    ServiceSpec, Subnet,
+    EndpointMode, Labels, NodeNetwork, PortConfig, Protocol, PublishMode, ServiceSpec,
 };
 
 /// How all of these labels begin.
@@ -55,6 +57,10 @@ const MAX_WEIGHT: u32 = 100;
 const ALLOW: &str = "allow";
 /// Behind [`PREFIX`]: how long a task that is to stop waits for the nodes.
 const DRAIN_TIMEOUT: &str = "drain-timeout";
+/// Behind [`PREFIX`]: the source address that tasks see for clients of published ports.
+const SOURCE: &str = "source";
+/// The value of [`SOURCE`].
+const GATEWAY: &str = "gateway";
 /// The value of [`AFFINITY`].
 const CLIENT_IP: &str = "client-ip";
 
@@ -63,7 +69,7 @@ const CLIENT_IP: &str = "client-ip";
 pub enum InvalidRule {
     /// No label has this name.
     #[error(
-        "label {0} is not known: labels that begin with \"{PREFIX}\" are {PREFIX}{AFFINITY}, {PREFIX}{PREFER}, {PREFIX}{RETURN}, {PREFIX}{TRANSLATE}, {PREFIX}{DRAIN_TIMEOUT}, {PREFIX}{ALLOW} and {PREFIX}{ALLOW}.PORT[/tcp|/udp]"
+        "label {0} is not known: labels that begin with \"{PREFIX}\" are {PREFIX}{AFFINITY}, {PREFIX}{PREFER}, {PREFIX}{RETURN}, {PREFIX}{SOURCE}, {PREFIX}{TRANSLATE}, {PREFIX}{DRAIN_TIMEOUT}, {PREFIX}{ALLOW} and {PREFIX}{ALLOW}.PORT[/tcp|/udp]"
     )]
     Unknown(String),
     /// There is one kind of affinity.
@@ -81,6 +87,9 @@ pub enum InvalidRule {
     /// The only value is `direct`.
     #[error("label {PREFIX}{RETURN}: {0:?} is not supported, only \"{DIRECT}\"")]
     Return(String),
+    /// The only value is `gateway`.
+    #[error("label {PREFIX}{SOURCE}: {0:?} is not supported, only \"{GATEWAY}\"")]
+    SeenSource(String),
     /// The values are `connect` and `packet`.
     #[error(
         "label {PREFIX}{TRANSLATE}: {0:?} is not supported, only \"{CONNECT}\" and \"{PACKET}\""
@@ -95,7 +104,9 @@ pub enum InvalidRule {
     #[error("label {PREFIX}{DRAIN_TIMEOUT}: {0:?} is not a duration like 30s or 2m")]
     DrainTimeout(String),
     /// A source is no subnet.
-    #[error("label {label}: {given:?} is not an IPv4 address or subnet (a.b.c.d or a.b.c.d/n)")]
+    #[error(
+        "label {label}: {given:?} is not an IP address or subnet, such as 192.0.2.7 or 2001:db8::/32"
+    )]
     Source {
         /// The label.
         label: String,
@@ -106,8 +117,8 @@ pub enum InvalidRule {
     #[error("label {0} names a port that the service does not publish")]
     NotPublished(String),
     /// The service publishes nothing that could be restricted.
-    #[error("label {PREFIX}{ALLOW} needs a published port")]
-    NothingPublished,
+    #[error("label {PREFIX}{0} needs a published port")]
+    NothingPublished(&'static str),
     /// The containers have the label instead of the service.
     #[error(
         "label {0} belongs to the service, not to its containers: use --label, or labels below deploy in a stack"
@@ -140,16 +151,14 @@ pub fn is_per_packet(all: &Labels) -> bool {
     all.iter().any(says_per_packet)
 }
 
-fn says_per_packet((name, value): (&String, &String)) -> bool {
+pub(super) fn says_per_packet((name, value): (&String, &String)) -> bool {
     name.strip_prefix(PREFIX) == Some(TRANSLATE) && value == PACKET
 }
 
-/// The labels that agents get. Those of earlier releases would take [`is_per_packet`] for a
-/// mistake, and close the service's ports. They translate each packet anyway.
-pub fn labels_for_agents(all: &Labels) -> Labels {
-    let mut ours = labels(all);
-    ours.retain(|name, value| !says_per_packet((name, value)));
-    ours
+/// Whether agents before level 3 would take a label for a mistake.
+pub(crate) fn is_of_level_3(name: &str, value: &str) -> bool {
+    let name = name.strip_prefix(PREFIX).unwrap_or_default();
+    name == SOURCE || (name.starts_with(ALLOW) && value.contains(':'))
 }
 
 /// Longest time that a task of a service with these labels drains before it is stopped.
@@ -172,15 +181,17 @@ pub struct Rules {
     pub prefer_local: bool,
     /// Whether published ports use direct server return (DSR).
     pub direct: bool,
+    /// Whether tasks see their gateway in place of the clients of published ports.
+    pub masquerades: bool,
     /// Whether a label says where the VIP is translated.
     names_translation: bool,
     /// How long a task that is to stop waits for the nodes to take it out of service, if not the
     /// usual time.
     pub drain_timeout: Option<Duration>,
     /// Sources that reach the ports without a list of their own. `None`: any source.
-    common: Option<Vec<Subnet>>,
+    common: Option<Vec<IpNet>>,
     /// Sources of single ports.
-    of_port: BTreeMap<(u16, Protocol), Vec<Subnet>>,
+    of_port: BTreeMap<(u16, Protocol), Vec<IpNet>>,
 }
 
 impl Rules {
@@ -203,6 +214,8 @@ impl Rules {
                     rules.names_translation = true;
                 }
                 None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
+                None if name == SOURCE && value == GATEWAY => rules.masquerades = true,
+                None if name == SOURCE => return Err(InvalidRule::SeenSource(value.clone())),
                 None if name == DRAIN_TIMEOUT => {
                     let invalid = || InvalidRule::DrainTimeout(value.clone());
                     rules.drain_timeout =
@@ -223,12 +236,12 @@ impl Rules {
     }
 
     /// The sources that reach ports without a list of their own; `None`: any source.
-    pub fn common_sources(&self) -> Option<&[Subnet]> {
+    pub fn common_sources(&self) -> Option<&[IpNet]> {
         self.common.as_deref()
     }
 
     /// The sources that reach a published port, if it has a list of its own.
-    pub fn own_sources(&self, port: &PortConfig) -> Option<&[Subnet]> {
+    pub fn own_sources(&self, port: &PortConfig) -> Option<&[IpNet]> {
         let own = self.of_port.get(&(port.published_port, port.protocol));
         own.map(Vec::as_slice)
     }
@@ -278,8 +291,10 @@ pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
     if rules.direct && !published.any(|mode| mode == PublishMode::Ingress) {
         return Err(InvalidRule::NothingReturned);
     }
-    if rules.common.is_some() && ports.is_empty() {
-        return Err(InvalidRule::NothingPublished);
+    for (is_set, label) in [(rules.common.is_some(), ALLOW), (rules.masquerades, SOURCE)] {
+        if is_set && ports.is_empty() {
+            return Err(InvalidRule::NothingPublished(label));
+        }
     }
     let restricts = rules.common.is_some() || !rules.of_port.is_empty();
     if restricts && spec.task.node_network == Some(NodeNetwork::Host) {
@@ -330,9 +345,9 @@ fn port_and_protocols(text: &str) -> Option<(u16, &'static [Protocol])> {
     Some((port, protocols))
 }
 
-fn sources(label: &str, text: &str) -> Result<Vec<Subnet>, InvalidRule> {
+fn sources(label: &str, text: &str) -> Result<Vec<IpNet>, InvalidRule> {
     let read = |text: &str| {
-        source(text.trim()).map_err(|InvalidSubnet| InvalidRule::Source {
+        source(text.trim()).map_err(|_| InvalidRule::Source {
             label: String::from(label),
             given: String::from(text.trim()),
         })
@@ -340,23 +355,18 @@ fn sources(label: &str, text: &str) -> Result<Vec<Subnet>, InvalidRule> {
     text.split(',').map(read).collect()
 }
 
-/// An address, or a subnet in the form `a.b.c.d/n`.
-pub fn source(text: &str) -> Result<Subnet, InvalidSubnet> {
-    match text.parse() {
-        Ok(address) => Ok(Subnet {
-            address,
-            prefix_len: 32,
-        }),
-        Err(_) => text.parse(),
-    }
+/// An address or a subnet. Host bits are cleared.
+pub fn source(text: &str) -> Result<IpNet, AddrParseError> {
+    let address = text.parse::<IpAddr>().map(|it| it.to_canonical().into());
+    address.or_else(|_| text.parse().map(|net: IpNet| net.trunc()))
 }
 
 /// The addresses that are in both lists: of two subnets that overlap, one is inside the other.
-pub fn intersection(one: &[Subnet], other: &[Subnet]) -> Vec<Subnet> {
+pub fn intersection(one: &[IpNet], other: &[IpNet]) -> Vec<IpNet> {
     let pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
-    let mut common: Vec<Subnet> = pairs
-        .filter(|(a, b)| a.overlaps(*b))
-        .map(|(a, b)| if a.prefix_len >= b.prefix_len { a } else { b })
+    let mut common: Vec<IpNet> = pairs
+        .filter(|(a, b)| a.contains(b) || b.contains(a))
+        .map(|(a, b)| if b.contains(&a) { a } else { b })
         .collect();
     common.sort_unstable();
     common.dedup();
@@ -382,7 +392,7 @@ mod tests {
             .collect()
     }
 
-    fn shown(sources: Option<&[Subnet]>) -> String {
+    fn shown(sources: Option<&[IpNet]>) -> String {
         match sources {
             None => String::from("any"),
             Some(all) => {
@@ -466,12 +476,12 @@ mod tests {
                 on_host("allow.8080", "10.0.0.0/8"),
                 "has no effect on the network host",
             ),
-            (service("allow", "", &web), "\"\" is not an IPv4 address"),
+            (service("allow", "", &web), "\"\" is not an IP address"),
             (
                 service("allow", "10.0.0.0/33", &web),
                 "\"10.0.0.0/33\" is not",
             ),
-            (service("allow", "10.0.0.1,::1", &web), "\"::1\" is not"),
+            (service("allow", "::1,::/129", &web), "\"::/129\" is not"),
             (service("allow.8080", "10.0.0.1", &web), ""),
             (service("allow.8081", "10.0.0.1", &web), "does not publish"),
             (
@@ -496,7 +506,7 @@ mod tests {
         }
     }
 
-    fn subnet() -> impl Strategy<Value = Subnet> {
+    fn subnet() -> impl Strategy<Value = IpNet> {
         (0..4_u8, 0..4_u8, 22..=32_u8).prop_map(|(third, last, prefix_len)| {
             format!("10.0.{third}.{last}/{prefix_len}").parse().unwrap()
         })
@@ -510,8 +520,8 @@ mod tests {
             third in 0..4_u8,
             last in 0..8_u8,
         ) {
-            let address = [10, 0, third, last].into();
-            let is_in = |list: &[Subnet]| list.iter().any(|subnet| subnet.contains(address));
+            let address = IpAddr::from([10, 0, third, last]);
+            let is_in = |list: &[IpNet]| list.iter().any(|subnet| subnet.contains(&address));
             prop_assert_eq!(is_in(&intersection(&one, &other)), is_in(&one) && is_in(&other));
         }
     }

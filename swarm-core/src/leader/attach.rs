@@ -6,18 +6,17 @@
 mod tests;
 
 use alloc::{format, string::ToString as _, vec::Vec};
-use core::net::Ipv4Addr;
 
 use super::{Leader, session};
 use crate::{
     allocator::{AllocationError, allocate_container},
     control::{Code, ControlError, find_network_among},
-    dispatch::AttachRequest,
+    dispatch::{AttachRequest, WantedNetwork},
     feature_level,
     id::{NetworkId, NodeId},
     limits::MAX_ATTACHED_BYTES,
     model::{AttachedContainer, Network, NetworkAttachmentConfig, NodeState},
-    store::{Draft, Store, size_of, subnets},
+    store::{Draft, Store, overlap, size_of},
 };
 
 /// Length of a container's identifier.
@@ -58,6 +57,7 @@ pub(super) fn decide(
         let attached = AttachedContainer {
             id: request.container.clone(),
             names: request.names.clone(),
+            has_net_admin: request.has_net_admin,
             attachments: allocate_container(draft, &wanted, &before).map_err(|it| refusal(&it))?,
         };
         containers.insert(position, attached);
@@ -87,11 +87,11 @@ fn check(draft: &Draft<'_>, request: &AttachRequest, others: usize) -> Result<()
     Ok(())
 }
 
-/// The requested networks by their identifiers, each with its static address.
-fn find_networks(
+/// The requested networks by their identifiers, each with its request.
+fn find_networks<'r>(
     draft: &Draft<'_>,
-    request: &AttachRequest,
-) -> Result<Vec<(NetworkAttachmentConfig, Option<Ipv4Addr>)>, ControlError> {
+    request: &'r AttachRequest,
+) -> Result<Vec<(NetworkAttachmentConfig, &'r WantedNetwork)>, ControlError> {
     let all: Vec<&Network> = draft.networks().collect();
     let (mut seen, mut found) = (Vec::new(), Vec::new());
     for wanted in &request.networks {
@@ -107,7 +107,7 @@ fn find_networks(
             aliases: wanted.aliases.clone(),
             ..NetworkAttachmentConfig::default()
         };
-        found.push((config, wanted.address));
+        found.push((config, wanted));
     }
     Ok(found)
 }
@@ -118,7 +118,7 @@ fn check_beside(network: &Network, others: &[&Network]) -> Result<(), ControlErr
     for other in others {
         let text = if other.id == network.id {
             format!("network {name} is attached more than once")
-        } else if subnets(network).any(|own| subnets(other).any(|it| it.overlaps(own))) {
+        } else if overlap(network, other) {
             let other = &other.spec.annotations.name;
             format!(
                 "networks {other} and {name} have overlapping subnets: a container cannot be attached to both"
@@ -132,7 +132,7 @@ fn check_beside(network: &Network, others: &[&Network]) -> Result<(), ControlErr
 }
 
 fn refusal(error: &AllocationError) -> ControlError {
-    let code = if let AllocationError::OutsideSubnet { .. } = error {
+    let code = if let AllocationError::OutsideSubnet { .. } | AllocationError::NoIpv6 = error {
         Code::InvalidArgument
     } else {
         Code::FailedPrecondition

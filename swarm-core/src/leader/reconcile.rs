@@ -7,7 +7,7 @@ use core::{mem::take, time::Duration};
 
 use super::Leader;
 use crate::{
-    allocator::{allocate_network, allocate_node, allocate_service, allocate_tasks},
+    allocator::{allocate_network, allocate_node, allocate_service, allocate_tasks, is_pending},
     id::{NetworkId, NodeId, Random, ServiceId},
     model::TaskState,
     orchestrator::{is_updating, reconcile_service},
@@ -95,7 +95,7 @@ impl Leader {
         }
         let pending = draft
             .networks()
-            .filter(|network| network.allocation.is_none());
+            .filter(|network| is_pending(draft, network));
         // The ingress network comes first, so that it gets the first subnet and VNI.
         let mut pending: Vec<(bool, NetworkId)> = pending
             .map(|network| (!network.spec.ingress, network.id.clone()))

@@ -6,7 +6,7 @@ use alloc::{format, string::String, vec::Vec};
 use crate::{
     control::{Code, ControlError},
     limits::shorten,
-    model::{NodeDescription, Task, TaskStatus},
+    model::{Announcements, NodeDescription, Task, TaskStatus},
     store::size_of,
 };
 
@@ -43,9 +43,11 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     }
     stored.held_ports.truncate(HELD_PORTS);
     stored.tunnel_keys.truncate(TUNNEL_KEYS);
+    stored.announcements.truncate();
     let rest = NodeDescription {
         warnings: Vec::new(),
         held_ports: Vec::new(),
+        announcements: Announcements::default(),
         ..stored.clone()
     };
     let size = size_of(&rest);

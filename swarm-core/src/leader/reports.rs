@@ -8,10 +8,11 @@ use core::{net::IpAddr, time::Duration};
 
 use super::{Leader, Left, Opening, SessionId, attach, report_limits, session};
 use crate::{
-    control::ControlError,
+    control::{Code, ControlError},
     dispatch::AttachRequest,
+    feature_level,
     id::{NodeId, TaskId},
-    model::{Node, NodeDescription, TaskStatus},
+    model::{Announcements, Node, NodeDescription, NodeState, TaskStatus},
     store::{Draft, Store, Transaction},
     time::Timestamp,
 };
@@ -157,7 +158,8 @@ impl Leader {
                 relay,
             } => {
                 let stored = session::find(stored, node)?;
-                let description = report_limits::description(description)?;
+                let description = storable(draft, description)?;
+                check_family(draft, node, *data_path_addr)?;
                 let ready = session::registered(stored, *addr, *data_path_addr, draft.now());
                 draft.put_node(described(&ready, description));
                 let opening = Opening {
@@ -174,7 +176,7 @@ impl Leader {
             }
             Report::Described(description) => {
                 if let Some(stored) = stored {
-                    let described = described(stored, report_limits::description(description)?);
+                    let described = described(stored, storable(draft, description)?);
                     draft.put_node(described);
                 }
             }
@@ -186,6 +188,31 @@ impl Leader {
             Report::Attach(request) => attach::decide(draft, node, request)?,
         }
         Ok(())
+    }
+}
+
+/// The description as all managers can store it.
+fn storable(draft: &Draft<'_>, given: &NodeDescription) -> Result<NodeDescription, ControlError> {
+    let mut stored = report_limits::description(given)?;
+    if (draft.cluster()).is_some_and(|it| it.feature_level < feature_level::ANNOUNCEMENTS) {
+        stored.announcements = Announcements::default();
+    }
+    Ok(stored)
+}
+
+/// Refuses a node whose data path has another IP family than that of the nodes that are up.
+fn check_family(draft: &Draft<'_>, node: &NodeId, own: Option<IpAddr>) -> Result<(), ControlError> {
+    let mut others = draft
+        .nodes()
+        .filter(|it| it.id != *node && it.status.state == NodeState::Ready);
+    match own.zip(others.find_map(|it| it.status.data_path_addr)) {
+        Some((own, other)) if own.is_ipv4() != other.is_ipv4() => {
+            let text = alloc::format!(
+                "the data path address {own} cannot reach {other} of another node: name one of that IP family with --data-path-addr"
+            );
+            Err(ControlError::new(Code::FailedPrecondition, text))
+        }
+        Some(_) | None => Ok(()),
     }
 }
 

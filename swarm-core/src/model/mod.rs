@@ -1,8 +1,10 @@
 //! The object model, with SwarmKit's objects. The user's specification (`*Spec`) is kept apart from
 //! what managers decided or observed.
 
+mod announcement;
 pub mod cluster;
 pub mod health;
+mod ipv6;
 mod local_image;
 pub mod logs;
 mod mount;
@@ -19,8 +21,10 @@ pub mod transition;
 
 use alloc::{collections::BTreeMap, string::String};
 
+pub use announcement::*;
 pub use cluster::*;
 pub use health::*;
+pub use ipv6::*;
 pub use local_image::LocalImage;
 pub use logs::*;
 pub use mount::*;

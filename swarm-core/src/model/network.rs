@@ -6,7 +6,9 @@ use core::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use swarm_common::maps::INGRESS_VNI;
 
-use super::{Annotations, Meta, Subnet};
+use super::{
+    Annotations, Ipv6Allocation, Ipv6Cidr, Ipv6Config, Ipv6Link, Meta, Subnet, is_placeholder,
+};
 use crate::id::NetworkId;
 
 /// The lowest VNI of a network that is not the ingress network.
@@ -53,6 +55,10 @@ pub struct NetworkSpec {
     /// The name of the config-only network from which each node takes the options and the subnet,
     /// or empty. The nodes then allocate the addresses.
     pub config_from: String,
+    /// `None` for a network without IPv6. The ingress network gets it anyway.
+    pub ipv6: Option<Ipv6Config>,
+    /// Whether its containers have only IPv6 addresses.
+    pub no_ipv4: bool,
 }
 
 /// A requested subnet.
@@ -101,6 +107,8 @@ pub struct NetworkAllocation {
     /// Host part where the next search for a free address starts. A released address is used again
     /// only after the search has wrapped around.
     pub next_host: u32,
+    /// Its IPv6 subnet.
+    pub ipv6: Option<Ipv6Allocation>,
 }
 
 impl Default for NetworkAllocation {
@@ -112,6 +120,7 @@ impl Default for NetworkAllocation {
             subnet: Subnet::default(),
             gateway: Ipv4Addr::UNSPECIFIED,
             next_host: 0,
+            ipv6: None,
         }
     }
 }
@@ -129,6 +138,8 @@ pub struct Attachment {
     pub prefix_len: u8,
     /// Additional DNS names of the task on this network, beside its own name and its service's.
     pub aliases: Vec<String>,
+    /// Its IPv6 address, if the network had IPv6 when this was allocated.
+    pub ipv6: Option<Ipv6Cidr>,
 }
 
 impl Attachment {
@@ -138,11 +149,17 @@ impl Attachment {
         !self.address.is_unspecified()
     }
 
-    /// `address/prefix`, if there is an address.
-    pub fn cidr(&self) -> Option<String> {
+    /// Each of its addresses as `address/prefix`, the IPv4 one first.
+    pub fn cidrs(&self) -> impl Iterator<Item = String> {
         let (address, prefix_len) = (self.address, self.prefix_len);
-        self.has_address()
-            .then(|| format!("{address}/{prefix_len}"))
+        let has_ipv4 = self.has_address() && !is_placeholder(address);
+        let ipv4 = has_ipv4.then(|| format!("{address}/{prefix_len}"));
+        ipv4.into_iter().chain(self.ipv6.map(|it| format!("{it}")))
+    }
+
+    /// Its place in the IPv6 subnet of its network.
+    pub fn ipv6_link(&self, network: &Network) -> Option<Ipv6Link> {
+        (network.allocation?).ipv6_link(self.address, self.ipv6.map(|it| it.address))
     }
 }
 
@@ -154,6 +171,7 @@ impl Default for Attachment {
             address: Ipv4Addr::UNSPECIFIED,
             prefix_len: 0,
             aliases: Vec::new(),
+            ipv6: None,
         }
     }
 }
@@ -168,4 +186,6 @@ pub struct AttachedContainer {
     pub names: Vec<String>,
     /// Its addresses and aliases.
     pub attachments: Vec<Attachment>,
+    /// Whether it has the capability `NET_ADMIN`.
+    pub has_net_admin: bool,
 }

@@ -185,6 +185,8 @@ pub struct NodeDescription {
     /// With which other nodes encrypt what they send to this one on encrypted networks, one for
     /// each epoch ([`crate::network_encryption`]).
     pub tunnel_keys: Vec<TunnelKey>,
+    /// The multicast groups and floating addresses of its containers.
+    pub announcements: super::Announcements,
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,
 }

@@ -2,7 +2,7 @@
 
 use core::{fmt, net::Ipv4Addr, str::FromStr};
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 
 use super::Subnet;
 
@@ -51,6 +51,12 @@ impl Subnet {
     /// The address with the given host part.
     pub fn host(self, host: u32) -> Ipv4Addr {
         Ipv4Addr::from((u32::from(self.address) & self.mask()) | (host & !self.mask()))
+    }
+}
+
+impl From<Subnet> for IpNet {
+    fn from(subnet: Subnet) -> Self {
+        Self::V4(Ipv4Net::new_assert(subnet.address, subnet.prefix_len.min(32)).trunc())
     }
 }
 

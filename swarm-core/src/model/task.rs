@@ -379,6 +379,15 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
+    /// Whether its capabilities include `NET_ADMIN`.
+    pub fn has_net_admin(&self) -> bool {
+        let has = |list: &[String], wanted: &str| {
+            let mut names = list.iter().map(|name| name.to_ascii_uppercase());
+            names.any(|name| name.trim_start_matches("CAP_") == wanted)
+        };
+        let (add, drop) = (&self.capability_add, &self.capability_drop);
+        has(add, "NET_ADMIN") || (has(add, "ALL") && !has(drop, "NET_ADMIN"))
+    }
     /// The secrets and configs.
     pub fn files(&self) -> impl Iterator<Item = (FileKind, &FileReference)> {
         let secrets = self.secrets.iter().map(|file| (FileKind::Secret, file));

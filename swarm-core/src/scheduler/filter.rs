@@ -31,6 +31,11 @@ impl Filters {
         let networks = task.spec.networks.iter();
         let networks = networks.filter_map(|wanted| draft.network(&wanted.network));
         let levels = networks.map(|network| feature_level::needed_for_network(&network.spec));
+        let labels = draft
+            .service(&task.service)
+            .map(|it| &it.spec.annotations.labels);
+        let label = labels.and_then(feature_level::label_for_all_nodes);
+        let levels = levels.chain(label.map(|_| feature_level::POLICY));
         let network = levels.max().unwrap_or(feature_level::FIRST);
         Self {
             service: task.service.clone(),

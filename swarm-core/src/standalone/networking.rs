@@ -1,11 +1,11 @@
 //! The networks and ports that a standalone container asks for, and those that it gets.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
-use core::net::{IpAddr, Ipv4Addr};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{Network, Protocol};
+use crate::model::{Ipv6Link, Network, Protocol};
 
 /// The networks and ports that a container asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +28,10 @@ pub struct EndpointConfig {
     pub network: String,
     /// Its additional DNS names there.
     pub aliases: Vec<String>,
-    /// Its static address.
+    /// Its static IPv4 address.
     pub address: Option<Ipv4Addr>,
+    /// Its static IPv6 address.
+    pub ipv6: Option<Ipv6Addr>,
     /// Its additional addresses in 169.254.0.0/16.
     pub link_local: Vec<Ipv4Addr>,
     /// Its MAC address.
@@ -58,7 +60,7 @@ pub struct PortBinding {
     pub target: u16,
     /// Its protocol.
     pub protocol: Protocol,
-    /// `None` for every address of the host.
+    /// `None` for every address of the host, `0.0.0.0` and `::` for those of one family.
     pub host_address: Option<IpAddr>,
     /// The first and the last port of the host, of which a free one is chosen. `None` for the
     /// ephemeral range.
@@ -102,6 +104,8 @@ pub struct ConnectedInterface {
     pub gateway: Option<Ipv4Addr>,
     /// Its MAC address.
     pub mac: [u8; 6],
+    /// `None` without IPv6.
+    pub ipv6: Option<Ipv6Link>,
 }
 
 /// A port of the host that leads to a running container.
@@ -111,7 +115,7 @@ pub struct BoundPort {
     pub target: u16,
     /// Its protocol.
     pub protocol: Protocol,
-    /// `None` for every address of the host.
+    /// `None` for every address of the host, `0.0.0.0` and `::` for those of one family.
     pub host_address: Option<IpAddr>,
     /// The port of the host.
     pub host_port: u16,

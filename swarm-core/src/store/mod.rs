@@ -31,7 +31,7 @@ pub(crate) use draft::Draft;
 pub(crate) use index::Tables;
 pub use references::Conflict;
 pub(crate) use references::{
-    check_file_unused, check_references, check_unused, may_share, subnets,
+    check_file_unused, check_references, check_unused, may_share, overlap, overlap_in_ipv6, subnets,
 };
 use serde::{Deserialize, Serialize, Serializer};
 pub use size::size_of;

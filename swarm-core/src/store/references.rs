@@ -193,11 +193,32 @@ fn check_network(store: &Store, network: &Network) -> Result<(), Conflict> {
     Ok(())
 }
 
-/// The subnets that a network requests and the one it has been given.
+/// The IPv4 subnets that a network requests and the one it has been given.
 pub(crate) fn subnets(network: &Network) -> impl Iterator<Item = Subnet> {
     let given = network.allocation.as_ref().map(|given| given.subnet);
     let wanted = network.spec.ipam.iter().map(|wanted| wanted.subnet);
-    given.into_iter().chain(wanted)
+    given
+        .into_iter()
+        .chain(wanted)
+        .filter(|_| !network.spec.no_ipv4)
+}
+
+/// Whether one address could be on both networks.
+pub(crate) fn overlap(one: &Network, other: &Network) -> bool {
+    subnets(one).any(|own| subnets(other).any(|it| it.overlaps(own))) || overlap_in_ipv6(one, other)
+}
+
+/// The same for IPv6 alone.
+pub(crate) fn overlap_in_ipv6(one: &Network, other: &Network) -> bool {
+    let subnet = |it: &Network| {
+        let given = it.allocation.and_then(|found| found.ipv6);
+        given
+            .map(|found| found.subnet)
+            .or_else(|| it.spec.ipv6_subnet())
+    };
+    subnet(one)
+        .zip(subnet(other))
+        .is_some_and(|(a, b)| a.overlaps(b))
 }
 
 /// Fails if no manager would be left. Of two simultaneous demotions, each passed its check because

@@ -36,7 +36,12 @@ pub fn task_endpoint(
     local: Option<(LocalNetwork, Ipv4Addr)>,
 ) -> EndpointSpec {
     let mut interfaces = overlay_interfaces(task, networks);
-    if let Some((LocalNetwork { subnet, gateway }, address)) = local
+    if let Some((
+        LocalNetwork {
+            subnet, gateway, ..
+        },
+        address,
+    )) = local
         && interfaces.is_empty()
     {
         interfaces.push(InterfaceSpec::local(address, subnet, gateway));
@@ -57,6 +62,7 @@ pub fn task_endpoint(
         },
         interfaces,
         sysctls,
+        has_net_admin: task.spec.container.has_net_admin(),
     }
 }
 
@@ -94,6 +100,8 @@ fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> V
             },
             gateway: allocation.map(|allocation| allocation.gateway),
             has_default_route: egress == Some(index),
+            has_egress: network(attached).is_some_and(|it| !macvlan::is_internal(&it.spec)),
+            ipv6: network(attached).and_then(|it| attached.ipv6_link(it)),
             is_encrypted: allocation.is_some_and(|allocation| is_encrypted(allocation.vni)),
             max_mtu: network(attached).and_then(|found| network_options::mtu(&found.spec.options)),
             standalone: None,
@@ -126,6 +134,7 @@ mod tests {
                 },
                 gateway: Ipv4Addr::new(10, 0, third, 1),
                 next_host: 2,
+                ipv6: None,
             }),
             ..Network::default()
         };
@@ -135,6 +144,7 @@ mod tests {
             address: Ipv4Addr::new(10, 0, third, 5),
             prefix_len: 24,
             aliases: Vec::new(),
+            ipv6: None,
         };
         (network, attachment)
     }

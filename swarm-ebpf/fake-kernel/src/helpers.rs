@@ -11,11 +11,13 @@
 )]
 
 use std::ffi::c_void;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ptr::{self, NonNull};
 
 use crate::bindings::{
-    __sk_buff, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_NET,
-    bpf_fib_lookup, bpf_redir_neigh, bpf_sock, bpf_sock_tuple, bpf_tunnel_key,
+    __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4, BPF_F_ADJ_ROOM_ENCAP_L3_IPV6, BPF_F_MARK_MANGLED_0,
+    BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_NET, bpf_fib_lookup, bpf_redir_neigh,
+    bpf_sock, bpf_sock_tuple, bpf_tunnel_key,
 };
 use crate::kernel::{self, Redirect};
 use crate::packet::{ETHERNET, Packet};
@@ -33,12 +35,31 @@ const REDIRECTED: i64 = 7;
 const INGRESS: u64 = 1;
 
 const IPV4: usize = 20;
+const IPV6: usize = 40;
 const ETHER_TYPE_IPV4: u32 = 0x0800_u16.to_be() as u32;
+const ETHER_TYPE_IPV6: u32 = 0x86dd_u16.to_be() as u32;
+/// `AF_INET6` (linux/socket.h).
+const INET6: u32 = 10;
 
 fn packet<'a>(skb: *mut __sk_buff) -> &'a mut Packet {
     // SAFETY: `run` has given the program a pointer to a whole `Packet`, which nothing else uses
     // meanwhile.
     unsafe { &mut *skb.cast::<Packet>() }
+}
+
+/// An address as the kernel's structs have it.
+fn address(words_be: [u32; 4], is_v6: bool) -> IpAddr {
+    let words = words_be.map(u32::from_be);
+    if is_v6 {
+        Ipv6Addr::from_bits(
+            words
+                .iter()
+                .fold(0, |all, word| all << 32 | u128::from(*word)),
+        )
+        .into()
+    } else {
+        Ipv4Addr::from_bits(words[0]).into()
+    }
 }
 
 /// Helpers for which `aya_ebpf` has another function of the same name.
@@ -98,9 +119,11 @@ pub unsafe fn bpf_redirect_neigh(
     let next_hop = NonNull::new(next_hop).map(|next_hop| {
         // SAFETY: not null, so it is initialised and as long as said.
         let next_hop = unsafe { next_hop.as_ref() };
-        // SAFETY: every content is valid. The programs know IPv4 only, which is the first word.
-        let [address, ..] = unsafe { next_hop.__bindgen_anon_1.ipv6_nh };
-        address.to_ne_bytes()
+        // SAFETY: every content is valid.
+        address(
+            unsafe { next_hop.__bindgen_anon_1.ipv6_nh },
+            next_hop.nh_family == INET6,
+        )
     });
     kernel::set_redirect(Redirect::Neighbour(ifindex, next_hop));
     REDIRECTED
@@ -127,6 +150,38 @@ pub unsafe fn bpf_skb_load_bytes(
     // SAFETY: as the caller promises; the packet is no memory of the program's.
     unsafe { ptr::copy_nonoverlapping(bytes.as_ptr(), to.cast(), bytes.len()) };
     0
+}
+
+pub unsafe fn bpf_skb_store_bytes(
+    skb: *mut __sk_buff,
+    offset: u32,
+    from: *const c_void,
+    len: u32,
+    _flags: u64,
+) -> i64 {
+    // SAFETY: as the caller promises.
+    let bytes = unsafe { std::slice::from_raw_parts(from.cast(), len as usize) };
+    if packet(skb).write(offset as usize, bytes) {
+        0
+    } else {
+        EFAULT
+    }
+}
+
+/// No driver here provides a checksum over the whole frame.
+pub unsafe fn bpf_csum_update(_skb: *mut __sk_buff, _sum: u32) -> i64 {
+    ENOTSUPP
+}
+
+pub unsafe fn bpf_skb_change_proto(skb: *mut __sk_buff, ether_type_be: u16, _flags: u64) -> i64 {
+    let packet = packet(skb);
+    let is_done = match (packet.context.protocol, u32::from(ether_type_be)) {
+        (ETHER_TYPE_IPV4, ETHER_TYPE_IPV6) => packet.grow(ETHERNET, IPV6 - IPV4),
+        (ETHER_TYPE_IPV6, ETHER_TYPE_IPV4) => packet.shrink(ETHERNET, IPV6 - IPV4),
+        _ => return ENOTSUPP,
+    };
+    packet.context.protocol = ether_type_be.into();
+    if is_done { 0 } else { ENOMEM }
 }
 
 pub unsafe fn bpf_skb_change_type(skb: *mut __sk_buff, kind: u32) -> i64 {
@@ -177,8 +232,8 @@ pub unsafe fn bpf_fib_lookup(
     5
 }
 
-pub unsafe fn bpf_clone_redirect(skb: *mut __sk_buff, ifindex: u32, _flags: u64) -> i64 {
-    packet(skb).copy_to(ifindex);
+pub unsafe fn bpf_clone_redirect(skb: *mut __sk_buff, ifindex: u32, flags: u64) -> i64 {
+    packet(skb).copy_to(ifindex, flags & INGRESS != 0);
     0
 }
 
@@ -186,7 +241,7 @@ pub unsafe fn bpf_skb_adjust_room(
     skb: *mut __sk_buff,
     difference: i32,
     mode: u32,
-    _flags: u64,
+    flags: u64,
 ) -> i64 {
     const MOST: usize = 0xfff;
     let packet = packet(skb);
@@ -194,15 +249,17 @@ pub unsafe fn bpf_skb_adjust_room(
     if bytes > MOST {
         return EFAULT;
     }
-    if packet.context.protocol != ETHER_TYPE_IPV4 {
-        return ENOTSUPP;
-    }
+    let header = match packet.context.protocol {
+        ETHER_TYPE_IPV4 => IPV4,
+        ETHER_TYPE_IPV6 => IPV6,
+        _ => return ENOTSUPP,
+    };
     let at = if mode == BPF_ADJ_ROOM_NET {
-        ETHERNET + IPV4
+        ETHERNET + header
     } else {
         ETHERNET
     };
-    if difference < 0 && packet.len() < ETHERNET + IPV4 + bytes {
+    if difference < 0 && packet.len() < ETHERNET + header + bytes {
         return ENOTSUPP;
     }
     let is_done = if difference < 0 {
@@ -210,6 +267,11 @@ pub unsafe fn bpf_skb_adjust_room(
     } else {
         packet.grow(at, bytes)
     };
+    if flags & u64::from(BPF_F_ADJ_ROOM_ENCAP_L3_IPV4) != 0 {
+        packet.context.protocol = ETHER_TYPE_IPV4;
+    } else if flags & u64::from(BPF_F_ADJ_ROOM_ENCAP_L3_IPV6) != 0 {
+        packet.context.protocol = ETHER_TYPE_IPV6;
+    }
     if is_done { 0 } else { ENOMEM }
 }
 
@@ -268,23 +330,23 @@ pub unsafe fn bpf_l4_csum_replace(
 pub unsafe fn bpf_skc_lookup_tcp(
     _context: *mut c_void,
     ends: *mut bpf_sock_tuple,
-    _size: u32,
-    _netns: u64,
+    size: u32,
+    netns: u64,
     _flags: u64,
 ) -> *mut bpf_sock {
     const TCP: u8 = 6;
-    look_up(TCP, ends)
+    look_up(TCP, ends, size, netns)
 }
 
 pub unsafe fn bpf_sk_lookup_udp(
     _context: *mut c_void,
     ends: *mut bpf_sock_tuple,
-    _size: u32,
-    _netns: u64,
+    size: u32,
+    netns: u64,
     _flags: u64,
 ) -> *mut bpf_sock {
     const UDP: u8 = 17;
-    look_up(UDP, ends)
+    look_up(UDP, ends, size, netns)
 }
 
 pub unsafe fn bpf_sk_release(_socket: *mut c_void) -> i64 {
@@ -292,14 +354,26 @@ pub unsafe fn bpf_sk_release(_socket: *mut c_void) -> i64 {
 }
 
 /// Every socket is bound to 0.0.0.0; the programs read nothing else of it.
-fn look_up(proto: u8, ends: *mut bpf_sock_tuple) -> *mut bpf_sock {
+fn look_up(proto: u8, ends: *mut bpf_sock_tuple, size: u32, netns: u64) -> *mut bpf_sock {
     // SAFETY: the struct has only integers.
     static SOCKET: bpf_sock = unsafe { std::mem::zeroed() };
     // SAFETY: the caller's ends are initialised.
     let ends = unsafe { &*ends };
-    // SAFETY: the programs know IPv4 only.
-    let ends = unsafe { ends.__bindgen_anon_1.ipv4 };
-    if kernel::has_socket(proto, (ends.saddr, ends.sport), (ends.daddr, ends.dport)) {
+    let end =
+        |words_be, port_be, is_v6| SocketAddr::new(address(words_be, is_v6), u16::from_be(port_be));
+    // SAFETY: both members consist of integers.
+    let v4 = unsafe { ends.__bindgen_anon_1.ipv4 };
+    // SAFETY: as above.
+    let v6 = unsafe { ends.__bindgen_anon_1.ipv6 };
+    let (from, to) = if size as usize == size_of_val(&v4) {
+        (
+            end([v4.saddr; 4], v4.sport, false),
+            end([v4.daddr; 4], v4.dport, false),
+        )
+    } else {
+        (end(v6.saddr, v6.sport, true), end(v6.daddr, v6.dport, true))
+    };
+    if kernel::has_socket(proto, u32::try_from(netns).ok(), from, to) {
         (&raw const SOCKET).cast_mut()
     } else {
         ptr::null_mut()

@@ -4,20 +4,22 @@ use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::mem;
+use std::net::{IpAddr, SocketAddr};
 
 /// Ticks of the clock that `bpf_jiffies64` reads, as in Debian's kernels (CONFIG_HZ=250).
 const TICK_NS: u64 = 4_000_000;
 
-/// A socket of the node. Addresses and ports are in network byte order.
+/// A socket of the node or of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Socket {
     /// IP protocol.
     pub proto: u8,
-    /// 0 listens on every address.
-    pub addr_be: u32,
-    pub port_be: u16,
-    /// Address and port of the other end of a connection.
-    pub peer: Option<(u32, u16)>,
+    /// The identifier of a task's namespace; `None` for the node's.
+    pub netns: Option<u32>,
+    /// With the unspecified address it listens on every address of that family.
+    pub local: SocketAddr,
+    /// The other end of a connection.
+    pub peer: Option<SocketAddr>,
 }
 
 /// Where a program has redirected a packet.
@@ -31,7 +33,7 @@ pub enum Redirect {
     Peer(u32),
     /// Out of an interface with the MAC address of the next hop: this address, or what the routes
     /// say.
-    Neighbour(u32, Option<[u8; 4]>),
+    Neighbour(u32, Option<IpAddr>),
 }
 
 /// Everything but the maps.
@@ -81,7 +83,7 @@ pub fn set_seed(seed: u64) {
     with(|state| state.random = seed | 1);
 }
 
-/// Opens a socket of the node.
+/// Opens a socket.
 pub fn open(socket: Socket) {
     with(|state| state.sockets.insert(socket));
 }
@@ -120,11 +122,11 @@ pub(crate) fn socket_cookie() -> u64 {
 }
 
 /// Whether a socket receives what comes from `from` and goes to `to`.
-pub(crate) fn has_socket(proto: u8, from: (u32, u16), to: (u32, u16)) -> bool {
+pub(crate) fn has_socket(proto: u8, netns: Option<u32>, from: SocketAddr, to: SocketAddr) -> bool {
     let receives = |socket: &Socket| {
-        socket.proto == proto
-            && socket.port_be == to.1
-            && (socket.addr_be == 0 || socket.addr_be == to.0)
+        let own = socket.local.ip();
+        (socket.proto, socket.netns, socket.local.port()) == (proto, netns, to.port())
+            && (own == to.ip() || (own.is_unspecified() && own.is_ipv6() == to.is_ipv6()))
             && socket.peer.is_none_or(|peer| peer == from)
     };
     with(|state| state.sockets.iter().any(receives))

@@ -21,6 +21,8 @@ pub struct Frame {
     /// Whether the sender has left the transport checksum to the hardware, as tasks do
     /// (`CHECKSUM_PARTIAL`): its field contains the sum of the pseudo header.
     pub has_partial_checksum: bool,
+    /// What a program has given a copy that it has sent through the interface again.
+    pub mark: u32,
 }
 
 impl Frame {
@@ -34,6 +36,7 @@ impl Frame {
             bytes,
             ifindex,
             has_partial_checksum: false,
+            mark: 0,
         }
     }
 }
@@ -57,6 +60,8 @@ pub struct Copied {
     pub bytes: Vec<u8>,
     pub ifindex: u32,
     pub mark: u32,
+    /// Whether it enters.
+    pub is_ingress: bool,
 }
 
 /// Runs a program of a traffic control hook on one packet.
@@ -97,6 +102,7 @@ impl Packet {
                     OTHER_HOST
                 },
                 protocol: ether_type,
+                mark: frame.mark,
                 ifindex: frame.ifindex,
                 ingress_ifindex: frame.ifindex,
                 __bindgen_anon_2: 1, // as in the kernel's test runs
@@ -146,6 +152,15 @@ impl Packet {
         self.bytes.get_mut(offset..)?.first_chunk_mut()
     }
 
+    /// Overwrites bytes; `false` when the packet is shorter.
+    pub(crate) fn write(&mut self, at: usize, bytes: &[u8]) -> bool {
+        let fits = self.pull(at + bytes.len());
+        if fits {
+            self.bytes[at..at + bytes.len()].copy_from_slice(bytes);
+        }
+        fits
+    }
+
     /// Inserts zeros; `false` when the packet is shorter than `at`.
     pub(crate) fn grow(&mut self, at: usize, bytes: usize) -> bool {
         if !self.pull(at) {
@@ -169,11 +184,12 @@ impl Packet {
         true
     }
 
-    pub(crate) fn copy_to(&mut self, ifindex: u32) {
+    pub(crate) fn copy_to(&mut self, ifindex: u32, is_ingress: bool) {
         self.copies.push(Copied {
             bytes: self.bytes.clone(),
             ifindex,
             mark: self.context.mark,
+            is_ingress,
         });
     }
 

@@ -1,15 +1,15 @@
 //! Source-port collisions: the replies of a new flow must not have the 5-tuple of another flow's.
 
-use core::ffi::c_void;
 use swarm_common::conntrack::timeout;
+use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::maps::INGRESS_RETURN_VNI;
 
-use super::ct_scratch::Scratch;
+use super::ct_scratch::{Scratch, scratch};
 use super::table::{Kind, read_established, read_unconfirmed};
 use super::unconfirmed;
-use crate::ip::{Family, Ip};
-use crate::socket::sk_lookup;
+use crate::global::global;
+use crate::packet::Packet;
 use crate::{config, maps};
 
 /// [`FlowKey::direction`](swarm_common::maps::FlowKey::direction) of the entry that serves as a
@@ -44,12 +44,12 @@ pub fn replace<K: Kind>(scratch: &mut Scratch) {
     /// `BPF_EXIST` (linux/bpf.h): the update fails if the key is missing.
     const EXISTING: u64 = 2;
     scratch.this.reverse_into(&mut scratch.other);
-    let node = scratch.this.value.node;
+
     // The replies have numbers of their own.
     if read_established(K::established(), &mut scratch.other).is_some()
         || read_unconfirmed(K::unconfirmed(), &mut scratch.other).is_some()
     {
-        scratch.other.value.node = node;
+        scratch.other.value.node = scratch.this.value.node;
     }
     for entry in [&scratch.other, &scratch.this] {
         if K::established()
@@ -114,17 +114,33 @@ fn take_over<K: Kind>(scratch: &mut Scratch, now_s: u32) -> bool {
     is_free
 }
 
+/// Whether a socket of the node's own processes would receive this packet.
+#[global]
+pub fn has_host_socket(packet: Packet, tuple: &FiveTuple) -> bool {
+    scratch().is_ok_and(|scratch| {
+        let query = scratch
+            .query
+            .set([&tuple.src, &tuple.dst], (tuple.sport_be, tuple.dport_be));
+        query.is_received(packet.context(), tuple.proto)
+    })
+}
+
 /// Whether the replies to the flow in `scratch.this` would come to a port that the node has for
 /// something else: a published one, whose clients would reach the task instead (if
 /// `spares_published`), the data path's, or that of one of the node's own processes.
-#[inline(always)]
-pub fn is_host_port(context: *mut c_void, scratch: &mut Scratch, spares_published: bool) -> bool {
+#[global]
+pub fn is_host_port(packet: Packet, spares_published: bool) -> bool {
+    let Ok(scratch) = scratch() else {
+        return true;
+    };
     let (proto, value) = (scratch.this.key.proto, &scratch.this.value);
     if value.sport_be == config::data_path_port_be()
         || (spares_published && maps::is_published(proto, value.sport_be))
     {
         return true;
     }
-    scratch.sock_tuple = Ip::sock_tuple(value.dst, value.src, value.dport_be, value.sport_be);
-    sk_lookup::receives(context, proto, &mut scratch.sock_tuple)
+    scratch
+        .query
+        .set([&value.dst, &value.src], (value.dport_be, value.sport_be))
+        .is_received(packet.context(), proto)
 }

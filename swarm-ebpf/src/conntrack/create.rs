@@ -1,6 +1,5 @@
 //! Creates a flow, and allocates a source port for it if it needs one.
 
-use core::ffi::c_void;
 use swarm_common::Addr;
 use swarm_common::conntrack::tcp_state;
 use swarm_common::hdr::ipproto;
@@ -10,6 +9,7 @@ use swarm_common::verdict::DropReason;
 use super::ct_scratch::Scratch;
 use super::table::Kind;
 use super::{collision, fragments, lookup, now_s, snat_ports, snat_preferred, unconfirmed};
+use crate::global::global;
 use crate::observe::explain::Reason;
 use crate::packet::{Packet, Parsed};
 
@@ -33,7 +33,7 @@ pub fn create<K: Kind>(
     if !K::KEEPS_PORT {
         scratch.has_port = snat_preferred::prepare(packet);
     }
-    if K::create(packet.skb(), parsed.tcp_flags.into()) == 0 {
+    if !K::create(packet, parsed.tcp_flags) {
         return Err(DropReason::PortsExhausted);
     }
     Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
@@ -48,7 +48,7 @@ pub fn create<K: Kind>(
 #[inline(always)]
 pub fn create_early(scratch: &mut Scratch, parsed: &Parsed) -> Result<(), DropReason> {
     note_first_segment(scratch, parsed);
-    if super::table::port_create_early(parsed.tcp_flags.into()) == 0 {
+    if !super::table::port_create_early(parsed.tcp_flags) {
         return Err(DropReason::PortsExhausted);
     }
     Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
@@ -65,9 +65,9 @@ fn note_first_segment(scratch: &mut Scratch, parsed: &Parsed) {
     scratch.note_segment(parsed);
 }
 
-/// Returns `false` if no port is free. `context`: of the running program.
+/// Returns `false` if no port is free. Only flows that get the node's address need `packet`.
 #[inline(always)]
-pub fn insert<K: Kind>(context: *mut c_void, scratch: &mut Scratch, tcp_flags: u8) -> bool {
+pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> bool {
     let now_s = now_s();
     if K::KEEPS_PORT {
         collision::remove_previous::<K>(scratch); // `snat_preferred::prepare` does it for the others
@@ -77,20 +77,14 @@ pub fn insert<K: Kind>(context: *mut c_void, scratch: &mut Scratch, tcp_flags: u
     let has_port = K::KEEPS_PORT || scratch.has_port;
     for attempt in 0..ATTEMPTS {
         let is_chosen = attempt > 0 || !has_port;
-        if is_chosen {
-            let is_tcp = scratch.this.key.proto == ipproto::TCP;
-            let port_be = if is_tcp && !K::KEEPS_PORT {
-                snat_ports::tcp_candidate(attempt, scratch.pool)
-            } else {
-                snat_ports::candidate(attempt, !K::KEEPS_PORT, is_tcp)
-            };
-            scratch.set_source_port(port_be);
+        if is_chosen && !choose_port(attempt, !K::KEEPS_PORT) {
+            return false;
         }
         let spares_others = attempt < ATTEMPTS_BEFORE_EVICTION;
         let is_taken =
-            !K::KEEPS_PORT && is_chosen && collision::is_host_port(context, scratch, spares_others);
+            !K::KEEPS_PORT && is_chosen && collision::is_host_port(packet, spares_others);
         let judged_at_s = if spares_others { now_s } else { u32::MAX };
-        if !is_taken && collision::claim::<K>(scratch, judged_at_s) {
+        if !is_taken && K::claim(judged_at_s) {
             unconfirmed::insert::<K>(&scratch.this);
             return true;
         }
@@ -98,12 +92,31 @@ pub fn insert<K: Kind>(context: *mut c_void, scratch: &mut Scratch, tcp_flags: u
     false
 }
 
+/// Gives the new flow the source port of this attempt. Returns `false` if its protocol has none.
+#[global]
+fn choose_port(attempt: u32, is_snat: bool) -> bool {
+    let Ok(scratch) = super::scratch() else {
+        return false;
+    };
+    let proto = scratch.this.key.proto;
+    if ipproto::is_portless(proto) {
+        return false;
+    }
+    let port_be = if proto == ipproto::TCP && is_snat {
+        snat_ports::tcp_candidate(attempt, scratch.pool)
+    } else {
+        snat_ports::candidate(attempt, is_snat, proto == ipproto::TCP)
+    };
+    scratch.set_source_port(port_be);
+    true
+}
+
 /// Records that the client of a known flow now sends through another node. The replies must return
 /// through the same node.
 #[inline(always)]
-pub fn set_ingress_node<K: Kind>(scratch: &mut Scratch, node: Addr) {
+pub fn set_ingress_node<K: Kind>(scratch: &mut Scratch, node: &Addr) {
     if lookup::find::<K>(scratch) {
-        scratch.this.value.node = node;
+        scratch.this.value.node = *node;
         collision::replace::<K>(scratch);
     }
 }

@@ -1,30 +1,28 @@
 //! The scratch memory in which conntrack entries are looked up and built.
 
-use aya_ebpf::bindings::bpf_sock_tuple;
-use aya_ebpf::btf_maps::PerCpuArray;
-use aya_ebpf::macros::btf_map;
 use swarm_common::Addr;
 use swarm_common::flow::FlowEntry;
+use swarm_common::hdr::ipproto;
 use swarm_common::maps::QuotaKey;
 use swarm_common::verdict::DropReason;
 
 use super::snat_ports::Pool;
-use crate::ip::{Family, Ip};
 use crate::packet::{Parsed, Segment};
-use crate::scratch;
+use crate::scratch::{self, Slot};
+use crate::socket::sk_lookup::Query;
 
 /// Keys and values under construction, and the arguments of the global functions. They would take
 /// half of a program's stack of 512 bytes.
 pub struct Scratch {
     /// The entry for the direction of the current packet. Every lookup writes its key, and a
-    /// successful one or [`Self::translate_to`] its value. Valid until the next lookup.
+    /// successful one or [`Self::begin`] its value. Valid until the next lookup.
     pub this: FlowEntry,
     /// The entry for the opposite direction. Any function of this directory may overwrite it.
     pub other: FlowEntry,
     /// An older entry for the same direction. Valid only inside one function of `collision`.
     pub(super) former: FlowEntry,
     /// The argument of a socket lookup, written directly before it.
-    pub sock_tuple: bpf_sock_tuple,
+    pub query: Query,
     /// The flow's client. Valid only inside one function of `quota`.
     pub(super) client: QuotaKey,
     /// The current packet's TCP header, from [`Self::note_segment`] until the program returns.
@@ -41,9 +39,6 @@ pub struct Scratch {
     pub may_move: bool,
 }
 
-#[btf_map(name = "ct_scratch")]
-static SCRATCH: PerCpuArray<Scratch, 1> = PerCpuArray::new();
-
 impl Scratch {
     #[inline(always)]
     pub fn note_segment(&mut self, parsed: &Parsed) {
@@ -57,19 +52,20 @@ impl Scratch {
     #[inline(always)]
     pub(super) fn set_source_port(&mut self, port_be: u16) {
         self.this.value.sport_be = port_be;
-        if self.this.key.proto == Ip::ICMP {
+        if ipproto::is_icmp(self.this.key.proto) {
             self.this.value.dport_be = port_be;
         }
     }
 
-    /// Writes what the packets of a new flow become: they get these addresses and ports in the
-    /// network `vni`. Field by field, because the whole value would first be built on the stack.
+    /// Begins the new flow with the key in `this`: its packets go to the network `vni`, as they are
+    /// until the caller changes that.
     #[inline(always)]
-    pub fn translate_to(&mut self, vni: u32, ends: (Addr, Addr), ports_be: (u16, u16)) {
-        let value = &mut self.this.value;
+    pub fn begin(&mut self, vni: u32) {
+        let FlowEntry { key, value } = &mut self.this;
         value.vni = vni;
-        (value.src, value.dst) = ends;
-        (value.sport_be, value.dport_be) = ports_be;
+        value.src = key.src;
+        value.dst = key.dst;
+        (value.sport_be, value.dport_be) = (key.sport_be, key.dport_be);
         value.node = Addr::NONE;
         value.acked = 0;
         value.seen_s = 0;
@@ -82,5 +78,5 @@ impl Scratch {
 /// The scratch memory of this CPU.
 #[inline(always)]
 pub fn scratch() -> Result<&'static mut Scratch, DropReason> {
-    scratch::get(&SCRATCH).ok_or(DropReason::NoFlow)
+    scratch::get(Slot::Conntrack).ok_or(DropReason::NoFlow)
 }

@@ -3,7 +3,7 @@
 
 use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::macros::btf_map;
-use core::ptr;
+
 use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
 
@@ -22,9 +22,8 @@ pub type Fragments = LruHashMap<FlowKey, FlowValue, 8_192>;
 #[inline(never)]
 pub fn store_first(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
     let FlowEntry { key, value } = &scratch.this;
-    scratch.other.key = parsed.fragment_key(key.vni);
-    // SAFETY: plain data in two places.
-    unsafe { ptr::copy_nonoverlapping(value, &raw mut scratch.other.value, 1) };
+    parsed.write_fragment_key(&mut scratch.other.key, key.vni);
+    crate::scratch::copy(&mut scratch.other.value, value);
     scratch.other.value.state = translated_by(kind, key.direction);
     scratch.other.value.seen_s = now_s();
     // A full map evicts.
@@ -55,7 +54,7 @@ pub fn find_first(scratch: &mut Scratch, kind: u32, direction: u8) -> bool {
 #[inline(never)]
 pub fn forget(parsed: &Parsed) {
     if let Ok(scratch) = scratch() {
-        scratch.other.key = parsed.fragment_key(INGRESS_FORWARD_VNI);
+        parsed.write_fragment_key(&mut scratch.other.key, INGRESS_FORWARD_VNI);
         let _none = FRAGMENTS.remove(&scratch.other.key);
     }
 }

@@ -2,7 +2,9 @@
 
 use swarm_common::conntrack::{tcp_state, tcp_window, timeout};
 use swarm_common::hdr::{icmp, ipproto, tcp};
-use swarm_common::maps::{FLOW_DSR, FLOW_REPLIED, FLOW_RST, FlowValue, MASQUERADE_VNI};
+use swarm_common::maps::{
+    FLOW_DSR, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, FLOW_RST, FlowValue, MASQUERADE_VNI,
+};
 
 use super::ct_scratch::Scratch;
 use super::table::{Kind, Port, read_established, read_unconfirmed};
@@ -21,9 +23,11 @@ use crate::packet::Parsed;
 /// and the server accepts the task's second SYN if it comes from the same port.
 #[inline(always)]
 pub fn lookup_forward<K: Kind>(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> bool {
-    scratch.this.key = parsed.tuple.forward_key(vni);
+    parsed
+        .tuple
+        .write_key(&mut scratch.this.key, vni, FLOW_FORWARD);
     scratch.note_segment(parsed);
-    let is_known = K::forward() != 0;
+    let is_known = K::forward();
     if is_known && parsed.fragment {
         fragments::store_first(scratch, parsed, K::NUMBER);
     }
@@ -38,9 +42,11 @@ pub fn lookup_reply<K: Kind>(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -
     if parsed.icmp_kind == icmp::ECHO_REQUEST {
         return false;
     }
-    scratch.this.key = parsed.tuple.reply_key(vni);
+    parsed
+        .tuple
+        .write_key(&mut scratch.this.key, vni, FLOW_REPLY);
     scratch.note_segment(parsed);
-    let is_known = K::reply() != 0;
+    let is_known = K::reply();
     if is_known && parsed.fragment {
         fragments::store_first(scratch, parsed, K::NUMBER);
     }

@@ -35,6 +35,7 @@ mod table;
 mod tcp_seq;
 pub mod unconfirmed;
 
+pub use self::collision::has_host_socket;
 #[cfg(target_arch = "bpf")]
 pub use self::create::create_early;
 pub use self::create::{create, set_ingress_node};

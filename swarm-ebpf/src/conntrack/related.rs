@@ -9,19 +9,19 @@
 //! - Only the first fragment of a packet contains ports. Its translation is stored for the later
 //!   fragments.
 
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::icmp;
+use swarm_common::hdr::{icmp, ipproto, ipv4};
 use swarm_common::maps::FlowValue;
 use swarm_common::verdict::DropReason;
 
 use super::ct_scratch::scratch;
 use super::table::Kind;
 use super::{fragments, lookup, rewrite};
-use crate::ip::{Family, Ip};
-use crate::packet::{CsumChange, L3, Packet, Parsed};
+use crate::global::global;
+use crate::ip::{self, Family, by_family};
+use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
 
 /// Translates an ICMP error about a flow of this kind, or a later fragment. Returns `false` if the
-/// flow is unknown.
+/// flow is unknown, or changes the IP family.
 #[inline(always)]
 pub fn translate<K: Kind>(
     packet: Packet,
@@ -29,60 +29,56 @@ pub fn translate<K: Kind>(
     vni: u32,
     direction: u8,
 ) -> Result<bool, DropReason> {
-    match K::related(packet.skb(), vni, direction.into()) {
-        UNKNOWN => return Ok(false),
-        TRANSLATED => {}
-        EXPIRED => return Err(DropReason::TtlExpired),
-        _ => return Err(DropReason::Rewrite),
-    }
-    parsed.tuple.src = Ip::widen(Ip::load_addr(packet, L3 + Ip::SRC_OFFSET)?);
-    parsed.tuple.dst = Ip::widen(Ip::load_addr(packet, L3 + Ip::DST_OFFSET)?);
-    Ok(true)
+    K::related(packet, parsed, vni, direction)
 }
 
-const UNKNOWN: u32 = 0;
-const TRANSLATED: u32 = 1;
-const FAILED: u32 = 2;
-const EXPIRED: u32 = 3;
-
-/// The body of the global functions `*_follow`. It parses the packet again, because a global
-/// function cannot take the parsed headers as an argument.
+/// The body of [`Kind::related`].
 #[inline(always)]
-pub fn find_and_rewrite<K: Kind>(packet: Packet, vni: u32, direction: u8) -> u32 {
-    let (Ok(scratch), Ok(mut parsed)) = (scratch(), Ip::parse(packet)) else {
-        return UNKNOWN;
-    };
-    let parsed = &mut parsed;
+pub fn find_and_rewrite<K: Kind>(
+    packet: Packet,
+    parsed: &mut Parsed,
+    vni: u32,
+    direction: u8,
+) -> Result<bool, DropReason> {
+    let scratch = scratch()?;
     if parsed.fragment {
-        scratch.this.key = parsed.fragment_key(vni);
-        if !fragments::find_first(scratch, K::NUMBER, direction) {
-            return UNKNOWN;
-        }
-        if !rewrite::count_hop(packet, &scratch.this) {
-            return EXPIRED;
+        parsed.write_fragment_key(&mut scratch.this.key, vni);
+        if !fragments::find_first(scratch, K::NUMBER, direction) || scratch.this.changes_family() {
+            return Ok(false);
         }
         let to = &scratch.this.value;
-        return code(rewrite::addresses(packet, parsed, to.src, to.dst));
+        rewrite::addresses(
+            packet,
+            parsed,
+            &to.src,
+            &to.dst,
+            rewrite::hops(&scratch.this),
+        )?;
+        return Ok(true);
     }
-    let Some(quoted) = Ip::parse_quoted(packet, parsed) else {
-        return UNKNOWN;
+    let Some(quoted) = ip::parse_quoted(packet, parsed) else {
+        return Ok(false);
     };
-    scratch.this.key = quoted.reversed().key(vni, direction);
-    if !lookup::find::<K>(scratch) {
-        return UNKNOWN;
+    quoted
+        .tuple
+        .write_reversed_key(&mut scratch.this.key, vni, direction);
+    if !lookup::find::<K>(scratch) || scratch.this.changes_family() {
+        return Ok(false);
     }
-    if !rewrite::count_hop(packet, &scratch.this) {
-        return EXPIRED;
+    rewrite_quote(packet, parsed, quoted, &scratch.this.value)?;
+    // The error comes from the flow's other end, or from a router, whose address is not translated.
+    if parsed.tuple.src != quoted.tuple.dst {
+        crate::scratch::copy(&mut scratch.this.value.src, &parsed.tuple.src);
     }
-    code(rewrite_error(packet, parsed, &quoted, &scratch.this.value))
-}
-
-#[inline(always)]
-fn code(rewritten: Result<(), DropReason>) -> u32 {
-    match rewritten {
-        Ok(()) => TRANSLATED,
-        Err(_) => FAILED,
-    }
+    let to = &scratch.this.value;
+    rewrite::addresses(
+        packet,
+        parsed,
+        &to.src,
+        &to.dst,
+        rewrite::hops(&scratch.this),
+    )?;
+    Ok(true)
 }
 
 /// The reason for dropping a packet of an unknown flow.
@@ -95,48 +91,37 @@ pub fn drop_reason(parsed: &Parsed) -> DropReason {
     }
 }
 
-#[inline(always)]
-fn rewrite_error(
+#[global]
+fn rewrite_quote(
     packet: Packet,
-    parsed: &mut Parsed,
-    quoted: &FiveTuple,
+    parsed: &Parsed,
+    quoted: &Parsed,
     to: &FlowValue,
 ) -> Result<(), DropReason> {
-    // The error comes from the flow's other end, or from a router, whose address is not translated.
-    let src = if parsed.tuple.src == quoted.dst {
-        to.src
+    let from = &quoted.tuple;
+    let inner = ip::quoted(packet, parsed);
+    let csum = parsed.l4() + icmp::CSUM_OFFSET;
+    let gain = ip::csum_gain(&from.src, &from.dst, &to.dst, &to.src);
+    by_family!(parsed.is_v6, F => F::store_addrs(inner, [&to.dst, &to.src]))?;
+    if parsed.is_v6 {
+        packet.replace_l4(csum, 0, gain.into(), CsumChange::word(false))?;
     } else {
-        parsed.tuple.src
+        // This makes up for the addresses in the checksum of the message, too.
+        packet.add_to_l3(inner.1 + L3 + ipv4::CSUM_OFFSET, gain)?;
+    }
+    // The checksum of the quoted transport header is not updated, because receivers do not verify
+    // it and it is often truncated.
+    let ports = inner.1 + quoted.l4();
+    let replace = |offset, from: u16, to: u16| {
+        if from == to {
+            return Ok(());
+        }
+        packet.replace_l4(csum, from.into(), to.into(), CsumChange::word(false))?;
+        packet.store(ports + offset, &to)
     };
-    rewrite::addresses(packet, parsed, src, to.dst)?;
-    Ip::rewrite_quoted_addr(packet, Ip::SRC_OFFSET, quoted.src, to.dst)?;
-    Ip::rewrite_quoted_addr(packet, Ip::DST_OFFSET, quoted.dst, to.src)?;
-    let ports = Ip::QUOTED + Ip::HEADER_LEN;
-    if quoted.proto == Ip::ICMP {
-        return rewrite_quoted_port(
-            packet,
-            ports + icmp::ID_OFFSET,
-            quoted.sport_be,
-            to.dport_be,
-        );
+    if ipproto::is_icmp(from.proto) {
+        return replace(icmp::ID_OFFSET, from.sport_be, to.dport_be);
     }
-    rewrite_quoted_port(packet, ports, quoted.sport_be, to.dport_be)?;
-    rewrite_quoted_port(packet, ports + 2, quoted.dport_be, to.sport_be)
-}
-
-/// Changes a port in the quoted transport header. The checksum of that header is not updated,
-/// because receivers do not verify it and it is often truncated.
-#[inline(always)]
-fn rewrite_quoted_port(
-    packet: Packet,
-    offset: usize,
-    from: u16,
-    to: u16,
-) -> Result<(), DropReason> {
-    if from == to {
-        return Ok(());
-    }
-    let change = CsumChange::word(false);
-    packet.replace_l4(Ip::L4 + icmp::CSUM_OFFSET, from.into(), to.into(), change)?;
-    packet.store(offset, &to)
+    replace(0, from.sport_be, to.dport_be)?;
+    replace(2, from.dport_be, to.sport_be)
 }

@@ -3,91 +3,102 @@
 //! Checksums are updated only by the kernel's helpers. Packets from tasks usually have a partial
 //! checksum, which the NIC is to complete (`CHECKSUM_PARTIAL`). The helpers handle both forms.
 
-use aya_ebpf::bindings::__sk_buff;
-use swarm_common::Addr;
 use swarm_common::flow::FlowEntry;
-use swarm_common::hdr::{icmp, ipproto, tcp, udp};
-use swarm_common::maps::{FlowValue, is_outside};
+use swarm_common::hdr::{icmp, ipproto, ipv6, tcp};
+use swarm_common::maps::{FLOW_REPLY, FlowValue, PEER_NODES, is_outside};
 use swarm_common::verdict::DropReason;
+use swarm_common::{Addr, mac};
 
 use super::ct_scratch::scratch;
-use crate::ip::{Family, Ip};
-use crate::packet::{CsumChange, L3, Packet, Parsed};
+use crate::global::global;
+use crate::ip::{self, Family, by_family};
+use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
 
-/// Translates a packet as its flow says. The scratch memory must contain the flow's entry, with the
-/// packet's present addresses and ports as the key.
-#[inline(always)]
-pub fn translate(packet: Packet, parsed: &mut Parsed, to: &FlowValue) -> Result<(), DropReason> {
-    match translate_packet(packet.skb()) {
-        0 => {}
-        EXPIRED => return Err(DropReason::TtlExpired),
-        _ => return Err(DropReason::Rewrite),
+/// Translates a packet as the flow in the scratch memory says.
+#[global(translate_packet)]
+pub fn translate(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason> {
+    let flow = &scratch()?.this;
+    let to = &flow.value;
+    if flow.changes_family() {
+        change_family(packet, parsed, to, hops(flow))?;
+    } else {
+        addresses(packet, parsed, &to.src, &to.dst, hops(flow))?;
     }
-    parsed.tuple.src = to.src;
-    parsed.tuple.dst = to.dst;
-    parsed.tuple.sport_be = to.sport_be;
-    parsed.tuple.dport_be = to.dport_be;
+    if ipproto::is_icmp(parsed.tuple.proto) {
+        // One identifier stands for both ports.
+        replace_word(
+            packet,
+            parsed,
+            icmp::ID_OFFSET,
+            parsed.tuple.sport_be,
+            to.sport_be,
+        )?;
+    } else {
+        replace_word(packet, parsed, 0, parsed.tuple.sport_be, to.sport_be)?;
+        replace_word(packet, parsed, 2, parsed.tuple.dport_be, to.dport_be)?;
+    }
+    (parsed.tuple.sport_be, parsed.tuple.dport_be) = (to.sport_be, to.dport_be);
+    if flow.key.direction == FLOW_REPLY {
+        parsed.peer = PEER_NODES;
+    }
     Ok(())
 }
 
-/// What [`translate_packet`] returns for a packet whose TTL has run out.
-const EXPIRED: u32 = 2;
-
-/// A global BPF function for the reason given at `conntrack::Kind`.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn translate_packet(skb: *mut __sk_buff) -> u32 {
-    let Ok(scratch) = scratch() else {
-        return 1;
-    };
-    let packet = Packet::new(skb);
-    if !count_hop(packet, &scratch.this) {
-        return EXPIRED;
-    }
-    u32::from(write(packet, &scratch.this).is_err())
+/// By how much the TTL of a flow's packets is decremented. The node is a router between a task and
+/// the outside, as with Docker's bridge. Clouds rely on that to keep their instance credentials
+/// from containers.
+#[inline(always)]
+pub fn hops(flow: &FlowEntry) -> u8 {
+    (is_outside(flow.key.vni) != is_outside(flow.value.vni)).into()
 }
 
-#[inline(always)]
-fn write(packet: Packet, FlowEntry { key, value }: &FlowEntry) -> Result<(), DropReason> {
-    let proto = key.proto;
-    Ip::rewrite_addr(packet, proto, L3 + Ip::SRC_OFFSET, key.src, value.src)?;
-    Ip::rewrite_addr(packet, proto, L3 + Ip::DST_OFFSET, key.dst, value.dst)?;
-    change_port(packet, proto, Ip::L4, key.sport_be, value.sport_be)?;
-    if proto == Ip::ICMP {
-        return Ok(()); // one identifier stands for both ports
-    }
-    change_port(packet, proto, Ip::L4 + 2, key.dport_be, value.dport_be)
-}
-
-/// Changes the addresses of a packet whose transport checksum does not cover them, or which has no
-/// transport header.
-#[inline(always)]
+/// Changes the addresses of a packet, and decrements its TTL.
+#[global(rewrite_addresses)]
 pub fn addresses(
     packet: Packet,
     parsed: &mut Parsed,
-    src: Addr,
-    dst: Addr,
+    src: &Addr,
+    dst: &Addr,
+    hops: u8,
 ) -> Result<(), DropReason> {
-    let (from_src, from_dst) = (parsed.tuple.src, parsed.tuple.dst);
-    Ip::rewrite_addr(packet, Ip::ICMP, L3 + Ip::SRC_OFFSET, from_src, src)?;
-    Ip::rewrite_addr(packet, Ip::ICMP, L3 + Ip::DST_OFFSET, from_dst, dst)?;
-    parsed.tuple.src = src;
-    parsed.tuple.dst = dst;
-    Ok(())
+    if hops != 0 && parsed.ttl <= hops {
+        return Err(DropReason::TtlExpired);
+    }
+    if hops == 0 && parsed.tuple.src == *src && parsed.tuple.dst == *dst {
+        return Ok(());
+    }
+    let gain = update_pseudo_header(packet, parsed, src, dst)?;
+    by_family!(parsed.is_v6, F => {
+        F::store_addrs(packet, [src, dst])?;
+        F::update_header(packet, 0, gain, hops)
+    })
 }
 
-/// Decrements the TTL of a packet that its flow leads from a task to the outside or back: the node
-/// is a router between them, as with Docker's bridge. Returns `false` if the TTL has run out.
-/// Clouds rely on that to keep their instance credentials from containers.
+/// Updates `parsed` and the transport checksum for new addresses. Returns what these add to a sum.
 #[inline(always)]
-pub fn count_hop(packet: Packet, flow: &FlowEntry) -> bool {
-    is_outside(flow.key.vni) == is_outside(flow.value.vni) || Ip::decrement_ttl(packet).is_ok()
-}
-
-#[inline(always)]
-fn change_port(
+fn update_pseudo_header(
     packet: Packet,
-    proto: u8,
+    parsed: &mut Parsed,
+    src: &Addr,
+    dst: &Addr,
+) -> Result<u16, DropReason> {
+    let gain = ip::csum_gain(&parsed.tuple.src, &parsed.tuple.dst, src, dst);
+    let proto = parsed.tuple.proto;
+    if !parsed.is_later_fragment && proto != ipproto::ICMP && !ipproto::is_portless(proto) {
+        let change = CsumChange::address(proto == ipproto::UDP);
+        packet.replace_l4(parsed.l4() + ip::csum_offset(proto), 0, gain.into(), change)?;
+    }
+    parsed.tuple.src = *src;
+    parsed.tuple.dst = *dst;
+    parsed.src_mac = mac::of_addr(src);
+    Ok(gain)
+}
+
+/// Changes two bytes at `offset` of the transport header.
+#[inline(always)]
+fn replace_word(
+    packet: Packet,
+    parsed: &Parsed,
     offset: usize,
     from: u16,
     to: u16,
@@ -95,32 +106,71 @@ fn change_port(
     if from == to {
         return Ok(());
     }
-    let (from32, to32) = (u32::from(from), u32::from(to));
-    if proto == ipproto::TCP {
-        packet.replace_l4(
-            Ip::L4 + tcp::CSUM_OFFSET,
-            from32,
-            to32,
-            CsumChange::word(false),
-        )?;
-        packet.store(offset, &to)
-    } else if proto == ipproto::UDP {
-        packet.replace_l4(
-            Ip::L4 + udp::CSUM_OFFSET,
-            from32,
-            to32,
-            CsumChange::word(true),
-        )?;
-        packet.store(offset, &to)
-    } else if proto == Ip::ICMP {
-        packet.replace_l4(
-            Ip::L4 + icmp::CSUM_OFFSET,
-            from32,
-            to32,
-            CsumChange::word(false),
-        )?;
-        packet.store(Ip::L4 + icmp::ID_OFFSET, &to)
-    } else {
-        Ok(())
+    let proto = parsed.tuple.proto;
+    let change = CsumChange::word(proto == ipproto::UDP);
+    packet.replace_l4(
+        parsed.l4() + ip::csum_offset(proto),
+        from.into(),
+        to.into(),
+        change,
+    )?;
+    packet.store(parsed.l4() + offset, &to)
+}
+
+/// Gives a TCP or UDP packet the header of the other family (RFC 7915). Fragments and ICMP errors
+/// are not translated.
+#[global]
+fn change_family(
+    packet: Packet,
+    parsed: &mut Parsed,
+    to: &FlowValue,
+    hops: u8,
+) -> Result<(), DropReason> {
+    let proto = parsed.tuple.proto;
+    if parsed.fragment {
+        return Err(DropReason::Fragment);
+    }
+    if hops != 0 && parsed.ttl <= hops {
+        return Err(DropReason::TtlExpired);
+    }
+    // IPv6 needs a UDP checksum, and a length that BIG TCP leaves out.
+    let has_csum =
+        proto == ipproto::TCP || packet.load::<u16>(parsed.l4() + ip::csum_offset(proto))? != 0;
+    let payload_len = parsed.ip_len.wrapping_sub((parsed.l4() - L3) as u16);
+    if !has_csum || payload_len > u16::MAX - ip::V4::HEADER_LEN as u16 || parsed.ip_len == 0 {
+        return Err(DropReason::Rewrite);
+    }
+    parsed.is_v6 = !parsed.is_v6;
+    parsed.l4 = by_family!(parsed.is_v6, F => F::L4 as u8);
+    parsed.ip_len = payload_len.wrapping_add((parsed.l4() - L3) as u16);
+    parsed.dont_fragment = true;
+    packet.change_family(parsed.is_v6)?;
+    ip::write_header(
+        packet,
+        [&to.src, &to.dst],
+        proto,
+        payload_len,
+        parsed.ttl - hops,
+    )?;
+    update_pseudo_header(packet, parsed, &to.src, &to.dst)?;
+    if parsed.tcp_flags & tcp::SYN != 0 {
+        clamp_mss(packet, parsed)?;
+    }
+    Ok(())
+}
+
+/// Keeps a connection's segments so short that they fit every IPv6 path. Stacks put this option
+/// first.
+#[inline(always)]
+fn clamp_mss(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
+    const KIND_AND_LEN: u16 = u16::from_ne_bytes([2, 4]);
+    const MAX: u16 = (ipv6::MIN_MTU as usize - ipv6::LEN - tcp::LEN) as u16;
+    packet.make_linear(parsed.l4() + tcp::LEN + 4);
+    let has_options = packet.load::<u8>(parsed.l4() + tcp::DATA_OFFSET)? >> 4 > 5;
+    match packet.load::<[u16; 2]>(parsed.l4() + tcp::LEN) {
+        Ok([KIND_AND_LEN, mss_be]) if has_options && u16::from_be(mss_be) > MAX => {
+            replace_word(packet, parsed, tcp::LEN + 2, mss_be, MAX.to_be())
+        }
+        _ => Ok(()),
     }
 }

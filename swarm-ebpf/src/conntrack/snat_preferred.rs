@@ -3,26 +3,21 @@
 //! - UDP keeps the task's own port where that is safe, because SIP, RTP and TURN announce it.
 //! - Other flows get a port above the node's ephemeral range while one is free, because stateless
 //!   firewalls admit replies only to ports from 32768 up.
-//!
-//! The functions are global BPF functions for the reason given at [`Kind`].
 
-use aya_ebpf::bindings::__sk_buff;
-use core::hint::black_box;
 use swarm_common::config::FIRST_UNPRIVILEGED_PORT;
 use swarm_common::conntrack::timeout;
 use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
-    EndpointKey, FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, InterfaceKey,
-    MASQUERADE_VNI,
+    FLOW_FORWARD, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI,
 };
 
 use super::ct_scratch::{Scratch, scratch};
 use super::snat_ports::{self, Pool};
 use super::table::{Kind, Nat, Port, read_established, read_unconfirmed};
 use super::{collision, now_s, quota, unconfirmed};
-use crate::ip::{Family, Ip};
+use crate::global::global;
 use crate::packet::Packet;
-use crate::socket::sk_lookup;
+
 use crate::{config, maps};
 
 /// How many high ports are tried for one flow.
@@ -31,21 +26,17 @@ const HIGH_ATTEMPTS: u32 = 12;
 const TIME_WAIT_S: u32 = 60;
 
 /// Begins the new flow in the scratch memory, and gives it a preferred source port. Returns `false`
-/// if there is none. This is not a part of `nat_open`, which leaves no stack for it.
-#[inline(always)]
+/// if there is none.
+#[global(prepare_snat)]
 pub fn prepare(packet: Packet) -> bool {
-    prepare_snat(packet.skb()) != 0
-}
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn prepare_snat(skb: *mut __sk_buff) -> u32 {
-    let skb = black_box(skb);
     let Ok(scratch) = scratch() else {
-        return 0;
+        return false;
     };
     collision::remove_previous::<Nat>(scratch);
     let proto = scratch.this.key.proto;
+    if ipproto::is_portless(proto) {
+        return true;
+    }
     let is_over_limit = proto == ipproto::TCP && quota::charge_half_open(scratch);
     scratch.pool = if is_over_limit {
         Pool::HalfOpen
@@ -53,46 +44,40 @@ extern "C" fn prepare_snat(skb: *mut __sk_buff) -> u32 {
         Pool::Normal
     };
     if is_over_limit || !leaves_swarm(scratch) {
-        return 0;
+        return false;
     }
-    let has_port = (proto == ipproto::UDP && keep_source_port(skb) != 0)
-        || (config::prefers_high_ports() && (0..HIGH_ATTEMPTS).any(|_| try_high_port(skb) != 0));
-    has_port.into()
+    (proto == ipproto::UDP && keep_source_port(packet))
+        || (config::prefers_high_ports() && (0..HIGH_ATTEMPTS).any(|_| try_high_port(packet)))
 }
 
 /// Whether the new flow leads out of the swarm. Another node drops datagrams that come from a node
 /// and from a port that it publishes (`policy::check_client_source`), except from the SNAT range.
 #[inline(always)]
 fn leaves_swarm(scratch: &Scratch) -> bool {
-    scratch.this.value.vni == MASQUERADE_VNI && !maps::is_peer(scratch.this.key.dst)
+    scratch.this.value.vni == MASQUERADE_VNI && !maps::is_peer(&scratch.this.key.dst)
 }
 
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn keep_source_port(skb: *mut __sk_buff) -> u32 {
-    let packet = Packet::new(black_box(skb));
+#[global]
+fn keep_source_port(packet: Packet) -> bool {
     let Ok(scratch) = scratch() else {
-        return 0;
+        return false;
     };
-    let is_kept = may_keep(packet.ifindex(), scratch.this.key.sport_be)
-        && !collision::is_host_port(packet.context(), scratch, false)
+    may_keep(packet.ifindex(), &scratch.this.key)
+        && !collision::is_host_port(packet, false)
         && !has_client(scratch)
-        && free_reply_direction(scratch);
-    is_kept.into()
+        && free_reply_direction(scratch)
 }
 
 /// Whether the task behind an interface may send from this UDP port of the node: the port is
 /// published and leads to the same port of that task, or nothing else gets it by chance.
 #[inline(always)]
-fn may_keep(ifindex: u32, port_be: u16) -> bool {
+fn may_keep(ifindex: u32, key: &FlowKey) -> bool {
+    let port_be = key.sport_be;
     let Some(port) = maps::published_port(ipproto::UDP, port_be) else {
         let kept = u32::from(FIRST_UNPRIVILEGED_PORT)..config::kept_ports_end();
         return kept.contains(&u16::from_be(port_be).into());
     };
-    let task = maps::INTERFACES.get_ptr(&InterfaceKey { ifindex });
-    // SAFETY: plain data. Should the element be given to another key meanwhile, then this flow is
-    // judged as that task's.
-    let task = task.map(|task| unsafe { &*task });
+    let task = maps::interface(ifindex, !key.src.is_v4());
     port.target_port_be == port_be
         && task.is_some_and(|task| {
             port.service == task.ingress_ports || port.service == task.host_ports
@@ -140,20 +125,15 @@ fn is_live<K: Kind>(scratch: &mut Scratch) -> bool {
 /// Whether the task to which packets from outside are translated still exists.
 #[inline(always)]
 fn has_task(flow: &FlowValue) -> bool {
-    let (vni, addr) = (flow.vni, flow.dst);
-    maps::ENDPOINTS
-        .get_ptr(&EndpointKey { vni, addr })
-        .is_some()
+    maps::has_endpoint(flow.vni, &flow.dst)
 }
 
 /// There are few high ports. One that the server may still have is left alone, so a high rate of
 /// connections to one server spills over into the SNAT range and does not meet TIME_WAIT.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn try_high_port(skb: *mut __sk_buff) -> u32 {
-    let packet = Packet::new(black_box(skb));
+#[global]
+fn try_high_port(packet: Packet) -> bool {
     let Ok(scratch) = scratch() else {
-        return 0;
+        return false;
     };
     scratch.set_source_port(snat_ports::high());
     scratch.this.reverse_into(&mut scratch.other);
@@ -166,32 +146,27 @@ extern "C" fn try_high_port(skb: *mut __sk_buff) -> u32 {
     };
     let is_taken = is_used
         || Nat::established().get_ptr(&scratch.other.key).is_some()
-        || collision::is_host_port(packet.context(), scratch, true);
-    (!is_taken).into()
+        || collision::is_host_port(packet, true);
+    !is_taken
 }
 
 /// Whether the flow in the scratch memory has kept its port, and a datagram from outside is no
 /// longer for it: its task is gone, and the port may be published for a successor, or a process of
 /// the node has bound the port since.
-#[inline(always)]
+#[global]
 pub fn is_kept_port_superseded(packet: Packet) -> bool {
-    is_superseded(packet.skb()) != 0
-}
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn is_superseded(skb: *mut __sk_buff) -> u32 {
-    let packet = Packet::new(black_box(skb));
     let Ok(scratch) = scratch() else {
-        return 0;
+        return false;
     };
     let (key, value) = (&scratch.this.key, &scratch.this.value);
     if key.dport_be != value.dport_be {
-        return 0;
+        return false;
     }
     if !has_task(value) {
-        return 1;
+        return true;
     }
-    scratch.sock_tuple = Ip::sock_tuple(key.src, key.dst, key.sport_be, key.dport_be);
-    sk_lookup::receives(packet.context(), ipproto::UDP, &mut scratch.sock_tuple).into()
+    scratch
+        .query
+        .set([&key.src, &key.dst], (key.sport_be, key.dport_be))
+        .is_received(packet.context(), ipproto::UDP)
 }

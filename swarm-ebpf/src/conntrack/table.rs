@@ -1,27 +1,24 @@
 //! The conntrack tables: one [`Kind`] for each pair of maps, with its global BPF functions.
 
-use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
 use core::ptr;
 use swarm_common::flow::FlowEntry;
 use swarm_common::maps::FlowValue;
+use swarm_common::verdict::DropReason;
 
 use super::ct_scratch::scratch;
 use super::fragments::Fragments;
-use super::{create, lookup, related};
+use super::{collision, create, lookup, related};
+use crate::global::global;
 use crate::maps::{
     self, Established, NAT_FLOWS, NAT_UNCONFIRMED, PORT_FLOWS, PORT_UNCONFIRMED, Unconfirmed,
     VIP_FLOWS, VIP_UNCONFIRMED,
 };
-use crate::packet::Packet;
+use crate::packet::{Packet, Parsed};
 
 /// A kind of flow, with its maps and the functions that work on them.
 ///
-/// The functions are global BPF functions. The verifier checks a global function once,
-/// independently of its callers; inlined into every caller, they would exceed its limit. Global
-/// functions can only take numbers and the context, so all other arguments are in `Scratch`.
-/// `black_box` prevents the compiler from removing an argument that one of the kinds does not use:
-/// the kernel expects the arguments of the declaration.
+/// The functions are global BPF functions, and work on the `Scratch`.
 pub trait Kind {
     /// Index in [`names::UNCONFIRMED`](swarm_common::maps::names::UNCONFIRMED) and in the map of
     /// LRU counters.
@@ -30,48 +27,25 @@ pub trait Kind {
     const KEEPS_PORT: bool;
     fn established() -> &'static Established;
     fn unconfirmed() -> &'static Unconfirmed;
-    fn forward() -> u32;
-    fn reply() -> u32;
-    fn create(skb: *mut __sk_buff, tcp_flags: u32) -> u32;
-    fn related(skb: *mut __sk_buff, vni: u32, direction: u32) -> u32;
+    fn forward() -> bool;
+    fn reply() -> bool;
+    fn create(packet: Packet, tcp_flags: u8) -> bool;
+    fn claim(now_s: u32) -> bool;
+    fn related(
+        packet: Packet,
+        parsed: &mut Parsed,
+        vni: u32,
+        direction: u8,
+    ) -> Result<bool, DropReason>;
 }
 
 macro_rules! kind {
     (
         $(#[$meta:meta])* $name:ident, $number:literal, $established:ident, $unconfirmed:ident, $keeps_port:literal,
-        $forward:ident, $reply:ident, $create:ident, $related:ident
+        $forward:ident, $reply:ident, $create:ident, $claim:ident, $related:ident
     ) => {
         $(#[$meta])*
         pub struct $name;
-
-        #[unsafe(no_mangle)]
-        #[inline(never)]
-        extern "C" fn $forward() -> u32 {
-            scratch().map_or(0, |scratch| lookup::track_forward::<$name>(scratch).into())
-        }
-
-        #[unsafe(no_mangle)]
-        #[inline(never)]
-        extern "C" fn $reply() -> u32 {
-            scratch().map_or(0, |scratch| lookup::track_reply::<$name>(scratch).into())
-        }
-
-        #[unsafe(no_mangle)]
-        #[inline(never)]
-        extern "C" fn $create(skb: *mut __sk_buff, tcp_flags: u32) -> u32 {
-            let context = black_box(skb).cast();
-            scratch().map_or(0, |scratch| create::insert::<$name>(context, scratch, tcp_flags as u8).into())
-        }
-
-        #[unsafe(no_mangle)]
-        #[inline(never)]
-        extern "C" fn $related(skb: *mut __sk_buff, vni: u32, direction: u32) -> u32 {
-            related::find_and_rewrite::<$name>(
-                Packet::new(black_box(skb)),
-                black_box(vni),
-                black_box(direction) as u8,
-            )
-        }
 
         impl Kind for $name {
             const NUMBER: u32 = $number;
@@ -84,21 +58,31 @@ macro_rules! kind {
             fn unconfirmed() -> &'static Unconfirmed {
                 &$unconfirmed
             }
-            #[inline(always)]
-            fn forward() -> u32 {
-                $forward()
+            #[global($forward)]
+            fn forward() -> bool {
+                scratch().is_ok_and(lookup::track_forward::<$name>)
             }
-            #[inline(always)]
-            fn reply() -> u32 {
-                $reply()
+
+            #[global($reply)]
+            fn reply() -> bool {
+                scratch().is_ok_and(lookup::track_reply::<$name>)
             }
-            #[inline(always)]
-            fn create(skb: *mut __sk_buff, tcp_flags: u32) -> u32 {
-                $create(skb, tcp_flags)
+
+            #[global($create)]
+            fn create(packet: Packet, tcp_flags: u8) -> bool {
+                // The kernel expects every argument, also one that this kind does not use.
+                let packet = black_box(packet);
+                scratch().is_ok_and(|scratch| create::insert::<$name>(packet, scratch, tcp_flags))
             }
-            #[inline(always)]
-            fn related(skb: *mut __sk_buff, vni: u32, direction: u32) -> u32 {
-                $related(skb, vni, direction)
+
+            #[global($claim)]
+            fn claim(now_s: u32) -> bool {
+                scratch().is_ok_and(|scratch| collision::claim::<$name>(scratch, now_s))
+            }
+
+            #[global($related)]
+            fn related(packet: Packet, parsed: &mut Parsed, vni: u32, direction: u8) -> Result<bool, DropReason> {
+                related::find_and_rewrite::<$name>(packet, parsed, vni, direction)
             }
         }
     };
@@ -106,25 +90,27 @@ macro_rules! kind {
 
 kind!(
     /// Flows to VIPs, and everything that the node itself sends on the ingress network.
-    Vip, 0, VIP_FLOWS, VIP_UNCONFIRMED, true, vip_forward, vip_reply, vip_create, vip_related
+    Vip, 0, VIP_FLOWS, VIP_UNCONFIRMED, true, vip_forward, vip_reply, vip_create,
+    vip_claim, vip_related
 );
 kind!(
     /// Flows to published ports.
-    Port, 1, PORT_FLOWS, PORT_UNCONFIRMED, true, port_forward, port_reply, port_create, port_related
+    Port, 1, PORT_FLOWS, PORT_UNCONFIRMED, true, port_forward, port_reply, port_create,
+    port_claim, port_related
 );
 kind!(
     /// Masqueraded flows: from tasks to the outside, with the node's address as source.
-    Nat, 2, NAT_FLOWS, NAT_UNCONFIRMED, false, nat_forward, nat_reply, nat_create, nat_related
+    Nat, 2, NAT_FLOWS, NAT_UNCONFIRMED, false, nat_forward, nat_reply, nat_create,
+    nat_claim, nat_related
 );
 
 /// `port_create` for the XDP program, whose context is of another type. A flow to a published port
 /// needs none.
 #[cfg(target_arch = "bpf")]
-#[unsafe(no_mangle)]
-#[inline(never)]
-pub(super) extern "C" fn port_create_early(tcp_flags: u32) -> u32 {
-    let create = |scratch| create::insert::<Port>(ptr::null_mut(), scratch, tcp_flags as u8);
-    scratch().is_ok_and(create).into()
+#[global]
+pub(super) fn port_create_early(tcp_flags: u8) -> bool {
+    let none = Packet::new(ptr::null_mut());
+    scratch().is_ok_and(|scratch| create::insert::<Port>(none, scratch, tcp_flags))
 }
 
 macro_rules! reader {

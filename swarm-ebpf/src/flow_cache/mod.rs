@@ -10,7 +10,7 @@
 //! | length, TTL, offloaded checksum | they are checked for each packet |
 //!
 //! A packet that fails any of these takes the slow path, which decides what becomes of it. So do
-//! SYNs, fragments, ICMP, flows that are translated for a VIP or encrypted, and all packets while
+//! SYNs, fragments, ICMP, flows that are translated for a VIP, to the other IP family or encrypted, and all packets while
 //! tracing is on.
 //!
 //! - `entry`: the map; `find`, `send`: the fast path; `learn`: makes entries.
@@ -32,7 +32,7 @@ use crate::packet::Packet;
 #[inline(always)]
 pub fn forward(packet: Packet, program: Program) -> Option<i32> {
     let index = find::find(packet, program)?;
-    match send::send(packet, program, index) {
+    match send::send(packet, program == Program::TaskIngress, index) {
         Ok(true) => Some(TCX_REDIRECT),
         Ok(false) => None,
         Err(_) => {

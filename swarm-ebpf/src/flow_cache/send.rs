@@ -1,102 +1,84 @@
 //! Does with a packet what its entry says.
 
-use aya_ebpf::bindings::__sk_buff;
-use core::hint::black_box;
-use swarm_common::hdr::{ENCAP_LEN, ipproto, tcp, udp};
+use swarm_common::hdr::ipproto;
 use swarm_common::verdict::{DropReason, Program};
 
 use super::entry::{self, Entry};
 use crate::forward::encap;
 use crate::forward::flow_notes::Egress;
-use crate::ip::{Family, Ip, Underlay};
+use crate::global::global;
+use crate::ip::{self, Family, by_family};
 use crate::observe::{counters, service_stats};
-use crate::packet::{CsumChange, L3, Packet};
-use crate::route;
+use crate::packet::{Bytes, CsumChange, Inner, Packet};
+use crate::{config, route};
 
-/// Returns `false` if the packet is unchanged, because the kernel has refused to add or remove the
-/// outer headers.
-#[inline(always)]
-pub fn send(packet: Packet, program: Program, index: u32) -> Result<bool, DropReason> {
-    match send_cached_flow(packet.skb(), program.index(), index) {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(DropReason::Rewrite),
-    }
-}
-
-/// A global BPF function for the reason given at `conntrack::Kind`.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn send_cached_flow(skb: *mut __sk_buff, program: u32, index: u32) -> u32 {
-    let packet = Packet::new(black_box(skb));
-    let (Some(entry), Some(arrived)) = (entry::at(black_box(index)), entry::arrived()) else {
-        return 0;
+/// Returns `false` if the packet is unchanged, because the kernel has refused to add the outer
+/// headers.
+#[global(send_cached_flow)]
+pub fn send(packet: Packet, is_from_task: bool, index: u32) -> Result<bool, DropReason> {
+    let (Some(entry), Some(arrived)) = (entry::at(index), entry::arrived()) else {
+        return Ok(false);
     };
-    let length = packet.len();
-    let resized = if entry.egress == Egress::Node {
-        packet.grow_for_encapsulation(entry.is_ethernet)
-    } else if entry.key.is_encapsulated {
-        packet.shrink_after_decapsulation()
+    let (length, is_underlay_v6) = (packet.len(), config::is_underlay_v6());
+    if entry.egress == Egress::Node {
+        if packet
+            .grow_for_encapsulation(is_underlay_v6, entry.is_ethernet)
+            .is_err()
+        {
+            return Ok(false);
+        }
+        by_family!(is_underlay_v6, U => {
+            translate(packet, U::ENCAP_LEN, entry)?;
+            encap::repeat_headers::<U>(packet, &entry.headers, arrived.ip_len)?;
+        });
+        route::send_to_node(packet, &entry.node)?;
     } else {
-        Ok(())
-    };
-    if resized.is_err() {
-        return 0;
-    }
-    if write(packet, entry, arrived.ip_len).is_err() {
-        return 2;
+        if entry.key.is_encapsulated {
+            packet.shrink_after_decapsulation(is_underlay_v6, entry.key.is_v6)?;
+        }
+        translate(packet, 0, entry)?;
+        deliver(packet, entry)?;
     }
     if entry.backend.service != 0 {
         service_stats::packet(entry.backend, length, false, arrived.is_request);
     }
-    let program = if black_box(program) == Program::TaskIngress.index() {
+    let program = if is_from_task {
         Program::TaskIngress
     } else {
         Program::UnderlayIngress
     };
     counters::verdict(program, entry.verdict, length);
-    1
+    Ok(true)
 }
 
 #[inline(always)]
-fn write(packet: Packet, entry: &Entry, ip_len: u16) -> Result<(), DropReason> {
-    if entry.egress == Egress::Node {
-        translate::<ENCAP_LEN>(packet, entry)?;
-        packet.store_words(0, &entry.headers)?;
-        encap::set_lengths(packet, ip_len)?;
-        return route::send_to_node(packet, Underlay::widen(entry.node_be));
-    }
-    translate::<0>(packet, entry)?;
+fn deliver(packet: Packet, entry: &Entry) -> Result<(), DropReason> {
     if entry.egress == Egress::Outside {
         entry.route.take();
         return Ok(());
     }
-    let [first, second, third, ..] = entry.headers;
-    packet.store_words(0, &[first, second, third])?; // both MAC addresses
+    packet.store_words(0, &entry.headers[..3])?; // both MAC addresses
     packet.mark_for_host()?;
     Packet::redirect_peer(entry.ifindex);
     Ok(())
 }
 
-/// `START`: the length of the outer headers.
+/// `start`: the length of the outer headers.
 #[inline(always)]
-fn translate<const START: usize>(packet: Packet, entry: &Entry) -> Result<(), DropReason> {
+fn translate(packet: Packet, start: usize, entry: &Entry) -> Result<(), DropReason> {
     if !entry.is_translated {
         return Ok(());
     }
     let (to, [of_addrs, of_ports]) = (&entry.translation, entry.csum_diffs);
     let is_udp = entry.key.proto == ipproto::UDP;
-    let csum = START
-        + Ip::L4
-        + if is_udp {
-            udp::CSUM_OFFSET
-        } else {
-            tcp::CSUM_OFFSET
-        };
-    packet.replace_l4(csum, 0, of_addrs.into(), CsumChange::address(is_udp))?;
-    if to.ports_be != entry.key.ports_be {
-        packet.replace_l4(csum, 0, of_ports.into(), CsumChange::word(is_udp))?;
-        packet.store_words(START + Ip::L4, &[to.ports_be])?;
-    }
-    Ip::write_addrs(packet, START + L3, to.addrs_be, of_addrs, entry.hops)
+    by_family!(entry.key.is_v6, F => {
+        let csum = start + F::L4 + ip::csum_offset(if is_udp { ipproto::UDP } else { ipproto::TCP });
+        packet.replace_l4(csum, 0, of_addrs.into(), CsumChange::address(is_udp))?;
+        if to.ports_be != entry.key.ports_be {
+            packet.replace_l4(csum, 0, of_ports.into(), CsumChange::word(is_udp))?;
+            packet.store_words(start + F::L4, &[to.ports_be])?;
+        }
+        F::store_addrs(Inner(packet, start), [&to.addrs[0], &to.addrs[1]])?;
+        F::update_header(packet, start, of_addrs, entry.hops)
+    })
 }

@@ -1,237 +1,198 @@
 //! VXLAN encapsulation of packets to other nodes.
 
-use aya_ebpf::bindings::{
-    __sk_buff, bpf_tunnel_key as TunnelKey, bpf_tunnel_key__bindgen_ty_1 as Remote,
-    bpf_tunnel_key__bindgen_ty_2 as Extension, bpf_tunnel_key__bindgen_ty_3 as Local,
-};
-use core::hint::black_box;
+use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
+use swarm_common::Addr;
 use swarm_common::flow::{self, FiveTuple};
-use swarm_common::hdr::{ENCAP_LEN, Encap, EthHdr, OuterHdr, eth, ipv4};
-use swarm_common::maps::{INGRESS_RETURN_VNI, PEER_GRO, PeerValue, is_encrypted};
+use swarm_common::hdr::{EthHdr, TunnelHdr, UdpHdr, VxlanHdr, ipv4};
+use swarm_common::maps::{INGRESS_RETURN_VNI, PEER_GRO, is_encrypted};
 use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, csum};
 
 use super::flow_notes::{self, Egress};
 use super::path_mtu;
-use crate::ip::{Family, Ip, RawNode, Underlay};
-use crate::packet::{L3, Packet, Parsed};
+use crate::global::{Outcome, global};
+use crate::ip::{self, Family, by_family};
+use crate::packet::{Bytes, Packet, Parsed};
 use crate::rate_limit::Sender;
+use crate::scratch::{self, Slot};
 use crate::{config, maps, route};
 
-/// Encapsulates the packet and sends it to another node.
+/// The other end of a VXLAN packet, where no map has it.
+#[repr(C)]
+pub struct Tunnel {
+    /// [`Addr::NONE`] for this node.
+    pub node: Addr,
+    /// The inner destination.
+    pub mac: [u8; 6],
+}
+
+impl Tunnel {
+    /// The one of the current packet.
+    #[inline(always)]
+    pub fn current() -> Result<&'static mut Self, DropReason> {
+        scratch::get(Slot::Tunnel).ok_or(DropReason::NoRoute)
+    }
+}
+
+/// Sends a task's packet that was not translated to another node. If it is too long, the sender
+/// gets an ICMP message with the length that fits.
 #[inline(always)]
+pub fn from_task(
+    packet: Packet,
+    parsed: &Parsed,
+    vni: u32,
+    node: &Addr,
+    inner_dst: &[u8; 6],
+) -> Outcome {
+    match to_node(packet, parsed, vni, node, inner_dst) {
+        Err(DropReason::TooBig) => path_mtu::reject(packet, parsed, vni, node, Sender::Task),
+        sent => sent.map(|()| Verdict::Encapsulate),
+    }
+}
+
+/// Encapsulates the packet and sends it to another node.
+#[global(encapsulate_packet)]
 pub fn to_node(
     packet: Packet,
     parsed: &Parsed,
     vni: u32,
-    node: Addr,
-    inner_dst: [u8; 6],
+    node: &Addr,
+    inner_dst: &[u8; 6],
 ) -> Result<(), DropReason> {
     if path_mtu::is_too_long(packet, parsed, vni, node)? {
         return Err(DropReason::TooBig);
     }
     let _cached = route::to_node(packet, node)?;
-    let (start, rest) = split_mac(inner_dst);
-    match encapsulate_packet(packet.skb(), vni, Underlay::narrow(node), start, rest) {
-        0 if is_encrypted(vni) => {}
-        0 => flow_notes::egress(Egress::Node, 0),
-        _ => via_vxlan_device(packet, vni, node, inner_dst)?,
+    let header: &mut TunnelHdr = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
+    write_tunnel_header(header, parsed, vni, inner_dst);
+    // The ingress node forwards a reply to the client. After GRO there, it would leave marked as a
+    // tunnel packet, and a NIC would segment it wrongly.
+    let is_ethernet = vni != INGRESS_RETURN_VNI || maps::peer(node).flags & PEER_GRO == 0;
+    if !is_ethernet {
+        header.inner.ether_type_be = by_family!(parsed.is_v6, F => F::NO_GRO_ETHER_TYPE_BE);
     }
-    Ok(())
+    if is_encrypted(vni) {
+        return send_encrypted(packet, parsed, node, header);
+    }
+    // This fails if the packet is inside of a tunnel already.
+    if packet
+        .grow_for_encapsulation(config::is_underlay_v6(), is_ethernet)
+        .is_err()
+    {
+        return send_to_vxlan_device(packet, vni, node, &header.inner);
+    }
+    write_headers(packet, [&config::node_addr(), node], header, parsed.ip_len)?;
+    flow_notes::egress(Egress::Node, 0);
+    route::send_to_node(packet, node)
 }
 
-/// A MAC address as arguments of a global BPF function, which takes only numbers.
-#[inline(always)]
-fn split_mac([start @ .., fifth, sixth]: [u8; 6]) -> (u32, u32) {
-    let rest = u16::from_ne_bytes([fifth, sixth]);
-    (u32::from_ne_bytes(start), rest.into())
-}
-
-/// The reverse of [`split_mac`].
-#[inline(always)]
-fn join_mac(start: u32, rest: u32) -> [u8; 6] {
-    let (start, rest) = (start.to_ne_bytes(), (rest as u16).to_ne_bytes());
-    [start[0], start[1], start[2], start[3], rest[0], rest[1]]
-}
-
-/// A global BPF function for the reason given at `conntrack::Kind`, and for a stack frame of its
-/// own. It uses the cached route, because a lookup would need more stack than is left here.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn encapsulate_packet(
-    skb: *mut __sk_buff,
-    vni: u32,
-    node_be: RawNode,
-    mac: u32,
-    rest_of_mac: u32,
-) -> u32 {
-    let (packet, vni) = (Packet::new(black_box(skb)), black_box(vni));
-    let mac = join_mac(black_box(mac), black_box(rest_of_mac));
-    let node = Underlay::widen(black_box(node_be));
-    let Ok(parsed) = Ip::parse(packet) else {
-        return 1;
-    };
-    u32::from(encapsulate::<false>(packet, &parsed, vni, node, mac).is_err())
-}
-
-/// Sends a packet that was not translated to another node, in a network that is not encrypted. If
-/// it is too long, the sender gets an ICMP message with the length that fits.
-#[inline(always)]
-pub fn fast_path(
+#[global]
+fn send_encrypted(
     packet: Packet,
     parsed: &Parsed,
-    vni: u32,
-    node: Addr,
-    inner_dst: [u8; 6],
-) -> Result<Verdict, DropReason> {
-    if path_mtu::is_too_long(packet, parsed, vni, node)? {
-        return path_mtu::reject(packet, parsed, vni, node, Sender::Task);
-    }
-    let _cached = route::to_node(packet, node)?;
-    if encapsulate::<true>(packet, parsed, vni, node, inner_dst).is_ok() {
-        flow_notes::egress(Egress::Node, 0);
-    } else {
-        via_vxlan_device(packet, vni, node, inner_dst)?;
-    }
-    Ok(Verdict::Encapsulate)
-}
-
-/// Fails if the packet is inside of a tunnel already. `PLAIN`: the network is neither encrypted nor
-/// a reserved one.
-#[inline(always)]
-fn encapsulate<const PLAIN: bool>(
-    packet: Packet,
-    parsed: &Parsed,
-    vni: u32,
-    node: Addr,
-    inner_dst: [u8; 6],
+    node: &Addr,
+    header: &TunnelHdr,
 ) -> Result<(), DropReason> {
-    let is_encrypted_network = !PLAIN && is_encrypted(vni);
-    let peer = if is_encrypted_network || (!PLAIN && vni == INGRESS_RETURN_VNI) {
-        maps::peer(node)
-    } else {
-        PeerValue::default()
-    };
-    if is_encrypted_network && peer.secure_ifindex == 0 {
+    let (ifindex, is_v6) = (maps::peer(node).secure_ifindex, config::is_underlay_v6());
+    if ifindex == 0 || packet.grow_for_encapsulation(is_v6, true).is_err() {
         return Err(DropReason::NoTunnel);
     }
-    let mut encap = headers(parsed, vni, node, inner_dst);
-    encap.inner_type_be = inner_type_be(vni, peer.flags);
-    if is_encrypted_network {
-        encap.src = Underlay::octets(config::announced_addr());
-    }
-    let is_ethernet = encap.inner_type_be == Ip::ETHER_TYPE_BE;
-    packet.grow_for_encapsulation(is_ethernet)?;
-    packet.store(eth::LEN, &OuterHdr::new(&encap))?;
-    if is_encrypted_network {
-        // The tunnel finds the node by its address.
-        let next_hop_be = Underlay::next_hop(Underlay::narrow(node));
-        Packet::redirect_to_neighbour(peer.secure_ifindex, Underlay::AF.into(), next_hop_be);
-    } else {
-        route::send_to_node(packet, node)?;
-    }
+    write_headers(
+        packet,
+        [&config::announced_addr(), node],
+        header,
+        parsed.ip_len,
+    )?;
+    // The tunnel finds the node by its address.
+    let mut next_hop_be = [0; 4];
+    ip::write_kernel_addr(&mut next_hop_be, node);
+    Packet::redirect_to_neighbour(ifindex, by_family!(is_v6, U => U::AF).into(), next_hop_be);
     Ok(())
 }
 
-/// Corrects outer headers that were copied from another packet, for an inner one of this length.
-#[inline(always)]
-pub fn set_lengths(packet: Packet, inner_len: u16) -> Result<(), DropReason> {
-    const IP_LEN: usize = L3 + 2;
-    const UDP_LEN: usize = Underlay::L4 + 4;
-    const CSUM: usize = L3 + ipv4::CSUM_OFFSET;
-    let len = inner_len.wrapping_add(ENCAP_LEN as u16);
-    let sum = csum::replace(packet.load(CSUM)?, packet.load(IP_LEN)?, len.to_be());
-    packet.store(UDP_LEN, &len.wrapping_sub(ipv4::LEN as u16).to_be())?;
-    packet.store(IP_LEN, &len.to_be())?;
-    packet.store(CSUM, &sum)
+/// Writes what follows the outer IP header, except for the length.
+#[global]
+pub fn write_tunnel_header(header: &mut TunnelHdr, parsed: &Parsed, vni: u32, inner_dst: &[u8; 6]) {
+    let sport_be = flow::outer_sport_be(outer_hash(parsed));
+    header.udp = UdpHdr {
+        sport_be,
+        dport_be: config::data_path_port_be(),
+        len_be: 0,
+        csum_be: 0,
+    };
+    header.vxlan = VxlanHdr::new(vni);
+    header.inner = EthHdr {
+        dst: *inner_dst,
+        src: parsed.src_mac,
+        ether_type_be: ip::ether_type_be(parsed.is_v6),
+    };
 }
 
-/// What the headers around a packet to another node say.
+/// The UDP length for an inner packet. A GSO packet may be 64 KiB long; the kernel writes the real
+/// lengths into every segment.
 #[inline(always)]
-pub fn headers(parsed: &Parsed, vni: u32, node: Addr, inner_dst: [u8; 6]) -> Encap {
-    Encap {
-        src: Underlay::octets(config::node_addr()),
-        dst: Underlay::octets(node),
-        id: config::packet_id(),
-        sport_be: flow::outer_sport_be(outer_hash(parsed)),
-        dport_be: config::data_path_port_be(),
-        vni,
-        inner_dst,
-        inner_src: Ip::mac(parsed.tuple.src),
-        inner_len: parsed.ip_len,
-        inner_type_be: Ip::ETHER_TYPE_BE,
-    }
+fn udp_len(inner_len: u16) -> u16 {
+    inner_len.wrapping_add(size_of::<TunnelHdr>() as u16)
+}
+
+/// Writes all headers between the outer Ethernet header and the inner IP packet.
+#[inline(always)]
+pub fn write_headers(
+    bytes: impl Bytes,
+    ends: [&Addr; 2],
+    header: &TunnelHdr,
+    inner_len: u16,
+) -> Result<(), DropReason> {
+    by_family!(config::is_underlay_v6(), U => {
+        U::write_outer(bytes, ends, udp_len(inner_len), header.udp.sport_be)?;
+        bytes.store(U::L4, header)?;
+        bytes.store(U::L4 + 4, &udp_len(inner_len).to_be())
+    })
+}
+
+/// The outer headers of a frame, with its Ethernet header, as the caches keep them.
+pub type Headers = [u32; (ip::V6::L4 + size_of::<TunnelHdr>()) / 4];
+
+/// Writes such headers, for an inner packet of this length.
+#[inline(always)]
+pub fn repeat_headers<U: Family>(
+    bytes: impl Bytes,
+    headers: &Headers,
+    inner_len: u16,
+) -> Result<(), DropReason> {
+    bytes.store_words(0, &headers[..(U::L4 + size_of::<TunnelHdr>()) / 4])?;
+    U::set_outer_len(bytes, udp_len(inner_len))?;
+    bytes.store(U::L4 + 4, &udp_len(inner_len).to_be())
 }
 
 /// Has the node's own VXLAN interface encapsulate the packet, because the programs cannot: a task
 /// has a tunnel of its own, or forwards a packet that this node's kernel has coalesced (GRO). That
 /// interface encrypts nothing.
-#[inline(always)]
-fn via_vxlan_device(
+#[global]
+fn send_to_vxlan_device(
     packet: Packet,
     vni: u32,
-    node: Addr,
-    inner_dst: [u8; 6],
+    node: &Addr,
+    inner: &EthHdr,
 ) -> Result<(), DropReason> {
-    if is_encrypted(vni) {
-        return Err(DropReason::NoTunnel);
+    let (ifindex, is_v6) = (config::tunnel_ifindex(), config::is_underlay_v6());
+    if ifindex == 0 {
+        return Err(DropReason::Rewrite);
     }
-    let (start, rest) = split_mac(inner_dst);
-    match send_to_vxlan_device(packet.skb(), vni, Underlay::narrow(node), start, rest) {
-        0 => Ok(()),
-        _ => Err(DropReason::Rewrite),
-    }
-}
-
-/// A global BPF function, so that its body has a stack frame of its own.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn send_to_vxlan_device(
-    skb: *mut __sk_buff,
-    vni: u32,
-    node_be: RawNode,
-    mac: u32,
-    rest_of_mac: u32,
-) -> u32 {
-    let packet = Packet::new(black_box(skb));
-    let (vni, node_be) = (black_box(vni), black_box(node_be));
-    let Ok(source) = Ip::load_addr(packet, L3 + Ip::SRC_OFFSET) else {
-        return 1;
+    packet.store(0, inner)?;
+    // The kernel wants an IPv4 address in native byte order here.
+    let words = |addr: &Addr| {
+        if is_v6 {
+            addr.words_be
+        } else {
+            [u32::from_be(ip::name(addr)), 0, 0, 0]
+        }
     };
-    let inner = EthHdr {
-        dst: join_mac(black_box(mac), black_box(rest_of_mac)),
-        src: Ip::mac(Ip::widen(source)),
-        ether_type_be: inner_type_be(vni, maps::peer(Underlay::widen(node_be)).flags),
-    };
-    if packet.store(0, &inner).is_err() {
-        return 1;
-    }
-    let mut key = TunnelKey {
-        tunnel_id: vni,
-        __bindgen_anon_1: Remote {
-            remote_ipv6: Underlay::tunnel_key_addr(node_be),
-        },
-        tunnel_tos: 0,
-        tunnel_ttl: ipv4::TTL,
-        __bindgen_anon_2: Extension { tunnel_ext: 0 },
-        tunnel_label: 0,
-        __bindgen_anon_3: Local {
-            local_ipv6: Underlay::tunnel_key_addr(Underlay::narrow(config::node_addr())),
-        },
-    };
-    let ifindex = config::tunnel_ifindex();
-    u32::from(ifindex == 0 || packet.send_through_tunnel(ifindex, &mut key).is_err())
-}
-
-/// The ingress node forwards a reply to the client. After GRO there, it would leave marked as a
-/// tunnel packet, and a NIC would segment it wrongly.
-#[inline(always)]
-fn inner_type_be(vni: u32, peer_flags: u32) -> u16 {
-    if vni == INGRESS_RETURN_VNI && peer_flags & PEER_GRO != 0 {
-        Ip::NO_GRO_ETHER_TYPE_BE
-    } else {
-        Ip::ETHER_TYPE_BE
-    }
+    // SAFETY: integers only.
+    let mut key: TunnelKey = unsafe { core::mem::zeroed() };
+    (key.tunnel_id, key.tunnel_ttl) = (vni, ipv4::TTL);
+    key.__bindgen_anon_1.remote_ipv6 = words(node);
+    key.__bindgen_anon_3.local_ipv6 = words(&config::node_addr());
+    packet.send_through_tunnel(ifindex, &mut key, is_v6)
 }
 
 /// The hash for the outer source port, by which the receiver distributes packets over its queues.
@@ -242,7 +203,7 @@ fn outer_hash(parsed: &Parsed) -> u32 {
         return parsed.tuple.hash();
     }
     FiveTuple {
-        sport_be: parsed.id_be,
+        sport_be: (parsed.id_be ^ parsed.id_be >> 16) as u16,
         dport_be: 0,
         ..parsed.tuple
     }

@@ -3,11 +3,13 @@
 
 use aya_ebpf::helpers::bpf_jiffies64;
 use swarm_common::Addr;
-use swarm_common::endpoint_cache::{Origin, PathIn, PathOut, Stamp, moment};
+use swarm_common::endpoint_cache::{PathIn, PathOut, Stamp, moment};
 use swarm_common::flow::FiveTuple;
 use swarm_common::maps::EndpointValue;
 
+use crate::global::global;
 use crate::maps::{META, PATHS_IN, PATHS_OUT};
+use crate::scratch;
 
 /// The stamp for a new cache entry. It must be taken before the lookups whose results are cached.
 #[inline(always)]
@@ -32,69 +34,54 @@ pub fn flow_stamp() -> Stamp {
 
 /// The valid cache entry for packets that a task sends, if there is one.
 #[inline(always)]
-pub fn find_out(stamp: Stamp, ifindex: u32, src: Addr, dst: Addr) -> Option<&'static PathOut> {
-    PATHS_OUT
-        .get(PathOut::index(ifindex, src, dst))
-        .filter(|path| path.is_of(stamp, ifindex, src, dst))
+pub fn find_out(stamp: &Stamp, ifindex: u32, tuple: &FiveTuple) -> Option<&'static PathOut> {
+    let path = PATHS_OUT.get(PathOut::index(ifindex, tuple.src, tuple.dst))?;
+    path.is_of(*stamp, ifindex, &tuple.src, &tuple.dst)
+        .then_some(path)
 }
 
-/// Caches where packets of a task go. Written field by field: the whole entry would first be built
-/// on the stack.
-#[inline(always)]
+/// Caches where packets of a task go.
+#[global]
 pub fn insert_out(
-    stamp: Stamp,
+    stamp: &Stamp,
     ifindex: u32,
     tuple: &FiveTuple,
     vni: u32,
     endpoint: &EndpointValue,
 ) {
-    let index = PathOut::index(ifindex, tuple.src, tuple.dst);
-    if let Some(slot) = PATHS_OUT.get_ptr_mut(index) {
+    if let Some(slot) = PATHS_OUT.get_ptr_mut(PathOut::index(ifindex, tuple.src, tuple.dst)) {
         // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
         let slot = unsafe { &mut *slot };
-        slot.stamp = stamp;
+        (slot.stamp, slot.ifindex, slot.vni) = (*stamp, ifindex, vni);
         slot.src = tuple.src;
         slot.dst = tuple.dst;
-        slot.ifindex = ifindex;
-        slot.vni = vni;
         slot.node = endpoint.node;
         slot.mac = endpoint.mac;
     }
 }
 
-/// The valid cache entry for packets that arrive from another node, if there is one.
+/// The cache entry in which packets from another node with these addresses would be.
 #[inline(always)]
-pub fn find_in(
-    stamp: Stamp,
-    from: Origin,
-    vni: u32,
-    src: Addr,
-    dst: Addr,
-) -> Option<EndpointValue> {
-    PATHS_IN
-        .get(PathIn::index(vni, src, dst))
-        .filter(|path| path.is_of(stamp, from, vni, src, dst))
-        .map(|path| path.endpoint)
+pub fn slot_in(vni: u32, tuple: &FiveTuple) -> Option<&'static mut PathIn> {
+    let slot = PATHS_IN.get_ptr_mut(PathIn::index(vni, tuple.src, tuple.dst))?;
+    // SAFETY: as above.
+    Some(unsafe { &mut *slot })
 }
 
 /// Caches where packets from another node go.
 #[inline(always)]
 pub fn insert_in(
-    stamp: Stamp,
-    from: Origin,
-    (vni, src, dst): (u32, Addr, Addr),
+    stamp: &Stamp,
+    (node, ifindex): (&Addr, u32),
+    vni: u32,
+    tuple: &FiveTuple,
     endpoint: &EndpointValue,
 ) {
-    let index = PathIn::index(vni, src, dst);
-    if let Some(slot) = PATHS_IN.get_ptr_mut(index) {
-        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        let slot = unsafe { &mut *slot };
-        slot.stamp = stamp;
-        slot.node = from.node;
-        slot.src = src;
-        slot.dst = dst;
-        slot.vni = vni;
-        slot.endpoint = *endpoint;
-        slot.ifindex = from.ifindex;
+    if let Some(slot) = slot_in(vni, tuple) {
+        (slot.stamp, slot.ifindex, slot.vni) = (*stamp, ifindex, vni);
+        slot.node = *node;
+        slot.src = tuple.src;
+        slot.dst = tuple.dst;
+        scratch::copy(&mut slot.endpoint, endpoint);
     }
 }

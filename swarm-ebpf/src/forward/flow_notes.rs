@@ -2,11 +2,9 @@
 //!
 //! The functions are not inlined, so that the verifier need not follow their branches further.
 
-use aya_ebpf::btf_maps::PerCpuArray;
-use aya_ebpf::macros::btf_map;
 use swarm_common::maps::ServiceStatsKey;
 
-use crate::scratch;
+use crate::scratch::{self, Slot};
 
 /// Where a packet has gone.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,7 +22,8 @@ pub enum Egress {
 /// The notes of one packet.
 pub struct Notes {
     pub egress: Egress,
-    /// It goes from task to task, and no check depends on more than its addresses.
+    /// It goes from task to task, or to the backend that another node has named, and no check
+    /// depends on more than its addresses and ports.
     pub is_untracked: bool,
     /// With [`Egress::Task`]: the host's end of the veth.
     pub ifindex: u32,
@@ -32,13 +31,10 @@ pub struct Notes {
     pub backend: ServiceStatsKey,
 }
 
-#[btf_map(name = "flow_notes")]
-static NOTES: PerCpuArray<Notes, 1> = PerCpuArray::new();
-
 /// The notes of this CPU.
 #[inline(always)]
 pub fn get() -> Option<&'static mut Notes> {
-    scratch::get(&NOTES)
+    scratch::get(Slot::FlowNotes)
 }
 
 impl Notes {

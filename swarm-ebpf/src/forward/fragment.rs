@@ -1,21 +1,21 @@
 //! Fragments packets of clients that are too long for the tunnel to another node, as a router does
-//! (RFC 791, section 3.2).
+//! (RFC 791, section 3.2). IPv6 leaves that to the sender.
 //!
 //! A program cannot send two packets. Therefore it truncates the packet after the first fragment,
 //! and sends a copy of the whole packet through the same interface again. The copy has a mark with
 //! the number of bytes that were sent; the program removes these bytes from it. The copy may be
 //! fragmented again.
 
-use aya_ebpf::bindings::__sk_buff;
-use core::hint::black_box;
 use swarm_common::Addr;
 use swarm_common::hdr::{Ipv4Hdr, ipproto, ipv4, udp};
 use swarm_common::maps::INGRESS_VNI;
 use swarm_common::verdict::DropReason;
 
 use super::path_mtu;
+use crate::global::global;
 use crate::ip::{Family, V4};
-use crate::packet::{L3, Packet, Parsed};
+use crate::packet::{Bytes, L3, Packet, Parsed};
+use crate::scratch::{self, Slot};
 
 /// The upper half of a copy's mark. The lower half is the number of bytes that were sent.
 const MARK: u32 = 0x5357_0000;
@@ -26,10 +26,10 @@ const MAX_PAYLOAD: u32 = 4_088;
 /// Truncates the packet to a fragment that fits the path to the node, and sends a copy for the
 /// rest.
 #[inline(always)]
-pub fn send_first(packet: Packet, parsed: &mut Parsed, node: Addr) -> Result<(), DropReason> {
+pub fn send_first(packet: Packet, parsed: &mut Parsed, node: &Addr) -> Result<(), DropReason> {
     let mtu = path_mtu::inner_mtu(packet, INGRESS_VNI, node)?;
     let payload = (mtu.saturating_sub(ipv4::LEN as u32) & !7).min(MAX_PAYLOAD);
-    if fragment_packet(packet.skb(), payload) != 0 {
+    if parsed.is_v6 || truncate_and_clone(packet, payload).is_err() {
         return Err(DropReason::TooBig);
     }
     parsed.fragment = true;
@@ -37,14 +37,7 @@ pub fn send_first(packet: Packet, parsed: &mut Parsed, node: Addr) -> Result<(),
     Ok(())
 }
 
-/// A global BPF function for the reason given at `conntrack::Kind`.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn fragment_packet(skb: *mut __sk_buff, payload: u32) -> u32 {
-    u32::from(truncate_and_clone(Packet::new(black_box(skb)), black_box(payload)).is_err())
-}
-
-#[inline(always)]
+#[global(fragment_packet)]
 fn truncate_and_clone(packet: Packet, payload: u32) -> Result<(), DropReason> {
     let mark = packet.mark();
     packet.set_mark(MARK | payload);
@@ -57,13 +50,26 @@ fn truncate_and_clone(packet: Packet, payload: u32) -> Result<(), DropReason> {
     if header.proto == ipproto::UDP && header.fragment_be & ipv4::FRAGMENT_BE == 0 {
         // The checksum of the whole datagram may be partial, and the kernel cannot complete it
         // after the truncation. UDP allows packets without a checksum.
-        packet.clear_csum_offload()?;
+        clear_csum_offload(packet)?;
         packet.store(V4::L4 + udp::CSUM_OFFSET, &0_u16)?;
     }
     header.len_be = ((ipv4::LEN as u32 + payload) as u16).to_be();
     header.fragment_be |= ipv4::MORE_BE;
     header.csum_be = header.csum();
     packet.store(L3, &header)
+}
+
+/// Makes the kernel forget an unfinished checksum, and leaves the packet as it is.
+#[inline(always)]
+fn clear_csum_offload(packet: Packet) -> Result<(), DropReason> {
+    /// More than an IP and a UDP header.
+    const LEN: usize = 40;
+    let saved: &mut [u32; LEN / 4] = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
+    packet.make_linear(L3 + LEN);
+    packet.read_words(L3, saved)?;
+    packet.remove_head(LEN)?;
+    packet.insert_head(LEN)?;
+    packet.store_words(L3, saved)
 }
 
 /// Removes the bytes that were sent before from the copy of a fragmented packet.
@@ -74,20 +80,10 @@ pub fn strip_sent(packet: Packet) -> Result<(), DropReason> {
         return Ok(());
     }
     packet.set_mark(0);
-    if strip_sent_bytes(packet.skb(), mark & 0xffff) != 0 {
-        return Err(DropReason::Rewrite);
-    }
-    Ok(())
+    strip(packet, mark & 0xffff).map_err(|_| DropReason::Rewrite)
 }
 
-/// A global BPF function for the same reason.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn strip_sent_bytes(skb: *mut __sk_buff, sent: u32) -> u32 {
-    u32::from(strip(Packet::new(black_box(skb)), black_box(sent)).is_err())
-}
-
-#[inline(always)]
+#[global(strip_sent_bytes)]
 fn strip(packet: Packet, sent: u32) -> Result<(), DropReason> {
     packet.make_linear(V4::L4);
     let mut header: Ipv4Hdr = packet.load(L3)?;

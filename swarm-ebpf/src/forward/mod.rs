@@ -5,7 +5,7 @@
 //! - `encap`: in VXLAN to another node;
 //! - `path_mtu`, `fragment`: packets that do not fit;
 //! - `endpoint_cache`, `xdp_cache`: the caches of pairs of endpoints, and of the XDP program;
-//! - `flow_notes`: what was done with a packet, for the flow cache.
+//! - `packet_key`, `flow_notes`: what a packet is and what was done with it, for the flow caches.
 
 pub mod deliver;
 pub mod encap;
@@ -13,6 +13,7 @@ pub mod endpoint_cache;
 pub mod flow_notes;
 pub mod fragment;
 pub mod host_route;
+pub mod packet_key;
 pub mod path_mtu;
 #[cfg(target_arch = "bpf")]
 pub mod xdp_cache;

@@ -4,19 +4,19 @@
 //! ICMP ("fragmentation needed", RFC 1191). It is stored for the destination node, and the senders
 //! of packets that are too long receive a message with the length that fits.
 
-use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 use aya_ebpf::macros::btf_map;
-use core::hint::black_box;
+
 use swarm_common::Addr;
-use swarm_common::hdr::{ENCAP_LEN, WIREGUARD_LEN, ipproto, tcp, udp};
+use swarm_common::hdr::{ENCAP_LEN, WIREGUARD_LEN, icmp, ipproto, ipv6, tcp, udp};
 use swarm_common::maps::{PeerKey, is_encrypted};
 use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::ip::{Family, Ip, RawNode, Underlay};
+use crate::global::{Outcome, global};
+use crate::ip::{self, Family, by_family, icmp_error};
 use crate::observe::explain::Reason;
-use crate::packet::{Packet, Parsed};
+use crate::packet::{Bytes, L3, Packet, Parsed};
 use crate::rate_limit::{self, Sender};
 use crate::{config, maps, route};
 
@@ -43,39 +43,28 @@ struct Learned {
 static PATH_MTUS: LruHashMap<PeerKey, Learned, 1_024> = LruHashMap::new();
 
 /// Length of the longest inner packet of a network that reaches a node.
-#[inline(always)]
-pub fn inner_mtu(packet: Packet, vni: u32, node: Addr) -> Result<u32, DropReason> {
-    match inner_mtu_to(packet.skb(), vni, Underlay::narrow(node)) {
-        0 => Err(DropReason::NoRoute),
-        mtu => Ok(mtu),
-    }
+#[global]
+pub fn inner_mtu(packet: Packet, vni: u32, node: &Addr) -> Result<u32, DropReason> {
+    let route = route::to_node(packet, node)?;
+    let mtu = learned(node).map_or(route.mtu, |mtu| mtu.min(route.mtu));
+    let encryption = if is_encrypted(vni) { WIREGUARD_LEN } else { 0 };
+    Ok(mtu.max(min_mtu()) - ip::encap_len() as u32 - encryption)
 }
 
-/// A global BPF function for the reason given at `conntrack::Kind`. Returns 0 if there is no route
-/// to the node.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn inner_mtu_to(skb: *mut __sk_buff, vni: u32, node_be: RawNode) -> u32 {
-    let (packet, node) = (
-        Packet::new(black_box(skb)),
-        Underlay::widen(black_box(node_be)),
-    );
-    let Ok(route) = route::to_node(packet, node) else {
-        return 0;
-    };
-    let mtu = learned(node).map_or(route.mtu, |mtu| mtu.min(route.mtu));
-    let encryption = if is_encrypted(black_box(vni)) {
-        WIREGUARD_LEN
+/// The smallest path MTU between nodes. Every link of IPv6 has more than [`MIN_MTU`].
+#[inline(always)]
+fn min_mtu() -> u32 {
+    if config::is_underlay_v6() {
+        ipv6::MIN_MTU
     } else {
-        0
-    };
-    mtu.max(MIN_MTU) - ENCAP_LEN as u32 - encryption
+        MIN_MTU
+    }
 }
 
 /// The MTU that a router has reported, unless it has expired.
 #[inline(always)]
-fn learned(node: Addr) -> Option<u32> {
-    let learned = PATH_MTUS.get_ptr(&PeerKey { node })?;
+fn learned(node: &Addr) -> Option<u32> {
+    let learned = PATH_MTUS.get_ptr(&PeerKey { node: *node })?;
     // SAFETY: plain data. Should the element be given to another node meanwhile, then this packet
     // gets that node's limit.
     let learned = unsafe { &*learned };
@@ -86,9 +75,9 @@ fn learned(node: Addr) -> Option<u32> {
 
 /// Length of the longest IP packet that fits the tunnel to a node.
 #[inline(always)]
-pub fn inner_mtu_by_route(node: Addr, route: &route::Route) -> u32 {
+pub fn inner_mtu_by_route(node: &Addr, route: &route::Route) -> u32 {
     let mtu = learned(node).map_or(route.mtu, |learned| learned.min(route.mtu));
-    mtu.saturating_sub(ENCAP_LEN as u32)
+    mtu.saturating_sub(ip::encap_len() as u32)
 }
 
 /// Whether a packet, or a segment of a GSO packet, exceeds the path MTU to a node.
@@ -97,7 +86,7 @@ pub fn is_too_long(
     packet: Packet,
     parsed: &Parsed,
     vni: u32,
-    node: Addr,
+    node: &Addr,
 ) -> Result<bool, DropReason> {
     if (1..=ALWAYS_FITS).contains(&parsed.ip_len) {
         return Ok(false);
@@ -112,13 +101,14 @@ pub fn is_too_long(
 /// Length of the IP packet, or of each segment of a GSO one.
 #[inline(always)]
 pub fn segment_len(packet: Packet, parsed: &Parsed) -> Result<u32, DropReason> {
-    segment_len_at(packet, Ip::L4, parsed.tuple.proto, parsed.ip_len)
+    segment_len_at(packet, 0, parsed.l4(), parsed.tuple.proto, parsed.ip_len)
 }
 
-/// The same for a packet whose transport header is at `l4`.
+/// The same for a packet with so many bytes of outer headers, and its transport header at `l4` behind them.
 #[inline(always)]
 pub fn segment_len_at(
     packet: Packet,
+    start: usize,
     l4: usize,
     proto: u8,
     ip_len: u16,
@@ -128,34 +118,43 @@ pub fn segment_len_at(
         return Ok(ip_len.into());
     }
     let header = if proto == ipproto::TCP {
-        let data_offset: u8 = packet.load(l4 + tcp::DATA_OFFSET)?;
+        let data_offset: u8 = packet.load(start + l4 + tcp::DATA_OFFSET)?;
         u32::from(data_offset >> 4) * 4
     } else {
         udp::LEN as u32
     };
-    Ok(Ip::HEADER_LEN as u32 + header + payload)
+    Ok((l4 - L3) as u32 + header + payload)
 }
 
 /// Replaces a packet that is too long by an ICMP message with the length that fits, to its sender.
 /// The packet must not be translated yet.
 #[inline(always)]
-pub fn reject(
+pub fn reject(packet: Packet, parsed: &Parsed, vni: u32, node: &Addr, sender: Sender) -> Outcome {
+    reject_too_long(packet, parsed, vni, node, sender == Sender::Client)
+}
+
+#[global]
+fn reject_too_long(
     packet: Packet,
     parsed: &Parsed,
     vni: u32,
-    node: Addr,
-    sender: Sender,
-) -> Result<Verdict, DropReason> {
+    node: &Addr,
+    is_client: bool,
+) -> Outcome {
     // A sender ignores errors about later fragments. The first fragment, which is as long, causes
     // an error too.
     if parsed.is_later_fragment {
         return Err(DropReason::TooBig);
     }
-    rate_limit::check_reply(sender, parsed.tuple.src)?;
+    let sender = if is_client {
+        Sender::Client
+    } else {
+        Sender::Task
+    };
+    rate_limit::check_reply(sender, &parsed.tuple.src)?;
     let mtu = inner_mtu(packet, vni, node)?;
-    if Ip::send_too_big(packet, mtu) != 0 {
-        return Err(DropReason::TooBig);
-    }
+    icmp_error::send(packet, parsed, icmp::FRAG_NEEDED, mtu as u16)
+        .map_err(|_| DropReason::TooBig)?;
     Ok(Verdict::FragNeeded)
 }
 
@@ -174,16 +173,17 @@ pub fn reject_on_egress(
     mtu: u32,
 ) -> Result<bool, DropReason> {
     let may_be_fragmented = !parsed.dont_fragment && parsed.tuple.proto != ipproto::TCP;
-    let may_leave = may_be_fragmented && length <= route::interface_mtu();
+    let route = route::found()?;
+    let may_leave = may_be_fragmented && length <= route::mtu_of(route.ifindex);
     if !may_leave && parsed.is_later_fragment {
         return Err(DropReason::TooBig); // the first fragment has caused an error
     }
-    if may_leave || Ip::send_too_big(packet, mtu) != 0 {
-        route::send_anyway()?;
+    if may_leave || icmp_error::send(packet, parsed, icmp::FRAG_NEEDED, mtu as u16).is_err() {
+        route.take();
         return Ok(false);
     }
-    rate_limit::check_reply(Sender::Task, parsed.tuple.dst)?;
-    route::loop_back()?;
+    rate_limit::check_reply(Sender::Task, &parsed.tuple.dst)?;
+    Packet::enter(route.ifindex);
     Ok(true)
 }
 
@@ -192,48 +192,28 @@ pub fn reject_on_egress(
 ///
 /// Such an error can be spoofed. It is ignored if it arrives through an interface behind which
 /// there is no node, or if it does not quote the identification that this node's packets have.
-#[inline(always)]
+#[global(learn_from_error)]
 pub fn learn(packet: Packet, parsed: &Parsed) -> bool {
-    parsed.is_error() && learn_from_error(packet.skb()) != 0
-}
-
-/// A global BPF function for the same reason.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn learn_from_error(skb: *mut __sk_buff) -> u32 {
-    let packet = Packet::new(black_box(skb));
-    let Ok(parsed) = Underlay::parse(packet) else {
-        return 0;
+    let Some(outer) = ip::parse_quoted(packet, parsed).map(|quoted| &quoted.tuple) else {
+        return false;
     };
-    let Some(outer) = Underlay::parse_quoted(packet, &parsed) else {
-        return 0;
-    };
-    let is_ours = outer.proto == ipproto::UDP
-        && outer.dport_be == config::data_path_port_be()
-        && outer.src == config::node_addr();
-    if !is_ours {
-        return 0;
+    if outer.proto != ipproto::UDP
+        || outer.dport_be != config::data_path_port_be()
+        || outer.src != config::node_addr()
+    {
+        return false;
     }
-    if let Some(mtu) = Underlay::reported_mtu(packet)
-        && quotes_own_id(packet)
-        && route::leads_to(packet, outer.dst).unwrap_or(false)
+    if let Some(mtu) = icmp_error::reported_mtu(packet, parsed)
+        && by_family!(config::is_underlay_v6(), U => U::is_own_outer(ip::quoted(packet, parsed), outer.sport_be))
+        && route::leads_to(packet, &outer.dst).unwrap_or(false)
     {
         let learned = Learned {
-            mtu: u64::from(mtu).max(MIN_MTU.into()),
+            mtu: u32::from(mtu).max(min_mtu()).into(),
             // SAFETY: no arguments.
             at_ns: unsafe { bpf_ktime_get_coarse_ns() },
         };
-        let key = PeerKey { node: outer.dst };
         // A full map evicts.
-        let _full = maps::insert_lru(&PATH_MTUS, &key, &learned, 0);
+        let _full = maps::insert_lru(&PATH_MTUS, &PeerKey { node: outer.dst }, &learned, 0);
     }
-    1
-}
-
-/// Whether the identification of the quoted packet is this node's. The segments of a GSO packet are
-/// numbered from there.
-#[inline(always)]
-fn quotes_own_id(packet: Packet) -> bool {
-    const SEGMENTS: u16 = 64;
-    Underlay::quoted_id(packet).is_some_and(|id| id.wrapping_sub(config::packet_id()) < SEGMENTS)
+    true
 }

@@ -8,121 +8,76 @@
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;
 use swarm_common::endpoint_cache::Stamp;
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::Encap;
 use swarm_common::maps::ServiceStatsKey;
 
-use crate::ip::{Family, Ip, RawAddr, RawNode};
-use crate::route::Route;
+use super::encap::Headers;
+use super::packet_key::PacketKey;
+use crate::ip::Family;
+use crate::packet::Bytes;
 
 /// Entries on each CPU (a power of two). Two flows with the same index replace each other.
 const CAPACITY: usize = 1024;
+
 /// How many packets follow one lookup. They acknowledge far less than what
 /// [`is_in_window`](swarm_common::conntrack::tcp_window::is_in_window) allows for.
-const USES: u32 = 16;
-
-/// Which packets a cache entry is for.
-#[derive(Clone, Copy)]
-pub struct CacheKey<'a> {
-    ifindex: u32,
-    node_be: RawNode,
-    tuple: &'a FiveTuple,
-}
-
-impl<'a> CacheKey<'a> {
-    /// `ifindex`: the interface by which they come. `node_be`: the node that has encapsulated them;
-    /// 0 for a client's.
-    #[inline(always)]
-    pub fn new(ifindex: u32, node_be: RawNode, tuple: &'a FiveTuple) -> Self {
-        Self {
-            ifindex,
-            node_be,
-            tuple,
-        }
-    }
-}
+pub const USES: u32 = 16;
 
 /// Where the packets of one direction of a flow go.
+#[repr(C)]
 pub struct FastPath {
-    stamp: Stamp,
-    uses: u32,
-    ifindex: u32,
-    node_be: RawNode,
-    addrs_be: [RawAddr; 2],
-    ports_be: [u16; 2],
-    proto: u8,
-    /// MAC address of the next hop.
-    pub dst: [u8; 6],
-    /// MAC address of the interface.
-    pub src: [u8; 6],
-    /// Length of the longest IP packet that may take it.
+    pub stamp: Stamp,
+    pub key: PacketKey,
+    /// How many more packets may take it.
+    pub uses: u32,
+    /// Length of the longest IP packet that may.
     pub mtu: u32,
     /// The backend that the packets are counted for.
     pub backend: ServiceStatsKey,
-    /// The other headers around a client's packet.
-    pub encap: Encap,
+    /// The Ethernet header to the next hop, and the other headers around a client's packet.
+    pub headers: Headers,
 }
 
 impl FastPath {
-    /// Makes the next packet miss the cache.
+    /// Whether a packet with this key may take it. That counts as a use.
     #[inline(always)]
-    pub fn use_once(&mut self) {
-        self.uses = 0;
+    pub fn take<F: Family>(&mut self, key: &PacketKey, stamp: Stamp) -> bool {
+        let is_valid = self.key.is::<F>(key) && self.stamp.is(stamp) && self.uses != 0;
+        if is_valid {
+            self.uses -= 1;
+        }
+        is_valid
+    }
+
+    /// Its headers, to write them as into a frame.
+    #[inline(always)]
+    pub fn frame(&mut self) -> impl Bytes + use<> {
+        Buffer((&raw mut self.headers) as usize)
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Buffer(usize);
+
+impl Bytes for Buffer {
+    #[inline(always)]
+    fn bounds(self) -> (usize, usize) {
+        (self.0, self.0 + size_of::<Headers>())
+    }
+
+    /// The verifier does not let a program compare two pointers into a map.
+    #[inline(always)]
+    fn at(self, offset: usize, len: usize) -> Option<usize> {
+        (offset + len <= size_of::<Headers>()).then(|| self.0 + offset)
     }
 }
 
 #[btf_map(name = "xdp_cache")]
 static XDP_CACHE: PerCpuArray<FastPath, CAPACITY> = PerCpuArray::new();
 
+/// The entry in which packets with this key would be.
 #[inline(always)]
-fn slot(key: &CacheKey<'_>) -> Option<&'static mut FastPath> {
-    const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
-    let tuple = key.tuple;
-    let ports = u32::from(tuple.sport_be) << 16 | u32::from(tuple.dport_be);
-    let (src, dst) = (
-        Ip::fold(Ip::narrow(tuple.src)),
-        Ip::fold(Ip::narrow(tuple.dst)),
-    );
-    let word = (src ^ dst.rotate_left(7)).wrapping_mul(GOLDEN);
-    let word = (word ^ (word >> 15))
-        .wrapping_add(ports)
-        .wrapping_mul(GOLDEN);
-    let path = XDP_CACHE.get_ptr_mut(word >> (32 - CAPACITY.ilog2()))?;
+pub fn slot<F: Family>(key: &PacketKey) -> Option<&'static mut FastPath> {
+    let path = XDP_CACHE.get_ptr_mut(key.hash::<F>() >> (32 - CAPACITY.ilog2()))?;
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
     Some(unsafe { &mut *path })
-}
-
-/// The cache entry for these packets, if there is a valid one.
-#[inline(always)]
-pub fn find(key: &CacheKey<'_>, stamp: Stamp) -> Option<&'static mut FastPath> {
-    let path = slot(key)?;
-    let tuple = key.tuple;
-    let is_theirs = path.addrs_be == [Ip::narrow(tuple.src), Ip::narrow(tuple.dst)]
-        && path.ports_be == [tuple.sport_be, tuple.dport_be]
-        && path.proto == tuple.proto
-        && path.node_be == key.node_be
-        && path.ifindex == key.ifindex;
-    if !is_theirs || !path.stamp.is(stamp) || path.uses == 0 {
-        return None;
-    }
-    path.uses -= 1;
-    Some(path)
-}
-
-/// Caches the next hop of these packets. The caller writes the rest. `stamp` must be from before
-/// the lookups.
-#[inline(always)]
-pub fn insert(key: &CacheKey<'_>, stamp: Stamp, route: &Route) -> Option<&'static mut FastPath> {
-    let path = slot(key)?;
-    let tuple = key.tuple;
-    path.stamp = stamp;
-    path.uses = USES;
-    path.ifindex = key.ifindex;
-    path.node_be = key.node_be;
-    path.addrs_be = [Ip::narrow(tuple.src), Ip::narrow(tuple.dst)];
-    path.ports_be = [tuple.sport_be, tuple.dport_be];
-    path.proto = tuple.proto;
-    (path.dst, path.src) = (route.ethernet.dst, route.ethernet.src);
-    path.mtu = route.mtu;
-    Some(path)
 }

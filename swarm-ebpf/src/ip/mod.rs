@@ -1,66 +1,64 @@
-//! The IP family: everything in which IPv4 and IPv6 differ, behind the trait [`Family`].
+//! The IP families: everything in which IPv4 and IPv6 differ.
 //!
-//! Maps hold an [`Addr`] of 16 bytes. Only an implementation of the trait narrows one to the width
-//! that it has in a packet, or widens it again; `clippy.toml` forbids that elsewhere. Other modules
-//! name a family by its role, [`Ip`] or [`Underlay`].
+//! The slow path is one body of code for both. It works on [`Parsed`] and on addresses of 16 bytes,
+//! and the functions here choose the [`Family`] of the packet at hand. Only the caches' fast paths
+//! are compiled once for each family. The family between nodes is a constant of the programs
+//! (`config::is_underlay_v6`), so the verifier removes the code for the other one.
 //!
-//! Outside of this directory, these are specific to IPv4:
-//!
-//! - ARP (`reply::arp`) and fragmentation by a router (`forward::fragment`), which IPv6 lacks;
-//! - the outer VXLAN header (`OuterHdr`, `ENCAP_LEN`);
-//! - the 32-bit addresses and masks in map entries (`netmask_be`, `subnet_be`, `backend_be`), and
-//!   the task's address in a mesh probe.
+//! - `v4`, `v6`: the headers; `transport`: what follows them; `icmp_error`: error messages.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the one place that narrows addresses"
+)]
+
+pub mod icmp_error;
+mod transport;
 mod v4;
+mod v6;
 
-use aya_ebpf::bindings::{bpf_fib_lookup, bpf_sock, bpf_sock_tuple};
-use swarm_common::Addr;
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::{UdpHdr, icmp, tcp};
-use swarm_common::maps::InterfaceValue;
+use aya_ebpf::bindings::bpf_sock_tuple;
+use swarm_common::hdr::{TunnelHdr, eth, icmp, ipproto, tcp};
+use swarm_common::maps::PEER_UNKNOWN;
 use swarm_common::verdict::DropReason;
+use swarm_common::{Addr, csum, mac};
 
-use crate::packet::{Bytes, L3, Packet, Parsed};
+pub use self::transport::{csum_offset, peek_transport};
+pub use self::v4::V4;
+pub use self::v6::V6;
+use crate::global::global;
+use crate::packet::{Bytes, Inner, L3, Packet, Parsed};
+use crate::{config, scratch};
 
-pub use v4::V4;
+/// End of the longest headers that the programs read of a packet that is not encapsulated.
+pub const HEADERS_END: usize = V6::L4 + swarm_common::hdr::ipv6::FRAGMENT_LEN + tcp::LEN;
 
-/// The family of the packets that tasks and clients send.
-pub type Ip = V4;
-/// The family of the addresses between nodes.
-pub type Underlay = V4;
-
-/// An address of [`Ip`] in the form that a global BPF function can take.
-pub type RawAddr = <Ip as Family>::Raw;
-/// The same for a node's address on the [`Underlay`].
-pub type RawNode = <Underlay as Family>::Raw;
-
-/// The headers of a UDP packet that [`Family::parse`] may reject.
-pub struct UdpPeek<Raw> {
-    pub src: Raw,
-    pub dst: Raw,
-    pub udp: UdpHdr,
-    /// The packet has IP options, so `udp` holds those and not the ports.
-    pub has_options: bool,
+/// Evaluates an expression with `$family` as the name of one family or the other.
+macro_rules! by_family {
+    ($is_v6:expr, $family:ident => $body:expr) => {
+        if $is_v6 {
+            type $family = crate::ip::V6;
+            $body
+        } else {
+            type $family = crate::ip::V4;
+            $body
+        }
+    };
 }
+pub(crate) use by_family;
 
-/// What the flow cache reads of an IP header.
+/// What the fast paths read of an IP header, beside its addresses.
 #[derive(Clone, Copy)]
-pub struct IpPeek<Raw> {
-    pub src: Raw,
-    pub dst: Raw,
+pub struct IpPeek {
     /// As [`Parsed::ip_len`].
     pub len: u16,
     pub ttl: u8,
     pub proto: u8,
 }
 
-/// An IP family. Offsets count from the Ethernet header unless they say otherwise.
+/// An IP family. The header is at [`L3`] of the bytes that a function gets.
 pub trait Family {
-    /// An address as it lies in a packet. An [`Addr`] often takes more stack than is left.
-    type Raw: Copy + PartialEq;
-    /// The same as bytes, for headers that are only aligned to two bytes.
-    type Octets;
-
+    const IS_V6: bool;
     /// The address family (`AF_*`, linux/socket.h).
     const AF: u8;
     /// The EtherType, network byte order.
@@ -69,125 +67,301 @@ pub trait Family {
     const NO_GRO_ETHER_TYPE_BE: u16;
     /// The protocol number of this family's ICMP.
     const ICMP: u8;
-
     /// Length of the IP header without options.
     const HEADER_LEN: usize;
-    /// Offset of the source address in the IP header.
+    /// Offset of the source address in the IP header. The destination follows it.
     const SRC_OFFSET: usize;
+    /// The first word of an [`Addr`] that is in a packet.
+    const FIRST_WORD: usize;
     /// Offset of the destination address in the IP header.
-    const DST_OFFSET: usize;
-    /// Offset of the transport header (options are rejected).
+    const DST_OFFSET: usize = Self::SRC_OFFSET + 4 * (4 - Self::FIRST_WORD);
+    /// Offset of the transport header of a packet that is whole.
     const L4: usize = L3 + Self::HEADER_LEN;
-    /// Offset of the packet that an ICMP error quotes.
-    const QUOTED: usize = Self::L4 + icmp::LEN;
-    /// End of the longest header that the programs read.
-    const HEADERS_END: usize = Self::L4 + tcp::LEN;
-    /// Bytes of a `bpf_sock_tuple` that a socket lookup reads.
-    const SOCK_TUPLE_LEN: u32;
+    /// What VXLAN between nodes of this family adds to a packet.
+    const ENCAP_LEN: usize = Self::HEADER_LEN + size_of::<TunnelHdr>();
 
-    /// The unspecified address.
-    const UNSPECIFIED: Self::Raw;
-    /// The address of `localhost`.
-    const LOCALHOST: Addr;
-    /// The address at which every task reaches its own host.
-    const HOST_GATEWAY: Addr;
-    /// The address at which host processes reach the published ports of standalone containers.
-    const PORTS_GATEWAY: Addr;
-    /// The host's own address beside that.
-    const PORTS_CLIENT: Addr;
-    /// The name server in every task's `/etc/resolv.conf`.
-    const RESOLVER: Addr;
+    /// Parses the IP header, except for its addresses.
+    fn parse_header(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason>;
 
-    /// Narrows an address, which must be of this family.
-    fn narrow(addr: Addr) -> Self::Raw;
-    /// The reverse of [`Self::narrow`].
-    fn widen(raw: Self::Raw) -> Addr;
-    /// Narrows an address to its bytes.
-    fn octets(addr: Addr) -> Self::Octets;
-    /// An address folded to 32 bits in network byte order, as the input of a hash.
-    fn fold(raw: Self::Raw) -> u32;
-    /// Whether an address is of this family.
-    fn has(addr: Addr) -> bool;
-    fn is_loopback(addr: Addr) -> bool;
-    /// Whether an address is a multicast or broadcast address.
-    fn is_multicast(addr: Addr) -> bool;
-    /// Whether an address is in the subnet of a task's or the node's interface.
-    fn is_on_link(raw: Self::Raw, interface: &InterfaceValue) -> bool;
-    /// The MAC address of an overlay address.
-    fn mac(addr: Addr) -> [u8; 6];
-    /// The reverse of [`Self::mac`]; `None` if the MAC address is not one of the overlay.
-    fn addr_of_mac(mac: [u8; 6]) -> Option<Addr>;
+    /// The header, unless it has options or is that of a fragment.
+    fn peek(bytes: impl Bytes) -> Option<IpPeek>;
 
-    /// Parses the packet behind the Ethernet header, up to the transport header.
-    fn parse(packet: impl Bytes) -> Result<Parsed, DropReason>;
-    /// The 5-tuple of the packet that an ICMP error quotes; `None` for every other packet.
-    fn parse_quoted(packet: Packet, parsed: &Parsed) -> Option<FiveTuple>;
-    /// Reads an address.
-    fn load_addr(packet: Packet, offset: usize) -> Result<Self::Raw, DropReason>;
-    /// The length of the IP packet according to its header.
-    fn load_len(packet: Packet) -> Result<u16, DropReason>;
-    /// [`Parsed::is_reply`] of the packet whose IP header is at `start`.
-    fn peek_is_reply(packet: Packet, start: usize) -> Result<bool, DropReason>;
-    /// The headers at `start`, if they are those of a UDP packet or of its first fragment.
-    fn peek_udp(packet: Packet, start: usize) -> Option<UdpPeek<Self::Raw>>;
-    /// The header at `start`, unless it has options or is that of a fragment.
-    fn peek(packet: Packet, start: usize) -> Option<IpPeek<Self::Raw>>;
+    /// Whether the packet is UDP, and whether options or extension headers may hide that or its
+    /// ports. A later fragment is neither.
+    fn peek_udp(bytes: impl Bytes) -> Option<(bool, bool)>;
 
-    /// What a checksum's sum gains when source and destination change.
-    fn csum_diff(from: [Self::Raw; 2], to: [Self::Raw; 2]) -> u16;
-    /// Writes source and destination into the header at `start`, and decrements its TTL by `hops`.
-    /// `diff` is from [`Self::csum_diff`]. The transport checksum is left to the caller.
-    fn write_addrs(
+    /// Decrements the TTL by `hops` in a header whose new addresses add `gain` to its sum.
+    /// `start`: the length of the outer headers.
+    fn update_header(packet: Packet, start: usize, gain: u16, hops: u8) -> Result<(), DropReason>;
+
+    /// Replaces the header.
+    fn write_header(
         packet: Packet,
-        start: usize,
-        addrs: [Self::Raw; 2],
-        diff: u16,
-        hops: u8,
-    ) -> Result<(), DropReason>;
-    /// Changes the address at `offset`, and updates the checksums that cover it.
-    fn rewrite_addr(
-        packet: Packet,
+        ends: [&Addr; 2],
         proto: u8,
-        offset: usize,
-        from: Addr,
-        to: Addr,
+        payload_len: u16,
+        ttl: u8,
     ) -> Result<(), DropReason>;
-    /// Changes an address in the IP header that an ICMP error quotes. `offset` counts from that
-    /// header.
-    fn rewrite_quoted_addr(
-        packet: Packet,
-        offset: usize,
-        from: Addr,
-        to: Addr,
+
+    /// Writes the outer header of a VXLAN packet from this UDP port. It has this node's
+    /// `config::packet_id`, in a form that ICMP errors quote.
+    fn write_outer(
+        bytes: impl Bytes,
+        ends: [&Addr; 2],
+        udp_len: u16,
+        sport_be: u16,
     ) -> Result<(), DropReason>;
-    /// Decrements the TTL or hop limit; fails if it has expired.
-    fn decrement_ttl(packet: Packet) -> Result<(), DropReason>;
-    /// Replaces the IP header by that of a reply with `payload_len` bytes. Returns the sum of the
-    /// reply's pseudo header.
-    fn write_reply_header(packet: Packet, proto: u8, payload_len: u16) -> Result<u32, DropReason>;
 
-    /// Turns an echo request into its reply, except for the Ethernet header.
-    fn write_echo_reply(packet: Packet, parsed: &Parsed) -> Result<(), DropReason>;
-    /// Turns the packet into the ICMP error that reports this MTU, and sends it back. Returns 0 on
-    /// success.
-    fn send_too_big(packet: Packet, mtu: u32) -> u32;
-    /// The same for "port unreachable".
-    fn send_port_unreachable(packet: Packet) -> u32;
-    /// The MTU that an ICMP error reports; `None` for other errors.
-    fn reported_mtu(packet: Packet) -> Option<u16>;
-    /// The identification of the packet that an ICMP error quotes, native byte order.
-    fn quoted_id(packet: Packet) -> Option<u16>;
+    /// Changes the length in an outer header.
+    fn set_outer_len(bytes: impl Bytes, udp_len: u16) -> Result<(), DropReason>;
 
-    /// The argument of a socket lookup.
-    fn sock_tuple(src: Addr, dst: Addr, sport_be: u16, dport_be: u16) -> bpf_sock_tuple;
-    /// Whether a socket is bound to one address, not to the unspecified one.
-    fn is_bound(socket: &bpf_sock) -> bool;
-    /// Writes the addresses for a FIB lookup.
-    fn set_fib_addrs(params: &mut bpf_fib_lookup, src: Self::Raw, dst: Self::Raw);
-    /// The source address that a FIB lookup has returned.
-    fn fib_source(params: &bpf_fib_lookup) -> Self::Raw;
-    /// An address as the next hop of `bpf_redirect_neigh`.
-    fn next_hop(raw: Self::Raw) -> [u32; 4];
-    /// An address as an end of a `bpf_tunnel_key`.
-    fn tunnel_key_addr(raw: Self::Raw) -> [u32; 4];
+    /// Whether a quoted header was written by [`Self::write_outer`] on this node.
+    fn is_own_outer(bytes: impl Bytes, sport_be: u16) -> bool;
+
+    /// Reads the words of an address that are in a packet, and leaves the others.
+    #[inline(always)]
+    fn read_addr(bytes: impl Bytes, offset: usize, addr: &mut Addr) -> Result<(), DropReason> {
+        bytes.read_words(L3 + offset, &mut addr.words_be[Self::FIRST_WORD..])
+    }
+
+    /// Reads a whole address.
+    #[inline(always)]
+    fn load_addr(bytes: impl Bytes, offset: usize, addr: &mut Addr) -> Result<(), DropReason> {
+        if !Self::IS_V6 {
+            *addr = Addr::from_be32(0);
+        }
+        Self::read_addr(bytes, offset, addr)
+    }
+
+    /// Writes source and destination, and no checksum.
+    #[inline(always)]
+    fn store_addrs(bytes: impl Bytes, [src, dst]: [&Addr; 2]) -> Result<(), DropReason> {
+        bytes.store_words(L3 + Self::SRC_OFFSET, &src.words_be[Self::FIRST_WORD..])?;
+        bytes.store_words(L3 + Self::DST_OFFSET, &dst.words_be[Self::FIRST_WORD..])
+    }
+
+    /// Compares the words that [`Self::read_addr`] reads.
+    #[inline(always)]
+    fn is_same(one: &Addr, other: &Addr) -> bool {
+        (Self::FIRST_WORD..4).all(|word| one.words_be[word] == other.words_be[word])
+    }
+
+    /// Folds those words to one, as the input of a hash.
+    #[inline(always)]
+    fn fold(addr: &Addr) -> u32 {
+        (Self::FIRST_WORD..4).fold(0, |all, word| all ^ addr.words_be[word])
+    }
+}
+
+/// The IPv4 address that names an endpoint, network byte order.
+#[inline(always)]
+pub fn name(addr: &Addr) -> u32 {
+    addr.to_be32()
+}
+
+/// The EtherType of a family, network byte order.
+#[inline(always)]
+pub fn ether_type_be(is_v6: bool) -> u16 {
+    by_family!(is_v6, F => F::ETHER_TYPE_BE)
+}
+
+/// What VXLAN adds to a packet.
+#[inline(always)]
+pub fn encap_len() -> usize {
+    by_family!(config::is_underlay_v6(), U => U::ENCAP_LEN)
+}
+
+/// Whether two addresses of nodes are the same.
+#[inline(always)]
+pub fn is_same_node(one: &Addr, other: &Addr) -> bool {
+    by_family!(config::is_underlay_v6(), U => U::is_same(one, other))
+}
+
+/// Whether the frame has IPv6. Fails unless it has IP.
+#[inline(always)]
+pub fn is_v6(bytes: impl Bytes) -> Result<bool, DropReason> {
+    match bytes.load(L3 - 2)? {
+        eth::IPV4_BE => Ok(false),
+        eth::IPV6_BE => Ok(true),
+        _ => Err(DropReason::Protocol),
+    }
+}
+
+/// The same for the frame inside of VXLAN.
+#[inline(always)]
+pub fn is_inner_v6(inner: impl Bytes) -> Result<bool, DropReason> {
+    match inner.load(L3 - 2)? {
+        V4::ETHER_TYPE_BE | V4::NO_GRO_ETHER_TYPE_BE => Ok(false),
+        V6::ETHER_TYPE_BE | V6::NO_GRO_ETHER_TYPE_BE => Ok(true),
+        _ => Err(DropReason::Protocol),
+    }
+}
+
+/// Parses a packet up to its transport header.
+#[inline(always)]
+pub fn parse_bytes(bytes: impl Bytes, is_v6: bool, parsed: &mut Parsed) -> Result<(), DropReason> {
+    by_family!(is_v6, F => parse_ip::<F>(bytes, parsed))?;
+    (parsed.src_mac, parsed.peer) = (mac::of_addr(&parsed.tuple.src), PEER_UNKNOWN);
+    transport::parse(bytes, parsed)
+}
+
+#[inline(always)]
+fn parse_ip<F: Family>(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
+    parsed.is_v6 = F::IS_V6;
+    F::parse_header(bytes, parsed)?;
+    let tuple = &mut parsed.tuple;
+    F::load_addr(bytes, F::SRC_OFFSET, &mut tuple.src)?;
+    F::load_addr(bytes, F::DST_OFFSET, &mut tuple.dst)?;
+    // In the maps an IPv4-mapped address is the IPv4 address.
+    if F::IS_V6 && (tuple.src.is_v4() || tuple.dst.is_v4()) {
+        return Err(DropReason::SourceSpoofed);
+    }
+    // The other family's ICMP would be taken for this one's.
+    if ipproto::is_icmp(tuple.proto) && tuple.proto != F::ICMP {
+        return Err(DropReason::Protocol);
+    }
+    Ok(())
+}
+
+/// Parses a packet that is not encapsulated.
+#[global(parse_packet)]
+pub fn parse(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason> {
+    let is_v6 = is_v6(packet)?;
+    packet.make_linear(if is_v6 {
+        HEADERS_END
+    } else {
+        V4::L4 + tcp::LEN
+    });
+    parse_bytes(packet, is_v6, parsed)
+}
+
+/// Parses the packet inside of VXLAN, as it will be without the outer headers.
+#[global]
+pub fn parse_inner(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason> {
+    let inner = Inner(packet, encap_len());
+    let is_v6 = is_inner_v6(inner)?;
+    packet.make_linear(
+        inner.1
+            + if is_v6 {
+                HEADERS_END
+            } else {
+                V4::L4 + tcp::LEN
+            },
+    );
+    parse_bytes(inner, is_v6, parsed)
+}
+
+/// The packet that an ICMP error quotes, as if an Ethernet header were before it.
+#[inline(always)]
+pub fn quoted(packet: Packet, error: &Parsed) -> Inner<Packet> {
+    Inner(
+        packet,
+        by_family!(error.is_v6, F => F::HEADER_LEN) + icmp::LEN,
+    )
+}
+
+/// Parses the addresses and ports of that packet. `None` unless `parsed` is an error.
+#[inline(always)]
+pub fn parse_quoted(packet: Packet, parsed: &Parsed) -> Option<&'static Parsed> {
+    let other = Parsed::other().ok()?;
+    (parsed.is_error() && parse_quote(packet, parsed, other).is_ok()).then_some(other)
+}
+
+#[global]
+fn parse_quote(packet: Packet, error: &Parsed, parsed: &mut Parsed) -> Result<(), DropReason> {
+    let quoted = quoted(packet, error);
+    packet.make_linear(quoted.1 + HEADERS_END);
+    by_family!(error.is_v6, F => parse_ip::<F>(quoted, parsed))?;
+    transport::parse_quoted(quoted, parsed)
+}
+
+/// What a checksum's sum gains when source and destination change.
+#[global]
+pub fn csum_gain(from_src: &Addr, from_dst: &Addr, src: &Addr, dst: &Addr) -> u16 {
+    csum::diff(
+        csum::of_addr(from_src) + csum::of_addr(from_dst),
+        csum::of_addr(src) + csum::of_addr(dst),
+    )
+}
+
+/// The sum of the pseudo header of a transport checksum.
+#[global]
+pub fn pseudo_header(src: &Addr, dst: &Addr, proto: u8, len: u16) -> u32 {
+    csum::of_addr(src)
+        + csum::of_addr(dst)
+        + u32::from(u16::from_ne_bytes([0, proto]))
+        + u32::from(len.to_be())
+}
+
+/// Replaces the IP header by one of the family of these addresses.
+#[global(write_ip_header)]
+fn write_header_of(
+    packet: Packet,
+    src: &Addr,
+    dst: &Addr,
+    proto_and_ttl: u16,
+    payload_len: u16,
+) -> Result<(), DropReason> {
+    let [proto, ttl] = proto_and_ttl.to_ne_bytes();
+    by_family!(!dst.is_v4(), F => F::write_header(packet, [src, dst], proto, payload_len, ttl))
+}
+
+/// The same with all arguments apart.
+#[inline(always)]
+pub fn write_header(
+    packet: Packet,
+    [src, dst]: [&Addr; 2],
+    proto: u8,
+    payload_len: u16,
+    ttl: u8,
+) -> Result<(), DropReason> {
+    write_header_of(
+        packet,
+        src,
+        dst,
+        u16::from_ne_bytes([proto, ttl]),
+        payload_len,
+    )
+}
+
+/// Writes the argument of a socket lookup. Returns its length.
+#[inline(always)]
+pub fn write_sock_tuple(
+    tuple: &mut bpf_sock_tuple,
+    [src, dst]: [&Addr; 2],
+    ports_be: (u16, u16),
+) -> u32 {
+    let ends = &mut tuple.__bindgen_anon_1;
+    if dst.is_v4() {
+        // SAFETY: both members consist of integers.
+        let ends = unsafe { &mut ends.ipv4 };
+        (ends.saddr, ends.daddr) = (src.to_be32(), dst.to_be32());
+        (ends.sport, ends.dport) = ports_be;
+        return size_of_val(ends) as u32;
+    }
+    // SAFETY: as above.
+    let ends = unsafe { &mut ends.ipv6 };
+    scratch::copy(&mut ends.saddr, &src.words_be);
+    scratch::copy(&mut ends.daddr, &dst.words_be);
+    (ends.sport, ends.dport) = ports_be;
+    size_of_val(ends) as u32
+}
+
+/// Writes an address as the kernel's structs have it, where IPv4 takes the first word.
+#[inline(always)]
+pub fn write_kernel_addr(words_be: &mut [u32; 4], addr: &Addr) {
+    *words_be = addr.words_be;
+    if addr.is_v4() {
+        words_be[0] = addr.to_be32();
+    }
+}
+
+/// The reverse of [`write_kernel_addr`].
+#[inline(always)]
+pub fn read_kernel_addr(addr: &mut Addr, words_be: &[u32; 4], is_v6: bool) {
+    if is_v6 {
+        addr.words_be = *words_be;
+    } else {
+        *addr = Addr::from_be32(words_be[0]);
+    }
 }

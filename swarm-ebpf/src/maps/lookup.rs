@@ -11,25 +11,23 @@
 //! key of the same bucket. And a copy is another key's if the element goes to that key and back
 //! again between the two lookups.
 
+use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::btf_maps::lpm_trie::Key;
-use aya_ebpf::btf_maps::{LruHashMap, PerCpuArray};
-use aya_ebpf::macros::btf_map;
 use core::ptr;
 use swarm_common::Addr;
 use swarm_common::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_common::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
-    HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue,
-    MaglevKey, MaglevTable, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
-    PublishedValue, ServiceKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey, SourceValue,
-    vip_client,
+    HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, MaglevKey, MaglevTable, MemberKey,
+    MemberValue, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, ServiceKey, ServiceValue,
+    SocketLbKey, SocketLbValue, SourceKey, SourceValue, vip_client,
 };
 
 use super::{
-    ADDRESS_PORTS, ALLOWED, BACKEND_NODES, BACKENDS, ENDPOINTS, HOST_FLOWS, INTERFACES,
-    LOCAL_ADDRESSES, MAGLEV, NICS, PEERS, PUBLISHED, SERVICES, SOCKET_LB, SOURCES, VIP_CLIENTS,
+    ALLOWED, BACKEND_NODES, BACKENDS, ENDPOINTS, HOST_FLOWS, INTERFACES, MAGLEV, MEMBERS, NICS,
+    PEERS, SERVICES, SOCKET_LB, SOURCES, VIP_CLIENTS,
 };
-use crate::ip::{Family, Ip, RawAddr};
+use crate::global::global;
 
 /// How many elements of one key are tried. The agent writes a key once in a change, so the second
 /// is almost always the last.
@@ -65,42 +63,56 @@ macro_rules! getter {
     };
 }
 
-getter!(endpoint, ENDPOINTS, EndpointKey, EndpointValue);
-getter!(find_interface, INTERFACES, InterfaceKey, InterfaceValue);
-getter!(source, SOURCES, SourceKey, SourceValue);
+getter!(copy_endpoint, ENDPOINTS, EndpointKey, EndpointValue);
+getter!(copy_interface, INTERFACES, InterfaceKey, InterfaceValue);
+getter!(copy_source, SOURCES, SourceKey, SourceValue);
 getter!(service, SERVICES, ServiceKey, ServiceValue);
 getter!(backend, BACKENDS, BackendKey, BackendValue);
-getter!(published, PUBLISHED, PublishedKey, PublishedValue);
-getter!(
-    local_address,
-    LOCAL_ADDRESSES,
-    LocalAddressKey,
-    LocalAddressValue
-);
 getter!(
     backend_node,
     BACKEND_NODES,
     BackendNodeKey,
     BackendNodeValue
 );
+getter!(copy_member, MEMBERS, MemberKey, MemberValue);
 getter!(socket_lb, SOCKET_LB, SocketLbKey, SocketLbValue);
 getter!(nic, NICS, NicKey, NicValue);
 getter!(host_flow, HOST_FLOWS, HostFlowKey, HostFlowValue);
 
-#[btf_map(name = "sender")]
-static SENDER: PerCpuArray<InterfaceValue, 1> = PerCpuArray::new();
+/// The network on which the task behind an interface has this further address.
+#[global(find_source)]
+pub fn source(ifindex: u32, addr: &Addr) -> Option<u32> {
+    Some(
+        copy_source(&SourceKey {
+            ifindex,
+            addr: *addr,
+        })?
+        .vni,
+    )
+}
 
-/// The sender behind an interface. The copy is in a map of its own, because the stack has no room
-/// for it.
-#[inline(always)]
-pub fn interface(key: &InterfaceKey) -> Option<&'static InterfaceValue> {
-    let place = SENDER.get_ptr_mut(0)?;
-    // SAFETY: plain data in two maps; the element lives as long as its map.
-    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
-    read(|| INTERFACES.get_ptr(key), copy)?;
-    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here, and
-    // each looks up one interface.
-    Some(unsafe { &*place })
+/// Copies the service with this VIP. Returns whether there is one.
+#[global]
+pub fn service_at(vni: u32, addr: &Addr, place: &mut ServiceValue) -> bool {
+    let key = ServiceKey {
+        vni,
+        addr: *addr,
+        port_be: 0,
+        proto: 0,
+        pad: 0,
+    };
+    service(&key).map(|found| *place = found).is_some()
+}
+
+/// Copies an entry of a group's list. Returns whether there is one.
+#[global(find_member)]
+pub fn member(vni: u32, group: &Addr, position: u32, place: &mut Addr) -> bool {
+    let key = MemberKey {
+        vni,
+        group: *group,
+        position,
+    };
+    copy_member(&key).map(|found| *place = found.addr).is_some()
 }
 
 /// The backend's number in one slot of a service's table.
@@ -115,35 +127,34 @@ pub fn maglev(key: &MaglevKey, slot: usize) -> Option<u32> {
     Some(read(|| MAGLEV.get_ptr(key), copy)?.1)
 }
 
-/// Whether a client is on a list of `allowed`. Not inlined: the callers' stacks have no room for
-/// the key.
-#[inline(never)]
-pub fn is_on_list(list: u32, client_be: RawAddr) -> bool {
+/// Whether a client is on a list of `allowed`.
+#[global]
+pub fn is_on_list(list: u32, client: &Addr) -> bool {
     let client = AllowedClient {
-        list,
-        addr: Ip::widen(client_be),
+        list: AllowedClient::list_of(list, *client),
+        addr: *client,
     };
     ALLOWED.get(&Key::new(CLIENT_BITS, client)).is_some()
 }
 
 /// Whether an interface belongs to an encrypted tunnel.
-#[inline(never)]
+#[global]
 pub fn is_wireguard(ifindex: u32) -> bool {
     nic(&NicKey { ifindex }).is_some_and(|nic| nic.flags & NIC_WIREGUARD != 0)
 }
 
 /// How packets are sent to another node.
 #[inline(always)]
-pub fn peer(node: Addr) -> PeerValue {
-    let peer = PEERS.get_ptr(&PeerKey { node });
+pub fn peer(node: &Addr) -> PeerValue {
+    let peer = PEERS.get_ptr(&PeerKey { node: *node });
     // SAFETY: plain data. An element that is given to another node meanwhile costs one packet.
     peer.map_or_else(PeerValue::default, |peer| unsafe { *peer })
 }
 
 /// Whether VXLAN packets from this address are accepted.
-#[inline(always)]
-pub fn is_peer(node: Addr) -> bool {
-    PEERS.get_ptr(&PeerKey { node }).is_some()
+#[global]
+pub fn is_peer(node: &Addr) -> bool {
+    PEERS.get_ptr(&PeerKey { node: *node }).is_some()
 }
 
 /// Whether the task behind an interface has ever sent to a VIP.
@@ -183,54 +194,4 @@ pub fn insert_lru<K: Copy + Ord + 'static, V: Copy + 'static, const N: usize>(
     map.insert(key, value, flags)?;
     let _read = map.get_ptr(key);
     Ok(())
-}
-
-/// What a port of this cluster leads to.
-#[inline(always)]
-pub fn published_port(proto: u8, port_be: u16) -> Option<PublishedValue> {
-    published(&PublishedKey {
-        port_be,
-        proto,
-        pad: 0,
-    })
-}
-
-/// What a port leads to at one of the node's addresses.
-#[inline(always)]
-pub fn published_at(addr: Addr, proto: u8, port_be: u16) -> Option<PublishedValue> {
-    let find = || {
-        let entry = find_published(Ip::narrow(addr), proto, port_be);
-        (!entry.is_null()).then_some(entry)
-    };
-    // SAFETY: as in `getter`.
-    let (_, port) = read(find, |entry| unsafe { *entry })?;
-    (port.service != 0).then_some(port)
-}
-
-/// Null if there is no entry. Not inlined: the callers' stacks have no room for the keys.
-#[inline(never)]
-fn find_published(addr_be: RawAddr, proto: u8, port_be: u16) -> *const PublishedValue {
-    let at_address = ServiceKey {
-        vni: 0,
-        addr: Ip::widen(addr_be),
-        port_be,
-        proto,
-        pad: 0,
-    };
-    let at_all = PublishedKey {
-        port_be,
-        proto,
-        pad: 0,
-    };
-    let entry = ADDRESS_PORTS.get_ptr(&at_address);
-    entry
-        .or_else(|| PUBLISHED.get_ptr(&at_all))
-        .unwrap_or_default()
-}
-
-/// Whether a port is published, at any address. Not inlined: the callers' stacks have no room for
-/// the key.
-#[inline(never)]
-pub fn is_published(proto: u8, port_be: u16) -> bool {
-    published_port(proto, port_be).is_some()
 }

@@ -1,17 +1,24 @@
 //! The BPF maps. `swarm_common::maps` explains their entries and who writes them.
 
 mod addresses;
+mod endpoints;
 mod lookup;
+mod ports;
 
 pub(crate) use self::addresses::{
-    client_seen_by, gateway_endpoint, gateway_of, host_endpoint, host_endpoint_for, host_interface,
-    is_host_address, is_local_address, is_node, is_on_ingress_network, is_own_node,
+    HOST_GATEWAY, PORTS_GATEWAY, gateway_endpoint, host_endpoint, host_endpoint_for,
+    host_interface, is_host_address, is_local_address, is_node, is_on_ingress_network, is_on_link,
+    is_own_node,
+};
+pub(crate) use self::endpoints::{
+    Endpoint, endpoint, endpoint_named, has_endpoint, interface, last_endpoint, sender,
 };
 pub(crate) use self::lookup::{
-    backend, backend_node, endpoint, host_flow, insert_lru, interface, is_on_list, is_peer,
-    is_published, is_vip_client, is_wireguard, local_address, maglev, nic, note_vip_client, peer,
-    published_at, published_port, read, service, socket_lb, source,
+    backend, backend_node, copy_interface, host_flow, insert_lru, is_on_list, is_peer,
+    is_vip_client, is_wireguard, maglev, member, nic, note_vip_client, peer, read, service,
+    service_at, socket_lb, source,
 };
+pub(crate) use self::ports::{copy_published_at, is_published, published_at, published_port};
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
 use aya_ebpf::btf_maps::lpm_trie::LpmTrie;
@@ -20,12 +27,13 @@ use aya_ebpf::macros::btf_map;
 use swarm_common::allow_list::{AllowedClient, AllowedValue};
 use swarm_common::endpoint_cache::{self, PathIn, PathOut};
 use swarm_common::maps::{
-    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
-    EndpointValue, Event, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey,
-    InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta,
-    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
-    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord,
-    SocketLbValue, SourceKey, SourceValue, Step, Traced, VipClient, capacity,
+    Announcement, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount,
+    EndpointKey, EndpointValue, Event, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue,
+    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey,
+    MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow,
+    PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleValue, ServiceKey,
+    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbValue,
+    SourceKey, SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient, capacity,
 };
 use swarm_common::verdict;
 
@@ -77,6 +85,27 @@ pub static BACKEND_NODES: HashMap<
 
 #[btf_map(name = "allowed")]
 pub static ALLOWED: LpmTrie<AllowedClient, AllowedValue, { capacity::ALLOWED }> = LpmTrie::new();
+
+#[btf_map(name = "policy_rules")]
+pub static POLICY_RULES: LpmTrie<Traffic, RuleValue, { capacity::POLICY_RULES }> = LpmTrie::new();
+
+#[btf_map(name = "policy_ranges")]
+pub static POLICY_RANGES: LpmTrie<AllowedClient, RangeValue, { capacity::POLICY_RULES }> =
+    LpmTrie::new();
+
+#[btf_map(name = "policy_flows")]
+pub static POLICY_FLOWS: LruHashMap<FlowKey, PolicyFlow, { capacity::POLICY_FLOWS }> =
+    LruHashMap::new();
+
+#[btf_map(name = "policy_verdicts")]
+pub static POLICY_VERDICTS: LruHashMap<VerdictKey, VerdictCount, { capacity::POLICY_VERDICTS }> =
+    LruHashMap::new();
+
+#[btf_map(name = "members")]
+pub static MEMBERS: HashMap<MemberKey, MemberValue, { capacity::MEMBERS }, SPARSE> = HashMap::new();
+
+#[btf_map(name = "announcements")]
+pub static ANNOUNCEMENTS: RingBuf<Announcement, { capacity::ANNOUNCEMENTS_BYTES }> = RingBuf::new();
 
 #[btf_map(name = "peers")]
 pub static PEERS: HashMap<PeerKey, PeerValue, { capacity::PEERS }, SPARSE> = HashMap::new();

@@ -4,16 +4,17 @@
 use swarm_common::maps::{
     FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_common::verdict::Verdict;
 
 use super::{host_access, masquerade, mesh};
 use crate::conntrack::{self, Nat, Port, related};
 use crate::forward::{deliver, encap, fragment, path_mtu};
+use crate::global::{Outcome, global};
 use crate::packet::{Packet, Parsed};
 
 /// Handles a packet from a task to the outside.
-#[inline(always)]
-pub fn from_task(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<Verdict, DropReason> {
+#[global(related_from_task)]
+pub fn from_task(packet: Packet, parsed: &mut Parsed, vni: u32) -> Outcome {
     if related::translate::<Port>(packet, parsed, vni, FLOW_REPLY)? {
         return mesh::to_client(packet, parsed, &conntrack::scratch()?.this.value);
     }
@@ -21,7 +22,7 @@ pub fn from_task(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<Verdic
         let value = &conntrack::scratch()?.this.value;
         if value.vni != MASQUERADE_VNI {
             let to = host_access::destination(value)?;
-            return host_access::deliver(packet, parsed, value.vni, &to);
+            return host_access::deliver(packet, parsed, value.vni, to);
         }
         return deliver::to_outside(packet, parsed, Verdict::MasqueradeOut);
     }
@@ -31,8 +32,8 @@ pub fn from_task(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<Verdic
 
 /// Handles a packet from the outside to an address of this node. Packets that belong to no
 /// translated flow are left to the node's stack.
-#[inline(always)]
-pub fn from_outside(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason> {
+#[global(related_from_outside)]
+pub fn from_outside(packet: Packet, parsed: &mut Parsed) -> Outcome {
     if path_mtu::learn(packet, parsed) {
         return Ok(Verdict::Pass);
     }
@@ -47,13 +48,12 @@ pub fn from_outside(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, Drop
         return Ok(Verdict::Pass); // of a connection that the node's own stack has
     }
     if value.vni == INGRESS_RETURN_VNI {
-        let (node, mac) = (value.node, value.mac);
+        let (node, mac) = (&value.node, &value.mac);
         if parsed.fragment && path_mtu::is_too_long(packet, parsed, INGRESS_VNI, node)? {
             fragment::send_first(packet, parsed, node)?;
         }
         encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, node, mac)?;
         return Ok(Verdict::PublishedForward);
     }
-    deliver::to_task(packet)?;
-    Ok(Verdict::PublishedLocal)
+    deliver::to_task(packet, parsed, Verdict::PublishedLocal)
 }

@@ -11,17 +11,19 @@
 //! itself: behind the node's address is the whole host with every listener on 0.0.0.0, past the
 //! host's firewall, so nothing comes in but replies, and the notifications of other agents.
 
-use swarm_common::flow;
+use swarm_common::flow::{self, FiveTuple};
 use swarm_common::hdr::tcp;
 use swarm_common::maps::{
-    BackendValue, CLIENT_AFFINITY, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_FORWARD,
-    FLOW_REPLY, InterfaceValue, ServiceValue,
+    CLIENT_AFFINITY, ENDPOINT_HOST, EndpointValue, FLOW_FORWARD, FLOW_REPLY, InterfaceValue,
+    ServiceValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
 use super::masquerade;
 use crate::conntrack::{self, Scratch, Vip, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
+use crate::global::{Outcome, global};
+use crate::maps::Endpoint;
 use crate::observe::service_stats;
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
@@ -30,13 +32,13 @@ use crate::socket::state as socket_state;
 use crate::{lb, maps, policy};
 
 /// A packet from a client to a VIP.
-#[inline(always)]
+#[global(vip_to_backend)]
 pub fn to_backend(
     packet: Packet,
     parsed: &mut Parsed,
     interface: &InterfaceValue,
     service: &ServiceValue,
-) -> Result<Verdict, DropReason> {
+) -> Outcome {
     if parsed.is_related() {
         return related_to_backend(packet, parsed, interface.vni);
     }
@@ -61,35 +63,33 @@ pub fn to_backend(
     };
     let backend = service_stats::key(service.service, endpoint.mac);
     service_stats::segment(backend, packet.len(), is_new, &scratch.segment);
-    if !endpoint.node.is_none()
-        && path_mtu::is_too_long(packet, parsed, interface.vni, endpoint.node)?
+    if !endpoint.is_local() && path_mtu::is_too_long(packet, parsed, interface.vni, &endpoint.node)?
     {
-        return path_mtu::reject(packet, parsed, interface.vni, endpoint.node, Sender::Task);
+        return path_mtu::reject(packet, parsed, interface.vni, &endpoint.node, Sender::Task);
     }
     maps::note_vip_client(packet.ifindex());
-    let vni = scratch.this.value.vni;
-    rewrite::translate(packet, parsed, &scratch.this.value)?;
-    if endpoint.node.is_none() {
-        deliver::local(packet, parsed, &endpoint)?;
-        Ok(Verdict::VipLocal)
-    } else {
-        encap::to_node(packet, parsed, vni, endpoint.node, endpoint.mac)?;
-        Ok(Verdict::VipRemote)
+    rewrite::translate(packet, parsed)?;
+    send(packet, parsed, endpoint)
+}
+
+#[inline(always)]
+fn send(packet: Packet, parsed: &Parsed, backend: &Endpoint) -> Outcome {
+    if backend.is_local() {
+        return deliver::local(packet, parsed, backend, Verdict::VipLocal);
     }
+    encap::to_node(packet, parsed, backend.key.vni, &backend.node, &backend.mac)?;
+    Ok(Verdict::VipRemote)
 }
 
 /// The backend of a tracked flow, unless the connection is reopened or the backend is gone.
 #[inline(always)]
-fn known_backend(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> Option<EndpointValue> {
+fn known_backend(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> Option<&'static Endpoint> {
     if !conntrack::lookup_forward::<Vip>(scratch, parsed, vni) {
         return None;
     }
     let value = &scratch.this.value;
-    let endpoint = maps::endpoint(&EndpointKey {
-        vni: value.vni,
-        addr: value.dst,
-    });
-    // If the service was restricted meanwhile, `open` refuses the packet.
+    let endpoint = maps::endpoint(value.vni, &value.dst);
+    // If the service was restricted meanwhile, `create_flow` refuses the packet.
     endpoint.filter(|endpoint| !policy::is_restricted(endpoint))
 }
 
@@ -100,65 +100,61 @@ fn create_flow(
     parsed: &Parsed,
     interface: &InterfaceValue,
     service: &ServiceValue,
-) -> Result<EndpointValue, DropReason> {
-    let hash = if service.flags & CLIENT_AFFINITY == 0 {
-        parsed.tuple.hash()
+) -> Result<&'static Endpoint, DropReason> {
+    let backend = if service.backend_count != 0 && socket_state::has_chosen_itself(packet, parsed) {
+        maps::endpoint(interface.vni, &interface.addr).ok_or(DropReason::NoBackend)?
     } else {
-        parsed.tuple.hash_client()
+        lb::choose(
+            service.service,
+            service.backend_count,
+            hash_of(&parsed.tuple, service.flags),
+        )?
     };
-    let backend = if service.backend_count != 0 && socket_state::has_chosen_itself(packet) {
-        BackendValue {
-            vni: interface.vni,
-            addr: interface.addr,
-            flags: 0,
-        }
-    } else {
-        lb::select(service.service, service.backend_count, hash)?
-    };
-    let endpoint = lb::endpoint_of(&backend)?;
-    policy::check_vip_backend(&endpoint)?;
+    policy::check_vip_backend(backend)?;
+    if !backend.has(parsed.is_v6) {
+        return Err(DropReason::NoBackend);
+    }
+    scratch.begin(backend.key.vni);
+    let value = &mut scratch.this.value;
+    value.dst = *backend.addr(parsed.is_v6);
     // A client that is the backend itself would drop a packet from its own address.
-    let src = if backend.addr == interface.addr {
-        interface.gateway
-    } else {
-        parsed.tuple.src
-    };
-    let sport_be = if parsed.is_echo() {
-        parsed.tuple.sport_be
-    } else {
-        flow::vip_client_port(parsed.tuple.sport_be)
-    };
-    let ports_be = (sport_be, parsed.tuple.dport_be);
-    scratch.translate_to(backend.vni, (src, backend.addr), ports_be);
+    if value.dst == interface.addr {
+        value.src = interface.gateway;
+    }
+    if !parsed.is_echo() {
+        value.sport_be = flow::vip_client_port(parsed.tuple.sport_be);
+    }
     conntrack::create::<Vip>(packet, scratch, parsed)?;
-    Ok(endpoint)
+    Ok(backend)
+}
+
+#[global(vip_hash)]
+fn hash_of(tuple: &FiveTuple, flags: u32) -> u32 {
+    if flags & CLIENT_AFFINITY == 0 {
+        tuple.hash()
+    } else {
+        tuple.hash_client()
+    }
 }
 
 /// Tracks a packet that the node itself sends to an endpoint.
-#[inline(always)]
+#[global(vip_from_node)]
 pub fn from_node(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<(), DropReason> {
     if !parsed.has_ports() {
         return Ok(());
     }
     let scratch = conntrack::scratch()?;
     if !conntrack::lookup_forward::<Vip>(scratch, parsed, vni) {
-        let tuple = &parsed.tuple;
-        let ports_be = (tuple.sport_be, tuple.dport_be);
-        scratch.translate_to(vni, (tuple.src, tuple.dst), ports_be);
+        scratch.begin(vni);
         conntrack::create::<Vip>(packet, scratch, parsed)?;
     }
-    rewrite::translate(packet, parsed, &scratch.this.value)
+    rewrite::translate(packet, parsed)
 }
 
 /// To a task of this node (`endpoint`), which may be the client of a VIP, or to the node itself.
-#[inline(always)]
-pub fn deliver(
-    packet: Packet,
-    parsed: &mut Parsed,
-    vni: u32,
-    endpoint: &EndpointValue,
-) -> Result<Verdict, DropReason> {
-    let addr = parsed.tuple.src;
+#[global(vip_deliver)]
+pub fn deliver(packet: Packet, parsed: &mut Parsed, vni: u32, endpoint: &EndpointValue) -> Outcome {
+    let mut is_reply = false;
     if endpoint.flags & ENDPOINT_HOST != 0 {
         // A task may have connected with the node's address (`host_access`).
         if let Some(outcome) = masquerade::reply(packet, parsed, vni) {
@@ -168,21 +164,25 @@ pub fn deliver(
             policy::check_unsolicited_to_node(parsed)?;
         }
     } else if maps::is_vip_client(endpoint.ifindex) {
-        translate_reply(packet, parsed, vni)?;
+        is_reply = translate_reply(packet, parsed, vni)?;
     }
     if tcp::is_syn_ack(parsed.tcp_flags) {
-        service_stats::accepted_socket(parsed.acked);
+        service_stats::accepted(parsed.acked);
     }
-    deliver::local(packet, parsed, endpoint)?;
-    Ok(if parsed.tuple.src == addr {
-        Verdict::DeliverLocal
-    } else {
-        Verdict::VipReply
-    })
+    deliver::local(
+        packet,
+        parsed,
+        endpoint,
+        if is_reply {
+            Verdict::VipReply
+        } else {
+            Verdict::DeliverLocal
+        },
+    )
 }
 
 /// Restores the VIP as the source of a reply. `false`: the packet is not a reply in any flow.
-#[inline(always)]
+#[global]
 fn translate_reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<bool, DropReason> {
     if parsed.is_related() {
         return related::translate::<Vip>(packet, parsed, vni, FLOW_REPLY);
@@ -194,45 +194,31 @@ fn translate_reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<bool
     if !conntrack::lookup_reply::<Vip>(scratch, parsed, vni) {
         return Ok(false);
     }
-    rewrite::translate(packet, parsed, &scratch.this.value)?;
+    rewrite::translate(packet, parsed)?;
     Ok(true)
 }
 
 /// A packet to the gateway that is a reply in a connection of a task to itself: back to its sender,
 /// from the VIP.
-#[inline(always)]
-pub fn hairpin_reply(
-    packet: Packet,
-    parsed: &mut Parsed,
-    interface: &InterfaceValue,
-) -> Result<Verdict, DropReason> {
+#[global(vip_hairpin_reply)]
+pub fn hairpin_reply(packet: Packet, parsed: &mut Parsed, interface: &InterfaceValue) -> Outcome {
     let vni = interface.vni;
     if !translate_reply(packet, parsed, vni)? {
         return Err(DropReason::NoEndpoint);
     }
-    let addr = parsed.tuple.dst;
-    let endpoint = maps::endpoint(&EndpointKey { vni, addr }).ok_or(DropReason::NoEndpoint)?;
-    deliver::local(packet, parsed, &endpoint)?;
-    Ok(Verdict::VipReply)
+    let endpoint = maps::endpoint(vni, &parsed.tuple.dst).ok_or(DropReason::NoEndpoint)?;
+    deliver::local(packet, parsed, endpoint, Verdict::VipReply)
 }
 
 /// Handles a packet from a client to a VIP.
 #[inline(always)]
-pub fn related_to_backend(
-    packet: Packet,
-    parsed: &mut Parsed,
-    vni: u32,
-) -> Result<Verdict, DropReason> {
+fn related_to_backend(packet: Packet, parsed: &mut Parsed, vni: u32) -> Outcome {
     if !related::translate::<Vip>(packet, parsed, vni, FLOW_FORWARD)? {
         return Err(related::drop_reason(parsed));
     }
-    let addr = parsed.tuple.dst;
-    let endpoint = maps::endpoint(&EndpointKey { vni, addr }).ok_or(DropReason::NoFlow)?;
-    if endpoint.node.is_none() {
-        deliver::local(packet, parsed, &endpoint)?;
-        Ok(Verdict::VipLocal)
-    } else {
-        encap::to_node(packet, parsed, vni, endpoint.node, endpoint.mac)?;
-        Ok(Verdict::VipRemote)
-    }
+    send(
+        packet,
+        parsed,
+        maps::endpoint(vni, &parsed.tuple.dst).ok_or(DropReason::NoFlow)?,
+    )
 }

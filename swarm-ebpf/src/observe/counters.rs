@@ -5,22 +5,23 @@ use aya_ebpf::helpers::bpf_ktime_get_ns;
 use swarm_common::maps::{FlowKey, META_EVENTS};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::ip::{Family, Ip};
+use super::trace;
+use crate::global::Outcome;
 use crate::maps::{COUNTERS, DROPS, EVENTS, META};
 use crate::packet::Packet;
+use crate::scratch;
 
 /// Counts the outcome of a program and returns the corresponding action for the kernel.
 #[inline(always)]
-pub fn finish(
-    packet: Packet,
-    program: Program,
-    length: u32,
-    outcome: Result<Verdict, DropReason>,
-) -> i32 {
+pub fn finish(packet: Packet, program: Program, length: u32, outcome: Outcome) -> i32 {
     match outcome {
         Ok(Verdict::Pass) => {
             verdict(program, Verdict::Pass, length);
             TCX_NEXT
+        }
+        Ok(consumed @ (Verdict::Announcement | Verdict::MulticastLocal)) => {
+            verdict(program, consumed, length);
+            TCX_DROP
         }
         Ok(other) => {
             verdict(program, other, length);
@@ -73,8 +74,7 @@ fn dropped(packet: Packet, program: Program, reason: DropReason) {
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
     let count = unsafe { &mut *count };
     count.packets += 1;
-    count.last.flow =
-        Ip::parse(packet).map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
+    trace::write_tuple(packet, &mut count.last.flow);
     // SAFETY: no arguments.
     count.last.time_ns = unsafe { bpf_ktime_get_ns() };
     count.last.program = program.index();
@@ -85,7 +85,8 @@ fn dropped(packet: Packet, program: Program, reason: DropReason) {
         .get(0)
         .is_some_and(|meta| meta.flags & META_EVENTS != 0);
     if is_watched && let Some(mut slot) = EVENTS.reserve(0) {
-        slot.write(count.last);
+        // SAFETY: memory of the kernel's, in which any content is a valid event.
+        scratch::copy(unsafe { slot.assume_init_mut() }, &count.last);
         slot.submit(0);
     }
 }

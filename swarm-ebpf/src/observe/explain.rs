@@ -39,6 +39,9 @@ reasons! {
     Established = "the flow is established",
     OverQuota = "the client has reached its quota: a flood can evict this flow",
     Closed = "the flow is closed",
+    Admitted = "policy # admits it by rule #",
+    Audited = "policy # has no rule for peer #, and is only audited",
+    Denied = "policy # has no rule for peer #",
     TooLong = "segments have # bytes, and the path takes #",
 }
 

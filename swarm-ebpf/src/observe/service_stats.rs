@@ -4,10 +4,11 @@
 use aya_ebpf::btf_maps::Array;
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use aya_ebpf::macros::btf_map;
-use core::hint::black_box;
+
 use swarm_common::hdr::tcp;
 use swarm_common::maps::{ServiceStats, ServiceStatsKey};
 
+use crate::global::global;
 use crate::maps::SERVICE_STATS;
 use crate::packet::Segment;
 
@@ -98,7 +99,7 @@ pub fn segment(key: ServiceStatsKey, length: u32, is_new: bool, segment: &Segmen
 }
 
 /// Stops the clock for the SYN that a SYN+ACK acknowledges.
-#[inline(always)]
+#[global(time_handshake)]
 pub fn accepted(acked: u32) {
     let seq = acked.wrapping_sub(1);
     let Some(waiting) = slot(seq).filter(|waiting| waiting.seq == seq) else {
@@ -112,20 +113,6 @@ pub fn accepted(acked: u32) {
             stats.handshake_ns += (unsafe { bpf_ktime_get_ns() }).saturating_sub(sent_ns);
         });
     }
-}
-
-/// The same for a connection without a conntrack entry. A global BPF function, for a stack frame of
-/// its own.
-#[inline(always)]
-pub fn accepted_socket(acked: u32) {
-    black_box(time_handshake(acked));
-}
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn time_handshake(acked: u32) -> u32 {
-    accepted(black_box(acked));
-    black_box(0)
 }
 
 #[inline(always)]

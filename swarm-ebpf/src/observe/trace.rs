@@ -9,9 +9,10 @@ use swarm_common::maps::{FRAME_BYTES, FlowKey, Step, Traced};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use super::explain;
-use crate::ip::{Family, Ip};
+use crate::global::{Outcome, global};
+use crate::ip;
 use crate::maps::{FRAMES, STEPS, TRACE_TUPLES, TRACED};
-use crate::packet::{Bytes, Packet};
+use crate::packet::{Packet, Parsed};
 use crate::socket::SockAddr;
 
 /// The trace filter, if tracing is on.
@@ -30,40 +31,25 @@ pub fn enter(packet: Packet, program: Program) {
 
 /// Reports what became of it.
 #[inline(always)]
-pub fn leave(packet: Packet, program: Program, length: u32, outcome: Result<Verdict, DropReason>) {
+pub fn leave(packet: Packet, program: Program, length: u32, outcome: Outcome) {
     if wanted().is_some() {
         let (verdict, reason) = match outcome {
             Ok(verdict) => (verdict.index(), 0),
             Err(reason) => (Verdict::Drop.index(), reason.index()),
         };
         record(packet, program.index(), AFTER);
-        black_box(report_packet(
-            program.index(),
-            packet.ifindex(),
-            length,
-            verdict,
-            reason,
-        ));
+        report_packet(program.index(), packet.ifindex(), length, verdict, reason);
     }
 }
 
-/// A global function, which the verifier checks once and not for each path through a program.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn report_packet(
-    program: u32,
-    ifindex: u32,
-    length: u32,
-    verdict: u32,
-    reason: u32,
-) -> u32 {
+#[global]
+fn report_packet(program: u32, ifindex: u32, length: u32, verdict: u32, reason: u32) {
     let program = if program == Program::TaskIngress.index() {
         Program::TaskIngress
     } else {
         Program::UnderlayIngress
     };
     report(program, ifindex, length, (verdict, reason));
-    black_box(0)
 }
 
 /// Reports what a program has done with the address that a socket of `client` has named.
@@ -97,18 +83,35 @@ pub fn socket(
 pub const BEFORE: u32 = 0;
 pub const AFTER: u32 = 1;
 
-/// Keeps the addresses and ports of a packet; nothing of one that is no IPv4.
+/// Writes the addresses and ports of a packet; zeros for one that is no IP.
 #[inline(always)]
-pub fn save_tuple(packet: impl Bytes, when: u32) {
-    let tuple =
-        Ip::parse(packet).map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
-    if let Some(element) = TRACE_TUPLES.get_ptr_mut(when) {
-        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        unsafe { *element = tuple };
+pub fn write_tuple(packet: Packet, key: &mut FlowKey) {
+    if let Ok(parsed) = Parsed::other() {
+        let is_ip = ip::parse(packet, parsed).is_ok();
+        write_parsed(parsed, is_ip, key);
     }
 }
 
 #[inline(always)]
+fn write_parsed(parsed: &Parsed, is_ip: bool, key: &mut FlowKey) {
+    if is_ip {
+        parsed.tuple.write_key(key, 0, 0);
+    } else {
+        *key = FlowKey::default();
+    }
+}
+
+/// Keeps them for the report. `parse` is called with a place for the headers.
+#[inline(always)]
+pub fn save_tuple(when: u32, parse: impl FnOnce(&mut Parsed) -> Result<(), DropReason>) {
+    if let (Ok(parsed), Some(element)) = (Parsed::other(), TRACE_TUPLES.get_ptr_mut(when)) {
+        let is_ip = parse(parsed).is_ok();
+        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
+        write_parsed(parsed, is_ip, unsafe { &mut *element });
+    }
+}
+
+#[global(record_packet)]
 fn record(packet: Packet, program: u32, when: u32) {
     if save(packet, program, when) {
         copy(packet, program, when);
@@ -116,10 +119,9 @@ fn record(packet: Packet, program: u32, when: u32) {
 }
 
 /// Saves the 5-tuple of a packet, and returns whether it is to be copied.
-#[inline(never)]
+#[inline(always)]
 fn save(packet: Packet, program: u32, when: u32) -> bool {
-    packet.make_linear(Ip::HEADERS_END);
-    save_tuple(packet, when);
+    save_tuple(when, |parsed| ip::parse(packet, parsed));
     let (Some(traced), Some(before), Some(now)) =
         (wanted(), TRACE_TUPLES.get(BEFORE), TRACE_TUPLES.get(when))
     else {

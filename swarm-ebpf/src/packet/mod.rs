@@ -4,85 +4,63 @@
 //! always prove that such accesses are safe. Each program first makes the headers contiguous
 //! ([`Packet::make_linear`]).
 
+mod bytes;
 mod parsed;
 
+pub use self::bytes::{Bare, Bytes, Inner};
 pub use self::parsed::{Parsed, Segment};
 
 use aya_ebpf::bindings::bpf_adj_room_mode::{BPF_ADJ_ROOM_MAC, BPF_ADJ_ROOM_NET};
 use aya_ebpf::bindings::{
     __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L2_ETH, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4,
-    BPF_F_ADJ_ROOM_ENCAP_L4_UDP, BPF_F_ADJ_ROOM_FIXED_GSO, BPF_F_DONT_FRAGMENT,
-    BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_ZERO_CSUM_TX, bpf_redir_neigh,
-    bpf_redir_neigh__bindgen_ty_1, bpf_tunnel_key as TunnelKey,
+    BPF_F_ADJ_ROOM_ENCAP_L3_IPV6, BPF_F_ADJ_ROOM_ENCAP_L4_UDP, BPF_F_ADJ_ROOM_FIXED_GSO,
+    BPF_F_DONT_FRAGMENT, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM,
+    BPF_F_TUNINFO_IPV6, BPF_F_ZERO_CSUM_TX, bpf_redir_neigh, bpf_redir_neigh__bindgen_ty_1,
+    bpf_tunnel_key as TunnelKey,
 };
-use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::helpers::{
-    bpf_clone_redirect, bpf_l3_csum_replace, bpf_l4_csum_replace, bpf_redirect, bpf_redirect_neigh,
-    bpf_redirect_peer, bpf_skb_adjust_room, bpf_skb_change_head, bpf_skb_change_tail,
-    bpf_skb_change_type, bpf_skb_pull_data, bpf_skb_set_tunnel_key, bpf_skb_vlan_pop,
+    bpf_clone_redirect, bpf_csum_update, bpf_l3_csum_replace, bpf_l4_csum_replace, bpf_redirect,
+    bpf_redirect_neigh, bpf_redirect_peer, bpf_skb_adjust_room, bpf_skb_change_head,
+    bpf_skb_change_proto, bpf_skb_change_tail, bpf_skb_change_type, bpf_skb_pull_data,
+    bpf_skb_set_tunnel_key, bpf_skb_store_bytes, bpf_skb_vlan_pop,
 };
-use aya_ebpf::macros::btf_map;
 use core::ffi::c_void;
 use core::ptr;
-use swarm_common::hdr::{
-    ArpHdr, ENCAP_LEN, EthHdr, IcmpHdr, Ipv4Hdr, OuterHdr, TcpHdr, UdpHdr, VxlanHdr, eth,
-};
+use swarm_common::hdr::{ENCAP_LEN, ENCAP_LEN_V6, eth};
 use swarm_common::verdict::DropReason;
 
-use crate::scratch;
-
-/// For BPF the compiler splits an access that it knows to be unaligned into bytes.
-mod unaligned {
-    #[cfg(not(target_arch = "bpf"))]
-    pub use core::ptr::{read_unaligned as read, write_unaligned as write};
-    #[cfg(target_arch = "bpf")]
-    pub use core::ptr::{read_volatile as read, write_volatile as write};
-}
+use crate::global::Argument;
 
 /// Offset of the IP header.
 pub const L3: usize = eth::LEN;
-
-/// Values that may be copied out of and into a packet: no padding, every bit pattern valid.
-///
-/// # Safety
-/// Only for `repr(C)` types of integers and byte arrays without padding, with an alignment of at
-/// most 2.
-pub unsafe trait Wire: Copy {}
-
-macro_rules! wire {
-    ($($name:ty),*) => {$(
-        // SAFETY: repr(C), integers and byte arrays, alignment 2 and an even size: no padding.
-        unsafe impl Wire for $name {}
-    )*};
-}
-wire!(
-    ArpHdr, EthHdr, IcmpHdr, Ipv4Hdr, OuterHdr, TcpHdr, UdpHdr, VxlanHdr, Head, [u8; 4], [u16; 2],
-    u16, u8
-);
-
-/// The beginning of an IP packet, for putting it back ([`Packet::clear_csum_offload`]).
-type Head = [u16; HEAD_LEN / 2];
-/// More than an IP and a UDP header.
-pub const HEAD_LEN: usize = 40;
-
-#[btf_map(name = "saved_head")]
-static SAVED_HEAD: PerCpuArray<Head, 1> = PerCpuArray::new();
 
 /// To the interface's receiving side (`BPF_F_INGRESS`, linux/bpf.h).
 const INGRESS: u64 = 1;
 /// Packet for this host (`PACKET_HOST`, linux/if_packet.h).
 const PACKET_HOST: u32 = 0;
 
-/// A packet or an XDP frame. Its data starts with an Ethernet header.
-pub trait Bytes: Copy {
-    /// Reads a header at a constant offset.
-    fn load<T: Wire>(self, offset: usize) -> Result<T, DropReason>;
-}
-
 impl Bytes for Packet {
     #[inline(always)]
-    fn load<T: Wire>(self, offset: usize) -> Result<T, DropReason> {
-        Self::load(self, offset)
+    fn bounds(self) -> (usize, usize) {
+        // SAFETY: the kernel passes a valid context.
+        let start = unsafe { (*self.skb).data };
+        // SAFETY: as above.
+        let end = unsafe { (*self.skb).data_end };
+        (start as usize, end as usize)
+    }
+}
+
+impl Argument for Packet {
+    type Raw = *mut __sk_buff;
+
+    #[inline(always)]
+    fn into_raw(self) -> Self::Raw {
+        self.skb
+    }
+
+    #[inline(always)]
+    fn from_raw(skb: Self::Raw) -> Option<Self> {
+        Some(Self { skb })
     }
 }
 
@@ -98,13 +76,7 @@ impl Packet {
         Self { skb }
     }
 
-    /// The kernel's pointer, for global BPF functions, which cannot take other types.
-    #[inline(always)]
-    pub fn skb(self) -> *mut __sk_buff {
-        self.skb
-    }
-
-    /// The same pointer for helpers that accept the context of any program.
+    /// The kernel's pointer, for helpers that accept the context of any program.
     #[inline(always)]
     pub fn context(self) -> *mut c_void {
         self.skb.cast()
@@ -189,22 +161,12 @@ impl Packet {
         unsafe { (*self.skb).mark = mark };
     }
 
-    /// The addresses of the first byte and of the end of the contiguous part.
-    #[inline(always)]
-    fn linear_bounds(self) -> (usize, usize) {
-        // SAFETY: the kernel passes a valid context.
-        let start = unsafe { (*self.skb).data };
-        // SAFETY: as above.
-        let end = unsafe { (*self.skb).data_end };
-        (start as usize, end as usize)
-    }
-
     /// Makes the first `bytes` of the packet contiguous, or the whole packet if it is shorter.
-    /// [`Self::load`] and [`Self::store`] only reach the contiguous part. Drivers and the stack
+    /// [`Bytes::load`] and [`Bytes::store`] only reach the contiguous part. Drivers and the stack
     /// usually deliver contiguous headers, so this rarely copies anything.
     #[inline(always)]
     pub fn make_linear(self, bytes: usize) {
-        let (start, end) = self.linear_bounds();
+        let (start, end) = self.bounds();
         if start + bytes <= end {
             return;
         }
@@ -214,86 +176,11 @@ impl Packet {
         let _no_memory = unsafe { bpf_skb_pull_data(self.skb, wanted) };
     }
 
-    /// Reads from the contiguous part of the packet, which takes a tenth of the time of a helper
-    /// call.
+    /// Adds to the sum of the IPv4 header whose checksum is at `offset`.
     #[inline(always)]
-    pub fn load<T: Wire>(self, offset: usize) -> Result<T, DropReason> {
-        const { assert!(align_of::<T>() <= 2) }
-        let (start, end) = self.linear_bounds();
-        let at = start + offset;
-        if at + size_of::<T>() > end {
-            return Err(DropReason::Truncated);
-        }
-        // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses,
-        // and `Wire` accepts any content.
-        Ok(unsafe { ptr::read(at as *const T) })
-    }
-
-    /// Writes into the contiguous part of the packet. For programs that do so, the kernel makes the
-    /// headers of shared packets writable first. Some drivers provide a checksum over the whole
-    /// frame, which this does not update: each change here replaces a whole header, or is
-    /// compensated by the header's own checksum.
-    #[inline(always)]
-    pub fn store<T: Wire>(self, offset: usize, value: &T) -> Result<(), DropReason> {
-        const { assert!(align_of::<T>() <= 2) }
-        let (start, end) = self.linear_bounds();
-        let at = start + offset;
-        if at + size_of::<T>() > end {
-            return Err(DropReason::Rewrite);
-        }
-        // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses,
-        // and `Wire` has no padding.
-        unsafe { ptr::copy_nonoverlapping(value, at as *mut T, 1) };
-        Ok(())
-    }
-
-    /// Reads words. Unlike [`Self::load`], it takes one instruction for each, although they are
-    /// aligned to two bytes only. The verifier allows that on x86-64 and arm64.
-    #[inline(always)]
-    pub fn load_words<const N: usize>(self, offset: usize) -> Option<[u32; N]> {
-        let (start, end) = self.linear_bounds();
-        let at = start + offset;
-        if at + 4 * N > end {
-            return None;
-        }
-        // SAFETY: inside the packet, as the verifier proves again.
-        Some(core::array::from_fn(|word| unsafe {
-            unaligned::read((at + 4 * word) as *const u32)
-        }))
-    }
-
-    /// Writes words of 32 or 64 bits in the same way. See [`Self::store`] for checksums.
-    #[inline(always)]
-    pub fn store_words<W: Copy + Into<u64>, const N: usize>(
-        self,
-        offset: usize,
-        words: &[W; N],
-    ) -> Result<(), DropReason> {
-        let (start, end) = self.linear_bounds();
-        let at = start + offset;
-        if at + size_of::<[W; N]>() > end {
-            return Err(DropReason::Rewrite);
-        }
-        for (index, word) in words.iter().enumerate() {
-            // SAFETY: inside the packet, as the verifier proves again.
-            unsafe { unaligned::write((at + index * size_of::<W>()) as *mut W, *word) };
-        }
-        Ok(())
-    }
-
-    /// Updates the IPv4 header checksum at `offset` for a change of `size` bytes.
-    #[inline(always)]
-    pub fn replace_l3(
-        self,
-        offset: usize,
-        from: u32,
-        to: u32,
-        size: u64,
-    ) -> Result<(), DropReason> {
+    pub fn add_to_l3(self, offset: usize, gain: u16) -> Result<(), DropReason> {
         // SAFETY: valid context; the helper checks the offset.
-        ok(unsafe {
-            bpf_l3_csum_replace(self.skb.cast(), offset as u32, from.into(), to.into(), size)
-        })
+        ok(unsafe { bpf_l3_csum_replace(self.skb.cast(), offset as u32, 0, gain.into(), 4) })
     }
 
     /// Updates a transport checksum at `offset` for a change of `size` bytes; `pseudo` when what
@@ -322,11 +209,14 @@ impl Packet {
     /// `is_ethernet`: the kernel finds the protocol in the inner Ethernet header when it segments
     /// the packet (GSO). Otherwise it takes the present one, because it does not know the other.
     #[inline(always)]
-    pub fn grow_for_encapsulation(self, is_ethernet: bool) -> Result<(), DropReason> {
+    pub fn grow_for_encapsulation(
+        self,
+        is_outer_v6: bool,
+        is_ethernet: bool,
+    ) -> Result<(), DropReason> {
         // The inner Ethernet header alone counts as ENCAP_L2: with the VXLAN header in it the
         // kernel mis-places the inner headers and drops every large packet in validate_xmit_skb.
         const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64
-            | BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 as u64
             | BPF_F_ADJ_ROOM_ENCAP_L4_UDP as u64
             | ((eth::LEN as u64) << 56);
         let ethernet = if is_ethernet {
@@ -334,30 +224,57 @@ impl Packet {
         } else {
             0
         };
-        let flags = FLAGS | u64::from(ethernet);
+        let (len, outer) = if is_outer_v6 {
+            (ENCAP_LEN_V6, BPF_F_ADJ_ROOM_ENCAP_L3_IPV6)
+        } else {
+            (ENCAP_LEN, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4)
+        };
+        let flags = FLAGS | u64::from(ethernet | outer);
         // SAFETY: valid context.
-        ok(unsafe { bpf_skb_adjust_room(self.skb, ENCAP_LEN as i32, BPF_ADJ_ROOM_MAC, flags) })
+        ok(unsafe { bpf_skb_adjust_room(self.skb, len as i32, BPF_ADJ_ROOM_MAC, flags) })
     }
 
     /// Sends the packet, which begins with the inner Ethernet header, through a VXLAN interface of
     /// the node.
     #[inline(always)]
-    pub fn send_through_tunnel(self, ifindex: u32, key: &mut TunnelKey) -> Result<(), DropReason> {
+    pub fn send_through_tunnel(
+        self,
+        ifindex: u32,
+        key: &mut TunnelKey,
+        is_v6: bool,
+    ) -> Result<(), DropReason> {
         const FLAGS: u64 = BPF_F_ZERO_CSUM_TX as u64 | BPF_F_DONT_FRAGMENT as u64;
+        let flags = FLAGS | if is_v6 { BPF_F_TUNINFO_IPV6.into() } else { 0 };
         let size = size_of::<TunnelKey>() as u32;
         // SAFETY: valid context; the key is initialised and as long as said.
-        ok(unsafe { bpf_skb_set_tunnel_key(self.skb, key, size, FLAGS) })?;
+        ok(unsafe { bpf_skb_set_tunnel_key(self.skb, key, size, flags) })?;
         Self::redirect(ifindex);
         Ok(())
     }
 
     /// Removes the headers between the outer Ethernet header and the inner IP header.
     #[inline(always)]
-    pub fn shrink_after_decapsulation(self) -> Result<(), DropReason> {
-        // Without FIXED_GSO the kernel would raise the segment size by what is taken away.
-        const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64;
+    pub fn shrink_after_decapsulation(
+        self,
+        is_outer_v6: bool,
+        is_inner_v6: bool,
+    ) -> Result<(), DropReason> {
+        // The kernel has to learn the inner protocol, and has no flag for that before Linux 6.3.
+        // Afterwards the outer header is as long as one of the inner family.
+        if is_outer_v6 != is_inner_v6 {
+            self.change_family(is_inner_v6)?;
+        }
+        self.remove_head(if is_inner_v6 { ENCAP_LEN_V6 } else { ENCAP_LEN })
+    }
+
+    /// Replaces the IP header by as many bytes as one of the other family has, and sets the
+    /// EtherType.
+    #[inline(always)]
+    pub fn change_family(self, to_v6: bool) -> Result<(), DropReason> {
+        let ether_type_be = if to_v6 { eth::IPV6_BE } else { eth::IPV4_BE };
         // SAFETY: valid context.
-        ok(unsafe { bpf_skb_adjust_room(self.skb, -(ENCAP_LEN as i32), BPF_ADJ_ROOM_MAC, FLAGS) })
+        ok(unsafe { bpf_skb_change_proto(self.skb, ether_type_be, 0) })?;
+        self.store(L3 - 2, &ether_type_be)
     }
 
     /// Puts an empty Ethernet header before the IP packet, which came through an interface without
@@ -376,30 +293,59 @@ impl Packet {
         ok(unsafe { bpf_skb_adjust_room(self.skb, -(bytes as i32), BPF_ADJ_ROOM_NET, flags) })
     }
 
-    /// Takes away the first [`HEAD_LEN`] bytes after the Ethernet header. With the transport header
-    /// the kernel forgets that a checksum is unfinished (`CHECKSUM_PARTIAL`, `skb_postpull_rcsum`),
-    /// as it is in packets from another machine on this host. It would finish the sum over whatever
-    /// the packet has become, and write it where it was.
+    /// Takes away the first bytes after the Ethernet header. With the transport header the kernel
+    /// forgets that a checksum is unfinished (`CHECKSUM_PARTIAL`, `skb_postpull_rcsum`), as it is
+    /// in packets from another machine on this host. It would finish the sum over whatever the
+    /// packet has become, and write it where it was.
     #[inline(always)]
-    pub fn remove_head(self) -> Result<(), DropReason> {
-        const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64;
-        // SAFETY: valid context.
-        ok(unsafe { bpf_skb_adjust_room(self.skb, -(HEAD_LEN as i32), BPF_ADJ_ROOM_MAC, FLAGS) })
+    pub fn remove_head(self, bytes: usize) -> Result<(), DropReason> {
+        self.adjust_head(-(bytes as i32))
     }
 
-    /// Makes the kernel forget an unfinished checksum, and leaves the packet as it is.
+    /// Inserts zeros there.
     #[inline(always)]
-    pub fn clear_csum_offload(self) -> Result<(), DropReason> {
+    pub fn insert_head(self, bytes: usize) -> Result<(), DropReason> {
+        self.adjust_head(bytes as i32)
+    }
+
+    #[inline(always)]
+    fn adjust_head(self, bytes: i32) -> Result<(), DropReason> {
+        // Without it the kernel would change the segment size by as much.
         const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64;
-        let saved = scratch::get(&SAVED_HEAD).ok_or(DropReason::Rewrite)?;
-        self.make_linear(eth::LEN + HEAD_LEN);
-        for (word, kept) in saved.iter_mut().enumerate() {
-            *kept = self.load(eth::LEN + 2 * word)?;
-        }
-        self.remove_head()?;
         // SAFETY: valid context.
-        ok(unsafe { bpf_skb_adjust_room(self.skb, HEAD_LEN as i32, BPF_ADJ_ROOM_MAC, FLAGS) })?;
-        self.store(eth::LEN, saved)
+        ok(unsafe { bpf_skb_adjust_room(self.skb, bytes, BPF_ADJ_ROOM_MAC, FLAGS) })
+    }
+
+    /// Updates the checksum over the whole frame that some drivers provide (`CHECKSUM_COMPLETE`).
+    /// IPv4 needs none of this: its header's own checksum makes up for each change, and
+    /// [`Self::replace_l4`] does the rest.
+    #[inline(always)]
+    pub fn add_to_csum(self, gain: u16) {
+        // SAFETY: valid context. It fails for packets without such a checksum.
+        let _none = unsafe { bpf_csum_update(self.skb, gain.into()) };
+    }
+
+    /// Writes a whole header, and updates that checksum.
+    #[inline(always)]
+    pub fn replace_header<T: Copy>(self, offset: usize, header: &T) -> Result<(), DropReason> {
+        let (from, len) = (ptr::from_ref(header).cast(), size_of::<T>() as u32);
+        // SAFETY: valid context; the header is as long as said.
+        ok(unsafe {
+            bpf_skb_store_bytes(
+                self.skb,
+                offset as u32,
+                from,
+                len,
+                BPF_F_RECOMPUTE_CSUM.into(),
+            )
+        })
+    }
+
+    /// Sends a copy out of an interface.
+    #[inline(always)]
+    pub fn copy_to(self, ifindex: u32) -> Result<(), DropReason> {
+        // SAFETY: valid context.
+        ok(unsafe { bpf_clone_redirect(self.skb, ifindex, 0) })
     }
 
     /// Sends a copy through the programs of the interface that it came from once more.

@@ -1,13 +1,11 @@
 //! The headers of a packet as `Family::parse` returns them, independent of the IP family.
 
-use aya_ebpf::btf_maps::PerCpuArray;
-use aya_ebpf::macros::btf_map;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{icmp, ipproto, tcp};
 use swarm_common::maps::{FlowKey, INGRESS_FORWARD_VNI, MASQUERADE_VNI};
 use swarm_common::verdict::DropReason;
 
-use crate::scratch;
+use crate::scratch::{self, Slot};
 
 /// An IP packet's properties.
 pub struct Parsed {
@@ -15,7 +13,7 @@ pub struct Parsed {
     /// Total length of the IP packet, native byte order. 0 in a GSO packet beyond 64 KiB.
     pub ip_len: u16,
     /// Identification: the same in all fragments of a packet.
-    pub id_be: u16,
+    pub id_be: u32,
     pub ttl: u8,
     /// TCP flags; 0 for other protocols.
     pub tcp_flags: u8,
@@ -31,8 +29,16 @@ pub struct Parsed {
     pub fragment: bool,
     /// A fragment that is not the first, and has no transport header.
     pub is_later_fragment: bool,
-    /// "Don't fragment" is set.
+    /// No router may fragment it, as holds for all of IPv6.
     pub dont_fragment: bool,
+    pub is_v6: bool,
+    /// Offset of the transport header.
+    pub l4: u8,
+    /// The source of the frame in which it is sent on. That names the sender if it is a router.
+    pub src_mac: [u8; 6],
+    /// Who has sent it, to the policy of its receiver. A reply in a tracked flow counts as a node's
+    /// packet.
+    pub peer: u32,
 }
 
 impl Parsed {
@@ -48,25 +54,44 @@ impl Parsed {
         self.is_later_fragment || self.is_error()
     }
 
-    /// A key that is the same for all fragments of the packet. `vni`: where it comes from; all that
-    /// comes from outside counts as one network.
+    /// What conntrack needs of its TCP header.
     #[inline(always)]
-    pub fn fragment_key(&self, vni: u32) -> FlowKey {
+    pub fn segment(&self) -> Segment {
+        Segment {
+            flags: self.tcp_flags,
+            is_request: self.is_request,
+            seq: self.seq,
+            acked: self.acked,
+        }
+    }
+
+    /// Offset of the transport header.
+    #[inline(always)]
+    pub fn l4(&self) -> usize {
+        self.l4.into()
+    }
+
+    /// Writes a key that is the same for all fragments of the packet. `vni`: where it comes from;
+    /// all that comes from outside counts as one network.
+    #[inline(always)]
+    pub fn write_fragment_key(&self, key: &mut FlowKey, vni: u32) {
         let is_from_outside = vni == MASQUERADE_VNI;
-        FlowKey {
-            vni: if is_from_outside {
+        self.tuple.write_key(
+            key,
+            if is_from_outside {
                 INGRESS_FORWARD_VNI
             } else {
                 vni
             },
-            src: self.tuple.src,
-            dst: self.tuple.dst,
-            sport_be: self.id_be,
-            dport_be: 0,
-            proto: self.tuple.proto,
-            direction: 0,
-            pad: 0,
-        }
+            0,
+        );
+        (key.sport_be, key.dport_be) = (self.id_be as u16, (self.id_be >> 16) as u16);
+    }
+
+    /// Whether the packet belongs to a flow that is known by its addresses alone.
+    #[inline(always)]
+    pub fn is_portless(&self) -> bool {
+        ipproto::is_portless(self.tuple.proto) && !self.is_later_fragment
     }
 
     /// Whether the packet contains ports, or the identifier of an echo, by which its flow can be
@@ -91,17 +116,17 @@ impl Parsed {
     }
 }
 
-#[btf_map(name = "parsed")]
-static PARSED: PerCpuArray<Parsed, 1> = PerCpuArray::new();
-
 impl Parsed {
-    /// Moves the struct from the stack to a map. Programs need the stack for the handling that
-    /// follows.
+    /// The place for the headers of the current packet.
     #[inline(always)]
-    pub fn keep(self) -> Result<&'static mut Self, DropReason> {
-        let element = scratch::get(&PARSED).ok_or(DropReason::Truncated)?;
-        *element = self;
-        Ok(element)
+    pub fn current() -> Result<&'static mut Self, DropReason> {
+        scratch::get(Slot::Parsed).ok_or(DropReason::Truncated)
+    }
+
+    /// The place for any others.
+    #[inline(always)]
+    pub fn other() -> Result<&'static mut Self, DropReason> {
+        scratch::get(Slot::OtherParsed).ok_or(DropReason::Truncated)
     }
 }
 

@@ -1,21 +1,22 @@
 //! Who may reach a network, a restricted port, or the node itself.
 
 use swarm_common::allow_list::ROUTED_SUBNETS;
-use swarm_common::hdr::{ENCAP_LEN, ipproto};
+use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
-    ENDPOINT_RESTRICTED, EndpointValue, INTERNAL, InterfaceValue, PublishedValue,
+    ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointValue, INGRESS_VNI, INTERNAL, InterfaceValue,
+    PublishedValue,
 };
 use swarm_common::verdict::DropReason;
 use swarm_common::{Addr, notifications};
 
-use crate::ip::{Family, Ip};
-use crate::packet::{L3, Packet, Parsed};
+use crate::packet::Parsed;
 use crate::{config, maps};
 
-/// The overlay carries neither multicast nor broadcast.
+/// Multicast is for the members of a network. Those of the ingress network have not chosen each
+/// other, and a node is none.
 #[inline(always)]
-pub fn check_unicast(parsed: &Parsed) -> Result<(), DropReason> {
-    if Ip::is_multicast(parsed.tuple.dst) {
+pub fn check_multicast(vni: u32, sender_flags: u32) -> Result<(), DropReason> {
+    if vni == INGRESS_VNI || sender_flags & ENDPOINT_HOST != 0 {
         return Err(DropReason::Multicast);
     }
     Ok(())
@@ -33,9 +34,8 @@ pub fn check_leaving_network(interface: &InterfaceValue) -> Result<(), DropReaso
 /// A task reaches neither the ingress network nor another local network by masquerading. The node
 /// has a route there and would be taken for the sender, although the task is not on that network.
 #[inline(always)]
-pub fn check_masquerade_destination(dst: Addr) -> Result<(), DropReason> {
-    let dst_be = Ip::narrow(dst);
-    if maps::is_on_ingress_network(dst_be) || maps::is_on_list(ROUTED_SUBNETS, dst_be) {
+pub fn check_masquerade_destination(dst: &Addr) -> Result<(), DropReason> {
+    if maps::is_on_ingress_network(dst) || maps::is_on_list(ROUTED_SUBNETS, dst) {
         return Err(DropReason::NoRoute);
     }
     Ok(())
@@ -57,16 +57,6 @@ pub fn check_task_to_endpoint(parsed: &Parsed, endpoint: &EndpointValue) -> Resu
     Ok(())
 }
 
-/// The same for a VXLAN packet to a restricted endpoint of this node. `is_from_node`: its inner
-/// source is a node, which may send anything.
-#[inline(always)]
-pub fn check_peer_to_restricted(packet: Packet, is_from_node: bool) -> Result<(), DropReason> {
-    if !is_from_node && !Ip::peek_is_reply(packet, L3 + ENCAP_LEN)? {
-        return Err(DropReason::NotAllowed);
-    }
-    Ok(())
-}
-
 /// A VIP does not lead to a restricted endpoint.
 #[inline(always)]
 pub fn check_vip_backend(backend: &EndpointValue) -> Result<(), DropReason> {
@@ -80,13 +70,16 @@ pub fn check_vip_backend(backend: &EndpointValue) -> Result<(), DropReason> {
 /// counts as the address of the node to which it has sent. A host process is always allowed: it
 /// sends to the gateway, which is not an address of the node.
 #[inline(always)]
-pub fn is_allowed_from_own_node(port: &PublishedValue, dst: Addr) -> bool {
-    let source = if dst == Ip::HOST_GATEWAY {
-        Ip::narrow(config::node_addr())
-    } else {
-        Ip::narrow(dst)
-    };
-    is_allowed(port, Ip::widen(source)) || !maps::is_own_node(dst)
+pub fn is_allowed_from_own_node(port: &PublishedValue, dst: &Addr) -> bool {
+    let node = config::node_addr();
+    is_allowed(
+        port,
+        if *dst == maps::HOST_GATEWAY {
+            &node
+        } else {
+            dst
+        },
+    ) || !maps::is_own_node(dst)
 }
 
 /// Checks a packet to the node's own address on the ingress network that is neither a reply nor an
@@ -105,7 +98,7 @@ pub fn check_unsolicited_to_node(parsed: &Parsed) -> Result<(), DropReason> {
 /// node again, whose own list may be shorter.
 #[inline(always)]
 pub fn check_allow_list(parsed: &Parsed, published: &PublishedValue) -> Result<(), DropReason> {
-    if is_allowed(published, parsed.tuple.src) {
+    if is_allowed(published, &parsed.tuple.src) {
         Ok(())
     } else {
         Err(DropReason::NotAllowed)
@@ -114,8 +107,8 @@ pub fn check_allow_list(parsed: &Parsed, published: &PublishedValue) -> Result<(
 
 /// Whether a source may reach a published port.
 #[inline(always)]
-pub fn is_allowed(published: &PublishedValue, source: Addr) -> bool {
-    published.allow_list == 0 || maps::is_on_list(published.allow_list, Ip::narrow(source))
+pub fn is_allowed(published: &PublishedValue, source: &Addr) -> bool {
+    published.allow_list == 0 || maps::is_on_list(published.allow_list, source)
 }
 
 /// Whether the agent of another node sends this packet to the agent of this one.
@@ -125,5 +118,5 @@ fn is_notification(parsed: &Parsed) -> bool {
     tuple.proto == ipproto::UDP
         && tuple.sport_be == notifications::PORT.to_be()
         && tuple.dport_be == notifications::PORT.to_be()
-        && maps::is_node(Ip::narrow(tuple.src))
+        && maps::is_node(&tuple.src)
 }

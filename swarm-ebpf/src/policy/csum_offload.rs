@@ -5,27 +5,21 @@
 //! programs have checked them. The programs' context lacks that offset, so it is read from
 //! `struct sk_buff`.
 
-use aya_ebpf::bindings::__sk_buff;
-use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::helpers::generated::bpf_probe_read_kernel;
-use aya_ebpf::macros::btf_map;
-use core::hint::black_box;
 use swarm_common::config::SkbLayout;
 use swarm_common::hdr::{icmp, ipproto, tcp, udp};
 use swarm_common::verdict::DropReason;
 
 use crate::config;
-use crate::ip::{Family, Ip};
+use crate::global::global;
 use crate::packet::{Packet, Parsed};
+use crate::scratch::{self, Slot};
 
 /// The checksum is not finished (`CHECKSUM_PARTIAL`, linux/skbuff.h).
 const CHECKSUM_PARTIAL: u64 = 3;
 
 /// A `struct sk_buff`, as far as it is read.
 type Words = [u64; SkbLayout::BYTES / 8];
-
-#[btf_map(name = "skb_copy")]
-static SKB_COPY: PerCpuArray<Words, 1> = PerCpuArray::new();
 
 /// Refuses a packet whose checksum would be written into its headers, except where it belongs. In
 /// the payload it does no harm: tunnels inside tasks have it there.
@@ -36,63 +30,59 @@ pub fn check_csum_offload(packet: Packet, parsed: &Parsed) -> Result<(), DropRea
     } else {
         parsed.tuple.proto
     };
-    check_csum_offload_of(packet, proto)
+    check_csum_offload_of(packet, proto, parsed.l4)
 }
 
-/// The same for a packet with a header of this protocol.
+/// The same for a packet with a header of this protocol at `l4`.
 #[inline(always)]
-pub fn check_csum_offload_of(packet: Packet, proto: u8) -> Result<(), DropReason> {
-    match is_csum_misplaced(packet.skb(), proto.into()) {
-        0 => Ok(()),
-        _ => Err(DropReason::Checksum),
+pub fn check_csum_offload_of(packet: Packet, proto: u8, l4: u8) -> Result<(), DropReason> {
+    if is_csum_misplaced(packet, proto, l4) {
+        return Err(DropReason::Checksum);
     }
+    Ok(())
 }
 
-/// A global BPF function for the reason given at `conntrack::Kind`.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn is_csum_misplaced(skb: *mut __sk_buff, proto: u32) -> u32 {
-    let (skb, proto) = (black_box(skb), black_box(proto) as u8);
-    let layout = config::skb();
-    let Some(copy) = SKB_COPY.get_ptr_mut(0) else {
-        return 1;
+#[global]
+fn is_csum_misplaced(packet: Packet, proto: u8, l4: u8) -> bool {
+    let (layout, l4) = (config::skb(), usize::from(l4));
+    let Some(words) = scratch::get::<Words>(Slot::Temporary) else {
+        return true;
     };
     if layout.ip_summed == 0 {
-        return 0;
+        return false;
     }
     // The kernel copies word by word, so only those with the members are read. The verifier knows
     // the configuration, and with it these bounds.
     let first = usize::from(layout.ip_summed.min(layout.csum_start) / 64);
     let length = (usize::from(layout.head.max(layout.data) / 64) + 1).saturating_sub(first) * 8;
     let (to, from) = (
-        copy.cast::<u64>().wrapping_add(first),
-        skb.cast::<u64>().wrapping_add(first),
+        words.as_mut_ptr().wrapping_add(first),
+        packet.context().cast::<u64>().wrapping_add(first),
     );
     // SAFETY: the element of this CPU contains all members. For the kernel the context is the
     // packet's description.
     let read = unsafe { bpf_probe_read_kernel(to.cast(), length as u32, from.cast()) };
-    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-    let words = unsafe { &*copy };
+
     if read != 0 {
-        return 1;
+        return true;
     }
     if member(words, layout.ip_summed) & 3 != CHECKSUM_PARTIAL {
-        return 0;
+        return false;
     }
     let checksum = member(words, layout.csum_start);
     let (start, offset) = (checksum & 0xffff, checksum >> 16 & 0xffff);
     let headroom = member(words, layout.data).wrapping_sub(member(words, layout.head));
     let at = (start + offset).wrapping_sub(headroom) as i64;
     let (own, end) = match proto {
-        ipproto::TCP => (Ip::L4 + tcp::CSUM_OFFSET, Ip::L4 + tcp::LEN),
-        ipproto::UDP => (Ip::L4 + udp::CSUM_OFFSET, Ip::L4 + udp::LEN),
+        ipproto::TCP => (l4 + tcp::CSUM_OFFSET, l4 + tcp::LEN),
+        ipproto::UDP => (l4 + udp::CSUM_OFFSET, l4 + udp::LEN),
         // An error quotes the headers of another packet. Linux leaves no checksum of ICMP to the
         // NIC.
-        Ip::ICMP => (Ip::L4 + icmp::CSUM_OFFSET, usize::MAX >> 1),
-        0 => (usize::MAX, Ip::L4),
-        _ => (usize::MAX, Ip::L4 + udp::LEN),
+        ipproto::ICMP | ipproto::ICMPV6 => (l4 + icmp::CSUM_OFFSET, usize::MAX >> 1),
+        0 => (usize::MAX, l4),
+        _ => (usize::MAX, l4 + udp::LEN),
     };
-    u32::from(at != own as i64 && at < end as i64)
+    at != own as i64 && at < end as i64
 }
 
 /// What begins at this bit.

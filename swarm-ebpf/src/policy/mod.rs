@@ -3,12 +3,15 @@
 //!
 //! - `source`: anti-spoofing for tasks, clients and returned replies;
 //! - `access`: who may reach a network, a restricted port, or the node itself;
+//! - `rules`, `flows`: the policy between services, and the flows whose replies it admits;
 //! - `vxlan`: which VXLAN packets are accepted, and who may send to the data path port;
 //! - `transit`: what the host may forward for others;
 //! - `csum_offload`: an offloaded checksum must not overwrite headers that were checked.
 
 mod access;
 mod csum_offload;
+mod flows;
+mod rules;
 mod source;
 mod transit;
 mod vxlan;
@@ -16,14 +19,16 @@ mod vxlan;
 #[cfg(target_arch = "bpf")]
 pub use self::access::is_allowed;
 pub use self::access::{
-    check_allow_list, check_leaving_network, check_masquerade_destination,
-    check_peer_to_restricted, check_task_to_endpoint, check_unicast, check_unsolicited_to_node,
-    check_vip_backend, is_allowed_from_own_node, is_restricted,
+    check_allow_list, check_leaving_network, check_masquerade_destination, check_multicast,
+    check_task_to_endpoint, check_unsolicited_to_node, check_vip_backend, is_allowed_from_own_node,
+    is_restricted,
 };
 pub use self::csum_offload::{check_csum_offload, check_csum_offload_of};
+pub use self::flows::note_outgoing;
+pub use self::rules::{check_incoming, check_outgoing, client_peer};
 pub use self::source::{
     check_client_source, check_icmp_error, check_probe_result, check_source_network,
-    check_task_source, check_untracked_reply,
+    check_task_source, check_untracked_reply, is_forwarded_by_task,
 };
 pub use self::transit::{check_transit, is_forwarded_by_host};
 pub use self::vxlan::{

@@ -3,62 +3,58 @@
 //! would then take them for the node's. So they get neither into the ingress network nor to the
 //! port on which a node accepts VXLAN.
 
-use aya_ebpf::bindings::__sk_buff;
-use core::hint::black_box;
-use swarm_common::Addr;
-use swarm_common::hdr::eth;
+use swarm_common::hdr::{UdpHdr, udp};
 use swarm_common::maps::{ENDPOINT_HOST, InterfaceValue};
 use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::ip::{Family, Underlay};
-use crate::packet::Packet;
+use crate::global::{Outcome, global};
+use crate::ip::{Family, by_family};
+use crate::packet::{Bare, Bytes, Packet, Parsed};
 use crate::{config, maps, route};
 
 /// Lets a packet pass to the host, unless the host could turn it, or the reply to it, into VXLAN of
 /// this node.
-#[inline(always)]
-pub fn check_transit(packet: Packet, has_ethernet: bool) -> Result<Verdict, DropReason> {
-    match is_foreign_vxlan(packet.skb(), has_ethernet.into()) {
-        0 => Ok(Verdict::Pass),
-        _ => Err(DropReason::DataPathPort),
-    }
-}
-
-/// A global BPF function for the reason given at `conntrack::Kind`.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn is_foreign_vxlan(skb: *mut __sk_buff, has_ethernet: u32) -> u32 {
-    let packet = Packet::new(black_box(skb));
-    if !packet.is_for_host() {
-        0
-    } else if black_box(has_ethernet) == 0 {
-        is_forbidden(packet, 0).into()
+#[global]
+pub fn check_transit(packet: Packet, has_ethernet: bool) -> Outcome {
+    let is_forbidden = by_family!(config::is_underlay_v6(), U => if has_ethernet {
+        is_forbidden::<U>(packet, packet)
     } else {
-        is_forbidden(packet, eth::LEN).into()
+        is_forbidden::<U>(packet, Bare(packet))
+    });
+    if is_forbidden == Some(true) {
+        return Err(DropReason::DataPathPort);
     }
+    Ok(Verdict::Pass)
 }
 
-/// Reads the headers itself, because the host also takes packets that `Family::parse` rejects.
+/// Reads the headers itself, because the host also takes packets that `ip::parse` rejects.
 #[inline(always)]
-fn is_forbidden(packet: Packet, start: usize) -> bool {
+fn is_forbidden<U: Family>(packet: Packet, bytes: impl Bytes) -> Option<bool> {
+    if !packet.is_for_host() || packet.protocol_be() != U::ETHER_TYPE_BE {
+        return None;
+    }
+    packet.make_linear(U::L4 + udp::LEN);
     // A later fragment is useless without the first one.
-    let Some(peek) = Underlay::peek_udp(packet, start) else {
-        return false;
-    };
-    let (src, port_be) = (Underlay::widen(peek.src), config::data_path_port_be());
-    // IP options hide the ports. No node accepts such a packet as VXLAN, but the reply to it need
-    // not have any.
-    let may_be_from_port = peek.udp.sport_be == port_be || peek.has_options;
-    let concerns_node = (peek.udp.dport_be == port_be && maps::is_peer(Underlay::widen(peek.dst)))
-        || (may_be_from_port && maps::is_peer(src));
-    concerns_node && !is_from_peer(packet, src)
-}
-
-/// Whether the packet has a node's address and arrives through the interface that leads there.
-#[inline(always)]
-fn is_from_peer(packet: Packet, src: Addr) -> bool {
-    maps::is_peer(src)
-        && route::to_node(packet, src).is_ok_and(|route| route.ifindex == packet.ifindex())
+    let (is_udp, hides_ports) = U::peek_udp(bytes).filter(|found| *found != (false, false))?;
+    let (udp, tuple): (UdpHdr, _) = (bytes.load(U::L4).ok()?, &mut Parsed::other().ok()?.tuple);
+    let port_be = config::data_path_port_be();
+    // No node accepts a packet with hidden ports as VXLAN, but the reply to it need not hide them.
+    let (to_port, from_port) = (
+        is_udp && udp.dport_be == port_be,
+        hides_ports || udp.sport_be == port_be,
+    );
+    if !to_port && !from_port {
+        return None;
+    }
+    U::load_addr(bytes, U::SRC_OFFSET, &mut tuple.src).ok()?;
+    U::load_addr(bytes, U::DST_OFFSET, &mut tuple.dst).ok()?;
+    if !maps::is_peer(&tuple.src) {
+        return Some(to_port && maps::is_peer(&tuple.dst));
+    }
+    // It must arrive through the interface that leads to that node.
+    let is_from_peer =
+        route::to_node(packet, &tuple.src).is_ok_and(|route| route.ifindex == packet.ifindex());
+    Some(!is_from_peer && (from_port || maps::is_peer(&tuple.dst)))
 }
 
 /// Whether a packet from the node's own interface on the ingress network was forwarded by the host,

@@ -4,16 +4,17 @@
 
 use swarm_common::Addr;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::{ENDPOINT_HOST, EndpointKey, is_encrypted};
+use swarm_common::maps::{ROUTER, is_encrypted};
 use swarm_common::verdict::DropReason;
 
+use crate::global::global;
 use crate::packet::{Packet, Parsed};
 use crate::socket::SockAddr;
 use crate::{config, maps, route};
 
 /// VXLAN is accepted only from the nodes of the swarm.
 #[inline(always)]
-pub fn check_peer(node: Addr) -> Result<(), DropReason> {
+pub fn check_peer(node: &Addr) -> Result<(), DropReason> {
     if !maps::is_peer(node) {
         return Err(DropReason::UnknownPeer);
     }
@@ -22,7 +23,7 @@ pub fn check_peer(node: Addr) -> Result<(), DropReason> {
 
 /// VXLAN is accepted only through an interface behind which its sender can be.
 #[inline(always)]
-pub fn check_peer_interface(packet: Packet, node: Addr) -> Result<(), DropReason> {
+pub fn check_peer_interface(packet: Packet, node: &Addr) -> Result<(), DropReason> {
     if !route::leads_to(packet, node)? {
         return Err(DropReason::UnknownPeer);
     }
@@ -38,13 +39,22 @@ pub fn check_encryption(vni: u32, ifindex: u32) -> Result<(), DropReason> {
     Ok(())
 }
 
-/// The inner source must be an endpoint behind the node that has sent the packet. Returns whether
-/// it is that node itself.
-#[inline(always)]
-pub fn check_inner_source(vni: u32, src: Addr, node: Addr) -> Result<bool, DropReason> {
-    let source = maps::endpoint(&EndpointKey { vni, addr: src });
-    let source = source.filter(|source| source.node == node);
-    Ok(source.ok_or(DropReason::ForeignSource)?.flags & ENDPOINT_HOST != 0)
+/// The inner source must be an endpoint behind the node that has sent the packet, or else come in
+/// the frame of a router there. Notes who that is, and returns its flags, with [`ROUTER`] only in
+/// the second case.
+#[global]
+pub fn check_inner_source(vni: u32, parsed: &mut Parsed, node: &Addr) -> Result<u32, DropReason> {
+    let (source, flags) = if let Some(source) = maps::endpoint(vni, &parsed.tuple.src) {
+        (source, source.flags & !ROUTER)
+    } else {
+        let router = maps::endpoint_named(vni, parsed.src_mac).filter(|it| it.flags & ROUTER != 0);
+        (router.ok_or(DropReason::ForeignSource)?, ROUTER)
+    };
+    if source.node != *node {
+        return Err(DropReason::ForeignSource);
+    }
+    parsed.peer = source.identity;
+    Ok(flags)
 }
 
 /// Whether this is the port on which nodes accept VXLAN. Outside a swarm that is 0, which is also
@@ -72,5 +82,5 @@ pub fn check_egress(parsed: &Parsed) -> Result<(), DropReason> {
 pub fn is_socket_to_data_path(sock: SockAddr) -> bool {
     sock.proto() == ipproto::UDP
         && sock.port_be() == config::data_path_port_be()
-        && maps::is_peer(sock.addr())
+        && maps::is_peer(&sock.addr())
 }

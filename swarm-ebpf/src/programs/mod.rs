@@ -17,7 +17,7 @@ mod xdp_ingress;
 pub use connect::{connect4, connect6};
 pub use getpeername::{getpeername4, getpeername6};
 pub use recvmsg::{recvmsg4, recvmsg6};
-pub use sendmsg::sendmsg4;
+pub use sendmsg::{sendmsg4, sendmsg6};
 pub use task_ingress::tc_task_ingress;
 #[cfg(target_arch = "bpf")]
 pub use track_sockets::track_sockets;

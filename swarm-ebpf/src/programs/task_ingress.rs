@@ -1,16 +1,18 @@
 //! What a task sends (and the node itself, through `swhost1`).
 //!
 //! - a packet of a cached flow follows the one before it (`flow_cache`);
-//! - ARP: answered for every address that exists in the network;
+//! - ARP and neighbour solicitations: answered for every address that exists in the network;
 //! - a checksum that the NIC would write over the headers is refused;
 //! - a pair of addresses that goes to another node and is cached takes the fast path
 //!   (`endpoint_cache`);
 //! - the source must be an address of the sender, and what a host forwards must be a reply
 //!   (`transit`);
+//! - multicast and broadcast: copied to the network's members (`multicast`);
 //! - to the gateway: ping is answered, hairpinned replies go back, so do the node's replies to a
 //!   task of its own, and the node's own connections continue to published ports;
 //! - to a VIP: a backend is selected, and the flow is tracked and translated;
 //! - to an endpoint: delivered here or encapsulated to its node; a reply is translated back first;
+//! - in a frame for a task that is a router: delivered to that one;
 //! - between the host and a standalone container: delivered as it is (`host_route`);
 //! - nothing else leaves an internal network;
 //! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to
@@ -19,21 +21,22 @@
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_common::endpoint_cache::Stamp;
-use swarm_common::hdr::{EthHdr, eth, icmp};
+use swarm_common::hdr::{arp, eth, icmp};
+use swarm_common::mac;
 use swarm_common::maps::{
-    ENDPOINT_HOST, EndpointKey, EndpointValue, HOST_ROUTED, InterfaceKey, InterfaceValue,
-    ServiceKey, is_encrypted,
+    ENDPOINT_HOST, HOST_ROUTED, InterfaceValue, ROUTER, ServiceValue, is_encrypted,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::forward::{encap, endpoint_cache, flow_notes, host_route, path_mtu};
-use crate::ip::{Family, Ip};
+use crate::forward::{encap, endpoint_cache, flow_notes, host_route};
+use crate::global::{Outcome, global};
+use crate::maps::Endpoint;
 use crate::nat::{masquerade, mesh, related_dispatch, vip};
 use crate::observe::{counters, trace};
-use crate::packet::{Packet, Parsed};
+use crate::packet::{Bytes, L3, Packet, Parsed};
 use crate::rate_limit::Sender;
-use crate::reply::{arp, echo, reject};
-use crate::{flow_cache, maps, policy, socket_lb};
+use crate::reply::{echo, neighbour, reject};
+use crate::{flow_cache, ip, maps, multicast, policy, socket_lb};
 
 #[classifier]
 #[inline(always)]
@@ -51,76 +54,104 @@ pub fn tc_task_ingress(context: TcContext) -> i32 {
 }
 
 #[inline(always)]
-fn handle(packet: Packet) -> Result<Verdict, DropReason> {
+fn handle(packet: Packet) -> Outcome {
     if packet.is_tagged() {
         // The tag would go with the packet, and choose the VLAN in which it leaves the node.
         return Err(DropReason::Protocol);
     }
-    let ifindex = packet.ifindex();
-    packet.make_linear(Ip::HEADERS_END);
-    let header: EthHdr = packet.load(0)?;
-    if header.ether_type_be == eth::ARP_BE {
-        return arp::reply(packet, interface(ifindex)?);
+    let parsed = Parsed::current()?;
+    if let Err(reason) = ip::parse(packet, parsed) {
+        return without_headers(packet, reason);
     }
-    if header.ether_type_be != Ip::ETHER_TYPE_BE {
-        return Err(DropReason::Protocol);
+    policy::check_csum_offload(packet, parsed)?;
+    if neighbour::is_discovery(parsed) {
+        return neighbour::discovery(packet, parsed, sender(packet, true)?);
     }
-    let parsed = Ip::parse(packet)?;
-    policy::check_csum_offload(packet, &parsed)?;
-    policy::check_icmp_error(packet, &parsed, ifindex)?;
-    socket_lb::count_packet(packet);
+    policy::check_icmp_error(packet, parsed)?;
+    socket_lb::count_packet(packet, parsed);
     let stamp = endpoint_cache::stamp();
-    if let Some(path) = endpoint_cache::find_out(stamp, ifindex, parsed.tuple.src, parsed.tuple.dst)
-    {
-        flow_notes::untracked();
-        return encap::fast_path(packet, &parsed, path.vni, path.node, path.mac);
+    if let Some(outcome) = follow_cached_path(packet, parsed, &stamp) {
+        return outcome;
     }
-    let interface = interface(ifindex)?;
-    let parsed = parsed.keep()?;
-    if host_route::to_container(packet, interface) {
+    let interface = sender(packet, parsed.is_v6)?;
+    parsed.peer = interface.identity;
+    if host_route::to_container(packet, parsed, interface) {
         return Ok(Verdict::DeliverLocal);
     }
-    let source_vni = policy::check_task_source(parsed, ifindex, interface)?;
-    policy::check_unicast(parsed)?;
+    let source_vni = match policy::check_task_source(parsed, packet.ifindex(), interface) {
+        Err(_) if policy::is_forwarded_by_task(parsed, interface) => {
+            return from_router(packet, parsed, interface);
+        }
+        checked => checked?,
+    };
+    if multicast::is_for_group(parsed, interface) {
+        policy::check_source_network(true, source_vni, interface.vni)?;
+        return multicast::from_task(packet, parsed, interface);
+    }
     if policy::is_forwarded_by_host(packet, interface) {
         // Only replies pass: the host may have forwarded a task's connection to their sender.
         let reply = masquerade::reply(packet, parsed, interface.vni);
         return reply.unwrap_or(Err(DropReason::NotAllowed));
     }
-    route(packet, parsed, stamp, interface, source_vni)
+    route(packet, parsed, &stamp, interface, source_vni)
+}
+
+#[global]
+fn follow_cached_path(packet: Packet, parsed: &Parsed, stamp: &Stamp) -> Option<Outcome> {
+    let path = endpoint_cache::find_out(stamp, packet.ifindex(), &parsed.tuple)?;
+    flow_notes::untracked();
+    Some(encap::from_task(
+        packet, parsed, path.vni, &path.node, &path.mac,
+    ))
 }
 
 #[inline(always)]
-fn interface(ifindex: u32) -> Result<&'static InterfaceValue, DropReason> {
-    maps::interface(&InterfaceKey { ifindex }).ok_or(DropReason::UnknownInterface)
+fn sender(packet: Packet, is_v6: bool) -> Result<&'static InterfaceValue, DropReason> {
+    let unknown = if is_v6 {
+        DropReason::Protocol
+    } else {
+        DropReason::UnknownInterface
+    };
+    maps::sender(packet.ifindex(), is_v6).ok_or(unknown)
+}
+
+/// Handles a frame that was not parsed for this reason.
+#[inline(always)]
+fn without_headers(packet: Packet, reason: DropReason) -> Outcome {
+    if packet.load(L3 - 2) == Ok(eth::ARP_BE) {
+        packet.make_linear(L3 + arp::LEN);
+        return neighbour::arp(packet, sender(packet, false)?);
+    }
+    if neighbour::is_group_report(packet, reason) {
+        return neighbour::announce(packet);
+    }
+    Err(reason)
 }
 
 #[inline(always)]
 fn route(
     packet: Packet,
     parsed: &mut Parsed,
-    stamp: Stamp,
+    stamp: &Stamp,
     interface: &InterfaceValue,
     source_vni: u32,
-) -> Result<Verdict, DropReason> {
-    let (vni, addr) = (interface.vni, parsed.tuple.dst);
-    let is_inside = Ip::is_on_link(Ip::narrow(addr), interface);
+) -> Outcome {
+    let vni = interface.vni;
+    let is_inside = maps::is_on_link(&parsed.tuple.dst, interface);
     policy::check_source_network(is_inside, source_vni, vni)?;
-    if let Some(endpoint) = maps::endpoint(&EndpointKey { vni, addr }) {
-        return to_endpoint(packet, parsed, stamp, interface, &endpoint);
+    if let Some(endpoint) = maps::endpoint(vni, &parsed.tuple.dst) {
+        return to_endpoint(packet, parsed, stamp, interface, endpoint);
     }
-    let key = ServiceKey {
-        vni,
-        addr,
-        port_be: 0,
-        proto: 0,
-        pad: 0,
-    };
-    if let Some(service) = maps::service(&key) {
+    let mut service = ServiceValue::default();
+    if maps::service_at(vni, &parsed.tuple.dst, &mut service) {
         return vip::to_backend(packet, parsed, interface, &service);
     }
+    if !is_inside && let Some(router) = next_hop(packet, interface) {
+        policy::check_source_network(true, source_vni, vni)?;
+        return to_router(packet, parsed, interface, router);
+    }
     let is_own = interface.flags & ENDPOINT_HOST != 0;
-    let is_to_gateway = addr == interface.gateway;
+    let is_to_gateway = parsed.tuple.dst == interface.gateway;
     if is_to_gateway {
         match to_gateway(packet, parsed, interface) {
             // A host process connects to a published port, or a task replies to a client whose
@@ -128,7 +159,7 @@ fn route(
             Err(DropReason::NoEndpoint) => {}
             outcome => return outcome,
         }
-    } else if is_inside && (is_own || socket_lb::is_balanced(packet)) {
+    } else if is_inside && (is_own || socket_lb::is_balanced(packet, parsed)) {
         // A socket that was connected to a backend, which is gone.
         return reject::send(packet, parsed, Sender::Task);
     } else if is_inside {
@@ -151,12 +182,13 @@ fn route(
         if host_route::to_host(packet, parsed, interface) {
             return Ok(Verdict::DeliverLocal);
         }
-        let is_gateway_the_node = addr == Ip::HOST_GATEWAY || interface.flags & HOST_ROUTED != 0;
+        let is_gateway_the_node =
+            parsed.tuple.dst == maps::HOST_GATEWAY || interface.flags & HOST_ROUTED != 0;
         if is_own || (is_to_gateway && !is_gateway_the_node) {
             return Err(DropReason::NoEndpoint);
         }
     }
-    masquerade::outgoing(packet, parsed, source_vni, is_own)
+    masquerade::outgoing(packet, parsed, source_vni, interface)
 }
 
 /// An ICMP error or a later fragment follows its flow. Packets to the host may have none.
@@ -166,7 +198,7 @@ fn related(
     parsed: &mut Parsed,
     interface: &InterfaceValue,
     source_vni: u32,
-) -> Result<Verdict, DropReason> {
+) -> Outcome {
     match related_dispatch::from_task(packet, parsed, source_vni) {
         Err(DropReason::NoFlow | DropReason::Fragment)
             if host_route::to_host(packet, parsed, interface) =>
@@ -182,10 +214,10 @@ fn related(
 fn to_endpoint(
     packet: Packet,
     parsed: &mut Parsed,
-    stamp: Stamp,
+    stamp: &Stamp,
     interface: &InterfaceValue,
-    endpoint: &EndpointValue,
-) -> Result<Verdict, DropReason> {
+    endpoint: &Endpoint,
+) -> Outcome {
     let vni = interface.vni;
     let is_own = interface.flags & ENDPOINT_HOST != 0;
     if is_own {
@@ -199,27 +231,77 @@ fn to_endpoint(
     if is_untracked {
         flow_notes::untracked();
     }
-    if !endpoint.node.is_none() {
-        if is_untracked && !is_encrypted(vni) {
-            endpoint_cache::insert_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
-        }
-        if path_mtu::is_too_long(packet, parsed, vni, endpoint.node)? {
-            return path_mtu::reject(packet, parsed, vni, endpoint.node, Sender::Task);
-        }
-        encap::to_node(packet, parsed, vni, endpoint.node, endpoint.mac)?;
-        return Ok(Verdict::Encapsulate);
+    // Nor is the one for pairs of addresses for a task whose flows a policy has to know.
+    if is_untracked && !endpoint.is_local() && !is_encrypted(vni) && interface.policy == 0 {
+        endpoint_cache::insert_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
     }
-    vip::deliver(packet, parsed, vni, endpoint)
+    send(packet, parsed, interface, endpoint)
+}
+
+#[inline(always)]
+fn send(
+    packet: Packet,
+    parsed: &mut Parsed,
+    interface: &InterfaceValue,
+    endpoint: &Endpoint,
+) -> Outcome {
+    if interface.policy != 0 {
+        policy::note_outgoing(parsed, interface.vni);
+    }
+    if endpoint.is_local() {
+        return vip::deliver(packet, parsed, interface.vni, endpoint);
+    }
+    encap::from_task(packet, parsed, interface.vni, &endpoint.node, &endpoint.mac)
+}
+
+/// The task to which the frame is addressed, if that is a router and not the sender.
+#[inline(always)]
+fn next_hop(packet: Packet, interface: &InterfaceValue) -> Option<&'static Endpoint> {
+    find_router(packet, interface).then(maps::last_endpoint)?
+}
+
+#[global]
+fn find_router(packet: Packet, interface: &InterfaceValue) -> bool {
+    let mac = packet
+        .load(0)
+        .ok()
+        .filter(|mac| *mac != mac::of_addr(&interface.gateway));
+    let router = mac.and_then(|mac| maps::endpoint_named(interface.vni, mac));
+    router.is_some_and(|router| router.flags & ROUTER != 0 && router.ifindex != packet.ifindex())
+}
+
+/// Sends a packet to or from a router. No cache has it: the frame decides its way.
+#[inline(always)]
+fn to_router(
+    packet: Packet,
+    parsed: &mut Parsed,
+    interface: &InterfaceValue,
+    to: &Endpoint,
+) -> Outcome {
+    policy::check_task_to_endpoint(parsed, to)?;
+    let verdict = send(packet, parsed, interface, to)?;
+    let is_sent = matches!(verdict, Verdict::DeliverLocal | Verdict::Encapsulate);
+    Ok(if is_sent { Verdict::Routed } else { verdict })
+}
+
+/// What a router forwards reaches the endpoints of its network, and nothing else.
+#[inline(always)]
+fn from_router(packet: Packet, parsed: &mut Parsed, interface: &InterfaceValue) -> Outcome {
+    parsed.src_mac = mac::of(interface.name_be.to_ne_bytes());
+    let to =
+        maps::endpoint(interface.vni, &parsed.tuple.dst).or_else(|| next_hop(packet, interface));
+    to_router(
+        packet,
+        parsed,
+        interface,
+        to.ok_or(DropReason::SourceSpoofed)?,
+    )
 }
 
 /// The gateway replies to echo requests. Whatever else is sent to it is the reply to a connection
 /// of a task to itself, or of a task to its own node.
 #[inline(always)]
-fn to_gateway(
-    packet: Packet,
-    parsed: &mut Parsed,
-    interface: &InterfaceValue,
-) -> Result<Verdict, DropReason> {
+fn to_gateway(packet: Packet, parsed: &mut Parsed, interface: &InterfaceValue) -> Outcome {
     if parsed.icmp_kind == icmp::ECHO_REQUEST && !parsed.fragment {
         return echo::reply(packet, parsed, interface);
     }

@@ -6,9 +6,9 @@ use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_common::hdr::EthHdr;
 
-use crate::ip::{Family, Ip};
+use crate::ip::{Family, V4, V6, by_family};
 use crate::observe::explain::Reason;
-use crate::packet::Packet;
+use crate::packet::{Bare, Bytes, Packet, Parsed};
 use crate::{config, maps, policy};
 
 #[classifier]
@@ -28,14 +28,18 @@ pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
 /// Whether the packet is for this node, or has to be dropped.
 #[inline(always)]
 fn is_for_next_program(packet: Packet) -> bool {
-    if packet.protocol_be() != Ip::ETHER_TYPE_BE {
+    let (V4::ETHER_TYPE_BE | V6::ETHER_TYPE_BE, Ok(parsed)) =
+        (packet.protocol_be(), Parsed::current())
+    else {
         return false;
-    }
-    packet.make_linear(Ip::HEADER_LEN);
-    Ip::load_addr(packet, Ip::DST_OFFSET).is_ok_and(|dst| {
-        let dst = Ip::widen(dst);
-        dst == config::announced_addr() || maps::is_local_address(dst)
-    }) || policy::check_transit(packet, false).is_err()
+    };
+    let dst = &mut parsed.tuple.dst;
+    let has_dst = by_family!(packet.protocol_be() == V6::ETHER_TYPE_BE, F => {
+        packet.make_linear(F::HEADER_LEN);
+        F::load_addr(Bare(packet), F::DST_OFFSET, dst).is_ok()
+    });
+    (has_dst && (*dst == config::announced_addr() || maps::is_local_address(dst)))
+        || policy::check_transit(packet, false).is_err()
 }
 
 #[inline(always)]
@@ -43,7 +47,7 @@ fn add_ethernet(packet: Packet) -> i32 {
     let header = EthHdr {
         dst: [0; 6],
         src: [0; 6],
-        ether_type_be: Ip::ETHER_TYPE_BE,
+        ether_type_be: packet.protocol_be(),
     };
     let added = packet
         .add_ethernet()

@@ -1,28 +1,41 @@
 //! Replies to echo requests for a network's gateway, which has no host of its own.
 
-use swarm_common::hdr::EthHdr;
+use swarm_common::hdr::{EthHdr, icmp, icmpv6};
+use swarm_common::mac;
 use swarm_common::maps::InterfaceValue;
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_common::verdict::Verdict;
 
-use crate::ip::{Family, Ip};
-use crate::packet::{Packet, Parsed};
+use crate::global::{Outcome, global};
+use crate::ip::{self, Family, by_family};
+use crate::packet::{Bytes, CsumChange, Packet, Parsed};
 
 /// Turns an echo request into its reply and sends it back.
-#[inline(always)]
-pub fn reply(
-    packet: Packet,
-    parsed: &Parsed,
-    interface: &InterfaceValue,
-) -> Result<Verdict, DropReason> {
-    Ip::write_echo_reply(packet, parsed)?;
-    packet.store(
-        0,
-        &EthHdr {
-            dst: interface.mac,
-            src: Ip::mac(interface.gateway),
-            ether_type_be: Ip::ETHER_TYPE_BE,
+#[global(reply_to_echo)]
+pub fn reply(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> Outcome {
+    let from: u16 = packet.load(parsed.l4())?;
+    let to = u16::from_ne_bytes([
+        if parsed.is_v6 {
+            icmpv6::ECHO_REPLY
+        } else {
+            icmp::ECHO_REPLY
         },
+        0,
+    ]);
+    packet.replace_l4(
+        parsed.l4() + icmp::CSUM_OFFSET,
+        from.into(),
+        to.into(),
+        CsumChange::word(false),
     )?;
+    packet.store(parsed.l4(), &to)?;
+    // Swapping the addresses leaves every sum as it is.
+    by_family!(parsed.is_v6, F => F::store_addrs(packet, [&parsed.tuple.dst, &parsed.tuple.src]))?;
+    let header = EthHdr {
+        dst: interface.mac,
+        src: mac::of_addr(&interface.gateway),
+        ether_type_be: ip::ether_type_be(parsed.is_v6),
+    };
+    packet.store(0, &header)?;
     Packet::redirect(packet.ifindex());
     Ok(Verdict::Echo)
 }

@@ -1,5 +1,6 @@
-//! Packets to which the programs reply themselves: ARP, echo requests to a gateway, and rejections.
+//! Packets to which the programs reply themselves: ARP, neighbour discovery, echo requests to a
+//! gateway, and rejections.
 
-pub mod arp;
 pub mod echo;
+pub mod neighbour;
 pub mod reject;

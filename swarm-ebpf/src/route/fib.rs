@@ -9,21 +9,19 @@
 //! Routes to other nodes are cached for each node (`peer_cache`). Those to the outside are cached
 //! for each flow (`flow_cache`), because policy rules may depend on ports.
 
-use aya_ebpf::bindings::{__sk_buff, bpf_fib_lookup, bpf_fib_lookup__bindgen_ty_1};
-use aya_ebpf::btf_maps::PerCpuArray;
-use aya_ebpf::macros::btf_map;
+use aya_ebpf::bindings::{bpf_fib_lookup, bpf_fib_lookup__bindgen_ty_1};
 use core::ffi::c_void;
-use core::hint::black_box;
-use core::ptr;
 use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{EthHdr, ipproto};
 use swarm_common::maps::{LocalAddressKey, NicKey};
 use swarm_common::verdict::DropReason;
 
-use crate::ip::{Family, Ip, RawAddr};
+use crate::global::global;
+use crate::ip::{self, Family, by_family};
 use crate::packet::Packet;
-use crate::{config, maps, scratch};
+use crate::scratch::{self, Slot};
+use crate::{config, maps};
 
 /// Index of the loopback interface in every network namespace (`LOOPBACK_IFINDEX`, net/flow.h).
 const LOOPBACK: u32 = 1;
@@ -50,7 +48,7 @@ pub struct Route {
     family: u32,
     next_hop_be: [u32; 4],
     /// The source address that belongs to this route.
-    src_be: RawAddr,
+    src: Addr,
     /// Longest IP packet.
     pub mtu: u32,
     /// Whether the MAC addresses are there. XDP needs them. Elsewhere the kernel can fill them in.
@@ -71,43 +69,41 @@ impl Route {
     }
 }
 
-/// Arguments and result of a lookup. They are in a map, because the stack has no room for them.
-#[btf_map(name = "fib_params")]
-static FIB_PARAMS: PerCpuArray<bpf_fib_lookup, 1> = PerCpuArray::new();
-
 #[inline(always)]
 fn params() -> Result<&'static mut bpf_fib_lookup, DropReason> {
-    scratch::get(&FIB_PARAMS).ok_or(DropReason::NoRoute)
+    scratch::get(Slot::FibParams).ok_or(DropReason::NoRoute)
 }
 
-/// Looks up the route for UDP packets with these addresses. The source address is 0 for a flow that
-/// has none yet.
-#[inline(always)]
-pub fn prepare<F: Family>(
-    src_be: F::Raw,
-    dst_be: F::Raw,
-    dport_be: u16,
-) -> Result<&'static mut bpf_fib_lookup, DropReason> {
+/// Writes the arguments of a lookup for UDP packets with these addresses. Without `has_source` the
+/// flow has no source address yet.
+#[global(prepare_fib_lookup)]
+pub fn prepare(src: &Addr, dst: &Addr, dport_be: u16, has_source: bool) -> Result<(), DropReason> {
     let params = params()?;
-    params.family = F::AF;
-    params.l4_protocol = ipproto::UDP;
-    params.sport = 0;
-    params.dport = dport_be;
+    params.family = by_family!(!dst.is_v4(), F => F::AF);
+    (params.l4_protocol, params.sport, params.dport) = (ipproto::UDP, 0, dport_be);
     // With a length the reply contains the MTU of the route; every packet is longer than this one.
     params.__bindgen_anon_1 = bpf_fib_lookup__bindgen_ty_1 { tot_len: 1 };
     params.ifindex = LOOPBACK;
     params.__bindgen_anon_2.rt_metric = 0;
-    F::set_fib_addrs(params, src_be, dst_be);
     params.__bindgen_anon_5.tbid = 0;
-    Ok(params)
+    // SAFETY: every content is valid.
+    ip::write_kernel_addr(unsafe { &mut params.__bindgen_anon_4.ipv6_dst }, dst);
+    // SAFETY: as above.
+    let source = unsafe { &mut params.__bindgen_anon_3.ipv6_src };
+    if has_source {
+        ip::write_kernel_addr(source, src);
+    } else {
+        *source = [0; 4];
+    }
+    Ok(())
 }
 
-/// Looks up the route for packets with these addresses and ports.
+/// The same for packets with these addresses and ports.
 #[inline(always)]
-fn prepare_for(tuple: &FiveTuple, src_be: RawAddr) -> Result<(), DropReason> {
-    let params = prepare::<Ip>(src_be, Ip::narrow(tuple.dst), tuple.dport_be)?;
-    params.l4_protocol = tuple.proto;
-    params.sport = tuple.sport_be;
+fn prepare_for(tuple: &FiveTuple, has_source: bool) -> Result<(), DropReason> {
+    prepare(&tuple.src, &tuple.dst, tuple.dport_be, has_source)?;
+    let params = params()?;
+    (params.l4_protocol, params.sport) = (tuple.proto, tuple.sport_be);
     Ok(())
 }
 
@@ -128,6 +124,7 @@ pub fn resolve(
     needs_macs: bool,
 ) -> Result<(), DropReason> {
     let params = params()?;
+    let is_v6 = params.family == ip::V6::AF;
     let flags = if needs_macs {
         config::route_flags() & !SKIP_NEIGHBOUR
     } else {
@@ -138,7 +135,7 @@ pub fn resolve(
         return Err(DropReason::NoRoute);
     }
     if code == FORWARDING_IS_OFF {
-        through_own_interface(route);
+        through_own_interface(route, is_v6);
         return Ok(());
     }
     if code != FOUND && code != NO_NEIGHBOUR {
@@ -150,153 +147,131 @@ pub fn resolve(
         route.ethernet = EthHdr {
             dst: params.dmac,
             src: params.smac,
-            ether_type_be: Ip::ETHER_TYPE_BE,
+            ether_type_be: ip::ether_type_be(is_v6),
         };
     }
     route.family = params.family.into();
     // SAFETY: every content is valid.
-    let next_hop_be = unsafe { &params.__bindgen_anon_4.ipv6_dst };
-    // SAFETY: elements of two maps. An assignment would call a function that allows for overlaps,
-    // and takes more stack.
-    unsafe { ptr::copy_nonoverlapping(next_hop_be, &raw mut route.next_hop_be, 1) };
+    scratch::copy(&mut route.next_hop_be, unsafe {
+        &params.__bindgen_anon_4.ipv6_dst
+    });
     if config::route_flags() == 0 {
-        (route.src_be, route.mtu) = of_interface(route.ifindex);
+        use_interface(route, is_v6);
     } else {
-        route.src_be = Ip::fib_source(params);
-        // SAFETY: every bit pattern is valid.
+        // SAFETY: as above.
+        ip::read_kernel_addr(
+            &mut route.src,
+            unsafe { &params.__bindgen_anon_3.ipv6_src },
+            is_v6,
+        );
+        // SAFETY: as above.
         route.mtu = unsafe { params.__bindgen_anon_1.mtu_result }.into();
     }
     Ok(())
 }
 
-/// Address and MTU of an interface, for kernels whose lookup does not return them.
+/// Gives a route the address and MTU of its interface, for kernels whose lookup does not return
+/// them. An interface without an address lends the node's.
+#[global]
+fn use_interface(route: &mut Route, is_v6: bool) {
+    let nic = maps::NICS.get_ptr(&NicKey {
+        ifindex: route.ifindex,
+    });
+    // SAFETY: plain data. An element that is given to another key meanwhile costs one flow.
+    if let Some(nic) = nic.map(|nic| unsafe { &*nic }) {
+        route.mtu = nic.mtu;
+        scratch::copy(&mut route.src, if is_v6 { &nic.addr6 } else { &nic.addr });
+    } else {
+        (route.mtu, route.src) = (USUAL_MTU, Addr::NONE);
+    }
+    if route.src.is_none() && is_v6 == config::is_underlay_v6() {
+        route.src = config::node_addr();
+    }
+}
+
+/// The MTU of an interface.
+#[global]
+pub fn mtu_of(ifindex: u32) -> u32 {
+    maps::nic(&NicKey { ifindex }).map_or(USUAL_MTU, |nic| nic.mtu)
+}
+
 #[inline(always)]
-pub fn of_interface(ifindex: u32) -> (RawAddr, u32) {
-    let own = Ip::narrow(config::node_addr());
-    match maps::nic(&NicKey { ifindex }) {
-        Some(nic) if nic.addr.is_none() => (own, nic.mtu),
-        Some(nic) => (Ip::narrow(nic.addr), nic.mtu),
-        None => (own, USUAL_MTU),
+fn through_own_interface(route: &mut Route, is_v6: bool) {
+    let own = maps::LOCAL_ADDRESSES.get_ptr(&LocalAddressKey {
+        addr: config::node_addr(),
+    });
+    // SAFETY: plain data. An element that is given to another key meanwhile costs one packet.
+    route.ifindex = own.map_or(0, |own| unsafe { (*own).ifindex });
+    (route.has_macs, route.family) = (0, 0);
+    use_interface(route, is_v6);
+    if is_v6 == config::is_underlay_v6() {
+        route.src = config::node_addr();
     }
 }
 
 #[inline(always)]
-fn through_own_interface(route: &mut Route) {
-    route.has_macs = 0;
-    let addr = config::node_addr();
-    let own = maps::local_address(&LocalAddressKey { addr });
-    route.ifindex = own.map_or(0, |own| own.ifindex);
-    route.family = 0;
-    (_, route.mtu) = of_interface(route.ifindex);
-    route.src_be = Ip::narrow(addr);
-}
-
-/// The route of one packet.
-#[btf_map(name = "egress_route")]
-static EGRESS_ROUTE: PerCpuArray<Route, 1> = PerCpuArray::new();
-
-#[inline(always)]
 fn resolve_egress(context: *mut c_void, needs_macs: bool) -> Result<&'static Route, DropReason> {
-    let route = scratch::get(&EGRESS_ROUTE).ok_or(DropReason::NoRoute)?;
+    let route = scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?;
     resolve(context, route, needs_macs)?;
     Ok(route)
 }
 
-/// The address that the node's own packets to this destination would carry.
-#[inline(always)]
-pub fn source(packet: Packet, tuple: &FiveTuple) -> Result<Addr, DropReason> {
-    prepare_for(tuple, Ip::UNSPECIFIED)?;
-    match source_by_route(packet.skb()) {
-        Ip::UNSPECIFIED => Err(DropReason::NoRoute),
-        src_be => Ok(Ip::widen(src_be)),
-    }
+#[global]
+fn find_route(packet: Packet, tuple: &FiveTuple, has_source: bool) -> Result<(), DropReason> {
+    prepare_for(tuple, has_source)?;
+    resolve_egress(packet.context(), false).map(drop)
 }
 
-/// A global BPF function for the reason given at `conntrack::Kind`, and because it then has a stack
-/// frame of its own.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn source_by_route(skb: *mut __sk_buff) -> RawAddr {
-    resolve_egress(black_box(skb).cast(), false).map_or(Ip::UNSPECIFIED, |route| route.src_be)
+/// The address that the node's own packets to this destination would carry.
+#[inline(always)]
+pub fn source(packet: Packet, tuple: &FiveTuple) -> Result<&'static Addr, DropReason> {
+    find_route(packet, tuple, false)?;
+    let src = &found()?.src;
+    if src.is_none() || *src == Addr::v4([0; 4]) || src.is_link_local() {
+        return Err(DropReason::NoRoute);
+    }
+    Ok(src)
 }
 
 /// Redirects a packet along the route to its destination. Returns 0, or the length that fits if
 /// `length` does not.
 #[inline(always)]
 pub fn send(packet: Packet, tuple: &FiveTuple, length: u32) -> Result<u32, DropReason> {
-    prepare_for(tuple, Ip::narrow(tuple.src))?;
-    match send_by_route(packet.skb(), length) {
-        NO_ROUTE => Err(DropReason::NoRoute),
-        mtu => Ok(mtu),
+    find_route(packet, tuple, true)?;
+    let route = found()?;
+    if length > route.mtu {
+        return Ok(route.mtu);
     }
-}
-
-/// An impossible MTU.
-const NO_ROUTE: u32 = 1;
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn send_by_route(skb: *mut __sk_buff, length: u32) -> u32 {
-    match resolve_egress(black_box(skb).cast(), false) {
-        Ok(route) if black_box(length) > route.mtu => route.mtu,
-        Ok(route) => {
-            route.take();
-            0
-        }
-        Err(_) => NO_ROUTE,
-    }
+    route.take();
+    Ok(0)
 }
 
 /// The route that [`send`] has found last.
 #[inline(always)]
 pub fn found() -> Result<&'static Route, DropReason> {
-    let route = EGRESS_ROUTE.get_ptr(0).ok_or(DropReason::NoRoute)?;
-    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-    Ok(unsafe { &*route })
-}
-
-/// The MTU of that route's interface. Not inlined: the callers' stacks have no room for the entry.
-#[inline(never)]
-pub fn interface_mtu() -> u32 {
-    found().map_or(USUAL_MTU, |route| of_interface(route.ifindex).1)
-}
-
-/// Sends a packet although it is too long for the route.
-#[inline(always)]
-pub fn send_anyway() -> Result<(), DropReason> {
-    found()?.take();
-    Ok(())
-}
-
-/// Has a packet come in through the interface by which it would have left.
-#[inline(always)]
-pub fn loop_back() -> Result<(), DropReason> {
-    Packet::enter(found()?.ifindex);
-    Ok(())
+    Ok(scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?)
 }
 
 /// Whether this node has an address outside the overlay. The map `local_addresses` is updated a
 /// moment after an address was added to the host. The routing table is consulted too, because
 /// packets of existing connections to that address must not reach the node's stack, which would
 /// reset them.
-#[inline(always)]
-pub fn is_own(packet: Packet, addr: Addr) -> bool {
-    maps::is_local_address(addr) || is_own_by_route(packet.skb(), Ip::narrow(addr)) != 0
-}
-
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn is_own_by_route(skb: *mut __sk_buff, addr_be: RawAddr) -> u32 {
-    let context = black_box(skb).cast();
-    prepare::<Ip>(Ip::UNSPECIFIED, black_box(addr_be), 0)
-        .is_ok_and(|params| fib_lookup(context, params, 0) == NOT_FORWARDED)
-        .into()
+#[global(is_own_by_route)]
+pub fn is_own(packet: Packet, addr: &Addr) -> bool {
+    if maps::is_local_address(addr) {
+        return true;
+    }
+    // The kernel forwards to none of these either.
+    !addr.is_link_local()
+        && !addr.is_multicast()
+        && prepare(addr, addr, 0, false).is_ok()
+        && params().is_ok_and(|params| fib_lookup(packet.context(), params, 0) == NOT_FORWARDED)
 }
 
 /// The route to a packet's destination with MAC addresses. `context`: of the running program.
 #[cfg(target_arch = "bpf")]
 #[inline(always)]
 pub fn with_macs(context: *mut c_void, tuple: &FiveTuple) -> Result<&'static Route, DropReason> {
-    prepare_for(tuple, Ip::narrow(tuple.src))?;
+    prepare_for(tuple, true)?;
     resolve_egress(context, true)
 }

@@ -5,7 +5,7 @@ mod peer_cache;
 
 #[cfg(target_arch = "bpf")]
 pub use self::fib::with_macs;
-pub use self::fib::{Route, found, interface_mtu, is_own, loop_back, send, send_anyway, source};
+pub use self::fib::{Route, found, is_own, mtu_of, send, source};
 #[cfg(target_arch = "bpf")]
 pub use self::peer_cache::to_node_with_macs;
 pub use self::peer_cache::{cached_to_node, leads_to, send_to_node, to_node};

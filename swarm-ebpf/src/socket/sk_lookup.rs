@@ -1,86 +1,95 @@
-//! Lookups of sockets that the node's own processes have. Packets for them are not translated.
+//! Lookups of sockets: of the node's own processes, whose packets are not translated, and of tasks.
 
-use aya_ebpf::bindings::{
-    bpf_sock, bpf_sock_tuple, bpf_sock_tuple__bindgen_ty_1 as SockTuple,
-    bpf_sock_tuple__bindgen_ty_1__bindgen_ty_2 as SockTupleV6,
-};
+use aya_ebpf::bindings::{bpf_sock, bpf_sock_tuple};
 use aya_ebpf::helpers::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp};
 use core::ffi::c_void;
 use swarm_common::Addr;
 use swarm_common::hdr::ipproto;
 
-use crate::ip::{Family, Ip};
+use crate::ip;
 
 /// The network namespace of the program's interface or socket: `BPF_F_CURRENT_NETNS`, which is -1
 /// (linux/bpf.h).
 const HERE: u64 = u64::MAX;
 
-/// Whether a connected or listening socket of the node receives packets with these addresses and
-/// ports.
-#[inline(always)]
-pub fn receives(context: *mut c_void, proto: u8, tuple: &mut bpf_sock_tuple) -> bool {
-    if proto == ipproto::TCP {
-        tcp(context, tuple, Ip::SOCK_TUPLE_LEN)
-    } else if proto == ipproto::UDP {
-        udp(context, tuple, Ip::SOCK_TUPLE_LEN)
-    } else {
-        false
+/// The argument of a lookup.
+pub struct Query {
+    tuple: bpf_sock_tuple,
+    len: u32,
+}
+
+impl Query {
+    /// Without addresses.
+    #[inline(always)]
+    pub fn new() -> Self {
+        // SAFETY: integers only.
+        unsafe { core::mem::zeroed() }
+    }
+
+    /// For packets with this source and destination.
+    #[inline(always)]
+    pub fn set(&mut self, ends: [&Addr; 2], ports_be: (u16, u16)) -> &mut Self {
+        self.len = ip::write_sock_tuple(&mut self.tuple, ends, ports_be);
+        self
+    }
+
+    /// Whether a connected or listening socket of the node receives them.
+    #[inline(always)]
+    pub fn is_received(&mut self, context: *mut c_void, proto: u8) -> bool {
+        look_up(context, self, proto, HERE) != NO_SOCKET
+    }
+
+    /// The same for the sockets of a task, by the identifier of its namespace.
+    #[inline(always)]
+    pub fn is_received_in(&mut self, context: *mut c_void, proto: u8, netns_id: u32) -> bool {
+        netns_id.cast_signed() >= 0 && look_up(context, self, proto, netns_id.into()) != NO_SOCKET
+    }
+
+    /// Whether the node's UDP socket that receives them is bound to their IPv4 destination, not to
+    /// 0.0.0.0.
+    #[inline(always)]
+    pub fn is_bound_udp(&mut self, context: *mut c_void) -> bool {
+        look_up(context, self, ipproto::UDP, HERE) == BOUND
     }
 }
 
-/// Whether the UDP socket that receives these datagrams is bound to their destination address, not
-/// to 0.0.0.0.
+const NO_SOCKET: u32 = 0;
+const FOUND: u32 = 1;
+const BOUND: u32 = 2;
+
 #[inline(never)]
-pub fn is_bound_udp(context: *mut c_void, tuple: &mut bpf_sock_tuple) -> bool {
-    // SAFETY: a valid context; the ends are initialised as far as said.
-    let socket = unsafe { bpf_sk_lookup_udp(context, tuple, Ip::SOCK_TUPLE_LEN, HERE, 0) };
-    if socket.is_null() {
-        return false;
-    }
-    // SAFETY: the lookup took a reference, so the socket is valid.
-    let is_bound = Ip::is_bound(unsafe { &*socket });
-    release(socket) && is_bound
-}
-
-/// Whether a socket of the node receives what is sent to `::1`.
-#[inline(always)]
-pub fn receives_v6(context: *mut c_void, proto: u8, dport_be: u16) -> bool {
-    const SIZE: u32 = size_of::<SockTupleV6>() as u32;
-    let mut tuple = bpf_sock_tuple {
-        __bindgen_anon_1: SockTuple {
-            ipv6: SockTupleV6 {
-                saddr: Addr::LOOPBACK.words_be,
-                daddr: Addr::LOOPBACK.words_be,
-                sport: 0,
-                dport: dport_be,
-            },
-        },
+fn look_up(context: *mut c_void, query: &mut Query, proto: u8, netns: u64) -> u32 {
+    /// Of the two members of `bpf_sock_tuple`. The verifier has to know the length.
+    const LENGTHS: (u32, u32) = (12, 36);
+    let len = if query.len == LENGTHS.0 {
+        LENGTHS.0
+    } else {
+        LENGTHS.1
     };
+    let tuple = &raw mut query.tuple;
     if proto == ipproto::TCP {
-        tcp(context, &mut tuple, SIZE)
-    } else {
-        udp(context, &mut tuple, SIZE)
+        // SAFETY: a valid context; the tuple is initialised as far as said.
+        return release(
+            unsafe { bpf_skc_lookup_tcp(context, tuple, len, netns, 0) },
+            FOUND,
+        );
     }
-}
-
-#[inline(never)]
-fn tcp(context: *mut c_void, tuple: &mut bpf_sock_tuple, size: u32) -> bool {
-    // SAFETY: a valid context; the ends are initialised as far as said.
-    release(unsafe { bpf_skc_lookup_tcp(context, tuple, size, HERE, 0) })
-}
-
-#[inline(never)]
-fn udp(context: *mut c_void, tuple: &mut bpf_sock_tuple, size: u32) -> bool {
+    if proto != ipproto::UDP {
+        return NO_SOCKET;
+    }
     // SAFETY: as above.
-    release(unsafe { bpf_sk_lookup_udp(context, tuple, size, HERE, 0) })
+    let socket = unsafe { bpf_sk_lookup_udp(context, tuple, len, netns, 0) };
+    // SAFETY: null, or valid until it is released.
+    let is_bound = unsafe { socket.as_ref() }.is_some_and(|socket| socket.src_ip4 != 0);
+    release(socket, if is_bound { BOUND } else { FOUND })
 }
 
 #[inline(always)]
-fn release(socket: *mut bpf_sock) -> bool {
+fn release(socket: *mut bpf_sock, found: u32) -> u32 {
     if socket.is_null() {
-        return false;
+        return NO_SOCKET;
     }
     // SAFETY: the lookup took a reference.
     unsafe { bpf_sk_release(socket.cast()) };
-    true
+    found
 }

@@ -6,8 +6,7 @@ use core::ffi::c_void;
 use core::hint::black_box;
 use swarm_common::Addr;
 
-use crate::config;
-use crate::ip::{Family, V4};
+use crate::{config, ip};
 
 /// A socket address a program may rewrite.
 #[derive(Clone, Copy)]
@@ -35,7 +34,7 @@ impl SockAddr {
     pub fn addr(self) -> Addr {
         if !self.is_v6 {
             // SAFETY: the kernel passes a valid context.
-            return V4::widen(unsafe { (*self.context).user_ip4 });
+            return Addr::from_be32(unsafe { (*self.context).user_ip4 });
         }
         Addr {
             words_be: [self.word(0), self.word(1), self.word(2), self.word(3)],
@@ -81,7 +80,7 @@ impl SockAddr {
             self.set_word(3, fourth);
         } else {
             // SAFETY: as above.
-            unsafe { (*self.context).user_ip4 = V4::narrow(addr) };
+            unsafe { (*self.context).user_ip4 = ip::name(&addr) };
         }
         self.set_port(port_be);
     }
@@ -117,7 +116,7 @@ impl SockAddr {
     pub fn has_source(self) -> bool {
         match self.socket() {
             Some(socket) if self.is_v6 => socket.src_ip6 != [0; 4],
-            Some(socket) => V4::is_bound(socket),
+            Some(socket) => socket.src_ip4 != 0,
             None => false,
         }
     }

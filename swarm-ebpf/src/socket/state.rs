@@ -1,13 +1,10 @@
 //! What socket-level load balancing keeps with a task's socket.
 
-use aya_ebpf::bindings::__sk_buff;
 use core::ffi::c_void;
-use core::hint::black_box;
-use swarm_common::Addr;
 use swarm_common::maps::SocketLbState;
 
-use crate::ip::{Family, Ip};
-use crate::packet::Packet;
+use crate::global::global;
+use crate::packet::{Packet, Parsed};
 
 #[cfg(target_arch = "bpf")]
 mod storage {
@@ -58,26 +55,11 @@ pub fn of_socket(socket: *mut c_void) -> Option<&'static mut SocketLbState> {
 }
 
 /// Whether the sender of a packet to a VIP has got its own task as the backend.
-#[inline(always)]
-pub fn has_chosen_itself(packet: Packet) -> bool {
-    is_own_backend(packet.skb()) != 0
-}
-
-/// A global BPF function, for a stack frame of its own.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn is_own_backend(skb: *mut __sk_buff) -> u32 {
-    let packet = Packet::new(black_box(skb));
-    let is_own = |state: &mut SocketLbState| {
-        state.backend == state.client && is_sent_to(packet, state.vip, state.port_be)
-    };
-    of_packet(packet).is_some_and(is_own).into()
-}
-
-/// Whether a TCP or UDP packet has this destination.
-#[inline(always)]
-pub fn is_sent_to(packet: Packet, addr: Addr, port_be: u16) -> bool {
-    Ip::parse(packet).is_ok_and(|parsed| {
-        Ip::narrow(parsed.tuple.dst) == Ip::narrow(addr) && parsed.tuple.dport_be == port_be
+#[global]
+pub fn has_chosen_itself(packet: Packet, parsed: &Parsed) -> bool {
+    of_packet(packet).is_some_and(|state| {
+        state.backend == state.client
+            && parsed.tuple.dst == state.vip
+            && parsed.tuple.dport_be == state.port_be
     })
 }

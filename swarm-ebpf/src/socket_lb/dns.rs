@@ -2,21 +2,24 @@
 //! listen on port 53. Where no such resolver listens, as in containers of other engines, nothing is
 //! changed.
 
-use swarm_common::resolver::{PORT, QUERY_PORT};
+use swarm_common::Addr;
+use swarm_common::resolver::{ADDRESS, PORT, QUERY_PORT};
 
-use crate::ip::{Family, Ip};
-use crate::socket::{SockAddr, sk_lookup};
+use crate::socket::SockAddr;
+use crate::socket::sk_lookup::Query;
+
+const RESOLVER: Addr = Addr::v4(ADDRESS);
 
 /// Redirects a query to the resolver's port. Returns `true` if it has, and the program has nothing
 /// else to do.
 #[inline(always)]
 pub fn redirect_query(sock: SockAddr) -> bool {
-    let addr = Ip::RESOLVER;
-    if sock.port_be() != QUERY_PORT.to_be() || sock.addr() != addr {
+    if sock.port_be() != QUERY_PORT.to_be() || sock.addr() != RESOLVER {
         return false;
     }
-    let mut tuple = Ip::sock_tuple(addr, addr, 0, PORT.to_be());
-    if !sk_lookup::receives(sock.context(), sock.proto(), &mut tuple) {
+    let mut query = Query::new();
+    query.set([&RESOLVER, &RESOLVER], (0, PORT.to_be()));
+    if !query.is_received(sock.context(), sock.proto()) {
         return false;
     }
     sock.set_port(PORT.to_be());
@@ -26,7 +29,7 @@ pub fn redirect_query(sock: SockAddr) -> bool {
 /// Restores port 53 as the source of a reply of the resolver. Returns `true` if it has.
 #[inline(always)]
 pub fn restore_reply(sock: SockAddr) -> bool {
-    if sock.port_be() != PORT.to_be() || sock.addr() != Ip::RESOLVER {
+    if sock.port_be() != PORT.to_be() || sock.addr() != RESOLVER {
         return false;
     }
     sock.set_port(QUERY_PORT.to_be());

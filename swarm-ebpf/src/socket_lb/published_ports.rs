@@ -8,22 +8,24 @@
 //! network, and the process has not chosen its own address. All others go to the gateway of that
 //! network, where `host_access` translates each packet. So a datagram socket that is connected gets
 //! another backend when its own is gone. The ports of standalone containers have a gateway of
-//! their own.
+//! their own. IPv6 sockets get IPv4-mapped addresses, which the kernel allows only in `connect`.
 
+use core::ffi::c_void;
 use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
-    CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI, STANDALONE,
+    CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI, InterfaceKey,
+    PublishedValue, STANDALONE,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::ip::{Family, Ip};
 use crate::maps::{self, HOST_FLOWS};
 use crate::observe::explain::Reason;
 use crate::observe::{counters, service_stats, trace};
-use crate::socket::{SockAddr, sk_lookup};
-use crate::{config, lb, policy};
+use crate::socket::SockAddr;
+use crate::socket::sk_lookup::Query;
+use crate::{config, ip, lb, policy};
 
 /// Redirects a connection or a datagram for a published port of this node to a backend.
 #[inline(always)]
@@ -38,7 +40,7 @@ pub fn to_backend(sock: SockAddr, program: Program) -> Verdict {
         };
         counters::socket_dropped(program, DropReason::DataPathPort, &to);
         Verdict::Drop
-    } else if rewrite(sock) {
+    } else if program != Program::Sendmsg6 && rewrite(sock) {
         Verdict::HostRewrite
     } else {
         Verdict::Pass
@@ -48,29 +50,56 @@ pub fn to_backend(sock: SockAddr, program: Program) -> Verdict {
     verdict
 }
 
+const LOCALHOST: Addr = Addr::v4([127, 0, 0, 1]);
+
+/// The address of the node that a socket names.
+#[inline(always)]
+fn own_address(sock: SockAddr) -> Option<Addr> {
+    let addr = sock.addr();
+    if !addr.is_v4() && sock.has_source() {
+        return None;
+    }
+    // Linux takes the unspecified addresses for the host itself.
+    if addr.is_none() {
+        return Some(Addr::LOOPBACK);
+    }
+    if addr == Addr::v4([0; 4]) {
+        return Some(LOCALHOST);
+    }
+    (addr.is_loopback() || maps::is_local_address(&{ addr })).then_some(addr)
+}
+
+/// Whether a process of the node has the port at this address. Not inlined, to spare the stack.
+#[inline(never)]
+fn is_taken(context: *mut c_void, addr: &Addr, proto: u8, port_be: u16) -> bool {
+    let is_taken = Query::new()
+        .set([addr, addr], (0, port_be))
+        .is_received(context, proto);
+    if is_taken {
+        Reason::OwnSocket.note();
+    }
+    is_taken
+}
+
 #[inline(always)]
 fn rewrite(sock: SockAddr) -> bool {
-    let (original, port_be, proto) = (sock.addr(), sock.port_be(), sock.proto());
+    let (port_be, proto) = (sock.port_be(), sock.proto());
+    let Some(mut addr) = own_address(sock) else {
+        return false;
+    };
+    let mut published = PublishedValue::default();
+    let mut is_published = maps::copy_published_at(&addr, proto, port_be, &mut published);
     // `localhost` may be either address. A socket for IPv6 takes both, unless its process has said
     // otherwise.
-    let is_localhost = original == Addr::LOOPBACK && !sock.has_source();
-    // Linux takes 0.0.0.0 for the host itself.
-    let addr = if is_localhost || original == Ip::widen(Ip::UNSPECIFIED) {
-        Ip::LOCALHOST
-    } else {
-        original
-    };
-    if !(Ip::has(addr) && Ip::is_loopback(addr) || maps::is_local_address(addr)) {
-        return false;
+    if addr == Addr::LOOPBACK {
+        if !maps::is_published(proto, port_be) || is_taken(sock.context(), &addr, proto, port_be) {
+            return false;
+        }
+        addr = LOCALHOST;
+        is_published =
+            is_published || maps::copy_published_at(&addr, proto, port_be, &mut published);
     }
-    let Some(published) = maps::published_at(addr, proto, port_be) else {
-        return false;
-    };
-    let mut tuple = Ip::sock_tuple(addr, addr, 0, port_be);
-    if sk_lookup::receives(sock.context(), proto, &mut tuple)
-        || (is_localhost && sk_lookup::receives_v6(sock.context(), proto, port_be))
-    {
-        Reason::OwnSocket.note();
+    if !is_published || is_taken(sock.context(), &addr, proto, port_be) {
         return false;
     }
     let cookie = sock.cookie();
@@ -92,11 +121,11 @@ fn rewrite(sock: SockAddr) -> bool {
     };
     let is_direct = backend.vni == INGRESS_VNI && proto == ipproto::TCP && !sock.has_source();
     let (to, to_port_be) = if is_direct {
-        service_stats::connected(published.service, Ip::narrow(backend.addr));
+        service_stats::connected(published.service, ip::name(&backend.addr));
         (backend.addr, published.target_port_be)
     } else if published.flags & STANDALONE != 0 {
-        (Ip::PORTS_GATEWAY, published.alias_port_be)
-    } else if let Some(own) = maps::host_interface() {
+        (maps::PORTS_GATEWAY, published.alias_port_be)
+    } else if let Some(own) = maps::copy_interface(&InterfaceKey::v4(0)) {
         (own.gateway, port_be)
     } else {
         return false; // this node is not on the ingress network
@@ -109,7 +138,7 @@ fn rewrite(sock: SockAddr) -> bool {
         pad: [0; 5],
     };
     let original = HostFlowValue {
-        addr: original,
+        addr: sock.addr(),
         port_be,
         pad: 0,
     };

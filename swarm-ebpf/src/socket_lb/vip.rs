@@ -13,15 +13,15 @@ use swarm_common::Addr;
 use swarm_common::hdr::ipproto;
 use swarm_common::lb::maglev_slot;
 use swarm_common::maps::{
-    BackendKey, CLIENT_AFFINITY, FlowKey, MAGLEV_SIZE, MaglevKey, PER_PACKET, SOCKET_LB_NETWORKS,
-    ServiceKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
+    BackendKey, CLIENT_AFFINITY, EndpointKey, FlowKey, MAGLEV_SIZE, MaglevKey, PER_PACKET,
+    SOCKET_LB_NETWORKS, ServiceKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
 };
 use swarm_common::verdict::{Program, Verdict};
 
-use crate::ip::{Family, Ip};
+use crate::global::global;
 use crate::observe::{counters, service_stats, trace};
 use crate::socket::{SockAddr, state};
-use crate::{conntrack, lb, maps};
+use crate::{conntrack, ip, lb, maps};
 
 /// What is kept with a socket. `create`: zeros if nothing is yet.
 #[inline(always)]
@@ -62,7 +62,7 @@ fn find_service(sock: SockAddr) -> Option<(ServiceValue, SocketLbValue)> {
 /// Points a socket whose destination is a VIP at a backend.
 #[inline(always)]
 pub fn to_backend(sock: SockAddr, program: Program) {
-    let is_datagram = program == Program::Sendmsg4;
+    let is_datagram = matches!(program, Program::Sendmsg4 | Program::Sendmsg6);
     // A process that names the backend itself has to see the replies come from there. One that
     // connects its socket has no more use for the last backend.
     if let Some(state) = storage(sock, false)
@@ -96,21 +96,49 @@ pub fn to_backend(sock: SockAddr, program: Program) {
     let Some(backend) = backend else {
         return;
     };
-    let is_itself = backend == network.client;
-    if !is_datagram || backend != state.backend {
-        (state.former, state.backend) = (state.backend, backend);
+    let (is_itself, backend_be) = (backend == network.client, ip::name(&backend));
+    if !is_datagram || backend_be != state.backend_be {
+        (state.former, state.backend, state.backend_be) = (state.backend, backend, backend_be);
         (state.vni, state.client) = (network.vni, network.client);
         (state.service, state.proto) = (service.service, sock.proto());
         (state.opened_s, state.is_replied) = (conntrack::now_s(), 0);
+        if !state.vip.is_v4() && !use_ipv6(state) {
+            (state.port_be, state.backend_be) = (0, 0);
+            return;
+        }
         if !is_itself {
-            service_stats::connected(service.service, Ip::narrow(backend));
+            service_stats::connected(service.service, backend_be);
         }
     }
     if !is_itself {
-        sock.set(backend, original.1);
+        sock.set(state.backend, state.port_be);
         counters::verdict(program, Verdict::Shortcut, 0);
-        trace::socket(sock, program, network.client, original, Verdict::Shortcut);
+        trace::socket(
+            sock,
+            program,
+            state.client,
+            (state.vip, state.port_be),
+            Verdict::Shortcut,
+        );
     }
+}
+
+/// Replaces the IPv4 addresses of backend and client by their others. Returns `false` if one has
+/// none.
+#[inline(always)]
+fn use_ipv6(state: &mut SocketLbState) -> bool {
+    other_address(state.vni, &mut state.backend) && other_address(state.vni, &mut state.client)
+}
+
+#[global]
+fn other_address(vni: u32, addr: &mut Addr) -> bool {
+    let endpoint = maps::ENDPOINTS.get_ptr(&EndpointKey { vni, addr: *addr });
+    endpoint.is_some_and(|endpoint| {
+        // SAFETY: plain data. An element that is given to another key meanwhile costs one
+        // connection.
+        *addr = unsafe { (*endpoint).other };
+        !addr.is_none()
+    })
 }
 
 #[inline(always)]
@@ -173,11 +201,9 @@ fn for_datagram(
 
 const NOWHERE: u32 = u32::MAX;
 
-/// The first slot of a service's table with this backend. A global function, so that the verifier
-/// follows the loop once.
-#[unsafe(no_mangle)]
-#[inline(never)]
-extern "C" fn slot_of(service: u32, backend: u32) -> u32 {
+/// The first slot of a service's table with this backend.
+#[global]
+fn slot_of(service: u32, backend: u32) -> u32 {
     let Some(table) = maps::MAGLEV
         .get_ptr(&MaglevKey { service })
         .filter(|_| backend != 0)

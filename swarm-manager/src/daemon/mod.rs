@@ -441,7 +441,7 @@ impl Manager {
             Addresses::Stored => stored.clone(),
             Addresses::Given => self.settings.readdress(stored.clone()),
         };
-        let listener = listen(this.listen_addr)?;
+        let listener = listen(this.listen_addr, this.member.addr.starts_with('['))?;
         let credentials = self.credentials(&db.sealer().node_keys())?;
         let identity = self.identity(&credentials)?;
         if self.settings.advertise_addr.is_some() && this != stored {

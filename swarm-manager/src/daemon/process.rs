@@ -56,7 +56,11 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 const BACKLOG: u32 = 4096;
 
 /// Opens the TCP port.
-pub(crate) fn listen(addr: SocketAddr) -> Result<TcpListener, DaemonError> {
+/// `0.0.0.0`, the default of clients, stands for `::` if the advertised address `is_ipv6`.
+pub(crate) fn listen(mut addr: SocketAddr, is_ipv6: bool) -> Result<TcpListener, DaemonError> {
+    if addr.ip().is_unspecified() && is_ipv6 {
+        addr.set_ip(std::net::Ipv6Addr::UNSPECIFIED.into());
+    }
     open(addr).map_err(|source| DaemonError::Listen { addr, source })
 }
 

@@ -34,6 +34,7 @@ pub use self::{
     dockerd::Dockerd,
     host::Host,
     image::{Layer, Start, busybox, copy_with_libraries, write_script},
+    network::ipv6_of,
 };
 use crate::netns::{self, Netns};
 
@@ -170,6 +171,22 @@ impl Lab {
 
     pub fn client_ip(&self) -> Ipv4Addr {
         self.claim.slot.ip(network::CLIENT)
+    }
+
+    /// Gives the hosts and the client the [IPv6 addresses](ipv6_of) for theirs.
+    pub fn add_ipv6(&self) -> anyhow::Result<()> {
+        let hosts = self
+            .hosts
+            .iter()
+            .map(|host| (host.netns().clone(), host.ip()));
+        for (end, ip) in hosts.chain([(self.client(), self.client_ip())]) {
+            let address = format!("{}/64", ipv6_of(ip));
+            netns::run(
+                end.command("ip")
+                    .args(["address", "add", &address, "dev", "eth0", "nodad"]),
+            )?;
+        }
+        Ok(())
     }
 
     /// Makes one more namespace without any link; it is removed with the lab.

@@ -1,6 +1,6 @@
 //! The underlay: network namespaces and the links between them, made with `ip`.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::{Plan, Underlay, claim::Slot};
 use crate::netns::{Netns, ip};
@@ -85,4 +85,10 @@ fn cable(slot: &Slot, hosts: Vec<(Netns, Ipv4Addr)>) -> anyhow::Result<Network> 
 fn bring_up(namespace: &str, address: Ipv4Addr) -> anyhow::Result<()> {
     ip(namespace, &format!("addr add {address}/24 dev eth0"))?;
     ip(namespace, "link set eth0 mtu 1500 up").map(drop)
+}
+
+/// The IPv6 address of the machine with this IPv4 address, in a lab that has IPv6.
+pub fn ipv6_of(address: Ipv4Addr) -> Ipv6Addr {
+    let [_, _, lab, host] = address.octets();
+    Ipv6Addr::new(0x2001, 0xdb8, 0x77, lab.into(), 0, 0, 0, host.into())
 }

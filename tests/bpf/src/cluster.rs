@@ -265,6 +265,7 @@ fn node(
         addr: Addr::v4(addr),
         mtu: mtu.underlay,
         flags: 0,
+        addr6: Addr::NONE,
     };
     fixture.put(names::NICS, NicKey { ifindex: underlay }, nic)?;
     netns.run(|| {

@@ -1,6 +1,8 @@
 //! The programs, loaded but attached nowhere: runs one packet and reads verdict, bytes and
 //! counters.
 
+use std::os::fd::AsFd as _;
+
 use anyhow::{Context as _, Result, anyhow};
 use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
@@ -28,9 +30,10 @@ pub const XDP: &str = "xdp_underlay_ingress";
 /// The program for the states of TCP sockets.
 pub const SOCK_OPS: &str = "track_sockets";
 /// Programs for the addresses of sockets, at the root cgroup.
-pub const CGROUP: [&str; 7] = [
+pub const CGROUP: [&str; 8] = [
     "connect4",
     "sendmsg4",
+    "sendmsg6",
     "recvmsg4",
     "getpeername4",
     "connect6",
@@ -63,6 +66,12 @@ pub struct Outcome {
 
 impl Maps for Fixture {
     fn put<K: Pod, V: Pod>(&mut self, name: &str, key: K, value: V) -> Result<()> {
+        if let Some(Map::LpmTrie(trie)) = self.ebpf.map(name) {
+            // The system call is the same, and these keys begin with their prefix length.
+            let data = MapData::from_fd(trie.fd().as_fd().try_clone_to_owned()?)?;
+            HashMap::try_from(Map::HashMap(data))?.insert(key, value, 0)?;
+            return self.raise_generation();
+        }
         Self::put(self, name, key, value)
     }
 }
@@ -178,7 +187,7 @@ impl Fixture {
             allowed.remove(&entry)?;
         }
         for (first, prefix_len) in sources {
-            let subnet = AllowedKey::subnet(LIST, *first, *prefix_len);
+            let subnet = AllowedKey::subnet(LIST, swarm_common::Addr::v4(*first), *prefix_len);
             let entry = Key::new(subnet.prefix_len, subnet.client);
             allowed.insert(&entry, AllowedValue::default(), 0)?;
         }
@@ -187,7 +196,11 @@ impl Fixture {
 
     /// Records in the maps that a local task is attached to a subnet.
     pub fn has_tasks_in(&mut self, first: [u8; 4], prefix_len: u8) -> Result<()> {
-        self.add_to_list(AllowedKey::of_tasks(first, prefix_len))
+        self.add_to_list(AllowedKey::subnet(
+            swarm_common::allow_list::TASK_SUBNETS,
+            swarm_common::Addr::v4(first),
+            prefix_len,
+        ))
     }
 
     /// Adds a subnet to a list of the map `allowed`.

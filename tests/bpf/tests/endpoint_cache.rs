@@ -127,6 +127,7 @@ fn a_lookup_for_a_packet_from_a_peer_is_cached() {
             ..EndpointValue::default()
         },
         ifindex: 1,
+        ..PathIn::default()
     };
     assert_eq!(path, expected);
     arrive(&mut bench, "second");
@@ -170,7 +171,7 @@ fn a_cached_local_destination_is_used() {
 fn a_new_generation_invalidates_the_caches() {
     let mut sender = Bench::on_one_cpu(Program::TaskIngress);
     send(&mut sender, "known");
-    let removed = InterfaceKey { ifindex: 1 };
+    let removed = InterfaceKey::v4(1);
     sender
         .fixture
         .map::<InterfaceKey, InterfaceValue>(names::INTERFACES)

@@ -45,9 +45,10 @@ fn the_same_packets_have_the_same_fate_in_the_kernel_and_on_the_host() {
 
 /// Returns how many packets were compared.
 fn compare(seed: u64) -> usize {
-    let (events, mut host) = Conversations::record(seed, STEPS);
+    let (events, mut host, setup) = Conversations::record(seed, STEPS);
     let mut kernel = Fixture::load(&host.config()).unwrap();
     cluster::fill(0, &mut kernel).unwrap();
+    setup.fill(0, &mut kernel).unwrap();
     let mut packets = 0;
     for (at, event) in events.iter().enumerate() {
         match event {

@@ -11,10 +11,11 @@ use swarm_common::endpoint_cache::{PathIn, PathOut};
 use swarm_common::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
     EndpointValue, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
-    LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta, NicKey,
-    NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, ServiceKey,
-    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState,
-    SocketLbValue, SourceKey, SourceValue, Traced, VipClient, names,
+    LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, MemberKey,
+    MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey,
+    PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats,
+    ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
+    SourceKey, SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
 };
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
@@ -44,6 +45,9 @@ fn every_program_loads_and_every_map_has_its_sizes() {
             sizes::<BackendNodeKey, BackendNodeValue>(),
         ),
         (names::ALLOWED, sizes::<AllowedKey, AllowedValue>()),
+        (names::POLICY_RULES, sizes::<RuleKey, RuleValue>()),
+        (names::POLICY_RANGES, sizes::<AllowedKey, RangeValue>()),
+        (names::MEMBERS, sizes::<MemberKey, MemberValue>()),
         (names::PEERS, sizes::<PeerKey, PeerValue>()),
         (
             names::LOCAL_ADDRESSES,
@@ -70,6 +74,9 @@ fn every_program_loads_and_every_map_has_its_sizes() {
             names::SERVICE_STATS,
             sizes::<ServiceStatsKey, ServiceStats>(),
         ),
+        (names::POLICY_FLOWS, sizes::<FlowKey, PolicyFlow>()),
+        (names::POLICY_VERDICTS, sizes::<VerdictKey, VerdictCount>()),
+        (names::ANNOUNCEMENTS, (0, 0)),
         (names::DROPS, sizes::<u32, DropCount>()),
         (names::COUNTERS, sizes::<u32, Counter>()),
         (names::EVENTS, (0, 0)),

@@ -463,7 +463,7 @@ fn only_the_host_itself_follows_its_routes_to_local_networks() {
         };
         world::add_local(&mut bench.fixture, attachment).unwrap();
     }
-    let routed = AllowedKey::subnet(ROUTED_SUBNETS, [172, 19, 0, 0], 16);
+    let routed = AllowedKey::subnet(ROUTED_SUBNETS, Addr::v4([172, 19, 0, 0]), 16);
     bench.fixture.add_to_list(routed).unwrap();
     let udp = |from, to, port| ip(from, to, Body::Udp(4000, port)).sent();
 

@@ -67,7 +67,9 @@ fn arp_is_answered_for_existing_endpoints() {
         bench.sends(name, &ask(target), Verdict::Arp, &expected);
     }
     bench.drops("no endpoint", &ask([10, 0, 1, 77]), DropReason::NoEndpoint);
-    bench.drops("its own address", &ask(ONE), DropReason::NoEndpoint);
+    let own = bench.run(&ask(ONE));
+    let announced = [(Program::TaskIngress, Verdict::Announcement)];
+    assert_eq!((own.action, &own.verdicts[..]), (2, &announced[..]));
     let reply = arp(2, (mac::of(ONE), ONE), (mac::of(TWO), TWO));
     let reply = ethernet(BROADCAST, mac::of(ONE), 0x0806, &reply);
     bench.drops("unasked reply", &reply, DropReason::Protocol);
@@ -154,7 +156,7 @@ fn an_unknown_interface_sends_nothing() {
             names::INTERFACES,
         )
         .unwrap()
-        .remove(&swarm_common::maps::InterfaceKey { ifindex: 1 })
+        .remove(&swarm_common::maps::InterfaceKey::v4(1))
         .unwrap();
     bench.drops("no identity", &packet, DropReason::UnknownInterface);
 }
@@ -167,7 +169,7 @@ fn malformed_and_foreign_packets_are_dropped() {
     options[14] = 0x46;
     let mut version = good.sent();
     version[14] = 0x65;
-    let rows: [(&str, Vec<u8>, DropReason); 7] = [
+    let rows: [(&str, Vec<u8>, DropReason); 5] = [
         ("ip options", options, DropReason::IpOptions),
         ("wrong version", version, DropReason::Truncated),
         (
@@ -176,16 +178,10 @@ fn malformed_and_foreign_packets_are_dropped() {
             DropReason::Truncated,
         ),
         (
-            "ipv6",
+            "ipv6 without its version",
             ethernet(mac::of(TWO), mac::of(ONE), 0x86dd, &[0; 40]),
-            DropReason::Protocol,
+            DropReason::Truncated,
         ),
-        (
-            "multicast",
-            good.to([224, 0, 0, 1]).sent(),
-            DropReason::Multicast,
-        ),
-        ("broadcast", good.to([255; 4]).sent(), DropReason::Multicast),
         (
             "no endpoint there",
             good.to([10, 0, 1, 77]).sent(),
@@ -194,6 +190,12 @@ fn malformed_and_foreign_packets_are_dropped() {
     ];
     for (name, packet, reason) in rows {
         bench.drops(name, &packet, reason);
+    }
+    // These end in the program, after a copy for each member.
+    for group in [[224, 0, 0, 1], [255; 4]] {
+        let outcome = bench.run(&good.to(group).sent());
+        let copied = [(Program::TaskIngress, Verdict::MulticastLocal)];
+        assert_eq!((outcome.action, &outcome.verdicts[..]), (2, &copied[..]));
     }
 }
 

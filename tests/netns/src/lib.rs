@@ -7,7 +7,7 @@ pub mod pty;
 
 use std::{
     io::Write as _,
-    net::{Ipv4Addr, SocketAddr},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     process::{Command, Output, Stdio},
     time::Duration,
 };
@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use swarm_testkit::{
     http,
-    lab::{Host, Lab, Plan},
+    lab::{self, Host, Lab, Plan},
     netns::{Netns, run},
     traffic::Endpoint,
     wait,
@@ -163,6 +163,48 @@ impl Swarm {
         })
     }
 
+    /// A service with one task on a host; returns that task when it runs. `words` are flags, and
+    /// then perhaps an image with a command.
+    pub fn start(&self, name: &str, host: usize, words: &str) -> anyhow::Result<Task> {
+        let before = self.tasks()?;
+        let has_image = words.split_whitespace().any(|word| !word.starts_with('-'));
+        let image = if has_image {
+            String::new()
+        } else {
+            self.lab.web_image()
+        };
+        self.run(&format!("service create --quiet --name={name} --constraint=node.hostname==host{host} {words} {image}"))?;
+        let tasks = self.until_tasks(before.len() + 1)?;
+        tasks
+            .into_iter()
+            .find(|task| !before.contains(task))
+            .context("no new task")
+    }
+
+    /// A command on the manager, whose words have no spaces.
+    pub fn run(&self, words: &str) -> anyhow::Result<String> {
+        self.manager()
+            .swarm(&words.split_whitespace().collect::<Vec<_>>())
+    }
+
+    /// Pushes an image of busybox, a program of this machine, and these files.
+    pub fn push_program(&self, program: &str, files: &[(&str, &str)]) -> anyhow::Result<()> {
+        let root = self.lab.directory().join(format!("image-{program}"));
+        let binary = run(Command::new("which").arg(program))?;
+        lab::busybox(&root)?;
+        lab::copy_with_libraries(&root, vec![binary.trim().into()])?;
+        std::os::unix::fs::symlink(binary.trim(), root.join("bin").join(program))?;
+        for (path, text) in files {
+            lab::write_script(&root, path, text)?;
+        }
+        let start = lab::Start {
+            command: &["/start"],
+            ..lab::Start::default()
+        };
+        self.lab
+            .push_to_hub_mirror(program, &lab::Layer::of(&root)?, &start)
+    }
+
     /// Waits for exactly this many running tasks in the swarm.
     pub fn until_tasks(&self, count: usize) -> anyhow::Result<Vec<Task>> {
         wait::until(&format!("{count} running tasks"), CONVERGE_TIMEOUT, || {
@@ -260,7 +302,7 @@ impl Task {
         })
     }
 
-    /// What a name resolves to in the task, in order.
+    /// The IPv4 addresses that a name resolves to in the task, in order.
     pub fn resolve(&self, name: &str) -> anyhow::Result<Vec<Ipv4Addr>> {
         let text = self.exec(&["nslookup", name])?;
         let answers = text.split_once("Name:").map_or("", |(_, answers)| answers);
@@ -270,6 +312,20 @@ impl Task {
             .collect();
         addresses.sort_unstable();
         Ok(addresses)
+    }
+
+    /// The first IPv6 address of a name, once it has one.
+    pub fn resolve_ipv6(&self, name: &str) -> anyhow::Result<Ipv6Addr> {
+        wait::until(
+            &format!("an AAAA record of {name}"),
+            CONVERGE_TIMEOUT,
+            || {
+                let text = self.exec(&["nslookup", "-type=AAAA", name])?;
+                text.split_whitespace()
+                    .find_map(|word| word.parse().ok())
+                    .context(text)
+            },
+        )
     }
 }
 
@@ -305,6 +361,14 @@ pub fn run_with_stdin(mut client: Command, words: &[&str], input: &str) -> anyho
     stdin.write_all(input.as_bytes())?;
     drop(stdin);
     Ok(child.wait_with_output()?)
+}
+
+/// The page that a client gets, once it gets one.
+pub fn until_page(client: &Netns, server: impl Into<SocketAddr>) -> anyhow::Result<Page> {
+    let server = server.into();
+    wait::until(&format!("the page of {server}"), CONVERGE_TIMEOUT, || {
+        client.run(|| page(server))
+    })
 }
 
 #[cfg(test)]

@@ -8,11 +8,12 @@ use anyhow::Result;
 use swarm_common::config::Config;
 use swarm_common::mac;
 use swarm_common::maps::INGRESS_VNI;
-use swarm_common::verdict::Program;
+use swarm_common::verdict::{Program, Verdict, counter_index};
 use swarm_fake_kernel::bindings::tcx_action_base::{TCX_DROP, TCX_NEXT, TCX_REDIRECT};
 use swarm_fake_kernel::kernel::Redirect;
 use swarm_fake_kernel::{Frame, Outcome};
 
+use crate::ipv6;
 use crate::maps::Maps;
 use crate::node::{Counted, Node};
 use crate::packet::ethernet;
@@ -20,10 +21,8 @@ use crate::world::{self, Attachment, UNDERLAY, VNI};
 
 /// The second network.
 pub const OTHER_VNI: u32 = VNI + 1;
-/// Offset of an IPv4 packet's destination in a frame.
-const DESTINATION: usize = 30;
 /// `swhost1`, behind which are the node's own processes.
-const OWN: u32 = 44;
+pub(crate) const OWN: u32 = 44;
 
 /// A sender and receiver of packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,8 +69,8 @@ pub const TASKS: [Task; 5] = [
     },
 ];
 
-const NODES: [[u8; 4]; 2] = [world::NODE_A, world::NODE_B];
-const OWN_ADDRESSES: [[u8; 4]; 2] = [world::HOST_A, world::HOST_B];
+pub(crate) const NODES: [[u8; 4]; 2] = [world::NODE_A, world::NODE_B];
+pub(crate) const OWN_ADDRESSES: [[u8; 4]; 2] = [world::HOST_A, world::HOST_B];
 
 /// What became of a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -140,12 +139,20 @@ impl Cluster {
     /// If a program breaks a rule that holds for every packet: it moves one counter, and its result
     /// says what it has done.
     pub fn send(&mut self, from: Party, packet: &[u8]) -> Fate {
-        let dst = *packet[16..].first_chunk().expect("an IPv4 header");
+        self.send_as(from, packet, false)
+    }
+
+    /// The same for a packet of either family.
+    pub fn send_as(&mut self, from: Party, packet: &[u8], is_v6: bool) -> Fate {
+        let (dst, kind) = (
+            ipv6::destination(packet, is_v6),
+            if is_v6 { 0x86dd } else { 0x0800 },
+        );
         if let Some((node, addr, ifindex)) = from.attachment(dst) {
-            let frame = ethernet(mac::of(dst), mac::of(addr), 0x0800, packet);
+            let frame = ethernet(mac::of(dst), mac::of(addr), kind, packet);
             return self.enter(node, Program::TaskIngress, Frame::new(frame, ifindex));
         }
-        self.cross(ethernet([0; 6], [0; 6], 0x0800, packet))
+        self.cross(ethernet([0; 6], [0; 6], kind, packet))
     }
 
     /// Lets a packet enter a node.
@@ -170,7 +177,13 @@ impl Cluster {
         match (outcome.action, outcome.redirect) {
             (TCX_DROP, None) => Fate::Dropped,
             (TCX_NEXT, None) => Fate::Arrived(Party::Stack(node), outcome.bytes),
-            (TCX_REDIRECT, Some(Redirect::Neighbour(UNDERLAY, _))) => self.cross(outcome.bytes),
+            (TCX_REDIRECT, Some(Redirect::Neighbour(UNDERLAY, _))) => {
+                // The kernel writes the Ethernet header.
+                let mut frame = outcome.bytes;
+                let kind: u16 = if frame[14] >> 4 == 6 { 0x86dd } else { 0x0800 };
+                frame[12..14].copy_from_slice(&kind.to_be_bytes());
+                self.cross(frame)
+            }
             (TCX_REDIRECT, Some(Redirect::Interface(UNDERLAY))) if ifindex == UNDERLAY => {
                 self.cross(outcome.bytes)
             }
@@ -178,6 +191,11 @@ impl Cluster {
                 let again = Frame::new(outcome.bytes, UNDERLAY);
                 self.enter(node, Program::UnderlayIngress, again)
             }
+            (TCX_REDIRECT, Some(Redirect::Arrival(ifindex))) => self.enter(
+                node,
+                Program::TaskIngress,
+                Frame::new(outcome.bytes, ifindex),
+            ),
             (TCX_REDIRECT, Some(Redirect::Peer(ifindex) | Redirect::Interface(ifindex))) => {
                 Fate::Arrived(behind(node, ifindex), outcome.bytes)
             }
@@ -187,7 +205,7 @@ impl Cluster {
 
     /// Carries a frame over the underlay.
     fn cross(&mut self, frame: Vec<u8>) -> Fate {
-        let dst = *frame[DESTINATION..].first_chunk().expect("an IPv4 header");
+        let dst = ipv6::destination(&frame[14..], frame[12..14] == [0x86, 0xdd]);
         match NODES.iter().position(|node| *node == dst) {
             Some(node) => self.enter(node, Program::UnderlayIngress, Frame::new(frame, UNDERLAY)),
             None => Fate::Arrived(Party::Outside(dst), frame),
@@ -268,6 +286,11 @@ fn check_counters(before: &Counted, after: &Counted, action: i32) {
         pairs.map(|(before, after)| after - before).sum()
     };
     assert_eq!(moved(&before.verdicts, &after.verdicts), 1, "counters");
-    let dropped = u64::from(action == TCX_DROP);
+    // An announcement, and multicast that was copied, end in the program without being lost.
+    let kept = [Verdict::Announcement, Verdict::MulticastLocal].map(|verdict| {
+        let index = counter_index(Program::TaskIngress, verdict) as usize;
+        after.verdicts[index] - before.verdicts[index]
+    });
+    let dropped = u64::from(action == TCX_DROP) - kept.iter().sum::<u64>();
     assert_eq!(moved(&before.drops, &after.drops), dropped, "drops");
 }

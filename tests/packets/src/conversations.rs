@@ -6,20 +6,24 @@
 //! - an off-path sender cannot end a confirmed conversation;
 //! - a server can tell its conversations apart: no two of them have the same 5-tuple there;
 //! - an ICMP error reaches who has sent the packet that it quotes, and quotes it as it was sent;
+//! - a conversation begins if the [model](crate::policy) of the policies allows it, and only then;
 //! - checksums stay right.
 //!
 //! A conversation that was not confirmed may end after an idle second: a port is then given to
 //! another one.
 
 use fastrand::Rng;
+use swarm_common::Addr;
 use swarm_common::config::Config;
 
 use crate::cluster::{Cluster, Event, Fate, Party};
-use crate::forged;
+use crate::dual_stack::DualStack;
 use crate::node::Node;
 use crate::packet::{ACK, Body, FIN, Ip, RST, SYN, ip, unreachable};
+use crate::policy::Policies;
 use crate::received::{Tuple, has_right_checksums};
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
+use crate::{forged, ipv6};
 
 const SECOND: u64 = 1_000_000_000;
 /// Conversations at once.
@@ -69,6 +73,7 @@ pub struct Conversations {
     open: Vec<Conversation>,
     /// Whether the ports for connections to the outside may run out.
     has_few_ports: bool,
+    setup: DualStack,
 }
 
 impl Conversations {
@@ -78,14 +83,32 @@ impl Conversations {
         const FIRST_PORT: u16 = 61_000;
         let has_few_ports = seed % 4 == 3;
         let ports = if has_few_ports { 16 } else { 4_000 };
+        let mut random = Rng::with_seed(seed);
+        let setup = DualStack {
+            is_underlay_v6: seed % 3 == 1,
+            policies: if seed % 5 < 2 {
+                Policies::random(&mut random)
+            } else {
+                Policies::default()
+            },
+        };
+        let own =
+            |config: &Config| setup.node_addr(usize::from(config.node_addr == Addr::v4(NODE_B)));
         let change = |config: Config| Config {
+            node_addr: own(&config),
+            announced_addr: own(&config),
             masquerade_port_min: FIRST_PORT,
             masquerade_port_max: FIRST_PORT + ports - 1,
             ..config
         };
+        let mut cluster = Cluster::new(change);
+        for (index, node) in cluster.nodes.iter_mut().enumerate() {
+            setup.fill(index, node).expect("maps take the world");
+        }
         Self {
-            cluster: Cluster::new(change),
-            random: Rng::with_seed(seed),
+            cluster,
+            random,
+            setup,
             now_ns: 1_000 * SECOND,
             open: Vec::new(),
             has_few_ports,
@@ -94,7 +117,7 @@ impl Conversations {
 
     /// Everything that happens on the first node in so many steps, at one moment: the ports for
     /// connections to the outside must suffice, because random numbers would decide.
-    pub fn record(seed: u64, steps: u32) -> (Vec<Event>, Node) {
+    pub fn record(seed: u64, steps: u32) -> (Vec<Event>, Node, DualStack) {
         let mut conversations = Self::new(seed);
         assert!(!conversations.has_few_ports, "seed {seed}");
         conversations.cluster.events = Some(Vec::new());
@@ -102,7 +125,11 @@ impl Conversations {
             conversations.happen();
         }
         let [node, _] = conversations.cluster.nodes;
-        (conversations.cluster.events.unwrap_or_default(), node)
+        (
+            conversations.cluster.events.unwrap_or_default(),
+            node,
+            conversations.setup,
+        )
     }
 
     /// How many packets the programs have handled.
@@ -168,6 +195,10 @@ impl Conversations {
         let is_known = |conv: &Conversation| conv.client == client && conv.sent_as == sent_as;
         if self.open.iter().any(is_known) {
             return;
+        }
+        if !self.setup.policies.allow(client, sent_as) {
+            let fate = self.send(client, sent_as, &packet(sent_as, SYN, true).bytes());
+            return assert_eq!(fate, Fate::Dropped, "forbidden: {client:?} {sent_as:?}");
         }
         let conv = Conversation {
             client,
@@ -244,14 +275,33 @@ impl Conversations {
             }
         };
         let dport = if proto == 1 { sport } else { dport };
-        let sent_as = Tuple {
-            proto,
-            src,
-            dst,
-            sport,
-            dport,
+        // The programs know other nodes by the addresses of the underlay.
+        let is_between_nodes = matches!(client, Party::Task(_)) && [NODE_A, NODE_B].contains(&dst);
+        let is_v6 = if is_between_nodes {
+            self.setup.is_underlay_v6
+        } else {
+            self.random.bool()
         };
-        (client, sent_as)
+        (
+            client,
+            Tuple {
+                proto,
+                src,
+                dst,
+                sport,
+                dport,
+                is_v6,
+            },
+        )
+    }
+
+    /// Sends an IPv4 packet in the family of a tuple.
+    fn send(&mut self, from: Party, tuple: Tuple, packet: &[u8]) -> Fate {
+        if tuple.is_v6 {
+            self.cluster.send_as(from, &ipv6::from_ipv4(packet), true)
+        } else {
+            self.cluster.send(from, packet)
+        }
     }
 
     /// The side whose turn it is sends a packet.
@@ -303,14 +353,14 @@ impl Conversations {
         } else {
             (server, seen.reversed())
         };
-        let _either = self.cluster.send(from, &packet(tuple, ACK, true).bytes());
+        let _either = self.send(from, tuple, &packet(tuple, ACK, true).bytes());
     }
 
     /// The client sends, and the packet arrives where its conversation is.
     fn send_request(&mut self, index: usize, flags: u8) {
         let conv = self.open[index].clone();
         let sent = packet(conv.sent_as, flags, true).bytes();
-        let fate = self.cluster.send(conv.client, &sent);
+        let fate = self.send(conv.client, conv.sent_as, &sent);
         let Fate::Arrived(party, frame) = fate else {
             let is_new = conv.reached.is_none();
             assert!(is_new && self.has_few_ports, "lost: {conv:?}");
@@ -351,7 +401,7 @@ impl Conversations {
             return;
         };
         let sent = packet(seen.reversed(), flags, false).bytes();
-        let fate = self.cluster.send(server, &sent);
+        let fate = self.send(server, seen, &sent);
         let Fate::Arrived(party, frame) = fate else {
             panic!("no reply: {conv:?}");
         };
@@ -372,13 +422,13 @@ impl Conversations {
     /// The server reports that its port is closed.
     fn refuse(&mut self) {
         let index = self.random.usize(..self.open.len());
-        let conv = &self.open[index];
-        let Some((server, seen)) = conv.reached else {
+        let conv = self.open[index].clone();
+        let Some((server, seen)) = conv.untranslated() else {
             return;
         };
         let about = packet(seen, ACK, true).bytes();
         let sent = unreachable(seen.dst, seen.src, &about);
-        let Fate::Arrived(party, frame) = self.cluster.send(server, &sent) else {
+        let Fate::Arrived(party, frame) = self.send(server, seen, &sent) else {
             panic!("no error: {conv:?}");
         };
         assert!(
@@ -417,9 +467,7 @@ impl Conversations {
             seq: 1 << 30,
             ..packet(tuple, flags, true)
         };
-        let _either = self
-            .cluster
-            .send(Party::Outside(tuple.src), &forged.bytes());
+        let _either = self.send(Party::Outside(tuple.src), tuple, &forged.bytes());
     }
 
     /// The client sends a datagram in two fragments, and both arrive where its conversation is.
@@ -427,7 +475,7 @@ impl Conversations {
         const MORE: u16 = 0x2000;
         let index = self.random.usize(..self.open.len());
         let conv = self.open[index].clone();
-        let Some((server, seen)) = conv.reached.filter(|_| conv.sent_as.proto == 17) else {
+        let Some((server, seen)) = conv.untranslated().filter(|_| conv.sent_as.proto == 17) else {
             return;
         };
         let first = Ip {
@@ -439,7 +487,8 @@ impl Conversations {
             ..first.with(Body::Other(17))
         };
         for (fragment, sport, dport) in [(first, seen.sport, seen.dport), (second, 0, 0)] {
-            let Fate::Arrived(party, frame) = self.cluster.send(conv.client, &fragment.bytes())
+            let Fate::Arrived(party, frame) =
+                self.send(conv.client, conv.sent_as, &fragment.bytes())
             else {
                 panic!("a fragment is lost: {conv:?}");
             };
@@ -463,6 +512,12 @@ impl Conversations {
 }
 
 impl Conversation {
+    /// Its server and what that sees, unless the family changes on the way: fragments and errors do
+    /// not pass there.
+    fn untranslated(&self) -> Option<(Party, Tuple)> {
+        self.reached
+            .filter(|(_, seen)| seen.is_v6 == self.sent_as.is_v6)
+    }
     /// Whether it cannot have been evicted: it was confirmed, or has sent a packet just now. An
     /// echo is never confirmed.
     fn is_sure(&self, now_ns: u64) -> bool {

@@ -5,6 +5,7 @@ use fastrand::Rng;
 use swarm_common::maps::INGRESS_VNI;
 
 use crate::cluster::{Cluster, Fate, Party, TASKS};
+use crate::ipv6;
 use crate::packet::{Body, Ip, ip};
 use crate::received::Tuple;
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
@@ -50,11 +51,16 @@ pub fn send(cluster: &mut Cluster, random: &mut Rng) {
         task => Party::Task(task - 2),
     };
     let sent = stray(from, random);
-    let mut bytes = sent.bytes();
+    let is_v6 = random.bool();
+    let mut bytes = if is_v6 {
+        ipv6::from_ipv4(&sent.bytes())
+    } else {
+        sent.bytes()
+    };
     if random.u8(..4) == 0 {
-        damage(&mut bytes, random);
+        damage(&mut bytes, is_v6, random);
     }
-    if let Fate::Arrived(party, frame) = cluster.send(from, &bytes) {
+    if let Fate::Arrived(party, frame) = cluster.send_as(from, &bytes, is_v6) {
         let tuple = Tuple::seen(&frame);
         assert!(
             may_reach(from, party, tuple),
@@ -96,13 +102,12 @@ fn stray(from: Party, random: &mut Rng) -> Ip {
 }
 
 /// Changes the header before the addresses, or truncates the packet behind them.
-fn damage(bytes: &mut Vec<u8>, random: &mut Rng) {
-    const ADDRESSES_AT: usize = 12;
-    const HEADER: usize = 20;
+fn damage(bytes: &mut Vec<u8>, is_v6: bool, random: &mut Rng) {
+    let (addresses_at, header) = if is_v6 { (8, 40) } else { (12, 20) };
     if random.bool() {
-        bytes[random.usize(..ADDRESSES_AT)] ^= 1 << random.u8(..8);
+        bytes[random.usize(..addresses_at)] ^= 1 << random.u8(..8);
     } else {
-        bytes.truncate(random.usize(HEADER..=bytes.len()));
+        bytes.truncate(random.usize(header..=bytes.len()));
     }
 }
 
@@ -116,7 +121,8 @@ fn may_reach(from: Party, to: Party, tuple: Option<Tuple>) -> bool {
         (Party::Task(from), Party::Task(to)) if share_a_network(from, to) => true,
         // Through a published port, which is open to every host that can reach a node.
         (Party::Task(_), Party::Task(to)) => {
-            is_from_a_node && is_published && is_in(to, INGRESS_VNI)
+            let is_translated = tuple.is_some_and(|tuple| tuple.src == world::INGRESS_GATEWAY);
+            (is_from_a_node || is_translated) && is_published && is_in(to, INGRESS_VNI)
         }
         (Party::Outside(_), Party::Task(to)) => is_published && is_in(to, INGRESS_VNI),
         (Party::Own(_), Party::Task(to)) => is_in(to, INGRESS_VNI),

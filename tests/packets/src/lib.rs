@@ -9,9 +9,12 @@
 
 pub mod cluster;
 pub mod conversations;
+pub mod dual_stack;
 pub mod forged;
+pub mod ipv6;
 pub mod maps;
 pub mod node;
 pub mod packet;
+pub mod policy;
 pub mod received;
 pub mod world;

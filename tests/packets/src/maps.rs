@@ -1,10 +1,13 @@
 //! A node's maps by their names, in the kernel or on the host.
 
+use std::any::Any;
+
 use anyhow::{Result, anyhow, bail};
 use aya::Pod;
-use swarm_common::maps::names;
+use swarm_common::allow_list::AllowedKey;
+use swarm_common::maps::{RuleKey, names};
 use swarm_ebpf::maps;
-use swarm_fake_kernel::btf_maps::AnyMap;
+use swarm_fake_kernel::btf_maps::{AnyMap, lpm_trie::Key};
 
 /// The maps that the agent writes.
 pub trait Maps {
@@ -14,7 +17,15 @@ pub trait Maps {
 
 /// Writes one entry into a map of the machine that the thread has entered.
 pub fn put<K: Pod, V: Pod>(name: &str, key: K, value: V) -> Result<()> {
-    let written = by_name(name)?.put(&key, &value);
+    // The programs have a type of their own for the keys of tries.
+    let (map, any): (_, &dyn Any) = (by_name(name)?, &key);
+    let written = if let Some(rule) = any.downcast_ref::<RuleKey>() {
+        map.put(&Key::new(rule.prefix_len, rule.traffic), &value)
+    } else if let Some(range) = any.downcast_ref::<AllowedKey>() {
+        map.put(&Key::new(range.prefix_len, range.client), &value)
+    } else {
+        map.put(any, &value)
+    };
     written.map_err(|code| anyhow!("map {name}: error {code}"))
 }
 
@@ -28,6 +39,9 @@ fn by_name(name: &str) -> Result<&'static dyn AnyMap> {
         names::MAGLEV => &maps::MAGLEV,
         names::PUBLISHED => &maps::PUBLISHED,
         names::PEERS => &maps::PEERS,
+        names::NICS => &maps::NICS,
+        names::POLICY_RULES => &maps::POLICY_RULES,
+        names::POLICY_RANGES => &maps::POLICY_RANGES,
         names::LOCAL_ADDRESSES => &maps::LOCAL_ADDRESSES,
         other => bail!(
             "no test on the host has filled {other} before: name it in tests/packets/src/maps.rs"

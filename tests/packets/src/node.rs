@@ -62,6 +62,7 @@ impl Node {
             | Program::Recvmsg4
             | Program::Getpeername4
             | Program::Connect6
+            | Program::Sendmsg6
             | Program::Recvmsg6
             | Program::Getpeername6
             | Program::XdpUnderlayIngress => panic!("{program} sees no packets here"),

@@ -4,6 +4,7 @@ use std::fmt;
 
 use swarm_common::csum::{fold, words};
 
+use crate::ipv6::as_ipv4_frame;
 use crate::packet::{Body, Ip};
 
 /// Offsets in a frame: the IPv4 header without options, the transport header.
@@ -25,6 +26,8 @@ pub struct Tuple {
     /// Of an ICMP echo the identifier, of other ICMP messages and later fragments 0.
     pub sport: u16,
     pub dport: u16,
+    /// Whether the addresses stand for those of IPv6, see [`crate::ipv6`].
+    pub is_v6: bool,
 }
 
 impl fmt::Debug for Tuple {
@@ -36,7 +39,8 @@ impl fmt::Debug for Tuple {
             ..
         } = self;
         let [src, dst] = [self.src, self.dst].map(std::net::Ipv4Addr::from);
-        write!(f, "{src}:{sport} > {dst}:{dport} ({proto})")
+        let family = if self.is_v6 { ", IPv6" } else { "" };
+        write!(f, "{src}:{sport} > {dst}:{dport} ({proto}{family})")
     }
 }
 
@@ -66,20 +70,23 @@ impl Tuple {
             dst: ip.dst,
             sport,
             dport,
+            is_v6: false,
         }
     }
 
     /// Those of a frame.
     pub fn seen(frame: &[u8]) -> Option<Self> {
-        Self::parse(frame.get(L3..)?)
+        Self::parse(frame, L3)
     }
 
     /// Those of the packet that an ICMP error quotes.
     pub fn quoted(frame: &[u8]) -> Option<Self> {
-        Self::parse(frame.get(L4 + QUOTED..)?)
+        Self::parse(frame, L4 + QUOTED)
     }
 
-    fn parse(packet: &[u8]) -> Option<Self> {
+    fn parse(frame: &[u8], start: usize) -> Option<Self> {
+        let (frame, is_v6) = as_ipv4_frame(frame)?;
+        let packet = frame.get(start..)?;
         let proto = *packet.get(9)?;
         let word = |at: usize| Some(u16::from_be_bytes(*packet.get(at..)?.first_chunk()?));
         let (sport, dport) = if word(6)? & OFFSET != 0 {
@@ -97,12 +104,14 @@ impl Tuple {
             dst: *packet.get(16..)?.first_chunk()?,
             sport,
             dport,
+            is_v6,
         })
     }
 }
 
 /// Whether the checksums of an IPv4 frame are right; those of a fragment cannot be known.
 pub fn has_right_checksums(frame: &[u8]) -> bool {
+    let (frame, _) = as_ipv4_frame(frame).unwrap_or_default();
     let Some(header) = frame.get(L3..L4) else {
         return false;
     };

@@ -114,6 +114,8 @@ pub fn fill(
             },
             mac: mac::of(*addr),
             pad: [0; 2],
+            identity: 0,
+            other: Addr::NONE,
         };
         maps.put(names::ENDPOINTS, endpoint(*vni, *addr), value)?;
     }
@@ -174,6 +176,8 @@ pub fn add_local(maps: &mut impl Maps, attachment: Attachment) -> Result<()> {
         flags: flags & ENDPOINT_HOST,
         mac: mac::of(addr),
         pad: [0; 2],
+        identity: 0,
+        other: Addr::NONE,
     };
     maps.put(names::ENDPOINTS, endpoint(vni, addr), value)?;
     let value = InterfaceValue {
@@ -181,7 +185,9 @@ pub fn add_local(maps: &mut impl Maps, attachment: Attachment) -> Result<()> {
         flags,
         addr: Addr::v4(addr),
         gateway: Addr::v4([addr[0], addr[1], addr[2], 1]),
-        netmask_be: u32::from_ne_bytes([255, 255, 255, 0]),
+        netmask: Addr::v4(addr).netmask(24),
+        name_be: u32::from_ne_bytes(addr),
+        netns_id: u32::MAX,
         mac: mac::of(addr),
         // Service 9 of [`fill`].
         ingress_ports: if [TWO_INGRESS, FAR_INGRESS].contains(&addr) {
@@ -192,9 +198,9 @@ pub fn add_local(maps: &mut impl Maps, attachment: Attachment) -> Result<()> {
         ..InterfaceValue::default()
     };
     if flags & ENDPOINT_HOST != 0 {
-        maps.put(names::INTERFACES, InterfaceKey { ifindex: 0 }, value)?;
+        maps.put(names::INTERFACES, InterfaceKey::v4(0), value)?;
     }
-    maps.put(names::INTERFACES, InterfaceKey { ifindex }, value)
+    maps.put(names::INTERFACES, InterfaceKey::v4(ifindex), value)
 }
 
 /// A VIP whose backends take turns in the table.

@@ -33,6 +33,7 @@ const PACKAGES: &[(&str, &str, &str)] = &[
         "pg_ctlcluster",
         "the database that a test runs in a container",
     ),
+    ("keepalived", "keepalived", "a floating address in tests"),
     ("zstd", "zstd", "compressed image archives in tests"),
     ("bzip2", "bzip2", "compressed image archives in tests"),
     ("xz-utils", "xz", "compressed image archives in tests"),

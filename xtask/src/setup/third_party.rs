@@ -49,6 +49,8 @@ pub(super) fn ensure() -> anyhow::Result<()> {
     if super::require_debian().is_err() {
         return Ok(());
     }
+    ensure_nginx()?;
+    ensure_avahi()?;
     let missing = |program: &str| process::find(program).is_none();
     let lacks = |programs: &[&str]| programs.iter().any(|program| missing(program));
     let debian: Vec<_> = DEBIAN.iter().filter(|row| lacks(row.1)).collect();
@@ -118,8 +120,23 @@ pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
     Ok(kept)
 }
 
-/// nginx, for a benchmark. Its package would enable a web server on port 80 for the next boot.
-pub(crate) fn ensure_nginx() -> anyhow::Result<()> {
+/// Avahi's daemon, for a test of multicast. Its package would announce this machine from the next
+/// boot on.
+fn ensure_avahi() -> anyhow::Result<()> {
+    if process::find("avahi-daemon").is_some() {
+        return Ok(());
+    }
+    super::debian::update()?;
+    for library in ["libavahi-core7", "libdaemon0", "libdbus-1-3", "libexpat1"] {
+        super::debian::install_plain(library)?;
+    }
+    take(&["avahi-daemon"], "usr/sbin", |directory| {
+        super::debian::unpack("avahi-daemon", directory)
+    })
+}
+
+/// nginx, for a test and a benchmark. Its package would enable a web server on port 80 for the next boot.
+fn ensure_nginx() -> anyhow::Result<()> {
     if process::find("nginx").is_some() {
         return Ok(());
     }

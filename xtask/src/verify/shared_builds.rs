@@ -8,7 +8,7 @@ use crate::{crates, process};
 
 /// Crates that ask for their own features: xtask is built before anything else, and the derive
 /// macros for the compiler, which shares no build with the binaries.
-const ALONE: [&str; 2] = ["xtask", "swarm-derive"];
+const ALONE: [&str; 3] = ["xtask", "swarm-derive", "swarm-ebpf-macros"];
 
 /// Prints every dependency that is built once more for a crate alone; whether there is none.
 pub(crate) fn check() -> anyhow::Result<bool> {

@@ -3,4 +3,5 @@
 
 pub(crate) mod gc;
 pub(crate) mod half_open;
+pub(crate) mod keepalive;
 pub(crate) mod usage;

@@ -5,17 +5,48 @@
 //! host itself need not forward packets.
 
 use std::fs;
+use std::io;
+use std::path::Path;
 
-const FORWARDING: &str = "/proc/sys/net/ipv4/conf/lo/forwarding";
+const IPV4: &str = "/proc/sys/net/ipv4/conf";
+const IPV6: &str = "/proc/sys/net/ipv6/conf";
 
 /// Turns forwarding on for the loopback interface of this network namespace. Turning it off for all
 /// interfaces includes this one, so this must be called again when the kernel reports a change.
 pub fn enable_fib_lookup() {
-    let is_on = fs::read_to_string(FORWARDING).is_ok_and(|text| text.trim() == "1");
-    if is_on {
-        return;
+    for family in [IPV4, IPV6] {
+        let file = Path::new(family).join("lo/forwarding");
+        let enable = || fs::write(&file, "1");
+        let enabled = match family {
+            _ if !has_value(&file, "0") => continue, // on, or the kernel lacks the family
+            IPV6 => keeping_advertised_routes(enable),
+            _ => enable(),
+        };
+        if let Err(error) = enabled {
+            let file = file.display();
+            tracing::warn!(%error, %file, "cannot enable forwarding on lo; outbound traffic of tasks uses one interface only");
+        }
     }
-    if let Err(error) = fs::write(FORWARDING, "1") {
-        tracing::warn!(%error, file = FORWARDING, "cannot enable forwarding on lo; outbound traffic of tasks uses one interface only");
-    }
+}
+
+fn has_value(file: &Path, value: &str) -> bool {
+    fs::read_to_string(file).is_ok_and(|text| text.trim() == value)
+}
+
+/// When IPv6 forwarding is turned on for any interface, the kernel removes the routes that router
+/// advertisements have brought, except on interfaces with `accept_ra=2` (`rt6_purge_dflt_routers`).
+fn keeping_advertised_routes(enable: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let files = fs::read_dir(IPV6)?
+        .flatten()
+        .map(|it| it.path().join("accept_ra"));
+    let files: Vec<_> = files.filter(|file| has_value(file, "1")).collect();
+    let set_all = |value| {
+        for file in &files {
+            let _interface_is_gone = fs::write(file, value);
+        }
+    };
+    set_all("2");
+    let enabled = enable();
+    set_all("1");
+    enabled
 }

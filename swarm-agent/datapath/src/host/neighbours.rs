@@ -12,8 +12,11 @@ const LIMITS: [(&str, u32); 3] = [
 
 /// Raises the limits that are lower. Only the machine's first network namespace has them.
 pub(crate) fn raise_limits() {
-    for (name, wanted) in LIMITS {
-        let file = format!("/proc/sys/net/ipv4/neigh/default/{name}");
+    let all = ["ipv4", "ipv6"]
+        .into_iter()
+        .flat_map(|family| LIMITS.map(|it| (family, it)));
+    for (family, (name, wanted)) in all {
+        let file = format!("/proc/sys/net/{family}/neigh/default/{name}");
         let now = fs::read_to_string(&file).map(|text| text.trim().parse::<u32>());
         if matches!(now, Ok(Ok(now)) if now < wanted)
             && let Err(error) = fs::write(&file, wanted.to_string())

@@ -1,6 +1,7 @@
 //! Streams dropped packets, for `datapath drops`.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
@@ -95,11 +96,12 @@ impl fmt::Display for DroppedPacket {
         } = &self.0;
         let program = Program::from_index(self.0.program).map_or("?", Program::text);
         let reason = DropReason::from_index(self.0.reason).map_or("?", DropReason::text);
-        let (from, to) = (u16::from_be(flow.sport_be), u16::from_be(flow.dport_be));
+        let [from, to] = [(flow.src, flow.sport_be), (flow.dst, flow.dport_be)]
+            .map(|(addr, port_be)| SocketAddr::new(addr.into(), u16::from_be(port_be)));
         write!(
             f,
-            "{program} interface {ifindex}: {}:{from} > {}:{to} protocol {}, {length} bytes: {reason}",
-            flow.src, flow.dst, flow.proto
+            "{program} interface {ifindex}: {from} > {to} protocol {}, {length} bytes: {reason}",
+            flow.proto
         )
     }
 }

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use swarm_common::allow_list::{ROUTED_SUBNETS, TASK_SUBNETS};
+use swarm_common::allow_list::{AllowedClient, ROUTED_SUBNETS, TASK_SUBNETS};
 use swarm_common::maps::{
-    ENDPOINT_DRAINING, ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue,
+    ENDPOINT_DRAINING, ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue, Traffic,
 };
 use swarm_core::datapath::DesiredMaps;
 
@@ -20,6 +20,8 @@ impl fmt::Display for Dump<'_> {
         self.published(f)?;
         self.address_ports(f)?;
         self.allowed(f)?;
+        self.policies(f)?;
+        self.members(f)?;
         self.nodes(f)
     }
 }
@@ -140,7 +142,8 @@ impl Dump<'_> {
     fn allowed(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "allowed ({})", self.0.allowed.len())?;
         for key in self.0.allowed.keys() {
-            let (list, addr, bits) = (key.client.list, key.client.addr, key.ipv4_prefix_len());
+            let (list, addr, bits) = (key.client.list, key.client.addr, key.subnet_prefix_len());
+            let list = AllowedClient::list_of(list, addr);
             if list == TASK_SUBNETS {
                 writeln!(
                     f,
@@ -150,6 +153,46 @@ impl Dump<'_> {
                 writeln!(f, "  {addr}/{bits} is routed by the host, for itself only")?;
             } else {
                 writeln!(f, "  {list:>10} {addr}/{bits}")?;
+            }
+        }
+        Ok(())
+    }
+
+    fn policies(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "policy rules ({})", self.0.policy_rules.len())?;
+        for (key, value) in &self.0.policy_rules {
+            let Traffic {
+                policy,
+                peer,
+                proto,
+                port_be,
+                ..
+            } = key.traffic;
+            let first = u16::from_be(port_be);
+            let last =
+                first | u16::MAX.unbounded_shr(key.prefix_len.saturating_sub(Traffic::PROTO_BITS));
+            let ports = match key.prefix_len {
+                Traffic::PEER_BITS => "all".to_owned(),
+                _ => format!("{first}-{last}/{}", protocol(proto)),
+            };
+            writeln!(f, "  {policy:>10} peer {peer} {ports} rule {}", value.rule)?;
+        }
+        writeln!(f, "policy ranges ({})", self.0.policy_ranges.len())?;
+        for (key, value) in &self.0.policy_ranges {
+            let (addr, bits) = (key.client.addr, key.subnet_prefix_len());
+            let policy = AllowedClient::list_of(key.client.list, addr);
+            writeln!(f, "  {policy:>10} {addr}/{bits} is peer {}", value.peer)?;
+        }
+        Ok(())
+    }
+
+    fn members(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "members ({})", self.0.members.len())?;
+        for (key, value) in &self.0.members {
+            if key.group.is_none() {
+                writeln!(f, "  {:>6} here {}", key.vni, value.addr)?;
+            } else {
+                writeln!(f, "  {:>6} {} on {}", key.vni, key.group, value.addr)?;
             }
         }
         Ok(())
@@ -261,7 +304,7 @@ mod tests {
             };
             maps.published.insert(key, value);
         }
-        let subnet = AllowedKey::subnet(3, [10, 0, 0, 0], 8);
+        let subnet = AllowedKey::subnet(3, Addr::v4([10, 0, 0, 0]), 8);
         maps.allowed.insert(subnet, AllowedValue::default());
         maps.maglev.insert(5, vec![7, 7, 9]);
         let text = Dump(&maps).to_string();

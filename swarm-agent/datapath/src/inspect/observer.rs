@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use swarm_common::layout::PIN_DIRECTORY;
+use swarm_common::maps::VerdictKey;
 use swarm_core::datapath::DesiredMaps;
 
 use crate::error::DataPathError;
@@ -60,6 +61,11 @@ impl Observer {
     /// The connections that pass this node with a translation.
     pub fn connections(&self) -> Result<Vec<Connection>, DataPathError> {
         Ok(connections::connections(&self.maps)?)
+    }
+
+    /// The packets that policies have judged.
+    pub fn policy_verdicts(&self) -> Result<Vec<(VerdictKey, u64)>, DataPathError> {
+        Ok(self.maps.policy_verdicts()?)
     }
 
     /// How full the maps are.

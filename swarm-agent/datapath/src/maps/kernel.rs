@@ -9,7 +9,7 @@ use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashM
 use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
     Counter, DropCount, FlowKey, FlowValue, Meta, QuotaKey, QuotaUsage, ServiceStats,
-    ServiceStatsKey, SocketLbRecord, names,
+    ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
 
@@ -79,6 +79,15 @@ impl KernelMaps {
         let mut all = Vec::new();
         let map = self.hash_data(name)?.fd().as_fd();
         let read = syscall::for_each_entry(map, |cookie, record| all.push((cookie, record)));
+        read.map_err(|error| failed(name, "read")(MapError::IoError(error)))?;
+        Ok(all)
+    }
+
+    /// The packets that policies have judged.
+    pub(crate) fn policy_verdicts(&self) -> Result<Vec<(VerdictKey, u64)>, StoreError> {
+        let (name, mut all) = (names::POLICY_VERDICTS, Vec::new());
+        let add = |key, count: VerdictCount| all.push((key, count.packets));
+        let read = syscall::for_each_entry(self.hash_data(name)?.fd().as_fd(), add);
         read.map_err(|error| failed(name, "read")(MapError::IoError(error)))?;
         Ok(all)
     }

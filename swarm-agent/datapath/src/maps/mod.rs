@@ -1,6 +1,7 @@
 //! Typed access to the eBPF maps: the trait [`store::MapStore`], its implementation for the pinned
 //! maps, and the tables that the agent writes.
 
+pub(crate) mod announcements;
 pub(crate) mod counters;
 #[cfg(test)]
 pub(crate) mod failing;

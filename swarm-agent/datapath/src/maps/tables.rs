@@ -10,8 +10,9 @@ use swarm_common::allow_list::{AllowedKey, AllowedValue};
 use swarm_common::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
     InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey,
-    MaglevTable, NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey,
-    ServiceValue, SocketLbKey, SocketLbValue, SourceKey, SourceValue, names,
+    MaglevTable, MemberKey, MemberValue, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
+    PublishedValue, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceValue, SocketLbKey,
+    SocketLbValue, SourceKey, SourceValue, names,
 };
 use swarm_core::datapath::DesiredMaps;
 
@@ -100,6 +101,12 @@ plain_tables! {
     LocalAddresses: local_addresses = LOCAL_ADDRESSES, LocalAddressKey => LocalAddressValue;
     /// This node's interfaces outside of the overlay.
     Nics: nics = NICS, NicKey => NicValue;
+    /// What each policy admits.
+    PolicyRules: policy_rules = POLICY_RULES, RuleKey => RuleValue;
+    /// The address ranges that each policy names.
+    PolicyRanges: policy_ranges = POLICY_RANGES, AllowedKey => RangeValue;
+    /// Who gets copies of multicast packets.
+    Members: members = MEMBERS, MemberKey => MemberValue;
 }
 
 /// Which backend each slot of a service's hash table names.
@@ -154,9 +161,12 @@ pub(crate) trait ForEachTable {
     fn referred_first(&mut self) -> Result<(), Self::Error> {
         self.visit::<Nics>()?;
         self.visit::<Peers>()?;
+        self.visit::<PolicyRules>()?;
+        self.visit::<PolicyRanges>()?;
         self.visit::<Interfaces>()?;
         self.visit::<Sources>()?;
         self.visit::<Endpoints>()?;
+        self.visit::<Members>()?;
         self.visit::<Backends>()?;
         self.visit::<Maglev>()?;
         self.visit::<Services>()?;
@@ -179,9 +189,12 @@ pub(crate) trait ForEachTable {
         self.visit::<Services>()?;
         self.visit::<Maglev>()?;
         self.visit::<Backends>()?;
+        self.visit::<Members>()?;
         self.visit::<Endpoints>()?;
         self.visit::<Sources>()?;
         self.visit::<Interfaces>()?;
+        self.visit::<PolicyRanges>()?;
+        self.visit::<PolicyRules>()?;
         self.visit::<Peers>()?;
         self.visit::<Nics>()
     }
@@ -218,6 +231,6 @@ mod tests {
         removals.referring_first().unwrap();
         removals.0.reverse();
         assert_eq!(additions.0, removals.0);
-        assert_eq!(additions.0.len(), 14);
+        assert_eq!(additions.0.len(), 17);
     }
 }

@@ -28,12 +28,13 @@ pub(crate) const XDP_INGRESS: &str = "xdp_underlay_ingress";
 pub(crate) const TRACK_SOCKETS: &str = "track_sockets";
 /// The programs for the cgroup in the order in which they are attached. The programs that translate
 /// replies must be attached before those that translate requests.
-pub(crate) const CGROUP: [&str; 7] = [
+pub(crate) const CGROUP: [&str; 8] = [
     "getpeername4",
     "getpeername6",
     "recvmsg4",
     "recvmsg6",
     "sendmsg4",
+    "sendmsg6",
     "connect4",
     "connect6",
 ];

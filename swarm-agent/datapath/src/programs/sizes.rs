@@ -8,7 +8,7 @@ use swarm_common::maps::{capacity, names};
 
 /// The maps that are smaller on a small host, with their full capacities. None of them limits the
 /// size of the swarm.
-const SCALED: [(&str, usize); 10] = [
+const SCALED: [(&str, usize); 12] = [
     (names::VIP_UNCONFIRMED, capacity::UNCONFIRMED),
     (names::PORT_UNCONFIRMED, capacity::UNCONFIRMED),
     (names::NAT_UNCONFIRMED, capacity::UNCONFIRMED),
@@ -17,6 +17,8 @@ const SCALED: [(&str, usize); 10] = [
     (names::UDP_SOCKETS, capacity::UDP_SOCKETS),
     (names::ADDRESS_PORTS, capacity::ADDRESS_PORTS),
     (names::SERVICE_STATS, capacity::SERVICE_STATS),
+    (names::POLICY_FLOWS, capacity::POLICY_FLOWS),
+    (names::POLICY_VERDICTS, capacity::POLICY_VERDICTS),
     (names::STEPS, capacity::STEPS_BYTES),
     (names::FRAMES, capacity::FRAMES_BYTES),
 ];

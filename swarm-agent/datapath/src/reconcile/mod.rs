@@ -18,7 +18,8 @@ use swarm_common::maps::{EndpointKey, Meta, names};
 use swarm_core::datapath::{DesiredMaps, diff};
 
 use crate::conntrack::gc::{self, Collector};
-use crate::conntrack::half_open::{self, Keepalive};
+use crate::conntrack::half_open;
+use crate::conntrack::keepalive::Keepalive;
 use crate::conntrack::usage::Usage;
 use crate::error::StoreError;
 use crate::maps::pressure::{self, MapPressure};

@@ -31,7 +31,7 @@ fn plan(backends: &[u8]) -> DesiredMaps {
     for last in backends {
         let ifindex = 100 + u32::from(*last);
         maps.interfaces.insert(
-            InterfaceKey { ifindex },
+            InterfaceKey::v4(ifindex),
             InterfaceValue {
                 vni: VNI,
                 addr: addr(*last),

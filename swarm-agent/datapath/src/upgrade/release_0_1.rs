@@ -154,7 +154,7 @@ fn translate(
         (VIP, FLOW_FORWARD) => {
             let ifindex = backend?.ifindex;
             if value.src == addr {
-                value.src = plan.interfaces.get(&InterfaceKey { ifindex })?.gateway;
+                value.src = plan.interfaces.get(&InterfaceKey::v4(ifindex))?.gateway;
             }
             value.dst = addr;
             Some(names::VIP_FLOWS)

@@ -83,6 +83,7 @@ impl Host {
             has_ethernet: true,
             is_untrusted: false,
             is_wireguard: false,
+            ipv6: None,
         };
         let bpffs = directory.join("bpf");
         let config = DataPathConfig {
@@ -111,14 +112,13 @@ impl Host {
             sysctls: std::collections::BTreeMap::default(),
             attachments: vec![Attachment {
                 ifname: "eth0".to_owned(),
-                address,
-                prefix_len: 24,
-                link_local: Vec::new(),
+                addresses: vec![(address.into(), 24)],
                 macvlan: None,
                 mac: Mac::of(address),
                 mtu: 1450,
-                default_gateway: Some(Ipv4Addr::new(10, 0, 1, 1)),
+                default_gateways: vec![[10, 0, 1, 1].into()],
             }],
+            is_self_managed: false,
         };
         self.runtime
             .block_on(self.sandboxes.apply(&wanted))
@@ -149,12 +149,12 @@ pub(crate) fn plan(tasks: &[(u8, u32)]) -> DesiredMaps {
             },
         );
         maps.interfaces.insert(
-            InterfaceKey { ifindex: *ifindex },
+            InterfaceKey::v4(*ifindex),
             InterfaceValue {
                 vni: VNI,
                 addr,
                 gateway: Addr::v4([10, 0, 1, 1]),
-                netmask_be: u32::from_ne_bytes([255, 255, 255, 0]),
+                netmask: Addr::v4([0; 4]).netmask(24),
                 mac,
                 ..InterfaceValue::default()
             },

@@ -61,7 +61,7 @@ fn full_plan() -> DesiredMaps {
         },
     );
     for (first, prefix_len) in [([10, 0, 0, 0], 8), ([10, 1, 0, 0], 16)] {
-        let subnet = AllowedKey::subnet(1, first, prefix_len);
+        let subnet = AllowedKey::subnet(1, Addr::v4(first), prefix_len);
         maps.allowed.insert(subnet, AllowedValue::default());
     }
     maps.peers.insert(

@@ -300,7 +300,7 @@ async fn a_network_without_a_driver_is_a_local_bridge_on_every_node() {
         (json!({"Name": "n", "Driver": "host"}), 403),
         (json!({"Name": "n", "Ingress": true}), 403),
         (json!({"Name": "n", "Scope": "swarm"}), 501),
-        (json!({"Name": "n", "EnableIPv6": true}), 501),
+        (json!({"Name": "n", "EnableIPv6": true}), 201),
     ] {
         let response = engine.post("/networks/create", request.clone()).await;
         assert_eq!(response.status, status, "{request}");

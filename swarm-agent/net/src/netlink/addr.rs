@@ -1,8 +1,8 @@
 //! Addresses of a namespace, and the interface that has a given address (the underlay).
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
-use netlink_packet_route::address::{AddressAttribute, AddressMessage};
+use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
 
 use crate::error::NetError;
 use crate::netlink::link::{Framing, Mac};
@@ -17,14 +17,21 @@ pub struct InterfaceAddress {
 }
 
 impl InterfaceAddress {
-    /// Whether both addresses are in the same IPv4 subnet.
+    /// Whether both addresses are in the same subnet.
     pub fn shares_subnet_with(&self, other: IpAddr) -> bool {
-        let (IpAddr::V4(own), IpAddr::V4(other)) = (self.address, other) else {
-            return false;
+        let difference = match (self.address, other) {
+            (IpAddr::V4(own), IpAddr::V4(other)) => {
+                u128::from(own.to_bits() ^ other.to_bits()) << 96
+            }
+            (IpAddr::V6(own), IpAddr::V6(other)) => own.to_bits() ^ other.to_bits(),
+            (IpAddr::V4(_) | IpAddr::V6(_), _) => return false,
         };
-        let host_bits = 32_u32.saturating_sub(self.prefix_len.into());
-        let difference = u64::from(own.to_bits() ^ other.to_bits());
-        difference >> host_bits == 0
+        difference.leading_zeros() >= self.prefix_len.into()
+    }
+
+    /// Whether it is an IPv6 address that means something on its own link only.
+    pub fn is_link_scoped(&self) -> bool {
+        matches!(self.address, IpAddr::V6(address) if address.is_unicast_link_local())
     }
 }
 
@@ -57,35 +64,37 @@ impl Netlink {
             address,
             prefix_len,
         } = wanted;
-        let added = self
-            .handle()
-            .address()
-            .add(ifindex, address, prefix_len)
-            .execute()
-            .await;
+        let mut request = self.handle().address().add(ifindex, address, prefix_len);
+        if address.is_ipv6() {
+            // It is allocated, and has to be usable at once.
+            request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
+        }
+        let added = request.execute().await;
         match added.map_err(failed("add address", format!("{address}/{prefix_len}"))) {
             Err(error) if !error.is_existing() => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
     }
 
-    /// Makes `wanted`, each with its prefix length, the only IPv4 addresses of an interface.
+    /// Makes `wanted`, each with its prefix length, the only addresses of an interface.
+    ///
+    /// Link-local IPv6 addresses stay.
     ///
     /// The other addresses are removed first: with the default `promote_secondaries = 0` the kernel
     /// removes a second address of the same subnet together with the first one.
     pub async fn ensure_only_addresses(
         &self,
         ifindex: u32,
-        wanted: &[(Ipv4Addr, u8)],
+        wanted: &[(IpAddr, u8)],
     ) -> Result<(), NetError> {
-        let on_link = |&(address, prefix_len): &(Ipv4Addr, u8)| InterfaceAddress {
+        let on_link = |&(address, prefix_len): &(IpAddr, u8)| InterfaceAddress {
             ifindex,
-            address: address.into(),
+            address,
             prefix_len,
         };
         let wanted: Vec<InterfaceAddress> = wanted.iter().map(on_link).collect();
         for other in self.addresses().await? {
-            if other.ifindex == ifindex && other.address.is_ipv4() && !wanted.contains(&other) {
+            if other.ifindex == ifindex && !other.is_link_scoped() && !wanted.contains(&other) {
                 self.remove_address(other).await?;
             }
         }

@@ -71,6 +71,8 @@ pub struct Link {
     pub is_veth: bool,
     /// Index of the other end of a veth pair, in the other end's namespace.
     pub peer_index: Option<u32>,
+    /// This namespace's identifier of the namespace of that end, if it is another one.
+    pub peer_netns_id: Option<u32>,
     /// Index of the interface that carries this one's frames: the parent of a macvlan or ipvlan in
     /// the same namespace, or else its own.
     pub lower_index: u32,
@@ -259,6 +261,7 @@ impl Link {
             is_virtual: false,
             is_veth: false,
             peer_index: None,
+            peer_netns_id: None,
             lower_index: parent(message).unwrap_or(message.header.index),
         };
         for attribute in &message.attributes {
@@ -280,6 +283,7 @@ impl Link {
             LinkAttribute::Address(bytes) => {
                 self.mac = <[u8; 6]>::try_from(bytes.as_slice()).ok().map(Mac);
             }
+            LinkAttribute::LinkNetNsId(id) => self.peer_netns_id = u32::try_from(*id).ok(),
             LinkAttribute::Controller(_) => self.is_port = true,
             LinkAttribute::LinkInfo(infos) => self.read_kind(infos),
             _ => {}

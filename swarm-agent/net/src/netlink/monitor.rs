@@ -6,7 +6,9 @@ use std::{fmt, io};
 
 use futures::{StreamExt as _, channel::mpsc::UnboundedReceiver};
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
-use rtnetlink::packet_route::{RouteNetlinkMessage, link::LinkAttribute};
+use rtnetlink::packet_route::{
+    AddressFamily, RouteNetlinkMessage, address::AddressScope, link::LinkAttribute,
+};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use rtnetlink::{Handle, MulticastGroup};
@@ -37,7 +39,11 @@ impl fmt::Debug for NetlinkMonitor {
 impl NetlinkMonitor {
     /// Listens in the namespace of the calling thread. Must be called in a tokio runtime.
     pub fn open() -> Result<Self, NetError> {
-        let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr];
+        let groups = [
+            MulticastGroup::Link,
+            MulticastGroup::Ipv4Ifaddr,
+            MulticastGroup::Ipv6Ifaddr,
+        ];
         let (connection, handle, messages) =
             rtnetlink::new_multicast_connection(&groups).map_err(subscribe_failed)?;
         drop(tokio::spawn(connection));
@@ -56,7 +62,7 @@ impl NetlinkMonitor {
     pub async fn next(&mut self) -> bool {
         loop {
             let is_change = tokio::select! {
-                message = self.messages.next() => message.map(|(it, _)| !is_about_task(&it)),
+                message = self.messages.next() => message.map(|(it, _)| !is_about_task(&it) && !is_link_local(&it)),
                 message = self.forwarding.recv_from_full() => {
                     message.ok().map(|(it, _)| is_about_loopback(&it))
                 }
@@ -84,6 +90,17 @@ fn is_about_task(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
     };
     let mut attributes = link.attributes.iter();
     attributes.any(|it| matches!(it, LinkAttribute::IfName(name) if is_task_interface(name)))
+}
+
+/// Each interface gets such an address, and nothing depends on it.
+fn is_link_local(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
+    let NetlinkPayload::InnerMessage(
+        RouteNetlinkMessage::NewAddress(address) | RouteNetlinkMessage::DelAddress(address),
+    ) = &message.payload
+    else {
+        return false;
+    };
+    address.header.family == AddressFamily::Inet6 && address.header.scope == AddressScope::Link
 }
 
 /// `message`: `RTM_NEWNETCONF`. Its first attribute is `NETCONFA_IFINDEX`, after `struct nlmsghdr`

@@ -1,7 +1,7 @@
 //! Routes that the agent sets: default routes inside tasks, and the host's routes to the ingress
 //! network.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteScope,
@@ -27,14 +27,19 @@ impl Netlink {
     /// for it.
     pub async fn ensure_default_route(
         &self,
-        gateway: Ipv4Addr,
+        gateway: IpAddr,
         ifindex: u32,
     ) -> Result<(), NetError> {
-        let route = RouteMessageBuilder::<Ipv4Addr>::new()
-            .gateway(gateway)
-            .output_interface(ifindex)
-            .onlink()
-            .build();
+        let route = match gateway {
+            IpAddr::V4(gateway) => (RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway))
+                .output_interface(ifindex)
+                .onlink()
+                .build(),
+            IpAddr::V6(gateway) => (RouteMessageBuilder::<Ipv6Addr>::new().gateway(gateway))
+                .output_interface(ifindex)
+                .onlink()
+                .build(),
+        };
         self.handle()
             .route()
             .add(route)
@@ -48,14 +53,19 @@ impl Netlink {
     /// addresses.
     pub(crate) async fn ensure_link_route(
         &self,
-        (to, prefix_len): (Ipv4Addr, u8),
+        (to, prefix_len): (IpAddr, u8),
         ifindex: u32,
-        source: Ipv4Addr,
+        source: IpAddr,
     ) -> Result<(), NetError> {
-        let route = RouteMessageBuilder::<Ipv4Addr>::new()
-            .destination_prefix(to, prefix_len)
+        let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(to, prefix_len);
+        let route = route
+            .and_then(|it| it.pref_source(source))
+            .map_err(|error| NetError::System {
+                action: "describe a route",
+                source: std::io::Error::other(error),
+            })?;
+        let route = route
             .output_interface(ifindex)
-            .pref_source(source)
             .scope(RouteScope::Link)
             .build();
         let added = self.handle().route().add(route).execute().await;

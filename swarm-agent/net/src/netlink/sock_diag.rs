@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::{
     AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage,
-    inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags, nlas::Nla},
+    inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags},
 };
 use netlink_proto::{
     ConnectionHandle, NetlinkProtoError, new_connection,
@@ -141,14 +141,14 @@ fn reachable_ports(sockets: &[InetResponse]) -> impl Iterator<Item = u16> {
         .map(|socket| socket.header.socket_id.source_port)
 }
 
-/// Whether the socket takes packets that another host sends over IPv4.
+/// Whether the socket takes packets that another host sends.
 fn is_reachable(socket: &InetResponse) -> bool {
-    let address = socket.header.socket_id.source_address.to_canonical();
-    if address.is_ipv4() {
-        return !address.is_loopback();
-    }
-    // A socket for all IPv6 addresses takes IPv4 as well, unless its process has set `IPV6_V6ONLY`.
-    address.is_unspecified() && !socket.nlas.contains(&Nla::SkV6Only(true))
+    !socket
+        .header
+        .socket_id
+        .source_address
+        .to_canonical()
+        .is_loopback()
 }
 
 #[cfg(test)]

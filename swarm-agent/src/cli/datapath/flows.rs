@@ -43,7 +43,11 @@ fn lines(rows: &[Connection]) -> String {
             &row.backend,
             row.state.name(),
         ];
-        line(cells, &format!("{} s", row.idle))
+        let policy = row
+            .policy
+            .as_ref()
+            .map(|verdict| format!("{:9}{verdict}\n", ""));
+        line(cells, &format!("{} s", row.idle)) + &policy.unwrap_or_default()
     });
     lines.collect()
 }

@@ -1,6 +1,7 @@
 //! `swarm-agent datapath trace`: what each program decides about live packets.
 
 use std::collections::BTreeSet;
+use swarm_core::datapath::Policies;
 
 use anyhow::{Context as _, bail};
 use swarm_agent_datapath::inspect::{explain::Explanations, trace::Watch};
@@ -38,7 +39,7 @@ pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> an
     let steps = Watch::<Step>::open(bpffs, kernel_filter(names, filter, wanted)?)?;
     let mut log = explain.then(|| Explanations::open(bpffs)).transpose()?;
     put("tracing packets:\n")?;
-    let mut first = None;
+    let (mut first, policies) = (None, names.policies());
     interrupt.follow(steps, |step| {
         let reasons = log.as_mut().map(|log| log.of(&step)).unwrap_or_default();
         if !covers(&sides, &step.before) && !covers(&sides, &step.after) {
@@ -46,10 +47,36 @@ pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> an
         }
         let start = *first.get_or_insert(step.time_ns);
         put(line(names, &step, step.time_ns.saturating_sub(start)))?;
-        reasons
-            .iter()
-            .try_for_each(|reason| put(format_args!("{:17}{reason}\n", "")))
+        reasons.iter().try_for_each(|reason| {
+            put(format_args!("{:17}{}\n", "", with_names(&policies, reason)))
+        })
     })
+}
+
+/// A reason with the names of the policy, the peer and the rule in place of their numbers.
+fn with_names(policies: &Policies<'_>, reason: &str) -> String {
+    let mut words: Vec<String> = reason.split(' ').map(str::to_owned).collect();
+    let mut policy = 0;
+    for at in 1..words.len() {
+        let Ok(number) = words[at].trim_end_matches(',').parse() else {
+            continue;
+        };
+        let name = match words[at - 1].as_str() {
+            "policy" => {
+                policy = number;
+                policies
+                    .policy_name(number)
+                    .map(|name| format!("of {name}"))
+            }
+            "peer" => Some(policies.peer_name(number)).filter(|name| !name.is_empty()),
+            "rule" => policies.rule_name(policy, number).map(str::to_owned),
+            _ => None,
+        };
+        if let Some(name) = name {
+            words[at] = words[at].replace(&number.to_string(), &name);
+        }
+    }
+    words.join(" ")
 }
 
 /// The addresses on both sides.
@@ -83,14 +110,14 @@ pub(super) fn kernel_filter(
         let unknown =
             || format!("no network {name} is known to this node; it knows those of its tasks");
         let subnet = names.subnet(name).with_context(unknown)?;
-        traced.subnet_be = subnet.address.to_bits().to_be();
-        traced.netmask_be = subnet.mask().to_be();
+        traced.subnet = subnet.network().into();
+        traced.netmask = traced.subnet.netmask(subnet.prefix_len());
     }
     Ok(traced)
 }
 
 fn side(names: &Names, name: &str) -> anyhow::Result<Side> {
-    if let Ok(address) = name.parse::<std::net::Ipv4Addr>() {
+    if let Ok(address) = name.parse::<std::net::IpAddr>() {
         return Ok(Side::from([Addr::from(address)]));
     }
     let found = names.addresses(name);

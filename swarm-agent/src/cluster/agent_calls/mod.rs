@@ -109,6 +109,12 @@ impl CallHandler {
                 let rows = self.read(Inspector::drops).await?;
                 rows.into_iter().map(ReplyItem::Drops).collect()
             }
+            AgentRequest::Policy => {
+                let rows = self
+                    .read(|maps| Ok(maps.names.policy_traffic(&maps.observer)?))
+                    .await?;
+                rows.into_iter().map(ReplyItem::Policy).collect()
+            }
             AgentRequest::Verify => {
                 let mut verification = inspect::verify(&self.plane).await?;
                 verification.differences.truncate(MAX_DIFFERENCES);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
 use swarm_agent_session::{DesiredRole, Session, SessionStatus};
+use swarm_core::model::Announcements;
 use swarm_core::model::TunnelKey;
 use swarm_proto::client::Hello;
 use tokio::sync::{mpsc, watch};
@@ -33,6 +34,7 @@ pub(super) struct Connection {
     pub(super) warnings: watch::Receiver<Vec<String>>,
     pub(super) calls: CallHandler,
     pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    pub(super) announcements: watch::Receiver<Announcements>,
     pub(super) shutting_down: watch::Receiver<bool>,
     pub(super) state: NodeState,
     pub(super) executor: Arc<dyn Executor>,
@@ -93,6 +95,7 @@ impl Connection {
             held_ports: port_conflicts::follow().await,
             warnings: self.warnings,
             tunnel_keys: self.tunnel_keys,
+            announcements: self.announcements,
             shutting_down: self.shutting_down,
             trust,
             managers: self.managers,

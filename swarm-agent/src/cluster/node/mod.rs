@@ -161,6 +161,7 @@ impl Node {
             warnings: plane.warnings(),
             calls: CallHandler::new(parts, plane.clone(), leader),
             tunnel_keys,
+            announcements: parts.network.announcements(),
             shutting_down: shutting_down.subscribe(),
             state: state.clone(),
             executor: Arc::clone(&parts.executor),

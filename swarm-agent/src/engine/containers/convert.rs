@@ -127,6 +127,7 @@ fn attachments(task: &Task, networks: &BTreeMap<String, Network>) -> Vec<Contain
                 .filter(|_| index == 0),
             mac_address: Mac::of(attached.address).to_string(),
             aliases: attached.aliases.clone(),
+            ipv6: network.and_then(|it| attached.ipv6_link(it)),
         }
     };
     task.attachments

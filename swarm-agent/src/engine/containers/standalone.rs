@@ -72,6 +72,7 @@ fn network((endpoint, wanted): (&ConnectedEndpoint, &EndpointConfig)) -> Option<
         gateway: interface.gateway,
         mac_address: Mac(interface.mac).to_string(),
         aliases: wanted.aliases.clone(),
+        ipv6: interface.ipv6,
     })
 }
 

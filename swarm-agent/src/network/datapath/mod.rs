@@ -19,6 +19,7 @@ use swarm_core::{
     datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
     dispatch::Assignments,
     id::NodeId,
+    model::FloatingAddress,
     network_encryption::Needs,
 };
 use tokio::sync::{oneshot, watch};
@@ -51,6 +52,8 @@ enum Change {
     Block(u32),
     /// The interfaces that encrypt.
     Secure(BTreeMap<NodeId, u32>),
+    /// See [`LocalFacts::floating`].
+    Floating(BTreeMap<u32, Vec<FloatingAddress>>),
     /// Programs that can log their reasons.
     Log,
     /// Interfaces have been removed since they were detached.
@@ -125,6 +128,14 @@ impl DataPlane {
         devices: BTreeMap<NodeId, u32>,
     ) -> Result<(), DataPlaneError> {
         self.change(Change::Secure(devices)).await
+    }
+
+    /// Leads these addresses to the veths whose containers have added them.
+    pub(crate) async fn set_floating(
+        &self,
+        addresses: BTreeMap<u32, Vec<FloatingAddress>>,
+    ) -> Result<(), DataPlaneError> {
+        self.change(Change::Floating(addresses)).await
     }
 
     /// Loads programs that can log their reasons.

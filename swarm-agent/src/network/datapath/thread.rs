@@ -194,6 +194,7 @@ impl Plane {
             }
             Change::Sweep => drop(self.datapath.sweep()?),
             Change::Log => self.datapath.enable_log()?,
+            Change::Floating(addresses) => self.facts.floating = addresses,
             Change::Secure(devices) => self.facts.secure = devices,
             Change::Network(network) => {
                 self.facts.network = network;

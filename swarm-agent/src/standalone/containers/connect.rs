@@ -91,6 +91,7 @@ pub(super) fn client(entry: &Entry, record: &Record) -> Client {
     Client {
         id: entry.id().clone(),
         name: record.name.clone(),
+        has_net_admin: spec.has_net_admin() || record.request.host_config.privileged,
         spec,
         domain_name: record.domain_name.clone(),
         networking: record.networking.clone(),

@@ -240,7 +240,8 @@ impl Networks {
             return Err(HttpError::no_such_network(&config.network).into());
         };
         let is_kept = |lease: &&Lease| {
-            lease.network_id == record.id && lease.config.address == config.address
+            lease.network_id == record.id
+                && (lease.config.address, lease.config.ipv6) == (config.address, config.ipv6)
         };
         if let Some(kept) = before.iter().find(is_kept) {
             return Ok(Lease {
@@ -249,7 +250,7 @@ impl Networks {
             });
         }
         let address = match record.allocation {
-            Some(_) => Some(self.address(state, client, record, config.address)?),
+            Some(_) => Some(self.address(state, client, record, config)?),
             None => None,
         };
         Ok(Lease::local(record, config, address))
@@ -260,7 +261,7 @@ impl Networks {
         state: &State,
         client: &Client,
         record: &NetworkRecord,
-        wanted: Option<Ipv4Addr>,
+        config: &EndpointConfig,
     ) -> Result<Ipv4Addr, HostError> {
         if record.is_predefined() {
             // Tasks are on this network, too.
@@ -271,19 +272,28 @@ impl Networks {
             let leased = self
                 .network
                 .pools()
-                .allocate(&owner(&client.id), record, wanted);
+                .allocate(&owner(&client.id), record, config.address);
             return leased.map_err(refused);
         }
         let leases = (state.containers.values()).flat_map(|other| other.leases_on(&record.id));
-        let taken: BTreeSet<Ipv4Addr> = leases.filter_map(Lease::address).collect();
-        record.lease(wanted, &taken).map_err(refused)
+        let interfaces = leases.filter_map(|lease| lease.interface.as_ref());
+        let taken = interfaces.flat_map(|it| it.addresses().chain([it.address.into()]));
+        record
+            .lease((config.address, config.ipv6), &taken.collect())
+            .map_err(refused)
     }
 
     /// Completes the container's interfaces, and returns what `network` needs.
     fn endpoint(&self, connection: &mut Connection) -> Endpoint {
         let Connection { client, leases, .. } = connection;
         let (id, sysctls) = (client.id.as_str(), &client.spec.sysctls);
-        let spec = standalone::arrange(id, leases, &bound(&connection.ports), sysctls);
+        let spec = standalone::arrange(
+            id,
+            leases,
+            &bound(&connection.ports),
+            sysctls,
+            client.has_net_admin,
+        );
         let dns = self.uses_resolver(connection).then(|| Dns {
             names: Arc::clone(&connection.names),
             nameservers: connection.client.spec.dns.nameservers.clone(),
@@ -338,10 +348,8 @@ fn check_distinct(client: &Client, leases: &[Lease]) -> Result<(), HttpError> {
             let text = format!("endpoint with name {name} already exists in network {network}");
             return Err(HttpError::new(403, text));
         }
-        let subnet = |lease: &Lease| Some(lease.interface.as_ref()?.subnet);
         let overlaps = |it: &&Lease| {
-            subnet(it)
-                .zip(subnet(lease))
+            (it.interface.as_ref().zip(lease.interface.as_ref()))
                 .is_some_and(|(a, b)| a.overlaps(b))
         };
         if let Some(other) = leases[..index].iter().find(overlaps) {

@@ -55,6 +55,7 @@ pub(crate) struct Client {
     pub(crate) spec: ContainerSpec,
     pub(crate) domain_name: String,
     pub(crate) networking: Networking,
+    pub(crate) has_net_admin: bool,
 }
 
 /// What a connected container has got, and the text of its name files.

@@ -8,7 +8,7 @@ use swarm_api::HttpError;
 use swarm_core::{
     allocator::local_networks::{BRIDGE_DRIVER, HOST_DRIVER},
     datapath::{
-        NetworkNames, TaskNames,
+        InterfaceSpec, NetworkNames, TaskNames,
         standalone::{Lease, Named, local_names, swarm_names},
     },
     standalone::networking::Link,
@@ -26,7 +26,7 @@ fn has_names(lease: &Lease) -> bool {
     lease.interface.is_some() && lease.network_name != BRIDGE_DRIVER
 }
 
-/// The host's name servers that a container can query: it has neither IPv6 nor the host's loopback.
+/// The host's name servers that every container can query: IPv4 addresses beside the loopback.
 fn reachable_servers(host: &ResolvConf) -> Vec<String> {
     let is_reachable = |text: &&String| text.parse().is_ok_and(|ip: Ipv4Addr| !ip.is_loopback());
     host.nameservers
@@ -76,7 +76,8 @@ impl Networks {
                 None => {}
             }
         }
-        let own: Vec<IpAddr> = (leases.iter().filter_map(Lease::address).map(IpAddr::V4)).collect();
+        let interfaces = leases.iter().filter_map(|lease| lease.interface.as_ref());
+        let own: Vec<IpAddr> = interfaces.flat_map(InterfaceSpec::addresses).collect();
         let placement = Placement {
             on_host,
             own: &own,
@@ -118,10 +119,13 @@ fn reported_names(state: &State) -> Vec<ContainerName> {
     for Connection { client, leases, .. } in state.containers.values() {
         let interfaces = leases.iter().filter_map(|lease| lease.interface.as_ref());
         for interface in interfaces.filter(|interface| interface.network.is_none()) {
-            names.extend(interface.standalone.as_ref().map(|settings| ContainerName {
-                vni: settings.vni,
-                address: interface.address,
-                name: client.name.clone(),
+            let vni = interface.standalone.as_ref().map(|settings| settings.vni);
+            names.extend(interface.addresses().filter_map(|address| {
+                Some(ContainerName {
+                    vni: vni?,
+                    address,
+                    name: client.name.clone(),
+                })
             }));
         }
     }

@@ -39,7 +39,11 @@ impl Port {
         let address = socket_address(bound);
         let socket: Arc<dyn Debug + Send + Sync> = if bound.protocol == Protocol::Tcp {
             // The closed connections of an earlier server are no obstacle, but a later server is.
-            let socket = TcpSocket::new_v4()?;
+            let socket = if address.is_ipv4() {
+                TcpSocket::new_v4()
+            } else {
+                TcpSocket::new_v6()
+            }?;
             socket.set_reuseaddr(true)?;
             socket.bind(address)?;
             socket.set_reuseaddr(false)?;
@@ -47,8 +51,8 @@ impl Port {
         } else {
             // The programs leave a port to a socket that would receive the client's datagrams.
             let socket = UdpSocket::bind(address)?;
-            let peer = (bound.host_address).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-            socket.connect((peer, DISCARD))?;
+            // For an unspecified address the kernel takes that of the loopback interface.
+            socket.connect((address.ip(), DISCARD))?;
             Arc::new(socket)
         };
         Ok(Self {

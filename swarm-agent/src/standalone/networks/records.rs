@@ -77,12 +77,15 @@ impl Networks {
         let host = self.network.host_subnets().await;
         let host = host.map_err(|error| failed(WHAT, &error))?;
         local_networks::inherit(&mut spec, &self.list()).map_err(refused)?;
-        let allocation = local_networks::allocate(&spec, &self.list(), &host).map_err(refused)?;
+
         let mut id = [0; 32];
         getrandom::fill(&mut id)
             .map_err(|error| failed(WHAT, &io::Error::other(error.to_string())))?;
+        let id = hex::encode(id);
+        let allocation =
+            local_networks::allocate(&id, &spec, &self.list(), &host).map_err(refused)?;
         let record = NetworkRecord {
-            id: hex::encode(id),
+            id: id.clone(),
             created_at: swarm_proto::now(),
             spec,
             allocation: Some(allocation),
@@ -97,7 +100,7 @@ impl Networks {
         }
         self.state().records.push(record);
         self.update_gateways().await;
-        Ok(hex::encode(id))
+        Ok(id)
     }
 
     /// Removes a user-defined network without running containers. Must not be cancelled.

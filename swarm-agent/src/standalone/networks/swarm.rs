@@ -97,6 +97,7 @@ impl Networks {
             .extend(new.iter().map(|config| WantedNetwork {
                 network: config.network.clone(),
                 address: config.address,
+                ipv6: config.ipv6,
                 aliases: config.aliases.clone(),
             }));
         let granted = async {
@@ -273,6 +274,7 @@ fn attached(client: &Client, leases: &[Lease]) -> AttachedContainer {
         id: client.id.to_string(),
         names: names.into_iter().map(str::to_owned).collect(),
         attachments: leases.iter().filter_map(Lease::attachment).collect(),
+        has_net_admin: client.has_net_admin,
     }
 }
 

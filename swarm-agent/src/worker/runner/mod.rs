@@ -55,9 +55,9 @@ impl From<NetworkError> for StepError {
         match error {
             NetworkError::Net(error) => Self::Network(error),
             NetworkError::DataPath(error) => Self::DataPath(error),
-            refusal @ (NetworkError::UnknownTasks | NetworkError::Parent(_)) => {
-                Self::Refused(refusal)
-            }
+            refusal @ (NetworkError::UnknownTasks
+            | NetworkError::Parent(_)
+            | NetworkError::NoIpv6(_)) => Self::Refused(refusal),
         }
     }
 }

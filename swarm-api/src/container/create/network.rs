@@ -2,12 +2,13 @@
 //! there.
 
 use core::{
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
     ops::RangeInclusive,
 };
 use std::collections::BTreeMap;
 
 use swarm_core::{
+    labels::policy,
     model::Protocol,
     standalone::{
         Definition,
@@ -57,6 +58,9 @@ pub struct EndpointIpam {
     /// The address in the network's subnet.
     #[serde(rename = "IPv4Address")]
     pub ipv4_address: String,
+    /// The same for IPv6.
+    #[serde(rename = "IPv6Address")]
+    pub ipv6_address: String,
     /// Additional addresses in 169.254.0.0/16.
     #[serde(rename = "LinkLocalIPs")]
     pub link_local_ips: Vec<String>,
@@ -76,6 +80,8 @@ impl EndpointSettings {
         let ipam = self.ipam_config.clone().unwrap_or_default();
         let address = Some(&ipam.ipv4_address).filter(|text| !text.is_empty());
         let address = address.map(|text| text.parse().map_err(|_| invalid("IPv4 address", text)));
+        let ipv6 = Some(&ipam.ipv6_address).filter(|text| !text.is_empty());
+        let ipv6 = ipv6.map(|text| text.parse().map_err(|_| invalid("IPv6 address", text)));
         let link_local = ipam.link_local_ips.iter().map(|text| {
             let address = text.parse().ok().filter(Ipv4Addr::is_link_local);
             address.ok_or_else(|| invalid("link-local IP address", text))
@@ -90,6 +96,7 @@ impl EndpointSettings {
                 .map(|it| host_name("alias", it))
                 .collect::<Result<_, _>>()?,
             address: address.transpose()?,
+            ipv6: ipv6.transpose()?,
             link_local: link_local.collect::<Result<_, _>>()?,
             mac: mac.transpose()?,
             links: self
@@ -147,6 +154,8 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Result<(), HttpError> {
     let host = &request.host_config;
+    policy::refuse(&request.labels, "on a container of no service")
+        .map_err(|error| HttpError::invalid(error.to_string()))?;
     definition.exposed_ports = request.exposed()?;
     let ports = port_bindings(host)?;
     if let Some(container) = host.network_mode.strip_prefix("container:") {
@@ -322,11 +331,28 @@ fn port_bindings(host: &HostConfig) -> Result<Vec<networking::PortBinding>, Http
             });
         }
     }
-    Ok(ports)
+    Ok(merge_families(ports))
+}
+
+/// A port on `0.0.0.0` and the same on `::` are one port on all addresses.
+fn merge_families(mut ports: Vec<networking::PortBinding>) -> Vec<networking::PortBinding> {
+    let (ipv4, ipv6) = (Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into());
+    let on_ipv6 = ports.iter().filter(|it| it.host_address == Some(ipv6));
+    for own in on_ipv6.copied().collect::<Vec<_>>() {
+        let twin = networking::PortBinding {
+            host_address: Some(ipv4),
+            ..own
+        };
+        if let Some(twin) = ports.iter_mut().find(|it| **it == twin) {
+            twin.host_address = None;
+            ports.retain(|it| *it != own);
+        }
+    }
+    ports
 }
 
 fn host_address(text: &str) -> Result<Option<IpAddr>, HttpError> {
-    if matches!(text, "" | "0.0.0.0") {
+    if text.is_empty() {
         return Ok(None);
     }
     let invalid = |_| HttpError::invalid(format!("invalid IP address: {text}"));

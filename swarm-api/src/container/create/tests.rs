@@ -190,7 +190,7 @@ fn ports_have_addresses_and_ranges_and_publish_all_adds_the_exposed_ones() {
             Some([127, 0, 0, 1].into()),
             Some((5300, 5309)),
         ),
-        port(80, Protocol::Tcp, None, Some((8080, 8080))),
+        port(80, Protocol::Tcp, Some([0; 4].into()), Some((8080, 8080))),
         port(80, Protocol::Tcp, None, None),
         port(89, Protocol::Tcp, None, None),
         port(90, Protocol::Tcp, None, None),
@@ -264,7 +264,7 @@ const REFUSALS: &str = r#"
 400 | "Hostname": "a", "HostConfig": {"UTSMode": "host"} | conflicting options: hostname and the UTS mode
 400 | "Hostname": "a", "HostConfig": {"NetworkMode": "container:b"} | conflicting options: hostname and the network mode
 400 | "NetworkingConfig": {"EndpointsConfig": {"n": {"Aliases": ["a\nb"]}}} | invalid config for network n: invalid alias
-501 | "NetworkingConfig": {"EndpointsConfig": {"n": {"IPAMConfig": {"IPv6Address": "::1"}}}} | NetworkingConfig.EndpointsConfig.n.IPAMConfig.IPv6Address is not supported
+400 | "NetworkingConfig": {"EndpointsConfig": {"n": {"IPAMConfig": {"IPv6Address": "10.0.0.1"}}}} | invalid config for network n
 501 | "Future": true | Future is not supported
 "#;
 

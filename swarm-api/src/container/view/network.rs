@@ -91,7 +91,11 @@ pub(super) fn networks(container: &Container, version: ApiVersion) -> BTreeMap<S
         value["NetworkID"] = json!(network.network_id);
         if network.network != "bridge" {
             value["DNSNames"] = json!(dns_names(container, &[]));
-            value["IPAMConfig"] = json!({"IPv4Address": network.address.to_string()});
+            value["IPAMConfig"] = json!(EndpointIpam {
+                ipv4_address: text(network.ipv4()),
+                ipv6_address: text(network.ipv6.map(|it| it.address)),
+                link_local_ips: Vec::new()
+            });
             value["Aliases"] = list(&network.aliases);
         }
         (network.network.clone(), value)
@@ -142,7 +146,8 @@ fn unattached() -> Value {
 /// The fields about what the user has asked of an endpoint.
 fn wanted(config: &EndpointConfig) -> Value {
     let ipam = EndpointIpam {
-        ipv4_address: config.address.map(|it| it.to_string()).unwrap_or_default(),
+        ipv4_address: text(config.address),
+        ipv6_address: text(config.ipv6),
         link_local_ips: config.link_local.iter().map(Ipv4Addr::to_string).collect(),
     };
     json!({
@@ -158,11 +163,18 @@ fn wanted(config: &EndpointConfig) -> Value {
 fn address(container: &Container, network: &ContainerNetwork) -> Value {
     json!({
         "EndpointID": endpoint_id(&container.name, &network.network_id),
-        "Gateway": network.gateway.map(|gateway| gateway.to_string()).unwrap_or_default(),
-        "IPAddress": network.address.to_string(),
-        "IPPrefixLen": network.prefix_len,
+        "Gateway": text(network.ipv4().and(network.gateway)),
+        "IPAddress": text(network.ipv4()),
+        "IPPrefixLen": network.ipv4().map_or(0, |_| network.prefix_len),
+        "IPv6Gateway": text(network.gateway.and(network.ipv6).map(|it| it.gateway)),
+        "GlobalIPv6Address": text(network.ipv6.map(|it| it.address)),
+        "GlobalIPv6PrefixLen": network.ipv6.map_or(0, |it| it.subnet.prefix_len),
         "MacAddress": network.mac_address,
     })
+}
+
+fn text(address: Option<impl ToString>) -> String {
+    address.map(|it| it.to_string()).unwrap_or_default()
 }
 
 fn dns_names<'a>(container: &'a Container, aliases: &'a [String]) -> Vec<&'a str> {

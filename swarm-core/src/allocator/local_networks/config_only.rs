@@ -117,8 +117,11 @@ impl<Owner: Ord + Clone> ConfigPools<Owner> {
         if let Some(present) = self.leases_of(owner).iter().find(fits) {
             return Ok(present.address);
         }
-        let taken = self.leased(&network.spec.config_from).collect();
-        let address = network.lease(wanted, &taken)?;
+        let taken = self
+            .leased(&network.spec.config_from)
+            .map(Into::into)
+            .collect();
+        let address = network.lease((wanted, None), &taken)?;
         self.restore(owner, PoolLease::on(network, address));
         Ok(address)
     }
@@ -207,7 +210,8 @@ mod tests {
             range: range.parse().ok(),
             ..IpamConfig::default()
         }];
-        record.allocation = Some(allocate(&record.spec, others, &HostSubnets::default()).ok()?);
+        record.allocation =
+            Some(allocate("id", &record.spec, others, &HostSubnets::default()).ok()?);
         Some(record)
     }
 
@@ -262,7 +266,7 @@ mod tests {
             ..Attachment::default()
         });
         pools.complete(&'b', &mut task);
-        assert_eq!(task.attachments[0].cidr().unwrap(), "192.0.2.9/24");
+        assert_eq!(task.attachments[0].cidrs().next().unwrap(), "192.0.2.9/24");
         pools.retain(|_, _| false);
         assert_eq!(pools.leased("config").count(), 0);
     }

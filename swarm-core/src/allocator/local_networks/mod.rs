@@ -7,19 +7,23 @@ mod options;
 mod tests;
 
 use alloc::{borrow::ToOwned as _, collections::BTreeSet, format, string::String, vec::Vec};
-use core::net::Ipv4Addr;
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 use swarm_common::maps::{GATEWAY_VNI, LOCAL_VNI};
 
 pub use self::{
     config_only::{ConfigPools, PoolLease, find_config, inherit},
-    options::IFACE_PREFIX,
+    options::{IFACE_PREFIX, families},
 };
-use super::{LocalNetwork, ipam::first_free};
+use super::{
+    LocalNetwork,
+    ipam::{first_free, seed},
+};
 use crate::{
+    labels::policy,
     macvlan,
-    model::{IpamConfig, MACVLAN, Network, NetworkAllocation, NetworkSpec, Subnet},
+    model::{IpamConfig, MACVLAN, Network, NetworkAllocation, NetworkSpec, PLACEHOLDERS, Subnet},
     network_options,
     standalone::networking::EndpointConfig,
     time::Timestamp,
@@ -49,6 +53,8 @@ const UNUSABLE: [Subnet; 4] = [
     subnet([169, 254, 255, 0], 24),
     subnet([224, 0, 0, 0], 3),
 ];
+
+const OVERLAP: &str = "invalid pool request: Pool overlaps with other one on this address space";
 
 const fn subnet(address: [u8; 4], prefix_len: u8) -> Subnet {
     Subnet {
@@ -104,6 +110,7 @@ impl NetworkRecord {
             subnet: LocalNetwork::DEFAULT.subnet,
             gateway: LocalNetwork::DEFAULT.gateway,
             next_host: 0,
+            ipv6: None,
         };
         [
             record(BRIDGE_DRIVER, BRIDGE_DRIVER, Some(bridge)),
@@ -140,9 +147,16 @@ impl NetworkRecord {
     /// Its subnet and gateway, if the host is that gateway.
     pub fn bridge(&self) -> Option<LocalNetwork> {
         let NetworkAllocation {
-            subnet, gateway, ..
+            subnet,
+            gateway,
+            ipv6,
+            ..
         } = self.allocation?;
-        (self.spec.driver == BRIDGE_DRIVER).then_some(LocalNetwork { subnet, gateway })
+        (self.spec.driver == BRIDGE_DRIVER).then_some(LocalNetwork {
+            subnet,
+            gateway,
+            ipv6,
+        })
     }
 
     /// Refuses what a container cannot have on this network. `is_alone`: it is its only one.
@@ -159,15 +173,22 @@ impl NetworkRecord {
         if self.is_predefined() && !config.aliases.is_empty() {
             return invalid("network-scoped aliases are only supported for user-defined networks");
         }
-        if self.is_predefined() && config.address.is_some() {
+        if self.is_predefined() && (config.address.is_some() || config.ipv6.is_some()) {
             return invalid("user specified IP address is supported on user defined networks only");
         }
-        let Some(NetworkAllocation { subnet, .. }) = self.allocation else {
+        let Some(NetworkAllocation { subnet, ipv6, .. }) = self.allocation else {
             return self.check_without_interface(config, is_alone);
         };
         let (first, last) = subnet.hosts_in(None);
         let usable = subnet.host(first)..=subnet.host(last);
-        if let Some(address) = config.address.filter(|address| !usable.contains(address)) {
+        let outside = config
+            .address
+            .filter(|it| !usable.contains(it) || self.spec.no_ipv4)
+            .map(IpAddr::V4);
+        let outside_ipv6 = config
+            .ipv6
+            .filter(|it| !ipv6.is_some_and(|own| own.subnet.contains(*it)));
+        if let Some(address) = outside.or_else(|| outside_ipv6.map(IpAddr::V6)) {
             return invalid(&format!(
                 "no configured subnet or ip-range contain the IP address {address}"
             ));
@@ -219,15 +240,25 @@ impl NetworkRecord {
         Err(Refusal::Invalid(text))
     }
 
-    /// The address that a container has asked for, or else the lowest free one of the range.
+    /// The IPv4 address that a container has asked for, or else the lowest free one of the range.
+    /// The IPv6 address that it has asked for, or else that of the same host number, is free as well.
     pub fn lease(
         &self,
-        wanted: Option<Ipv4Addr>,
-        taken: &BTreeSet<Ipv4Addr>,
+        (wanted, ipv6): (Option<Ipv4Addr>, Option<Ipv6Addr>),
+        taken: &BTreeSet<IpAddr>,
     ) -> Result<Ipv4Addr, Refusal> {
+        let allocation = self.allocation.unwrap_or_default();
         let NetworkAllocation {
             subnet, gateway, ..
-        } = self.allocation.unwrap_or_default();
+        } = allocation;
+        let is_ipv6_free = |it: Ipv6Addr| {
+            allocation.is_ipv6_assignable(&self.spec, it) && !taken.contains(&it.into())
+        };
+        let in_use = || Refusal::Forbidden("Address already in use".to_owned());
+        if ipv6.is_some_and(|it| !is_ipv6_free(it)) {
+            return Err(in_use());
+        }
+        let derives = allocation.ipv6.is_some() && ipv6.is_none();
         let reserved = self
             .spec
             .ipam
@@ -235,19 +266,20 @@ impl NetworkRecord {
             .flat_map(|pool| pool.reserved.values());
         let is_free = |address: &Ipv4Addr| {
             *address != gateway
-                && !taken.contains(address)
+                && !taken.contains(&IpAddr::V4(*address))
+                && (!derives || allocation.ipv6_of(*address).is_some_and(is_ipv6_free))
                 && !reserved.clone().any(|other| other == address)
         };
         if let Some(wanted) = wanted {
-            let in_use = || Refusal::Forbidden("Address already in use".to_owned());
             return Some(wanted).filter(is_free).ok_or_else(in_use);
         }
         let (first, last) = subnet.hosts_in(self.spec.range());
         let mut addresses = (first..=last).map(|host| subnet.host(host));
         addresses.find(is_free).ok_or_else(|| {
             let (name, id) = (self.name(), &self.id);
+            let family = if derives { "IPv4 or IPv6" } else { "IPv4" };
             Refusal::Forbidden(format!(
-                "no available IPv4 addresses on this network's address pools: {name} ({id})"
+                "no available {family} addresses on this network's address pools: {name} ({id})"
             ))
         })
     }
@@ -276,8 +308,9 @@ pub struct HostSubnets {
 }
 
 /// Checks the specification of a new network beside the `existing` ones, and chooses what it
-/// leaves open.
+/// leaves open. `id` is its identifier.
 pub fn allocate(
+    id: &str,
     spec: &NetworkSpec,
     existing: &[NetworkRecord],
     host: &HostSubnets,
@@ -286,10 +319,25 @@ pub fn allocate(
     if existing.iter().any(|other| other.name() == name) {
         return Err(Refusal::NameTaken(name.clone()));
     }
-    check_options(spec, existing).map_err(Refusal::Invalid)?;
+    check_options(spec, existing)
+        .and_then(|()| spec.check_families())
+        .map_err(Refusal::Invalid)?;
+    policy::check_network(spec).map_err(|error| Refusal::Invalid(format!("{error}")))?;
+    let ipv6 = spec.ipv6.as_ref().map(|config| config.allocate(seed(id)));
+    let is_in_the_way = |other: &NetworkRecord| {
+        let both = ipv6.zip(other.allocation.and_then(|it| it.ipv6));
+        let are_macvlan = spec.is_macvlan() && other.spec.is_macvlan();
+        both.is_some_and(|(a, b)| {
+            a.subnet.overlaps(b.subnet) && (!are_macvlan || a.range.overlaps(b.range))
+        })
+    };
+    if existing.iter().any(is_in_the_way) {
+        return Err(Refusal::Forbidden(OVERLAP.to_owned()));
+    }
     let others: Vec<NetworkAllocation> = existing.iter().filter_map(|it| it.allocation).collect();
     let taken: Vec<Subnet> = others.iter().map(|other| other.subnet).collect();
     let (subnet, gateway) = match spec.ipam.as_slice() {
+        [] if spec.no_ipv4 => (PLACEHOLDERS, None),
         [] => (free_subnet(&taken, host)?, None),
         [wanted] => (
             check_pool(wanted, &in_the_way(spec, existing))?,
@@ -313,6 +361,7 @@ pub fn allocate(
         subnet,
         gateway: gateway.ok_or_else(no_gateway)?,
         next_host: 0,
+        ipv6,
     })
 }
 
@@ -378,8 +427,7 @@ fn check_pool(wanted: &IpamConfig, taken: &[Subnet]) -> Result<Subnet, Refusal> 
         ));
     }
     if taken.iter().any(|other| other.overlaps(subnet)) {
-        let text = "invalid pool request: Pool overlaps with other one on this address space";
-        return Err(Refusal::Forbidden(text.to_owned()));
+        return Err(Refusal::Forbidden(OVERLAP.to_owned()));
     }
     Ok(subnet)
 }

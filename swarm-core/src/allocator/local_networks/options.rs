@@ -12,15 +12,16 @@ const ICC: &str = "com.docker.network.bridge.enable_icc";
 const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
 /// The beginning of the interfaces' names in containers.
 pub const IFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
+/// The same as `EnableIPv4` and `EnableIPv6` of a request.
+const ENABLE_IPV4: &str = "com.docker.network.enable_ipv4";
+const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
 /// Options of which only Docker's default is supported.
-const FIXED: [(&str, &str); 7] = [
+const FIXED: [(&str, &str); 5] = [
     ("com.docker.network.bridge.default_bridge", "false"),
     ("com.docker.network.bridge.enable_ip_masquerade", "true"),
     ("com.docker.network.bridge.gateway_mode_ipv4", "nat"),
     ("com.docker.network.bridge.gateway_mode_ipv6", "nat"),
     ("com.docker.network.bridge.inhibit_ipv4", "false"),
-    ("com.docker.network.enable_ipv4", "true"),
-    ("com.docker.network.enable_ipv6", "false"),
 ];
 /// Leaves room for three digits in the 15 bytes of an interface's name.
 const MAX_PREFIX: usize = 12;
@@ -35,6 +36,11 @@ impl NetworkRecord {
     pub fn host_binding(&self) -> Option<Ipv4Addr> {
         self.spec.options.get(HOST_BINDING)?.parse().ok()
     }
+}
+
+/// What options say about having IPv4, and about having IPv6.
+pub fn families(options: &BTreeMap<String, String>) -> [Option<bool>; 2] {
+    [ENABLE_IPV4, ENABLE_IPV6].map(|name| boolean(options.get(name)?))
 }
 
 /// Go's spellings of a truth value.
@@ -53,7 +59,7 @@ pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), String> {
         let is_valid = match name.as_str() {
             // The limits of IPv4 (RFC 791).
             MTU => value.parse::<u16>().is_ok_and(|mtu| mtu >= 68),
-            ICC => boolean(value).is_some(),
+            ICC | ENABLE_IPV4 | ENABLE_IPV6 => boolean(value).is_some(),
             HOST_BINDING => value.parse::<Ipv4Addr>().is_ok(),
             IFACE_PREFIX => {
                 let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
@@ -61,7 +67,7 @@ pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), String> {
             }
             name if name.starts_with("com.docker.network.") && !is_default(name, value) => {
                 return Err(format!(
-                    "network option {name}={value} is not supported: there is no Linux bridge, and outbound traffic is always masqueraded IPv4"
+                    "network option {name}={value} is not supported: there is no Linux bridge, and outbound traffic is always masqueraded"
                 ));
             }
             _ => true,

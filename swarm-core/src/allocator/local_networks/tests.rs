@@ -32,7 +32,7 @@ fn pool(subnet: &str) -> IpamConfig {
 fn record(spec: NetworkSpec, existing: &[NetworkRecord]) -> Result<NetworkRecord, Refusal> {
     Ok(NetworkRecord {
         id: format!("{}-id", spec.annotations.name),
-        allocation: Some(allocate(&spec, existing, &HostSubnets::default())?),
+        allocation: Some(allocate("id", &spec, existing, &HostSubnets::default())?),
         spec,
         ..NetworkRecord::default()
     })
@@ -63,7 +63,7 @@ fn a_new_network_gets_the_first_subnet_that_the_host_does_not_use() {
             attached: subnets(attached),
             routed: subnets(routed),
         };
-        let found = allocate(&spec("n", None), &predefined(), &host).ok();
+        let found = allocate("id", &spec("n", None), &predefined(), &host).ok();
         let found = found.map(|found| found.subnet.to_string());
         assert_eq!(found.as_deref(), expected, "{host:?}");
     }
@@ -162,7 +162,10 @@ fn a_container_gets_its_own_address_or_the_lowest_free_one_of_the_range() {
         (Some(8), vec![], None),
         (Some(9), vec![], None),
     ] {
-        let leased = network.lease(wanted.map(ip), &taken.into_iter().map(ip).collect());
+        let leased = network.lease(
+            (wanted.map(ip), None),
+            &taken.into_iter().map(|it| ip(it).into()).collect(),
+        );
         assert_eq!(leased.ok(), expected.map(ip), "{wanted:?}");
     }
 }

@@ -16,7 +16,7 @@ use super::{Code, ControlError};
 use crate::{
     constraint::Constraint,
     image_reference::ImageReference,
-    labels::{node_wait, traffic},
+    labels::{node_wait, policy, traffic},
     logs::driver,
     macvlan,
     model::{
@@ -88,6 +88,7 @@ pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), Control
         .and_then(|()| traffic::check_container(&spec.task.container.labels))
         .map_err(|error| invalid(format!("{error}")))?;
     node_wait::wait(&spec.annotations.labels).map_err(|error| invalid(format!("{error}")))?;
+    policy::check_service(spec).map_err(|error| invalid(error.to_string()))?;
     mode(spec)?;
     for update in spec.update.iter().chain(&spec.rollback) {
         update_config(update)?;
@@ -407,6 +408,8 @@ pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), Control
     network_name(&spec.annotations.name)?;
     labels(&spec.annotations.labels)?;
     network_driver(spec).map_err(invalid)?;
+    spec.check_families().map_err(invalid)?;
+    policy::check_network(spec).map_err(|error| invalid(error.to_string()))?;
     if spec.ipam.len() > 1 {
         return Err(invalid("only one IPv4 subnet per network is supported"));
     }

@@ -35,6 +35,7 @@ fn service(name: &str, network: &str, vip: u8) -> Assignment {
             address: address(network, vip),
             prefix_len: 24,
             aliases,
+            ipv6: None,
         });
     }
     Assignment::Service(info)
@@ -93,7 +94,12 @@ fn resolve(names: &TaskNames, name: &str) -> Option<Vec<u8>> {
     let networks = names.networks.iter().map(|network| &network.names);
     let mut all = core::iter::once(&names.preferred).chain(networks);
     let found = all.find_map(|records| records.get(name))?;
-    Some(found.iter().map(|address| address.octets()[3]).collect())
+    Some(
+        found
+            .iter()
+            .map(|address| swarm_common::Addr::from(*address).v4_octets()[3])
+            .collect(),
+    )
 }
 
 #[test]
@@ -195,7 +201,11 @@ fn a_short_name_stays_in_the_own_stack() {
         assert_eq!(resolve(&of_wiki, name).unwrap(), wiki, "{name}");
     }
     let on_proxy = &of_shop.networks[0].names["db"];
-    assert_eq!(*on_proxy, [address("proxy", 2)].into(), "for db.proxy");
+    assert_eq!(
+        *on_proxy,
+        [address("proxy", 2).into()].into(),
+        "for db.proxy"
+    );
 }
 
 #[test]

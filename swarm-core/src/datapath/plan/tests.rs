@@ -2,19 +2,29 @@
 
 mod ports;
 
-use alloc::string::{String, ToString};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::{String, ToString},
+    vec::Vec,
+};
+use core::net::{IpAddr, Ipv4Addr};
 
+use swarm_common::maps::{
+    BackendKey, ENDPOINT_HOST, EndpointKey, INTERNAL, InterfaceKey, LOCAL_VNI, PublishedKey,
+    PublishedValue, ServiceKey, SourceKey, SourceValue,
+};
 use swarm_common::maps::{
     CLIENT_AFFINITY, DSR, ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, INGRESS_VNI, MAGLEV_SIZE,
 };
 
 use super::*;
 use crate::{
-    dispatch::Former,
+    datapath::{LocalInterface, Nic, Owner},
+    dispatch::{Assignment, AssignmentKey, EndpointInfo, Former, Peer, ServiceInfo},
     id::{ID_LEN, ServiceId},
     model::{
         Annotations, Attachment, Endpoint, EndpointMode, Meta, Network, NetworkAllocation,
-        NetworkSpec, PortConfig, Protocol, PublishMode,
+        NetworkSpec, PortConfig, Protocol, PublishMode, Subnet, Task,
     },
 };
 
@@ -46,6 +56,7 @@ fn network(letter: char, vni: u32, third: u8, ingress: bool) -> (AssignmentKey, 
             subnet,
             gateway: Ipv4Addr::new(10, 0, third, 1),
             next_host: 2,
+            ipv6: None,
         }),
     };
     (
@@ -72,6 +83,8 @@ fn endpoint(
         draining,
         weight: 1,
         discoverable: false,
+        has_net_admin: false,
+        ipv6: None,
     };
     (
         AssignmentKey::Endpoint(id(network), address),
@@ -85,6 +98,7 @@ fn service() -> (AssignmentKey, Assignment) {
         address: Ipv4Addr::from(address),
         prefix_len: 24,
         aliases: Vec::new(),
+        ipv6: None,
     };
     let info = ServiceInfo {
         id: id('s'),
@@ -157,6 +171,7 @@ fn peer(node: char, address: [u8; 4]) -> (AssignmentKey, Assignment) {
     let info = Peer {
         node: id(node),
         data_path_addr,
+        feature_level: feature_level::CURRENT,
         ..Peer::default()
     };
     (AssignmentKey::Peer(id(node)), Assignment::Peer(info))
@@ -175,6 +190,9 @@ fn facts() -> LocalFacts {
         ifindex,
         netns: 0,
         standalone: None,
+        has_net_admin: false,
+        ipv6: None,
+        netns_id: None,
     };
     LocalFacts {
         node: id('a'),
@@ -188,6 +206,7 @@ fn facts() -> LocalFacts {
                     has_ethernet: true,
                     is_untrusted: false,
                     is_wireguard: false,
+                    ipv6: None
                 },
                 Nic {
                     ifindex: 3,
@@ -196,6 +215,7 @@ fn facts() -> LocalFacts {
                     has_ethernet: true,
                     is_untrusted: true,
                     is_wireguard: false,
+                    ipv6: None
                 },
             ],
         },
@@ -206,6 +226,7 @@ fn facts() -> LocalFacts {
         ],
         secure: BTreeMap::new(),
         allowed_sources: None,
+        floating: BTreeMap::new(),
     }
 }
 
@@ -255,7 +276,7 @@ fn local_endpoints_point_at_interfaces_and_remote_ones_at_nodes() {
             .contains_key(&endpoint_key(4097, [10, 0, 1, 7]))
     );
     assert_eq!(
-        maps.interfaces[&InterfaceKey { ifindex: 12 }].netmask_be,
+        maps.interfaces[&InterfaceKey::v4(12)].netmask.to_be32(),
         0xffff_ff00_u32.to_be()
     );
 }
@@ -339,8 +360,8 @@ fn draining_tasks_get_no_new_flows_unless_no_other_is_left() {
 #[test]
 fn programs_find_the_nodes_own_interface_and_its_nics() {
     let maps = plan(&assignments(false), &facts());
-    let own = maps.interfaces[&InterfaceKey { ifindex: 13 }];
-    assert_eq!(maps.interfaces[&InterfaceKey { ifindex: 0 }], own);
+    let own = maps.interfaces[&InterfaceKey::v4(13)];
+    assert_eq!(maps.interfaces[&InterfaceKey::v4(0)], own);
     assert_eq!(own.addr, Addr::v4([10, 0, 0, 2]));
     let nic = |ifindex| maps.nics[&NicKey { ifindex }];
     assert_eq!(nic(2).addr, Addr::v4([192, 168, 0, 1]));

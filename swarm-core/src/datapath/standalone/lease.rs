@@ -58,6 +58,8 @@ impl Lease {
                 ..StandaloneSettings::default()
             }),
             macvlan: macvlan::Parent::of(&network.id, &network.spec),
+            has_egress: !macvlan::is_internal(&network.spec),
+            ipv6: found.ipv6_link(address, config.ipv6),
             ..InterfaceSpec::local(address, found.subnet, found.gateway)
         });
         Self {
@@ -92,6 +94,7 @@ impl Lease {
         if !network.spec.is_configured_by_nodes() {
             attachment.address = interface.address;
             attachment.prefix_len = interface.subnet.prefix_len;
+            attachment.ipv6 = interface.ipv6.map(|it| it.cidr());
         }
         Some(attachment)
     }
@@ -141,6 +144,7 @@ pub fn arrange(
     leases: &mut [Lease],
     ports: &[BoundPort],
     sysctls: &BTreeMap<String, String>,
+    has_net_admin: bool,
 ) -> EndpointSpec {
     name_interfaces(leases);
     let egress = egress(leases, !ports.is_empty());
@@ -149,6 +153,7 @@ pub fn arrange(
         mode: NetworkMode::Private,
         interfaces: Vec::new(),
         sysctls: sysctls.clone(),
+        has_net_admin,
     };
     spec.sysctls.retain(|name, _| name.starts_with("net."));
     for (index, lease) in leases.iter_mut().enumerate() {
@@ -206,6 +211,7 @@ pub fn connected(leases: &[Lease], ports: &[BoundPort]) -> Connected {
             prefix_len: interface.subnet.prefix_len,
             gateway: lease.egress_gateway(),
             mac: interface.mac(),
+            ipv6: interface.ipv6,
         }),
     };
     Connected {

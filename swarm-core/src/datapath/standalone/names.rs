@@ -29,17 +29,19 @@ pub fn local_names<'a>(own: &Lease, members: impl Iterator<Item = Named<'a>>) ->
         ..NetworkNames::default()
     };
     for member in members {
-        let Some(address) = member.lease.address() else {
+        let Some(interface) = &member.lease.interface else {
             continue;
         };
         let aliases = member.lease.config.aliases.iter().map(String::as_str);
         let names = [member.name, member.short_id, member.hostname].into_iter();
         for name in names.chain(aliases).filter(|name| !name.is_empty()) {
             let addresses = found.names.entry(name.to_ascii_lowercase()).or_default();
-            addresses.insert(address);
+            addresses.extend(interface.addresses());
         }
         let qualified = format!("{}.{}", member.name, own.network_name);
-        found.reverse.insert(address, qualified);
+        found
+            .reverse
+            .extend(interface.addresses().map(|it| (it, qualified.clone())));
     }
     with_links(own, found)
 }

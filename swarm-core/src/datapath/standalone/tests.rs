@@ -1,7 +1,6 @@
 //! The interfaces, names and map entries of standalone containers.
 
 use alloc::{collections::BTreeMap, format, string::String, vec, vec::Vec};
-use core::net::Ipv4Addr;
 
 use swarm_common::{
     Addr,
@@ -29,6 +28,7 @@ fn network(number: u8) -> NetworkRecord {
             subnet,
             gateway: subnet.host(1),
             next_host: 0,
+            ipv6: None,
         }),
         ..NetworkRecord::default()
     };
@@ -53,7 +53,7 @@ fn port(address: Option<[u8; 4]>, host_port: u16, target: u16) -> BoundPort {
 
 /// Each interface with its name and address, a `*` for the default route, and its number of ports.
 fn arranged(leases: &mut [Lease]) -> Vec<String> {
-    let spec = arrange("c", leases, &[port(None, 80, 80)], &BTreeMap::new());
+    let spec = arrange("c", leases, &[port(None, 80, 80)], &BTreeMap::new(), false);
     let shown = spec.interfaces.iter().map(|it| {
         let route = if it.has_default_route { "*" } else { "" };
         let ports = it.standalone.as_ref().unwrap().ports.len();
@@ -101,7 +101,10 @@ fn containers_have_names_aliases_and_private_links() {
     });
     let found = local_names(&first, members.into_iter());
     let shown = found.names.iter().map(|(name, addresses)| {
-        let hosts: Vec<u8> = addresses.iter().map(|it| it.octets()[3]).collect();
+        let hosts: Vec<u8> = addresses
+            .iter()
+            .map(|it| Addr::from(*it).v4_octets()[3])
+            .collect();
         format!("{name}{hosts:?}")
     });
     let shown: Vec<String> = shown.collect();
@@ -109,7 +112,7 @@ fn containers_have_names_aliases_and_private_links() {
         shown.join(" "),
         "aaa[2] bbb[3] db[3] pg[3] pool[2, 3] sql[3] web[2]"
     );
-    assert_eq!(found.reverse[&Ipv4Addr::new(10, 1, 0, 3)], "db.net1");
+    assert_eq!(found.reverse[&[10, 1, 0, 3].into()], "db.net1");
     let of_second = local_names(&second, members.into_iter());
     assert!(!of_second.names.contains_key("sql"));
 }
@@ -122,10 +125,13 @@ fn planned(ports: &[BoundPort], foreign: &[Subnet]) -> DesiredMaps {
         .map(|(number, _)| network(number))
         .collect();
     let bridges: Vec<_> = networks.iter().filter_map(NetworkRecord::bridge).collect();
-    let mut interfaces = gateway_interfaces(&bridges, foreign);
+    let mut interfaces = gateway_interfaces(
+        &bridges,
+        &foreign.iter().map(|it| (*it).into()).collect::<Vec<_>>(),
+    );
     for (ifindex, (network, port)) in (1..).zip(networks.iter().zip(ports)) {
         let leases = &mut [lease(network, 2)];
-        let mut spec = arrange(&network.id, leases, &[*port], &BTreeMap::new());
+        let mut spec = arrange(&network.id, leases, &[*port], &BTreeMap::new(), false);
         let interface = spec.interfaces.remove(0);
         interfaces.push(LocalInterface {
             owner: spec.owner,
@@ -136,6 +142,9 @@ fn planned(ports: &[BoundPort], foreign: &[Subnet]) -> DesiredMaps {
             ifindex,
             netns: 0,
             standalone: interface.standalone,
+            has_net_admin: false,
+            ipv6: None,
+            netns_id: None,
         });
     }
     let facts = LocalFacts {
@@ -144,6 +153,7 @@ fn planned(ports: &[BoundPort], foreign: &[Subnet]) -> DesiredMaps {
         interfaces,
         secure: BTreeMap::new(),
         allowed_sources: None,
+        floating: BTreeMap::new(),
     };
     plan(&Assignments::new(), &facts)
 }
@@ -163,7 +173,7 @@ fn the_host_is_the_gateway_of_each_network_unless_another_interface_has_its_subn
         format!("{GATEWAY_VNI} 169.254.255.6"),
     ];
     assert_eq!(endpoints.collect::<Vec<String>>(), expected);
-    let flags = [1, 2].map(|ifindex| maps.interfaces[&InterfaceKey { ifindex }].flags);
+    let flags = [1, 2].map(|ifindex| maps.interfaces[&InterfaceKey::v4(ifindex)].flags);
     assert_eq!(flags, [HOST_ROUTED, 0]);
     let own: Vec<Addr> = maps.local_addresses.keys().map(|key| key.addr).collect();
     assert_eq!(own, [Addr::v4([10, 1, 0, 1])]);

@@ -96,7 +96,7 @@ struct NodeView<T> {
     items: BTreeMap<AssignmentKey, Item<T>>,
     /// The networks that it carries.
     networks: BTreeSet<NetworkId>,
-    /// The services whose tasks publish ports on it alone.
+    /// The services of its tasks.
     services: BTreeSet<ServiceId>,
 }
 

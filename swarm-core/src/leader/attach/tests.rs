@@ -1,4 +1,5 @@
 use alloc::{collections::BTreeMap, string::String, vec};
+use core::net::Ipv4Addr;
 
 use super::*;
 use crate::{
@@ -48,11 +49,13 @@ fn request(digit: &str, networks: &[(&str, Option<u8>)]) -> AttachRequest {
         network: network.into(),
         address: last.map(address),
         aliases: vec!["alias".into()],
+        ipv6: None,
     };
     AttachRequest {
         container: digit.repeat(CONTAINER_ID),
         names: vec![format!("box-{digit}")],
         networks: networks.iter().map(wanted).collect(),
+        has_net_admin: false,
     }
 }
 
@@ -201,9 +204,9 @@ fn tasks_and_containers_know_each_other_and_wait_for_each_others_nodes() {
         standalone_names(&of_container, cluster.store.network(&app).unwrap())
     );
     for (name, last) in [("box-a", 9), ("alias", 9), ("web", 128), ("tasks.web", 129)] {
-        assert_eq!(seen.names[name], [address(last)].into(), "{name}");
+        assert_eq!(seen.names[name], [address(last).into()].into(), "{name}");
     }
-    assert_eq!(seen.reverse[&address(9)], "box-a.app");
+    assert_eq!(seen.reverse[&address(9).into()], "box-a.app");
     let endpoint = &of_task[&AssignmentKey::Endpoint(app, address(9))];
     assert!(matches!(endpoint, Assignment::Endpoint(it) if it.task.is_some()));
 
@@ -262,5 +265,49 @@ fn on_macvlan_a_service_has_no_vip_and_nodes_allocate_from_their_configuration()
     let assigned = assignments_for(&cluster.store, &id("n1"));
     assert!(assigned.contains_key(&AssignmentKey::Network(shared)));
     let seen = names(&assigned, cluster.running(&web)[0], false);
-    assert_eq!(seen.networks[0].names["web"], [address(128)].into());
+    assert_eq!(seen.networks[0].names["web"], [address(128).into()].into());
+}
+
+#[test]
+fn an_ipv6_address_has_one_holder() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    let app = create(&mut cluster, "app", |spec| {
+        let subnet = "fd00::/125".parse::<ipnet::Ipv6Net>().ok().map(Into::into);
+        spec.ipv6 = Some(crate::model::Ipv6Config {
+            subnet,
+            ..Default::default()
+        });
+    });
+    let mut attach = |digit, ipv6: &str| {
+        let mut request = request(digit, &[("app", None)]);
+        request.networks[0].ipv6 = ipv6.parse().ok();
+        send(&mut cluster, "n2", request).err().unwrap_or_default()
+    };
+    for (digit, ipv6, refusal) in [
+        ("a", "fd00::3", ""),
+        ("a", "fd00::3", ""),
+        ("b", "fd00::3", "already in use"),
+        ("b", "fd00::1", "already in use"),
+        ("b", "fd00::8", "no host address"),
+        ("b", "", ""),
+        ("c", "fd00::4", "already in use"),
+        ("c", "", ""),
+        ("d", "", ""),
+        ("e", "", ""),
+        ("f", "", "all of fd00::/125 are in use"),
+    ] {
+        let found = attach(digit, ipv6);
+        assert!(
+            found.contains(refusal) && found.is_empty() == refusal.is_empty(),
+            "{digit} {ipv6}: {found}"
+        );
+    }
+    let held = cluster
+        .store
+        .nodes()
+        .flat_map(|node| node.containers_on(&app));
+    let hosts: Vec<_> = held
+        .map(|(_, it)| it.ipv6.unwrap().address.octets()[15])
+        .collect();
+    assert_eq!(hosts, [3, 4, 5, 6, 7]);
 }

@@ -2,96 +2,86 @@
 
 use swarm_common::conntrack::tcp_state;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::{
-    BackendValue, FLOW_FORWARD, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_VNI,
-};
+use swarm_common::maps::{FLOW_FORWARD, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_VNI};
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
-use super::{accepts_reopen, backend_of, client_of, translate_to};
-use crate::conntrack::{self, Port, Scratch, related, rewrite};
-use crate::forward::deliver;
-use crate::ip::{Family, Ip};
+use super::{accepts_reopen, backend_of, prepare_local_flow, to_task};
+use crate::conntrack::{self, Port, Scratch, related};
+use crate::forward::encap::Tunnel;
+use crate::forward::{deliver, flow_notes};
+use crate::global::{Outcome, global};
+use crate::maps::{self, Endpoint};
 use crate::packet::{Packet, Parsed};
-use crate::{lb, maps, policy};
-
-/// Handles a packet from a client of a published port that another node has forwarded.
-#[inline(always)]
-pub fn related_forwarded(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason> {
-    if !related::translate::<Port>(packet, parsed, INGRESS_FORWARD_VNI, FLOW_FORWARD)? {
-        return Err(related::drop_reason(parsed));
-    }
-    deliver::to_task(packet)?;
-    Ok(Verdict::PublishedDeliver)
-}
+use crate::policy;
 
 /// A client's packet that another node has forwarded, without its encapsulation.
-#[inline(always)]
-pub fn from_ingress_node(
-    packet: Packet,
-    parsed: &mut Parsed,
-    mut backend_mac: [u8; 6],
-    node: Addr,
-) -> Result<Verdict, DropReason> {
+#[global]
+pub fn from_ingress_node(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel) -> Outcome {
     policy::check_client_source(parsed)?;
     // The client may be this node itself, which connects to another one.
-    let is_dsr = backend_mac[0] & mac::DSR != 0 && !maps::is_local_address(parsed.tuple.src);
-    backend_mac[0] &= !mac::DSR;
+    if from.mac[0] & mac::DSR != 0 && !maps::is_local_address(&parsed.tuple.src) {
+        // Without a node to return through, a reply goes to the client.
+        from.node = Addr::NONE;
+    }
+    from.mac[0] &= !mac::DSR;
     if parsed.is_related() {
-        return related_forwarded(packet, parsed);
+        if !related::translate::<Port>(packet, parsed, INGRESS_FORWARD_VNI, FLOW_FORWARD)? {
+            return Err(related::drop_reason(parsed));
+        }
+        return deliver::to_task(packet, parsed, Verdict::PublishedDeliver);
     }
     let published = maps::published_port(parsed.tuple.proto, parsed.tuple.dport_be);
-    if let Some(published) = &published {
+    if let Some(published) = published {
         policy::check_allow_list(parsed, published)?;
     }
     let scratch = conntrack::scratch()?;
-    let (backend, is_known) = named_or_known(scratch, parsed, backend_mac)?;
-    let endpoint = lb::endpoint_of(&backend).map_err(|_| DropReason::NoEndpoint)?;
-    if !endpoint.node.is_none() {
+    let known = known_task(scratch, parsed, &from.mac);
+    let task = known
+        .or_else(|| maps::endpoint_named(INGRESS_VNI, from.mac))
+        .ok_or(DropReason::NoEndpoint)?;
+    if !task.is_local() {
         return Err(DropReason::NotLocal);
     }
-    // Without a node to return through, a reply goes to the client.
-    let node = if is_dsr { Addr::NONE } else { node };
-    if !is_known {
-        let published = published.ok_or(DropReason::NotPublished)?;
-        let client = client_of(parsed, &endpoint);
-        translate_to(scratch, parsed, client, &backend, &published);
-        scratch.this.value.node = node;
-        conntrack::create::<Port>(packet, scratch, parsed)?;
-    } else if scratch.this.value.node != node {
-        conntrack::set_ingress_node::<Port>(scratch, node);
+    if is_named(task, &from.mac) {
+        flow_notes::untracked();
     }
-    rewrite::translate(packet, parsed, &scratch.this.value)?;
-    deliver::local(packet, parsed, &endpoint)?;
-    Ok(Verdict::PublishedDeliver)
+    if known.is_none() {
+        prepare_local_flow(
+            packet,
+            parsed,
+            task,
+            published.ok_or(DropReason::NotPublished)?,
+        )?;
+        scratch.this.value.node = from.node;
+        conntrack::create::<Port>(packet, scratch, parsed)?;
+    } else if scratch.this.value.node != from.node {
+        conntrack::set_ingress_node::<Port>(scratch, &from.node);
+    }
+    to_task(packet, parsed, task, 0, Verdict::PublishedDeliver)
 }
 
-/// The task for a forwarded packet, and whether the packet's flow leads to it. An open connection
-/// keeps its task, whichever the other node names: that one may have chosen for a spoofed packet.
 #[inline(always)]
-fn named_or_known(
+fn is_named(task: &Endpoint, mac: &[u8; 6]) -> bool {
+    mac::address(*mac).is_some_and(|name| *task.addr(false) == Addr::v4(name))
+}
+
+/// The task that the packet's flow leads to, if that is the named one. An open connection keeps its
+/// task, whichever the other node names: that one may have chosen for a spoofed packet.
+#[inline(always)]
+fn known_task(
     scratch: &mut Scratch,
     parsed: &Parsed,
-    named: [u8; 6],
-) -> Result<(BackendValue, bool), DropReason> {
-    let named = Ip::addr_of_mac(named).ok_or(DropReason::NoEndpoint)?;
+    named: &[u8; 6],
+) -> Option<&'static Endpoint> {
     let has_flow = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
     let flow = &scratch.this.value;
+    if !has_flow || flow.vni != INGRESS_VNI {
+        return None;
+    }
     let is_open = parsed.tuple.proto == ipproto::TCP
         && flow.state & FLOW_REPLIED != 0
         && !tcp_state::is_closed(flow.state);
-    let is_known = has_flow
-        && flow.vni == INGRESS_VNI
-        && (flow.dst == named
-            || (is_open
-                && backend_of(flow).is_some_and(|task| accepts_reopen(&task, flow, parsed))));
-    let addr = if is_known { flow.dst } else { named };
-    Ok((
-        BackendValue {
-            vni: INGRESS_VNI,
-            addr,
-            flags: 0,
-        },
-        is_known,
-    ))
+    backend_of(flow)
+        .filter(|task| is_named(task, named) || (is_open && accepts_reopen(task, flow, parsed)))
 }

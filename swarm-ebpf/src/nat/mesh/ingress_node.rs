@@ -9,39 +9,23 @@ use swarm_common::maps::{
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
-use super::{accepts_reopen, backend_of, client_of, probe, translate_to};
-use crate::conntrack::{self, Kind, Port, Scratch, fragments, rewrite, unconfirmed};
-use crate::forward::{deliver, encap, flow_notes, fragment, path_mtu};
-use crate::ip::{Family, Ip};
+use super::{accepts_reopen, backend_of, prepare_local_flow, probe, to_task};
+use crate::conntrack::{self, Kind, Port, Scratch, fragments, unconfirmed};
+use crate::forward::{encap, flow_notes, fragment, path_mtu};
+use crate::global::{Outcome, global};
+use crate::maps::Endpoint;
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::{self, Sender};
 use crate::reply::reject;
-use crate::socket::sk_lookup;
-use crate::{lb, policy, route};
 
-/// Whether a socket of the node's own processes would receive this packet.
-#[inline(always)]
-pub fn has_host_socket(packet: Packet, parsed: &Parsed) -> Result<bool, DropReason> {
-    let tuple = &parsed.tuple;
-    let scratch = conntrack::scratch()?;
-    scratch.sock_tuple = Ip::sock_tuple(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
-    Ok(sk_lookup::receives(
-        packet.context(),
-        tuple.proto,
-        &mut scratch.sock_tuple,
-    ))
-}
+use crate::{lb, policy, route};
 
 /// A client's packet to a published port of this node. A process of the node that has the port
 /// keeps it; flows that the mesh has already are not touched.
-#[inline(always)]
-pub fn from_client(
-    packet: Packet,
-    parsed: &mut Parsed,
-    published: &PublishedValue,
-) -> Result<Verdict, DropReason> {
+#[global]
+pub fn from_client(packet: Packet, parsed: &mut Parsed, published: &PublishedValue) -> Outcome {
     let scratch = conntrack::scratch()?;
     let is_doubtful =
         published.backend_count != 0 && probe::is_flow_doubtful(scratch, parsed, published.service);
@@ -60,7 +44,7 @@ pub fn from_client(
         // earlier one.
         unconfirmed::remove::<Port>(&scratch.this.key);
     }
-    if !is_known && !is_doubtful && has_host_socket(packet, parsed)? {
+    if !is_known && !is_doubtful && conntrack::has_host_socket(packet, &parsed.tuple) {
         Reason::OwnSocket.note();
         return Ok(Verdict::Pass);
     }
@@ -70,24 +54,24 @@ pub fn from_client(
     }
     policy::check_client_source(parsed)?;
     policy::check_allow_list(parsed, published)?;
-    if !is_known && let Some(probe) = probe::start(parsed, published) {
-        if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, probe.node)? {
-            return path_mtu::reject(packet, parsed, INGRESS_VNI, probe.node, Sender::Client);
-        }
-        return probe::send(packet, parsed, &probe);
+    if !is_known
+        && probe::is_mid_connection(parsed)
+        && let Some(outcome) = probe::start(packet, parsed, published)
+    {
+        return outcome;
     }
-    serve(packet, scratch, parsed, published, is_known)
+    serve(packet, parsed, published, is_known)
 }
 
 /// Brings a client's packet to the task of its flow, or to a new one.
-#[inline(always)]
+#[global(serve_client)]
 fn serve(
     packet: Packet,
-    scratch: &mut Scratch,
     parsed: &mut Parsed,
     published: &PublishedValue,
     is_known: bool,
-) -> Result<Verdict, DropReason> {
+) -> Outcome {
+    let scratch = conntrack::scratch()?;
     let known = if is_known {
         backend_of(&scratch.this.value)
     } else {
@@ -111,15 +95,19 @@ fn serve(
     scratch.note_segment(parsed);
     service_stats::segment(backend, packet.len(), is_new, &scratch.segment);
     flow_notes::counted(backend);
-    if endpoint.node.is_none() {
+    if endpoint.is_local() {
         if !scratch.this.value.node.is_none() {
-            conntrack::set_ingress_node::<Port>(scratch, Addr::NONE);
+            conntrack::set_ingress_node::<Port>(scratch, &Addr::NONE);
         }
-        rewrite::translate(packet, parsed, &scratch.this.value)?;
-        deliver::local(packet, parsed, &endpoint)?;
-        return Ok(Verdict::PublishedLocal);
+        return to_task(
+            packet,
+            parsed,
+            endpoint,
+            published.flags,
+            Verdict::PublishedLocal,
+        );
     }
-    forward(packet, scratch, parsed, published, &endpoint)
+    forward(packet, scratch, parsed, published, endpoint)
 }
 
 /// Sends a client's packet unchanged to the node of its task.
@@ -130,23 +118,23 @@ fn forward(
     parsed: &mut Parsed,
     published: &PublishedValue,
     endpoint: &EndpointValue,
-) -> Result<Verdict, DropReason> {
-    if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, endpoint.node)? {
+) -> Outcome {
+    if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, &endpoint.node)? {
         if parsed.dont_fragment || parsed.tuple.proto == ipproto::TCP {
-            return path_mtu::reject(packet, parsed, INGRESS_VNI, endpoint.node, Sender::Client);
+            return path_mtu::reject(packet, parsed, INGRESS_VNI, &endpoint.node, Sender::Client);
         }
-        fragment::send_first(packet, parsed, endpoint.node)?;
+        fragment::send_first(packet, parsed, &endpoint.node)?;
         fragments::store_first(scratch, parsed, Port::NUMBER);
     }
     let mut mac = endpoint.mac;
     // Other nodes may not reach a client that came through another interface, such as a container
     // behind a bridge of this node.
     if published.flags & DSR != 0
-        && route::to_node(packet, endpoint.node)?.ifindex == packet.ifindex()
+        && route::to_node(packet, &endpoint.node)?.ifindex == packet.ifindex()
     {
         mac[0] |= mac::DSR;
     }
-    encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, endpoint.node, mac)?;
+    encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, &endpoint.node, &mac)?;
     Ok(Verdict::PublishedForward)
 }
 
@@ -169,9 +157,7 @@ pub fn keeps_backend(
 /// number of a published port.
 #[inline(always)]
 fn leave_to_host(packet: Packet, scratch: &mut Scratch, parsed: &Parsed) {
-    let tuple = &parsed.tuple;
-    let ports_be = (tuple.sport_be, tuple.dport_be);
-    scratch.translate_to(MASQUERADE_VNI, (tuple.src, tuple.dst), ports_be);
+    scratch.begin(MASQUERADE_VNI);
     // Above the rate limit, the next packet finds no flow and goes to the published port.
     if rate_limit::admits_host_flow() {
         let _no_port = conntrack::create::<Port>(packet, scratch, parsed);
@@ -186,15 +172,13 @@ fn create_flow(
     scratch: &mut Scratch,
     parsed: &Parsed,
     published: &PublishedValue,
-) -> Result<EndpointValue, DropReason> {
-    let backend = lb::select_published(parsed, published)?;
-    let endpoint = lb::endpoint_of(&backend)?;
-    if endpoint.node.is_none() {
-        let client = client_of(parsed, &endpoint);
-        translate_to(scratch, parsed, client, &backend, published);
+) -> Result<&'static Endpoint, DropReason> {
+    let endpoint = lb::select_published(parsed, published)?;
+    if endpoint.is_local() {
+        prepare_local_flow(packet, parsed, endpoint, published)?;
         conntrack::create::<Port>(packet, scratch, parsed)?;
     } else {
-        create_remote_flow(packet, scratch, parsed, published, &endpoint)?;
+        create_remote_flow(packet, scratch, parsed, published, endpoint)?;
     }
     Ok(endpoint)
 }
@@ -222,9 +206,7 @@ pub fn prepare_remote_flow(
     published: &PublishedValue,
     task: &EndpointValue,
 ) -> bool {
-    let tuple = &parsed.tuple;
-    let ports_be = (tuple.sport_be, tuple.dport_be);
-    scratch.translate_to(INGRESS_RETURN_VNI, (tuple.src, tuple.dst), ports_be);
+    scratch.begin(INGRESS_RETURN_VNI);
     scratch.this.value.node = task.node;
     scratch.this.value.mac = task.mac;
     if published.flags & DSR != 0 {

@@ -6,6 +6,9 @@
 //! inner MAC address; the backend node translates and records the ingress node, and sends replies
 //! back through it, or directly with DSR.
 //!
+//! A task that does not listen for the client's IP family gets its packets translated to the other
+//! one, from its gateway. Only the task's own node can see its sockets, so that node decides.
+//!
 //! Connections of a node's own processes and of its tasks to the node are in
 //! `socket_lb::published_ports` and `host_access`.
 //!
@@ -24,17 +27,20 @@ pub use self::ingress_node::from_client;
 pub use self::ingress_node::{keeps_backend, prepare_remote_flow};
 pub use self::replies::{from_backend_node, from_task, to_client};
 
-use swarm_common::Addr;
+use swarm_common::allow_list::TASK_SUBNETS;
 use swarm_common::conntrack::tcp_state;
 use swarm_common::maps::{
-    BackendValue, ENDPOINT_DRAINING, EndpointKey, EndpointValue, FlowValue, INGRESS_RETURN_VNI,
-    INGRESS_VNI, PublishedValue,
+    ENDPOINT_DRAINING, ENDPOINT_PROTECTED, EndpointValue, FlowValue, HOST_MODE, INGRESS_RETURN_VNI,
+    INGRESS_VNI, MASQUERADED, PEER_OUTSIDE, PublishedValue,
 };
+use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::conntrack::Scratch;
-use crate::ip::{Family, Ip};
-use crate::maps;
-use crate::packet::Parsed;
+use crate::conntrack::{self, rewrite};
+use crate::forward::deliver;
+use crate::global::{Outcome, global};
+use crate::maps::{self, Endpoint};
+use crate::packet::{Packet, Parsed};
+use crate::policy;
 
 /// Whether a task gets what may be a new connection from the port of one that is closing. It does
 /// unless it is draining.
@@ -46,42 +52,72 @@ pub fn accepts_reopen(task: &EndpointValue, flow: &FlowValue, parsed: &Parsed) -
 
 /// Where the backend of a known flow is; `None` when it is gone.
 #[inline(always)]
-pub fn backend_of(value: &FlowValue) -> Option<EndpointValue> {
-    let is_elsewhere = value.vni == INGRESS_RETURN_VNI;
-    let key = if is_elsewhere {
-        EndpointKey {
-            vni: INGRESS_VNI,
-            addr: Ip::addr_of_mac(value.mac)?,
-        }
+pub fn backend_of(value: &FlowValue) -> Option<&'static Endpoint> {
+    if value.vni == INGRESS_RETURN_VNI {
+        maps::endpoint_named(INGRESS_VNI, value.mac).filter(|task| !task.is_local())
     } else {
-        EndpointKey {
-            vni: value.vni,
-            addr: value.dst,
-        }
-    };
-    maps::endpoint(&key).filter(|endpoint| endpoint.node.is_none() != is_elsewhere)
+        maps::endpoint(value.vni, &value.dst).filter(|task| task.is_local())
+    }
 }
 
-/// The client's address as the task sees it. A client may have an address elsewhere that belongs to
-/// one of the task's networks as well: the task would look for it beside itself, and take it for a
-/// neighbour or a VIP.
-#[inline(always)]
-pub fn client_of(parsed: &Parsed, task: &EndpointValue) -> Addr {
-    Ip::widen(maps::client_seen_by(
-        task.ifindex,
-        Ip::narrow(parsed.tuple.src),
-    ))
-}
-
-/// What a client's packet becomes for a task of this node.
-#[inline(always)]
-pub fn translate_to(
-    scratch: &mut Scratch,
+/// Writes into the scratch memory what a client's packet becomes for a task of this node.
+#[global]
+fn prepare_local_flow(
+    packet: Packet,
     parsed: &Parsed,
-    client: Addr,
-    backend: &BackendValue,
-    published: &PublishedValue,
-) {
-    let ports_be = (parsed.tuple.sport_be, published.target_port_be);
-    scratch.translate_to(backend.vni, (client, backend.addr), ports_be);
+    task: &Endpoint,
+    port: &PublishedValue,
+) -> Result<(), DropReason> {
+    let scratch = conntrack::scratch()?;
+    scratch.begin(task.key.vni);
+    let client = &parsed.tuple.src;
+    let mut is_v6 = if task.has(parsed.is_v6) {
+        parsed.is_v6
+    } else {
+        !parsed.is_v6
+    };
+    if is_v6 && task.has(false) {
+        // Most images listen on 0.0.0.0.
+        let own = maps::interface(task.ifindex, true).ok_or(DropReason::NoEndpoint)?;
+        let query = scratch.query.set(
+            [client, &own.addr],
+            (parsed.tuple.sport_be, port.target_port_be),
+        );
+        is_v6 = query.is_received_in(packet.context(), parsed.tuple.proto, own.netns_id);
+    }
+    let value = &mut scratch.this.value;
+    value.dst = *task.addr(is_v6);
+    value.dport_be = port.target_port_be;
+    // A client may have an address elsewhere that belongs to one of the task's networks as well:
+    // the task would look for it beside itself, and take it for a neighbour or a VIP.
+    if is_v6 != parsed.is_v6
+        || port.flags & MASQUERADED != 0
+        || maps::is_on_list(TASK_SUBNETS, client)
+    {
+        value.src = maps::interface(task.ifindex, is_v6)
+            .ok_or(DropReason::NoEndpoint)?
+            .gateway;
+    }
+    Ok(())
+}
+
+/// Translates a client's packet as the flow in the scratch memory says, and delivers it. `flags`:
+/// of the port. Other nodes do not know the policy of one that this node publishes alone.
+#[inline(always)]
+fn to_task(
+    packet: Packet,
+    parsed: &mut Parsed,
+    task: &EndpointValue,
+    flags: u32,
+    sent: Verdict,
+) -> Outcome {
+    if task.flags & ENDPOINT_PROTECTED != 0 {
+        parsed.peer = if flags & HOST_MODE == 0 {
+            policy::client_peer(parsed)
+        } else {
+            PEER_OUTSIDE
+        };
+    }
+    rewrite::translate(packet, parsed)?;
+    deliver::local(packet, parsed, task, sent)
 }

@@ -13,25 +13,19 @@ use swarm_common::conntrack::tcp_window;
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::mac::MeshProbe;
 use swarm_common::maps::{
-    BackendNodeKey, BackendValue, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI, PublishedValue,
+    BackendNodeKey, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
 use super::{backend_of, ingress_node};
 use crate::conntrack::{self, Port, Scratch};
-use crate::forward::encap;
-use crate::ip::{Family, Ip, RawAddr};
+use crate::forward::encap::{self, Tunnel};
+use crate::forward::path_mtu;
+use crate::global::{Outcome, global};
+use crate::maps::Endpoint;
 use crate::packet::{Packet, Parsed};
-use crate::{config, lb, maps, policy, rate_limit};
-
-/// Where a packet goes next.
-#[derive(Clone, Copy)]
-pub struct Next {
-    /// [`Addr::NONE`] for a task of this node.
-    pub node: Addr,
-    /// The task's MAC address, or a step of the probe.
-    pub mac: [u8; 6],
-}
+use crate::rate_limit::{self, Sender};
+use crate::{config, ip, lb, maps, policy};
 
 /// Whether a client's packet belongs to a connection that has a task already.
 #[inline(always)]
@@ -59,7 +53,9 @@ pub fn is_flow_doubtful(scratch: &mut Scratch, parsed: &Parsed, service: u32) ->
 
 #[inline(always)]
 fn find(scratch: &mut Scratch, parsed: &Parsed) -> bool {
-    scratch.this.key = parsed.tuple.forward_key(INGRESS_FORWARD_VNI);
+    parsed
+        .tuple
+        .write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
     conntrack::find::<Port>(scratch)
 }
 
@@ -74,87 +70,82 @@ fn is_certain(scratch: &Scratch, parsed: &Parsed) -> bool {
     )
 }
 
-/// The first probe for a client's packet without a certain flow. `None` if no other node can have
-/// its connection.
-#[inline(always)]
-pub fn start(parsed: &Parsed, port: &PublishedValue) -> Option<Next> {
-    if !is_mid_connection(parsed) {
-        return None;
+/// Sends the first probe for a client's packet without a certain flow. `None` if no other node can
+/// have its connection.
+#[global(start_probe)]
+pub fn start(packet: Packet, parsed: &Parsed, port: &PublishedValue) -> Option<Outcome> {
+    let next = Tunnel::current().ok()?;
+    next_request(port, 0, next)?;
+    let task = lb::select_published(parsed, port).ok()?;
+    if !task.is_local() {
+        (next.node, next.mac) = (task.node, MeshProbe::Request(0).mac());
     }
-    let listed = next_request(port, 0)?;
-    let node = lb::endpoint_of(&lb::select_published(parsed, port).ok()?)
-        .ok()?
-        .node;
-    let mac = MeshProbe::Request(0).mac();
-    Some(if node.is_none() {
-        listed
-    } else {
-        Next { node, mac }
+    Some(match send(packet, parsed, next) {
+        Err(DropReason::TooBig) => {
+            path_mtu::reject(packet, parsed, INGRESS_VNI, &next.node, Sender::Client)
+        }
+        outcome => outcome,
     })
 }
 
-/// Handles a probe of another node, or the result of one of this node's.
-#[inline(always)]
-pub fn advance(
-    packet: Packet,
-    parsed: &Parsed,
-    step: MeshProbe,
-    sender: Addr,
-) -> Result<Next, DropReason> {
+/// Handles a probe of another node, or the result of one of this node's. `next` says where the
+/// packet has come from, and afterwards where it goes.
+#[global(advance_probe)]
+pub fn advance(packet: Packet, parsed: &Parsed, next: &mut Tunnel) -> Result<(), DropReason> {
     let port = maps::published_port(parsed.tuple.proto, parsed.tuple.dport_be);
-    let backend = match (step, &port) {
-        (MeshProbe::Request(position), _) => {
-            let mac = own_task(parsed)
+    let (task, port) = match (MeshProbe::read(next.mac), port) {
+        (Some(MeshProbe::Request(position)), _) => {
+            next.mac = own_task(parsed)
                 .map_or(MeshProbe::NotFound(position), MeshProbe::Found)
                 .mac();
-            return Ok(Next { node: sender, mac });
+            return Ok(());
         }
-        (_, None) => return Err(DropReason::NotPublished),
-        (MeshProbe::NotFound(position), Some(port)) => match next_request(port, position) {
-            Some(next) if rate_limit::admits_probe(port.service, packet.len()) => return Ok(next),
-            Some(_) => return Err(DropReason::Suppressed),
-            None => match known_task(parsed)? {
-                Some(task) => return Ok(task),
-                None => lb::select_published(parsed, port)?,
-            },
-        },
-        (MeshProbe::Found(task_be), Some(_)) => BackendValue {
-            vni: INGRESS_VNI,
-            addr: Ip::widen(task_be),
-            flags: 0,
-        },
+        (Some(MeshProbe::NotFound(position)), Some(port)) => {
+            if next_request(port, position, next).is_some() {
+                let is_admitted = rate_limit::admits_probe(port.service, packet.len());
+                return is_admitted.then_some(()).ok_or(DropReason::Suppressed);
+            }
+            if let Some(task) = known_task(parsed)? {
+                (next.node, next.mac) = (task.node, task.mac);
+                return Ok(());
+            }
+            (lb::select_published(parsed, port)?, port)
+        }
+        (Some(MeshProbe::Found(task_be)), Some(port)) => {
+            let task = maps::endpoint(INGRESS_VNI, &Addr::from_be32(task_be));
+            (task.ok_or(DropReason::NoBackend)?, port)
+        }
+        _ => return Err(DropReason::NotPublished),
     };
-    finish(packet, parsed, &port.unwrap_or_default(), &backend)
+    (next.node, next.mac) = (task.node, task.mac);
+    finish(packet, parsed, port, task)
 }
 
 #[inline(always)]
-fn next_request(port: &PublishedValue, position: u32) -> Option<Next> {
-    let node = maps::backend_node(&BackendNodeKey {
+fn next_request(port: &PublishedValue, position: u32, next: &mut Tunnel) -> Option<()> {
+    next.node = maps::backend_node(&BackendNodeKey {
         service: port.service,
         position,
     })?
     .node;
-    Some(Next {
-        node,
-        mac: MeshProbe::Request(position + 1).mac(),
-    })
+    next.mac = MeshProbe::Request(position + 1).mac();
+    Some(())
 }
 
-/// The address of the task of this node that has the packet's connection.
+/// The IPv4 address of the task of this node that has the packet's connection.
 #[inline(always)]
-fn own_task(parsed: &Parsed) -> Option<RawAddr> {
+fn own_task(parsed: &Parsed) -> Option<u32> {
     let scratch = conntrack::scratch().ok()?;
     let is_known = find(scratch, parsed)
         && is_certain(scratch, parsed)
         && conntrack::is_replied::<Port>(scratch);
-    let flow = &scratch.this.value;
-    (is_known && flow.vni == INGRESS_VNI && backend_of(flow).is_some())
-        .then(|| Ip::narrow(flow.dst))
+    let flow = Some(&scratch.this.value).filter(|flow| is_known && flow.vni == INGRESS_VNI)?;
+    Some(ip::name(backend_of(flow)?.addr(false)))
 }
 
 /// The task of the flow that this node has for the packet. It stays if no other node knows better.
 #[inline(always)]
-fn known_task(parsed: &Parsed) -> Result<Option<Next>, DropReason> {
+fn known_task(parsed: &Parsed) -> Result<Option<&'static Endpoint>, DropReason> {
     let scratch = conntrack::scratch()?;
     if !conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI) {
         return Ok(None);
@@ -162,10 +153,7 @@ fn known_task(parsed: &Parsed) -> Result<Option<Next>, DropReason> {
     if scratch.this.value.vni == MASQUERADE_VNI {
         return Err(DropReason::NoFlow); // the node's own stack has these ports, with other numbers
     }
-    Ok(backend_of(&scratch.this.value).map(|task| Next {
-        node: task.node,
-        mac: task.mac,
-    }))
+    Ok(backend_of(&scratch.this.value))
 }
 
 /// Ends the probe, and creates the flow if the task is on another node.
@@ -174,23 +162,22 @@ fn finish(
     packet: Packet,
     parsed: &Parsed,
     port: &PublishedValue,
-    backend: &BackendValue,
-) -> Result<Next, DropReason> {
+    task: &Endpoint,
+) -> Result<(), DropReason> {
     policy::check_probe_result(packet, parsed)?;
-    let (task, scratch) = (lb::endpoint_of(backend)?, conntrack::scratch()?);
-    if !task.node.is_none() {
-        scratch.this.key = parsed.tuple.forward_key(INGRESS_FORWARD_VNI);
-        ingress_node::create_remote_flow(packet, scratch, parsed, port, &task)?;
+    if task.is_local() {
+        return Ok(());
     }
-    Ok(Next {
-        node: task.node,
-        mac: task.mac,
-    })
+    let scratch = conntrack::scratch()?;
+    parsed
+        .tuple
+        .write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
+    ingress_node::create_remote_flow(packet, scratch, parsed, port, task)
 }
 
 /// Sends the packet to another node.
 #[inline(always)]
-pub fn send(packet: Packet, parsed: &Parsed, next: &Next) -> Result<Verdict, DropReason> {
-    encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, next.node, next.mac)?;
+pub fn send(packet: Packet, parsed: &Parsed, next: &Tunnel) -> Outcome {
+    encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, &next.node, &next.mac)?;
     Ok(Verdict::PublishedSearch)
 }

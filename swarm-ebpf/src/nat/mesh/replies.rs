@@ -1,13 +1,13 @@
 //! Replies of published ports: from the task through the ingress node to the client, or straight to
 //! the client with direct server return (DSR).
 
-use swarm_common::Addr;
 use swarm_common::maps::{FLOW_REPLY, FlowValue, INGRESS_RETURN_VNI, INGRESS_VNI};
 use swarm_common::verdict::{DropReason, Verdict};
+use swarm_common::{Addr, mac};
 
 use crate::conntrack::{self, Port, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
-use crate::ip::{Family, Ip};
+use crate::global::{Outcome, global};
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::{maps, policy};
@@ -15,29 +15,22 @@ use crate::{maps, policy};
 /// Whether a packet that another node has returned belongs to a flow that this node has forwarded
 /// there.
 #[inline(always)]
-pub fn is_related_to_forwarded(packet: Packet, parsed: &mut Parsed) -> Result<bool, DropReason> {
+fn is_related_to_forwarded(packet: Packet, parsed: &mut Parsed) -> Result<bool, DropReason> {
     related::translate::<Port>(packet, parsed, INGRESS_RETURN_VNI, FLOW_REPLY)
 }
 
 /// A reply of a backend of this node; `None` when the packet belongs to no published flow.
-#[inline(always)]
-pub fn from_task(
-    packet: Packet,
-    parsed: &mut Parsed,
-    vni: u32,
-) -> Option<Result<Verdict, DropReason>> {
+#[global(mesh_reply)]
+pub fn from_task(packet: Packet, parsed: &mut Parsed, vni: u32) -> Option<Outcome> {
     if !parsed.has_ports() {
         return None;
     }
-    let scratch = match conntrack::scratch() {
-        Ok(scratch) => scratch,
-        Err(reason) => return Some(Err(reason)),
-    };
+    let scratch = conntrack::scratch().ok()?;
     if !conntrack::lookup_reply::<Port>(scratch, parsed, vni) {
         return None;
     }
     let value = &mut scratch.this.value;
-    if !value.node.is_none() && !maps::is_peer(value.node) {
+    if !value.node.is_none() && !maps::is_peer(&value.node) {
         // That node is lost. Another one may have its address by now, and the flow learns that from
         // the client's next packet.
         value.node = Addr::NONE;
@@ -46,33 +39,25 @@ pub fn from_task(
 }
 
 #[inline(always)]
-fn send_reply(
-    packet: Packet,
-    parsed: &mut Parsed,
-    value: &FlowValue,
-) -> Result<Verdict, DropReason> {
-    let node = value.node;
+fn send_reply(packet: Packet, parsed: &mut Parsed, value: &FlowValue) -> Outcome {
+    let node = &value.node;
     if !node.is_none() && path_mtu::is_too_long(packet, parsed, INGRESS_VNI, node)? {
         return path_mtu::reject(packet, parsed, INGRESS_VNI, node, Sender::Task);
     }
-    rewrite::translate(packet, parsed, value)?;
+    rewrite::translate(packet, parsed)?;
     to_client(packet, parsed, value)
 }
 
 /// Sends a translated reply to the client (DSR, or this is the ingress node), or else to the
 /// ingress node.
 #[inline(always)]
-pub fn to_client(
-    packet: Packet,
-    parsed: &Parsed,
-    value: &FlowValue,
-) -> Result<Verdict, DropReason> {
-    let node = value.node;
+pub fn to_client(packet: Packet, parsed: &Parsed, value: &FlowValue) -> Outcome {
+    let node = &value.node;
     if node.is_none() {
         return deliver::to_outside(packet, parsed, Verdict::PublishedReply);
     }
-    let client_mac = Ip::mac(parsed.tuple.dst);
-    encap::to_node(packet, parsed, INGRESS_RETURN_VNI, node, client_mac)?;
+    let client_mac = mac::of_addr(&parsed.tuple.dst);
+    encap::to_node(packet, parsed, INGRESS_RETURN_VNI, node, &client_mac)?;
     Ok(Verdict::PublishedReturn)
 }
 
@@ -80,8 +65,8 @@ pub fn to_client(
 /// up the stack, which would take a packet from its own address for a forgery. Only what can be a
 /// reply: of a flow that this node has forwarded, even if the address has moved to another node
 /// since, or at least from a published port of this node.
-#[inline(always)]
-pub fn from_backend_node(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason> {
+#[global]
+pub fn from_backend_node(packet: Packet, parsed: &mut Parsed) -> Outcome {
     if !is_of_forwarded(packet, parsed)? {
         policy::check_untracked_reply(packet, parsed)?;
     }

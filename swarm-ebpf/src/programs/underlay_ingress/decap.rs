@@ -1,136 +1,145 @@
 //! VXLAN from another node: checks the peer and the inner addresses, removes the outer headers, and
 //! passes the packet on to a task or to the routing mesh.
 
-use swarm_common::Addr;
-use swarm_common::endpoint_cache::{Origin, Stamp};
-use swarm_common::hdr::{ENCAP_LEN, EthHdr, VxlanHdr, udp};
+use swarm_common::endpoint_cache::Stamp;
+use swarm_common::hdr::{TunnelHdr, VxlanHdr, udp};
 use swarm_common::mac::MeshProbe;
-use swarm_common::maps::{EndpointKey, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
+use swarm_common::maps::{
+    ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI,
+    ROUTER,
+};
 use swarm_common::verdict::{DropReason, Verdict};
 
+use crate::forward::encap::Tunnel;
 use crate::forward::{endpoint_cache, flow_notes};
-use crate::ip::{Family, Ip, RawAddr, Underlay};
-use crate::nat::mesh::probe::{self, Next};
+use crate::global::{Outcome, global};
+use crate::nat::mesh::probe;
 use crate::nat::{mesh, vip};
-use crate::packet::{L3, Packet, Parsed};
-use crate::{maps, policy};
+use crate::packet::{Bytes, L3, Packet, Parsed};
+
+use crate::{config, ip, maps, multicast, policy};
+
+/// `parsed` has the outer headers, and afterwards the inner ones.
+#[inline(always)]
+pub(super) fn decapsulate(packet: Packet, parsed: &mut Parsed) -> Outcome {
+    let from = Tunnel::current()?;
+    from.node = parsed.tuple.src;
+    let stamp = endpoint_cache::stamp();
+    let inner = parse_tunnel(packet, parsed, from);
+    if let Ok(vni) = inner
+        && let Some(path) = endpoint_cache::slot_in(vni, &parsed.tuple)
+        && path.is_of(
+            stamp,
+            (&from.node, packet.ifindex()),
+            vni,
+            &parsed.tuple.src,
+            &parsed.tuple.dst,
+        )
+    {
+        flow_notes::untracked();
+        return to_endpoint(packet, parsed, vni, &path.endpoint);
+    }
+    // Before anything else is said about what an off-path sender sends.
+    policy::check_peer(&from.node)?;
+    policy::check_peer_interface(packet, &from.node)?;
+    let vni = inner?;
+    policy::check_encryption(vni, packet.ifindex())?;
+    if vni == INGRESS_FORWARD_VNI {
+        shrink(packet, parsed)?;
+        return from_mesh(packet, parsed, from);
+    }
+    if vni == INGRESS_RETURN_VNI {
+        shrink(packet, parsed)?;
+        return mesh::from_backend_node(packet, parsed);
+    }
+    // The lowest bit of the first byte marks a group (IEEE 802).
+    if from.mac[0] & 1 != 0 {
+        policy::check_multicast(vni, policy::check_inner_source(vni, parsed, &from.node)?)?;
+        shrink(packet, parsed)?;
+        multicast::to_local(packet, parsed, vni)?;
+        return Ok(Verdict::MulticastLocal);
+    }
+    find_destination(packet, parsed, &stamp, from, vni)?;
+    let endpoint = maps::last_endpoint().ok_or(DropReason::UnknownVni)?;
+    to_endpoint(packet, parsed, vni, endpoint)
+}
+
+/// Parses what follows the outer UDP header, and returns the VNI.
+#[global]
+fn parse_tunnel(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel) -> Result<u32, DropReason> {
+    let inner = ip::encap_len();
+    packet.make_linear(inner + L3);
+    let vxlan: VxlanHdr = packet.load(inner + L3 - size_of::<TunnelHdr>() + udp::LEN)?;
+    let vni = vxlan.vni().ok_or(DropReason::UnknownVni)?;
+    ip::parse_inner(packet, parsed)?;
+    from.mac = packet.load(inner)?;
+    parsed.src_mac = packet.load(inner + 6)?;
+    Ok(vni)
+}
 
 #[inline(always)]
-pub(super) fn decapsulate(packet: Packet, node: Addr) -> Result<Verdict, DropReason> {
-    let from = Origin {
-        node,
-        ifindex: packet.ifindex(),
-    };
-    packet.make_linear(ENCAP_LEN + Ip::HEADERS_END);
-    let stamp = endpoint_cache::stamp();
-    let inner = peek_inner(packet);
-    let cached = match &inner {
-        Ok(inner) => endpoint_cache::find_in(stamp, from, inner.vni, inner.src(), inner.dst()),
-        Err(_) => None,
-    };
-    // Before anything else is said about what an off-path sender sends.
-    if cached.is_none() {
-        policy::check_peer(node)?;
-        policy::check_peer_interface(packet, node)?;
-    }
-    let inner = inner?;
-    if cached.is_none() {
-        policy::check_encryption(inner.vni, from.ifindex)?;
-    }
-    let (vni, mac) = (inner.vni, inner.mac);
-    let endpoint = match cached {
-        None if vni == INGRESS_FORWARD_VNI || vni == INGRESS_RETURN_VNI => None,
-        None => Some(destination(packet, stamp, from, &inner)?),
-        cached => cached,
-    };
-    packet.shrink_after_decapsulation()?;
-    let mut parsed = Ip::parse(packet)?;
-    if let Some(endpoint) = endpoint {
-        if !policy::is_restricted(&endpoint) {
-            flow_notes::untracked();
-        }
-        return vip::deliver(packet, &mut parsed, vni, &endpoint);
-    }
-    let parsed = parsed.keep()?;
-    if vni == INGRESS_FORWARD_VNI {
-        return from_mesh(packet, parsed, Next { node, mac });
-    }
-    mesh::from_backend_node(packet, parsed)
+fn shrink(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
+    packet.shrink_after_decapsulation(config::is_underlay_v6(), parsed.is_v6)
+}
+
+#[inline(always)]
+fn to_endpoint(packet: Packet, parsed: &mut Parsed, vni: u32, endpoint: &EndpointValue) -> Outcome {
+    shrink(packet, parsed)?;
+    vip::deliver(packet, parsed, vni, endpoint)
 }
 
 /// Handles a client's packet that another node has sent, for a task or as a probe.
 #[inline(always)]
-fn from_mesh(packet: Packet, parsed: &mut Parsed, mut next: Next) -> Result<Verdict, DropReason> {
-    if let Some(step) = MeshProbe::read(next.mac) {
-        next = probe::advance(packet, parsed, step, next.node)?;
+fn from_mesh(packet: Packet, parsed: &mut Parsed, next: &mut Tunnel) -> Outcome {
+    if MeshProbe::read(next.mac).is_some() {
+        probe::advance(packet, parsed, next)?;
         if !next.node.is_none() {
-            return probe::send(packet, parsed, &next);
+            return probe::send(packet, parsed, next);
         }
     }
-    mesh::from_ingress_node(packet, parsed, next.mac, next.node)
+    mesh::from_ingress_node(packet, parsed, next)
 }
 
-/// The VNI and the inner addresses of a VXLAN packet.
-struct Inner {
-    vni: u32,
-    /// Inner destination, MAC address.
-    mac: [u8; 6],
-    /// Inner source, as its four bytes lie in the packet. [`Addr`] would take more stack than there
-    /// is.
-    src_be: RawAddr,
-    /// Inner destination.
-    dst_be: RawAddr,
-}
-
-impl Inner {
-    #[inline(always)]
-    fn src(&self) -> Addr {
-        Ip::widen(self.src_be)
-    }
-
-    #[inline(always)]
-    fn dst(&self) -> Addr {
-        Ip::widen(self.dst_be)
-    }
-}
-
-#[inline(always)]
-fn peek_inner(packet: Packet) -> Result<Inner, DropReason> {
-    let vxlan: VxlanHdr = packet.load(Underlay::L4 + udp::LEN)?;
-    let vni = vxlan.vni().ok_or(DropReason::UnknownVni)?;
-    let inner: EthHdr = packet.load(ENCAP_LEN)?;
-    if inner.ether_type_be != Ip::ETHER_TYPE_BE && inner.ether_type_be != Ip::NO_GRO_ETHER_TYPE_BE {
-        return Err(DropReason::Protocol);
-    }
-    Ok(Inner {
-        vni,
-        mac: inner.dst,
-        src_be: Ip::load_addr(packet, L3 + ENCAP_LEN + Ip::SRC_OFFSET)?,
-        dst_be: Ip::load_addr(packet, L3 + ENCAP_LEN + Ip::DST_OFFSET)?,
-    })
-}
-
-/// The inner destination must be an endpoint of this node in that network, the inner source one
-/// behind the node that sent the packet. Checked while the packet is whole, so that a drop leaves
-/// evidence.
-#[inline(always)]
-fn destination(
+/// Looks up the inner destination. It must be an endpoint of this node in that network, or a router
+/// that the frame names, and the inner source one behind the node that sent the packet. Checked
+/// while the packet is whole, so that a drop leaves evidence.
+#[global]
+fn find_destination(
     packet: Packet,
-    stamp: Stamp,
-    from: Origin,
-    inner: &Inner,
-) -> Result<EndpointValue, DropReason> {
-    let (vni, src, dst) = (inner.vni, inner.src(), inner.dst());
-    let endpoint = maps::endpoint(&EndpointKey { vni, addr: dst }).ok_or(DropReason::UnknownVni)?;
-    if !endpoint.node.is_none() {
+    parsed: &mut Parsed,
+    stamp: &Stamp,
+    from: &Tunnel,
+    vni: u32,
+) -> Result<(), DropReason> {
+    let source = policy::check_inner_source(vni, parsed, &from.node);
+    let addressed = maps::endpoint(vni, &parsed.tuple.dst);
+    let endpoint = addressed
+        .or_else(|| maps::endpoint_named(vni, from.mac).filter(|it| it.flags & ROUTER != 0));
+    let endpoint = endpoint.ok_or(DropReason::UnknownVni)?;
+    if !endpoint.is_local() {
         return Err(DropReason::NotLocal);
     }
-    let is_node = policy::check_inner_source(vni, src, from.node)?;
-    if policy::is_restricted(&endpoint) {
-        // Each packet is checked, so the pair is not cached.
-        policy::check_peer_to_restricted(packet, is_node)?;
-        return Ok(endpoint);
+    let source = source?;
+    if policy::is_restricted(endpoint) {
+        // Each packet is checked, so nothing is cached. A node may send anything.
+        return if source & ENDPOINT_HOST == 0 {
+            policy::check_task_to_endpoint(parsed, endpoint)
+        } else {
+            Ok(())
+        };
     }
-    endpoint_cache::insert_in(stamp, from, (vni, src, dst), &endpoint);
-    Ok(endpoint)
+    // The keys of the caches lack the MAC addresses that name a router.
+    if addressed.is_some() && source & ROUTER == 0 {
+        flow_notes::untracked();
+        if endpoint.flags & ENDPOINT_PROTECTED == 0 {
+            endpoint_cache::insert_in(
+                stamp,
+                (&from.node, packet.ifindex()),
+                vni,
+                &parsed.tuple,
+                endpoint,
+            );
+        }
+    }
+    Ok(())
 }

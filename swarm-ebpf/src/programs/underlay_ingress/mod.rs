@@ -14,18 +14,18 @@ mod decap;
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
-use swarm_common::hdr::{EthHdr, ipproto};
+use swarm_common::hdr::ipproto;
 use swarm_common::maps::MASQUERADE_VNI;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use self::decap::decapsulate;
 use crate::conntrack::fragments;
 use crate::forward::fragment;
-use crate::ip::{Family, Ip};
+use crate::global::Outcome;
 use crate::nat::{masquerade, mesh, related_dispatch};
 use crate::observe::{counters, trace};
 use crate::packet::{Packet, Parsed};
-use crate::{config, flow_cache, maps, policy, route};
+use crate::{config, flow_cache, ip, maps, policy, route};
 
 #[classifier]
 #[inline(always)]
@@ -43,25 +43,19 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
 }
 
 #[inline(always)]
-fn handle(packet: Packet) -> Result<Verdict, DropReason> {
+fn handle(packet: Packet) -> Outcome {
     if is_of_vlan(packet)? {
         return Ok(Verdict::Pass);
     }
     fragment::strip_sent(packet)?;
-    packet.make_linear(Ip::HEADERS_END);
-    let Ok(header) = packet.load::<EthHdr>(0) else {
-        return Ok(Verdict::Pass);
-    };
-    if header.ether_type_be != Ip::ETHER_TYPE_BE {
-        return Ok(Verdict::Pass);
-    }
-    let Ok(parsed) = Ip::parse(packet) else {
+    let parsed = Parsed::current()?;
+    if ip::parse(packet, parsed).is_err() {
         return policy::check_transit(packet, true);
-    };
+    }
     let tuple = &parsed.tuple;
     if tuple.proto == ipproto::UDP
         && tuple.dport_be == config::data_path_port_be()
-        && (tuple.dst == config::node_addr() || tuple.dst == config::announced_addr())
+        && config::is_data_path_addr(0, &tuple.dst)
         && !parsed.fragment
     {
         // An interface on top of this one (macvlan) may have the frame's MAC address. Its own
@@ -69,9 +63,8 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
         if !packet.is_for_host() {
             return Ok(Verdict::Pass);
         }
-        return decapsulate(packet, tuple.src);
+        return decapsulate(packet, parsed);
     }
-    let parsed = parsed.keep()?;
     if parsed.tuple.proto == ipproto::UDP {
         policy::check_transit(packet, true)?;
     }
@@ -80,8 +73,8 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
 
 /// Handles a packet that is not VXLAN.
 #[inline(always)]
-fn to_address(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason> {
-    if maps::is_local_address(parsed.tuple.dst) {
+fn to_address(packet: Packet, parsed: &mut Parsed) -> Outcome {
+    if maps::is_local_address(&parsed.tuple.dst) {
         if parsed.is_related() {
             return related_dispatch::from_outside(packet, parsed);
         }
@@ -92,8 +85,8 @@ fn to_address(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason
         return Ok(Verdict::Pass);
     }
     let tuple = &parsed.tuple;
-    let outcome = match maps::published_at(tuple.dst, tuple.proto, tuple.dport_be) {
-        Some(published) => mesh::from_client(packet, parsed, &published),
+    let outcome = match maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be) {
+        Some(published) => mesh::from_client(packet, parsed, published),
         None => Ok(Verdict::Pass),
     };
     if parsed.fragment && outcome == Ok(Verdict::Pass) {
@@ -123,7 +116,7 @@ fn is_of_vlan(packet: Packet) -> Result<bool, DropReason> {
 #[inline(always)]
 fn is_for_new_address(packet: Packet, parsed: &Parsed) -> bool {
     maps::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
-        && !Ip::is_loopback(parsed.tuple.dst)
+        && !parsed.tuple.dst.is_loopback()
         && packet.is_for_host()
-        && route::is_own(packet, parsed.tuple.dst)
+        && route::is_own(packet, &parsed.tuple.dst)
 }

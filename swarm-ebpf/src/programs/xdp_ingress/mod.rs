@@ -12,14 +12,17 @@ mod returned;
 use aya_ebpf::bindings::xdp_action::{XDP_ABORTED, XDP_PASS, XDP_TX};
 use aya_ebpf::macros::xdp;
 use aya_ebpf::programs::XdpContext;
-use swarm_common::hdr::{EthHdr, ipproto, tcp};
+use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use self::frame::{Frame, NotSent, only_if};
 use crate::config;
-use crate::ip::{Family, Ip};
+use crate::forward::packet_key::PacketKey;
+use crate::global::global;
+use crate::ip::{self, Family, by_family};
 use crate::observe::{counters, trace};
-use crate::packet::{Bytes, Parsed};
+use crate::packet::Bytes;
+use crate::scratch::{self, Slot};
 
 const PROGRAM: Program = Program::XdpUnderlayIngress;
 
@@ -37,7 +40,7 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
             counters::verdict(PROGRAM, Verdict::Pass, length);
             return XDP_PASS;
         }
-        trace::save_tuple(frame, trace::BEFORE);
+        save_tuple(frame, trace::BEFORE);
     }
     let (verdict, action) = match handle(frame) {
         Ok(verdict) => (verdict, XDP_TX),
@@ -45,35 +48,53 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
         Err(NotSent::Broken) => (Verdict::Drop, XDP_ABORTED),
     };
     if traced.is_some() {
-        trace::save_tuple(frame, trace::AFTER);
-        let outcome = (verdict.index(), DropReason::Rewrite.index());
-        trace::report(PROGRAM, frame.ifindex(), length, outcome);
+        report(frame, length, verdict);
     }
     counters::verdict(PROGRAM, verdict, length);
     action
 }
 
+#[global(xdp_save_tuple)]
+fn save_tuple(frame: Frame, when: u32) {
+    trace::save_tuple(when, |parsed| frame::parse(frame, false, parsed));
+}
+
+#[global(xdp_report)]
+fn report(frame: Frame, length: u32, verdict: Verdict) {
+    save_tuple(frame, trace::AFTER);
+    trace::report(
+        PROGRAM,
+        frame.ifindex(),
+        length,
+        (verdict.index(), DropReason::Rewrite.index()),
+    );
+}
+
 #[inline(always)]
 fn handle(frame: Frame) -> Result<Verdict, NotSent> {
-    let header: EthHdr = frame.load(0)?;
-    only_if(header.ether_type_be == Ip::ETHER_TYPE_BE)?;
-    let parsed = Ip::parse(frame)?;
-    only_if(is_whole(&parsed))?;
-    if parsed.tuple.proto == ipproto::UDP && parsed.tuple.dport_be == config::data_path_port_be() {
-        return returned::returned(frame, &parsed.tuple);
+    by_family!(ip::is_v6(frame)?, F => {
+        let header = F::peek(frame).ok_or(NotSent::ToKernel)?;
+        if header.proto == ipproto::UDP && frame.load(F::L4 + 2) == Ok(config::data_path_port_be()) {
+            only_if(F::IS_V6 == config::is_underlay_v6())?;
+            return returned::returned::<F>(frame);
+        }
+        forward::forward::<F>(frame, header)
+    })
+}
+
+/// The place for the key of the current packet. The stack is quicker, but has no room for IPv6.
+#[inline(always)]
+fn key_for<F: Family>(on_stack: &mut PacketKey) -> Result<&mut PacketKey, NotSent> {
+    if F::IS_V6 {
+        scratch::get(Slot::XdpKey).ok_or(NotSent::ToKernel)
+    } else {
+        Ok(on_stack)
     }
-    forward::forward(frame, parsed)
 }
 
-/// Whether a packet is of TCP or UDP, and no fragment.
+/// Whether a packet with these TCP flags is in the middle of its flow, as far as one can see.
+/// Conntrack has to see all others.
 #[inline(always)]
-fn is_whole(parsed: &Parsed) -> bool {
-    !parsed.fragment && matches!(parsed.tuple.proto, ipproto::TCP | ipproto::UDP)
-}
-
-/// Whether a packet is in the middle of its flow, as far as one can see. Conntrack has to see all
-/// others.
-#[inline(always)]
-fn is_mid_flow(parsed: &Parsed) -> bool {
-    parsed.tcp_flags & (tcp::SYN | tcp::FIN | tcp::RST) == 0
+fn is_mid_flow(flags: u8) -> bool {
+    flags & (tcp::SYN | tcp::FIN | tcp::RST) == 0
 }

@@ -1,59 +1,87 @@
 //! A reply from a backend node: without its encapsulation on to the client.
 
-use swarm_common::Addr;
-use swarm_common::endpoint_cache::Stamp;
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::{ENCAP_LEN, VxlanHdr, udp};
+use swarm_common::hdr::EthHdr;
 use swarm_common::maps::INGRESS_RETURN_VNI;
 use swarm_common::verdict::Verdict;
 
-use super::frame::{Frame, Inner, NotSent, only_if};
-use super::{is_mid_flow, is_whole};
+use super::frame::{self, Frame, NotSent, only_if};
+use super::is_mid_flow;
 use crate::conntrack::{self, Port};
 use crate::forward::endpoint_cache;
-use crate::forward::xdp_cache::{self, CacheKey, FastPath};
-use crate::ip::{Family, Ip, Underlay};
-use crate::packet::{Bytes, Parsed};
+use crate::forward::packet_key::PacketKey;
+use crate::forward::xdp_cache::{self, FastPath};
+use crate::global::global;
+use crate::ip::{self, Family, by_family};
+use crate::packet::{Bytes, Inner, Parsed};
 use crate::{config, policy, route};
 
+/// `U`: the family between nodes.
 #[inline(always)]
-pub(super) fn returned(frame: Frame, outer: &FiveTuple) -> Result<Verdict, NotSent> {
-    let vxlan: VxlanHdr = frame.load(Underlay::L4 + udp::LEN)?;
-    only_if(vxlan.vni() == Some(INGRESS_RETURN_VNI) && outer.dst == config::node_addr())?;
-    let parsed = Ip::parse(Inner(frame))?;
-    only_if(is_whole(&parsed))?;
-    let length = parsed.ip_len;
-    let key = CacheKey::new(frame.ifindex(), Underlay::narrow(outer.src), &parsed.tuple);
-    let stamp = endpoint_cache::flow_stamp();
-    let path = match xdp_cache::find(&key, stamp) {
-        Some(path) if is_mid_flow(&parsed) => path,
-        _ => find_return(frame, outer.src, parsed.keep()?, stamp)?,
-    };
-    only_if(u32::from(length) <= path.mtu)?;
-    frame.adjust_head(ENCAP_LEN as i32)?;
-    frame.address_to(path)?;
+pub(super) fn returned<U: Family>(frame: Frame) -> Result<Verdict, NotSent> {
+    let inner = Inner(frame, U::ENCAP_LEN);
+    let path = by_family!(ip::is_inner_v6(inner)?, F => find::<U, F>(frame)?);
+    frame.adjust_head(U::ENCAP_LEN as i32)?;
+    let header: EthHdr = path.frame().load(0)?;
+    frame.store(0, &header).map_err(|_| NotSent::Broken)?;
     Ok(Verdict::PublishedReply)
 }
 
+/// The way of a packet of the family `F`.
 #[inline(always)]
-fn find_return(
-    frame: Frame,
-    node: Addr,
-    parsed: &Parsed,
-    stamp: Stamp,
-) -> Result<&'static mut FastPath, NotSent> {
-    let key = CacheKey::new(frame.ifindex(), Underlay::narrow(node), &parsed.tuple);
-    policy::check_peer(node)?;
-    let to_node = route::to_node_with_macs(frame.context.cast(), node)?;
+fn find<U: Family, F: Family>(frame: Frame) -> Result<&'static mut FastPath, NotSent> {
+    let (inner, mut on_stack) = (Inner(frame, U::ENCAP_LEN), PacketKey::default());
+    let key = if U::IS_V6 {
+        super::key_for::<U>(&mut on_stack)?
+    } else {
+        super::key_for::<F>(&mut on_stack)?
+    };
+    key.is_encapsulated = true;
+    U::read_addr(frame, U::DST_OFFSET, &mut key.node)?;
+    only_if(config::is_data_path_addr(U::FIRST_WORD, &key.node))?;
+    only_if(key.read_outer::<U>(frame) == Some(INGRESS_RETURN_VNI))?;
+    let header = F::peek(inner).ok_or(NotSent::ToKernel)?;
+    let segment = key
+        .read::<F>(inner, header, frame.ifindex())
+        .ok_or(NotSent::ToKernel)?;
+    let stamp = endpoint_cache::flow_stamp();
+    let path = xdp_cache::slot::<F>(key).ok_or(NotSent::ToKernel)?;
+    if !(path.take::<F>(key, stamp) && is_mid_flow(segment.flags)) {
+        only_if(open_path(frame, path))?;
+        (path.stamp, path.key.is_encapsulated) = (stamp, true);
+        path.key.read_outer::<U>(frame).ok_or(NotSent::Broken)?;
+        path.key
+            .read::<F>(inner, header, frame.ifindex())
+            .ok_or(NotSent::Broken)?;
+    }
+    only_if(u32::from(header.len) <= path.mtu)?;
+    Ok(path)
+}
+
+/// Finds the packet's flow, and writes its way into the entry. Returns `false` if the packet is
+/// left to the kernel.
+#[global(xdp_open_return)]
+fn open_path(frame: Frame, path: &mut FastPath) -> bool {
+    look_up(frame, path).is_ok()
+}
+
+#[inline(always)]
+fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
+    let parsed = Parsed::current()?;
+    frame::parse(frame, false, parsed)?;
+    only_if(parsed.tuple.dst == config::node_addr())?;
+    policy::check_peer(&parsed.tuple.src)?;
+    let to_node = route::to_node_with_macs(frame.context.cast(), &parsed.tuple.src)?;
     only_if(to_node.ifindex == frame.ifindex())?;
+    frame::parse(frame, true, parsed)?;
     policy::check_egress(parsed)?;
-    let scratch = conntrack::scratch()?;
     only_if(conntrack::lookup_reply::<Port>(
-        scratch,
+        conntrack::scratch()?,
         parsed,
         INGRESS_RETURN_VNI,
     ))?;
     let route = route::with_macs(frame.context.cast(), &parsed.tuple)?;
     only_if(route.ifindex == frame.ifindex())?;
-    xdp_cache::insert(&key, stamp, route).ok_or(NotSent::ToKernel)
+    path.frame().store(0, &route.ethernet)?;
+    (path.mtu, path.uses) = (route.mtu, xdp_cache::USES);
+    Ok(())
 }

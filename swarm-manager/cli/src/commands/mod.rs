@@ -14,6 +14,7 @@ mod login;
 mod logs;
 mod network;
 mod node;
+mod policy;
 mod prompt;
 mod prune;
 mod resolve;
@@ -201,6 +202,12 @@ const TOP_LEVEL: &[Command] = &[
         secret_config::CONFIG,
     ),
     group("node", "Manage Swarm nodes", Section::Swarm, node::COMMANDS),
+    group(
+        "policy",
+        "Inspect the policy between services",
+        Section::Swarm,
+        policy::COMMANDS,
+    ),
     group(
         "secret",
         "Manage Swarm secrets",

@@ -60,6 +60,7 @@ const CONNECTIONS: Columns = Columns {
         ("Client", "CLIENT"),
         ("Idle", "IDLE"),
         ("Node", "NODE"),
+        ("Policy", "POLICY"),
         ("Protocol", "PROTOCOL"),
         ("ServedBy", "SERVED BY"),
         ("Service", "SERVICE"),
@@ -121,7 +122,7 @@ const VERIFICATIONS: Columns = Columns {
     raw: "",
 };
 
-fn common_flags() -> Vec<Flag> {
+pub(super) fn common_flags() -> Vec<Flag> {
     let node = "Only these nodes (default: all that are ready)";
     vec![flag("node", Kind::Strings, node), list_format()]
 }
@@ -152,7 +153,7 @@ fn nodes(matches: &Matches) -> String {
 }
 
 /// Gets a report of the selected nodes. An empty `service` stands for all.
-async fn fetch<T: DeserializeOwned>(
+pub(super) async fn fetch<T: DeserializeOwned>(
     app: &App,
     matches: &Matches,
     path: &str,
@@ -183,7 +184,12 @@ async fn flows(app: &mut App, matches: &Matches) -> Outcome {
         changes.retain(&mut report.rows, |of| (&of.node, &of.row));
         let rows: Vec<Row> = report.rows.iter().map(connection).collect();
         if std::mem::take(&mut is_first) || !rows.is_empty() {
-            app.put(&render(&CONNECTIONS, matches.text("format"), false, &rows)?)?;
+            let has_policy = report.rows.iter().any(|of| of.row.policy.is_some());
+            let format = match matches.text("format") {
+                "" if has_policy => format!("{}\\t{{{{.Policy}}}}", CONNECTIONS.table),
+                given => given.to_owned(),
+            };
+            app.put(&render(&CONNECTIONS, &format, false, &rows)?)?;
         }
         warn(app, report.warning)?;
         if !matches.on("follow") {
@@ -200,6 +206,7 @@ fn connection(of: &OfNode<Connection>) -> Row {
         ("Client", one.client.clone()),
         ("Idle", format!("{} s", one.idle)),
         ("Node", of.node.clone()),
+        ("Policy", one.policy.clone().unwrap_or_default()),
         ("Protocol", one.protocol.clone()),
         ("ServedBy", one.backend.clone()),
         ("Service", one.service.clone().unwrap_or_default()),
@@ -207,7 +214,7 @@ fn connection(of: &OfNode<Connection>) -> Row {
     ])
 }
 
-fn warn(app: &mut App, warning: Option<String>) -> Outcome {
+pub(super) fn warn(app: &mut App, warning: Option<String>) -> Outcome {
     warning.map_or(Ok(()), |text| app.warn(text))
 }
 
@@ -309,7 +316,7 @@ async fn verify(app: &mut App, matches: &Matches) -> Outcome {
 }
 
 /// A row with the fields of the Engine API's JSON.
-fn fields(of: &impl Serialize) -> Row {
+pub(super) fn fields(of: &impl Serialize) -> Row {
     let fields = serde_json::to_value(of).and_then(serde_json::from_value);
     fields.unwrap_or_default()
 }

@@ -41,7 +41,7 @@ fn read(text: &str, of_service: bool) -> Result<(String, EndpointSettings), Stri
                 return Err(format!("{key} is not supported for services"));
             }
             "ip" => ipam(&mut settings).ipv4_address = value,
-            "ip6" => return Err("ip6 is not supported: containers have IPv4 addresses".to_owned()),
+            "ip6" => ipam(&mut settings).ipv6_address = value,
             "link-local-ip" => ipam(&mut settings).link_local_ips.push(value),
             "mac-address" => settings.mac_address = value,
             "gw-priority" => {

@@ -99,6 +99,18 @@ fn fields_of_the_log_may_be_missing_or_unknown() {
         "Duration.*",
         "Duration.nanos",
         "Duration.secs",
+        // An address or a subnet is there whole or not at all.
+        "FloatingAddress.address",
+        "FloatingAddress.holder",
+        "FloatingAddress.network",
+        "FloatingAddress.since",
+        "GroupMembership.group",
+        "GroupMembership.network",
+        "Ipv6Allocation.gateway",
+        "Ipv6Allocation.range",
+        "Ipv6Allocation.subnet",
+        "Ipv6Cidr.address",
+        "Ipv6Cidr.prefix_len",
         "Put.object",
         "Remove.id",
     ];

@@ -130,7 +130,7 @@ async fn alone(dir: &Path, unlock: Option<&SecretKey>) -> Result<StateDb, StateE
 async fn released(addr: SocketAddr) -> Result<(), DaemonError> {
     let deadline = Instant::now() + RELEASE_DEADLINE;
     loop {
-        match listen(addr) {
+        match listen(addr, false) {
             Err(DaemonError::Listen { source, .. })
                 if source.kind() == std::io::ErrorKind::AddrInUse && Instant::now() < deadline =>
             {

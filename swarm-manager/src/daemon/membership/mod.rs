@@ -74,7 +74,7 @@ impl Manager {
         self: &Arc<Self>,
         request: InitRequest,
     ) -> Result<Initialized, ControlError> {
-        let listener = listen(request.listen_addr)?;
+        let listener = listen(request.listen_addr, request.advertise_addr.is_ipv6())?;
         let node = NodeId::random(&mut SystemRandom);
         let raft_id = new_raft_id(&mut SystemRandom);
         let first = first_transaction(&request, &node, raft_id)?;
@@ -160,7 +160,7 @@ impl Manager {
         listen_addr: SocketAddr,
         advertise_addr: SocketAddr,
     ) -> Result<(), ControlError> {
-        let listener = listen(listen_addr)?;
+        let listener = listen(listen_addr, advertise_addr.is_ipv6())?;
         let credentials = self.credentials(&NodeKeys::default()).map_err(refused)?;
         let identity = self.identity(&credentials).map_err(refused)?;
         let (mut remote, number) = request_raft_id(remote_addrs, &identity, advertise_addr).await?;

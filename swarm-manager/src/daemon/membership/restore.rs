@@ -68,7 +68,7 @@ impl Manager {
         store: Store,
         request: &RestoreRequest,
     ) -> Result<NodeCertificate, ControlError> {
-        let listener = listen(request.listen_addr)?;
+        let listener = listen(request.listen_addr, request.advertise_addr.is_ipv6())?;
         let cluster = store
             .cluster()
             .ok_or_else(|| invalid("the backup holds no cluster"))?;

@@ -132,6 +132,13 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
         !older.contains("cannot be read"),
         "the older agent was sent something new"
     );
+    let refused = swarm
+        .run("service update --label-add=swarm.policy.allow=none web")
+        .unwrap_err();
+    assert!(
+        format!("{refused:#}").contains("host4 is older"),
+        "{refused:#}"
+    );
     no_key_belongs_to_nobody(&swarm);
     an_older_manager_may_not_join(&swarm);
     a_downgrade_is_refused_and_undone(&mut swarm, &old, &new);
@@ -233,6 +240,7 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
         })
         .unwrap();
     }
+    the_ingress_network_gains_ipv6(&swarm);
     drop((stop, stop_late));
     late.join().unwrap().unwrap();
     assert_eq!(pinging.join().unwrap().unwrap().lost, 0);
@@ -242,6 +250,22 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
         assert!(tally.sent > 0 && tally.failed == 0, "{name}: {tally}");
     }
     no_line_is_missing(&swarm, &tasks);
+}
+
+/// The tasks from before serve IPv6 clients as well.
+fn the_ingress_network_gains_ipv6(swarm: &Swarm) {
+    swarm.lab.add_ipv6().unwrap();
+    wait::until_true("an IPv6 subnet", CONVERGE_TIMEOUT, || {
+        swarm
+            .run("network inspect --format={{.EnableIPv6}} ingress")
+            .is_ok_and(|it| it.trim() == "true")
+    })
+    .unwrap();
+    for host in swarm.lab.hosts() {
+        let at = (swarm_testkit::lab::ipv6_of(host.ip()), PUBLISHED).into();
+        let request = || swarm.lab.client().run(|| swarm_testkit::http::get(at, "/"));
+        wait::until("a page over IPv6", CONVERGE_TIMEOUT, request).unwrap();
+    }
 }
 
 fn no_line_is_missing(swarm: &Swarm, tasks: &[Task]) {

@@ -2,13 +2,17 @@
 
 pub(crate) mod egress;
 pub(crate) mod encryption;
+pub(crate) mod gateways;
 pub(crate) mod host_clients;
 pub(crate) mod host_coexistence;
 pub(crate) mod host_interfaces;
+pub(crate) mod ipv6;
 pub(crate) mod isolation;
 pub(crate) mod many_connections;
+pub(crate) mod multicast;
 pub(crate) mod offloads;
 pub(crate) mod overlay;
+pub(crate) mod policy;
 pub(crate) mod published_ports;
 pub(crate) mod routing_mesh;
 pub(crate) mod socket_lb;

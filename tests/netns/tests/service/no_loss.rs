@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::bail;
-use swarm_testkit::{netns::Netns, wait};
+use swarm_testkit::{lab::ipv6_of, netns::Netns, wait};
 use swarm_tests_netns::{
     CONVERGE_TIMEOUT, PUBLISHED, Swarm,
     load::{Connections, Load, SERVER, push_server},
@@ -21,7 +21,8 @@ const RATE: (u32, u32) = (8, 200);
 type Frontend = (Netns, SocketAddr);
 
 /// Three replicas of the slow server, and a task on the first host that is a client of its VIP.
-fn serve(swarm: &Swarm) -> ([Load; 4], [Frontend; 2]) {
+fn serve(swarm: &Swarm) -> ([Load; 6], [Frontend; 2]) {
+    swarm.lab.add_ipv6().unwrap();
     push_server(
         &swarm.lab,
         Path::new(env!("CARGO_BIN_EXE_swarm-test-server")),
@@ -50,7 +51,11 @@ fn serve(swarm: &Swarm) -> ([Load; 4], [Frontend; 2]) {
     let inside = SocketAddr::from((virtual_ip, 80));
     let load = |name, from, to, kind| Load::start(name, from, to, kind, RATE);
     let (machine, task) = (swarm.lab.client(), client.netns());
+    let ipv6 = SocketAddr::from((ipv6_of(manager.ip()), PUBLISHED));
+    drop(connect(&(machine.clone(), ipv6)));
     let loads = [
+        load("mesh over IPv6, new", &machine, ipv6, Connections::New),
+        load("mesh over IPv6, kept", &machine, ipv6, Connections::Kept),
         load("mesh, new", &machine, outside, Connections::New),
         load("mesh, kept", &machine, outside, Connections::Kept),
         load("VIP, new", &task, inside, Connections::New),

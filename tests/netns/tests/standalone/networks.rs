@@ -294,7 +294,10 @@ fn a_port_leads_to_its_container_at_its_addresses_and_is_given_to_no_other() {
         ("-p 8082:80", "port is already allocated"),
         ("-p 8084:80", "address already in use"),
         ("-p 192.0.2.99:8085:80", "cannot assign requested address"),
-        ("-p [::]:8085:80", "IPv4 addresses only"),
+        (
+            "-p [2001:db8::99]:8085:80",
+            "cannot assign requested address",
+        ),
         ("--network absent", "network absent not found"),
     ] {
         refused(&lab, &format!("run --rm {flags} IMAGE"), expected);

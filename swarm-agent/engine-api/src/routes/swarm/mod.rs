@@ -30,6 +30,7 @@ pub(super) fn routes() -> Router<Api> {
         .route(api_traffic::CONNECTIONS, get(node_reports::connections))
         .route(api_traffic::SERVICES, get(node_reports::services))
         .route(api_traffic::DROPS, get(node_reports::drops))
+        .route(api_traffic::POLICY, get(node_reports::policy))
         .route(api_traffic::VERIFY, post(node_reports::verify))
         .route("/swarm", get(cluster::inspect))
         .route("/swarm/init", post(cluster::init))

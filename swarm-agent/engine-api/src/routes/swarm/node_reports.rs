@@ -57,6 +57,11 @@ pub(crate) async fn drops(State(api): State<Api>, query: Query) -> HandlerResult
     report(&api, nodes, &AgentRequest::Drops, rows_of!(Drops)).await
 }
 
+pub(crate) async fn policy(State(api): State<Api>, query: Query) -> HandlerResult {
+    let nodes = selected(&api, &query).await?;
+    report(&api, nodes, &AgentRequest::Policy, rows_of!(Policy)).await
+}
+
 pub(crate) async fn verify(State(api): State<Api>, query: Query) -> HandlerResult {
     let nodes = selected(&api, &query).await?;
     report(&api, nodes, &AgentRequest::Verify, rows_of!(Verification)).await

@@ -482,7 +482,7 @@ impl ControlPlane for FakeControl {
                 vec![ReplyItem::Verification(Verification::default())],
                 CallFailure::Error("no assignments".to_owned()),
             ),
-            AgentRequest::FindImage { .. } => return Ok(Vec::new()),
+            AgentRequest::Policy | AgentRequest::FindImage { .. } => return Ok(Vec::new()),
             AgentRequest::Exec(_) | AgentRequest::ReadBlob { .. } => {
                 return Err(CallFailure::Unsupported);
             }

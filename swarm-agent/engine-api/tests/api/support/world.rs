@@ -261,6 +261,7 @@ impl State {
                 },
                 gateway: [10, 0, number, 1].into(),
                 next_host: 2,
+                ipv6: None,
             }),
         };
         let id = network.id.clone();
@@ -319,6 +320,7 @@ impl State {
                 address: [10, 0, 0, 10 + u8::try_from(slot).unwrap()].into(),
                 prefix_len: 24,
                 aliases: Vec::new(),
+                ipv6: None,
             }],
             endpoint: service.endpoint.clone(),
             job_iteration: service.job_status.map(|job| job.iteration),
@@ -335,6 +337,7 @@ impl State {
             address: [10, 0, 1, 2].into(),
             prefix_len: 24,
             aliases: Vec::new(),
+            ipv6: None,
         });
         Endpoint {
             ports: spec.ports.clone(),
@@ -373,6 +376,7 @@ impl State {
                         gateway: None,
                         mac_address: "02:42:0a:00:00:0b".to_owned(),
                         aliases: Vec::new(),
+                        ipv6: None,
                     })
                     .collect(),
                 ..Container::default()

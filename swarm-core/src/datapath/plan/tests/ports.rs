@@ -39,7 +39,7 @@ fn an_internal_network_has_no_egress() {
     };
     network.spec.internal = true;
     let maps = plan(&assignments, &facts());
-    let flags = |ifindex| maps.interfaces[&InterfaceKey { ifindex }].flags;
+    let flags = |ifindex| maps.interfaces[&InterfaceKey::v4(ifindex)].flags;
     assert_eq!((flags(11), flags(12)), (0, INTERNAL));
     let endpoint = maps.endpoints[&endpoint_key(4097, [10, 0, 1, 5])];
     assert_eq!(endpoint.flags, 0);
@@ -92,7 +92,7 @@ fn a_port_is_restricted_by_the_service_and_by_the_node() {
             let keys = maps.allowed.keys();
             let sources: Vec<String> = keys
                 .filter(|key| key.client.list == list)
-                .map(|key| alloc::format!("{}/{}", key.client.addr, key.ipv4_prefix_len()))
+                .map(|key| alloc::format!("{}/{}", key.client.addr, key.subnet_prefix_len()))
                 .collect();
             let found = (list != 0).then(|| sources.join(" "));
             assert_eq!(found.as_deref(), expected, "{labels:?} {node:?} {number}");
@@ -130,7 +130,7 @@ fn a_tasks_interfaces_name_the_ports_that_lead_to_it() {
     let maps = plan(&labelled(&[]), &facts());
     let tables = [8080, 32_767].map(|number| maps.published[&port(number)].service);
     for (ifindex, expected) in [(11, tables), (12, tables), (13, [0, 0])] {
-        let interface = maps.interfaces[&InterfaceKey { ifindex }];
+        let interface = maps.interfaces[&InterfaceKey::v4(ifindex)];
         assert_eq!([interface.ingress_ports, interface.host_ports], expected);
     }
 }

@@ -15,7 +15,7 @@ pub(super) fn connect_flags() -> Vec<Flag> {
         flag("driver-opt", Kind::Strings, "driver options for the network"),
         flag("gw-priority", Kind::Int, "Highest gw-priority provides the default gateway. Accepts positive and negative values."),
         flag("ip", Kind::Text, "IPv4 address (e.g., \"172.30.100.104\")"),
-        flag("ip6", Kind::Text, "").refused("containers have IPv4 addresses"),
+        flag("ip6", Kind::Text, "IPv6 address (e.g., \"2001:db8::33\")"),
         flag("link", Kind::List, "Add link to another container"),
         flag("link-local-ip", Kind::Strings, "Add a link-local address for the container"),
     ]
@@ -35,6 +35,7 @@ pub(super) async fn connect(app: &mut App, matches: &Matches) -> Outcome {
         .map(attachment::driver_option);
     let ipam = EndpointIpam {
         ipv4_address: matches.text("ip").to_owned(),
+        ipv6_address: matches.text("ip6").to_owned(),
         link_local_ips: strings("link-local-ip"),
     };
     let request = NetworkConnect {

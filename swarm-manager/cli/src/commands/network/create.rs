@@ -35,8 +35,7 @@ pub(super) fn flags() -> Vec<Flag> {
             "ipv6",
             Kind::Bool,
             "Enable or disable IPv6 address assignment",
-        )
-        .refused("containers have IPv4 addresses"),
+        ),
         flag(
             "attachable",
             Kind::Bool,
@@ -111,7 +110,7 @@ fn request(matches: &Matches) -> Result<NetworkCreate, String> {
         options: pairs(matches.list("opt")),
         labels: pairs(matches.list("label")),
         enable_ipv4: matches.changed("ipv4").then(|| matches.on("ipv4")),
-        ..NetworkCreate::default()
+        enable_ipv6: matches.changed("ipv6").then(|| matches.on("ipv6")),
     })
 }
 

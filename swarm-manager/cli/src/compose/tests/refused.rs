@@ -209,10 +209,6 @@ fn what_a_manager_would_refuse_is_found_without_one() {
             "stdin:7: networks.n.driver: \"bridge\" is not supported",
         ),
         (
-            &on_network("{enable_ipv6: true}"),
-            "stdin:7: networks.n.enable_ipv6 is not supported",
-        ),
-        (
             &on_network("{ipam: {config: [{subnet: 10.0.0.0/31}]}}"),
             "stdin:7: networks.n.ipam.config.0.subnet: invalid subnet",
         ),

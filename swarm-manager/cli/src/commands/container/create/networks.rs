@@ -77,6 +77,7 @@ fn add_flags(endpoint: &mut EndpointSettings, own: bool, matches: &Matches) -> R
     };
     for (flag, what, text) in [
         ("ip", "IPv4 address", &mut ipam.ipv4_address),
+        ("ip6", "IPv6 address", &mut ipam.ipv6_address),
         ("mac-address", "MAC address", &mut endpoint.mac_address),
     ] {
         if matches.changed(flag) && !text.is_empty() {

@@ -146,13 +146,13 @@ fn network() -> Vec<Row> {
     vec![
         group([
             flag("ip", Kind::Text, "IPv4 address (e.g., 172.30.100.104)"),
+            flag("ip6", Kind::Text, "IPv6 address (e.g., 2001:db8::33)"),
             flag("link", ANY, "Add link to another container"),
             flag("link-local-ip", ANY, "Container IPv4/IPv6 link-local addresses"),
             flag("mac-address", Kind::Text, "Container MAC address (e.g., 92:d0:c6:0a:29:33)"),
             flag("network", Kind::Endpoint, "Connect a container to a network").alias("net"),
             flag("network-alias", ANY, "Add network-scoped alias for the container").alias("net-alias"),
         ], networks::endpoints),
-        refused("ip6", "containers have IPv4 addresses"),
         group([
             flag("expose", ANY, "Expose a port or a range of ports"),
             flag("publish", ANY, "Publish a container's port(s) to the host").short('p'),

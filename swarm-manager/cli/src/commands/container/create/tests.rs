@@ -57,7 +57,11 @@ fn every_flag_of_the_table_is_in_a_test() {
         }
     }
     let names: Vec<&str> = untested.iter().map(|flag| flag.name).collect();
-    assert_eq!(names, ["env-file", "label-file", "cidfile"]);
+    assert_eq!(names, ["env-file", "label-file", "cidfile", "ip6"]);
+
+    let request = request_of("--network n --ip6 fd00::5 image").unwrap();
+    let endpoint = &request["NetworkingConfig"]["EndpointsConfig"]["n"];
+    assert_eq!(endpoint["IPAMConfig"]["IPv6Address"], "fd00::5");
 
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, "A=1\n# note\nB=2\n").unwrap();

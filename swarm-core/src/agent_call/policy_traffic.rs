@@ -1,0 +1,83 @@
+//! The traffic that policies have judged, and the rules that would admit it.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::labels::policy::{self, Verdict};
+
+/// Packets between two parties that have got one verdict on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct PolicyTraffic {
+    /// A service or `outside`; empty for a container of no service.
+    pub source: String,
+    /// A service; with [`Self::is_egress`] an address, `outside` or `nodes`.
+    pub destination: String,
+    /// Whether the policy is that of the source.
+    #[serde(rename = "Egress")]
+    pub is_egress: bool,
+    /// `tcp`, `udp`, `icmp`, or the number of another IP protocol.
+    pub protocol: String,
+    /// The destination port of TCP and UDP.
+    pub port: u16,
+    /// `allowed`, `audited` or `denied`.
+    pub verdict: String,
+    /// The rule that allows them, or empty.
+    pub rule: String,
+    /// Of an allowed TCP connection only the SYN counts.
+    pub packets: u64,
+}
+
+impl PolicyTraffic {
+    /// The ports as a rule names them; empty for a protocol that only a rule without ports admits.
+    pub fn ports(&self) -> String {
+        match self.protocol.as_str() {
+            "tcp" | "udp" => format!("{}/{}", self.port, self.protocol),
+            "icmp" => self.protocol.clone(),
+            _ => String::new(),
+        }
+    }
+
+    /// Adds up the rows that differ only in their packets.
+    pub fn sum(rows: impl Iterator<Item = Self>) -> Vec<Self> {
+        let mut sums: BTreeMap<Self, u64> = BTreeMap::new();
+        for mut row in rows {
+            let packets = core::mem::take(&mut row.packets);
+            *sums.entry(row).or_default() += packets;
+        }
+        sums.into_iter()
+            .map(|(row, packets)| Self { packets, ..row })
+            .collect()
+    }
+
+    /// The rules that would admit what audits have seen, by service and label.
+    pub fn suggest<'a>(
+        rows: impl Iterator<Item = &'a Self>,
+    ) -> BTreeMap<(&'a str, &'static str), BTreeSet<String>> {
+        let mut rules: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
+        for row in rows.filter(|row| row.verdict == Verdict::Audited.name()) {
+            let (service, label, peer) = if row.is_egress {
+                (&row.source, policy::EGRESS, &row.destination)
+            } else {
+                (&row.destination, policy::ALLOW, &row.source)
+            };
+            let rule = match row.ports().as_str() {
+                _ if service.is_empty() || peer.is_empty() => continue,
+                "" => peer.clone(),
+                ports if peer.contains(':') => format!("[{peer}]:{ports}"),
+                ports => format!("{peer}:{ports}"),
+            };
+            rules
+                .entry((service.as_str(), label))
+                .or_default()
+                .insert(rule);
+        }
+        rules
+    }
+}

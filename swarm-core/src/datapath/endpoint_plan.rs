@@ -1,0 +1,160 @@
+//! The part of a node's plan that says where each endpoint is, and who sends through each veth.
+//! The entries are those for IPv4, from which `ipv6` makes the others.
+
+use core::net::Ipv4Addr;
+
+use swarm_common::{
+    Addr,
+    allow_list::{AllowedKey, AllowedValue, TASK_SUBNETS},
+    mac,
+    maps::{
+        ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, EndpointKey, EndpointValue,
+        INGRESS_VNI, INTERNAL, InterfaceKey, InterfaceValue, LOCAL_VNI, NET_ADMIN, PEER_NODES,
+        PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
+    },
+};
+
+use super::{
+    desired::{DesiredMaps, flag},
+    facts::{LocalInterface, Owner},
+    policy::Scope,
+    view::View,
+};
+use crate::{feature_level, model::is_placeholder};
+
+pub(super) fn local_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
+    let interfaces = view.facts.interfaces.iter();
+    for interface in interfaces.filter(|interface| interface.owner != Owner::Gateway) {
+        // The programs find the host under the number of the ingress network, also in a swarm that
+        // has none.
+        let of_host = (interface.owner == Owner::Host).then_some(INGRESS_VNI);
+        let Some(vni) = of_host.or_else(|| view.vni_of(interface)) else {
+            continue; // the last task on this network is being removed, and its assignment has gone already
+        };
+        local_endpoint(view, interface, vni, maps);
+        sources(view, interface, maps);
+    }
+}
+
+/// Containers share the ingress network and the node-local one without having been put there, so
+/// none of them routes for the others.
+fn router(has_net_admin: bool, vni: u32) -> u32 {
+    flag(
+        has_net_admin && ![INGRESS_VNI, LOCAL_VNI].contains(&vni),
+        ROUTER,
+    )
+}
+
+fn family(address: Ipv4Addr) -> u32 {
+    flag(is_placeholder(address), ENDPOINT_IPV6_ONLY)
+}
+
+/// The identity of an interface, and its policies for both directions.
+fn policies(view: &View<'_>, interface: &LocalInterface) -> [u32; 3] {
+    let service = match &interface.owner {
+        Owner::Host | Owner::Gateway => return [PEER_NODES, 0, 0],
+        Owner::Task(id) => view.tasks.get(id).map(|task| &task.service),
+        Owner::Container(_) => None,
+    };
+    let all = &view.policies;
+    [
+        all.identity(service),
+        all.number(Scope::Incoming(service, interface.network.as_ref())),
+        service.map_or(0, |id| all.number(Scope::Egress(id))),
+    ]
+}
+
+pub(super) fn local_endpoint(
+    view: &View<'_>,
+    interface: &LocalInterface,
+    vni: u32,
+    maps: &mut DesiredMaps,
+) {
+    let is_host = matches!(interface.owner, Owner::Host | Owner::Gateway);
+    let flags = flag(is_host, ENDPOINT_HOST) | router(interface.has_net_admin, vni);
+    let [identity, policy, egress_policy] = policies(view, interface);
+    let addr = Addr::from(interface.address);
+    let chosen = interface.standalone.as_ref().and_then(|own| own.mac);
+    let mac = chosen.unwrap_or_else(|| mac::of(interface.address.octets()));
+    let ifindex = interface.ifindex;
+    let endpoint = EndpointValue {
+        ifindex,
+        flags: flags | flag(policy != 0, ENDPOINT_PROTECTED) | family(interface.address),
+        mac,
+        identity,
+        other: interface.ipv6.map_or(Addr::NONE, |it| it.address.into()),
+        ..EndpointValue::default()
+    };
+    maps.endpoints.insert(EndpointKey { vni, addr }, endpoint);
+    let value = InterfaceValue {
+        vni,
+        flags: flags
+            | flag(view.is_internal(interface), INTERNAL)
+            | flag(interface.has_net_admin, NET_ADMIN),
+        addr,
+        gateway: Addr::from(interface.gateway),
+        netmask: addr.netmask(interface.subnet.prefix_len),
+        mac,
+        name_be: addr.to_be32(),
+        identity,
+        policy,
+        egress_policy,
+        netns_id: interface.netns_id.unwrap_or(u32::MAX),
+        ..InterfaceValue::default()
+    };
+    maps.interfaces.insert(InterfaceKey::v4(ifindex), value);
+    if interface.owner == Owner::Host {
+        maps.interfaces.insert(InterfaceKey::v4(0), value);
+    }
+    for subnet in interface.subnets().filter(|_| !is_host) {
+        let key = AllowedKey::subnet(TASK_SUBNETS, subnet.network().into(), subnet.prefix_len());
+        maps.allowed.insert(key, AllowedValue::default());
+    }
+}
+
+/// The addresses of the owner's other interfaces, from which it may send as well.
+fn sources(view: &View<'_>, interface: &LocalInterface, maps: &mut DesiredMaps) {
+    let ifindex = interface.ifindex;
+    let all = view.facts.interfaces.iter();
+    for sibling in all.filter(|other| other.owner == interface.owner && other.ifindex != ifindex) {
+        let Some(vni) = view.vni_of(sibling) else {
+            continue;
+        };
+        for addr in sibling.addresses().map(Addr::from) {
+            maps.sources
+                .insert(SourceKey { ifindex, addr }, SourceValue { vni });
+        }
+    }
+}
+
+pub(super) fn remote_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
+    for endpoint in view
+        .endpoints
+        .iter()
+        .filter(|it| it.node != view.facts.node)
+    {
+        let network = view.allocations.get(&endpoint.network);
+        let (Some(network), Some(node)) = (network, view.peers.get(&endpoint.node)) else {
+            continue;
+        };
+        let (vni, address, is_host) = (network.vni, endpoint.address, endpoint.task.is_none());
+        let is_router =
+            endpoint.has_net_admin && node.feature_level >= feature_level::ANNOUNCEMENTS;
+        let ipv6 = network.ipv6_link(address, endpoint.ipv6);
+        let value = EndpointValue {
+            node: Addr::from(node.data_path_addr),
+            flags: flag(is_host, ENDPOINT_HOST) | router(is_router, vni) | family(address),
+            mac: mac::of(address.octets()),
+            // A node sends for its tasks, too. An older one has not checked the policy for them.
+            identity: match is_host {
+                true if node.feature_level >= feature_level::POLICY => PEER_NODES,
+                true => PEER_UNKNOWN,
+                false => view.policies.identity(endpoint.service.as_ref()),
+            },
+            other: ipv6.map_or(Addr::NONE, |it| it.address.into()),
+            ..EndpointValue::default()
+        };
+        let addr = address.into();
+        maps.endpoints.insert(EndpointKey { vni, addr }, value);
+    }
+}

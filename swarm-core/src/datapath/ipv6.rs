@@ -1,0 +1,58 @@
+//! The entries of endpoints and interfaces for IPv6. They are copies of the finished ones for IPv4,
+//! so that every flag holds for both families.
+
+use alloc::vec::Vec;
+
+use swarm_common::{
+    Addr,
+    maps::{EndpointKey, EndpointValue, InterfaceKey, InterfaceValue},
+};
+
+use super::{desired::DesiredMaps, facts::Owner, view::View};
+use crate::model::is_placeholder;
+
+/// Adds them, and removes the entries of interfaces without IPv4.
+pub(super) fn add_entries(view: &View<'_>, maps: &mut DesiredMaps) {
+    let dual = maps
+        .endpoints
+        .iter()
+        .filter(|(key, it)| key.addr.is_v4() && !it.other.is_none());
+    let dual: Vec<_> = dual.map(|(key, value)| (*key, *value)).collect();
+    for (key, value) in dual {
+        let twin = EndpointValue {
+            other: key.addr,
+            ..value
+        };
+        maps.endpoints.insert(
+            EndpointKey {
+                addr: value.other,
+                ..key
+            },
+            twin,
+        );
+    }
+    for interface in &view.facts.interfaces {
+        let key = InterfaceKey::v4(interface.ifindex);
+        let value = maps.interfaces.get(&key).copied();
+        let value = value.filter(|it| it.addr == interface.address.into());
+        let (Some(value), Some(link)) = (value, interface.ipv6) else {
+            continue;
+        };
+        let addr = Addr::from(link.address);
+        let twin = InterfaceValue {
+            addr,
+            gateway: link.gateway.into(),
+            netmask: addr.netmask(link.subnet.prefix_len),
+            ..value
+        };
+        maps.interfaces
+            .insert(InterfaceKey::new(key.ifindex, true), twin);
+        if interface.owner == Owner::Host {
+            maps.interfaces.insert(InterfaceKey::new(0, true), twin);
+        }
+
+        if is_placeholder(interface.address) {
+            maps.interfaces.remove(&key);
+        }
+    }
+}

@@ -1,0 +1,139 @@
+use alloc::{string::ToString as _, vec};
+
+use super::{
+    check::{End, Member, ways},
+    *,
+};
+use crate::model::{Protocol, STACK_LABEL};
+
+fn named(name: &str, labels: &[(&str, &str)]) -> Annotations {
+    let labels = labels
+        .iter()
+        .map(|(key, value)| ((*key).into(), (*value).into()));
+    Annotations {
+        name: name.into(),
+        labels: labels.collect(),
+    }
+}
+
+#[test]
+fn a_rule_that_cannot_be_read_is_refused() {
+    for (label, value, expected) in [
+        (
+            ALLOW,
+            "web, stack=shop:80-90, label=a=b:53/udp, [fd00::/8]:443, fd00::1, any:icmp",
+            "",
+        ),
+        ("swarm.policy.allow.more", "none", ""),
+        (EGRESS, "outside:443,nodes,10.0.0.0/8", ""),
+        (ALLOW, "", "expected a service"),
+        (ALLOW, "web,", "expected a service"),
+        (ALLOW, "web,none", "none stands alone"),
+        (ALLOW, "10.0.0.0/33", "expected a service"),
+        (ALLOW, "web:0", "expected ports"),
+        (ALLOW, "web:90-80", "expected ports"),
+        (ALLOW, "web:80/sctp", "expected ports"),
+        (ALLOW, "label=a", "expected label=KEY=VALUE"),
+        (ALLOW, "nodes", "always admitted"),
+        (EGRESS, "db", "its own label"),
+        (MODE, "warn", "only \"audit\""),
+        (ISOLATE, "web", "not known here"),
+        ("swarm.policy.allowed", "web", "not known here"),
+    ] {
+        let spec = ServiceSpec {
+            annotations: named("a", &[(label, value)]),
+            ..ServiceSpec::default()
+        };
+        let text = check_service(&spec)
+            .err()
+            .map(|it| it.to_string())
+            .unwrap_or_default();
+        assert!(
+            text.contains(expected) && text.is_empty() == expected.is_empty(),
+            "{value}: {text}"
+        );
+    }
+}
+
+#[test]
+fn labels_that_nothing_would_enforce_are_refused() {
+    let annotations = named("a", &[(ISOLATE, "none")]);
+    for (driver, ingress, is_valid) in [
+        ("overlay", false, true),
+        ("overlay", true, false),
+        ("bridge", false, false),
+    ] {
+        let spec = NetworkSpec {
+            annotations: annotations.clone(),
+            driver: driver.into(),
+            ingress,
+            ..NetworkSpec::default()
+        };
+        assert_eq!(check_network(&spec).is_ok(), is_valid, "{driver}");
+    }
+    let mut spec = ServiceSpec {
+        annotations: named("a", &[(ALLOW, "none")]),
+        ..ServiceSpec::default()
+    };
+    spec.task.node_network = Some(NodeNetwork::Host);
+    assert!(check_service(&spec).is_err());
+    spec.task.container.labels = core::mem::take(&mut spec.annotations.labels);
+    assert!(check_service(&spec).is_err());
+}
+
+#[test]
+fn the_rules_of_a_service_and_of_its_network_add_up() {
+    const AUDIT: (&str, &str) = (MODE, "audit");
+    let isolated: &[_] = &[(ISOLATE, "proxy:80")];
+    let none: &[(&str, &str)] = &[];
+    for (own, shared, from, expected) in [
+        (none, none, "web", "allowed: there is no policy"),
+        (none, isolated, "web", "denied"),
+        (
+            none,
+            isolated,
+            "proxy",
+            "allowed by swarm.policy.isolate=proxy:80",
+        ),
+        (none, isolated, "db", "allowed by same service"),
+        (none, isolated, "outside", "allowed: there is no policy"),
+        (
+            &[(ALLOW, "web")],
+            isolated,
+            "web",
+            "allowed by swarm.policy.allow=web",
+        ),
+        (&[(ALLOW, "web")], none, "outside", "denied"),
+        (&[(ALLOW, "web:81")], none, "web", "denied"),
+        (
+            &[(ALLOW, "web"), (STACK_LABEL, "shop")],
+            none,
+            "shop_web",
+            "allowed",
+        ),
+        (&[(ALLOW, "web")], none, "shop_web", "denied"),
+        (&[AUDIT], none, "web", "audited"),
+        (&[AUDIT], isolated, "web", "denied"),
+        (none, &[isolated[0], AUDIT], "web", "audited"),
+        (&[(ALLOW, "web:http")], none, "web", "denied"),
+    ] {
+        let http = Ports::single(Protocol::Tcp, 80);
+        let member = |service| {
+            End::Service(Member {
+                service,
+                networks: vec![named("app", shared)],
+                targets: vec![http],
+            })
+        };
+        let source = if from == "outside" {
+            End::Outside(None)
+        } else {
+            member(named(from, &[]))
+        };
+        let found = ways(&source, &member(named("db", own)), http);
+        assert!(
+            found[0].verdict.starts_with(expected),
+            "{own:?} {shared:?} {from}: {found:?}"
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! Lookups of endpoints and interfaces for the packet programs. The results are in the scratch
+//! map, each until the next lookup of its kind.
+
+use core::ops::Deref;
+use core::ptr;
+use swarm_common::maps::{
+    ENDPOINT_IPV6_ONLY, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue,
+};
+use swarm_common::{Addr, mac};
+
+use super::lookup::read;
+use super::{ENDPOINTS, INTERFACES};
+use crate::global::global;
+use crate::scratch::{self, Slot};
+
+/// An entry of `endpoints`.
+#[repr(C)]
+pub struct Endpoint {
+    pub key: EndpointKey,
+    pub value: EndpointValue,
+}
+
+impl Deref for Endpoint {
+    type Target = EndpointValue;
+
+    #[inline(always)]
+    fn deref(&self) -> &EndpointValue {
+        &self.value
+    }
+}
+
+impl Endpoint {
+    /// Its address in a family, or [`Addr::NONE`]. See [`Self::has`].
+    #[inline(always)]
+    pub fn addr(&self, is_v6: bool) -> &Addr {
+        if self.key.addr.is_v4() == is_v6 {
+            &self.value.other
+        } else {
+            &self.key.addr
+        }
+    }
+
+    /// Whether it takes packets of a family.
+    #[inline(always)]
+    pub fn has(&self, is_v6: bool) -> bool {
+        if is_v6 {
+            !self.addr(true).is_none()
+        } else {
+            self.flags & ENDPOINT_IPV6_ONLY == 0
+        }
+    }
+
+    /// Whether it is on this node.
+    #[inline(always)]
+    pub fn is_local(&self) -> bool {
+        self.node.is_none()
+    }
+}
+
+/// The endpoint with an address. A link-local one finds the entry for IPv4, from which it follows.
+#[inline(always)]
+pub fn endpoint(vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
+    find_endpoint(vni, addr).then(last_endpoint)?
+}
+
+/// The result of the last lookup, which must have succeeded.
+#[inline(always)]
+pub fn last_endpoint() -> Option<&'static Endpoint> {
+    Some(scratch::get(Slot::Endpoint)?)
+}
+
+#[global]
+fn find_endpoint(vni: u32, addr: &Addr) -> bool {
+    let Some(Endpoint { key, value }) = scratch::get(Slot::Endpoint) else {
+        return false;
+    };
+    key.vni = vni;
+    match mac::link_local_owner(addr) {
+        Some(name) => key.addr = Addr::v4(name),
+        None => key.addr = *addr,
+    }
+    // SAFETY: plain data in two maps; the element lives as long as its map.
+    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, value, 1) };
+    read(|| ENDPOINTS.get_ptr(&*key), copy).is_some()
+}
+
+/// The endpoint that a MAC address names.
+#[inline(always)]
+pub fn endpoint_named(vni: u32, mac: [u8; 6]) -> Option<&'static Endpoint> {
+    endpoint(vni, &Addr::v4(mac::address(mac)?))
+}
+
+/// Whether there is such an endpoint. The last result of [`endpoint`] stays.
+#[global]
+pub fn has_endpoint(vni: u32, addr: &Addr) -> bool {
+    ENDPOINTS
+        .get_ptr(&EndpointKey { vni, addr: *addr })
+        .is_some()
+}
+
+/// The interface through which the current packet has come.
+#[inline(always)]
+pub fn sender(ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
+    interface_in(Slot::Sender, ifindex, is_v6)
+}
+
+/// Another interface.
+#[inline(always)]
+pub fn interface(ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
+    interface_in(Slot::Interface, ifindex, is_v6)
+}
+
+#[inline(always)]
+fn interface_in(slot: Slot, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
+    let place = scratch::get(slot)?;
+    find_interface(ifindex, is_v6, place).then_some(place)
+}
+
+#[global]
+fn find_interface(ifindex: u32, is_v6: bool, place: &mut InterfaceValue) -> bool {
+    let key = InterfaceKey::new(ifindex, is_v6);
+    // SAFETY: as in `find_endpoint`.
+    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
+    read(|| INTERFACES.get_ptr(&key), copy).is_some()
+}

@@ -1,0 +1,121 @@
+//! Multicast and broadcast within a network. Every endpoint of the sender's node gets a copy, as on
+//! a bridge, and so does each other node with a member of the group, for its own endpoints.
+//!
+//! A program can send a copy only as it is, and each node needs other outer headers. So the packet
+//! goes to one node, and a copy passes the sender's interface again for the next one. Its mark has
+//! the position of that node in the group's list. A task cannot set it: the kernel clears the mark
+//! of a packet that leaves a network namespace.
+
+use swarm_common::flow::FiveTuple;
+use swarm_common::hdr::EthHdr;
+use swarm_common::maps::{ENDPOINT_PROTECTED, InterfaceValue, LOCAL_MEMBERS};
+use swarm_common::verdict::{DropReason, Verdict};
+use swarm_common::{Addr, mac};
+
+use crate::forward::encap::{self, Tunnel};
+use crate::global::{Outcome, global};
+use crate::packet::{Bytes, Packet, Parsed};
+use crate::{ip, maps, policy, rate_limit};
+
+/// The upper half of a copy's mark. The lower half is the position.
+const MARK: u32 = 0x5358_0000;
+
+/// Whether a task's packet is for a group, or for all of its subnet.
+#[inline(always)]
+pub fn is_for_group(parsed: &Parsed, sender: &InterfaceValue) -> bool {
+    let dst = &parsed.tuple.dst;
+    let is_broadcast =
+        !parsed.is_v6 && ip::name(dst) == ip::name(&sender.addr) | !ip::name(&sender.netmask);
+    is_broadcast || dst.is_multicast()
+}
+
+/// Whether every host gets the packets with this destination without joining a group.
+#[inline(always)]
+fn is_for_all(dst: &Addr) -> bool {
+    const ALL_HOSTS: Addr = Addr::v4([224, 0, 0, 1]);
+    const ALL_NODES: Addr =
+        Addr::from_octets(0xff02_0000_0000_0000_0000_0000_0000_0001_u128.to_be_bytes());
+    *dst == ALL_HOSTS || *dst == ALL_NODES || mac::of_group(dst) == [0xff; 6]
+}
+
+/// Handles such a packet, or its copy for a further node.
+#[global(multicast_from_task)]
+pub fn from_task(packet: Packet, parsed: &Parsed, sender: &InterfaceValue) -> Outcome {
+    let (vni, ifindex) = (sender.vni, packet.ifindex());
+    policy::check_multicast(vni, sender.flags)?;
+    let position = if packet.mark() & 0xffff_0000 == MARK {
+        packet.mark() & 0xffff
+    } else {
+        0
+    };
+    packet.set_mark(0);
+    // A packet that has begun its way reaches all nodes.
+    if !rate_limit::admits_multicast(ifindex, 1) && position == 0 {
+        return Err(DropReason::MulticastRate);
+    }
+    if position == 0 {
+        rate_limit::admits_multicast(ifindex, to_local(packet, parsed, vni)?);
+    }
+    let (to, dst) = (Tunnel::current()?, &parsed.tuple.dst);
+    let group = if is_for_all(dst) {
+        Addr::BROADCAST
+    } else {
+        *dst
+    };
+    if maps::member(vni, &group, position + 1, &mut to.node) {
+        packet.set_mark(MARK | (position + 1));
+        let repeated = packet.repeat();
+        packet.set_mark(0);
+        repeated?;
+    }
+    if !maps::member(vni, &group, position, &mut to.node) {
+        return Ok(Verdict::MulticastLocal);
+    }
+    to.mac = mac::of_group(dst);
+    // The kernel looks up no neighbour for a frame that is addressed to a group.
+    packet.store(0, &[0_u8; 6])?;
+    encap::to_node(packet, parsed, vni, &to.node, &to.mac)?;
+    Ok(Verdict::MulticastRemote)
+}
+
+/// Sends a copy to each endpoint of a network on this node. Returns how many there are.
+#[global(multicast_to_local)]
+pub fn to_local(packet: Packet, parsed: &Parsed, vni: u32) -> Result<u32, DropReason> {
+    let header = EthHdr {
+        dst: mac::of_group(&parsed.tuple.dst),
+        src: parsed.src_mac,
+        ether_type_be: ip::ether_type_be(parsed.is_v6),
+    };
+    packet.store(0, &header)?;
+    let end = (0..LOCAL_MEMBERS).find(|position| !copy_to_member(packet, parsed, vni, *position));
+    Ok(end.unwrap_or(LOCAL_MEMBERS))
+}
+
+/// Returns `false` at the end of the list.
+#[global]
+fn copy_to_member(packet: Packet, parsed: &Parsed, vni: u32, position: u32) -> bool {
+    let Ok(FiveTuple {
+        src: list,
+        dst: name,
+        ..
+    }) = Parsed::other().map(|other| &mut other.tuple)
+    else {
+        return false;
+    };
+    *list = Addr::NONE;
+    if !maps::member(vni, list, position, name) {
+        return false;
+    }
+    if let Some(member) = maps::endpoint(vni, name)
+        && member.is_local()
+        && member.ifindex != packet.ifindex()
+        && member.has(parsed.is_v6)
+        && !policy::is_restricted(member)
+        && (member.flags & ENDPOINT_PROTECTED == 0
+            || policy::check_incoming(packet, parsed, member.ifindex).is_ok())
+    {
+        // The others still get theirs.
+        let _no_memory = packet.copy_to(member.ifindex);
+    }
+    true
+}

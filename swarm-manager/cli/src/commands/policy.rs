@@ -1,0 +1,181 @@
+//! `policy`: what the labels `swarm.policy.*` allow, and what they have judged. Docker has no such
+//! commands.
+
+use std::collections::BTreeSet;
+
+use swarm_api::network::NetworkResource;
+use swarm_api::swarm::{node::Node, service::Service};
+use swarm_api::traffic::{self, OfNode, PolicyTraffic, Report};
+use swarm_core::labels::policy::check::{End, Member, ways};
+use swarm_core::labels::policy::{Ports, split_ports};
+use swarm_core::model::{Annotations, Protocol};
+
+use super::traffic::{common_flags, fetch, fields, warn};
+use super::{Arguments, Command, handler, leaf, no_flags};
+use crate::app::App;
+use crate::error::{CliError, Outcome};
+use crate::flags::Matches;
+use crate::format::table::{Columns, Row, render};
+
+pub(super) const COMMANDS: &[Command] = &[
+    leaf(
+        "check",
+        "Say whether a source may reach a destination, and by which rule",
+        "SOURCE DESTINATION[:PORT[/tcp|/udp]]",
+        Arguments::Exactly(2),
+        (no_flags, handler!(check)),
+    ),
+    leaf(
+        "ls",
+        "List the traffic that policies have allowed, audited and denied",
+        "[OPTIONS]",
+        Arguments::None,
+        (common_flags, handler!(ls)),
+    )
+    .alias(&["list"]),
+    leaf(
+        "suggest",
+        "Print the commands that would allow what audits have seen",
+        "[SERVICE...]",
+        Arguments::AtLeast(0),
+        (no_flags, handler!(suggest)),
+    ),
+];
+
+const VERDICTS: Columns = Columns {
+    headers: &[
+        ("Destination", "DESTINATION"),
+        ("Egress", "EGRESS"),
+        ("Node", "NODE"),
+        ("Packets", "PACKETS"),
+        ("Port", "PORT"),
+        ("Ports", "PORT"),
+        ("Protocol", "PROTOCOL"),
+        ("Rule", "RULE"),
+        ("Source", "SOURCE"),
+        ("Verdict", "VERDICT"),
+    ],
+    table: "table {{.Node}}\\t{{.Source}}\\t{{.Destination}}\\t{{.Ports}}\\t{{.Verdict}}\\t{{.Packets}}\\t{{.Rule}}",
+    raw: "",
+};
+
+async fn ls(app: &mut App, matches: &Matches) -> Outcome {
+    let report: Report<PolicyTraffic> = fetch(app, matches, traffic::POLICY, "").await?;
+    let row = |of: &OfNode<PolicyTraffic>| {
+        let mut row = fields(of);
+        row.insert("Ports".to_owned(), of.row.ports().into());
+        row
+    };
+    let rows: Vec<Row> = report.rows.iter().map(row).collect();
+    app.put(&render(&VERDICTS, matches.text("format"), false, &rows)?)?;
+    warn(app, report.warning)
+}
+
+async fn service(app: &App, name: &str) -> Result<Service, CliError> {
+    app.client.get(&format!("/services/{name}"), &[]).await
+}
+
+/// The new rules have a label of their own, which keeps those of an earlier suggestion.
+async fn suggest(app: &mut App, matches: &Matches) -> Outcome {
+    let mut selected = BTreeSet::new();
+    for name in &matches.args {
+        selected.insert(service(app, name).await?.spec.name);
+    }
+    let report: Report<PolicyTraffic> = app.client.get(traffic::POLICY, &[]).await?;
+    for ((name, label), mut rules) in PolicyTraffic::suggest(report.rows.iter().map(|of| &of.row)) {
+        if !selected.is_empty() && !selected.contains(name) {
+            continue;
+        }
+        let (label, labels) = (
+            format!("{label}.suggested"),
+            service(app, name).await?.spec.labels,
+        );
+        let earlier = labels
+            .get(&label)
+            .into_iter()
+            .flat_map(|list| list.split(','));
+        rules.extend(earlier.filter(|rule| *rule != "none").map(str::to_owned));
+        let list = Vec::from_iter(rules).join(",");
+        app.say(format!(
+            "swarm-manager service update --label-add '{label}={list}' {name}"
+        ))?;
+    }
+    warn(app, report.warning)
+}
+
+/// Fails unless there is a way on which packets pass.
+async fn check(app: &mut App, matches: &Matches) -> Outcome {
+    let (source, given) = (&matches.args[0], &matches.args[1]);
+    let invalid = |reason| CliError::refused(format!("invalid destination {given:?}: {reason}"));
+    let (destination, mut ports) = split_ports(given).map_err(invalid)?;
+    if let Ports::Range { protocol, .. } = &mut ports {
+        protocol.get_or_insert(Protocol::Tcp);
+    }
+    let ways = ways(
+        &end(app, source).await?,
+        &end(app, destination).await?,
+        ports,
+    );
+    for way in &ways {
+        app.say(format!("{}: {}", way.name, way.verdict))?;
+    }
+    let reason = match &ways[..] {
+        all if all.iter().any(|way| way.is_open) => return Ok(()),
+        [] => "they share no network, and no published port leads there",
+        _ => "no rule allows it",
+    };
+    Err(CliError::refused(format!(
+        "{source} does not reach {given}: {reason}"
+    )))
+}
+
+/// A service, an address, `outside` or `nodes`.
+async fn end(app: &App, name: &str) -> Result<End, CliError> {
+    if let Ok(address) = name.parse() {
+        let nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
+        let is_node = nodes
+            .iter()
+            .any(|node| node.status.addr.parse() == Ok(address));
+        return Ok(if is_node { End::Node } else { End::Outside }(Some(
+            address,
+        )));
+    }
+    let spec = match name {
+        "outside" => return Ok(End::Outside(None)),
+        "nodes" => return Ok(End::Node(None)),
+        _ => {
+            service(app, name.strip_prefix("service=").unwrap_or(name))
+                .await?
+                .spec
+        }
+    };
+    let mut networks = Vec::new();
+    for attachment in spec.attachments() {
+        let path = format!("/networks/{}", attachment.target);
+        let NetworkResource { name, labels, .. } = app.client.get(&path, &[]).await?;
+        networks.push(Annotations {
+            name,
+            labels: labels.unwrap_or_default(),
+        });
+    }
+    let ports = spec
+        .endpoint_spec
+        .iter()
+        .flat_map(|endpoint| &endpoint.ports);
+    let targets = ports.filter_map(|port| {
+        let protocol = if port.protocol.is_empty() {
+            "tcp"
+        } else {
+            &port.protocol
+        };
+        Ports::parse(&format!("{}/{protocol}", port.target_port))
+    });
+    Ok(End::Service(Member {
+        targets: targets.collect(),
+        service: Annotations {
+            name: spec.name,
+            labels: spec.labels,
+        },
+        networks,
+    }))
+}

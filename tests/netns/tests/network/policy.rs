@@ -1,0 +1,222 @@
+//! The policy between services.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::{Ipv4Addr, SocketAddr, TcpListener},
+};
+
+use swarm_testkit::{
+    http,
+    lab::{Lab, Plan},
+    netns::Netns,
+    wait,
+};
+use swarm_tests_netns::{APP, CONVERGE_TIMEOUT, Swarm, Task, until_page};
+
+use super::ipv6::{connect, round_trip};
+
+fn until_closed(from: &Netns, to: impl Into<SocketAddr>) {
+    let to = to.into();
+    wait::until_true(&format!("{to} to close"), CONVERGE_TIMEOUT, || {
+        connect(from, to).is_err()
+    })
+    .unwrap();
+}
+
+fn until_listed(swarm: &Swarm, command: &str, words: &[&str]) {
+    wait::until(
+        &format!("{words:?} in `{command}`"),
+        CONVERGE_TIMEOUT,
+        || {
+            let text = swarm.run(command)?;
+            anyhow::ensure!(
+                text.lines()
+                    .any(|line| words.iter().all(|word| line.contains(word))),
+                "{text}"
+            );
+            Ok(())
+        },
+    )
+    .unwrap();
+}
+
+fn label(swarm: &Swarm, service: &str, label: &str) {
+    swarm
+        .run(&format!(
+            "service update --quiet --label-add=swarm.policy.{label} {service}"
+        ))
+        .unwrap();
+}
+
+/// The VIP and the address of a service's task.
+fn addresses(client: &Task, name: &str, task: &Task) -> [Ipv4Addr; 2] {
+    let vip = wait::until("the name", CONVERGE_TIMEOUT, || client.resolve(name)).unwrap()[0];
+    [vip, task.address(APP).unwrap()]
+}
+
+#[test]
+fn applications_on_the_network_of_a_proxy_reach_only_the_proxy() {
+    let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
+    let metrics_at = SocketAddr::from((lab.host(2).ip(), 9323));
+    lab.hosts_mut()[1].add_option(&format!("--metrics-addr={metrics_at}"));
+    let swarm = Swarm::on(lab).unwrap();
+    swarm.run("network create -d overlay --ipv6 --attachable --label=swarm.policy.isolate=label=role=proxy app").unwrap();
+    let proxy = swarm
+        .start(
+            "proxy",
+            1,
+            "--network=app --label=role=proxy --label=swarm.policy.allow=any:80",
+        )
+        .unwrap();
+    let blog = swarm.start("blog", 1, "--network=app").unwrap();
+    let shop = swarm
+        .start(
+            "shop",
+            2,
+            "--network=app --label=swarm.traffic.translate=packet",
+        )
+        .unwrap();
+    let wiki = swarm.start("wiki", 1, "--network=app").unwrap();
+    for (name, task, other) in [
+        ("blog", &blog, &shop),
+        ("shop", &shop, &blog),
+        ("blog", &blog, &wiki),
+    ] {
+        for address in addresses(&proxy, name, task) {
+            until_page(&proxy.netns(), (address, 80)).unwrap();
+            round_trip(&proxy.netns(), &task.netns(), (address, 7000), 3000);
+            until_page(&task.netns(), (address, 80)).unwrap();
+            assert!(
+                connect(&other.netns(), (address, 80)).is_err(),
+                "{name} at {address}"
+            );
+        }
+        let ipv6 = proxy.resolve_ipv6(name).unwrap();
+        let _listener = task
+            .netns()
+            .run(|| Ok(TcpListener::bind("[::]:7001")?))
+            .unwrap();
+        connect(&proxy.netns(), (ipv6, 7001)).unwrap();
+        assert!(
+            connect(&other.netns(), (ipv6, 7001)).is_err(),
+            "{name} at {ipv6}"
+        );
+        until_page(&task.netns(), (proxy.address(APP).unwrap(), 80)).unwrap();
+    }
+    let image = swarm.lab.web_image();
+    let [to_proxy, to_blog] = [&proxy, &blog].map(|task| task.address(APP).unwrap());
+    swarm
+        .run(&format!(
+            "run --rm --network=app {image} wget -qO- {to_proxy}"
+        ))
+        .unwrap();
+    swarm
+        .run(&format!(
+            "run --rm --network=app {image} nc -w1 {to_blog} 80"
+        ))
+        .unwrap_err();
+
+    let rule = "swarm.policy.isolate=label=role=proxy";
+    assert_eq!(
+        swarm.run("policy check proxy shop:80").unwrap().trim(),
+        format!("network app: allowed by {rule}")
+    );
+    let refused = format!("{:#}", swarm.run("policy check blog shop:80").unwrap_err());
+    assert!(refused.contains("blog does not reach shop:80"), "{refused}");
+    until_listed(&swarm, "policy ls", &["blog", "shop", "80/tcp", "denied"]);
+    until_listed(&swarm, "policy ls", &["proxy", "shop", "allowed", rule]);
+    until_listed(&swarm, "drops", &["policy", "blog.1", "shop.1"]);
+    let _open = connect(&proxy.netns(), (addresses(&proxy, "shop", &shop)[0], 80)).unwrap();
+    until_listed(&swarm, "flows", &["proxy.1", "shop.1", rule]);
+    let metrics = swarm
+        .lab
+        .client()
+        .run(|| http::get(metrics_at, "/metrics"))
+        .unwrap();
+    assert!(
+        metrics.contains(r#"source="blog",destination="shop",verdict="denied""#),
+        "{metrics}"
+    );
+}
+
+#[test]
+fn rules_come_from_an_audit_and_end_what_they_forbid() {
+    let swarm = Swarm::up(2).unwrap();
+    swarm.run("network create -d overlay app").unwrap();
+    let refused = swarm
+        .start("db", 1, "--label=swarm.policy.allow=web:http")
+        .unwrap_err();
+    assert!(
+        format!("{refused:#}").contains("invalid rule \"web:http\""),
+        "{refused:#}"
+    );
+    let db = swarm
+        .start(
+            "db",
+            2,
+            "--network=app --publish=8080:80 --label=swarm.policy.mode=audit",
+        )
+        .unwrap();
+    let web = swarm.start("web", 1, "--network=app").unwrap();
+    let other = swarm.start("other", 1, "--network=app").unwrap();
+    let (client, [vip, _]) = (swarm.lab.client(), addresses(&web, "db", &db));
+    let published = [1, 2].map(|host| (swarm.lab.host(host).ip(), 8080));
+    let outside = swarm.lab.client_ip();
+    let _listeners = [7001, 7002].map(|port| {
+        client
+            .run(|| Ok(TcpListener::bind((outside, port))?))
+            .unwrap()
+    });
+    until_page(&web.netns(), (vip, 80)).unwrap();
+    connect(&db.netns(), (outside, 7001)).unwrap();
+
+    let suggested = swarm.run("policy suggest db").unwrap();
+    let egress = format!("swarm.policy.egress.suggested={outside}:7001/tcp");
+    assert!(
+        suggested.contains("swarm.policy.allow.suggested=web:80/tcp'")
+            && suggested.contains(&egress),
+        "{suggested}"
+    );
+    for line in suggested.lines() {
+        swarm
+            .run(&line.replace("swarm-manager ", "").replace('\'', ""))
+            .unwrap();
+    }
+
+    let listener = db
+        .netns()
+        .run(|| Ok(TcpListener::bind("0.0.0.0:7001")?))
+        .unwrap();
+    let mut forbidden = connect(&other.netns(), (vip, 7001)).unwrap();
+    let _accepted = listener.accept().unwrap();
+    label(&swarm, "db", "mode=enforce");
+    until_closed(&other.netns(), (vip, 80));
+    forbidden.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
+    let ended = forbidden
+        .write_all(b"x")
+        .and_then(|()| forbidden.read(&mut [0]));
+    assert_eq!(
+        ended.unwrap_err().kind(),
+        std::io::ErrorKind::ConnectionReset
+    );
+    connect(&db.netns(), (outside, 7001)).unwrap();
+    assert!(connect(&db.netns(), (outside, 7002)).is_err());
+    db.resolve("web").unwrap();
+    until_page(&db.netns(), (web.address(APP).unwrap(), 80)).unwrap();
+
+    // A published port has the same verdict.
+    for port in published {
+        until_closed(&client, port);
+        until_page(&web.netns(), port).unwrap();
+        until_page(swarm.manager().netns(), port).unwrap();
+    }
+    label(&swarm, "db", &format!("allow.public={outside}:80"));
+    for port in published {
+        until_page(&client, port).unwrap();
+    }
+    label(&swarm, "db", "allow.public=outside");
+    for port in published {
+        until_page(&client, port).unwrap();
+        assert!(connect(&other.netns(), port).is_err(), "{port:?}");
+    }
+}
