@@ -23,8 +23,8 @@ use swarm_testkit::supervise;
 use crate::{
     control_plane::{failover, raft, scale},
     datapath::{
-        baseline, docker, encrypted, flowtable, ipvs, load_balancing, netkit, overlay, programs,
-        xdp,
+        baseline, docker, encrypted, families, flowtable, ipvs, load_balancing, netkit, overlay,
+        programs, xdp,
     },
     services::{convergence, no_loss},
 };
@@ -75,8 +75,10 @@ struct Options {
 enum Name {
     /// Task to task, across two hosts and on one
     Overlay,
-    /// All of overlay, addresses, programs, xdp and docker
+    /// All of overlay, families, addresses, programs, xdp and docker
     Datapath,
+    /// IPv6, and a policy with 1,000 rules, beside IPv4 without one
+    Families,
     /// VIPs and published ports beside a task's own address and the kernel's NAT
     Addresses,
     /// A packet in each program, with many services, and with the log
@@ -114,6 +116,7 @@ fn main() -> anyhow::Result<ExitCode> {
         options.name,
         Name::Overlay
             | Name::Datapath
+            | Name::Families
             | Name::Addresses
             | Name::Programs
             | Name::Docker
@@ -158,6 +161,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             "addresses",
             &load_balancing::measure(agent, manager, rounds)?,
         ),
+        Name::Families => report("families", &families::measure(agent, manager, rounds)?),
         Name::Programs => report("programs", &programs::measure(rounds)?),
         Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
         Name::Docker => report(
@@ -200,6 +204,7 @@ fn whole_data_path(options: &Options, dockerd: &Path) -> anyhow::Result<Vec<tabl
         manager.clone(),
         rounds,
     )?);
+    rows.extend(families::measure(agent.clone(), manager.clone(), rounds)?);
     rows.extend(programs::measure(rounds)?);
     rows.extend(xdp::measure(options.other.as_deref(), rounds)?);
     rows.extend(docker::measure(

@@ -18,7 +18,7 @@ const EMULATED: [&str; 3] = ["ipvs", "flowtable", "netkit"];
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which benchmark: datapath (the next eight), overlay, addresses, programs, xdp, docker, ipvs,
+    /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, docker, ipvs,
     /// flowtable, netkit, encrypted, failover, raft, control, no-loss, scale
     name: String,
     /// Also write the rows as JSON, one object per line
@@ -95,7 +95,7 @@ fn ensure_load_generators() -> anyhow::Result<()> {
     for tool in ["sockperf", "iperf3", "wrk", "dnsperf"] {
         debian::ensure(tool, tool)?;
     }
-    setup::third_party::ensure_nginx()
+    Ok(())
 }
 
 /// Measures these of [`EMULATED`] in one boot. `earlier` are the rows of JSON that come before

@@ -3,6 +3,7 @@
 pub(crate) mod baseline;
 pub(crate) mod docker;
 pub(crate) mod encrypted;
+pub(crate) mod families;
 pub(crate) mod flowtable;
 mod forwarders;
 pub(crate) mod ipvs;

@@ -116,7 +116,7 @@ impl Pair {
 
     /// As the benchmark `overlay` measures.
     fn between_threads(&self) -> Result<Rounds> {
-        let server = Endpoint {
+        let server: Endpoint = Endpoint {
             netns: self.server.clone(),
             address: self.address.into(),
         };

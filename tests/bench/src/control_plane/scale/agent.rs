@@ -188,6 +188,7 @@ fn session(
         held_ports: watch::channel(Vec::new()).1,
         warnings: watch::channel(Vec::new()).1,
         tunnel_keys: watch::channel(Vec::new()).1,
+        announcements: watch::Sender::default().subscribe(),
         shutting_down: watch::channel(false).1,
         trust: watch::Sender::default(),
         roles: mpsc::unbounded_channel().0,
