@@ -58,8 +58,8 @@ fn nodes(swarm: &Swarm, host: usize) -> usize {
 fn multicast_reaches_the_members_on_every_node() {
     let swarm = Swarm::up(3).unwrap();
     swarm.run("network create -d overlay other").unwrap();
-    let stranger = swarm.start("stranger", 2, "--network=other").unwrap();
-    let overheard = socket(&stranger.netns(), 7000);
+    let outsider = swarm.start("outsider", 2, "--network=other").unwrap();
+    let overheard = socket(&outsider.netns(), 7000);
     overheard
         .join_multicast_v4(&GROUP, &Ipv4Addr::UNSPECIFIED)
         .unwrap();
