@@ -101,7 +101,12 @@ impl<T> Argument for &mut T {
     #[inline(always)]
     fn from_raw(raw: *mut T) -> Option<Self> {
         // SAFETY: the caller's reference.
-        unsafe { raw.as_mut() }
+        let place = unsafe { raw.as_mut() }?;
+        // If a function only writes, LLVM removes the caller's initialisation, without which Linux
+        // 6.1 refuses the call.
+        // SAFETY: as above; no argument is empty.
+        unsafe { raw.cast::<mem::MaybeUninit<u8>>().read_volatile() };
+        Some(place)
     }
 }
 
