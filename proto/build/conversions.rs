@@ -15,7 +15,7 @@ use prost_types::{
 const ELSEWHERE: [(&str, &str); 7] = [
     (
         "swarm_core::agent_call",
-        "AgentRequest ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference",
+        "AgentRequest ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage",
     ),
     (
         "swarm_core::dispatch",

@@ -31,7 +31,7 @@ use crate::{
 pub(crate) enum Ended {
     /// By a signal.
     Signal,
-    /// The host has another address, with which an agent has to start.
+    /// The node has another address or data path port, with which an agent has to start.
     AddressChanged,
 }
 

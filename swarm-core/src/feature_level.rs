@@ -67,6 +67,8 @@ pub const IPV6: FeatureLevel = FeatureLevel(3);
 pub const POLICY: FeatureLevel = FeatureLevel(3);
 /// The first level with multicast, routers and floating addresses on networks.
 pub const ANNOUNCEMENTS: FeatureLevel = FeatureLevel(3);
+/// The first level whose agents follow a change of the data path port.
+pub const NEW_DATA_PATH_PORT: FeatureLevel = FeatureLevel(3);
 /// The first level with macvlan networks.
 const MACVLAN: FeatureLevel = FeatureLevel(3);
 

@@ -41,6 +41,7 @@ mod hash;
 pub mod host_check;
 pub mod id;
 pub mod image_reference;
+pub mod import;
 pub mod labels;
 pub mod leader;
 pub mod limits;

@@ -69,6 +69,7 @@ impl Agent {
                     Some(
                         ManagerEvent::NodeChanged { .. }
                         | ManagerEvent::HeartbeatChanged(_)
+                        | ManagerEvent::DataPathPort(_)
                         | ManagerEvent::Trust(_)
                         | ManagerEvent::HeartbeatAcked,
                     ) => {}

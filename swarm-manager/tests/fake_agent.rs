@@ -115,22 +115,23 @@ impl Life {
         let mut heartbeat = tokio::time::interval(welcome.heartbeat_interval);
         loop {
             tokio::select! {
-                _ = heartbeat.tick() => sender.send(&AgentEvent::Heartbeat).await?,
-                event = receiver.next() => match event? {
-                    None => return Ok(()),
-                    Some(ManagerEvent::Trust(trust)) => {
-                        self.obey(manager, trust).await?;
-                        sender.send(&AgentEvent::Description(self.description())).await?;
-                    }
-                    Some(
-                        ManagerEvent::Assignments(_)
-                        | ManagerEvent::Managers(_)
-                        | ManagerEvent::NodeChanged { .. }
-                        | ManagerEvent::HeartbeatChanged(_)
-                        | ManagerEvent::HeartbeatAcked,
-                    ) => {}
-                },
-            }
+                           _ = heartbeat.tick() => sender.send(&AgentEvent::Heartbeat).await?,
+                           event = receiver.next() => match event? {
+                               None => return Ok(()),
+                               Some(ManagerEvent::Trust(trust)) => {
+                                   self.obey(manager, trust).await?;
+                                   sender.send(&AgentEvent::Description(self.description())).await?;
+                               }
+                               Some(
+                                   ManagerEvent::Assignments(_)
+                                   | ManagerEvent::Managers(_)
+                                   | ManagerEvent::NodeChanged { .. }
+                                   | ManagerEvent::HeartbeatChanged(_)
+            | ManagerEvent::DataPathPort(_)
+                                   | ManagerEvent::HeartbeatAcked,
+                               ) => {}
+                           },
+                       }
         }
     }
 

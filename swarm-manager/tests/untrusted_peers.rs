@@ -337,6 +337,7 @@ const CALLS: &[&str] = &[
     "Ca/RenewNodeCertificate",
     "Control/GetCluster",
     "Control/UpdateCluster",
+    "Control/ChangeDataPathPort",
     "Control/GetNode",
     "Control/UpdateNode",
     "Control/RemoveNode",

@@ -101,6 +101,13 @@ impl ControlClient {
         read(within(CALL_TIMEOUT, rpc.update_cluster(request)).await?)
     }
 
+    /// Moves the packets between nodes to another UDP port.
+    pub async fn change_data_path_port(&self, port: u16) -> Result<Cluster, ControlError> {
+        let (mut rpc, port) = (self.rpc(), port.to_wire());
+        let change = rpc.change_data_path_port(wire::DataPathPortRequest { port });
+        read(within(CALL_TIMEOUT, change).await?)
+    }
+
     /// Gets the key that unlocks managers after a restart. `None` if managers are not locked.
     pub async fn unlock_key(&self) -> Result<Option<SecretKey>, ControlError> {
         let mut rpc = self.rpc();

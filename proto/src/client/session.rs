@@ -98,6 +98,8 @@ pub enum ManagerEvent {
     Trust(Trust),
     /// The leader has received a heartbeat.
     HeartbeatAcked,
+    /// The cluster's port, at the start of a session and after a change.
+    DataPathPort(u16),
 }
 
 /// The roots that a node must trust, and the issuer that its certificate must have.
@@ -276,6 +278,7 @@ impl SessionReceiver {
                 Wire::from_wire(change.heartbeat_interval_ns)?,
             )),
             Kind::Trust(trust) => Some(ManagerEvent::Trust(Wire::from_wire(trust)?)),
+            Kind::DataPathPort(port) => Some(ManagerEvent::DataPathPort(Wire::from_wire(port)?)),
             Kind::HeartbeatAck(_) => Some(ManagerEvent::HeartbeatAcked),
         })
     }

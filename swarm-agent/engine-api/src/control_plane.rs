@@ -16,7 +16,7 @@ use swarm_api::{
 };
 pub use swarm_core::control::TokenRotation;
 use swarm_core::{
-    agent_call::{AgentRequest, Reply},
+    agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
     control::{ControlError, Preview},
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
@@ -64,6 +64,9 @@ pub trait ControlPlane: Send + Sync + 'static {
         rotation: TokenRotation,
         root: Option<SigningRoot>,
     ) -> Result<(), ControlError>;
+
+    /// Moves the packets between nodes to another UDP port.
+    async fn change_data_path_port(&self, port: u16) -> Result<(), ControlError>;
 
     /// The key that unlocks a restarted manager; `None` while managers are not locked.
     async fn unlock_key(&self) -> Result<Option<SecretKey>, ControlError>;
@@ -163,4 +166,7 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// Calls the agent of any node, and waits for its whole reply.
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply;
+
+    /// Has the agent of any node do a step of an import, until the stream is dropped.
+    async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply>;
 }

@@ -63,7 +63,7 @@ pub use spec::{
     RegistryCredentials,
 };
 pub use swarm_core::{image_reference::ImageReference, time::Timestamp};
-pub use volumes::Volume;
+pub use volumes::{Volume, allocated_bytes, mirror};
 
 /// The checks and defaults that every [`Executor`] applies, for implementations in other crates.
 pub mod rules {

@@ -21,7 +21,11 @@ pub const WIREGUARD_PREFIX: &str = "swcrypt";
 /// Creates the interface, inactive, unless it exists. Returns its index.
 pub async fn ensure(netlink: &Netlink, port: u16) -> Result<u32, NetError> {
     if let Some(link) = netlink.link_by_name(NAME).await? {
-        return Ok(link.index);
+        if link.vxlan_port == Some(port) {
+            return Ok(link.index);
+        }
+        // The ports of WireGuard move with it.
+        remove(netlink).await?;
     }
     let message = LinkMessageBuilder::<LinkVxlan>::new(NAME)
         .collect_metadata(true)

@@ -83,6 +83,8 @@ pub struct SessionStatus {
     pub open: bool,
     /// Why there is none; empty while one is open and before the first attempt.
     pub last_error: String,
+    /// The cluster's port, once a manager has named it.
+    pub data_path_port: Option<u16>,
 }
 
 /// What the session reports to the membership.
@@ -395,6 +397,10 @@ impl Session {
             }
             // `receive` handles them.
             ManagerEvent::HeartbeatChanged(_) | ManagerEvent::HeartbeatAcked => {}
+            ManagerEvent::DataPathPort(port) => {
+                self.sessions
+                    .send_modify(|it| it.data_path_port = Some(port));
+            }
             ManagerEvent::Trust(trust) => {
                 self.trust.send_replace(Some(trust));
             }

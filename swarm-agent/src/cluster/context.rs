@@ -19,6 +19,6 @@ pub(crate) struct Parts {
     pub(crate) netlink: Netlink,
     pub(crate) network: Arc<Network>,
     pub(crate) key: Arc<NodeKey>,
-    /// Ends the agent, because the host has another address.
+    /// Ends the agent, because the node has another address or data path port.
     pub(crate) moved: CancellationToken,
 }

@@ -103,7 +103,7 @@ fn executor_config(options: &Options) -> ContainerdConfig {
         ..ContainerdConfig::new(
             &options.containerd,
             &options.containerd_namespace,
-            options.state_dir.join("containers"),
+            options.containers_dir(),
             options.run_dir.join("containers"),
         )
     }

@@ -129,6 +129,15 @@ pub(crate) struct Options {
     /// empty for none
     #[arg(long, global = true, env = "SWARM_DOCKER_SOCKET", value_name = "PATH")]
     pub(crate) docker_socket: Option<String>,
+    /// Socket of the dockerd on this host, for `swarm-manager import docker`
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_IMPORT_FROM",
+        value_name = "PATH",
+        default_value = "/var/run/docker.sock"
+    )]
+    pub(crate) import_from: PathBuf,
     /// Registry, or subnet of registries, that may have an unverified certificate or no TLS
     /// (repeatable, or separated by commas)
     #[arg(
@@ -317,6 +326,11 @@ impl Options {
     /// Directory of the manager's Raft data; owned by the manager's user.
     pub(crate) fn manager_state_dir(&self) -> PathBuf {
         self.state_dir.join("manager")
+    }
+
+    /// State directory of the executor.
+    pub(crate) fn containers_dir(&self) -> PathBuf {
+        self.state_dir.join("containers")
     }
 
     /// The settings of the registry client.

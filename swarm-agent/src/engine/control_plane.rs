@@ -17,7 +17,7 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_core::{
-    agent_call::{AgentRequest, CallFailure, Reply},
+    agent_call::{AgentRequest, CallFailure, ImportReply, ImportRequest, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
     control::{Code, ControlError, Preview},
@@ -84,6 +84,14 @@ impl ControlPlane for Cluster {
         self.member
             .control()
             .update_cluster(version, &spec, rotation, root)
+            .await
+            .map(drop)
+    }
+
+    async fn change_data_path_port(&self, port: u16) -> Result<(), ControlError> {
+        self.member
+            .control()
+            .change_data_path_port(port)
             .await
             .map(drop)
     }
@@ -263,6 +271,22 @@ impl ControlPlane for Cluster {
             }
             reply => reply,
         }
+    }
+
+    async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply> {
+        let agents = AgentsClient::new(self.member.parts().options.manager_channel());
+        let (input, inputs) = tokio::sync::mpsc::channel(1);
+        let opened = agents.open(node, &AgentRequest::Import(step), inputs).await;
+        let items = opened.unwrap_or_else(|failure| stream::iter([Err(failure)]).boxed());
+        let replies = items.filter_map(move |item| {
+            let _open = &input; // the call ends with its input
+            std::future::ready(match item {
+                Ok(ReplyItem::Import(reply)) => Some(reply),
+                Ok(_) => None,
+                Err(failure) => Some(ImportReply::Failed(failure.to_string())),
+            })
+        });
+        replies.boxed()
     }
 }
 

@@ -20,6 +20,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::Verify
         | AgentRequest::Policy
         | AgentRequest::Exec(_)
+        | AgentRequest::Import(_)
         | AgentRequest::FindImage { .. }
         | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),
     }

@@ -239,6 +239,7 @@ mod tests {
             is_port: false,
             is_virtual: false,
             is_veth: false,
+            vxlan_port: None,
             peer_index: None,
             lower_index: index,
             peer_netns_id: None,

@@ -223,14 +223,23 @@ impl StateDir {
     /// Saves where the managers are, if this host still is a node: those it joined through may be
     /// gone when the agent starts again.
     pub(crate) fn save_managers(&self, managers: &[KnownManager]) -> Result<(), StateError> {
+        self.change_node(|node| node.managers = managers.to_vec())
+    }
+
+    /// Writes nothing unless the host is a node and `change` changes it.
+    pub(crate) fn change_node(
+        &self,
+        change: impl FnOnce(&mut NodeState),
+    ) -> Result<(), StateError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(mut node) = self.node()? else {
+        let Some(before) = self.node()? else {
             return Ok(());
         };
-        if node.managers == managers {
+        let mut node = before.clone();
+        change(&mut node);
+        if node == before {
             return Ok(());
         }
-        node.managers = managers.to_vec();
         write_json(&self.root.join("node.json"), &node)
     }
 

@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The option in which Docker shows an overlay network's VNI.
-pub(crate) const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
+pub const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 /// Request to create a network.
 #[docker(model::NetworkSpec)]

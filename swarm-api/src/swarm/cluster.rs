@@ -16,6 +16,9 @@ use crate::{
     swarm::{node::TlsInfo, service::Version, task_spec::LogDriver},
 };
 
+/// The path of our own that changes the data path port. Docker has no such call.
+pub const DATA_PATH_PORT_PATH: &str = "/swarm.v1/data-path-port";
+
 /// Cluster settings.
 #[docker(model::ClusterSpec)]
 pub struct ClusterSpec {

@@ -12,6 +12,11 @@ use crate::{
     },
 };
 
+/// The path of our own that passes a step of `import docker` to a node.
+pub fn import_path(node: &str) -> String {
+    format!("/swarm.v1/nodes/{node}/import")
+}
+
 /// A node.
 #[docker(output_only, model::Node)]
 pub struct Node {

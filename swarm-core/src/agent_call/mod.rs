@@ -5,12 +5,16 @@
 //! agent that does not know a request replies [`CallFailure::Unsupported`].
 
 mod exec;
+mod import;
 mod policy_traffic;
 mod reports;
 
 use alloc::{string::String, vec::Vec};
 
 pub use exec::{CallInput, ExecRequest, STDIN_CHUNK_BYTES, STDIN_WINDOW, exec_container};
+pub use import::{
+    ImportReply, ImportRequest, Survey, SurveyedContainer, SurveyedImage, SurveyedVolume,
+};
 pub use policy_traffic::PolicyTraffic;
 pub use reports::{
     Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,
@@ -49,6 +53,8 @@ pub enum AgentRequest {
         digest: String,
         offset: u64,
     },
+    /// A step of `import docker`: [`ReplyItem::Import`].
+    Import(ImportRequest),
 }
 
 impl AgentRequest {
@@ -85,6 +91,7 @@ pub enum ReplyItem {
     Image(ImageInfo),
     /// The next bytes of a blob.
     Data(Vec<u8>),
+    Import(ImportReply),
 }
 
 /// An image that a node has.

@@ -15,6 +15,7 @@ mod validate;
 pub use crate::error::{Code, ControlError, NO_LEADER, Reason};
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, TokenRotation, update_cluster};
+pub use data_path_port::change_data_path_port;
 pub use dry_run::{PlacedTasks, Preview, RefusedNodes, preview_service};
 pub use lookup::{find_file, find_network, find_network_among, find_node, find_service, find_task};
 pub use network::{create_network, remove_network};
@@ -43,6 +44,7 @@ fn check_version(seen: Version, current: Meta) -> Result<(), ControlError> {
     }
 }
 
+mod data_path_port;
 mod dry_run;
 mod secrets_configs;
 mod status;

@@ -86,7 +86,7 @@ pub(crate) fn resolve(
     let mut level = commands;
     let mut about = "";
     let mut rest = words;
-    while let Some((word, after)) = rest.split_first() {
+    while let Some(word) = rest.first() {
         if word == "--help" || word == "-h" {
             return Ok(Request::Help {
                 text: group_help(&path, about, level, width),
@@ -96,8 +96,7 @@ pub(crate) fn resolve(
         if word.starts_with('-') && word.len() > 1 {
             return Err(flag_error(&unknown_flag(word), &path, &path));
         }
-        let known = |c: &&Command| c.name == word || c.aliases.contains(&word.as_str());
-        let Some(command) = level.iter().find(known) else {
+        let Some((command, after)) = find(level, rest) else {
             return Err(unknown_command(&path, word));
         };
         path = format!("{path} {}", command.name);
@@ -110,6 +109,20 @@ pub(crate) fn resolve(
     Ok(Request::Help {
         text: group_help(&path, about, level, width),
         asked: false,
+    })
+}
+
+/// The command that `words` begin with, and the words after it. A name of two words goes first:
+/// `import docker` is no `import` of a file.
+pub(crate) fn find<'a>(
+    level: &'static [Command],
+    words: &'a [String],
+) -> Option<(&'static Command, &'a [String])> {
+    [2, 1].into_iter().find_map(|length| {
+        let (name, after) = words.split_at_checked(length)?;
+        let name = name.join(" ");
+        let known = |it: &&Command| it.name == name || it.aliases.contains(&name.as_str());
+        Some((level.iter().find(known)?, after))
     })
 }
 
@@ -252,13 +265,10 @@ fn rows<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
     for command in commands {
         let summary = command.about.lines().next().unwrap_or_default();
         let summary = summary.trim_end_matches('.');
+        let gap = if command.name.contains(' ') { " " } else { "" };
         append(
             &mut text,
-            format_args!(
-                "  {:<11} {}
-",
-                command.name, summary
-            ),
+            format_args!("  {:<11} {gap}{summary}\n", command.name),
         );
     }
     text

@@ -2,9 +2,10 @@
 //! exit codes.
 //!
 //! The binary calls [`run`]. `command` finds the command and `flags` reads its flags. A function in
-//! `commands` then calls the server through `client`. `format` and `progress` decide
-//! what is shown, and `attach` connects the terminal to a process in a container. `archive` packs and
-//! unpacks local files. Only these two, `commands` and `client` have effects.
+//! `commands` then calls the server through `client`. `compose` and `import` make plans, `format`
+//! and `progress` decide what is shown, and `attach` connects the terminal to a process in a
+//! container. `archive` packs and unpacks local files. Only these two, `commands` and `client` have
+//! effects.
 
 mod app;
 mod archive;
@@ -19,6 +20,7 @@ mod flags;
 mod format;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod import;
 mod progress;
 mod values;
 

@@ -15,9 +15,11 @@ use anyhow::{Context as _, ensure};
 use super::{Host, Lab};
 use crate::{processes, wait};
 
-/// Arguments: dockerd's binary, the directory for its files, its socket, the registry.
+/// Arguments: dockerd's binary, the directory for its files, its socket, the registry, and the
+/// name of its host.
 const SCRIPT: &str = r#"
 mount -t tmpfs run /run
+echo "$5" >/proc/sys/kernel/hostname
 exec "$1" --data-root "$2/data" --exec-root "$2/exec" --pidfile "$2/pid" --userland-proxy=false --host "unix://$3" --insecure-registry "$4" --registry-mirror "http://$4"
 "#;
 
@@ -32,6 +34,15 @@ pub struct Dockerd {
 impl Dockerd {
     /// Starts it in the place of the host's agent, and waits until it responds.
     pub fn start(host: &Host, binary: &Path, registry: &str) -> anyhow::Result<Self> {
+        Self::listen(host, binary, registry, &host.socket())
+    }
+
+    /// Starts it beside the host's agent, which imports from it.
+    pub fn beside(host: &Host, binary: &Path, registry: &str) -> anyhow::Result<Self> {
+        Self::listen(host, binary, registry, &host.dockerd_socket())
+    }
+
+    fn listen(host: &Host, binary: &Path, registry: &str, socket: &Path) -> anyhow::Result<Self> {
         let directory = host.state_dir().join("docker");
         fs::create_dir_all(&directory)?;
         let log = directory.join("log");
@@ -39,6 +50,7 @@ impl Dockerd {
         let namespaces = [
             "--mount",
             "--propagation=private",
+            "--uts",
             "--pid",
             "--fork",
             "--kill-child",
@@ -49,8 +61,8 @@ impl Dockerd {
             .command("unshare")
             .args(namespaces)
             .args(["sh", "-ec", SCRIPT, "dockerd"])
-            .args([binary, &directory, &host.socket()])
-            .arg(registry)
+            .args([binary, &directory, socket])
+            .args([registry, host.name()])
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)
@@ -59,7 +71,7 @@ impl Dockerd {
             .context("cannot start unshare")?;
         let dockerd = Self { process, directory };
         wait::until("dockerd to respond", Duration::from_mins(1), || {
-            host.docker(&["version"])
+            super::host::ping(socket)
         })
         .with_context(|| fs::read_to_string(log).unwrap_or_default())?;
         Ok(dockerd)

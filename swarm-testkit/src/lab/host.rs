@@ -63,7 +63,7 @@ fn make_directories(directory: &Path) -> anyhow::Result<()> {
 }
 
 /// Fails unless an agent replies. The socket alone says nothing, because it outlives the agents.
-fn ping(socket: &Path) -> anyhow::Result<()> {
+pub(super) fn ping(socket: &Path) -> anyhow::Result<()> {
     let mut api = UnixStream::connect(socket)?;
     api.set_read_timeout(Some(Duration::from_secs(1)))?;
     api.write_all(b"GET /_ping HTTP/1.0\r\n\r\n")?;
@@ -116,6 +116,11 @@ impl Host {
     /// The Engine API's socket.
     pub fn socket(&self) -> PathBuf {
         self.directory.join("run/swarm.sock")
+    }
+
+    /// The socket of a dockerd that runs beside the agent.
+    pub fn dockerd_socket(&self) -> PathBuf {
+        self.directory.join("run/docker.sock")
     }
 
     pub fn state_dir(&self) -> PathBuf {
@@ -222,6 +227,7 @@ impl Host {
         // In the environment, because the previous release does not know these options.
         agent.env("SWARM_RESOLV_CONF", self.resolv_conf());
         agent.env("SWARM_DATAPATH_VERIFY_PERIOD", "5");
+        agent.env("SWARM_IMPORT_FROM", self.dockerd_socket());
         agent.args(&self.options);
         agent
     }

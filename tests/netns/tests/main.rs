@@ -7,12 +7,15 @@
     reason = "a test fails by panicking"
 )]
 
+mod background;
 mod cli;
 mod cluster;
 mod dns;
 mod host;
+mod import;
 mod network;
 mod observability;
+mod private_registry;
 mod service;
 mod stacks;
 mod standalone;

@@ -77,7 +77,11 @@ impl Section {
             Some(entry) if indent > ENTRY_INDENT => append(&mut entry.text, words),
             _ => {
                 let is_command = self.title.ends_with("Commands");
-                let gap = if is_command { " " } else { "  " };
+                let gap = if is_command && !words.contains("  ") {
+                    " "
+                } else {
+                    "  "
+                };
                 let (term, text) = words.split_once(gap).unwrap_or((words, ""));
                 self.entries.push(Entry {
                     term: term.to_owned(),

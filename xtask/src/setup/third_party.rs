@@ -51,6 +51,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
     }
     ensure_nginx()?;
     ensure_avahi()?;
+    ensure_dockerd()?;
     let missing = |program: &str| process::find(program).is_none();
     let lacks = |programs: &[&str]| programs.iter().any(|program| missing(program));
     let debian: Vec<_> = DEBIAN.iter().filter(|row| lacks(row.1)).collect();
@@ -100,7 +101,7 @@ fn ensure_from_sid() -> anyhow::Result<()> {
     Ok(fs::remove_dir_all(&directory)?)
 }
 
-/// The binary of `dockerd`, a peer in benchmarks.
+/// The binary of `dockerd`, a peer in benchmarks and the source of imports.
 pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
     let kept = workspace::tools().join("bin/dockerd");
     if kept.exists() {

@@ -90,6 +90,11 @@ impl Removal {
 
 /// Bytes in the files of a directory. What disappears meanwhile, or cannot be read, does not count.
 pub(crate) fn size(path: &Path) -> u64 {
+    sum(path, fs::Metadata::len)
+}
+
+/// The same, by any measure of a file.
+pub(crate) fn sum(path: &Path, measure: fn(&fs::Metadata) -> u64) -> u64 {
     let (mut bytes, mut directories) = (0, vec![path.to_owned()]);
     while let Some(directory) = directories.pop() {
         let Ok(entries) = fs::read_dir(directory) else {
@@ -98,7 +103,7 @@ pub(crate) fn size(path: &Path) -> u64 {
         for entry in entries.flatten() {
             match entry.metadata() {
                 Ok(metadata) if metadata.is_dir() => directories.push(entry.path()),
-                Ok(metadata) => bytes += metadata.len(),
+                Ok(metadata) => bytes += measure(&metadata),
                 Err(_) => {}
             }
         }

@@ -80,26 +80,30 @@ impl Copier<'_> {
         if metadata.is_file() {
             let mut content = File::open(descriptor_path(&source))?;
             io::copy(&mut content, &mut File::create_new(&new)?)?;
-        } else if metadata.is_symlink() {
-            symlink(fs::read_link(old)?, &new)?;
-        } else {
-            let kind = FileType::from_raw_mode(metadata.mode());
-            if !optional(rustix::fs::mknodat(
-                CWD,
-                &new,
-                kind,
-                Mode::empty(),
-                metadata.rdev(),
-            ))? {
-                return Ok(());
-            }
+        } else if !copy_special(old, &metadata, &new)? {
+            return Ok(());
         }
         copy_attributes(&source, &metadata, &find(&new)?)
     }
 }
 
+/// Copies a link, a device, a FIFO or a socket. False if the file system has no such files.
+pub(super) fn copy_special(old: &Path, metadata: &Metadata, new: &Path) -> io::Result<bool> {
+    if metadata.is_symlink() {
+        return symlink(fs::read_link(old)?, new).map(|()| true);
+    }
+    let kind = FileType::from_raw_mode(metadata.mode());
+    optional(rustix::fs::mknodat(
+        CWD,
+        new,
+        kind,
+        Mode::empty(),
+        metadata.rdev(),
+    ))
+}
+
 /// A descriptor of the file or link itself, which is not opened.
-fn find(path: &Path) -> io::Result<File> {
+pub(super) fn find(path: &Path) -> io::Result<File> {
     let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW;
     OpenOptions::new()
         .read(true)
@@ -135,25 +139,43 @@ pub(super) fn copy_attributes(from: &File, metadata: &Metadata, to: &File) -> io
     optional(rustix::fs::utimensat(CWD, &path, &times, AtFlags::empty())).map(drop)
 }
 
-fn copy_xattrs(from: &Path, to: &Path) -> io::Result<()> {
+fn xattr_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
     if matches!(
-        rustix::fs::listxattr_query(from),
+        rustix::fs::listxattr_query(path),
         Ok(0) | Err(Errno::NOTSUP)
     ) {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    let (mut names, mut value) = (vec![0_u8; XATTR_BYTES], vec![0_u8; XATTR_BYTES]);
-    let length = rustix::fs::listxattr(from, &mut names[..])?;
+    let mut names = vec![0_u8; XATTR_BYTES];
+    let length = rustix::fs::listxattr(path, &mut names[..])?;
     let names = names[..length].split(|byte| *byte == 0);
     // The SELinux label belongs to the place of a file.
-    for name in names.filter(|name| !name.is_empty() && *name != b"security.selinux") {
-        let length = rustix::fs::getxattr(from, name, &mut value[..])?;
+    let names = names.filter(|name| !name.is_empty() && *name != b"security.selinux");
+    Ok(names.map(<[u8]>::to_vec).collect())
+}
+
+fn copy_xattrs(from: &Path, to: &Path) -> io::Result<()> {
+    for name in xattr_names(from)? {
+        let mut value = vec![0_u8; XATTR_BYTES];
+        let length = rustix::fs::getxattr(from, &name, &mut value[..])?;
         optional(rustix::fs::setxattr(
             to,
-            name,
+            &name,
             &value[..length],
             XattrFlags::empty(),
         ))?;
+    }
+    Ok(())
+}
+
+/// Removes the extended attributes of `to` that `from` does not have.
+pub(super) fn remove_other_xattrs(from: &File, to: &File) -> io::Result<()> {
+    let (wanted, to) = (xattr_names(&descriptor_path(from))?, descriptor_path(to));
+    for name in xattr_names(&to)?
+        .iter()
+        .filter(|name| !wanted.contains(name))
+    {
+        optional(rustix::fs::removexattr(&to, name))?;
     }
     Ok(())
 }

@@ -7,8 +7,8 @@ use std::os::fd::AsRawFd;
 
 use futures::TryStreamExt;
 use netlink_packet_route::link::{
-    InfoData, InfoKind, InfoPortKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkLayerType,
-    LinkMessage,
+    InfoData, InfoKind, InfoPortKind, InfoVeth, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo,
+    LinkLayerType, LinkMessage,
 };
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVeth};
 
@@ -69,6 +69,8 @@ pub struct Link {
     /// veth or a tap.
     pub is_virtual: bool,
     pub is_veth: bool,
+    /// The UDP port of a VXLAN device.
+    pub vxlan_port: Option<u16>,
     /// Index of the other end of a veth pair, in the other end's namespace.
     pub peer_index: Option<u32>,
     /// This namespace's identifier of the namespace of that end, if it is another one.
@@ -260,6 +262,7 @@ impl Link {
             is_port: false,
             is_virtual: false,
             is_veth: false,
+            vxlan_port: None,
             peer_index: None,
             peer_netns_id: None,
             lower_index: parent(message).unwrap_or(message.header.index),
@@ -295,6 +298,16 @@ impl Link {
     fn read_kind(&mut self, infos: &[LinkInfo]) {
         let is = |kind: InfoKind| infos.contains(&LinkInfo::Kind(kind));
         self.is_veth = is(InfoKind::Veth);
+        for info in infos {
+            if let LinkInfo::Data(InfoData::Vxlan(settings)) = info {
+                self.vxlan_port = settings.iter().find_map(|it| {
+                    let InfoVxlan::Port(port) = it else {
+                        return None;
+                    };
+                    Some(*port)
+                });
+            }
+        }
         self.is_virtual =
             self.is_veth || is(InfoKind::Bridge) || is(InfoKind::Tun) && self.mac.is_some();
         if infos.contains(&LinkInfo::PortKind(InfoPortKind::Vrf)) {

@@ -13,7 +13,7 @@ use swarm_proto::client::ReplySender;
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// What to look for in the store: the digest under any name, or else exactly this name.
-fn key(reference: &str) -> anyhow::Result<String> {
+pub(super) fn key(reference: &str) -> anyhow::Result<String> {
     let reference = ImageReference::parse(reference)?;
     let digest = reference.digest().map(str::to_owned);
     Ok(digest.unwrap_or_else(|| reference.to_string()))

@@ -2,6 +2,7 @@
 
 mod exec;
 mod images;
+mod import;
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
+use self::import::Importer;
 use super::{context::Parts, leader_stream};
 use crate::{
     config::Options,
@@ -41,12 +43,16 @@ pub(crate) struct CallHandler {
     state: StateDir,
     leader: LeaderLink,
     reads: Arc<Semaphore>,
+    importer: Arc<Importer>,
 }
 
 impl CallHandler {
     pub(crate) fn new(parts: &Parts, plane: DataPlane, leader: LeaderLink) -> Self {
+        let options = Arc::new(parts.options.clone());
+        let importer = Importer::new(Arc::clone(&options), Arc::clone(&parts.executor));
         Self {
-            options: Arc::new(parts.options.clone()),
+            importer: Arc::new(importer),
+            options,
             plane,
             executor: Arc::clone(&parts.executor),
             state: parts.state.clone(),
@@ -137,6 +143,7 @@ impl CallHandler {
                 let executor = &*self.executor;
                 return images::send_blob(executor, &reference, &digest, offset, &reply).await;
             }
+            AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
         };
         Ok(reply.send(&items).await?)
     }

@@ -15,10 +15,10 @@ use swarm_core::{
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
-    time::timeout,
+    time::{sleep, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
-use tracing::warn;
+use tracing::{info, warn};
 
 use self::connection::Connection;
 use crate::{
@@ -39,6 +39,8 @@ use crate::{
 
 /// How long tasks may take to end when the node leaves. Those that take longer are killed.
 const CLEAR_DEADLINE: Duration = Duration::from_secs(30);
+
+const REPLY_TIME: Duration = Duration::from_secs(2);
 
 /// Why a node could not be started.
 #[derive(Debug, thiserror::Error)]
@@ -130,6 +132,7 @@ impl Node {
         parts.network.standby().dismiss_earlier().await;
         let mut node = Self::connect(parts, state, role, (worker, leader), roles, encryption);
         node.watch_address(parts);
+        node.watch_port(parts);
         node.manage(parts, supervisor);
         Ok(node)
     }
@@ -201,6 +204,29 @@ impl Node {
         let noticed = async move {
             moved.await;
             end.cancel();
+        };
+        tokio::spawn(until(self.stop.subscribe(), noticed));
+    }
+
+    /// Has the agent start again when the cluster has another data path port.
+    fn watch_port(&self, parts: &Parts) {
+        let (mut sessions, own) = (self.sessions.clone(), self.state.data_path_port);
+        let (state, end) = (parts.state.clone(), parts.moved.clone());
+        let noticed = async move {
+            let other = sessions.wait_for(|it| it.data_path_port.is_some_and(|port| port != own));
+            let Ok(Some(port)) = other.await.map(|it| it.data_path_port) else {
+                return;
+            };
+            info!(
+                port,
+                "the swarm has another data path port; the agent starts again"
+            );
+            // The manager may be this host's, and its client still waits for the reply.
+            sleep(REPLY_TIME).await;
+            match state.change_node(|node| node.data_path_port = port) {
+                Ok(()) => end.cancel(),
+                Err(error) => warn!(%error, "cannot save the new data path port"),
+            }
         };
         tokio::spawn(until(self.stop.subscribe(), noticed));
     }

@@ -170,6 +170,16 @@ impl Client {
             .await
     }
 
+    /// The same with a body.
+    pub(crate) async fn post_for_stream(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Response<Incoming>, CliError> {
+        let body = Payload::json(path, body)?;
+        self.request(Method::POST, path, &[], body, &[]).await
+    }
+
     /// POST of a request whose response says nothing more than that it worked.
     pub(crate) async fn send(
         &self,

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use crate::app::App;
-use crate::command::{Command, Leaf, Node};
+use crate::command::{self, Leaf, Node};
 use crate::commands::COMMANDS;
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
@@ -88,14 +88,13 @@ pub(crate) async fn print(app: &mut App, words: &[String]) -> Outcome {
     let mut level = COMMANDS;
     let mut leaf = None;
     let mut given: &[String] = &[];
-    for (at, word) in before.iter().enumerate() {
-        let known = |command: &&Command| command.name == word || command.aliases.contains(&&**word);
-        match level.iter().find(known).map(|command| &command.node) {
-            Some(Node::Group(inner)) => level = inner,
-            Some(Node::Leaf(found)) if leaf.is_none() => {
-                (leaf, given) = (Some(found), &before[at + 1..]);
+    for at in 0..before.len() {
+        match command::find(level, &before[at..]).map(|(found, after)| (&found.node, after)) {
+            Some((Node::Group(inner), _)) => level = inner,
+            Some((Node::Leaf(found), after)) if leaf.is_none() => {
+                (leaf, given) = (Some(found), after);
             }
-            Some(Node::Leaf(_)) | None => {}
+            Some((Node::Leaf(_), _)) | None => {}
         }
     }
     let mut offered: Vec<String> = match leaf {

@@ -8,13 +8,13 @@ mod exec;
 mod files;
 mod health;
 mod image;
+mod import;
 mod info;
 mod inspect;
 mod login;
 mod logs;
 mod network;
 mod node;
-mod policy;
 mod prompt;
 mod prune;
 mod resolve;
@@ -201,12 +201,13 @@ const TOP_LEVEL: &[Command] = &[
         Section::Swarm,
         secret_config::CONFIG,
     ),
+    import::IMPORT.section(Section::Swarm),
     group("node", "Manage Swarm nodes", Section::Swarm, node::COMMANDS),
     group(
         "policy",
         "Inspect the policy between services",
         Section::Swarm,
-        policy::COMMANDS,
+        traffic::policy::COMMANDS,
     ),
     group(
         "secret",

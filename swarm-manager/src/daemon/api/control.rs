@@ -145,6 +145,16 @@ impl Control for ControlApi {
         self.stored(|store| store.cluster().cloned())
     }
 
+    async fn change_data_path_port(
+        &self,
+        request: Request<wire::DataPathPortRequest>,
+    ) -> Result<Response<wire::Cluster>, Status> {
+        let port = u16::from_wire(request.into_inner().port).map_err(malformed)?;
+        self.write(|store, now| Ok(((), control::change_data_path_port(store, port, now)?)))
+            .await?;
+        self.stored(|store| store.cluster().cloned())
+    }
+
     async fn get_unlock_key(
         &self,
         _request: Request<wire::Empty>,

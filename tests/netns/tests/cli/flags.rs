@@ -3,20 +3,18 @@
 use std::{
     fs::{self, File},
     net::SocketAddr,
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    path::Path,
 };
 
 use anyhow::ensure;
-use swarm_testkit::{
-    http,
-    lab::{Host, write_script},
-    netns::run,
-    wait,
-};
+use swarm_testkit::{lab::Host, netns::run, wait};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, page};
 
-use crate::refusal;
+use crate::{
+    background::Background,
+    private_registry::{self, PRIVATE},
+    refusal,
+};
 
 /// Runs a command whose words have no spaces.
 fn ours(host: &Host, line: &str) -> String {
@@ -38,32 +36,8 @@ fn until_reported(host: &Host, line: &str, text: &str) {
     until_shown(text, || host.swarm(&line.split(' ').collect::<Vec<_>>()));
 }
 
-/// A process that writes to a file, and is killed with this value.
-struct Background {
-    process: Child,
-    output: PathBuf,
-}
-
-impl Background {
-    fn start(command: &mut Command, output: PathBuf) -> Self {
-        let file = File::create(&output).unwrap();
-        command
-            .stdin(Stdio::null())
-            .stdout(file.try_clone().unwrap());
-        let process = command.stderr(file).spawn().unwrap();
-        Self { process, output }
-    }
-
-    fn until_printed(&self, text: &str) {
-        until_shown(text, || Ok(fs::read_to_string(&self.output)?));
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        drop(self.process.kill());
-        drop(self.process.wait());
-    }
+fn until_printed(process: &Background, text: &str) {
+    until_shown(text, || Ok(fs::read_to_string(&process.output)?));
 }
 
 #[test]
@@ -130,44 +104,16 @@ fn a_lost_node_is_a_stated_gap(swarm: &mut Swarm) {
     let mut follow = swarm.manager().swarm_command();
     follow.args(["service", "logs", "--follow", "web"]);
     let follow = Background::start(&mut follow, swarm.lab.directory().join("followed"));
-    follow.until_printed("serves port 81");
+    until_printed(&follow, "serves port 81");
     // A node that leaves is down at once.
     ours(swarm.lab.host(2), "swarm leave");
     swarm.lab.host_mut(2).kill_agent().unwrap();
-    follow.until_printed(&format!(
-        "@host2    | warning: incomplete log stream. {node} is down"
-    ));
+    until_printed(
+        &follow,
+        &format!("@host2    | warning: incomplete log stream. {node} is down"),
+    );
     let ended = refusal(swarm.manager(), &["service", "logs", "web"]);
     assert!(ended.contains(&format!("reasons: {node} ")), "{ended}");
-}
-
-/// A second registry on the host, with the images of the lab's. It wants a password.
-const PRIVATE: &str = "127.0.0.1:5001";
-/// The password is `sesame`.
-const USERS: &str = "user:$2b$04$abcdefghijklmnopqrstuuinwY/tkBVrn3xrxQI/TgnMHhkvl85RW\n";
-const HELPER: &str = "#!/bin/sh\necho '{\"Username\":\"user\",\"Secret\":\"sesame\"}'\n";
-
-/// Starts the registry, and writes a client's configuration whose credential helper knows the
-/// password.
-fn private_registry(host: &Host, directory: &Path) -> Background {
-    let shown = directory.display();
-    let settings = format!(
-        "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {shown}/registry/blobs}}}}\n\
-         auth: {{htpasswd: {{realm: lab, path: {shown}/users}}}}\nhttp: {{addr: '{PRIVATE}'}}\n"
-    );
-    fs::write(directory.join("private.yml"), settings).unwrap();
-    fs::write(directory.join("users"), USERS).unwrap();
-    fs::write(directory.join("config.json"), r#"{"credsStore": "lab"}"#).unwrap();
-    write_script(directory, "docker-credential-lab", HELPER).unwrap();
-    let mut registry = host.netns().command("docker-registry");
-    registry.arg("serve").arg(directory.join("private.yml"));
-    let registry = Background::start(&mut registry, directory.join("private.log"));
-    let round_trip = || http::request("GET", PRIVATE.parse()?, "/v2/", &[], &[]);
-    let response = wait::until("the registry", CONVERGE_TIMEOUT, || {
-        host.netns().run(round_trip)
-    });
-    assert_eq!(response.unwrap().status, 401);
-    registry
 }
 
 /// Runs a command of the user who knows the password.
@@ -184,7 +130,7 @@ fn logged_in(swarm: &Swarm, line: &str) -> String {
 fn private_images_need_credentials_and_a_node_shows_and_removes_what_it_stores() {
     let swarm = Swarm::up(1).unwrap();
     let host = swarm.manager();
-    let _registry = private_registry(host, swarm.lab.directory());
+    let _registry = private_registry::start(host, swarm.lab.directory());
     let image = format!("{PRIVATE}/web:1");
     let denied = refusal(host, &["pull", &image]);
     assert!(denied.contains("pull access denied"), "{denied}");
@@ -263,7 +209,7 @@ fn events_are_reported(swarm: &Swarm) {
         Ok(fs::read_to_string(&events.output)?)
     });
     ours(host, "service rm shop_web");
-    events.until_printed("remove shop_web\n");
+    until_printed(&events, "remove shop_web\n");
 }
 
 const USAGE: &str = "system df --format={{.Type}}:{{.TotalCount}}:{{.Active}}";

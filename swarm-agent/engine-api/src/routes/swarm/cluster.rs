@@ -153,6 +153,15 @@ pub(crate) async fn update(
     empty(StatusCode::OK)
 }
 
+/// The body is the number.
+pub(crate) async fn data_path_port(State(api): State<Api>, request: Request) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    let port = json::parse(&body)?;
+    manager(&api).await?;
+    api.control.change_data_path_port(port).await?;
+    empty(StatusCode::OK)
+}
+
 /// The key that unlocks a restarted manager; empty while managers are not locked.
 pub(crate) async fn unlock_key(State(api): State<Api>) -> HandlerResult {
     manager(&api).await?;

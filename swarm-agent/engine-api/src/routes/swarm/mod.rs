@@ -3,6 +3,7 @@
 
 mod backup;
 mod cluster;
+mod import;
 pub(super) mod local_images;
 mod node_reports;
 mod nodes;
@@ -17,7 +18,8 @@ use axum::{
 use swarm_api::{
     swarm::{
         backup::{BACKUP_PATH, RESTORE_PATH},
-        secret_config, service,
+        cluster::DATA_PATH_PORT_PATH,
+        node, secret_config, service,
     },
     traffic as api_traffic,
 };
@@ -37,6 +39,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/swarm/join", post(cluster::join))
         .route("/swarm/leave", post(cluster::leave))
         .route("/swarm/update", post(cluster::update))
+        .route(DATA_PATH_PORT_PATH, post(cluster::data_path_port))
         .route("/swarm/unlockkey", get(cluster::unlock_key))
         .route("/swarm/unlock", post(cluster::unlock))
         .route(BACKUP_PATH, post(backup::backup))
@@ -51,6 +54,7 @@ fn object_routes() -> Router<Api> {
         .route("/nodes", get(nodes::list))
         .route("/nodes/{id}", get(nodes::inspect).delete(nodes::remove))
         .route("/nodes/{id}/update", post(nodes::update))
+        .route(&node::import_path("{id}"), post(import::step))
         .route("/services", get(services::list))
         .route("/services/create", post(services::create))
         .route(service::PREVIEW_PATH, post(services::preview))

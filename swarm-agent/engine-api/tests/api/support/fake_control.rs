@@ -19,8 +19,8 @@ use swarm_api::{
 };
 use swarm_core::{
     agent_call::{
-        AgentRequest, CallFailure, Connection, DropReport, Reply, ReplyItem, ServiceTraffic,
-        Verification,
+        AgentRequest, CallFailure, Connection, DropReport, ImportReply, ImportRequest, Reply,
+        ReplyItem, ServiceTraffic, Verification,
     },
     autolock::SecretKey,
     control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
@@ -122,6 +122,11 @@ impl ControlPlane for FakeControl {
         let cluster = state.cluster.as_mut().unwrap();
         cluster.spec = spec;
         cluster.meta = meta;
+        Ok(())
+    }
+
+    async fn change_data_path_port(&self, port: u16) -> Result<()> {
+        self.0.lock().cluster.as_mut().unwrap().data_path_port = port;
         Ok(())
     }
 
@@ -457,6 +462,11 @@ impl ControlPlane for FakeControl {
     }
 
     /// The manager's node has 300,000 connections and returns one. The worker's agent fails.
+    async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply> {
+        let failed = ImportReply::Failed(format!("{node}: {step:?}"));
+        Box::pin(stream::iter([ImportReply::Progress(7), failed]))
+    }
+
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
         let (items, failure) = match request.clone() {
             AgentRequest::Flows { service, limit } => {
@@ -483,7 +493,7 @@ impl ControlPlane for FakeControl {
                 CallFailure::Error("no assignments".to_owned()),
             ),
             AgentRequest::Policy | AgentRequest::FindImage { .. } => return Ok(Vec::new()),
-            AgentRequest::Exec(_) | AgentRequest::ReadBlob { .. } => {
+            AgentRequest::Exec(_) | AgentRequest::Import(_) | AgentRequest::ReadBlob { .. } => {
                 return Err(CallFailure::Unsupported);
             }
         };

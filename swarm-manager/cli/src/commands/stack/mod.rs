@@ -7,6 +7,7 @@ mod ports;
 mod preflight;
 mod remove;
 
+pub(super) use self::preflight::update_file;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::future::ready;

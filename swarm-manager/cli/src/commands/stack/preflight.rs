@@ -272,7 +272,7 @@ async fn secrets(app: &App, stack: &Stack, plan: &Plan, swarm: &Existing) -> Out
     Ok(())
 }
 
-pub(super) async fn update_file(
+pub(in crate::commands) async fn update_file(
     app: &App,
     kind: FileKind,
     known: &File,

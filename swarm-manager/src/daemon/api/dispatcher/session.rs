@@ -50,6 +50,7 @@ struct Sent {
     desired: Option<(Role, Availability, Option<u64>)>,
     heartbeat: Duration,
     trust: Option<Trust>,
+    data_path_port: Option<u16>,
 }
 
 /// What an agent does not know yet.
@@ -66,6 +67,7 @@ struct Update {
 struct Settings {
     managers: Vec<ManagerInfo>,
     trust: Option<Trust>,
+    data_path_port: Option<u16>,
 }
 
 pub(super) struct Session {
@@ -217,6 +219,7 @@ impl Session {
         let is_known = |since| !feed.has_new_settings(since);
         let settings = (!self.sent.index.is_some_and(is_known)).then(|| Settings {
             managers: self.running.managers(feed.managers()),
+            data_path_port: store.cluster().map(|cluster| cluster.data_path_port),
             trust: store.cluster().map(|cluster| Trust {
                 ca_pem: trust_bundle(&cluster.root_ca),
                 issuer: issuer(&cluster.root_ca).clone(),
@@ -232,7 +235,11 @@ impl Session {
 
     /// Sends what is the same for all agents, as far as it is new for this one.
     async fn send_settings(&mut self, settings: Settings) -> Result<(), End> {
-        let Settings { managers, trust } = settings;
+        let Settings {
+            managers,
+            trust,
+            data_path_port,
+        } = settings;
         let trust = trust.map(named_issuer).transpose()?;
         if let Some(trust) = trust
             && self.sent.trust.as_ref() != Some(&trust)
@@ -257,6 +264,11 @@ impl Session {
             self.send(wire::manager_message::Kind::HeartbeatChanged(message))
                 .await?;
             self.sent.heartbeat = heartbeat;
+        }
+        if let Some(port) = data_path_port.filter(|port| self.sent.data_path_port != Some(*port)) {
+            self.send(wire::manager_message::Kind::DataPathPort(port.to_wire()))
+                .await?;
+            self.sent.data_path_port = data_path_port;
         }
         Ok(())
     }

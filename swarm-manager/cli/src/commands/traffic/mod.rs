@@ -1,6 +1,8 @@
 //! `flows`, `top`, `drops` and `verify`: reports of the nodes' data paths. Docker has no such
 //! commands.
 
+pub(super) mod policy;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -122,7 +124,7 @@ const VERIFICATIONS: Columns = Columns {
     raw: "",
 };
 
-pub(super) fn common_flags() -> Vec<Flag> {
+fn common_flags() -> Vec<Flag> {
     let node = "Only these nodes (default: all that are ready)";
     vec![flag("node", Kind::Strings, node), list_format()]
 }
@@ -153,7 +155,7 @@ fn nodes(matches: &Matches) -> String {
 }
 
 /// Gets a report of the selected nodes. An empty `service` stands for all.
-pub(super) async fn fetch<T: DeserializeOwned>(
+async fn fetch<T: DeserializeOwned>(
     app: &App,
     matches: &Matches,
     path: &str,
@@ -214,7 +216,7 @@ fn connection(of: &OfNode<Connection>) -> Row {
     ])
 }
 
-pub(super) fn warn(app: &mut App, warning: Option<String>) -> Outcome {
+fn warn(app: &mut App, warning: Option<String>) -> Outcome {
     warning.map_or(Ok(()), |text| app.warn(text))
 }
 
@@ -316,7 +318,7 @@ async fn verify(app: &mut App, matches: &Matches) -> Outcome {
 }
 
 /// A row with the fields of the Engine API's JSON.
-pub(super) fn fields(of: &impl Serialize) -> Row {
+fn fields(of: &impl Serialize) -> Row {
     let fields = serde_json::to_value(of).and_then(serde_json::from_value);
     fields.unwrap_or_default()
 }

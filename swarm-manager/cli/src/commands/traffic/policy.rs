@@ -10,14 +10,14 @@ use swarm_core::labels::policy::check::{End, Member, ways};
 use swarm_core::labels::policy::{Ports, split_ports};
 use swarm_core::model::{Annotations, Protocol};
 
-use super::traffic::{common_flags, fetch, fields, warn};
-use super::{Arguments, Command, handler, leaf, no_flags};
+use super::{common_flags, fetch, fields, warn};
 use crate::app::App;
+use crate::commands::{Arguments, Command, handler, leaf, no_flags};
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
 use crate::format::table::{Columns, Row, render};
 
-pub(super) const COMMANDS: &[Command] = &[
+pub(in crate::commands) const COMMANDS: &[Command] = &[
     leaf(
         "check",
         "Say whether a source may reach a destination, and by which rule",

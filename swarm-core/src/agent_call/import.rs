@@ -1,0 +1,103 @@
+//! What `import docker` asks of a node that also runs dockerd. The serde names are the JSON of the
+//! Engine API's route for it.
+
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
+
+use serde::{Deserialize, Serialize};
+
+use crate::time::Timestamp;
+
+/// A step of an import on one node.
+#[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all_fields = "PascalCase")]
+pub enum ImportRequest {
+    /// Describes the node, with these volumes and images. Changes nothing.
+    Survey {
+        volumes: Vec<String>,
+        images: Vec<String>,
+    },
+    /// Makes one engine's volume equal to the other's.
+    CopyVolume {
+        name: String,
+        to_docker: bool,
+        /// Zero for the first pass, during which the source may be in use. For the last pass, the
+        /// time in the first one's [`ImportReply::Copied`].
+        since: Timestamp,
+    },
+    /// Takes an image from dockerd, or from its registry if the reference has a digest or dockerd
+    /// lacks it.
+    CopyImage {
+        reference: String,
+        /// As in `X-Registry-Auth`.
+        #[debug(skip)]
+        auth: String,
+    },
+}
+
+/// A reply is any number of [`Self::Progress`], and then one of the others.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImportReply {
+    /// Bytes so far.
+    Progress(u64),
+    Survey(Survey),
+    /// The copy, which began at this time of the node's clock, is complete.
+    Copied(Timestamp),
+    Failed(String),
+}
+
+/// The two engines of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Survey {
+    /// The node's ID in Docker's swarm; empty if dockerd is in none.
+    pub docker_node: String,
+    pub docker_socket: String,
+    /// dockerd's `data-root`.
+    pub docker_root: String,
+    pub own_socket: String,
+    /// Options of dockerd that the agent has not been given.
+    pub settings: Vec<String>,
+    /// Space for our volumes.
+    pub own_free_bytes: u64,
+    pub docker_free_bytes: u64,
+    /// Those that run in Docker.
+    pub containers: Vec<SurveyedContainer>,
+    /// Those of the request that one of the engines has.
+    pub volumes: Vec<SurveyedVolume>,
+    pub images: Vec<SurveyedImage>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct SurveyedContainer {
+    pub name: String,
+    /// The ID of its service, if it has one.
+    pub service: String,
+    /// Names by mount point.
+    pub volumes: BTreeMap<String, String>,
+    pub networks: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct SurveyedVolume {
+    pub name: String,
+    pub driver: String,
+    pub options: BTreeMap<String, String>,
+    /// Its size on disk, if Docker has it.
+    pub docker_bytes: Option<u64>,
+    pub own_bytes: Option<u64>,
+    /// Both engines have the name, and ours is no copy of Docker's.
+    pub clashes: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct SurveyedImage {
+    pub reference: String,
+    /// Empty if Docker lacks it.
+    pub docker_id: String,
+    pub bytes: u64,
+    /// We have the same, or any if Docker has none.
+    pub is_present: bool,
+}

@@ -1,0 +1,192 @@
+//! Moves services from one engine to the other. All that can be done while they run comes first.
+//! The order of the later steps is what [`swarm_core::import`] relies on.
+
+use std::time::{Duration, Instant};
+
+use swarm_core::agent_call::ImportRequest;
+use swarm_core::import::{Phase, Stage};
+use swarm_core::time::Timestamp;
+
+use super::raft::Values;
+use super::read::of_docker;
+use super::{nodes, services};
+use crate::app::App;
+use crate::client::Client;
+use crate::error::{CliError, Outcome};
+use crate::import::{Candidate, Engine, Group, Host, Plan, Request, Transfer, parking};
+
+const NOT_STOPPED: &str = "\nNo service has been stopped.";
+const UNFINISHED: &str =
+    "\nRun the same command again to continue. To turn back, add or leave out --undo.";
+
+pub(super) struct Switch<'a> {
+    pub(super) docker: &'a Client,
+    /// With the objects that have just been copied.
+    pub(super) own: &'a Engine,
+    pub(super) hosts: &'a [Host],
+    pub(super) request: &'a Request,
+    pub(super) timeout: Duration,
+}
+
+fn noted(note: &'static str) -> impl FnOnce(CliError) -> CliError {
+    move |error| CliError::Noted {
+        source: Box::new(error),
+        note,
+    }
+}
+
+impl Switch<'_> {
+    pub(super) async fn run(&self, app: &mut App, plan: &Plan, values: &Values) -> Outcome {
+        if !self.request.undo {
+            self.prepare(app, plan, values)
+                .await
+                .map_err(noted(NOT_STOPPED))?;
+        }
+        for group in &plan.groups {
+            let (verb, pause) = if self.request.undo {
+                ("is back in Docker", self.give_back(app, group).await)
+            } else {
+                ("has moved", self.take(app, group).await)
+            };
+            let seconds = pause.map_err(noted(UNFINISHED))?.as_secs_f64();
+            let name = group.name();
+            app.say(format_args!(
+                "{name} {verb}: {seconds:.1} s from the stop until its tasks ran"
+            ))?;
+        }
+        Ok(())
+    }
+
+    /// The images come first, because a new service looks for its image on the nodes.
+    async fn prepare(&self, app: &mut App, plan: &Plan, values: &Values) -> Outcome {
+        let step = |_, image: &Transfer| {
+            let users = plan.services().filter(|it| it.image() == image.name);
+            let mut logins = users.filter_map(|it| values.logins.get(&it.id));
+            ImportRequest::CopyImage {
+                reference: image.name.clone(),
+                auth: logins
+                    .find(|it| !it.is_empty())
+                    .cloned()
+                    .unwrap_or_default(),
+            }
+        };
+        nodes::copy(app, ("image", "copied"), &plan.images, step).await?;
+        for service in plan.services() {
+            services::check_placement(&app.client, self.own, service).await?;
+            services::create_parked(&app.client, self.own, service, values).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the time without service.
+    async fn take(&self, app: &mut App, group: &Group) -> Result<Duration, CliError> {
+        let began = self.copy_volumes(app, group, &[]).await?;
+        for service in &group.services {
+            services::check_unchanged(self.docker, service)
+                .await
+                .map_err(of_docker)?;
+        }
+        app.say(format_args!("Stopping {} in Docker", group.name()))?;
+        let stop = Instant::now();
+        let in_docker = |it: &Candidate| it.stage < Stage::Copied;
+        self.park_in_docker(group, in_docker, Phase::Stopped)
+            .await?;
+        let ids: Vec<&str> = group.services.iter().map(|it| it.id.as_str()).collect();
+        (services::until_stopped(self.docker, &ids, self.timeout).await).map_err(of_docker)?;
+        services::until_gone(&app.client, self.hosts, &ids, self.timeout).await?;
+        self.copy_volumes(app, group, &began).await?;
+        self.park_in_docker(group, in_docker, Phase::Moved).await?;
+        let mut started = Vec::new();
+        for service in &group.services {
+            let wanted = service.spec_for(self.own);
+            let start = services::change(&app.client, &service.name, |it| it.clone_from(&wanted));
+            started.push((start.await?, service));
+        }
+        services::until_running(&app.client, &started, self.timeout).await?;
+        let pause = stop.elapsed();
+        for (id, _) in started.iter().filter(|(_, service)| !service.is_job) {
+            // Or `service rollback` would park it again.
+            services::change(&app.client, id, |_| {}).await?;
+        }
+        Ok(pause)
+    }
+
+    async fn give_back(&self, app: &mut App, group: &Group) -> Result<Duration, CliError> {
+        // After an interrupted move, Docker's last tasks may still be stopping.
+        let parked = group.services.iter().filter(|it| !it.is_job);
+        let parked: Vec<&str> = parked.map(|it| it.id.as_str()).collect();
+        services::until_gone(&app.client, self.hosts, &parked, self.timeout).await?;
+        if !group.volumes.is_empty() {
+            let is_copied = |it: &Candidate| it.stage >= Stage::Copied;
+            self.park_in_docker(group, is_copied, Phase::Returning)
+                .await?;
+        }
+        let began = self.copy_volumes(app, group, &[]).await?;
+        app.say(format_args!("Stopping {} in this swarm", group.name()))?;
+        let stop = Instant::now();
+        let own = group
+            .services
+            .iter()
+            .filter_map(|it| Some((it, self.own.service(&it.name)?)));
+        let mut ids = Vec::new();
+        // A job counts as moved until it is removed.
+        for (_, own) in own.clone().filter(|(service, _)| !service.is_job) {
+            services::change(&app.client, &own.id, |spec| parking::park(spec, "undo")).await?;
+            ids.push(own.id.as_str());
+        }
+        services::until_stopped(&app.client, &ids, self.timeout).await?;
+        self.copy_volumes(app, group, &began).await?;
+        let mut started = Vec::new();
+        for service in group.services.iter().filter(|it| !it.is_job) {
+            let start = services::change(self.docker, &service.id, |it| service.record.restore(it));
+            started.push((start.await.map_err(of_docker)?, service));
+        }
+        for (_, own) in own {
+            app.client
+                .delete(&format!("/services/{}", own.id), &[])
+                .await?;
+        }
+        (services::until_running(self.docker, &started, self.timeout).await).map_err(of_docker)?;
+        Ok(stop.elapsed())
+    }
+
+    /// Jobs are left alone, because any update would run them.
+    async fn park_in_docker(
+        &self,
+        group: &Group,
+        is_meant: impl Fn(&Candidate) -> bool,
+        phase: Phase,
+    ) -> Outcome {
+        for service in group
+            .services
+            .iter()
+            .filter(|it| !it.is_job && is_meant(it))
+        {
+            let mut record = service.record.clone();
+            record.phase = phase;
+            let parked = services::change(self.docker, &service.id, |spec| record.park(spec));
+            parked.await.map_err(of_docker)?;
+        }
+        Ok(())
+    }
+
+    /// The first pass, or with the times that it has returned, the last one.
+    async fn copy_volumes(
+        &self,
+        app: &mut App,
+        group: &Group,
+        began: &[Timestamp],
+    ) -> Result<Vec<Timestamp>, CliError> {
+        let step = |at: usize, volume: &Transfer| ImportRequest::CopyVolume {
+            name: volume.name.clone(),
+            to_docker: self.request.undo,
+            since: began.get(at).copied().unwrap_or_default(),
+        };
+        let verb = if began.is_empty() {
+            "copied"
+        } else {
+            "last changes copied"
+        };
+        nodes::copy(app, ("volume", verb), &group.volumes, step).await
+    }
+}

@@ -1,0 +1,24 @@
+//! The plan of `import docker`: from what both swarms and their nodes have, to what is copied, what
+//! moves, what differs and what is refused. `commands::import` reads the one and executes the
+//! other.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `report` | the text of a dry run |
+//! | `plan` | which services move together, and with which volumes and images |
+//! | `service`, `objects` | one service; networks, secrets, configs and node labels |
+//! | `world`, `parking` | what was read; how a service is kept from running |
+
+mod objects;
+pub(crate) mod parking;
+mod plan;
+pub(crate) mod report;
+mod service;
+#[cfg(test)]
+mod tests;
+mod world;
+
+pub(crate) use objects::{Action, Object};
+pub(crate) use plan::{Group, Plan, Request, Transfer};
+pub(crate) use service::{Candidate, wanted_data};
+pub(crate) use world::{Engine, Host, World, has_stopped};

@@ -1,0 +1,285 @@
+use serde_json::{Value, json};
+use swarm_api::json::parse_response;
+use swarm_core::agent_call::{Survey, SurveyedContainer, SurveyedVolume};
+use swarm_core::import::Phase;
+
+use super::*;
+
+fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> T {
+    parse_response(value.to_string().as_bytes()).unwrap()
+}
+
+/// Docker's nodes `d1` to `d3`, of which the first two are our `n1` and `n2`. Both have a volume
+/// `data`.
+fn world() -> World {
+    let node = |id: String, name: String| {
+        typed(&json!({"ID": id, "Description": {"Hostname": name}, "Status": {"State": "ready"}}))
+    };
+    let mut world = World::default();
+    for n in 1..=3 {
+        world
+            .docker
+            .nodes
+            .push(node(format!("d{n}"), format!("old{n}")));
+    }
+    for n in 1..=2 {
+        let (id, name) = (format!("n{n}"), format!("new{n}"));
+        world.own.nodes.push(node(id.clone(), name.clone()));
+        let volume = SurveyedVolume {
+            name: "data".to_owned(),
+            driver: "local".to_owned(),
+            docker_bytes: Some(1000),
+            ..SurveyedVolume::default()
+        };
+        let survey = Survey {
+            docker_node: format!("d{n}"),
+            docker_root: "/var/lib/docker".to_owned(),
+            own_socket: "/run/swarm/swarm.sock".to_owned(),
+            own_free_bytes: 1 << 30,
+            volumes: vec![volume],
+            ..Survey::default()
+        };
+        world.hosts.push(Host { id, name, survey });
+    }
+    world
+}
+
+fn spec(name: &str, mounts: &Value) -> Value {
+    json!({
+        "Name": name,
+        "Labels": {},
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": {"ContainerSpec": {"Image": "app", "Mounts": mounts}},
+    })
+}
+
+fn on_volume(name: &str) -> Value {
+    spec(
+        name,
+        &json!([{"Type": "volume", "Source": "data", "Target": "/data"}]),
+    )
+}
+
+/// Adds a service with a running task on each of these nodes.
+fn add(engine: &mut Engine, spec: Value, nodes: &[&str]) {
+    let id = spec["Name"].clone();
+    for node in nodes {
+        engine.tasks.push(typed(&json!({
+            "ServiceID": id, "NodeID": node, "DesiredState": "running", "Status": {"State": "running"},
+        })));
+    }
+    engine
+        .services
+        .push((typed(&json!({"ID": id, "Spec": spec})), spec));
+}
+
+fn plan(world: &World, undo: bool) -> Plan {
+    let request = Request {
+        all: true,
+        undo,
+        ..Request::default()
+    };
+    Plan::new(world, &request).unwrap()
+}
+
+fn plan_of(spec: Value, nodes: &[&str]) -> Plan {
+    let mut world = world();
+    add(&mut world.docker, spec, nodes);
+    plan(&world, false)
+}
+
+fn constraints(plan: &Plan) -> Vec<String> {
+    let placement = plan
+        .services()
+        .next()
+        .unwrap()
+        .spec
+        .task_template
+        .placement
+        .clone();
+    placement.unwrap_or_default().constraints
+}
+
+#[track_caller]
+fn assert_refused(plan: &Plan, reason: &str) {
+    let all = plan.refusals().join("\n");
+    assert!(plan.is_blocked() && all.contains(reason), "{all}");
+}
+
+/// Docker's service `db` after it has been parked in this phase.
+fn parked(world: &mut World, phase: Phase) {
+    let mut spec = on_volume("db");
+    let mut record = plan_of(spec.clone(), &["d1"]).groups[0].services[0]
+        .record
+        .clone();
+    record.phase = phase;
+    record.park(&mut spec);
+    add(&mut world.docker, spec, &[]);
+    world.hosts[0].survey.volumes[0].own_bytes = Some(1000);
+}
+
+#[test]
+fn a_service_stays_on_the_nodes_that_have_its_data() {
+    assert_eq!(
+        constraints(&plan_of(on_volume("db"), &["d2"])),
+        ["node.hostname==new2"]
+    );
+    let spread = plan_of(on_volume("db"), &["d1", "d2"]);
+    assert_eq!(
+        constraints(&spread),
+        ["node.labels.swarm.import.data.db==true"]
+    );
+    assert_eq!(
+        (spread.objects.len(), spread.groups[0].volumes.len()),
+        (2, 2)
+    );
+    assert_refused(&plan_of(on_volume("db"), &["d3"]), "it has data on old3");
+    let nfs = json!({"DriverConfig": {"Options": {"type": "nfs", "device": ":/export"}}});
+    for (mount, is_pinned) in [
+        (json!({"Type": "bind", "Source": "/srv/db"}), true),
+        (
+            json!({"Type": "bind", "Source": "/srv/db", "ReadOnly": true}),
+            false,
+        ),
+        (json!({"Type": "bind", "Source": "/etc/localtime"}), false),
+        (
+            json!({"Type": "volume", "Source": "share", "VolumeOptions": nfs}),
+            false,
+        ),
+    ] {
+        let plan = plan_of(spec("app", &json!([mount])), &["d1"]);
+        assert_eq!(constraints(&plan).len(), usize::from(is_pinned), "{mount}");
+    }
+}
+
+#[test]
+fn constraints_and_sockets_get_the_names_of_our_nodes() {
+    let socket = json!([{"Type": "bind", "Source": "/var/run/docker.sock", "Target": "/api"}]);
+    let mut proxy = spec("proxy", &socket);
+    let old = [
+        "node.id == d1",
+        "node.hostname!=OLD2",
+        "engine.labels.os==debian",
+        "node.role==manager",
+    ];
+    proxy["TaskTemplate"]["Placement"] = json!({"Constraints": old});
+    let plan = plan_of(proxy.clone(), &["d1"]);
+    let new = [
+        "node.id==n1",
+        "node.hostname!=new2",
+        "node.labels.engine.os==debian",
+        "node.role==manager",
+    ];
+    assert_eq!(constraints(&plan), new);
+    let moved = plan.services().next().unwrap().spec_for(&Engine::default());
+    let mount = &moved["TaskTemplate"]["ContainerSpec"]["Mounts"][0];
+    assert_eq!(mount["Source"], "/run/swarm/swarm.sock");
+    proxy["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.id==d3"]});
+    assert_refused(&plan_of(proxy, &["d3"]), "names old3");
+}
+
+#[test]
+fn parking_can_be_undone_in_every_mode_and_keeps_unknown_fields() {
+    for mode in [
+        json!({"Replicated": {"Replicas": 3}}),
+        json!({"Global": {}}),
+    ] {
+        let mut before = on_volume("db");
+        before["Mode"] = mode;
+        before["OfALaterDocker"] = 1.into();
+        before["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.role==worker"]});
+        before["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 80}]});
+        let plan = plan_of(before.clone(), &["d1"]);
+        assert_refused(&plan, "OfALaterDocker");
+        let (record, mut spec) = (&plan.groups[0].services[0].record, before.clone());
+        record.park(&mut spec);
+        record.park(&mut spec);
+        assert!(parking::has_no_tasks(&spec) && spec["EndpointSpec"] == json!({}));
+        record.restore(&mut spec);
+        assert_eq!(spec, before);
+    }
+}
+
+#[test]
+fn a_volume_is_copied_only_from_the_engine_that_has_its_current_data() {
+    for (phase, forth, back) in [
+        (Phase::Stopped, 2, 0),
+        (Phase::Moved, 0, 1),
+        (Phase::Returning, 0, 1),
+    ] {
+        let mut world = world();
+        parked(&mut world, phase);
+        let copies = [false, true].map(|undo| plan(&world, undo).groups[0].volumes.len());
+        assert_eq!(copies, [forth, back], "{phase:?}");
+        assert_eq!(constraints(&plan(&world, false)), ["node.hostname==new1"]);
+    }
+}
+
+#[test]
+fn no_volume_is_overwritten_that_something_else_depends_on() {
+    let mut moved = world();
+    parked(&mut moved, Phase::Moved);
+    add(&mut moved.own, on_volume("db"), &["n1"]);
+    assert!(plan(&moved, false).groups.is_empty() && !plan(&moved, true).is_blocked());
+
+    let mut late = moved.clone();
+    add(&mut late.docker, on_volume("backup"), &["d1"]);
+    assert_refused(
+        &plan(&late, false),
+        "volume data: the service db of this swarm has it",
+    );
+    let mut late = moved.clone();
+    add(&mut late.own, on_volume("backup"), &["n1"]);
+    assert_refused(
+        &plan(&late, true),
+        "the service backup of this swarm has it",
+    );
+    moved.hosts[0].survey.containers.push(SurveyedContainer {
+        name: "shell".to_owned(),
+        volumes: [("/data".to_owned(), "data".to_owned())].into(),
+        ..SurveyedContainer::default()
+    });
+    assert_refused(&plan(&moved, true), "Docker's container shell on new1");
+    moved.hosts.remove(0);
+    assert_refused(
+        &plan(&moved, true),
+        "its data on old1 cannot be copied back",
+    );
+}
+
+#[test]
+fn what_cannot_be_carried_over_is_refused_by_name() {
+    let mut both = world();
+    add(&mut both.docker, on_volume("db"), &["d1"]);
+    both.hosts[1].survey.volumes[0].driver = "rexray".to_owned();
+    assert_refused(&plan(&both, false), "needs the plugin rexray");
+    add(&mut both.own, on_volume("db"), &["n1"]);
+    assert_refused(
+        &plan(&both, false),
+        "both swarms have a service of this name",
+    );
+
+    let mut job = on_volume("job");
+    job["Mode"] = json!({"GlobalJob": {}});
+    assert_refused(&plan_of(job, &["d1"]), "the job still runs");
+    let slots = json!([{"Type": "volume", "Source": "data-{{.Task.Slot}}", "Target": "/data"}]);
+    assert_refused(
+        &plan_of(spec("db", &slots), &["d1", "d2"]),
+        "would not find their volumes",
+    );
+
+    let mut world = world();
+    let network = |name: &str, subnet: &str| {
+        typed(
+            &json!({"Id": name, "Name": name, "Driver": "overlay", "IPAM": {"Config": [{"Subnet": subnet}]}}),
+        )
+    };
+    world.docker.networks.push(network("back", "10.0.0.0/16"));
+    world.own.networks.push(network("mine", "10.0.1.0/24"));
+    let mut app = spec("app", &json!([]));
+    app["TaskTemplate"]["Networks"] = json!([{"Target": "back"}]);
+    add(&mut world.docker, app, &["d1"]);
+    let plan = plan(&world, false);
+    assert_refused(&plan, "overlaps with this swarm's network mine");
+    assert_refused(&plan, "service app: it needs the network back");
+}

@@ -1,0 +1,68 @@
+//! The way to the usual ports, once dockerd has left its swarm.
+
+use anyhow::ensure;
+use swarm_testkit::wait;
+use swarm_tests_netns::{CONVERGE_TIMEOUT, until_page};
+
+use super::{Both, OLD, assert_says};
+use crate::refusal;
+
+#[test]
+fn the_swarm_takes_the_usual_ports_when_docker_has_freed_them() {
+    let both = Both::up(&[OLD, OLD]);
+    let swarm = &both.swarm;
+    both.ours("network create --driver overlay plain");
+    both.ours("network create --driver overlay --opt encrypted sealed");
+    let networks = &format!("--network plain --network sealed {}", swarm.lab.web_image());
+    let client = swarm.start("client", 1, networks).unwrap();
+    let server = swarm.start("server", 2, networks).unwrap();
+    let is_connected = || {
+        for prefix in ["10.0.0.", "10.0.1."] {
+            until_page(&client.netns(), (server.address(prefix).unwrap(), 80)).unwrap();
+        }
+    };
+    is_connected();
+    let update = ["swarm", "update", "--data-path-port", "4789"];
+    assert_says(
+        &refusal(both.host(1), &update),
+        &["port 4789/udp is in use on node"],
+    );
+
+    for number in [2, 1] {
+        both.docker(number, "swarm leave --force");
+    }
+    let until = |what, probe: &dyn Fn() -> anyhow::Result<String>| {
+        wait::until(what, CONVERGE_TIMEOUT, probe).unwrap()
+    };
+    until("the nodes to report the free port", &|| {
+        both.host(1).swarm(&update)
+    });
+    for host in swarm.lab.hosts() {
+        until("the new port", &|| {
+            let sockets = host.exec("ss", &["-Hlun"])?;
+            ensure!(
+                sockets.contains(":4789 ") && !sockets.contains(":4792 "),
+                "{sockets}"
+            );
+            host.swarm(&["info"])
+        });
+    }
+    is_connected();
+
+    let address = both.host(1).ip();
+    let token = both.ours("swarm join-token --quiet worker");
+    both.ours(&format!(
+        "swarm init --force-new-cluster --advertise-addr {address}"
+    ));
+    let rejoin = [
+        "swarm",
+        "join",
+        "--token",
+        &token,
+        &format!("{address}:2377"),
+    ];
+    until("the worker to rejoin", &|| both.host(2).swarm(&rejoin));
+    assert_eq!(swarm.nodes().unwrap().matches("Ready").count(), 2);
+    assert_eq!(swarm.tasks().unwrap().len(), 2);
+    is_connected();
+}
