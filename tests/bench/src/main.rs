@@ -26,7 +26,7 @@ use crate::{
         baseline, docker, encrypted, families, flowtable, ipvs, load_balancing, netkit, overlay,
         programs, xdp,
     },
-    services::{convergence, no_loss},
+    services::{convergence, import, no_loss},
 };
 
 #[derive(Debug, Parser)]
@@ -45,7 +45,7 @@ struct Options {
     /// The manager that belongs to it
     #[arg(long, requires = "baseline_agent")]
     baseline_manager: Option<PathBuf>,
-    /// dockerd's binary (datapath, docker, control, no-loss)
+    /// dockerd's binary (datapath, docker, control, no-loss, import)
     #[arg(long)]
     dockerd: Option<PathBuf>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
@@ -103,6 +103,8 @@ enum Name {
     Control,
     /// Requests while a service is updated, scaled and drained
     NoLoss,
+    /// The time without service of a move from Docker
+    Import,
     /// What swarms of different sizes cost their managers
     Scale,
 }
@@ -176,6 +178,10 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         Name::Control => report(
             "control",
             &convergence::measure(agent, manager, dockerd?, rounds)?,
+        ),
+        Name::Import => report(
+            "import",
+            &import::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::Failover => {
             let all = failover::measure(&manager, options.trials)?;

@@ -19,7 +19,7 @@ const EMULATED: [&str; 3] = ["ipvs", "flowtable", "netkit"];
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, docker, ipvs,
-    /// flowtable, netkit, encrypted, failover, raft, control, no-loss, scale
+    /// flowtable, netkit, encrypted, failover, raft, control, no-loss, import, scale
     name: String,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
@@ -158,7 +158,7 @@ fn command(
         bench.arg("--baseline-agent").arg(baseline.agent);
         bench.arg("--baseline-manager").arg(baseline.manager);
     }
-    if ["datapath", "docker", "control", "no-loss"].contains(&options.name.as_str()) {
+    if ["datapath", "docker", "control", "no-loss", "import"].contains(&options.name.as_str()) {
         bench
             .arg("--dockerd")
             .arg(setup::third_party::ensure_dockerd()?);

@@ -2,4 +2,5 @@
 
 pub(crate) mod convergence;
 mod floor;
+pub(crate) mod import;
 pub(crate) mod no_loss;
