@@ -20,6 +20,12 @@ small_initramfs='mkdir -p "$1/etc/initramfs-tools/conf.d"
     echo MODULES=list >"$1/etc/initramfs-tools/conf.d/small"
     printf "%s\n" virtio_pci virtio_blk ext4 crc32c >"$1/etc/initramfs-tools/modules"'
 
+# Docker's packages, which only the scenario `import` installs.
+# shellcheck disable=SC2016
+docker_packages='mkdir -p "$1/opt/docker/partial"
+    APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get --yes --download-only \
+        -o Dir::Cache::Archives="$1/opt/docker" install docker.io docker-cli'
+
 rm -rf --one-file-system "$work"
 mkdir -p "$work"
 trap 'rm -rf --one-file-system "$work"' EXIT
@@ -27,7 +33,8 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 unshare --mount mmdebstrap --mode=root --variant=minbase --include="${packages[*]}" \
     --aptopt='Acquire::Check-Valid-Until "false"' \
     --dpkgopt=force-unsafe-io --dpkgopt=force-confold \
-    --essential-hook="$small_initramfs" trixie "$root" "$mirror"
+    --essential-hook="$small_initramfs" --customize-hook="$docker_packages" \
+    trixie "$root" "$mirror"
 
 # The machines have no package source, and their dpkg syncs as it does on any host.
 rm -f "$root"/etc/apt/{sources.list,apt.conf.d/99mmdebstrap} "$root"/etc/dpkg/dpkg.cfg.d/99mmdebstrap

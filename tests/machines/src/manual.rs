@@ -3,9 +3,10 @@
 
 use anyhow::Context as _;
 
-const PAGES: [&str; 2] = [
+const PAGES: [&str; 3] = [
     include_str!("../../../docs/install.md"),
     include_str!("../../../docs/getting-started.md"),
+    include_str!("../../../docs/migrating.md"),
 ];
 
 /// The manager's address in the manual.
@@ -26,7 +27,7 @@ mod tests {
     use super::*;
 
     /// Each block that a scenario runs, with something that the scenario relies on.
-    const USED: [(&str, &str); 14] = [
+    const USED: [(&str, &str); 22] = [
         ("deb", "apt install ./swarm_*.deb"),
         ("check", "swarm-agent check"),
         ("group", "deploy"),
@@ -41,6 +42,14 @@ mod tests {
         ("request", "http://192.0.2.12:8080"),
         ("application", "--name psql"),
         ("update", "nginx:1.29"),
+        ("beside-init", "192.0.2.11:2378"),
+        ("beside-join", "--token TOKEN 192.0.2.11:2378"),
+        ("import", "--dry-run"),
+        ("move", "--stack shop"),
+        ("undo", "--undo"),
+        ("leave-docker", "docker swarm leave"),
+        ("usual-data-port", "4789"),
+        ("usual-manager-port", "--force-new-cluster"),
     ];
 
     #[test]

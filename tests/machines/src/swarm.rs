@@ -106,7 +106,12 @@ impl Swarm {
 
     /// Points the worker to the manager, and waits until both are ready.
     pub(crate) fn join(&self, run: &Run, token: &str) -> anyhow::Result<()> {
-        let joined = self.worker.sh(&self.block("join")?.replace("TOKEN", token));
+        self.join_by(run, "join", token)
+    }
+
+    /// The same with another block of the manual.
+    pub(crate) fn join_by(&self, run: &Run, block: &str, token: &str) -> anyhow::Result<()> {
+        let joined = self.worker.sh(&self.block(block)?.replace("TOKEN", token));
         if let Err(error) = joined {
             // Under emulation the command's 20 s may pass first.
             ensure!(

@@ -15,7 +15,7 @@ use crate::{
 
 /// A node is down after half a period of silence, 2.5 s by default. An emulated machine that
 /// unpacks an image is silent for longer.
-const HEARTBEAT: &str = "swarm-manager swarm update --dispatcher-heartbeat 20s";
+pub(super) const HEARTBEAT: &str = "swarm-manager swarm update --dispatcher-heartbeat 20s";
 
 pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     let report = &run.report;

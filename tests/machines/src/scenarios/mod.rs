@@ -1,10 +1,12 @@
-//! The scenarios and their order. All but the upgrade share two machines, to save boots.
+//! The scenarios and their order. All but the upgrade and the import share two machines, to save
+//! boots.
 
 mod application;
 mod backup;
 mod drivers;
 mod hook;
 mod host;
+mod import;
 mod install;
 mod power;
 mod removal;
@@ -17,7 +19,7 @@ use crate::{report::Aborted, run::Run, swarm::Swarm};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// The commands of the manual; also runs before any other scenario but the upgrade
+    /// The commands of the manual; also runs before the other scenarios on its machines
     Install,
     /// The web application and its database through both machines, with tc and with XDP
     Application,
@@ -37,6 +39,8 @@ pub(crate) enum Scenario {
     Removal,
     /// From the tarball of 0.2.0 to the package under load, on new machines
     Upgrade,
+    /// From a swarm of Docker to ours and back, on new machines
+    Import,
 }
 
 impl Scenario {
@@ -45,8 +49,12 @@ impl Scenario {
         value.map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
+    const fn has_own_machines(self) -> bool {
+        matches!(self, Self::Upgrade | Self::Import)
+    }
+
     fn is_selected(self, selected: &[Self]) -> bool {
-        let is_needed = self == Self::Install && selected.iter().any(|one| *one != Self::Upgrade);
+        let is_needed = self == Self::Install && selected.iter().any(|one| !one.has_own_machines());
         selected.is_empty() || selected.contains(&self) || is_needed
     }
 }
@@ -64,7 +72,7 @@ pub(crate) fn run_selected(run: &Run) {
     let all = Scenario::value_variants().iter();
     for scenario in all.filter(|scenario| scenario.is_selected(&run.options.scenarios)) {
         let name = scenario.name();
-        let was_broken = state.is_broken && *scenario != Scenario::Upgrade;
+        let was_broken = state.is_broken && !scenario.has_own_machines();
         let passed = run.report.scenario(&name, || state.play(run, *scenario));
         if let Some(swarm) = state.swarm.as_ref().filter(|_| !passed && !was_broken) {
             swarm.dump(run, &name);
@@ -91,6 +99,7 @@ impl State {
             Scenario::Backup => backup::run(run, self.converged(run)?),
             Scenario::Removal => removal::run(run, self.booted(run)?),
             Scenario::Upgrade => upgrade::run(run, self.replace(run, || upgrade::machines(run))?),
+            Scenario::Import => import::run(run, self.replace(run, || Swarm::create(run, 6, &[]))?),
         }
     }
 
