@@ -143,7 +143,7 @@ fn refusals_and_help_texts_are_the_stock_clients() {
         let own = REFUSED_BY.iter().filter(|(name, _)| line.starts_with(name));
         let mut refused: Vec<&str> = own.flat_map(|(_, flags)| flags.split(' ')).collect();
         refused.extend(REFUSED);
-                let added = match line.as_str() {
+        let added = match line.as_str() {
             run if run.starts_with("run") => Vec::new(),
             // Docker has this one for `swarm init` alone.
             update if update.starts_with("swarm update") => [OURS, &["--data-path-port"]].concat(),
