@@ -98,7 +98,7 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
 
 fn install_both(run: &Run, swarm: &Swarm) -> anyhow::Result<()> {
     let registry = run.lab.registry();
-        // The image's networkd takes every Ethernet link, and would pull Docker's out of their bridges.
+    // The image's networkd takes every Ethernet link, and would pull Docker's out of their bridges.
     let script = format!(
         r#"printf '[Match]\nDriver=veth vxlan\n[Link]\nUnmanaged=yes\n' >/etc/systemd/network/10-docker.network
         networkctl reload

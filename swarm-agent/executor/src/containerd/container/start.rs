@@ -212,7 +212,7 @@ fn is_interrupted(status: &tonic::Status) -> bool {
     // containerd 2 gives only the path. The runtime's own errors may name it as well.
     let names_bundle = has("io.containerd.runtime.v2.task") && !has("failed to create shim task");
     let is_about_directory = has("failed to start shim") || names_bundle;
-        // A shim's socket is named after the container, so the new attempt may get the old shim, which
+    // A shim's socket is named after the container, so the new attempt may get the old shim, which
     // the cleaning then shuts down.
     let shim_was_ended = has("failed to create shim task: ttrpc: closed");
     status.code() == Code::AlreadyExists
@@ -255,7 +255,7 @@ mod tests {
         assert!(interrupted(format!("mkdir {bundle}: file exists")));
         let start_failure =
             format!("failed to create shim task: {bundle}/a: no such file or directory");
-                assert!(!interrupted(start_failure));
+        assert!(!interrupted(start_failure));
     }
 
     #[test]
