@@ -57,8 +57,8 @@ pub struct PathOut {
     pub node: Addr,
     /// MAC address of the destination.
     pub mac: [u8; 6],
-    /// Zero.
-    pub pad: [u8; 2],
+    /// Not zero if the sender has a policy, which must know the flows that it begins.
+    pub has_policy: u16,
 }
 
 impl PathOut {
@@ -93,8 +93,8 @@ pub struct PathIn {
     pub endpoint: EndpointValue,
     /// Interface the packets come in through.
     pub ifindex: u32,
-    /// Zero.
-    pub pad: u32,
+    /// [`EndpointValue::identity`] of the source, for the destination's policy.
+    pub peer: u32,
 }
 
 impl PathIn {

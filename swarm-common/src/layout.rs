@@ -114,11 +114,11 @@ layout! { LAYOUT:
     Stamp { generation: u64 = 0, moment: u64 = 8 } = 16;
     PathOut {
         stamp: Stamp = 0, src: Addr = 16, dst: Addr = 32, ifindex: u32 = 48, vni: u32 = 52, node: Addr = 56,
-        mac: [u8; 6] = 72, pad: [u8; 2] = 78,
+        mac: [u8; 6] = 72, has_policy: u16 = 78,
     } = 80;
     PathIn {
         stamp: Stamp = 0, node: Addr = 16, src: Addr = 32, dst: Addr = 48, vni: u32 = 64,
-        endpoint: EndpointValue = 68, ifindex: u32 = 120, pad: u32 = 124,
+        endpoint: EndpointValue = 68, ifindex: u32 = 120, peer: u32 = 124,
     } = 128;
     HostFlowKey { cookie: u64 = 0, addr: Addr = 8, port_be: u16 = 24, proto: u8 = 26, pad: [u8; 5] = 27 } = 32;
     HostFlowValue { addr: Addr = 0, port_be: u16 = 16, pad: u16 = 18 } = 20;

@@ -5,10 +5,11 @@ use aya_ebpf::helpers::bpf_jiffies64;
 use swarm_common::Addr;
 use swarm_common::endpoint_cache::{PathIn, PathOut, Stamp, moment};
 use swarm_common::flow::FiveTuple;
-use swarm_common::maps::EndpointValue;
+use swarm_common::maps::{EndpointValue, InterfaceValue};
 
 use crate::global::global;
 use crate::maps::{META, PATHS_IN, PATHS_OUT};
+use crate::packet::Parsed;
 use crate::scratch;
 
 /// The stamp for a new cache entry. It must be taken before the lookups whose results are cached.
@@ -46,13 +47,14 @@ pub fn insert_out(
     stamp: &Stamp,
     ifindex: u32,
     tuple: &FiveTuple,
-    vni: u32,
+    sender: &InterfaceValue,
     endpoint: &EndpointValue,
 ) {
     if let Some(slot) = PATHS_OUT.get_ptr_mut(PathOut::index(ifindex, tuple.src, tuple.dst)) {
         // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
         let slot = unsafe { &mut *slot };
-        (slot.stamp, slot.ifindex, slot.vni) = (*stamp, ifindex, vni);
+        (slot.stamp, slot.ifindex, slot.vni) = (*stamp, ifindex, sender.vni);
+        slot.has_policy = u16::from(sender.policy != 0);
         slot.src = tuple.src;
         slot.dst = tuple.dst;
         slot.node = endpoint.node;
@@ -74,11 +76,13 @@ pub fn insert_in(
     stamp: &Stamp,
     (node, ifindex): (&Addr, u32),
     vni: u32,
-    tuple: &FiveTuple,
+    parsed: &Parsed,
     endpoint: &EndpointValue,
 ) {
+    let tuple = &parsed.tuple;
     if let Some(slot) = slot_in(vni, tuple) {
         (slot.stamp, slot.ifindex, slot.vni) = (*stamp, ifindex, vni);
+        slot.peer = parsed.peer;
         slot.node = *node;
         slot.src = tuple.src;
         slot.dst = tuple.dst;

@@ -100,6 +100,9 @@ fn handle(packet: Packet) -> Outcome {
 fn follow_cached_path(packet: Packet, parsed: &Parsed, stamp: &Stamp) -> Option<Outcome> {
     let path = endpoint_cache::find_out(stamp, packet.ifindex(), &parsed.tuple)?;
     flow_notes::untracked();
+    if path.has_policy != 0 {
+        policy::note_outgoing(parsed, path.vni);
+    }
     Some(encap::from_task(
         packet, parsed, path.vni, &path.node, &path.mac,
     ))
@@ -231,9 +234,8 @@ fn to_endpoint(
     if is_untracked {
         flow_notes::untracked();
     }
-    // Nor is the one for pairs of addresses for a task whose flows a policy has to know.
-    if is_untracked && !endpoint.is_local() && !is_encrypted(vni) && interface.policy == 0 {
-        endpoint_cache::insert_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
+    if is_untracked && !endpoint.is_local() && !is_encrypted(vni) {
+        endpoint_cache::insert_out(stamp, packet.ifindex(), &parsed.tuple, interface, endpoint);
     }
     send(packet, parsed, interface, endpoint)
 }

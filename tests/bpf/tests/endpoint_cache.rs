@@ -77,7 +77,7 @@ fn a_lookup_for_a_remote_destination_is_cached() {
         vni: VNI,
         node: Addr::v4(NODE_B),
         mac: mac::of(FAR),
-        pad: [0; 2],
+        has_policy: 0,
     };
     assert_eq!(path, expected);
     send(&mut bench, "second");

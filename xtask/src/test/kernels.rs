@@ -37,7 +37,7 @@ const TOOLS: [(&str, &str); 3] = [
     ("kmod", "modprobe"),
 ];
 /// The test binaries that run, by their names.
-const TEST_BINARIES: [&str; 8] = [
+const TEST_BINARIES: [&str; 9] = [
     "load",
     "task_ingress",
     "underlay_ingress",
@@ -45,6 +45,7 @@ const TEST_BINARIES: [&str; 8] = [
     "host_sockets",
     "stale_flows",
     "spoofing",
+    "policy",
     "tunnels",
 ];
 /// Seconds after which a virtual machine is ended. Each of the 70 tests loads the eBPF programs

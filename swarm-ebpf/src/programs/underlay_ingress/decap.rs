@@ -5,8 +5,7 @@ use swarm_common::endpoint_cache::Stamp;
 use swarm_common::hdr::{TunnelHdr, VxlanHdr, udp};
 use swarm_common::mac::MeshProbe;
 use swarm_common::maps::{
-    ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI,
-    ROUTER,
+    ENDPOINT_HOST, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, ROUTER,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -37,6 +36,7 @@ pub(super) fn decapsulate(packet: Packet, parsed: &mut Parsed) -> Outcome {
         )
     {
         flow_notes::untracked();
+        parsed.peer = path.peer;
         return to_endpoint(packet, parsed, vni, &path.endpoint);
     }
     // Before anything else is said about what an off-path sender sends.
@@ -131,15 +131,7 @@ fn find_destination(
     // The keys of the caches lack the MAC addresses that name a router.
     if addressed.is_some() && source & ROUTER == 0 {
         flow_notes::untracked();
-        if endpoint.flags & ENDPOINT_PROTECTED == 0 {
-            endpoint_cache::insert_in(
-                stamp,
-                (&from.node, packet.ifindex()),
-                vni,
-                &parsed.tuple,
-                endpoint,
-            );
-        }
+        endpoint_cache::insert_in(stamp, (&from.node, packet.ifindex()), vni, parsed, endpoint);
     }
     Ok(())
 }
