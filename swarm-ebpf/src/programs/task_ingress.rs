@@ -228,8 +228,8 @@ fn to_endpoint(
     } else {
         policy::check_task_to_endpoint(parsed, endpoint)?;
     }
-    // The caches track no flows here and check nothing. So they are not for the node's own packets,
-    // or for restricted endpoints.
+    // The caches skip conntrack and the check above. So they are not for the node's own packets, or
+    // for restricted endpoints.
     let is_untracked = !is_own && !policy::is_restricted(endpoint);
     if is_untracked {
         flow_notes::untracked();
