@@ -235,6 +235,15 @@ impl Lab {
         self.containerd.tasks(host.containerd_namespace())
     }
 
+    /// The IDs of a service's containers on a host, running or not.
+    pub fn containers_of(&self, host: &Host, service: &str) -> anyhow::Result<Vec<String>> {
+        let filter = format!(r#"labels."com.docker.swarm.service.name"=="{service}""#);
+        let namespace = ["--namespace", host.containerd_namespace()];
+        let list = ["containers", "list", "--quiet", &filter];
+        let ids = self.ctr(&[&namespace[..], &list].concat())?;
+        Ok(ids.lines().map(str::to_owned).collect())
+    }
+
     /// Runs containerd's own client.
     pub fn ctr(&self, words: &[&str]) -> anyhow::Result<String> {
         self.containerd.ctr(words)

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use swarm_testkit::{
     http,
     lab::{self, Host, Lab, Plan},
@@ -140,9 +140,9 @@ impl Swarm {
         )
     }
 
-    /// A service of the page-serving image; returns when all replicas run.
+    /// A service of the page-serving image; returns every running task when all replicas run.
     pub fn create(&self, name: &str, replicas: usize, flags: &[&str]) -> anyhow::Result<Vec<Task>> {
-        let before = self.tasks()?.len();
+        let before = self.tasks()?;
         let count = replicas.to_string();
         let image = self.lab.web_image();
         let mut words = vec![
@@ -157,10 +157,8 @@ impl Swarm {
         words.extend(flags);
         words.push(&image);
         self.manager().swarm(&words)?;
-        self.until_tasks(before + replicas).with_context(|| {
-            let states = self.manager().swarm(&["service", "ps", "--no-trunc", name]);
-            states.unwrap_or_else(|error| error.to_string())
-        })
+        self.until_started(name, replicas, &before)?;
+        self.tasks()
     }
 
     /// A service with one task on a host; returns that task when it runs. `words` are flags, and
@@ -174,11 +172,32 @@ impl Swarm {
             self.lab.web_image()
         };
         self.run(&format!("service create --quiet --name={name} --constraint=node.hostname==host{host} {words} {image}"))?;
-        let tasks = self.until_tasks(before.len() + 1)?;
-        tasks
-            .into_iter()
-            .find(|task| !before.contains(task))
-            .context("no new task")
+        Ok(self.until_started(name, 1, &before)?.remove(0))
+    }
+
+    /// Waits for this many running tasks of a new service. Other tasks do not count: those of a
+    /// removed service, perhaps of the same name, run on for a moment after `service rm`.
+    fn until_started(
+        &self,
+        service: &str,
+        count: usize,
+        before: &[Task],
+    ) -> anyhow::Result<Vec<Task>> {
+        let what = format!("{count} running tasks of {service}");
+        let started = wait::until(&what, CONVERGE_TIMEOUT, || {
+            let mut containers = Vec::new();
+            for host in self.lab.hosts() {
+                containers.extend(self.lab.containers_of(host, service)?);
+            }
+            let mut tasks = self.tasks()?;
+            tasks.retain(|task| containers.contains(&task.container) && !before.contains(task));
+            ensure!(tasks.len() == count, "running are {tasks:?}");
+            Ok(tasks)
+        });
+        started.with_context(|| {
+            let states = self.run(&format!("service ps --no-trunc {service}"));
+            states.unwrap_or_else(|error| error.to_string())
+        })
     }
 
     /// A command on the manager, whose words have no spaces.
