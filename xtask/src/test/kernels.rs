@@ -48,8 +48,8 @@ const TEST_BINARIES: [&str; 9] = [
     "policy",
     "tunnels",
 ];
-/// Seconds after which a virtual machine is ended. Each of the 70 tests loads the eBPF programs
-/// that it uses, and all of them take 40 s there.
+/// Seconds after which a virtual machine is ended. Each test loads the eBPF programs that it uses,
+/// which takes the emulated verifier up to a minute.
 const TIMEOUT_S: &str = "7200";
 
 pub(super) fn run(programs: &[TestBinary]) -> anyhow::Result<Count> {
