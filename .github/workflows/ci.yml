@@ -1,0 +1,85 @@
+# The work is done by .ci/run and `cargo xtask dist`, which run in the same way on any machine.
+name: CI
+
+on:
+  push:
+  pull_request:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade test builds the previous release from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Run all tests as root, with the runner's rustup
+        run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" .ci/run
+
+  packages:
+    if: startsWith(github.ref, 'refs/tags/v')
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    # The binaries need no newer glibc than the one that they are built with.
+    container: debian:12
+    timeout-minutes: 90
+    steps:
+      - name: Install git, a linker and rustup
+        run: |
+          apt-get update -q
+          apt-get install -q -y --no-install-recommends ca-certificates curl gcc git libc6-dev
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          curl --proto '=https' -fsS https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain none
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Check the tag against Cargo.toml
+        run: |
+          version=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml)
+          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::the tag is $GITHUB_REF_NAME, but Cargo.toml has version $version"
+            exit 1
+          fi
+      - run: rustup toolchain install
+      - run: cargo xtask dist
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-${{ runner.arch }}
+          path: target/dist/
+          if-no-files-found: error
+
+  release:
+    needs: [test, packages]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: packages-*
+      - name: Combine and verify the checksums
+        run: |
+          mv packages-*/swarm* .
+          sort -k 2 packages-*/SHA256SUMS >SHA256SUMS
+          sha256sum --check --strict SHA256SUMS
+      - name: Publish the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          gh release create "$GITHUB_REF_NAME" --verify-tag --title "${GITHUB_REF_NAME#v}" \
+            --notes "Read the [changelog]($GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md) before you upgrade." \
+            swarm* SHA256SUMS
