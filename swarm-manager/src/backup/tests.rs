@@ -122,7 +122,6 @@ fn the_backup_of_every_release_is_read_correctly() {
     let present = tempfile::tempdir().unwrap();
     write(present.path()).unwrap();
     let mut all = releases("backup", write).unwrap();
-    all.retain(|dir| !dir.ends_with("0.1.0/backup") && !dir.ends_with("0.2.0/backup"));
     all.push(present.path().to_owned());
     for dir in all {
         let bytes = fs::read(dir.join("swarm.backup")).unwrap();

@@ -10,7 +10,7 @@ mod releases;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use releases::{lost, releases};
+pub use releases::{copy_release, lost, lost_from, releases};
 
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer as _, MapAccess,
@@ -205,9 +205,9 @@ impl<'de> Deserializer<'de> for Full<'_> {
         false
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, Error> {
-        let text = format!("{}: the type does not say what it expects", self.path);
-        Err(serde::de::Error::custom(text))
+    /// Members of Docker's JSON that take several forms all take a text.
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_string(visitor)
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

@@ -6,14 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use serde::Serialize;
 use serde_json::Value;
 
 /// Set by `cargo xtask release-files`, which has the tests write the files of the present version
 /// first.
 const WRITE: &str = "SWARM_WRITE_RELEASE_FILES";
 
-/// `releases/VERSION/PART` of every release, the oldest first. What a release wrote is never
-/// written again.
+/// `releases/VERSION/PART` of every release since the first that has this part, the oldest first.
+/// What a release wrote is never written again.
 pub fn releases(
     part: &str,
     write: impl FnOnce(&Path) -> io::Result<()>,
@@ -34,6 +35,7 @@ pub fn releases(
         }
     }
     found.sort();
+    let found: Vec<_> = found.into_iter().skip_while(|it| !it.exists()).collect();
     if found.is_empty() {
         return Err(io::Error::other("there are no files of any release"));
     }
@@ -61,6 +63,27 @@ pub fn lost(then: &Value, now: &Value) -> Option<String> {
         }
         (then, now) => (then != now).then(|| format!(": {then} became {now}")),
     }
+}
+
+/// What of a release's JSON file is [`lost`] in the value that today's code has read from it.
+pub fn lost_from(file: &Path, read: &impl Serialize) -> io::Result<Option<String>> {
+    let text = fs::read(file).map_err(|error| named(file, &error))?;
+    let (then, now) = (serde_json::from_slice(&text)?, serde_json::to_value(read)?);
+    Ok(lost(&then, &now))
+}
+
+/// Copies a release's files into a directory, for code that sets aside what it cannot read.
+pub fn copy_release(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from).map_err(|error| named(from, &error))? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            copy_release(&entry.path(), &to.join(entry.file_name()))?;
+        } else {
+            fs::copy(entry.path(), to.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -97,3 +97,25 @@ pub(super) fn repair(directory: &Path) -> Result<(), Error> {
 fn parse(path: &Path) -> io::Result<Record> {
     Ok(serde_json::from_slice(&fs::read(path)?)?)
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_samples::{distinct_samples, lost_from, releases};
+
+    use super::*;
+
+    #[test]
+    fn the_volume_of_every_release_keeps_its_labels_and_options() {
+        let write = |directory: &Path| {
+            let samples: Vec<Record> = distinct_samples().unwrap();
+            samples[0].write(directory).map_err(io::Error::other)
+        };
+        for release in releases("volume", write).unwrap() {
+            let read = Record::read(&release);
+            assert_eq!(
+                lost_from(&release.join("volume.json"), &read).unwrap(),
+                None
+            );
+        }
+    }
+}

@@ -145,6 +145,7 @@ fn file(directory: &Path, id: &ContainerId) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use swarm_core::standalone::restart::RestartPolicy;
+    use swarm_samples::{copy_release, distinct_samples, lost_from, releases};
 
     use super::*;
 
@@ -172,5 +173,41 @@ mod tests {
         fs::write(file(&store.records, &damaged), &STORED[..50]).unwrap();
         assert_eq!(store.records().unwrap(), [(id, record)].into());
         assert!(store.records.join("b2.json.unreadable").exists());
+    }
+
+    fn write_release(directory: &Path) -> io::Result<()> {
+        let store = Store::new(&crate::testing::options(directory, &[]));
+        let runtime = tokio::runtime::Runtime::new()?;
+        let id = |number: usize| ContainerId::new(format!("c{number}")).unwrap();
+        for (number, record) in distinct_samples().unwrap().iter().enumerate() {
+            runtime.block_on(store.save(&id(number), record)).unwrap();
+        }
+        for (number, connected) in distinct_samples().unwrap().iter().enumerate() {
+            store.save_connected(&id(number), connected)?;
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn the_containers_of_every_release_are_read_whole() {
+        for release in releases("standalone", write_release).unwrap() {
+            let copy = tempfile::tempdir().unwrap();
+            copy_release(&release, copy.path()).unwrap();
+            let store = Store::new(&crate::testing::options(copy.path(), &[]));
+            let files = |part| {
+                fs::read_dir(release.join(part)).unwrap().map(|entry| {
+                    let path = entry.unwrap().path();
+                    let id = ContainerId::new(path.file_stem().unwrap().to_str().unwrap());
+                    (id.unwrap(), path)
+                })
+            };
+            let records = store.records().unwrap();
+            for (id, file) in files("state/standalone") {
+                assert_eq!(lost_from(&file, &records.get(&id)).unwrap(), None);
+            }
+            for (id, file) in files("run/standalone") {
+                assert_eq!(lost_from(&file, &store.connected(&id)).unwrap(), None);
+            }
+        }
     }
 }

@@ -179,3 +179,34 @@ impl Networks {
         self.network.set_local_networks(bridges).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_samples::{copy_release, distinct_samples, lost_from, releases};
+
+    use super::*;
+    use crate::testing::options;
+
+    fn write_release(release: &Path) -> io::Result<()> {
+        let samples: Vec<NetworkRecord> = distinct_samples().unwrap();
+        for (number, mut record) in samples.into_iter().enumerate() {
+            record.id = format!("n{number}");
+            write(&directory(&options(release, &[])), &record)?;
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn the_local_networks_of_every_release_are_read_whole() {
+        for release in releases("networks", write_release).unwrap() {
+            let copy = tempfile::tempdir().unwrap();
+            copy_release(&release, copy.path()).unwrap();
+            let records = read(&options(copy.path(), &[])).unwrap();
+            let stored = release.join("state/networks");
+            assert_eq!(records.len(), fs::read_dir(&stored).unwrap().count());
+            for record in records {
+                assert_eq!(lost_from(&file(&stored, &record), &record).unwrap(), None);
+            }
+        }
+    }
+}

@@ -120,14 +120,17 @@ fn names() -> Vec<Step> {
 
 /// Rules about subnets, the single ingress network, and networks in use.
 fn networks() -> Vec<Step> {
-    let ours = one::<Network>();
+    let mut ours = one::<Network>();
     let mut overlapping = network("overlapping");
-    overlapping.spec.ipam = ours.spec.ipam;
+    overlapping.spec.ipam.clone_from(&ours.spec.ipam);
+    // The samples have no IPv4, and so no subnet that could overlap.
+    (ours.spec.no_ipv4, overlapping.spec.no_ipv4) = (false, false);
     let mut ingress = network("ingress");
     ingress.spec.ingress = true;
     let user = attached("user", "app");
     vec![
         (vec![put(Object::Service(Box::new(meshed())))], false),
+        (vec![put(Object::Network(ours.clone()))], false),
         (vec![put(Object::Network(overlapping))], true),
         (vec![put(Object::Network(ingress))], true),
         (vec![put(Object::Network(network("app")))], false),
