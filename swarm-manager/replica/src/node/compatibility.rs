@@ -26,6 +26,7 @@ use crate::types::{decode, encode};
 const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
     include_str!("../../../../releases/0.1.0/raft/specs.json"),
     include_str!("../../../../releases/0.2.0/raft/specs.json"),
+    include_str!("../../../../releases/0.3.0/raft/specs.json"),
 ];
 
 /// Refuses a transaction that some member may not be able to read completely.

@@ -132,16 +132,9 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
         !older.contains("cannot be read"),
         "the older agent was sent something new"
     );
-    let refused = swarm
-        .run("service update --label-add=swarm.policy.allow=none web")
-        .unwrap_err();
-    assert!(
-        format!("{refused:#}").contains("host4 is older"),
-        "{refused:#}"
-    );
-    no_key_belongs_to_nobody(&swarm);
     an_older_manager_may_not_join(&swarm);
     a_downgrade_is_refused_and_undone(&mut swarm, &old, &new);
+    no_key_belongs_to_nobody(&swarm);
 }
 
 /// Whether the state on a manager's disk refuses binaries of the previous release.
@@ -188,12 +181,6 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
     let tasks = swarm.tasks().unwrap();
     swarm.lab.host_mut(3).kill_agent().unwrap();
     end_manager(swarm, 3, Signal::SIGKILL);
-    // The steps of docs/upgrade.md for a return to 0.2.0.
-    let host = swarm.lab.host(3);
-    fs::remove_file(host.socket()).unwrap();
-    let state = host.state_dir().join("manager");
-    host.exec("chown", &["-R", "nobody:", state.to_str().unwrap()])
-        .unwrap();
     swarm.lab.host_mut(3).install(old);
     swarm.lab.host_mut(3).spawn_agent().unwrap();
     let log = swarm.lab.host(3).state_dir().join("manager.log");
@@ -204,7 +191,14 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
         Ok(())
     })
     .unwrap();
-    install(swarm, 3, new);
+    let host = swarm.lab.host_mut(3);
+    host.kill_agent().unwrap();
+    // As 0.2.0 has left the state.
+    let state = host.state_dir().join("manager");
+    host.exec("chown", &["-R", "nobody:", state.to_str().unwrap()])
+        .unwrap();
+    host.install(new);
+    host.spawn_agent().unwrap();
     wait::until("the manager to be back", CONVERGE_TIMEOUT, || {
         let nodes = swarm.nodes()?;
         let reachable = nodes.matches("Reachable").count() + nodes.matches("Leader").count();
@@ -240,7 +234,7 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
         })
         .unwrap();
     }
-    the_ingress_network_gains_ipv6(&swarm);
+    ipv6_clients_are_served(&swarm);
     drop((stop, stop_late));
     late.join().unwrap().unwrap();
     assert_eq!(pinging.join().unwrap().unwrap().lost, 0);
@@ -253,7 +247,7 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
 }
 
 /// The tasks from before serve IPv6 clients as well.
-fn the_ingress_network_gains_ipv6(swarm: &Swarm) {
+fn ipv6_clients_are_served(swarm: &Swarm) {
     swarm.lab.add_ipv6().unwrap();
     wait::until_true("an IPv6 subnet", CONVERGE_TIMEOUT, || {
         swarm

@@ -1,4 +1,4 @@
-//! Reports in a swarm with hosts of release 0.2.0, which sends them as lines of a log.
+//! Reports in a swarm with hosts of the previous release.
 
 use std::net::TcpStream;
 
@@ -42,27 +42,20 @@ fn check_flows_and_top(swarm: &Swarm, managers: &[usize]) {
 }
 
 #[test]
-fn an_older_worker_reports_flows_and_is_named_as_too_old_for_drops_and_verify() {
-    const TOO_OLD: &str = "no report from node host2: its agent or the leader is too old";
+fn an_older_worker_reports_flows_and_drops_and_runs_commands() {
     let swarm = swarm(1, 2);
     check_flows_and_top(&swarm, &[1]);
-    for (command, succeeds) in [("drops", true), ("verify", false)] {
-        let output = swarm
-            .manager()
-            .swarm_command()
-            .arg(command)
-            .output()
-            .unwrap();
+    for command in ["drops", "verify"] {
+        let output = swarm.manager().swarm_command().arg(command).output();
+        let output = output.unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(
-            errors.contains(TOO_OLD) && !errors.contains("host1"),
+            output.status.success() && !errors.contains("no report"),
             "{output:?}"
         );
-        assert_eq!(output.status.success(), succeeds, "{output:?}");
     }
-    let exec = ["service", "exec", "--node", "host2", "web", "true"];
-    let refused = crate::refusal(swarm.manager(), &exec);
-    assert!(refused.contains("node host2 is too old"), "{refused}");
+    let said = swarm.run("service exec --node host2 web busybox echo hello");
+    assert_eq!(said.unwrap().trim(), "hello");
 }
 
 #[test]
