@@ -76,6 +76,9 @@ const MACVLAN: FeatureLevel = FeatureLevel(3);
 /// secret or config, and with the label `swarm.traffic.translate=packet`.
 const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
 
+/// The first level whose agents fill Maglev tables by [`crate::datapath::Weighting::Quotas`].
+pub const MAGLEV_QUOTAS: FeatureLevel = FeatureLevel(4);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

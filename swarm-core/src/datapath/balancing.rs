@@ -15,13 +15,13 @@ use swarm_common::{
 use super::{
     desired::DesiredMaps,
     facts::{LocalInterface, Owner},
-    maglev::maglev,
+    maglev::{Weighting, maglev},
     numbers::numbers,
     view::View,
 };
 use crate::{
     dispatch::{EndpointInfo, ServiceInfo},
-    hash,
+    feature_level, hash,
     id::{NetworkId, ServiceId, TaskId},
     labels::traffic::Rules,
     model::{Attachment, Labels},
@@ -63,7 +63,7 @@ pub(super) type Tables<'a> = BTreeMap<Balanced<'a>, (u32, u32)>;
 pub(super) fn balancing<'a>(view: &View<'a>, maps: &mut DesiredMaps) -> Tables<'a> {
     retire(view, maps);
     let groups = groups(view);
-    let tables = tables(&groups, maps);
+    let tables = tables(&groups, weighting(view), maps);
     for service in &view.services {
         vips(view, service, &service.virtual_ips, &tables, maps);
     }
@@ -74,6 +74,16 @@ pub(super) fn balancing<'a>(view: &View<'a>, maps: &mut DesiredMaps) -> Tables<'
         }
     }
     tables
+}
+
+/// The weighting that all nodes know: a client may reach a published port through any of them.
+fn weighting(view: &View<'_>) -> Weighting {
+    let mut levels = view.peers.values().map(|peer| peer.feature_level);
+    if levels.all(|level| level >= feature_level::MAGLEV_QUOTAS) {
+        Weighting::Quotas
+    } else {
+        Weighting::Turns
+    }
 }
 
 pub(super) fn by_client(labels: &Labels) -> u32 {
@@ -185,7 +195,11 @@ fn host_backend(view: &View<'_>, task: &TaskId) -> Option<Backend> {
 }
 
 /// Plans the tables with their backends, and gives each its number.
-fn tables<'a>(groups: &BTreeMap<Balanced<'a>, Backends>, maps: &mut DesiredMaps) -> Tables<'a> {
+fn tables<'a>(
+    groups: &BTreeMap<Balanced<'a>, Backends>,
+    weighting: Weighting,
+    maps: &mut DesiredMaps,
+) -> Tables<'a> {
     let service_numbers = numbers(groups.keys().map(|balanced| (*balanced, balanced.hash())));
     let backend_numbers = numbers(groups.values().flat_map(Backends::keys).map(
         |(vni, address)| {
@@ -198,7 +212,7 @@ fn tables<'a>(groups: &BTreeMap<Balanced<'a>, Backends>, maps: &mut DesiredMaps)
     let mut tables = Tables::new();
     for (balanced, backends) in groups {
         if let Some(number) = service_numbers.get(balanced) {
-            table(*number, backends, &backend_numbers, maps);
+            table(*number, backends, &backend_numbers, weighting, maps);
             let count = u32::try_from(backends.len()).unwrap_or(u32::MAX);
             tables.insert(*balanced, (*number, count));
         }
@@ -211,11 +225,13 @@ fn table(
     service: u32,
     backends: &Backends,
     numbers: &BTreeMap<Backend, u32>,
+    weighting: Weighting,
     maps: &mut DesiredMaps,
 ) {
     let number = |backend: &Backend| numbers.get(backend).copied().unwrap_or(0);
     let named = |(backend, weight): (&Backend, &u32)| (backend_name(*backend), *weight);
-    let slots = maglev(&backends.iter().map(named).collect::<Vec<_>>(), MAGLEV_SIZE);
+    let named: Vec<_> = backends.iter().map(named).collect();
+    let slots = maglev(&named, MAGLEV_SIZE, weighting);
     if !slots.is_empty() {
         let of_slot: Vec<u32> = backends.keys().map(number).collect();
         let filled = slots.iter().map(|slot| of_slot[*slot]);

@@ -27,7 +27,7 @@ pub use endpoint::{
     EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface, link_local,
 };
 pub use facts::{HostNetwork, LocalFacts, LocalInterface, Nic, Owner, StandaloneSettings};
-pub use maglev::maglev;
+pub use maglev::{Weighting, maglev};
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NetworkNames, TaskNames, names, standalone_names};
 pub use numbers::numbers;

@@ -1,6 +1,7 @@
 //! Complete plans of small nodes, and properties of every plan.
 
 mod ports;
+mod weights;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
