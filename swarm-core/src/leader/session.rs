@@ -167,6 +167,8 @@ pub(super) struct Sessions {
     /// last contact. So they are restarting.
     refused: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Session>,
+    /// The intervals at the last check.
+    times: Option<HeartbeatTimes>,
     /// No deadline expires before this time. The leader takes a step after every heartbeat, so
     /// checking all nodes in each would have quadratic cost.
     next_check: Duration,
@@ -212,6 +214,7 @@ impl Sessions {
     /// Marks late nodes as down. Returns the time until the next check.
     pub(super) fn detect(&mut self, draft: &mut Draft<'_>, uptime: Duration) -> Option<Duration> {
         let at = self.clock.tick(uptime);
+        self.follow_period(HeartbeatTimes::of(draft.cluster()), at);
         if at < self.next_check {
             return Some(self.next_check.saturating_sub(at));
         }
@@ -229,6 +232,25 @@ impl Sessions {
             draft.put_node(node);
         }
         next
+    }
+
+    /// Fits the deadlines to a changed heartbeat period. Agents adopt a longer interval at once,
+    /// so they would miss the old deadlines; after a shorter one, a lost host would keep its tasks
+    /// for the old time.
+    fn follow_period(&mut self, times: HeartbeatTimes, at: Duration) {
+        if self
+            .times
+            .replace(times)
+            .is_none_or(|before| before == times)
+        {
+            return;
+        }
+        for session in self.nodes.values_mut() {
+            session.deadline = session.deadline.max(at.saturating_add(times.silence));
+            if session.id.is_some() {
+                session.deadline = session.deadline.min(at.saturating_add(times.grace));
+            }
+        }
     }
 
     /// The nodes whose state has to change, and the time until the next one may be late.

@@ -13,6 +13,7 @@ use crate::{
     testing::{Cluster, id, port, publish, service_spec},
 };
 
+mod heartbeat_period;
 mod progress;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -27,4 +27,5 @@ pub use scenarios::large_service::a_small_service_beside_a_huge_one;
 
 pub use scenarios::chaos::{Options, Outcome, run};
 pub use scenarios::concurrent_membership::a_demotion_during_a_join;
+pub use scenarios::settings::changing_settings;
 pub use scenarios::suspended_managers::suspended_managers;

@@ -8,8 +8,8 @@ use std::{
 };
 
 use swarm_tests_sim::{
-    Options, Sabotage, a_demotion_during_a_join, a_small_service_beside_a_huge_one, run,
-    suspended_managers,
+    Options, Sabotage, a_demotion_during_a_join, a_small_service_beside_a_huge_one,
+    changing_settings, run, suspended_managers,
 };
 
 /// Seeds in every run of the tests.
@@ -170,5 +170,12 @@ fn a_huge_service_does_not_starve_a_small_one_and_its_work_ends() {
             Ok(()),
             "seed {seed}"
         );
+    }
+}
+
+#[test]
+fn no_change_of_a_setting_marks_a_node_down_or_replaces_a_task() {
+    for seed in 0..3 {
+        assert_eq!(changing_settings(seed), Ok(()), "seed {seed}");
     }
 }

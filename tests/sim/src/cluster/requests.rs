@@ -9,9 +9,9 @@ use swarm_core::{
     control::{self, Code, ControlError},
     id::NodeId,
     model::{
-        Annotations, Availability, ContainerSpec, EndpointSpec, FileKind, FileReference, FileSpec,
-        NetworkAttachmentConfig, NetworkSpec, PortConfig, PublishMode, Role, ServiceMode,
-        ServiceSpec, TaskSpec,
+        Annotations, Availability, ClusterSpec, ContainerSpec, EndpointSpec, FileKind,
+        FileReference, FileSpec, NetworkAttachmentConfig, NetworkSpec, PortConfig, PublishMode,
+        Role, ServiceMode, ServiceSpec, TaskSpec,
     },
     store::{Store, Transaction},
     time::Timestamp,
@@ -64,6 +64,8 @@ pub(crate) enum Request {
     RotateToken {
         role: Role,
     },
+    SetSettings(Box<ClusterSpec>),
+    SetDataPathPort(u16),
     RemoveNode {
         node: NodeId,
     },
@@ -212,26 +214,37 @@ impl Process {
             Request::SetAvailability { node, availability } => {
                 self.update_node(store, node, now, |spec| spec.availability = *availability)
             }
-            Request::RotateToken { role } => {
-                let cluster = store.cluster().ok_or_else(ControlError::no_leader)?;
-                let update = control::ClusterUpdate {
-                    version: cluster.meta.version,
-                    spec: cluster.spec.clone(),
-                    rotate: control::TokenRotation {
-                        worker: *role == Role::Worker,
-                        manager: *role == Role::Manager,
-                        unlock_key: false,
-                    },
-                    root: control::RootChange::Keep,
-                };
-                control::update_cluster(store, update, now, &mut rng)
+            Request::RotateToken { role } => self.update_cluster(store, now, |update| {
+                update.rotate.worker = *role == Role::Worker;
+                update.rotate.manager = *role == Role::Manager;
+            }),
+            Request::SetSettings(spec) => {
+                self.update_cluster(store, now, |update| update.spec.clone_from(spec))
             }
+            Request::SetDataPathPort(port) => control::change_data_path_port(store, *port, now),
             Request::RemoveNode { node } => control::remove_node(store, node, true, now),
         }
     }
 }
 
 impl Process {
+    fn update_cluster(
+        &self,
+        store: &Store,
+        now: Timestamp,
+        change: impl FnOnce(&mut control::ClusterUpdate),
+    ) -> Result<Transaction, ControlError> {
+        let cluster = store.cluster().ok_or_else(ControlError::no_leader)?;
+        let mut update = control::ClusterUpdate {
+            version: cluster.meta.version,
+            spec: cluster.spec.clone(),
+            rotate: control::TokenRotation::default(),
+            root: control::RootChange::Keep,
+        };
+        change(&mut update);
+        control::update_cluster(store, update, now, &mut self.rng())
+    }
+
     fn update_node(
         &self,
         store: &Store,

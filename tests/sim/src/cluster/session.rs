@@ -8,14 +8,14 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use swarm_core::{
     dispatch::{self, Assignment, Cursor, Delta, Progress},
     id::{NodeId, TaskId},
-    leader::{Left, SessionId},
+    leader::{HeartbeatTimes, Left, SessionId},
     model::{NodeDescription, Platform, Resources, TaskStatus},
 };
 use swarm_manager_replica::drive::{Event, Registration};
 
 use crate::{
     cluster::{Cluster, DesiredRole, Host, manager::Process},
-    env::{Sabotage, lock, sleep, spawn, within},
+    env::{Sabotage, elapsed, lock, sleep, spawn, within},
     invariants::{assignments_are_monotonic, secrets_do_not_leak},
     network::HostId,
 };
@@ -43,6 +43,7 @@ pub(crate) struct Session {
 
 /// A message from an agent.
 struct Report {
+    has_heartbeat: bool,
     statuses: Vec<(TaskId, TaskStatus)>,
     programmed: Option<u64>,
 }
@@ -53,6 +54,14 @@ struct Update {
     index: u64,
     delta: Option<Delta>,
     desired_role: DesiredRole,
+    heartbeat_interval: Duration,
+}
+
+/// An agent's heartbeats. Like the real one, it adopts a new interval at once.
+#[derive(Default)]
+struct Heartbeats {
+    sent: Duration,
+    interval: Duration,
 }
 
 impl Process {
@@ -79,10 +88,7 @@ impl Process {
         Some(())
     }
 
-    /// One exchange; `None` ends the session.
-    async fn exchange(&self, host: &Host, id: &SessionId, report: Report) -> Option<Update> {
-        (*self.drive.leading().borrow()).then_some(())?;
-        let node = &host.node_id;
+    fn heartbeat(&self, node: &NodeId, id: &SessionId) {
         // As in `api/dispatcher/`, the response does not wait for the leader's loop.
         let (drive, sessions) = (self.drive.clone(), Arc::clone(&self.sessions));
         let (beating, its_session) = (node.clone(), id.clone());
@@ -94,6 +100,15 @@ impl Process {
                 sessions.remove(&beating); // the next exchange ends the session
             }
         });
+    }
+
+    /// One exchange; `None` ends the session.
+    async fn exchange(&self, host: &Host, id: &SessionId, report: Report) -> Option<Update> {
+        (*self.drive.leading().borrow()).then_some(())?;
+        let node = &host.node_id;
+        if report.has_heartbeat {
+            self.heartbeat(node, id);
+        }
         if !report.statuses.is_empty() {
             let (node, reports) = (node.clone(), report.statuses);
             let event = Event::Statuses { node, reports };
@@ -133,15 +148,15 @@ impl Process {
             session.progress.acknowledged(index);
         }
         let awaited = *self.drive.awaited().borrow();
+        let heartbeat_interval = HeartbeatTimes::new(&store.cluster()?.spec).interval;
+        let update = |delta| Update {
+            index,
+            delta,
+            desired_role,
+            heartbeat_interval,
+        };
         if session.index == Some(index) {
-            return Some((
-                Update {
-                    index,
-                    delta: None,
-                    desired_role,
-                },
-                session.progress.take_update(awaited),
-            ));
+            return Some((update(None), session.progress.take_update(awaited)));
         }
         session.index = Some(index);
         let delta = lock(&self.feed).next(&store, node_id, &mut session.cursor);
@@ -156,15 +171,7 @@ impl Process {
         } else {
             session.progress.unchanged(index);
         }
-        let reached = session.progress.take_update(awaited);
-        Some((
-            Update {
-                index,
-                delta,
-                desired_role,
-            },
-            reached,
-        ))
+        Some((update(delta), session.progress.take_update(awaited)))
     }
 }
 
@@ -296,7 +303,11 @@ async fn serve(route: Route) -> Option<()> {
             route.leader, route.relay
         ));
         lock(&this.worker).connected();
-        while exchange(&route, &manager, &id).await.is_some() {
+        let mut heartbeats = Heartbeats::default();
+        while exchange(&route, &manager, &id, &mut heartbeats)
+            .await
+            .is_some()
+        {
             sleep(TICK).await;
         }
         env.trace(format_args!("session of host {host} ends"));
@@ -306,10 +317,20 @@ async fn serve(route: Route) -> Option<()> {
 }
 
 /// One exchange between the agent and the leader; `None` ends the session.
-async fn exchange(route: &Route, manager: &Process, id: &SessionId) -> Option<()> {
+async fn exchange(
+    route: &Route,
+    manager: &Process,
+    id: &SessionId,
+    heartbeats: &mut Heartbeats,
+) -> Option<()> {
     let (cluster, this) = (&route.cluster, route.cluster.host(route.host));
     let (statuses, programmed) = lock(&this.worker).report();
+    let has_heartbeat = elapsed() >= heartbeats.sent + heartbeats.interval;
+    if has_heartbeat {
+        heartbeats.sent = elapsed();
+    }
     let report = Report {
+        has_heartbeat,
         statuses,
         programmed,
     };
@@ -326,6 +347,7 @@ async fn exchange(route: &Route, manager: &Process, id: &SessionId) -> Option<()
     };
     let received = within(timeout, received).await.flatten();
     let received = received.filter(|_| this.has_agent())?;
+    heartbeats.interval = received.heartbeat_interval;
     *lock(&this.desired_role) = Some(received.desired_role);
     let verdict =
         assignments_are_monotonic::check(&mut lock(&this.received), &this.node_id, received.index);

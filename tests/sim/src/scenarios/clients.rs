@@ -1,5 +1,5 @@
-//! Simulated operators: they create, scale, update, remove and read services from any host, and
-//! record every response.
+//! Simulated operators: they create, scale, update, remove and read services from any host, change
+//! the swarm's settings, and record every response.
 
 use std::{
     collections::BTreeSet,
@@ -15,6 +15,7 @@ use crate::{
     },
     env::{lock, sleep},
     invariants::{acknowledged_writes_stay as promised, linearizable},
+    scenarios::settings,
 };
 
 /// Time between two requests of one client, milliseconds.
@@ -100,6 +101,7 @@ fn choose(cluster: &Cluster, names: &mut Names) -> Request {
                 Availability::Active
             },
         },
+        (96.., _, _) => settings::random(env),
         _ => Request::Read,
     }
 }
@@ -139,6 +141,8 @@ fn before(cluster: &Cluster, request: &Request) {
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }
         | Request::RotateToken { .. }
+        | Request::SetSettings(_)
+        | Request::SetDataPathPort(_)
         | Request::RemoveNode { .. } => {}
     }
 }
@@ -180,6 +184,8 @@ fn after(cluster: &Cluster, request: &Request, floor: u64, response: &Response) 
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }
         | Request::RotateToken { .. }
+        | Request::SetSettings(_)
+        | Request::SetDataPathPort(_)
         | Request::RemoveNode { .. } => {}
     }
 }

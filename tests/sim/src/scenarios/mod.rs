@@ -7,4 +7,5 @@ pub(crate) mod concurrent_membership;
 pub(crate) mod large_service;
 pub(crate) mod nemesis;
 pub(crate) mod removed_nodes;
+pub(crate) mod settings;
 pub(crate) mod suspended_managers;
