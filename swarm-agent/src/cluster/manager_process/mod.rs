@@ -20,7 +20,6 @@ use std::{
 
 use nix::{
     sys::{
-        prctl,
         signal::{Signal, kill},
         socket::{getsockopt, sockopt::PeerCredentials},
         wait::{WaitPidFlag, waitpid},
@@ -194,20 +193,11 @@ impl ManagerCommand {
         command
             .args(&self.arguments)
             .args(self.address()?)
-            .uid(self.user.uid)
-            .gid(self.user.gid)
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(failed)?)
             .stderr(log);
-        #[expect(
-            unsafe_code,
-            reason = "the standard library has no other way to call prctl"
-        )]
-        // SAFETY: one system call, which allocates nothing and takes no lock.
-        unsafe {
-            command.pre_exec(|| Ok(prctl::set_no_new_privs()?));
-        }
+        self.user.run_as(&mut command);
         let child = command.spawn().map_err(failed)?;
         let pid = Pid::from_raw(i32::try_from(child.id()).unwrap_or(i32::MAX));
         if let Err(error) = write_atomic(&self.pid_file, pid.to_string().as_bytes(), 0o600) {

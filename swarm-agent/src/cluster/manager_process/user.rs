@@ -4,11 +4,20 @@
 use std::{
     fs, io,
     ops::Range,
-    os::unix::fs::{MetadataExt as _, lchown},
+    os::unix::{
+        fs::{MetadataExt as _, lchown},
+        process::CommandExt as _,
+    },
     path::Path,
+    process::Command,
 };
 
-use nix::unistd::{Gid, Group, Uid, User};
+use nix::{
+    errno::Errno,
+    sys::prctl,
+    unistd::{Gid, Group, Uid, User, setgid, setgroups, setuid},
+};
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 /// The user that the package makes.
 const DEFAULT_NAME: &str = "swarm-manager";
@@ -37,6 +46,42 @@ impl ManagerUser {
             Some(number) => number.parse().ok().map(both),
             None => UNASSIGNED.clone().find(|id| is_unused(*id)).map(both),
         })
+    }
+
+    /// Has a command run as this user, unable to gain privileges.
+    pub(super) fn run_as(self, command: &mut Command) {
+        #[expect(
+            unsafe_code,
+            reason = "the standard library has no other way to call prctl and capset"
+        )]
+        // SAFETY: only system calls, which allocate nothing and take no lock.
+        unsafe {
+            command.pre_exec(move || self.switch_to());
+        }
+    }
+
+    /// The binary may be in a directory that only root can enter, so `CAP_DAC_OVERRIDE` is kept
+    /// for the path lookup of `execve`. That call then drops it: the user is not root, and the
+    /// inheritable and ambient sets are empty (capabilities(7)).
+    fn switch_to(self) -> io::Result<()> {
+        prctl::set_no_new_privs()?;
+        prctl::set_keepcaps(true)?;
+        match setgroups(&[]) {
+            Ok(()) | Err(Errno::EPERM) => {} // a user namespace may forbid it
+            Err(error) => return Err(error.into()),
+        }
+        setgid(Gid::from_raw(self.gid))?;
+        setuid(Uid::from_raw(self.uid))?;
+        if self.uid == 0 {
+            return Ok(());
+        }
+        let kept = capabilities(None)?.permitted & CapabilitySet::DAC_OVERRIDE;
+        let sets = CapabilitySets {
+            effective: kept,
+            permitted: kept,
+            inheritable: CapabilitySet::empty(),
+        };
+        Ok(set_capabilities(None, sets)?)
     }
 
     /// Makes a directory and all that is in it this user's. Links are not followed, and the

@@ -6,7 +6,11 @@ use std::{
     process::Command,
 };
 
-use swarm_testkit::{netns::run, wait};
+use swarm_testkit::{
+    lab::{Lab, Plan},
+    netns::run,
+    wait,
+};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 #[test]
@@ -54,4 +58,33 @@ fn the_user_nobody_can_neither_read_the_keys_nor_call_the_manager() {
             .contains("refusing another user")
     };
     wait::until_true("the refusal", CONVERGE_TIMEOUT, is_logged).unwrap();
+}
+
+#[test]
+fn binaries_in_a_private_directory_work_and_the_manager_has_no_capability() {
+    let mut plan = Plan::from_environment(1).unwrap();
+    let mut lab = Lab::start(&plan).unwrap();
+    let private = lab.directory().join("private");
+    run(Command::new("mkdir").arg("--mode=700").arg(&private)).unwrap();
+    for binary in [&mut plan.agent, &mut plan.manager] {
+        run(Command::new("install")
+            .arg("--mode=700")
+            .args([&*binary, &private]))
+        .unwrap();
+        *binary = private.join(binary.file_name().unwrap());
+    }
+    lab.host_mut(1).install(&plan);
+    let swarm = Swarm::on(lab).unwrap();
+    swarm.create_web(1).unwrap();
+    swarm.until_served().unwrap();
+    let pid = swarm.manager().manager_pid().unwrap();
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+    assert!(
+        !status.contains("Uid:\t0") && !status.contains("Gid:\t0"),
+        "{status}"
+    );
+    for set in ["Inh", "Prm", "Eff", "Amb"] {
+        let empty = format!("Cap{set}:\t0000000000000000");
+        assert!(status.contains(&empty), "{status}");
+    }
 }
