@@ -5,8 +5,6 @@
     reason = "a panic shows the line of the failed step"
 )]
 
-mod support;
-
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::Arc;
@@ -19,6 +17,8 @@ use swarm_agent_net::dns::{
     NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers, SharedNames,
 };
 use swarm_agent_net::{Netlink, Netns, NetnsDir};
+
+use crate::support;
 
 const DEADLINE: Duration = Duration::from_secs(10);
 /// Without the data path, port 53 does not lead there.

@@ -5,8 +5,6 @@
     reason = "a panic shows the line of the failed step"
 )]
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -16,6 +14,8 @@ use swarm_agent_net::sandbox::{AppliedInterface, host_ifname};
 use swarm_agent_net::{
     Attachment, Mac, Netlink, NetlinkMonitor, Netns, Sandboxes, TaskSandbox, netns, sysctl,
 };
+
+use crate::support;
 
 fn attachment(ifname: &str, address: [u8; 4], gateway: Option<[u8; 4]>) -> Attachment {
     let address = Ipv4Addr::from(address);

@@ -9,9 +9,7 @@
     reason = "a recording that does not read is a failed test"
 )]
 
-#[path = "captures/requests.rs"]
 mod requests;
-#[path = "captures/server.rs"]
 mod server;
 
 use std::io::Write;

@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use serde_json::json;
 use swarm_agent_executor::{ContainerFile, Executor};
 
-use super::support::{World, id, read, run_script, shell, wait_for_line, within};
+use crate::support::{World, id, read, run_script, shell, wait_for_line, within};
 
 fn file(target: &str, text: &str, mode: u32) -> ContainerFile {
     ContainerFile {
@@ -59,7 +59,7 @@ async fn a_container_reads_its_secrets_and_nothing_of_them_stays() {
     within(executor.stop(&name, None)).await.unwrap();
     assert_eq!(mounts(&files), [""; 0]);
     assert_eq!(std::fs::read_dir(&files).unwrap().count(), 0);
-    let printed = super::support::output(&executor, &name).await;
+    let printed = crate::support::output(&executor, &name).await;
     let expected = "400 33:44 /run/secrets/key\n444 33:44 /etc/app/app.conf\ngeheim\nread-only\n1\nstarted\nready\n";
     assert_eq!(printed["stdout"], expected);
 }

@@ -34,7 +34,7 @@ async fn the_images_health_check_decides_whether_a_container_is_healthy() {
         "Test": ["CMD-SHELL", "test -e /tmp/ok && echo fine"], "Interval": 20_000_000, "Retries": 3,
         "StartPeriod": 60_000_000_000_u64, "StartInterval": 20_000_000
     });
-    let config = json!({ "Cmd": ["/bin/sh", "-c", support::SERVER], "Healthcheck": check });
+    let config = json!({ "Cmd": ["/bin/sh", "-c", crate::support::SERVER], "Healthcheck": check });
     world.push("app:checked", &config).await;
     let executor = world.connect().await;
     let setup = world.setup(&executor, "app:checked").await;

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use swarm_agent_executor::Error;
 
-use super::support::Tmpfs;
+use crate::support::Tmpfs;
 use swarm_agent_executor::ImageStore;
 
 use super::*;

@@ -7,8 +7,8 @@ use swarm_core::model::{
     TmpfsMount, VolumeMount,
 };
 
-use super::support::{World, id, run_script};
 use super::with;
+use crate::support::{World, id, run_script};
 use swarm_agent_executor::Executor as _;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,7 +17,7 @@ async fn a_process_has_its_groups_and_is_stopped_by_its_signal() {
     executor.create(&container, &setup).await.unwrap();
     executor.start(&container).await.unwrap();
     wait_for_line(&executor, &container, "ready").await;
-    let stopped = executor.stop(&container, Some(support::DEADLINE));
+    let stopped = executor.stop(&container, Some(crate::support::DEADLINE));
     assert_eq!(within(stopped).await.unwrap().code, 10);
     let printed = output(&executor, &container).await;
     assert_eq!(printed["stdout"], "8 55 777\nready\n");

@@ -12,7 +12,7 @@ use swarm_core::standalone::runtime::{
     CgroupLimits, Device, DeviceRule, Namespace, RuntimeOptions, Shm,
 };
 
-use super::support::{World, id, run_script, shell};
+use crate::support::{World, id, run_script, shell};
 
 fn standalone(setup: &ContainerSetup, options: RuntimeOptions) -> ContainerSetup {
     ContainerSetup {

@@ -5,9 +5,9 @@ use swarm_agent_executor::{AttachSpec, Attachment, ContainerId};
 use swarm_core::model::LogDriver;
 use swarm_core::standalone::runtime::RuntimeOptions;
 
-use super::support::{received, standalone};
 use super::transfer::{archive, archive_of, entries, unpack};
 use super::*;
+use crate::support::{received, standalone};
 
 const ALL: AttachSpec = AttachSpec {
     logs: false,

@@ -9,8 +9,8 @@ use swarm_agent_executor::{ChangeKind, ContainerId, Executor, UnpackOptions};
 use swarm_core::model::ContainerSpec;
 use tokio::sync::mpsc;
 
-use super::support::{World, id, read, shell, wait_for_line, within};
 use super::{volume, with};
+use crate::support::{World, id, read, shell, wait_for_line, within};
 
 pub(super) async fn archive_of(
     executor: &dyn Executor,

@@ -14,7 +14,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use swarm_agent_executor::{Error, Executor as _};
 
 use super::bind;
-use super::support::{World, id, shell, within};
+use crate::support::{World, id, shell, within};
 
 // Requests to a file system in user space, see `linux/fuse.h`. A request begins with its length,
 // kind and number.

@@ -11,7 +11,7 @@ pub(super) async fn suite(executor: &dyn Executor, images: &Images) {
 }
 
 fn setup(images: &Images, tag: &str) -> ContainerSetup {
-    support::standalone(&images.setup(tag))
+    crate::support::standalone(&images.setup(tag))
 }
 
 async fn attach(executor: &dyn Executor, id: &ContainerId, logs: bool, stream: bool) -> Attachment {
@@ -38,15 +38,18 @@ async fn a_container_starts_again_and_its_log_continues(executor: &dyn Executor,
             last.replace(exit.at) < Some(exit.at),
             "the exit of this run"
         );
-        assert_eq!(support::received(live.output).await, [b"out\n", b"err\n"]);
+        assert_eq!(
+            crate::support::received(live.output).await,
+            [b"out\n", b"err\n"]
+        );
         let all = ["out\n", "err\n"].map(|line| line.repeat(run).into_bytes());
-        assert_eq!(support::received(with_log.output).await, all);
+        assert_eq!(crate::support::received(with_log.output).await, all);
         let only_log = attach(executor, &id, true, false).await;
-        assert_eq!(support::received(only_log.output).await, all);
+        assert_eq!(crate::support::received(only_log.output).await, all);
     }
     let waiting = attach(executor, &id, false, true).await;
     executor.delete(&id, false).await.unwrap();
-    assert_eq!(support::received(waiting.output).await, [b"", b""]);
+    assert_eq!(crate::support::received(waiting.output).await, [b"", b""]);
 }
 
 async fn a_failed_start_can_be_repeated(executor: &dyn Executor, images: &Images) {
@@ -62,7 +65,7 @@ async fn a_failed_start_can_be_repeated(executor: &dyn Executor, images: &Images
             error.to_string().contains("no such file or directory"),
             "{error}"
         );
-        assert_eq!(support::received(waiting.output).await, [b"", b""]);
+        assert_eq!(crate::support::received(waiting.output).await, [b"", b""]);
         assert_eq!(within(executor.wait(&id)).await.unwrap().code, 127);
     }
     executor.delete(&id, false).await.unwrap();
@@ -99,7 +102,7 @@ async fn a_paused_container_can_be_stopped_and_removed(executor: &dyn Executor, 
         assert_eq!(next_event(&mut events).await, expected);
     }
     executor.pause(&id).await.unwrap();
-    let exit = within(executor.stop(&id, Some(support::DEADLINE))).await;
+    let exit = within(executor.stop(&id, Some(crate::support::DEADLINE))).await;
     assert_eq!(exit.unwrap().code, 3, "it has handled its stop signal");
     assert!(!is_paused().await);
     assert!(matches!(

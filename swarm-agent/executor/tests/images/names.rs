@@ -77,11 +77,11 @@ async fn a_commit_has_the_files_of_a_running_container_and_resumes_it() {
     let world = World::new().await;
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
-    setup.spec.args = support::shell("echo new >/new; rm /etc/group; echo ready; sleep 100");
+    setup.spec.args = crate::support::shell("echo new >/new; rm /etc/group; echo ready; sleep 100");
     let writer = id("writer");
     executor.create(&writer, &setup).await.unwrap();
     executor.start(&writer).await.unwrap();
-    support::wait_for_line(&executor, &writer, "ready").await;
+    crate::support::wait_for_line(&executor, &writer, "ready").await;
     let new = NewImage {
         name: Some(name("made")),
         settings: json!({"Env": ["A=b"]}),

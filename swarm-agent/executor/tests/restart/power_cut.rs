@@ -11,8 +11,8 @@ use nix::mount::{MntFlags, umount2};
 use swarm_core::model::{Labels, VolumeMount};
 use tonic::Request;
 
-use super::support::{read, run_script};
 use super::*;
+use crate::support::{read, run_script};
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -312,7 +312,7 @@ async fn no_task_writes_into_the_mount_point_of_a_volume_with_options() {
 async fn on_a_full_disk_the_agent_starts_and_containers_are_stopped_and_removed() {
     let world = World::new().await;
     let state = world.config().state_dir;
-    let _disk = support::Tmpfs::mount(&state, "size=8m");
+    let _disk = crate::support::Tmpfs::mount(&state, "size=8m");
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
     let pid = serve(&executor, "running", &setup).await;

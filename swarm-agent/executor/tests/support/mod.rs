@@ -2,8 +2,6 @@
 //! built on the spot from the busybox of this machine. Needs root, containerd, runc,
 //! docker-registry and busybox-static; a missing one fails the test.
 
-#![allow(dead_code, reason = "each test program uses its part")]
-
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};

@@ -1,39 +1,23 @@
 //! Pulling from a real registry, and from registries that refuse, lie or are not there.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::too_many_lines,
-    reason = "a test fails by panicking and keeps its scenario in one function"
-)]
-
-#[path = "images/archives.rs"]
 mod archives;
-#[path = "images/credentials.rs"]
 mod credentials;
-#[path = "images/faults.rs"]
 mod faults;
-#[path = "images/front.rs"]
 mod front;
-#[path = "images/names.rs"]
 mod names;
-#[path = "images/push.rs"]
 mod push;
-#[path = "images/servers.rs"]
 mod servers;
-#[path = "images/shapes.rs"]
 mod shapes;
-mod support;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::support::{World, id, run_script, setup_of, within};
 use front::{Action, Front, Request, status, status_with};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use serde_json::{Value, json};
-use support::{World, id, run_script, setup_of, within};
 use swarm_agent_executor::{
     ContainerdConfig, ContainerdExecutor, Error, Executor, Image, ImageReference, ImageRetention,
     ImageStore, PullFailure, PullOutcome, PullRequest, PullStep, Registries, RegistryCredentials,

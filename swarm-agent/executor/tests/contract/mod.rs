@@ -1,21 +1,12 @@
 //! One suite for every executor that works: what a caller may rely on, whoever runs the containers.
 //! The failing executor is checked to say so in one way.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::too_many_lines,
-    reason = "a test fails by panicking and keeps its scenario in one function"
-)]
-
-#[path = "contract/standalone.rs"]
 mod standalone;
-mod support;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use crate::support::{World, id, output, within};
 use futures::StreamExt;
-use support::{World, id, output, within};
 use swarm_agent_executor::{
     ContainerId, ContainerSetup, Error, Event, ExecOutput, ExecSpec, Executor, LogLine, LogQuery,
     LogSource, PullFailure, PullOutcome, PullRequest, SIGKILL, SIGTERM, Status,
@@ -102,7 +93,7 @@ impl Images {
     }
 
     fn setup(&self, tag: &str) -> ContainerSetup {
-        support::setup_of(&self.name(tag))
+        crate::support::setup_of(&self.name(tag))
     }
 }
 
@@ -234,7 +225,7 @@ async fn running(executor: &dyn Executor, name: &str, setup: &ContainerSetup) ->
     let id = id(name);
     executor.create(&id, setup).await.unwrap();
     executor.start(&id).await.unwrap();
-    support::wait_for_line(executor, &id, "ready").await;
+    crate::support::wait_for_line(executor, &id, "ready").await;
     id
 }
 

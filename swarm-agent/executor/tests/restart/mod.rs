@@ -1,21 +1,12 @@
 //! Containers go on while the agent or containerd does not, and nothing that happened is forgotten.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::too_many_lines,
-    reason = "a test fails by panicking and keeps its scenario in one function"
-)]
-
-#[path = "restart/power_cut.rs"]
 mod power_cut;
-mod support;
 
+use crate::support::{World, id, output, shell, wait_for_line, within};
 use futures::StreamExt;
 use nix::mount::{MsFlags, mount};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use support::{World, id, output, shell, wait_for_line, within};
 use swarm_agent_executor::{
     ContainerSetup, ContainerdExecutor, Error, Event, Executor, ImageStore, LogQuery, PullRequest,
     SIGTERM, Status,
@@ -80,7 +71,7 @@ async fn a_new_agent_finds_running_and_ended_containers_and_every_line() {
     assert_eq!(listed[0].spec.labels["com.docker.swarm.task.id"], "t1");
     assert_eq!(within(second.wait(&id("ends"))).await.unwrap().code, 9);
     let printed = output(&second, &id("ends")).await;
-    let numbers = support::numbered("", 5000);
+    let numbers = crate::support::numbered("", 5000);
     assert_eq!(printed["stdout"], format!("ready\ngo\n{numbers}"));
     assert_eq!(printed["stderr"], "bye\n");
     let stays = id("stays");
@@ -268,7 +259,7 @@ fn runs(pid: u32) -> bool {
 
 /// The shim of a container's process.
 fn parent(pid: u32) -> Pid {
-    let stat = support::read(format!("/proc/{pid}/stat"));
+    let stat = crate::support::read(format!("/proc/{pid}/stat"));
     // Name, state, parent; the name is in brackets and may contain anything.
     let after_name = stat.rsplit(") ").next().unwrap();
     Pid::from_raw(after_name.split(' ').nth(1).unwrap().parse().unwrap())

@@ -1,46 +1,27 @@
 //! What a real container sees: its files, user, network namespace, limits; commands, logs, and that
 //! a failed creation leaves nothing.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::panic,
-    clippy::too_many_lines,
-    reason = "a test fails by panicking and keeps its scenario in one function"
-)]
-
-#[path = "containers/drivers.rs"]
 mod drivers;
-#[path = "containers/files.rs"]
 mod files;
-#[path = "containers/health.rs"]
 mod health;
-#[path = "containers/host.rs"]
 mod host;
-#[path = "containers/limits.rs"]
 mod limits;
-#[path = "containers/process.rs"]
 mod process;
-#[path = "containers/settings.rs"]
 mod settings;
-#[path = "containers/streams.rs"]
 mod streams;
-mod support;
-#[path = "containers/transfer.rs"]
 mod transfer;
-#[path = "containers/unkillable.rs"]
 mod unkillable;
-#[path = "containers/volumes.rs"]
 mod volumes;
 
 use std::os::unix::fs::{MetadataExt, symlink};
 
+use crate::support::{World, id, output, read, run_script, shell, wait_for_line, within};
 use futures::StreamExt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use serde_json::json;
-use support::{World, id, output, read, run_script, shell, wait_for_line, within};
 use swarm_agent_executor::{
     ContainerSetup, ContainerdConfig, ContainerdExecutor, ExecSpec, Executor, LogQuery, LogRotation,
 };
@@ -498,7 +479,7 @@ async fn logs_are_complete_rotated_and_followed() {
     };
     let script = "i=0; while [ $i -lt 20000 ]; do echo line $i; i=$((i+1)); done; printf tail";
     let (_, printed) = run_script(&executor, "complete", &roomy, script).await;
-    let expected = support::numbered("line ", 20_000);
+    let expected = crate::support::numbered("line ", 20_000);
     assert!(printed == expected + "tail", "{} bytes", printed.len());
     let directory = world.config().state_dir.join("containers/rotated");
     let (_, printed) = run_script(&executor, "rotated", &setup, script).await;

@@ -1,0 +1,4 @@
+//! Docker's JSON: recorded exchanges, and properties of the conversions.
+
+mod captures;
+mod properties;
