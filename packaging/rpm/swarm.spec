@@ -7,7 +7,8 @@ Name: swarm
 Version: %{version}
 Release: 1
 Summary: Container orchestrator with Docker Swarm's commands and an eBPF data plane
-License: Apache-2.0 OR MIT
+# Ours, and those of the libraries in THIRD-PARTY-NOTICES.
+License: (Apache-2.0 OR MIT) AND Apache-2.0 AND BSD-2-Clause AND BSD-3-Clause AND ISC AND LGPL-2.1-or-later AND MIT AND MPL-2.0 AND Unicode-3.0 AND WTFPL AND Zlib
 Requires: (containerd >= 1.6 or containerd.io >= 1.6)
 Requires: (runc or containerd.io)
 Requires: ca-certificates

@@ -1,16 +1,15 @@
-//! Provides the eBPF object that the library embeds, as `SWARM_EBPF_OBJECT_PATH`. It is the file
-//! that `SWARM_EBPF_OBJECT` names, or the one that `cargo xtask ebpf` has built. Where there is
-//! neither, as under `cargo install`, it is built here.
+//! Builds the eBPF object that the library embeds, whenever its sources have changed, and names it
+//! in `SWARM_EBPF_OBJECT_PATH`. `SWARM_EBPF_OBJECT` names a file to embed instead.
 
 use std::{
-    env,
+    env, fs,
     path::{Path, PathBuf},
     process::{Command, ExitCode},
 };
 
 const TARGET: &str = "bpfel-unknown-none";
 /// Below a target directory.
-const OBJECT: &str = "bpfel-unknown-none/release/swarm-ebpf";
+const OBJECT: &str = "bpfel-unknown-none/ebpf/swarm-ebpf";
 
 fn main() -> ExitCode {
     match object() {
@@ -31,34 +30,42 @@ fn main() -> ExitCode {
 fn object() -> Result<PathBuf, String> {
     println!("cargo::rerun-if-env-changed=SWARM_EBPF_OBJECT");
     let workspace = variable("CARGO_MANIFEST_DIR")?.join("../..");
-    let of_xtask = Some(workspace.join("target/ebpf").join(OBJECT)).filter(|path| path.exists());
-    let Some(object) = variable("SWARM_EBPF_OBJECT").ok().or(of_xtask) else {
+    let Ok(object) = variable("SWARM_EBPF_OBJECT") else {
         return build(&workspace);
     };
     println!("cargo::rerun-if-changed={}", object.display());
     object.canonicalize().map_err(|error| {
         format!(
-            "cannot read the eBPF object {} ({error}): run `cargo xtask ebpf`, or unset \
-             SWARM_EBPF_OBJECT",
+            "cannot read the eBPF object {} ({error}): correct or unset SWARM_EBPF_OBJECT",
             object.display()
         )
     })
 }
 
-/// Builds the object with the settings of `xtask/src/ebpf.rs` and `.cargo/config.toml`.
+/// Builds the object with the profile `ebpf` of `.cargo/config.toml`.
 fn build(workspace: &Path) -> Result<PathBuf, String> {
-    for source in ["swarm-ebpf", "swarm-common", "Cargo.toml", "Cargo.lock"] {
+    for source in [
+        "swarm-ebpf",
+        "swarm-common",
+        "Cargo.toml",
+        "Cargo.lock",
+        ".cargo",
+    ] {
         println!(
             "cargo::rerun-if-changed={}",
             workspace.join(source).display()
         );
     }
     require_tools()?;
-    // The cargo that runs this script has locked its own target directory.
-    let directory = variable("OUT_DIR")?.join("ebpf");
+    let directory = target_directory()?;
     let status = Command::new(variable("CARGO")?)
         .current_dir(workspace)
-        .args(["build", "--locked", "--release", "--package", "swarm-ebpf"])
+        .args([
+            "build",
+            "--locked",
+            "--profile=ebpf",
+            "--package=swarm-ebpf",
+        ])
         .args(["--target", TARGET, "-Zbuild-std=core", "--target-dir"])
         .arg(&directory)
         .env("CARGO_BUILD_BUILD_DIR", &directory)
@@ -66,15 +73,25 @@ fn build(workspace: &Path) -> Result<PathBuf, String> {
         .env("RUSTC_BOOTSTRAP", "1")
         // In place of the flags for the host. BTF is made from the debug information.
         .env("CARGO_ENCODED_RUSTFLAGS", "-Cdebuginfo=2")
-        .env("CARGO_PROFILE_RELEASE_LTO", "false")
-        .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16")
         .env_remove("RUSTC_WORKSPACE_WRAPPER")
         .status()
         .map_err(|error| format!("cannot start cargo for the eBPF object: {error}"))?;
     if !status.success() {
         return Err(format!("building the eBPF object failed ({status})"));
     }
-    Ok(directory.join(OBJECT))
+    // The build of another profile or release may replace the original.
+    let copy = variable("OUT_DIR")?.join("swarm-ebpf");
+    fs::copy(directory.join(OBJECT), &copy)
+        .map_err(|error| format!("cannot copy the eBPF object: {error}"))?;
+    Ok(copy)
+}
+
+/// `target/ebpf`, which all profiles and targets share. The cargo that runs this script has locked
+/// its own directory, and `OUT_DIR` is `target/[TRIPLE/]PROFILE/build/CRATE/out`.
+fn target_directory() -> Result<PathBuf, String> {
+    let (out, triple) = (variable("OUT_DIR")?, variable("TARGET")?);
+    let target = out.ancestors().skip(4).find(|it| !it.ends_with(&triple));
+    Ok(target.unwrap_or(&out).join("ebpf"))
 }
 
 /// Names all missing tools at once. protoc is for containerd's client, which fails minutes later.
@@ -94,7 +111,9 @@ fn require_tools() -> Result<(), String> {
     ];
     let missing = tools.iter().filter(|(is_there, ..)| !is_there);
     let lines: Vec<_> = missing
-        .map(|(_, tool, command)| format!("{tool} is not installed: run `{command}`"))
+        .map(|(_, tool, command)| {
+            format!("{tool} is not installed: run `cargo xtask setup`, or `{command}`")
+        })
         .collect();
     if lines.is_empty() {
         Ok(())

@@ -4,13 +4,13 @@
 #
 # `cargo xtask test kernels` gets kernels and calls this.
 #
-#     tests/bpf/vm.sh target/kernels/bookworm target/debug/deps/load-0123456789abcdef
+#     tests=$PWD/target/debug/deps/programs-0123456789abcdef
+#     HELPERS=$tests COMMAND="$tests load::" tests/bpf/vm.sh target/kernels/bookworm
 set -euo pipefail
 kernel=$1
-shift
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
-mkdir -p "$root"/{bin,usr/bin,dev,proc,sys,tmp,run,etc,tests,lib/modules}
+mkdir -p "$root"/{bin,usr/bin,dev,proc,sys,tmp,run,etc,lib/modules}
 
 # Programs with the shared libraries that they name.
 add() {
@@ -21,16 +21,12 @@ add() {
     done
 }
 for tool in busybox ethtool ip modprobe nsenter; do add "$(command -v $tool)" bin/$tool; done
-for test in "$@"; do
-    add "$test" tests/
-    strip "$root/tests/${test##*/}"
-done
-# Programs that tests start, in the places where these look for them.
+# The binaries that the command runs, at the paths that they have here.
 for helper in ${HELPERS:-}; do
     mkdir -p "$root/${helper%/*}"
     add "$helper" "$helper"
 done
-# What else the machine runs.
+# What the machine runs.
 echo "${COMMAND:-}" > "$root/command"
 cp /etc/protocols "$root/etc/"
 
@@ -56,10 +52,6 @@ ip link set lo up
 uname -r
 cut -d ' ' -f 1 /proc/modules | tr '\n' ' '; echo
 sh /command
-for test in $(find /tests -type f | sort); do
-    echo "$test"
-    "$test" --test-threads=1
-done
 poweroff -f
 INIT
 chmod +x "$root/init"

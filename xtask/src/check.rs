@@ -126,14 +126,14 @@ fn buildable(packages: Vec<Package>, unbuildable: &[Package]) -> Vec<Package> {
     kept
 }
 
-/// Cargo for some crates. An empty file stands for the eBPF object while there is none.
+/// Cargo for some crates. An empty file stands for the eBPF object where none can be linked.
 fn cargo(verb: &[&str], packages: &[Package]) -> anyhow::Result<Command> {
     let mut cargo = process::cargo();
     cargo.args(verb);
     for package in packages {
         cargo.args(["--package", &package.name]);
     }
-    if !workspace::ebpf_object().exists() {
+    if process::find("bpf-linker").is_none() {
         let placeholder = workspace::target().join("no-ebpf-object");
         if !placeholder.exists() {
             fs::write(&placeholder, "").with_context(|| placeholder.display().to_string())?;

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use serde_json::Value;
+
 use crate::{process, workspace};
 
 /// A crate of the workspace.
@@ -24,6 +26,23 @@ pub(crate) fn users_of(dependencies: &[&str]) -> anyhow::Result<Vec<Package>> {
         .flat_map(|dependency| ["--invert", dependency])
         .collect();
     listed(&words)
+}
+
+/// What `cargo metadata` prints with these options.
+pub(crate) fn metadata(options: &[&str]) -> anyhow::Result<Value> {
+    let mut cargo = process::cargo();
+    cargo.args(["metadata", "--format-version=1"]).args(options);
+    Ok(serde_json::from_str(&process::output(&mut cargo)?)?)
+}
+
+/// The items of a list in [`metadata`].
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// A string in [`metadata`]; empty for `null`.
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
 }
 
 fn listed(words: &[&str]) -> anyhow::Result<Vec<Package>> {

@@ -1,9 +1,14 @@
 //! `cargo xtask fix`: the only command that rewrites sources. Runs clippy's fixes, the formatter,
-//! the generator of the reference, and each optional tool that is installed.
+//! the generator of the reference, and the fixes of spelling and TOML.
 
-use crate::{docs::reference, process};
+use crate::{
+    docs::reference,
+    process,
+    setup::{self, Need},
+};
 
 pub(crate) fn run() -> anyhow::Result<()> {
+    setup::run(&[Need::Lint])?;
     let clippy = [
         "clippy",
         "--fix",
@@ -14,15 +19,6 @@ pub(crate) fn run() -> anyhow::Result<()> {
     process::run(process::cargo().args(clippy))?;
     process::run(process::cargo().args(["fmt", "--all"]))?;
     reference::run()?;
-    for (tool, arguments) in [
-        ("typos", &["--write-changes"][..]),
-        ("taplo", &["format"][..]),
-    ] {
-        if process::find(tool).is_some() {
-            process::run(process::command(tool).args(arguments))?;
-        } else {
-            println!("{tool} is not installed: skipped");
-        }
-    }
-    Ok(())
+    process::run(process::command("typos").arg("--write-changes"))?;
+    process::run(process::command("taplo").arg("format"))
 }

@@ -47,15 +47,15 @@ struct Options {
 enum Command {
     /// Format, lint and unit-test what changed; needs no root and no set-up
     Check(check::Options),
-    /// Install what is missing on this machine, and say what
-    Setup,
+    /// Install the missing tools for a build, or for the named needs
+    Setup(setup::Options),
     /// Build the eBPF object, and print verified instructions and stack depth of each program
     Ebpf,
     /// Build the eBPF object, the agent and the manager
     Build(build::Options),
     /// Show a three-host swarm on this machine, command by command
     Demo(run::demo::Options),
-    /// Run the tests: every kind, or the ones named
+    /// Run the main tests, or the named kinds; `full` has the rest of CI
     Test(test::Options),
     /// Simulate clusters with faults by seed
     Sim(run::sim::Options),
@@ -81,13 +81,21 @@ enum Command {
     ReleaseFiles,
 }
 
-fn main() -> anyhow::Result<ExitCode> {
-    if let Some(words) = build::rustc_wrapper::invocation() {
-        return build::rustc_wrapper::run(&words);
+#[expect(clippy::print_stderr, reason = "a backtrace would bury the advice")]
+fn main() -> ExitCode {
+    dispatch().unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::FAILURE
+    })
+}
+
+fn dispatch() -> anyhow::Result<ExitCode> {
+    if let Some(words) = verify::rustc_wrapper::invocation() {
+        return verify::rustc_wrapper::run(&words);
     }
     match Options::parse().command {
         Command::Check(options) => check::run(&options),
-        Command::Setup => setup::run(),
+        Command::Setup(options) => setup::run(&options.needs),
         Command::Ebpf => ebpf::run(),
         Command::Build(options) => build::run(&options),
         Command::Demo(options) => run::demo::run(&options),
@@ -100,7 +108,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Verify => verify::run(),
         Command::Fix => fix::run(),
         Command::Reference => docs::reference::run(),
-        Command::Arm64 => verify::arm64::run(),
+        Command::Arm64 => verify::arm64(),
         Command::Dist(options) => dist::run(&options),
         Command::ReleaseFiles => dist::release_files::run(),
     }?;

@@ -33,15 +33,11 @@ pub(crate) fn low_priority(program: impl AsRef<OsStr>) -> Command {
     nice
 }
 
-/// Cargo, as rustup or the system gives it. A build in another target directory is told where
-/// the eBPF object is; in the usual place the agent finds it by itself.
+/// Cargo, as rustup or the system gives it.
 pub(crate) fn cargo() -> Command {
     let mut cargo = command("cargo");
     for (name, _) in env::vars_os().filter(|(name, _)| describes_xtask(name)) {
         cargo.env_remove(name);
-    }
-    if env::var_os("CARGO_TARGET_DIR").is_some() {
-        cargo.env("SWARM_EBPF_OBJECT", workspace::ebpf_object());
     }
     cargo
 }
@@ -91,6 +87,11 @@ pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
     Ok(text)
 }
 
+/// Runs to the end with its messages on the terminal, and gives its standard output.
+pub(crate) fn output_with_progress(command: &mut Command) -> anyhow::Result<String> {
+    output(command.stderr(Stdio::inherit()))
+}
+
 /// Replaces this process by the command: signals from the terminal then reach it and nothing in
 /// between.
 pub(crate) fn exec(command: &mut Command) -> anyhow::Error {
@@ -113,18 +114,19 @@ fn is_executable(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|meta| meta.is_file() && meta.permissions().mode() & 0o111 != 0)
 }
 
-/// The caller's `PATH`, then cargo's tools, the project's and the system's.
+/// The project's tools, whose versions are pinned, then the caller's `PATH`, cargo's tools and the
+/// system's.
 pub(crate) fn search_path() -> OsString {
     let given = env::var_os("PATH").unwrap_or_default();
-    let mut directories: Vec<PathBuf> = env::split_paths(&given).collect();
+    let mut directories = vec![workspace::tools().join("bin")];
+    directories.extend(env::split_paths(&given));
     let cargo_home = env::var_os("CARGO_HOME")
         .map(PathBuf::from)
         .or_else(|| env::var_os("HOME").map(|home| Path::new(&home).join(".cargo")));
-    let more = cargo_home.map(|home| home.join("bin")).into_iter().chain([
-        workspace::tools().join("bin"),
-        PathBuf::from("/usr/sbin"),
-        PathBuf::from("/sbin"),
-    ]);
+    let more = cargo_home
+        .map(|home| home.join("bin"))
+        .into_iter()
+        .chain([PathBuf::from("/usr/sbin"), PathBuf::from("/sbin")]);
     for directory in more {
         if !directories.contains(&directory) {
             directories.push(directory);

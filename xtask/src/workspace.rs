@@ -1,12 +1,15 @@
 //! Paths of the checkout, its target directory and what is built there.
 
 use std::{
-    env,
+    env, fs, io,
     path::{Path, PathBuf},
 };
 
 /// The target triple of the eBPF object.
 pub(crate) const EBPF_TARGET: &str = "bpfel-unknown-none";
+
+/// The target triple of the other architecture that has packages.
+pub(crate) const ARM64_TARGET: &str = "aarch64-unknown-linux-gnu";
 
 /// The root of the checkout.
 pub(crate) fn root() -> &'static Path {
@@ -30,11 +33,26 @@ pub(crate) fn ebpf_directory() -> PathBuf {
 pub(crate) fn ebpf_object() -> PathBuf {
     ebpf_directory()
         .join(EBPF_TARGET)
-        .join("release")
+        .join("ebpf")
         .join("swarm-ebpf")
 }
 
 /// Tools that are kept beside the build instead of being installed on the machine.
 pub(crate) fn tools() -> PathBuf {
     target().join("tools")
+}
+
+/// Where such a tool is on the search path. Its directory is made.
+pub(crate) fn tool(name: &str) -> io::Result<PathBuf> {
+    let directory = tools().join("bin");
+    fs::create_dir_all(&directory)?;
+    Ok(directory.join(name))
+}
+
+/// What all checkouts of a user share.
+pub(crate) fn cache() -> PathBuf {
+    let given = env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
+    let given = given.filter(|path| path.is_absolute());
+    let user = given.or_else(|| Some(env::home_dir()?.join(".cache")));
+    user.map_or_else(target, |cache| cache.join("swarm-xtask"))
 }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The release of Docker's client that builds with buildx.
-pub(super) const CLIENT: &str = "docker-sid";
+pub(super) const CLIENT: &str = "docker-new";
 
 /// The address of `docker0`, on which the steps of builds run. It is outside of the agent's
 /// subnets. Without iptables rules the steps reach only their own host.
@@ -45,7 +45,7 @@ pub(super) fn start(setup: &Setup<'_>) -> anyhow::Result<PathBuf> {
     let log = File::create(path("log"))?;
     let mut dockerd = setup
         .netns
-        .command(find("dockerd-sid")?)
+        .command(find("dockerd-new")?)
         .arg("--config-file")
         .arg(path("daemon.json"))
         .stdin(Stdio::null())
@@ -101,7 +101,7 @@ pub(super) fn link_plugins(configuration: &Path) -> anyhow::Result<()> {
     let plugins = configuration.join("cli-plugins");
     fs::create_dir_all(&plugins)?;
     for plugin in ["buildx", "compose"] {
-        let binary = find(&format!("{plugin}-sid"))?;
+        let binary = find(&format!("{plugin}-new"))?;
         match symlink(binary, plugins.join(format!("docker-{plugin}"))) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
             Ok(()) | Err(_) => {}

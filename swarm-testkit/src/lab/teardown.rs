@@ -36,7 +36,7 @@ const PROGRAMS: &[&str] = &[
     "containerd-shim",
     "docker-registry",
     "dockerd",
-    "dockerd-sid",
+    "dockerd-new",
     "buildkitd",
     "prometheus",
     "qemu-system-x86",

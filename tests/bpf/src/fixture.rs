@@ -8,6 +8,7 @@ use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
 use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
+pub use swarm_agent_datapath::OBJECT;
 use swarm_common::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_common::config::{CONFIG_GLOBAL, Config};
 use swarm_common::maps::{
@@ -15,9 +16,6 @@ use swarm_common::maps::{
 };
 use swarm_common::verdict::{COUNTERS, DropReason, Program, Verdict};
 use swarm_tests_packets::maps::Maps;
-
-/// The object under test.
-pub static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));
 
 /// Programs at traffic control hooks.
 pub const CLASSIFIERS: [&str; 3] = [

@@ -122,3 +122,30 @@ fn the_links_of_the_installed_manual_lead_to_installed_files() {
     links.retain(|target| !target.exists());
     assert!(links.is_empty(), "{links:#?}");
 }
+
+#[test]
+fn the_notices_have_the_licence_of_each_linked_crate_and_of_no_other() {
+    let notices = installed(Format::Deb).read("usr/share/doc/swarm/THIRD-PARTY-NOTICES");
+    let sections: Vec<_> = notices.split(&"=".repeat(80)).collect();
+    for (name, licence) in [
+        ("wireguard-control", "GNU LESSER GENERAL PUBLIC LICENSE"),
+        ("gotatun", "Mozilla Public License Version 2.0"),
+        ("curve25519-dalek", "Redistributions in binary form"),
+        ("aya-ebpf", "Permission is hereby granted"),
+        ("redb", "Apache License"),
+    ] {
+        let is_it = |it: &&str| it.contains(&format!("\n{name} v")) && it.contains(licence);
+        assert!(sections.iter().any(is_it), "{name}");
+    }
+    assert!(!notices.contains("\nproptest v"));
+}
+
+#[test]
+fn the_checksums_cover_every_format() {
+    let mut check = Command::new("sha256sum");
+    check.current_dir(Format::Deb.file().parent().unwrap());
+    let checked = run(check.args(["--check", "SHA256SUMS"]));
+    for ending in [".deb", ".rpm", ".tar.gz", ".oci.tar"] {
+        assert!(checked.contains(&format!("{ending}: OK")), "{checked}");
+    }
+}

@@ -29,13 +29,7 @@ fn build_tree(tree: &str, by: Compiler, directory: &Path, kept: &Path) -> anyhow
     cargo.args((by == Compiler::Optimising).then_some("--release"));
     cargo.env("CARGO_TARGET_DIR", &target);
     process::run(cargo.env_remove("SWARM_EBPF_OBJECT"))?;
-    let unfinished = kept.with_extension("new");
-    fs::create_dir_all(&unfinished)?;
-    let built = Binaries::in_directory(&target.join(by.profile()));
-    let copies = Binaries::in_directory(&unfinished);
-    fs::copy(built.agent, copies.agent)?;
-    fs::copy(built.manager, copies.manager)?;
-    fs::rename(unfinished, kept)?;
+    Binaries::in_directory(&target.join(by.profile())).copy_to(kept)?;
     Ok(fs::remove_dir_all(source)?)
 }
 

@@ -1,14 +1,19 @@
-//! `cargo xtask build`: the eBPF object, then the two binaries a user copies to a host.
+//! `cargo xtask build`: the two binaries that a user copies to a host.
 
 pub(crate) mod commit;
-pub(crate) mod previous_release;
-pub(crate) mod rustc_wrapper;
+pub(crate) mod release;
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 
-use crate::{ebpf, phase::phase, process, setup, workspace};
+use crate::{phase::phase, process, setup, workspace};
+
+/// The size of the target directory after a build.
+pub(crate) const SIZE_GIB: u64 = 4;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -34,17 +39,27 @@ impl Binaries {
             manager: directory.join("swarm-manager"),
         }
     }
+
+    /// Makes a directory with copies, which exists only once they are complete.
+    fn copy_to(&self, directory: &Path) -> io::Result<()> {
+        let unfinished = directory.with_added_extension("new");
+        fs::create_dir_all(&unfinished)?;
+        let copies = Self::in_directory(&unfinished);
+        fs::copy(&self.agent, copies.agent)?;
+        fs::copy(&self.manager, copies.manager)?;
+        fs::rename(unfinished, directory)
+    }
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    setup::run()?;
+    setup::run(&[])?;
     let by = if options.release {
         Compiler::Optimising
     } else {
         Compiler::Plain
     };
     let binaries = if options.previous {
-        previous_release::build()?
+        release::build(&release::previous()?)?
     } else {
         build(by, &[])?
     };
@@ -56,13 +71,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Who compiles the binaries, and how fast they are.
+/// How the binaries are compiled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compiler {
     Plain,
     Optimising,
-    /// See [`rustc_wrapper`].
-    OfTests,
 }
 
 impl Compiler {
@@ -70,23 +83,14 @@ impl Compiler {
     const fn profile(self) -> &'static str {
         match self {
             Self::Optimising => "release",
-            Self::Plain | Self::OfTests => "debug",
+            Self::Plain => "debug",
         }
     }
 }
 
 /// Builds the product and more crates beside it; everything needed must be installed.
 pub(crate) fn build(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
-    phase("eBPF object", ebpf::build)?;
-    binaries(by, more)
-}
-
-/// The same with the eBPF object that is there.
-pub(crate) fn binaries(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
-    let mut cargo = match by {
-        Compiler::OfTests => rustc_wrapper::cargo()?,
-        Compiler::Plain | Compiler::Optimising => process::cargo(),
-    };
+    let mut cargo = process::cargo();
     cargo.arg("build");
     for package in ["swarm-agent", "swarm-manager"].iter().chain(more) {
         cargo.args(["--package", package]);
@@ -94,7 +98,7 @@ pub(crate) fn binaries(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> 
     if by == Compiler::Optimising {
         cargo.arg("--release");
     }
-    phase("programs", || process::run(&mut cargo))?;
+    phase("build", || process::run(&mut cargo))?;
     let directory = by.profile();
     Ok(Binaries::in_directory(&workspace::target().join(directory)))
 }

@@ -9,7 +9,9 @@ use std::{
 
 use anyhow::Context as _;
 
-use super::{Compression, Stage, VERSION, copy, debian_arch, normalise_modes, tar, tree, write};
+use super::{
+    Compression, Stage, VERSION, copy, debian_arch, normalise_modes, notices, tar, tree, write,
+};
 use crate::process;
 
 const MEDIA_TYPE: &str = "application/vnd.oci.image";
@@ -65,7 +67,7 @@ fn layer(stage: &Stage, layout: &Path) -> anyhow::Result<(String, String)> {
             }
         }
     }
-    for licence in ["copyright", "LICENSE-APACHE", "LICENSE-MIT"] {
+    for licence in ["copyright", "LICENSE-APACHE", "LICENSE-MIT", notices::FILE] {
         copy(
             &stage.tree.join(tree::MANUAL).join(licence),
             &root.join(tree::MANUAL),

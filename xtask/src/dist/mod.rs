@@ -4,6 +4,7 @@
 mod formats;
 mod image;
 mod man;
+mod notices;
 pub(crate) mod release_files;
 mod tree;
 
@@ -19,7 +20,10 @@ use clap::Args;
 
 use crate::{
     build::{self, Binaries, Compiler},
-    process, setup, workspace,
+    phase::phase,
+    process,
+    setup::{self, Need},
+    workspace,
 };
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -46,14 +50,15 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let binaries = if let Some(directory) = &options.binaries {
         Binaries::in_directory(&std::path::absolute(directory)?)
     } else {
-        setup::run()?;
+        setup::run(&[Need::Dist])?;
         build::build(compiler, &[])?
     };
     let out = match &options.out {
         Some(out) => std::path::absolute(out)?,
         None => workspace::target().join("dist"),
     };
-    for file in Stage::new(&binaries, out, compression)?.pack_all()? {
+    let pack = || Stage::new(&binaries, out, compression)?.pack_all();
+    for file in phase("packages", pack)? {
         println!("{}", file.display());
     }
     Ok(())
@@ -107,10 +112,19 @@ impl Stage {
 
     fn pack_all(&self) -> anyhow::Result<Vec<PathBuf>> {
         let formats = [formats::deb, formats::rpm, formats::tarball, image::archive];
-        std::thread::scope(|scope| {
+        let mut files: Vec<PathBuf> = std::thread::scope(|scope| {
             let running = formats.map(|format| scope.spawn(move || format(self)));
-            running.into_iter().map(process::joined).collect()
-        })
+            running
+                .into_iter()
+                .map(process::joined)
+                .collect::<anyhow::Result<_>>()
+        })?;
+        let mut sha256sum = process::command("sha256sum");
+        sha256sum.args(files.iter().filter_map(|file| file.file_name()));
+        let sums = self.out.join("SHA256SUMS");
+        write(&sums, &process::output(sha256sum.current_dir(&self.out))?)?;
+        files.push(sums);
+        Ok(files)
     }
 
     /// A copy of the tree, to which a format adds its own files.

@@ -3,11 +3,13 @@
 
 use std::fs;
 
-use crate::{ebpf, process, setup, workspace};
+use crate::{process, setup, workspace};
 
 /// The crates that have such files. Each writes its own in the test that reads those of every
 /// release.
-const PACKAGES: [&str; 6] = [
+const PACKAGES: [&str; 8] = [
+    "--package",
+    "swarm-agent-executor",
     "--package",
     "swarm-manager-replica",
     "--package",
@@ -17,8 +19,7 @@ const PACKAGES: [&str; 6] = [
 ];
 
 pub(crate) fn run() -> anyhow::Result<()> {
-    setup::run()?;
-    ebpf::build()?;
+    setup::run(&[])?;
     let tree = process::output(process::command("git").args(["rev-parse", "HEAD^{tree}"]))?;
     let directory = workspace::root()
         .join("releases")

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{copy, man, write};
+use super::{copy, man, notices, write};
 use crate::{build::Binaries, process, workspace};
 
 /// Files and directories of the checkout, and the directory of the host that each is copied into.
@@ -24,6 +24,9 @@ const COPIED: &[(&str, &str)] = &[
     ("README.md", MANUAL),
     ("ARCHITECTURE.md", MANUAL),
     ("CONTRIBUTING.md", MANUAL),
+    ("CHANGELOG.md", MANUAL),
+    ("SECURITY.md", MANUAL),
+    ("examples", MANUAL),
     ("LICENSE-APACHE", MANUAL),
     ("LICENSE-MIT", MANUAL),
     ("docs", MANUAL),
@@ -47,6 +50,7 @@ pub(super) fn stage(binaries: &Binaries, tree: &Path) -> anyhow::Result<()> {
     for (from, to) in COPIED {
         copy(&workspace::root().join(from), &tree.join(to))?;
     }
+    write(&tree.join(MANUAL).join(notices::FILE), &notices::text()?)?;
     fs::create_dir_all(tree.join("usr/bin"))?;
     let [agent, manager] = binaries_in(tree);
     for (from, to, page) in [

@@ -25,7 +25,7 @@ const LABEL_SOURCES: [&str; 4] = [
 
 /// Builds the agent and rewrites the generated part.
 pub(crate) fn run() -> anyhow::Result<()> {
-    let binaries = build::binaries(Compiler::Plain, &[])?;
+    let binaries = build::build(Compiler::Plain, &[])?;
     let path = workspace::root().join(PAGE);
     let page = regenerated(&fs::read_to_string(&path)?, &binaries.agent)?;
     fs::write(&path, page).context(PAGE)

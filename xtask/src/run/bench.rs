@@ -8,7 +8,7 @@ use clap::Args;
 use crate::{
     build::{self, Compiler},
     process,
-    setup::{self, debian},
+    setup::{self, Need, apt},
     test::kernels,
 };
 
@@ -59,8 +59,8 @@ impl Options {
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     refuse_against(&options.name, options.against.as_deref())?;
-    setup::require_root()?;
-    setup::run()?;
+    setup::machine::check(build::SIZE_GIB)?;
+    setup::run(&[Need::Lab, Need::Test])?;
     // The clients and simulated agents share the CPUs with what they measure, so they are compiled
     // in the same way. `swarm-tests-netns` has the server of `no-loss`.
     let binaries = build::build(
@@ -82,8 +82,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             return here.and(emulated);
         }
         "encrypted" => {
-            debian::ensure("wireguard-tools", "wg")?;
-            debian::ensure("wireguard-go", "wireguard-go")?;
+            apt::ensure("wireguard-tools", "wg")?;
+            apt::ensure("wireguard-go", "wireguard-go")?;
         }
         _ => {}
     }
@@ -93,7 +93,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 /// The public tools of `docker`.
 fn ensure_load_generators() -> anyhow::Result<()> {
     for tool in ["sockperf", "iperf3", "wrk", "dnsperf"] {
-        debian::ensure(tool, tool)?;
+        apt::ensure(tool, tool)?;
     }
     Ok(())
 }
@@ -102,8 +102,8 @@ fn ensure_load_generators() -> anyhow::Result<()> {
 /// theirs.
 fn emulate(program: &Path, parts: &[&str], options: &Options, earlier: &str) -> anyhow::Result<()> {
     const START: &str = "under an emulated kernel";
-    let ipvsadm = debian::ensure("ipvsadm", "ipvsadm")?;
-    let nft = debian::ensure("nftables", "nft")?;
+    let ipvsadm = apt::ensure("ipvsadm", "ipvsadm")?;
+    let nft = apt::ensure("nftables", "nft")?;
     let tools = format!("{} {}", ipvsadm.display(), nft.display());
     let (program, names, rounds) = (program.display(), parts.join(" "), options.rounds);
     let script = format!(

@@ -9,7 +9,8 @@ use crate::{
     build::{self, Compiler},
     process,
     run::demo,
-    setup, workspace,
+    setup::{self, Need},
+    workspace,
 };
 
 #[derive(Debug, Args)]
@@ -25,8 +26,8 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    setup::require_root()?;
-    setup::run()?;
+    setup::machine::check(build::SIZE_GIB)?;
+    setup::run(&[Need::Lab, Need::Test, Need::ThirdParty])?;
     let directory = options.directory.canonicalize()?;
     let binaries = build::build(Compiler::Plain, &[demo::PACKAGE])?;
     let mut tests = process::command(workspace::target().join("debug").join("swarm-demo"));
@@ -34,7 +35,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     tests.arg("--agent").arg(binaries.agent);
     tests.arg("--manager").arg(binaries.manager);
     if options.dockerd {
-        let binary = setup::third_party::ensure_dockerd()?.with_file_name("dockerd-sid");
+        let binary = setup::third_party::ensure_dockerd()?.with_file_name("dockerd-new");
         tests.arg("--dockerd").arg(binary);
     }
     tests.arg("--compat").args(&options.command);

@@ -7,8 +7,9 @@ use clap::Args;
 
 use crate::{
     build::{self, Compiler},
-    phase::phase,
-    process, setup, workspace,
+    process,
+    setup::{self, Need, machine},
+    workspace,
 };
 
 /// The crate with the demonstration.
@@ -25,13 +26,16 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    setup::require_root()?;
-    phase("set-up", setup::run)?;
     let mut arguments = Vec::<OsString>::new();
     if options.stop {
         process::run(process::cargo().args(["build", "--package", PACKAGE]))?;
         arguments.push("--stop".into());
     } else {
+        machine::check(build::SIZE_GIB)?;
+        println!(
+            "On two cores the first build takes about @DEMO@ minutes, and the demo half a minute."
+        );
+        setup::run_and_start_building(&[Need::Lab])?;
         let binaries = build::build(Compiler::Plain, &[PACKAGE])?;
         arguments.extend(["--agent".into(), binaries.agent.into()]);
         arguments.extend(["--manager".into(), binaries.manager.into()]);

@@ -5,7 +5,9 @@ use clap::Args;
 
 use crate::{
     build::{self, Compiler},
-    process, setup, workspace,
+    process,
+    setup::{self, Need},
+    workspace,
 };
 
 #[derive(Debug, Args)]
@@ -19,8 +21,8 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    setup::require_root()?;
-    setup::run()?;
+    setup::machine::check(build::SIZE_GIB)?;
+    setup::run(&[Need::Lab])?;
     let binaries = build::build(Compiler::Optimising, &["swarm-tests-soak"])?;
     let mut soak = process::command(workspace::target().join("release").join("swarm-soak"));
     soak.arg("--agent").arg(binaries.agent);

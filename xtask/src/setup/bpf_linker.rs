@@ -10,14 +10,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         return Ok(());
     }
     println!("installing bpf-linker {VERSION} (links the eBPF object)");
-    let install = [
-        "install",
-        "--quiet",
-        "--locked",
-        "bpf-linker",
-        "--version",
-        VERSION,
-    ];
+    let install = ["install", "--locked", "bpf-linker", "--version", VERSION];
     let mut cargo = process::cargo();
     // Optimised, the linker takes twice as long to build and saves 1.6 s of each link.
     cargo.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0");

@@ -1,32 +1,37 @@
-//! bpftool prints maps and eBPF programs for people. Nothing depends on it, so set-up goes on where
-//! it cannot be installed. The version of the backports suite is preferred: from 7.2 on bpftool
-//! shows where tcx programs are attached.
+//! bpftool, with which the demo and the debugging guide show maps and programs.
+
+use std::fs;
 
 use anyhow::Context as _;
 
-use super::debian::{self, PrivateSource};
-use crate::process;
+use super::apt;
+use crate::{process, workspace};
 
 pub(super) fn ensure() -> anyhow::Result<()> {
-    if process::find("bpftool").is_some() || super::require_debian().is_err() {
+    if works() {
         return Ok(());
     }
-    super::require_root()?;
-    println!("installing bpftool (to look at the maps and eBPF programs)");
-    if let Err(reason) = from_backports().or_else(|_| debian::install_plain("bpftool")) {
-        println!(
-            "bpftool could not be installed; only people who look at maps need it: {reason:#}"
-        );
+    println!("installing bpftool, for looking at the eBPF maps");
+    if apt::install(&["bpftool"]).is_ok() && works() {
+        return Ok(());
     }
-    Ok(())
+    from_kernel_tools().context("cannot install bpftool: install it, and run this again")
 }
 
-fn from_backports() -> anyhow::Result<()> {
-    let codename = debian::codename()?;
-    let source = PrivateSource::open(&format!("{codename}-backports"))?;
-    let versions = source.versions("bpftool")?;
-    source.install(
-        "bpftool",
-        versions.first().context("no bpftool in backports")?,
-    )
+fn works() -> bool {
+    process::output(process::command("bpftool").arg("version")).is_ok()
+}
+
+/// Ubuntu's `bpftool` is a script that fails without the tools of the running kernel. Those of any
+/// kernel do.
+fn from_kernel_tools() -> anyhow::Result<()> {
+    apt::install(&["linux-tools-generic"])?;
+    let kernels = fs::read_dir("/usr/lib/linux-tools")?.flatten();
+    let binaries = kernels.map(|kernel| kernel.path().join("bpftool"));
+    let binary = binaries.filter(|path| path.exists()).max();
+    fs::copy(
+        binary.context("linux-tools has none")?,
+        workspace::tool("bpftool")?,
+    )?;
+    Ok(())
 }

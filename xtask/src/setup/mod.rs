@@ -1,97 +1,94 @@
-//! `cargo xtask setup`: installs what is missing on a Debian machine to build and run everything,
-//! and names it. The machine's own package sources are never changed.
+//! Set-up: installs the tools that a job needs and the machine lacks, and no others. Where they
+//! are all there, it needs neither root nor apt. The machine's package sources are never changed.
 
+pub(crate) mod apt;
 mod bpf_linker;
 mod bpftool;
-pub(crate) mod debian;
+mod conda;
+pub(crate) mod machine;
+mod nextest;
+mod packages;
 mod python;
 mod rust_src;
 pub(crate) mod third_party;
 
-use std::{fs, process::Command, thread};
+use std::thread;
 
-use anyhow::bail;
+use clap::{Args, ValueEnum};
 
-use crate::process;
+use crate::{phase::phase, process};
 
-pub(crate) fn run() -> anyhow::Result<()> {
-    // Whatever cargo installs is linked by the C compiler.
-    if process::find("cc").is_none() {
-        system_packages()?;
-    }
-    let is_new = process::find("bpf-linker").is_none();
-    thread::scope(|scope| {
-        // Set-up waits for downloads. Meanwhile the CPUs compile the libraries that every binary
-        // needs.
-        let libraries = is_new.then(|| scope.spawn(compile_libraries));
-        let linker = scope.spawn(bpf_linker::ensure);
-        let others = system_packages()
-            .and_then(|()| rust_src::ensure())
-            .and_then(|()| bpftool::ensure())
-            .and_then(|()| third_party::ensure())
-            .and_then(|()| python::ensure());
-        let libraries = libraries.map_or(Ok(()), process::joined);
-        others.and_then(|()| process::joined(linker)).and(libraries)
+/// What tools are needed for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Need {
+    /// Compiling, also with plain cargo and rust-analyzer; always included
+    Build,
+    /// Making the packages
+    Dist,
+    /// Hosts in network namespaces, as in the demo
+    Lab,
+    /// The test runner
+    Nextest,
+    /// `cargo xtask test`, beside a lab and the runner
+    Test,
+    /// The tests with third-party programs, beside those of `test`
+    ThirdParty,
+    /// `cargo xtask verify`
+    Lint,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// What to install the tools for
+    #[arg(value_enum)]
+    pub(crate) needs: Vec<Need>,
+}
+
+/// Installs what is missing for a build and for these needs.
+pub(crate) fn run(needs: &[Need]) -> anyhow::Result<()> {
+    run_beside(needs, || Ok(()))
+}
+
+/// The same before an unoptimised build, whose libraries are compiled during the downloads.
+pub(crate) fn run_and_start_building(needs: &[Need]) -> anyhow::Result<()> {
+    run_beside(needs, || {
+        process::run(process::cargo().args(["build", "--package", "workspace-hack"]))
     })
 }
 
-fn compile_libraries() -> anyhow::Result<()> {
-    let package = ["build", "--quiet", "--package", "workspace-hack"];
-    process::run(process::cargo().args(package))
+fn run_beside(needs: &[Need], build: fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let needs = &[needs, &[Need::Build]].concat();
+    packages::check(needs)?;
+    conda::check(needs)?;
+    phase("set-up", || {
+        // Cargo's tools have C in them.
+        packages::ensure(&[Need::Build])?;
+        thread::scope(|scope| {
+            let compiled = scope.spawn(|| bpf_linker::ensure().and_then(|()| build()));
+            let downloaded = download(needs);
+            if let Err(error) = &downloaded {
+                println!("set-up has failed, and ends after the running build: {error:#}");
+            }
+            downloaded.and(process::joined(compiled))
+        })?;
+        if needs.contains(&Need::Nextest) {
+            nextest::ensure()?;
+        }
+        Ok(())
+    })
 }
 
-fn system_packages() -> anyhow::Result<()> {
-    let packages = debian::missing();
-    if packages.is_empty() {
-        return Ok(());
-    }
-    require_root()?;
-    require_debian()?;
-    debian::install(&packages)
-}
-
-/// Hosts are network namespaces and their data path is eBPF: only root makes either.
-pub(crate) fn require_root() -> anyhow::Result<()> {
-    let uid = process::output(Command::new("id").arg("-u"))?;
-    if uid.trim() != "0" {
-        bail!("this needs root: it installs packages, makes network namespaces and loads eBPF");
+fn download(needs: &[Need]) -> anyhow::Result<()> {
+    packages::ensure(needs)?;
+    conda::ensure(needs)?;
+    for need in needs {
+        match need {
+            Need::Build => rust_src::ensure()?,
+            Need::Lab => bpftool::ensure()?,
+            Need::ThirdParty => third_party::ensure().and_then(|()| python::ensure())?,
+            Need::Lint => rust_src::ensure_arm64()?,
+            Need::Dist | Need::Nextest | Need::Test => {}
+        }
     }
     Ok(())
-}
-
-fn require_debian() -> anyhow::Result<()> {
-    let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
-    if !is_debian(&release) || process::find("apt-get").is_none() {
-        bail!(
-            "set-up knows Debian's packages only; on another system install by hand: {}",
-            debian::all_names().join(" ")
-        );
-    }
-    Ok(())
-}
-
-/// Whether an `os-release` file names Debian or something built from it.
-fn is_debian(os_release: &str) -> bool {
-    os_release
-        .lines()
-        .filter_map(|line| {
-            line.strip_prefix("ID=")
-                .or_else(|| line.strip_prefix("ID_LIKE="))
-        })
-        .flat_map(|value| value.trim_matches('"').split_whitespace())
-        .any(|id| id == "debian")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_debian;
-
-    #[test]
-    fn debian_and_its_descendants_are_recognised() {
-        assert!(is_debian("NAME=x\nID=debian\n"));
-        assert!(is_debian("ID=ubuntu\nID_LIKE=debian\n"));
-        assert!(is_debian("ID=mint\nID_LIKE=\"ubuntu debian\"\n"));
-        assert!(!is_debian("ID=fedora\nID_LIKE=\"rhel\"\nDEBIAN=debian\n"));
-        assert!(!is_debian(""));
-    }
 }

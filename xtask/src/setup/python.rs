@@ -13,7 +13,7 @@ const LAUNCHER: &str = "python-with-testcontainers";
 const SCRIPT: &str = "#!/bin/sh\nPYTHONPATH=${0%/*}/../python exec python3 \"$@\"\n";
 
 pub(super) fn ensure() -> anyhow::Result<()> {
-    let launcher = workspace::tools().join("bin").join(LAUNCHER);
+    let launcher = workspace::tool(LAUNCHER)?;
     if launcher.exists() {
         return Ok(());
     }
@@ -24,7 +24,6 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         pip.arg(workspace::tools().join("python"))
             .args(REQUIREMENTS),
     )?;
-    fs::create_dir_all(workspace::tools().join("bin"))?;
     fs::write(&launcher, SCRIPT)?;
     process::output(command("chmod").arg("+x").arg(launcher)).map(drop)
 }

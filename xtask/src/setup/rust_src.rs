@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 
-use super::debian::PrivateSource;
+use super::apt::PrivateSource;
 use crate::{process, workspace};
 
 /// A file that is there when the source is.
@@ -41,6 +41,22 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         "the source of Rust's core library {version} was found nowhere:\n{}",
         refused.join("\n")
     )
+}
+
+/// Adds the standard library for arm64, against which the lints check the code.
+pub(super) fn ensure_arm64() -> anyhow::Result<()> {
+    let print = [
+        "--print",
+        "target-libdir",
+        "--target",
+        workspace::ARM64_TARGET,
+    ];
+    if Path::new(process::output(process::command("rustc").args(print))?.trim()).exists() {
+        return Ok(());
+    }
+    println!("installing Rust's standard library for arm64");
+    let add = ["target", "add", workspace::ARM64_TARGET];
+    process::output(process::command("rustup").args(add)).map(drop)
 }
 
 /// Puts the source of a version into a directory.

@@ -2,22 +2,16 @@
 //! support: whether their verifiers accept the eBPF programs, packets through them, sockets, and
 //! WireGuard in the kernel. Everything is emulated, so only tests without tight deadlines run here.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{fs, path::PathBuf, process::Command};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
-use super::{
-    binaries::{self, TestBinary},
-    report::Count,
-};
+use super::nextest::Tests;
 use crate::{
+    build::{self, Compiler},
     phase::phase,
     process,
-    setup::debian::{self, PrivateSource},
+    setup::apt::{self, PrivateSource},
     workspace,
 };
 
@@ -36,64 +30,80 @@ const TOOLS: [(&str, &str); 3] = [
     ("cpio", "cpio"),
     ("kmod", "modprobe"),
 ];
-/// The test binaries that run, by their names.
-const TEST_BINARIES: [&str; 9] = [
-    "load",
-    "task_ingress",
-    "underlay_ingress",
-    "cgroup_programs",
-    "host_sockets",
-    "stale_flows",
-    "spoofing",
-    "policy",
-    "tunnels",
+/// The modules of `tests/bpf` that run.
+const MODULES: [&str; 8] = [
+    "load::",
+    "task_ingress::",
+    "underlay_ingress::",
+    "cgroup_programs::",
+    "host_sockets::",
+    "stale_flows::",
+    "spoofing::",
+    "policy::",
 ];
 /// Seconds after which a virtual machine is ended. Each test loads the eBPF programs that it uses,
 /// which takes the emulated verifier up to a minute.
 const TIMEOUT_S: &str = "7200";
 
-pub(super) fn run(programs: &[TestBinary]) -> anyhow::Result<Count> {
-    let executables: Vec<&Path> = binaries::named(programs, &TEST_BINARIES)?
-        .into_iter()
-        .map(TestBinary::executable)
-        .collect();
-    let mut total = refusal()?;
-    for suite in SUITES {
-        let client = workspace::target().join("debug").join("swarm-bpf-client");
-        let mut machine = machine(suite)?;
-        machine.env("HELPERS", client).args(&executables);
-        total.add(results(&mut machine, executables.len())?);
+pub(super) fn run(tests: &Tests) -> anyhow::Result<()> {
+    let programs = tests.executable("swarm-tests-bpf::programs")?;
+    let tunnels = tests.executable("swarm-agent-encryption::tunnels")?;
+    let listed = process::output(process::command(&programs).arg("--list"))?;
+    for module in MODULES {
+        ensure!(
+            listed.contains(module),
+            "tests/bpf has no tests in {module}"
+        );
     }
-    Ok(total)
+    refusal()?;
+    let client = workspace::target().join("debug/swarm-bpf-client");
+    let [programs, tunnels, client] = [&programs, &tunnels, &client].map(|path| path.display());
+    let modules = MODULES.join(" ");
+    let script = format!("{programs} --test-threads=1 {modules}; {tunnels} --test-threads=1");
+    for suite in SUITES {
+        let text = console(suite, &format!("{programs} {tunnels} {client}"), &script)?;
+        let passed = text.matches("test result: ok.").count();
+        ensure!(passed == 2, "tests have failed under the kernel of {suite}");
+    }
+    Ok(())
 }
 
-/// Whether an agent says why it does not start under a kernel that is too old.
-fn refusal() -> anyhow::Result<Count> {
-    let agent = workspace::target().join("debug").join("swarm-agent");
-    let mut count = results(
-        machine(TOO_OLD)?
-            .env("HELPERS", &agent)
-            .env("COMMAND", &agent),
-        0,
-    )?;
-    if count.text.lines().any(|line| {
+/// Fails unless an agent says why it does not start under a kernel that is too old.
+fn refusal() -> anyhow::Result<()> {
+    let agent = build::build(Compiler::Plain, &[])?
+        .agent
+        .display()
+        .to_string();
+    let is_reason = |line: &str| {
         ["ERROR", "5.10", "needs 6.1"]
             .iter()
             .all(|word| line.contains(word))
-    }) {
-        count.passed += 1;
-    } else {
-        count.failed += 1;
-    }
-    Ok(count)
+    };
+    let text = console(TOO_OLD, &agent, &agent)?;
+    ensure!(
+        text.lines().any(is_reason),
+        "the agent does not refuse Linux 5.10"
+    );
+    Ok(())
+}
+
+/// Runs a script in a machine that has these binaries. Shows and gives what it printed.
+fn console(suite: &str, binaries: &str, script: &str) -> anyhow::Result<String> {
+    let mut machine = machine(suite)?;
+    machine.env("HELPERS", binaries).env("COMMAND", script);
+    let text = phase(&format!("the kernel of {suite}"), || {
+        process::output(&mut machine)
+    })?;
+    println!("{text}");
+    Ok(text)
 }
 
 /// The command that starts a virtual machine with a suite's kernel. `tests/bpf/vm.sh` says what
 /// else it takes.
 pub(crate) fn machine(suite: &str) -> anyhow::Result<Command> {
-    debian::ensure_qemu()?;
+    apt::ensure_qemu()?;
     for (package, program) in TOOLS {
-        debian::ensure(package, program)?;
+        apt::ensure(package, program)?;
     }
     let mut machine = process::command("timeout");
     machine
@@ -128,22 +138,4 @@ fn kernel(suite: &str) -> anyhow::Result<PathBuf> {
     }
     fs::rename(&unfinished, &directory)?;
     Ok(directory)
-}
-
-/// Runs a machine and counts what its test binaries say. One without a result has failed.
-fn results(machine: &mut Command, programs: usize) -> anyhow::Result<Count> {
-    let output = machine.output().context("cannot start a virtual machine")?;
-    let text = String::from_utf8_lossy(&output.stdout).replace('\r', "");
-    let mut count = Count::default();
-    text.lines().for_each(|line| count.read(line));
-    let ended = text
-        .lines()
-        .filter(|line| line.starts_with("test result: "));
-    let missing = programs.saturating_sub(ended.count());
-    count.failed += u64::try_from(missing)?;
-    count.text = text;
-    count
-        .text
-        .push_str(&String::from_utf8_lossy(&output.stderr));
-    Ok(count)
 }

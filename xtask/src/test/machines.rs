@@ -1,24 +1,18 @@
 //! The package on emulated Debian machines: builds what `tests/machines` needs, and runs it.
 
-use std::{
-    fs,
-    io::{BufRead as _, BufReader},
-    path::PathBuf,
-    process::Stdio,
-};
+use std::{fs, path::PathBuf};
 
-use anyhow::Context as _;
-
-use super::report::Count;
 use crate::{
-    build::{self, Compiler, previous_release, rustc_wrapper},
+    build::{self, Compiler, release},
     dist,
     phase::phase,
     process,
-    setup::debian,
+    setup::apt,
     workspace,
 };
 
+/// The last release that had only a tarball, whose installation the package takes over.
+const TARBALL_RELEASE: &str = "0.2.0";
 /// (package, its binary)
 const TOOLS: [(&str, &str); 3] = [
     ("mmdebstrap", "mmdebstrap"),
@@ -26,34 +20,22 @@ const TOOLS: [(&str, &str); 3] = [
     ("openssh-client", "ssh"),
 ];
 
-pub(super) fn run() -> anyhow::Result<Count> {
-    debian::ensure_qemu()?;
+pub(super) fn run() -> anyhow::Result<()> {
+    apt::ensure_qemu()?;
     for (package, program) in TOOLS {
-        debian::ensure(package, program)?;
+        apt::ensure(package, program)?;
     }
     let image = phase("base image", base_image)?;
-    let (_, previous) = previous_release::locate()?;
+    let previous = release::build(TARBALL_RELEASE)?;
     let deb = dist::deb(&build::build(Compiler::Optimising, &[])?)?;
-    process::run(rustc_wrapper::cargo()?.args(["build", "--package=swarm-tests-machines"]))?;
-
-    let mut test = process::command(workspace::target().join("debug/swarm-machines"))
-        .env("SWARM_MACHINES_IMAGE", image)
-        .env("SWARM_DEB", deb)
-        .env("SWARM_PREVIOUS_AGENT", previous.agent)
-        .env("SWARM_PREVIOUS_MANAGER", previous.manager)
-        .stdout(Stdio::piped())
-        .spawn()
-        .context("cannot start swarm-machines")?;
-    let mut count = Count::default();
-    for line in BufReader::new(test.stdout.take().context("the output is piped")?).lines() {
-        let line = line?;
-        println!("{line}");
-        count.read(&line);
-    }
-    if !test.wait()?.success() {
-        count.failed = count.failed.max(1);
-    }
-    Ok(count)
+    build::build(Compiler::Plain, &["swarm-tests-machines"])?;
+    process::run(
+        process::command(workspace::target().join("debug/swarm-machines"))
+            .env("SWARM_MACHINES_IMAGE", image)
+            .env("SWARM_DEB", deb)
+            .env("SWARM_PREVIOUS_AGENT", previous.agent)
+            .env("SWARM_PREVIOUS_MANAGER", previous.manager),
+    )
 }
 
 /// The directory of the base image. It is built again when its script has changed.
@@ -62,7 +44,7 @@ fn base_image() -> anyhow::Result<PathBuf> {
     let image = workspace::target().join("machines/image");
     let built_by = image.join("build-image.sh");
     if fs::read(&built_by).ok() != Some(fs::read(&script)?) {
-        process::run(process::command(&script).arg(debian::mirror()?).arg(&image))?;
+        process::run(process::command(&script).arg(apt::mirror()?).arg(&image))?;
         fs::copy(script, built_by)?;
     }
     Ok(image)

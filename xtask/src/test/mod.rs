@@ -1,210 +1,134 @@
-//! `cargo xtask test`: every kind of test with the rights it needs, then the time of each kind, the
-//! slowest tests and a closing count. A kind that cannot run is a failure, not a skip.
+//! `cargo xtask test`: checks the machine, installs and builds what the chosen kinds of tests need,
+//! and runs them. A kind that cannot run is a failure, not a skip.
 
-mod binaries;
 mod containerd;
 pub(crate) mod kernels;
-mod lint;
+mod kind;
 mod machines;
-mod report;
+mod nextest;
 
-use std::thread;
+use std::{env, process::Command, thread, time::Instant};
 
-use clap::{Args, ValueEnum};
+use anyhow::ensure;
+use clap::Args;
 
-use self::{
-    binaries::{Concurrency, TestBinary},
-    report::{Count, Report},
-};
+use self::{kind::Kind, nextest::Tests};
 use crate::{
-    build::{self, Binaries, Compiler, previous_release, rustc_wrapper},
-    dist, ebpf,
-    phase::phase,
-    process, setup,
-    verify::arm64,
+    build::{self, Compiler, release},
+    dist,
+    phase::{phase, since},
+    process,
+    setup::{self, Need, machine},
+    verify,
 };
+
+/// The size of the target directory after `main`, and after `full`.
+const BUILD_GIB: (u64, u64) = (8, 14);
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Kinds to run; all when none is named
-    #[arg(value_enum)]
+    /// Kinds to run
+    #[arg(value_enum, default_value = "main")]
     kinds: Vec<Kind>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Kind {
-    /// Every test of the crates themselves
-    Unit,
-    /// Whole hosts in network namespaces with real packets
-    Netns,
-    /// Packets through the eBPF programs by BPF_PROG_TEST_RUN
-    Bpf,
-    /// Formatting, lints, documentation
-    Lint,
-    /// Whole clusters of managers on virtual time, with faults by seed
-    Sim,
-    /// The eBPF programs and encryption under other kernels, emulated; only when named
-    Kernels,
-    /// The package on emulated Debian machines, through reboots and power cuts; only when named
-    Machines,
-    /// The executor with the containerd of Debian's other suites; only when named
-    Containerd,
-}
-
-impl Kind {
-    const fn name(self) -> &'static str {
-        match self {
-            Self::Unit => "unit",
-            Self::Netns => "netns",
-            Self::Bpf => "bpf",
-            Self::Lint => "lint",
-            Self::Sim => "sim",
-            Self::Kernels => "kernels",
-            Self::Machines => "machines",
-            Self::Containerd => "containerd",
-        }
-    }
-
-    /// The crates whose test binaries are of this kind, as arguments of cargo; none for a kind
-    /// without binaries.
-    const fn selection(self) -> &'static [&'static str] {
-        match self {
-            Self::Lint | Self::Machines => &[],
-            Self::Unit => &[
-                "--workspace",
-                "--exclude=swarm-testkit",
-                "--exclude=swarm-tests-bpf",
-                "--exclude=swarm-tests-netns",
-                "--exclude=swarm-tests-sim",
-            ],
-            Self::Netns => &["--package=swarm-testkit", "--package=swarm-tests-netns"],
-            Self::Bpf => &["--package=swarm-tests-bpf"],
-            Self::Sim => &["--package=swarm-tests-sim"],
-            Self::Containerd => &["--package=swarm-agent-executor"],
-            Self::Kernels => &[
-                "--package=swarm-tests-bpf",
-                "--package=swarm-agent-encryption",
-            ],
-        }
-    }
-
-    /// Whether it only computes, so that it makes no difference to it how much of the CPUs it gets.
-    const fn is_cpu_bound(self) -> bool {
-        matches!(self, Self::Lint | Self::Sim)
-    }
-
-    fn concurrency(self, in_background: bool) -> Concurrency {
-        let cpus = thread::available_parallelism().map_or(1, usize::from);
-        let (programs, tests) = match self {
-            // These tests wait for other processes most of their time.
-            Self::Unit | Self::Containerd => (cpus, 2 * cpus),
-            Self::Netns => (1, 2 * cpus),
-            // Each test fills a CPU: it loads all eBPF programs, which the kernel verifies.
-            Self::Bpf => (cpus, 1),
-            // It uses every CPU by itself.
-            Self::Sim | Self::Lint | Self::Kernels | Self::Machines => (1, 1),
-        };
-        Concurrency {
-            programs,
-            tests,
-            in_background,
-        }
-    }
+    /// For `cargo nextest run`, such as a part of a test's name
+    #[arg(last = true)]
+    arguments: Vec<String>,
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    setup::require_root()?;
-    let all = options.kinds.is_empty();
-    let wanted = |kind: &&Kind| {
-        let is_usual = !matches!(kind, Kind::Kernels | Kind::Machines | Kind::Containerd);
-        (all && is_usual) || options.kinds.contains(kind)
-    };
-    let kinds: Vec<Kind> = Kind::value_variants()
+    let start = Instant::now();
+    prepare(options)?;
+    for kind in &options.kinds {
+        match kind {
+            Kind::Lint => verify::run(),
+            Kind::Machines => machines::run(),
+            Kind::Kernels => kernels::run(&Tests::build(|name| kind.builds(name))?),
+            Kind::Containerd => containerd::run(&mut command(*kind, options)?),
+            Kind::Full if options.arguments.is_empty() => beside_lints(command(*kind, options)?),
+            Kind::Main | Kind::Full | Kind::Unit | Kind::Netns | Kind::Bpf | Kind::Sim => {
+                passes(command(*kind, options)?)
+            }
+        }?;
+    }
+    println!("\nAll passed, in {}.", since(start));
+    if options.kinds == [Kind::Main] {
+        println!("`cargo xtask test full` runs the rest of CI, with the tests that were skipped.");
+    }
+    Ok(())
+}
+
+/// First what fails within seconds, then the set-up.
+fn prepare(Options { kinds, arguments }: &Options) -> anyhow::Result<()> {
+    let is_own = |kind: &Kind| matches!(kind, Kind::Lint | Kind::Machines | Kind::Kernels);
+    ensure!(
+        arguments.is_empty() || !kinds.iter().any(is_own),
+        "lint, kernels and machines take no arguments for nextest"
+    );
+    let needs: Vec<Need> = kinds
         .iter()
-        .filter(wanted)
+        .flat_map(|kind| kind.needs())
         .copied()
         .collect();
-    let mut report = Report::default();
-    report.phase("set-up", setup::run)?;
-    let built = report.phase("build", || build_for(&kinds, all))?;
-    // The CPU-bound ones use the CPUs while the others wait.
-    let (low_priority, others): (Vec<Kind>, Vec<Kind>) =
-        kinds.iter().partition(|kind| kind.is_cpu_bound());
-    let (built, in_background) = (&built, !others.is_empty());
-    thread::scope(|scope| {
-        let start = |kind: Kind| (kind, scope.spawn(move || built.test(kind, in_background)));
-        let low_priority: Vec<_> = low_priority.into_iter().map(start).collect();
-        for kind in others {
-            report.kind(kind.name(), || built.test(kind, false))?;
-        }
-        for (kind, running) in low_priority {
-            report.kind(kind.name(), || process::joined(running))?;
-        }
-        anyhow::Ok(())
-    })?;
-    report.close()
+    if kinds.iter().any(|kind| kind.has_releases()) {
+        machine::check(BUILD_GIB.1)?;
+        release::locate(&release::previous()?)?;
+    } else if needs.contains(&Need::Lab) {
+        machine::check(BUILD_GIB.0)?;
+    }
+    if kinds.contains(&Kind::Main) && arguments.is_empty() {
+        println!(
+            "On two cores the tests take about @TEST@ minutes after the demo, and @BOTH@ without it."
+        );
+    }
+    if kinds.contains(&Kind::Full) && arguments.is_empty() {
+        println!("On two cores `full` takes about @FULL@ minutes after `cargo xtask test`.");
+    }
+    setup::run_and_start_building(&needs)
 }
 
-/// What a test run needs, built.
-#[derive(Debug)]
-struct Built {
-    binaries: Binaries,
-    /// The test binaries of each kind that has any.
-    programs: Vec<(Kind, Vec<TestBinary>)>,
-}
-
-impl Built {
-    /// Runs the tests of one kind; with `in_background`, they only get what others leave of the
-    /// CPUs.
-    fn test(&self, kind: Kind, in_background: bool) -> anyhow::Result<Count> {
-        if kind == Kind::Lint {
-            return lint::run();
-        }
-        if kind == Kind::Machines {
-            return machines::run();
-        }
-        let mut total = Count::default();
-        for (_, programs) in self.programs.iter().filter(|(of, _)| *of == kind) {
-            total.add(if kind == Kind::Kernels {
-                kernels::run(programs)?
-            } else if kind == Kind::Containerd {
-                containerd::run(programs, &kind.concurrency(in_background), &self.binaries)?
-            } else {
-                binaries::run(programs, &kind.concurrency(in_background), &self.binaries)?
-            });
-        }
-        Ok(total)
+/// Builds the tests of a kind and what they run. Gives the command that runs them.
+fn command(kind: Kind, options: &Options) -> anyhow::Result<Command> {
+    let previous = kind
+        .has_releases()
+        .then(|| release::build(&release::previous()?));
+    let previous = previous.transpose()?;
+    let mut tests = Tests::build(|name| kind.builds(name))?.command(&kind.filter());
+    tests.args(&options.arguments);
+    if !kind.builds("swarm-tests-netns") {
+        return Ok(tests);
     }
-}
-
-/// Builds the binaries and the tests.
-fn build_for(kinds: &[Kind], all: bool) -> anyhow::Result<Built> {
-    if kinds.contains(&Kind::Netns) || kinds.contains(&Kind::Machines) {
-        // First: both builds leave their binaries in the same place.
-        previous_release::build()?;
-    }
-    phase("eBPF object", ebpf::build)?;
-    if all {
-        // At once, which keeps every CPU busy; what follows only lists.
-        let mut everything = rustc_wrapper::cargo()?;
-        everything.args(["test", "--no-run", "--quiet", "--tests", "--workspace"]);
-        phase("binaries and tests", || process::run(&mut everything))?;
-    }
-    let binaries = build::binaries(Compiler::OfTests, &[])?;
-    if kinds.contains(&Kind::Unit) || kinds.contains(&Kind::Netns) {
+    let binaries = build::build(Compiler::Plain, &[])?;
+    tests
+        .env("SWARM_AGENT", &binaries.agent)
+        .env("SWARM_MANAGER", &binaries.manager);
+    if let Some(previous) = previous {
         phase("packages", || dist::for_tests(&binaries))?;
+        tests
+            .env("SWARM_PACKAGES", dist::of_tests())
+            .env("SWARM_PREVIOUS_AGENT", previous.agent)
+            .env("SWARM_PREVIOUS_MANAGER", previous.manager);
     }
-    if kinds.contains(&Kind::Lint) {
-        // Now: the lints run beside tests, which must not see packages being installed.
-        arm64::install()?;
-    }
-    let with_programs = kinds.iter().filter(|kind| !kind.selection().is_empty());
-    let programs = with_programs.map(|kind| {
-        let programs = binaries::build(kind.selection(), all)?;
-        Ok((*kind, programs))
-    });
-    Ok(Built {
-        binaries,
-        programs: programs.collect::<anyhow::Result<_>>()?,
+    Ok(tests)
+}
+
+fn passes(mut tests: Command) -> anyhow::Result<()> {
+    ensure!(
+        process::status(&mut tests)?.success(),
+        "tests have failed; add `-- NAME` to this command to run one of them"
+    );
+    Ok(())
+}
+
+/// The lints use the CPUs while the tests wait.
+fn beside_lints(tests: Command) -> anyhow::Result<()> {
+    let mut verify = process::low_priority(env::current_exe()?);
+    thread::scope(|scope| {
+        let lints = scope.spawn(|| process::output(verify.arg("verify")));
+        let tested = passes(tests);
+        let report = phase("lints", || process::joined(lints))?;
+        for line in report.lines().filter(|line| !line.starts_with("-- ")) {
+            println!("{line}");
+        }
+        tested
     })
 }

@@ -15,8 +15,8 @@ use crate::bpf::bpffs;
 use crate::error::DataPathError;
 use crate::programs::sizes::Sizes;
 
-/// The object made by `cargo xtask ebpf`, found by the build script.
-static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));
+/// The eBPF object, made by the build script.
+pub static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));
 
 pub(crate) const TASK_INGRESS: &str = "tc_task_ingress";
 pub(crate) const UNDERLAY_INGRESS: &str = "tc_underlay_ingress";

@@ -13,7 +13,7 @@
 //! | its devices, and the namespaces of other containers | `host_edits::HostEdits::apply`, at each start |
 
 #[cfg(test)]
-#[cfg(target_arch = "x86_64")]
+#[cfg(any(target_arch = "x86_64", clippy))] // the lints check the code for arm64
 mod dockerd_tests;
 pub(crate) mod host_edits;
 pub(crate) mod init;

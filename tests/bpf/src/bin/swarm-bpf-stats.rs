@@ -1,21 +1,15 @@
-//! Prints the verified instructions and the stack depth of each program in an object file, for
+//! Prints the verified instructions and the stack depth of each program, for
 //! `cargo xtask ebpf`. Where the kernel lets it load nothing, it says so and succeeds.
 #![expect(clippy::print_stdout, reason = "the table is the output")]
 
-use std::{env, fs};
-
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use aya::{Ebpf, EbpfLoader};
 use swarm_common::config::CONFIG_GLOBAL;
-use swarm_tests_bpf::{stack, verifier};
+use swarm_tests_bpf::{fixture::OBJECT, stack, verifier};
 
 fn main() -> Result<()> {
-    let path = env::args()
-        .nth(1)
-        .context("usage: swarm-bpf-stats OBJECT")?;
-    let object = fs::read(&path).with_context(|| format!("cannot read {path}"))?;
-    let chains = stack::deepest(&object)?;
-    let maps = match create_maps(&object) {
+    let chains = stack::deepest(OBJECT)?;
+    let maps = match create_maps(OBJECT) {
         Ok(maps) => maps,
         Err(error) => {
             println!("no verifier statistics: cannot load programs, which needs root ({error})");
@@ -25,7 +19,7 @@ fn main() -> Result<()> {
     let row = |[name, instructions, frame, stack, old]: [&str; 5]| {
         println!("  {name:<22}{instructions:>22}{frame:>11}{stack:>13}{old:>18}");
     };
-    let stats = verifier::stats(&object, &maps)?;
+    let stats = verifier::stats(OBJECT, &maps)?;
     let instructions = "verified instructions";
     row([
         "program",

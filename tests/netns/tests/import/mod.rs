@@ -15,9 +15,9 @@ use swarm_testkit::{
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, run_with_stdin};
 
-/// The suffixes of the binaries of Debian's oldest and newest Docker.
+/// The suffixes of the binaries of an old and a newer Docker.
 const OLD: &str = "";
-const NEW: &str = "-sid";
+const NEW: &str = "-new";
 
 /// Docker's swarm and ours, on the same hosts. Host 1 manages both.
 struct Both {

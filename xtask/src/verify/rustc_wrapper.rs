@@ -1,6 +1,7 @@
-//! The compiler of the tests: it lints each crate of the workspace while it compiles it, and checks
-//! the links in its documentation. `cargo clippy` and `cargo doc` find the same, but each of them
-//! first compiles every dependency once more.
+//! One pass over the workspace for three checks: clippy, the links in the documentation, and the
+//! types for arm64, where `c_char` is unsigned and system calls differ. `cargo clippy`, `cargo doc`
+//! and `cargo check --target` would each read every crate again. Build scripts run, so ring's C and
+//! the containers' init are really compiled for arm64.
 //!
 //! Cargo calls this binary instead of `rustc`, as `RUSTC_WORKSPACE_WRAPPER` asks it to.
 
@@ -13,27 +14,35 @@ use std::{
 
 use anyhow::Context as _;
 
-use crate::process;
+use crate::{process, workspace};
 
-/// Cargo, with this compiler. Its binaries lie beside those of `cargo build`: neither is recompiled
-/// because of the other.
-pub(crate) fn cargo() -> anyhow::Result<Command> {
+fn cargo_check() -> anyhow::Result<Command> {
     let this = env::current_exe().context("xtask does not find its own binary")?;
     let mut cargo = process::cargo();
-    cargo.env("RUSTC_WORKSPACE_WRAPPER", this);
+    cargo
+        .args(["check", "--workspace", "--target", workspace::ARM64_TARGET])
+        .env("RUSTC_WORKSPACE_WRAPPER", this)
+        .env(
+            "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER",
+            "aarch64-linux-gnu-gcc",
+        )
+        // Nothing runs this code.
+        .env("CFLAGS_aarch64_unknown_linux_gnu", "-O0");
     Ok(cargo)
 }
 
-/// Compiles everything that has tests and shows the warnings. Returns whether there are none.
-pub(crate) fn is_clean() -> anyhow::Result<bool> {
-    let everything = ["test", "--no-run", "--quiet", "--tests", "--workspace"];
-    if !process::status(cargo()?.args(everything))?.success() {
-        return Ok(false);
+/// Checks every target and shows the warnings. Returns whether there are none.
+pub(super) fn is_clean() -> anyhow::Result<bool> {
+    let mut is_clean = true;
+    // `--all-targets` leaves out the integration tests that have `test = false`.
+    for targets in ["--all-targets", "--test=*"] {
+        if !process::status(cargo_check()?.arg(targets))?.success() {
+            return Ok(false);
+        }
+        let messages = process::output(cargo_check()?.args([targets, "--message-format=json"]))?;
+        is_clean &= !messages.lines().any(is_finding);
     }
-    let mut again = cargo()?;
-    again.args(everything).arg("--message-format=json");
-    let messages = process::output(&mut again)?;
-    Ok(!messages.lines().any(is_finding))
+    Ok(is_clean)
 }
 
 /// Whether cargo's message is about the source: cargo repeats these for crates that it finds
@@ -50,8 +59,7 @@ pub(crate) fn invocation() -> Option<Vec<OsString>> {
     (program == "rustc").then_some(words)
 }
 
-/// Whatever a lint finds, the tests still run: a denied lint is a warning, and a warning fails the
-/// kind `lint`.
+/// A denied lint is a warning, so that the crates above are checked too. A warning fails the check.
 const NEVER_STOP: [&str; 2] = ["--cap-lints", "warn"];
 
 /// Compiles a crate as asked, then reads its documentation.
@@ -84,22 +92,18 @@ fn code(status: ExitStatus) -> ExitCode {
 }
 
 /// The arguments of `rustdoc` for a crate that `rustc` has compiled with these; `None` for a crate
-/// whose documentation is never read: build scripts and tests. A binary is read when its unit tests
-/// are compiled, which happens to every binary.
+/// whose documentation is never read: build scripts and tests.
 fn documentation(words: &[&str]) -> Option<Vec<String>> {
     let mut paths = words.iter().map(Path::new);
     let source = paths.find(|path| path.extension().is_some_and(|extension| extension == "rs"))?;
-    let is_library = source.ends_with("src/lib.rs");
-    let is_program = source.components().any(|part| part.as_os_str() == "src") && !is_library;
-    let has_tests = words.contains(&"--test");
-    if !(is_library && !has_tests || is_program && has_tests) {
+    let is_in_src = source.components().any(|part| part.as_os_str() == "src");
+    if !is_in_src || words.contains(&"--test") {
         return None;
     }
     let mut arguments = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match *word {
-            "--test" => {}
             // How and where to write code.
             "--out-dir" | "-C" => drop(words.next()),
             other if other.starts_with("--emit") => {}
@@ -123,8 +127,8 @@ mod tests {
         let read = |line: &str| arguments(line).is_some();
         assert!(read("--crate-name a a/src/lib.rs"));
         assert!(!read("--crate-name a a/src/lib.rs --test"));
-        assert!(read("--crate-name a a/src/bin/b/main.rs --test"));
-        assert!(!read("--crate-name a a/src/main.rs"));
+        assert!(read("--crate-name a a/src/bin/b/main.rs"));
+        assert!(!read("--crate-name a a/src/main.rs --test"));
         assert!(!read("--crate-name a a/tests/main.rs --test"));
         assert!(!read("--crate-name build_script_build a/build.rs"));
         assert!(!read("-vV"));

@@ -1,111 +1,61 @@
-//! Debian packages. A package is missing when the binary that it is wanted for is not on the search
-//! path, so a containerd or runc from elsewhere is used. A few packages come from a backports
-//! suite, through a package source that only one command uses.
+//! apt: installs or unpacks packages of the machine's own sources, and those of Debian's other
+//! suites through a package source that only one command uses.
 
 use std::{
     fs,
     path::{Path, PathBuf},
     process::{self, Command},
+    sync::Once,
 };
 
 use anyhow::{Context as _, bail};
 
-use crate::process::{command, find, output, run};
-
-/// (package, the binary it is wanted for, what that is wanted for)
-const PACKAGES: &[(&str, &str, &str)] = &[
-    ("build-essential", "cc", "linking, and the C in TLS"),
-    (
-        "protobuf-compiler",
-        "protoc",
-        "building containerd's client",
-    ),
-    ("containerd", "containerd", "running containers"),
-    ("runc", "runc", "running containers"),
-    (
-        "docker-registry",
-        "docker-registry",
-        "the registry of demo and tests",
-    ),
-    ("busybox-static", "busybox", "the image of demo and tests"),
-    (
-        "postgresql",
-        "pg_ctlcluster",
-        "the database that a test runs in a container",
-    ),
-    ("keepalived", "keepalived", "a floating address in tests"),
-    ("zstd", "zstd", "compressed image archives in tests"),
-    ("bzip2", "bzip2", "compressed image archives in tests"),
-    ("xz-utils", "xz", "compressed image archives in tests"),
-    ("python3-pip", "pip3", "Testcontainers, which a test runs"),
-    ("iproute2", "ip", "the underlay of demo and tests"),
-    ("ethtool", "ethtool", "offload settings of the underlay"),
-    ("nftables", "nft", "a peer in benchmarks"),
-    ("tcpdump", "tcpdump", "looking at the underlay"),
-    ("curl", "curl", "requests in the demo"),
-    ("procps", "ps", "looking at processes"),
-    ("util-linux", "nsenter", "entering namespaces"),
-    ("bsdutils", "script", "running commands on a terminal"),
-    ("rpm", "rpmbuild", "making the .rpm"),
-    ("shellcheck", "shellcheck", "checking shell scripts"),
-    ("groff-base", "groff", "checking the man pages"),
-    ("passwd", "nologin", "the manager's unprivileged user"),
-];
+use crate::{
+    process::{command, find, output, run},
+    workspace,
+};
 
 /// Debian's policy file for services. While packages are installed it forbids to start any: demo
 /// and tests start their own containerd and registry, and no package should open a port on this
 /// machine.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 
-/// Packages whose binary is nowhere on the search path.
-pub(super) fn missing() -> Vec<&'static str> {
-    missing_with(|program| find(program).is_some())
-}
-
-fn missing_with(installed: impl Fn(&str) -> bool) -> Vec<&'static str> {
-    PACKAGES
-        .iter()
-        .filter(|(_, program, _)| !installed(program))
-        .map(|(package, ..)| *package)
-        .collect()
-}
-
-/// Everything set-up would install, for a system that is not Debian.
-pub(super) fn all_names() -> Vec<&'static str> {
-    PACKAGES.iter().map(|(package, ..)| *package).collect()
-}
-
-pub(super) fn install(packages: &[&str]) -> anyhow::Result<()> {
-    for (package, program, purpose) in PACKAGES.iter().filter(|row| packages.contains(&row.0)) {
-        println!("installing {package} (no `{program}` here): {purpose}");
+/// Installs packages from the machine's own sources. Starts no service, and removes no package.
+pub(crate) fn install(packages: &[&str]) -> anyhow::Result<()> {
+    if packages.is_empty() {
+        return Ok(());
     }
     let _quiet = NoServices::declare()?;
-    update()?;
-    let mut words = vec!["install", "--yes", "--no-install-recommends"];
-    words.extend(packages);
-    output(&mut apt_get(&[], &words))?;
-    let still = missing_with(|program| find(program).is_some());
-    if !still.is_empty() {
-        bail!(
-            "still missing after their installation: {}",
-            still.join(" ")
-        );
-    }
-    Ok(())
+    update();
+    let words = ["install", "--yes", "--no-install-recommends", "--no-remove"];
+    output(apt_get(&[], &words).args(packages)).map(drop)
 }
 
-/// Installs one package from the machine's own sources, and starts none of its services.
-pub(crate) fn install_plain(package: &str) -> anyhow::Result<()> {
-    let _quiet = NoServices::declare()?;
-    update()?;
-    let words = ["install", "--yes", "--no-install-recommends", package];
-    output(&mut apt_get(&[], &words)).map(drop)
+/// Keeps a binary below `target/tools`, from the first of these packages that has it.
+pub(super) fn keep_binary(packages: &str, binary: &str) -> anyhow::Result<()> {
+    println!("fetching {binary} into target/tools");
+    update();
+    let directory = workspace::tools().join(format!("unpacked-{binary}"));
+    let mut failures = Vec::new();
+    for package in packages.split(' ') {
+        let unpacked = unpack(package, &directory);
+        let places = ["usr/bin", "usr/sbin", "bin"].map(|it| directory.join(it).join(binary));
+        if let (Ok(()), Some(found)) = (&unpacked, places.iter().find(|it| it.is_file())) {
+            fs::rename(found, workspace::tool(binary)?)?;
+            return Ok(fs::remove_dir_all(&directory)?);
+        }
+        failures.extend(unpacked.err().map(|error| format!("{error:#}")));
+    }
+    bail!(
+        "cannot take {binary} from the packages {packages}\n{}",
+        failures.join("\n")
+    )
 }
 
 /// The path of a binary. Its package is installed if it is missing.
 pub(crate) fn ensure(package: &str, program: &str) -> anyhow::Result<PathBuf> {
     if find(program).is_none() {
-        install_plain(package)?;
+        install(&[package])?;
     }
     find(program).with_context(|| format!("package {package} has no binary {program}"))
 }
@@ -116,7 +66,7 @@ pub(crate) fn ensure_qemu() -> anyhow::Result<()> {
     if find("qemu-system-x86_64").is_some() {
         return Ok(());
     }
-    update()?;
+    update();
     let install = "install --yes --no-install-recommends --no-remove qemu-system-x86";
     let install: Vec<_> = install.split(' ').collect();
     if output(&mut apt_get(&[], &install)).is_ok() {
@@ -129,7 +79,7 @@ pub(crate) fn ensure_qemu() -> anyhow::Result<()> {
 }
 
 /// The name of this machine's release, such as `bookworm`.
-pub(super) fn codename() -> anyhow::Result<String> {
+fn codename() -> anyhow::Result<String> {
     let release = fs::read_to_string("/etc/os-release")?;
     let mut lines = release.lines();
     let name = lines.find_map(|line| line.strip_prefix("VERSION_CODENAME="));
@@ -141,7 +91,8 @@ fn apt_get(options: &[String], words: &[&str]) -> Command {
     let mut apt = command("apt-get");
     apt.env("DEBIAN_FRONTEND", "noninteractive")
         .args(options)
-        .arg("--quiet")
+        // Unattended upgrades often hold the lock on a new machine.
+        .args(["--quiet", "-o", "DPkg::Lock::Timeout=300"])
         .args(words);
     apt
 }
@@ -233,12 +184,6 @@ impl PrivateSource {
         unpack_debs(&self.directory, to)
     }
 
-    pub(crate) fn install(&self, package: &str, version: &str) -> anyhow::Result<()> {
-        let wanted = format!("{package}={version}");
-        let words = ["install", "--yes", "--no-install-recommends", &wanted];
-        output(&mut apt_get(&self.options(), &words)).map(drop)
-    }
-
     fn options(&self) -> Vec<String> {
         let directory = self.directory.display();
         [
@@ -263,7 +208,7 @@ impl Drop for PrivateSource {
 }
 
 /// Downloads a package from the machine's own sources and unpacks it into a directory.
-pub(super) fn unpack(package: &str, to: &Path) -> anyhow::Result<()> {
+fn unpack(package: &str, to: &Path) -> anyhow::Result<()> {
     let directory = to.join("deb");
     fs::create_dir_all(&directory)?;
     let own_user = ["-o".to_owned(), "APT::Sandbox::User=root".to_owned()];
@@ -284,22 +229,26 @@ fn unpack_debs(directory: &Path, to: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fetches the machine's package lists.
-pub(super) fn update() -> anyhow::Result<()> {
-    output(&mut apt_get(&[], &["update"]))
-        .context("package lists")
-        .map(drop)
+/// Fetches the machine's package lists, once. One broken source need not matter for our packages.
+fn update() {
+    static UPDATED: Once = Once::new();
+    UPDATED.call_once(|| {
+        if let Err(error) = output(&mut apt_get(&[], &["update"])) {
+            println!("going on with the package lists that there are: {error:#}");
+        }
+    });
 }
 
 /// The Debian mirror of the machine's own sources.
 pub(crate) fn mirror() -> anyhow::Result<String> {
+    update();
     let format = "$(LABEL) $(REPO_URI)";
     let targets = output(&mut apt_get(&[], &["indextargets", "--format", format]))?;
     let own = targets
         .lines()
         .find_map(|line| line.strip_prefix("Debian http"));
     own.map(|rest| format!("http{rest}"))
-        .context("the machine's package sources name no Debian mirror: add one to /etc/apt")
+        .context("this needs packages of Debian, and the machine's sources name no mirror of it")
 }
 
 /// The second column of `apt-cache madison`.
@@ -313,14 +262,6 @@ fn madison_versions(text: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn on_a_bare_machine_everything_is_missing_and_nothing_is_named_twice() {
-        let names = missing_with(|_| false);
-        assert_eq!(names, all_names());
-        assert!(missing_with(|_| true).is_empty());
-        assert_eq!(missing_with(|program| program != "runc"), ["runc"]);
-    }
 
     #[test]
     fn versions_are_the_second_column() {

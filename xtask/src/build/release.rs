@@ -1,0 +1,84 @@
+//! The binaries of an earlier release, for the tests of upgrades: built once from its source, and
+//! kept in the user's cache. Dependencies that did not change since are shared with the ordinary
+//! build.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    thread,
+};
+
+use anyhow::Context as _;
+
+use crate::{
+    build::{Binaries, commit},
+    ebpf,
+    phase::phase,
+    process, workspace,
+};
+
+/// The newest version in `releases`.
+pub(crate) fn previous() -> anyhow::Result<String> {
+    let all = fs::read_dir(workspace::root().join("releases"))?.flatten();
+    let versions = all.filter_map(|entry| entry.file_name().into_string().ok());
+    let numbers = |it: &String| Vec::from_iter(it.split('.').map(|part| part.parse::<u32>().ok()));
+    versions
+        .max_by_key(numbers)
+        .context("there are no files of any release")
+}
+
+/// The git tree of a release, which stays the same when commits are rebased, and the directory for
+/// its binaries. Fails if neither is there.
+pub(crate) fn locate(version: &str) -> anyhow::Result<(String, PathBuf)> {
+    let tree = fs::read_to_string(workspace::root().join(format!("releases/{version}/source")))?;
+    let tree = tree.trim();
+    let kept = workspace::cache().join(format!("release-{version}-{tree}"));
+    if !kept.exists() {
+        commit::tree_of(tree).with_context(|| {
+            format!("the tests of upgrades need the source of {version}: git fetch --unshallow")
+        })?;
+    }
+    Ok((tree.to_owned(), kept))
+}
+
+/// Builds them, or finds them built. That overwrites today's binaries, so build those afterwards.
+pub(crate) fn build(version: &str) -> anyhow::Result<Binaries> {
+    let (tree, kept) = locate(version)?;
+    if !kept.exists() {
+        // Below the checkout wherever the target directory is, for our `.cargo/config.toml`.
+        let source = workspace::root().join("target/releases").join(version);
+        commit::unpack(&tree, &source)?;
+        phase(&format!("release {version}"), || compile(&source))?;
+        Binaries::in_directory(&workspace::target().join("debug")).copy_to(&kept)?;
+        fs::remove_dir_all(&source)?;
+    }
+    Ok(Binaries::in_directory(&kept))
+}
+
+fn compile(source: &Path) -> anyhow::Result<()> {
+    // Dependencies are compiled once for both releases if both enable the same features.
+    let features = "workspace-hack/Cargo.toml";
+    fs::copy(workspace::root().join(features), source.join(features))?;
+    // With today's patch, or openraft would be compiled twice.
+    let histogram = workspace::root().join("swarm-manager/histogram");
+    let patch = format!(
+        "patch.crates-io.base2histogram.path='{}'",
+        histogram.display()
+    );
+    let there = |cargo: &mut Command| {
+        cargo
+            .current_dir(source)
+            .args(["--config", &patch])
+            .env("CARGO_TARGET_DIR", workspace::target())
+            .env("SWARM_EBPF_OBJECT", workspace::ebpf_object());
+        process::run(cargo)
+    };
+    let program = |name| there(process::cargo().args(["build", "--package", name]));
+    // Only the agent contains the eBPF object, whose build leaves a CPU idle.
+    thread::scope(|scope| {
+        let manager = scope.spawn(|| program("swarm-manager"));
+        there(&mut ebpf::cargo("build")).and_then(|()| process::joined(manager))
+    })?;
+    program("swarm-agent")
+}
