@@ -18,10 +18,11 @@ pub(crate) fn say(text: &str) {
     println!("{text}");
 }
 
-/// Shows a command as typed on `machine` and runs it with the terminal attached.
-pub(crate) fn show(machine: &str, typed: &str, command: &mut Command) -> anyhow::Result<()> {
+/// Shows a command as typed on `machine` and has a shell run it, with the terminal attached.
+pub(crate) fn show(machine: &str, typed: &str, shell: &mut Command) -> anyhow::Result<()> {
     prompt(machine, typed);
-    let status = command
+    let status = shell
+        .args(["-c", typed])
         .status()
         .with_context(|| format!("cannot start {typed}"))?;
     if !status.success() {
@@ -30,27 +31,8 @@ pub(crate) fn show(machine: &str, typed: &str, command: &mut Command) -> anyhow:
     Ok(())
 }
 
-/// Shows a command and its output, and gives the output.
-pub(crate) fn show_output(
-    machine: &str,
-    typed: &str,
-    command: &mut Command,
-) -> anyhow::Result<String> {
-    prompt(machine, typed);
-    let output = command
-        .output()
-        .with_context(|| format!("cannot start {typed}"))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    print!("{text}");
-    print!("{}", String::from_utf8_lossy(&output.stderr));
-    if !output.status.success() {
-        bail!("on {machine}: {typed} ({})", output.status);
-    }
-    Ok(text)
-}
-
-fn prompt(machine: &str, typed: &str) {
-    println!("\n{} {}", bold(&format!("{machine} $")), bold(typed));
+pub(crate) fn prompt(machine: &str, typed: &str) {
+    println!("{} {}", bold(&format!("{machine} $")), bold(typed));
 }
 
 fn bold(text: &str) -> String {

@@ -1,32 +1,33 @@
-//! The demonstration itself, in the order a new user would type it. Every command is the real one
-//! and every output what it printed; a command that fails ends the script.
+//! The demonstration itself: a swarm, and then what it does that Docker's does not. Every command
+//! is the real one and every output what it printed; a command that fails ends the script.
 
 use std::{
+    collections::BTreeSet,
+    fs::{self, File},
     path::PathBuf,
     process::Command,
-    time::{Duration, Instant},
+    sync::mpsc::{self, RecvTimeoutError},
+    time::Duration,
 };
 
-use anyhow::{Context as _, bail};
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use anyhow::{Context as _, anyhow, ensure};
 use swarm_testkit::{
-    lab::{self, Host, Lab, Plan, TaskProcess, Underlay},
+    http,
+    lab::{self, Host, Lab, Plan, Underlay},
     wait,
 };
 
-use crate::screen::{act, say, show, show_output};
+use crate::screen::{act, prompt, say, show};
 
 const HOSTS: usize = 3;
-const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
+const PORT: u16 = 8080;
+const CONVERGE_TIMEOUT: Duration = Duration::from_mins(1);
+/// Between two requests during the update.
+const REQUEST_PAUSE: Duration = Duration::from_millis(5);
 
 pub(crate) fn run(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Result<()> {
-    let start = Instant::now();
-    let earlier = lab::stop_kept()?;
-    if earlier > 0 {
-        say("an earlier demo that was kept is taken down");
+    if lab::stop_kept()? > 0 {
+        say("An earlier demo is taken down.");
     }
     let mut lab = Lab::start(&Plan {
         hosts: HOSTS,
@@ -34,176 +35,137 @@ pub(crate) fn run(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Resul
         agent,
         manager,
     })?;
-    introduce(&mut lab)?;
-    make_swarm(&lab)?;
-    run_service(&lab)?;
-    request_from_outside(&lab)?;
-    request_from_task(&lab)?;
-    kill_task(&lab)?;
-    let web = lab.host(1);
-    typed(web, &["service", "scale", "web=5"])?;
-    typed(web, &["service", "ps", "web"])?;
-    show_counters(&lab)?;
+    make_swarm(&mut lab)?;
+    serve(&lab)?;
+    trace(&lab)?;
+    update(&lab)?;
+    show_map(lab.host(1))?;
     if keep {
         invite(&lab);
         return lab.keep();
     }
-    act("and away");
-    typed(web, &["service", "rm", "web"])?;
-    typed(web, &["service", "ls"])?;
     drop(lab);
-    say(&format!(
-        "\nEverything is taken down. {:.0} seconds from the first namespace to the last.",
-        start.elapsed().as_secs_f64()
-    ));
+    say("\nEverything is taken down. `cargo xtask demo --keep` leaves the swarm running.");
     Ok(())
 }
 
-fn introduce(lab: &mut Lab) -> anyhow::Result<()> {
-    act("three hosts");
-    say("Each is a network namespace with an agent of its own; one more is a client outside.");
-    for host in lab.hosts_mut() {
-        host.spawn_agent()?;
-        say(&format!(
-            "  {}  {}  {}",
-            host.name(),
-            host.ip(),
-            host.socket().display()
-        ));
-    }
-    say(&format!("  client {}", lab.client_ip()));
-    say(&format!(
-        "  registry {} with {}",
-        lab.registry(),
-        lab.web_image()
-    ));
-    Ok(())
-}
-
-fn make_swarm(lab: &Lab) -> anyhow::Result<()> {
-    act("a swarm");
-    let manager = lab.host(1);
-    let words = [
-        "swarm",
-        "init",
-        "--advertise-addr",
-        &manager.ip().to_string(),
-    ];
-    let printed = show_output(
-        manager.name(),
-        &typed_text(&words),
-        manager.swarm_command().args(words),
-    )?;
-    let token = printed
-        .split_whitespace()
-        .find(|word| word.starts_with("SWMTKN-"))
-        .context("swarm init printed no token")?;
-    let address = format!("{}:2377", manager.ip());
-    for host in &lab.hosts()[1..] {
-        typed(host, &["swarm", "join", "--token", token, &address])?;
-    }
-    // Tasks are spread over nodes that are ready; a join does not wait for ever for its node to be.
-    wait::until("every node to be ready", CONVERGE_TIMEOUT, || {
-        let listed = manager.swarm(&["node", "ls"])?;
-        if listed.matches("Ready").count() != HOSTS {
-            bail!("the nodes are {listed}");
-        }
-        Ok(())
-    })?;
-    typed(manager, &["node", "ls"])
-}
-
-fn run_service(lab: &Lab) -> anyhow::Result<()> {
-    act("a service");
-    let manager = lab.host(1);
+fn make_swarm(lab: &mut Lab) -> anyhow::Result<()> {
+    act("Three hosts, each a network namespace, and Docker's commands");
+    lab.hosts_mut().iter_mut().try_for_each(Host::spawn_agent)?;
+    let (manager, ip) = (lab.host(1), lab.host(1).ip());
     typed(
         manager,
-        &["network", "create", "--driver", "overlay", "app"],
+        &format!("swarm init --advertise-addr {ip} >/dev/null"),
     )?;
-    let image = lab.web_image();
-    let create = [
-        "service",
-        "create",
-        "--name",
-        "web",
-        "--replicas",
-        "3",
-        "--network",
-        "app",
-        "-p",
-        "8080:80",
-        &image,
-    ];
-    typed(manager, &create)?;
-    typed(manager, &["service", "ls"])?;
-    typed(manager, &["service", "ps", "web"])
+    let token = manager.swarm(&["swarm", "join-token", "--quiet", "worker"])?;
+    for host in &lab.hosts()[1..] {
+        let join = format!("swarm-manager swarm join --token $TOKEN {ip}:2377");
+        show(host.name(), &join, shell(host).env("TOKEN", token.trim()))?;
+    }
+    Ok(())
 }
 
-fn request_from_outside(lab: &Lab) -> anyhow::Result<()> {
-    act("through the mesh: every host responds, and the task sees the real client");
+fn serve(lab: &Lab) -> anyhow::Result<()> {
+    let (manager, image) = (lab.host(1), lab.web_image());
+    typed(
+        manager,
+        &format!("service create -q --name web --replicas 2 -p {PORT}:80 {image}"),
+    )?;
+    typed(
+        manager,
+        r"service ps web --format 'table {{.Name}}\t{{.Node}}\t{{.CurrentState}}'",
+    )?;
+    let client = lab.client_ip();
+    act(&format!(
+        "The routing mesh: every host serves, and tasks see the client's own address, {client}"
+    ));
     for host in lab.hosts() {
-        typed(
-            host,
-            &["container", "ls", "--format", "task {{.ID}} is {{.Names}}"],
+        let curl = format!("curl -sSm 10 http://{}:{PORT}/", host.ip());
+        show(
+            "client",
+            &curl,
+            lab.client().command("sh").env("no_proxy", "*"),
         )?;
     }
-    for host in lab.hosts() {
-        let url = format!("http://{}:8080/", host.ip());
-        show("client", &format!("curl {url}"), &mut curl(lab, &url))?;
-    }
     Ok(())
 }
 
-fn request_from_task(lab: &Lab) -> anyhow::Result<()> {
-    act("task to task: the name is a VIP, balanced in eBPF");
-    let host = lab.host(2);
-    let task = first_task(lab, host)?;
-    let machine = format!("task on {}", host.name());
-    for words in [&["nslookup", "web"][..], &["wget", "-qO-", "http://web/"]] {
-        show(&machine, &words.join(" "), in_task(&task).args(words))?;
-    }
+fn trace(lab: &Lab) -> anyhow::Result<()> {
+    act("One packet: a SYN and its reply, on the host that has no task");
+    let is_idle = |host: &&Host| lab.tasks(host).is_ok_and(|tasks| tasks.is_empty());
+    let host = lab
+        .hosts()
+        .iter()
+        .find(is_idle)
+        .context("every host has a task")?;
+    let (client, path) = (lab.client_ip().to_string(), lab.directory().join("trace"));
+    prompt(
+        host.name(),
+        &format!("swarm-agent datapath trace --from {client}"),
+    );
+    let mut trace = host.datapath_command("trace");
+    let output = File::create(&path)?;
+    trace
+        .args(["--from", &client])
+        .stderr(output.try_clone()?)
+        .stdout(output);
+    let mut running = trace.spawn()?;
+    let lines = |count: usize| {
+        wait::until("the trace", CONVERGE_TIMEOUT, || {
+            let text = fs::read_to_string(&path)?;
+            ensure!(text.matches('\n').count() >= count, "{text}");
+            Ok(Vec::from_iter(text.lines().take(count)).join("\n"))
+        })
+    };
+    let request = || http::get((host.ip(), PORT).into(), "/");
+    let traced = lines(1)
+        .and_then(|_| lab.client().run(request))
+        .and_then(|_| lines(3));
+    running.kill()?;
+    running.wait()?;
+    say(&traced?.replace("bytes: ", "bytes:\n               "));
     Ok(())
 }
 
-fn kill_task(lab: &Lab) -> anyhow::Result<()> {
-    act("a task dies and is replaced");
-    let host = lab.host(3);
-    let killed = first_task(lab, host)?;
-    say(&format!("\n{} # kill -9 {}", host.name(), killed.pid));
-    kill(Pid::from_raw(i32::try_from(killed.pid)?), Signal::SIGKILL)?;
-    let start = Instant::now();
-    wait::until(
-        "three tasks without the killed one",
-        CONVERGE_TIMEOUT,
-        || {
-            let tasks = all_tasks(lab)?;
-            if tasks.contains(&killed) || tasks.len() != 3 {
-                bail!("the tasks are {tasks:?}");
-            }
-            Ok(())
-        },
-    )?;
+fn update(lab: &Lab) -> anyhow::Result<()> {
+    act("A rolling update replaces both tasks, while the client sends requests to all hosts");
+    let servers: Vec<_> = lab.hosts().iter().map(Host::ip).collect();
+    let (stop, stopped) = mpsc::channel::<()>();
+    let client = lab.client().spawn(move || {
+        let goes_on = |_: &_| stopped.recv_timeout(REQUEST_PAUSE) == Err(RecvTimeoutError::Timeout);
+        let turns = servers.into_iter().cycle().take_while(goes_on);
+        Ok(Vec::from_iter(
+            turns.map(|ip| http::get((ip, PORT).into(), "/")),
+        ))
+    });
+    typed(lab.host(1), "service update -q --env-add VERSION=2 web")?;
+    drop(stop);
+    let replies = client
+        .join()
+        .map_err(|_| anyhow!("the client has panicked"))??;
+    let (sent, failed) = (
+        replies.len(),
+        replies.iter().filter(|it| it.is_err()).count(),
+    );
+    let tasks: BTreeSet<_> = replies.iter().flatten().collect();
     say(&format!(
-        "three again after {:.1} s",
-        start.elapsed().as_secs_f64()
+        "{sent} requests, served by {} tasks: {failed} failed.",
+        tasks.len()
     ));
-    typed(lab.host(1), &["service", "ps", "web"])
+    replies.into_iter().try_for_each(|reply| reply.map(drop))
 }
 
-fn show_counters(lab: &Lab) -> anyhow::Result<()> {
-    act("what crossed which eBPF program");
-    for host in lab.hosts() {
-        say(&format!(
-            "\n{} # swarm-agent datapath counters",
-            host.name()
-        ));
-        say(host.datapath(&["counters"])?.trim_end());
-    }
-    Ok(())
+fn show_map(host: &Host) -> anyhow::Result<()> {
+    act("No iptables, IPVS or bridge: the published port is an entry in an eBPF map");
+    let dump = format!(
+        "bpftool map dump pinned {}/v*/published",
+        host.bpffs().display()
+    );
+    show(host.name(), &dump, &mut shell(host))
 }
 
 fn invite(lab: &Lab) {
-    act("it keeps running: play with it");
+    act("The swarm keeps running");
     let host = lab.host(1);
     let program = host
         .swarm_command()
@@ -237,42 +199,23 @@ fn invite(lab: &Lab) {
 }
 
 /// Shows and runs our command line on a host.
-fn typed(host: &Host, words: &[&str]) -> anyhow::Result<()> {
+fn typed(host: &Host, arguments: &str) -> anyhow::Result<()> {
     show(
         host.name(),
-        &typed_text(words),
-        host.swarm_command().args(words),
+        &format!("swarm-manager {arguments}"),
+        &mut shell(host),
     )
 }
 
-fn typed_text(words: &[&str]) -> String {
-    format!("swarm-manager {}", words.join(" "))
-}
-
-fn curl(lab: &Lab, url: &str) -> Command {
-    let mut curl = lab.client().command("curl");
-    curl.args(["--silent", "--show-error", "--max-time", "5", url]);
-    curl
-}
-
-/// A command inside a task: its file system and its network.
-fn in_task(task: &TaskProcess) -> Command {
-    let mut nsenter = Command::new("nsenter");
-    nsenter.args(["--target", &task.pid.to_string(), "--mount", "--net", "--"]);
-    nsenter
-}
-
-fn first_task(lab: &Lab, host: &Host) -> anyhow::Result<TaskProcess> {
-    lab.tasks(host)?
-        .into_iter()
-        .next()
-        .with_context(|| format!("no task on {}", host.name()))
-}
-
-fn all_tasks(lab: &Lab) -> anyhow::Result<Vec<TaskProcess>> {
-    let mut tasks = Vec::new();
-    for host in lab.hosts() {
-        tasks.extend(lab.tasks(host)?);
-    }
-    Ok(tasks)
+/// A shell on a host, in which `swarm-manager` is the lab's.
+fn shell(host: &Host) -> Command {
+    let manager = PathBuf::from(host.swarm_command().get_program());
+    let mut path = manager.with_file_name("").into_os_string();
+    path.push(":");
+    path.push(std::env::var_os("PATH").unwrap_or_default());
+    let mut shell = host.netns().command("sh");
+    shell
+        .env("PATH", path)
+        .env("SWARM_HOST", format!("unix://{}", host.socket().display()));
+    shell
 }
