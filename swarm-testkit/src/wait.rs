@@ -8,8 +8,9 @@ use std::{
 
 use anyhow::{Context as _, bail};
 
-/// Pause between two checks of a condition.
-const PAUSE: Duration = Duration::from_millis(5);
+/// The pause between two checks of a condition doubles from the first of these to the second. So
+/// a short wait ends soon, and a long one leaves the CPUs to what it waits for.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
 
 /// Waits until `condition` gives a value; an error from it is "not yet".
 pub fn until<T>(
@@ -18,6 +19,7 @@ pub fn until<T>(
     mut condition: impl FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let deadline = Instant::now() + timeout;
+    let mut pause = PAUSES.0;
     loop {
         match condition() {
             Ok(value) => return Ok(value),
@@ -25,8 +27,9 @@ pub fn until<T>(
                 return Err(reason)
                     .with_context(|| format!("waited {:.1} s for {what}", timeout.as_secs_f64()));
             }
-            Err(_) => thread::park_timeout(PAUSE),
+            Err(_) => thread::park_timeout(pause),
         }
+        pause = (2 * pause).min(PAUSES.1);
     }
 }
 

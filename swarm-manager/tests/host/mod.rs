@@ -71,7 +71,7 @@ fn unused_address() -> SocketAddr {
     let number = HOSTS.fetch_add(1, Ordering::Relaxed);
     assert!(number < 155, "there are no more addresses for hosts");
     let pid = std::process::id().to_be_bytes();
-    let ip = Ipv4Addr::new(127, 100 + number, pid[2], pid[3].max(1));
+    let ip = Ipv4Addr::new(127, 100 + number, pid[2], pid[3]);
     SocketAddr::new(IpAddr::V4(ip), 2377)
 }
 

@@ -7,10 +7,13 @@ use std::{
     net::Ipv4Addr,
     path::{Path, PathBuf},
     process,
-    sync::atomic::{AtomicU32, Ordering},
 };
 
 use anyhow::{Context as _, bail};
+use nix::{
+    libc::ESRCH,
+    sys::stat::{Mode, umask},
+};
 
 use super::teardown;
 
@@ -62,11 +65,8 @@ pub(super) struct Claim {
 
 impl Claim {
     pub(super) fn new() -> anyhow::Result<Self> {
-        /// Tests of one process claim labs at the same time: each prepares a directory of its own.
-        static CLAIMS: AtomicU32 = AtomicU32::new(0);
-        fs::create_dir_all(DIRECTORY).context(DIRECTORY)?;
-        let claim = CLAIMS.fetch_add(1, Ordering::Relaxed);
-        let prepared = Path::new(DIRECTORY).join(format!("new-{}-{claim}", process::id()));
+        let _lock = lock()?;
+        let prepared = Path::new(DIRECTORY).join("new");
         fs::create_dir_all(&prepared)?;
         fs::write(prepared.join("owner"), Owner::this_process()?.to_string())?;
         for number in 1..=250 {
@@ -114,35 +114,41 @@ fn is_taken(error: &io::Error) -> bool {
 /// Takes down the labs of processes that are gone. Every lab does it when it starts; whoever
 /// ended such a process on purpose does it right away.
 pub fn remove_stale() -> anyhow::Result<()> {
-    for (slot, owner) in labs()? {
-        if owner.is_gone()? {
-            teardown::remove(&slot)
-                .with_context(|| format!("what a killed run left of {}*", slot.prefix()))?;
-        }
-    }
-    Ok(())
+    remove_if(Owner::is_gone).map(drop)
 }
 
 /// Takes down labs that were kept, and stale ones; gives how many.
 pub fn stop_kept() -> anyhow::Result<usize> {
-    let mut stopped = 0;
+    remove_if(|owner| Ok(*owner == Owner::Kept || owner.is_gone()?))
+}
+
+fn remove_if(is_over: fn(&Owner) -> anyhow::Result<bool>) -> anyhow::Result<usize> {
+    let _lock = lock()?;
+    let mut removed = 0;
     for (slot, owner) in labs()? {
-        if owner == Owner::Kept || owner.is_gone()? {
-            teardown::remove(&slot)?;
-            stopped += 1;
+        if is_over(&owner)? {
+            teardown::remove(&slot)
+                .with_context(|| format!("what an earlier run left of {}*", slot.prefix()))?;
+            removed += 1;
         }
     }
-    Ok(stopped)
+    Ok(removed)
+}
+
+/// Held while a number is claimed, and while stale labs are sought. Otherwise a new lab could take
+/// the number of one whose owner is then found gone, and be taken down in its place.
+fn lock() -> anyhow::Result<fs::File> {
+    // Managers and containers are not root, and must reach the files that a lab makes for them.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
+    fs::create_dir_all(DIRECTORY).context(DIRECTORY)?;
+    let directory = fs::File::open(DIRECTORY).context(DIRECTORY)?;
+    directory.lock().context(DIRECTORY)?;
+    Ok(directory)
 }
 
 fn labs() -> anyhow::Result<Vec<(Slot, Owner)>> {
-    let entries = match fs::read_dir(DIRECTORY) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(error).context(DIRECTORY),
-    };
     let mut labs = Vec::new();
-    for entry in entries {
+    for entry in fs::read_dir(DIRECTORY).context(DIRECTORY)? {
         let name = entry?.file_name();
         let Some(number) = name.to_str().and_then(|name| name.parse().ok()) else {
             continue;
@@ -218,6 +224,7 @@ fn start_ticks(pid: u32) -> anyhow::Result<Option<u64>> {
             Ok(Some(ticks.parse()?))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) if error.raw_os_error() == Some(ESRCH) => Ok(None),
         Err(error) => Err(error).context("/proc"),
     }
 }

@@ -6,7 +6,6 @@
 
 use std::io::Read as _;
 use std::net::{TcpListener, TcpStream};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use swarm_testkit::connection::{Connection, at, connect_from, echo, flood, listen};
@@ -19,8 +18,6 @@ const VIRTUAL: (u32, u32) = (7, 2);
 const OPEN: (u32, [u32; 2]) = (9, [3, 4]);
 /// Flows that come after an idle connection.
 const OTHERS: u16 = 33_000;
-/// A lost packet costs a connection one second at least before it is sent again.
-const RETRANSMITTED: Duration = Duration::from_millis(900);
 
 /// Every service has one backend only, which runs on node b.
 fn with_one_backend(label: &str) -> Cluster {
@@ -144,34 +141,40 @@ fn a_task_opens_thousands_of_connections_to_one_address() {
     let cluster = Cluster::new("k").unwrap();
     let server = listen(&cluster.client, TARGET).unwrap();
     std::thread::spawn(move || close_all(&server));
-    let slow: Result<u32> = cluster.one.run(|| {
+    let opened: Result<()> = cluster.one.run(|| {
         std::thread::scope(|scope| {
             let clients = [(); CLIENTS as usize].map(|()| scope.spawn(|| open_many(CONNECTIONS)));
             clients
                 .map(|client| client.join().unwrap())
                 .into_iter()
-                .sum()
+                .collect()
         })
     });
     let drops = cluster.node_a.drops().unwrap();
     let dropped: Vec<_> = drops.iter().filter(|(_, packets)| *packets > 0).collect();
-    let slow = slow.unwrap_or_else(|error| panic!("{error:#}: {dropped:?}"));
+    opened.unwrap_or_else(|error| panic!("{error:#}: {dropped:?}"));
+    let lost = cluster.one.run(repeated_syns).unwrap();
     // A busy machine may lose a packet now and then.
-    assert!(slow < CONNECTIONS / 100, "{slow} slow, {dropped:?}");
+    assert!(lost < CONNECTIONS / 100, "{lost} lost, {dropped:?}");
 }
 
-/// Opens connections one after the other, each of which the server closes. Returns how many had to
-/// repeat a lost packet.
-fn open_many(connections: u32) -> Result<u32> {
-    let mut slow = 0;
+/// Opens connections one after the other, each of which the server closes.
+fn open_many(connections: u32) -> Result<()> {
     for number in 0..connections {
-        let begin = Instant::now();
         let connected = connect_from(0, at(CLIENT, TARGET));
         let mut stream = connected.with_context(|| format!("connection {number}"))?;
         assert_eq!(stream.read(&mut [0])?, 0);
-        slow += u32::from(begin.elapsed() > RETRANSMITTED);
     }
-    Ok(slow)
+    Ok(())
+}
+
+/// The SYNs that this thread's network namespace has retransmitted.
+fn repeated_syns() -> Result<u32> {
+    let table = std::fs::read_to_string("/proc/thread-self/net/netstat")?;
+    let (names, values) = table.split_once('\n').context("no TcpExt")?;
+    let mut counters = names.split(' ').zip(values.split_whitespace());
+    let found = counters.find(|(name, _)| *name == "TCPSynRetrans");
+    Ok(found.context("no TCPSynRetrans")?.1.parse()?)
 }
 
 /// Closes each connection first, so that the client may use its port again at once.

@@ -1,8 +1,10 @@
 //! Shared by the end-to-end tests: a running swarm, its tasks, and the page that a task serves.
 //! Every test has a lab of its own and uses the real binaries.
 
+pub mod api;
 pub mod load;
 pub mod names;
+mod programmed;
 pub mod pty;
 
 use std::{
@@ -26,6 +28,10 @@ pub const CONVERGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The port that [`Swarm::create_web`] publishes.
 pub const PUBLISHED: u16 = 8080;
+
+/// Without this flag, `service create` and every later `update` and `scale` watch the running tasks
+/// for five seconds.
+pub const NO_MONITOR: &str = "--update-monitor=1ms";
 
 /// A lab whose hosts are one swarm; host 1 is the manager.
 #[derive(Debug)]
@@ -92,13 +98,10 @@ impl Swarm {
             host.swarm(&["swarm", "join", "--token", &token, &addr])?;
         }
         wait::until("every node to be ready", CONVERGE_TIMEOUT, || {
-            let nodes = swarm.nodes()?;
-            let ready = nodes.lines().filter(|line| line.contains("Ready")).count();
-            if ready == hosts {
-                Ok(())
-            } else {
-                bail!("{nodes}")
-            }
+            let nodes = api::node_states(manager)?;
+            let ready = nodes.iter().filter(|node| node.ends_with(" ready"));
+            ensure!(ready.count() == hosts, "{nodes:?}");
+            Ok(())
         })?;
         Ok(swarm)
     }
@@ -149,6 +152,7 @@ impl Swarm {
             "service",
             "create",
             "--quiet",
+            NO_MONITOR,
             "--name",
             name,
             "--replicas",
@@ -171,7 +175,7 @@ impl Swarm {
         } else {
             self.lab.web_image()
         };
-        self.run(&format!("service create --quiet --name={name} --constraint=node.hostname==host{host} {words} {image}"))?;
+        self.run(&format!("service create --quiet {NO_MONITOR} --name={name} --constraint=node.hostname==host{host} {words} {image}"))?;
         Ok(self.until_started(name, 1, &before)?.remove(0))
     }
 
@@ -194,6 +198,7 @@ impl Swarm {
             ensure!(tasks.len() == count, "running are {tasks:?}");
             Ok(tasks)
         });
+        let started = started.and_then(|tasks| self.until_programmed(service).map(|()| tasks));
         started.with_context(|| {
             let states = self.run(&format!("service ps --no-trunc {service}"));
             states.unwrap_or_else(|error| error.to_string())

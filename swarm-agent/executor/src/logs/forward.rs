@@ -349,14 +349,17 @@ mod tests {
         assert!(text.ends_with(&end), "{text}");
 
         // The socket's queue is bounded, and it has no reader any more.
-        let begin = std::time::Instant::now();
         while forward.is_blocking {
             forward.send(LogSource::Stdout, Timestamp(0), b"more\n");
         }
         for _ in 0..100 {
             forward.send(LogSource::Stdout, Timestamp(0), b"more\n");
         }
-        assert!(begin.elapsed() < 5 * IO_TIMEOUT);
+        let Server::Local(socket, _) = &forward.server else {
+            panic!("a local server");
+        };
+        let flags = rustix::fs::fcntl_getfl(socket).unwrap();
+        assert!(flags.contains(rustix::fs::OFlags::NONBLOCK), "lines wait");
         server.recv(&mut buffer).unwrap();
         forward.send(LogSource::Stdout, Timestamp(0), b"again\n");
         assert!(forward.is_blocking, "it reads again");

@@ -189,8 +189,11 @@ mod tests {
                 sent = server.write_all(&[0]);
             }
         });
-        let begin = Instant::now();
-        Session::open(&SyslogTls::default(), &address.to_string(), stream).unwrap_err();
-        assert!(begin.elapsed() < 30 * IO_TIMEOUT, "{:?}", begin.elapsed());
+        let opened = Session::open(&SyslogTls::default(), &address.to_string(), stream);
+        let kind = opened.unwrap_err().kind();
+        assert!(
+            matches!(kind, io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock),
+            "{kind}"
+        );
     }
 }

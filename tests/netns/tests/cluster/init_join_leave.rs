@@ -1,7 +1,7 @@
 //! What an operator does to a host: makes, joins and leaves swarms one after the other, and
 //! restarts containerd under running tasks.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, path::Path};
 
 use swarm_testkit::{
     lab::{Host, Lab, Plan},
@@ -11,13 +11,18 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 /// How often the same is done again: what is answered too early is answered in time by chance, too.
 const ROUNDS: usize = 8;
-/// Without the node's shutdown notification, the managers would wait for it for fifteen seconds.
-const NOTICED_WITHIN: Duration = Duration::from_secs(3);
 
 fn init(host: &Host) {
     let own = host.ip().to_string();
-    host.swarm(&["swarm", "init", "--advertise-addr", &own])
-        .unwrap();
+    // With this period, only its own farewell takes a node down before a deadline.
+    host.swarm(&[
+        "swarm",
+        "init",
+        "--dispatcher-heartbeat=5m",
+        "--advertise-addr",
+        &own,
+    ])
+    .unwrap();
 }
 
 fn leave(host: &Host) {
@@ -66,7 +71,7 @@ fn a_swarm_is_usable_as_soon_as_init_and_join_return() {
                 let mut others = nodes.lines().filter(|line| line.starts_with("host2"));
                 others.all(|line| line == "host2 Down")
             };
-            wait::until_true("the node that left to be down", NOTICED_WITHIN, is_down).unwrap();
+            wait::until_true("the node that left to be down", CONVERGE_TIMEOUT, is_down).unwrap();
         }
         leave(first);
     }
@@ -93,7 +98,7 @@ fn a_farewell_is_repeated_when_its_connection_breaks() {
     leave(worker);
     let inspect = ["node", "inspect", "--format={{.Status.Message}}", "host2"];
     let has_left = || manager.swarm(&inspect).unwrap().contains("left the swarm");
-    wait::until_true("the farewell", NOTICED_WITHIN, has_left).unwrap();
+    wait::until_true("the farewell", CONVERGE_TIMEOUT, has_left).unwrap();
 }
 
 fn runs(pid: u32) -> bool {

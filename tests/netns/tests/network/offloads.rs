@@ -114,6 +114,7 @@ fn long_responses_of_a_published_port_arrive_complete_over_short_frames() {
     let publish = format!("{port}:{target}");
     let flags = ["--detach", "--publish", &publish];
     let task = swarm.create("long", 1, &flags).unwrap().remove(0);
+    super::underlay::rely_on_icmp(&task.netns());
     let any = (Ipv4Addr::UNSPECIFIED, target);
     let listen = || Ok(TcpListener::bind(any)?);
     let listener = task.netns().run(listen).unwrap();
@@ -133,12 +134,7 @@ fn long_responses_of_a_published_port_arrive_complete_over_short_frames() {
             assert!(download(&client, server) == content, "{}", host.name());
             let narrow = format!("route add {} dev eth0 mtu lock 1000", swarm.lab.client_ip());
             ip_in(host.netns(), &narrow);
-            let began = Instant::now();
             assert!(download(&client, server) == content, "{}", host.name());
-            // Without an ICMP error, Linux tries shorter segments after some seconds
-            // (`net.ipv4.tcp_mtu_probing`).
-            let took = began.elapsed();
-            assert!(took < Duration::from_secs(4), "{}: {took:?}", host.name());
         }
     });
 }

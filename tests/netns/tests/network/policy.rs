@@ -54,6 +54,13 @@ fn addresses(client: &Task, name: &str, task: &Task) -> [Ipv4Addr; 2] {
     [vip, task.address(APP).unwrap()]
 }
 
+/// A connection that must succeed, however busy the machine is.
+fn admitted(from: &Netns, to: impl Into<std::net::SocketAddr>) -> std::net::TcpStream {
+    let to = to.into();
+    from.run(|| Ok(std::net::TcpStream::connect_timeout(&to, CONVERGE_TIMEOUT)?))
+        .unwrap()
+}
+
 #[test]
 fn applications_on_the_network_of_a_proxy_reach_only_the_proxy() {
     let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
@@ -96,7 +103,7 @@ fn applications_on_the_network_of_a_proxy_reach_only_the_proxy() {
             .netns()
             .run(|| Ok(TcpListener::bind("[::]:7001")?))
             .unwrap();
-        connect(&proxy.netns(), (ipv6, 7001)).unwrap();
+        admitted(&proxy.netns(), (ipv6, 7001));
         assert!(
             connect(&other.netns(), (ipv6, 7001)).is_err(),
             "{name} at {ipv6}"
@@ -126,7 +133,7 @@ fn applications_on_the_network_of_a_proxy_reach_only_the_proxy() {
     until_listed(&swarm, "policy ls", &["blog", "shop", "80/tcp", "denied"]);
     until_listed(&swarm, "policy ls", &["proxy", "shop", "allowed", rule]);
     until_listed(&swarm, "drops", &["policy", "blog.1", "shop.1"]);
-    let _open = connect(&proxy.netns(), (addresses(&proxy, "shop", &shop)[0], 80)).unwrap();
+    let _open = admitted(&proxy.netns(), (addresses(&proxy, "shop", &shop)[0], 80));
     until_listed(&swarm, "flows", &["proxy.1", "shop.1", rule]);
     let metrics = swarm
         .lab
@@ -168,7 +175,7 @@ fn rules_come_from_an_audit_and_end_what_they_forbid() {
             .unwrap()
     });
     until_page(&web.netns(), (vip, 80)).unwrap();
-    connect(&db.netns(), (outside, 7001)).unwrap();
+    admitted(&db.netns(), (outside, 7001));
 
     let suggested = swarm.run("policy suggest db").unwrap();
     let egress = format!("swarm.policy.egress.suggested={outside}:7001/tcp");
@@ -187,7 +194,7 @@ fn rules_come_from_an_audit_and_end_what_they_forbid() {
         .netns()
         .run(|| Ok(TcpListener::bind("0.0.0.0:7001")?))
         .unwrap();
-    let mut forbidden = connect(&other.netns(), (vip, 7001)).unwrap();
+    let mut forbidden = admitted(&other.netns(), (vip, 7001));
     let _accepted = listener.accept().unwrap();
     label(&swarm, "db", "mode=enforce");
     until_closed(&other.netns(), (vip, 80));
@@ -199,7 +206,7 @@ fn rules_come_from_an_audit_and_end_what_they_forbid() {
         ended.unwrap_err().kind(),
         std::io::ErrorKind::ConnectionReset
     );
-    connect(&db.netns(), (outside, 7001)).unwrap();
+    admitted(&db.netns(), (outside, 7001));
     assert!(connect(&db.netns(), (outside, 7002)).is_err());
     db.resolve("web").unwrap();
     until_page(&db.netns(), (web.address(APP).unwrap(), 80)).unwrap();

@@ -108,11 +108,15 @@ fn through_a_narrow_interface(host: &Host, office: &Netns, task: &Netns) {
         netns: office.clone(),
         address: INTERNET,
     };
-    let took = bulk(task, &internet, 1_000_000).unwrap().took;
-    // Without an ICMP error, Linux tries shorter segments after some seconds
-    // (`net.ipv4.tcp_mtu_probing`).
-    assert!(took < Duration::from_secs(2), "{took:?}");
+    rely_on_icmp(task);
+    bulk(task, &internet, 1_000_000).unwrap();
     ip(host.netns(), "link delete eth1");
+}
+
+/// Keeps TCP from trying shorter segments by itself, so that it stalls without an ICMP error.
+pub(super) fn rely_on_icmp(task: &Netns) {
+    let turn_off = || Ok(std::fs::write("/proc/sys/net/ipv4/tcp_mtu_probing", "0")?);
+    task.run(turn_off).unwrap();
 }
 
 fn from_a_local_bridge(swarm: &Swarm) {

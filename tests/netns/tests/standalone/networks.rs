@@ -371,7 +371,8 @@ fn connections_survive_a_killed_agent_and_joining_and_leaving_a_swarm() {
     );
     check("in a swarm");
     swarm.until_served().unwrap();
-    assert!(reaches(&client.netns, at(ip, 8080)));
+    let connect = || Ok(TcpStream::connect_timeout(&at(ip, 8080).into(), DEADLINE)?);
+    client.netns.run(connect).unwrap();
     refused(
         &swarm.lab,
         "run --rm -p 8080:80 IMAGE",
