@@ -15,15 +15,29 @@ defaults:
 jobs:
   test:
     runs-on: ubuntu-24.04
+    # The third-party programs of `test full` are Debian's.
+    container:
+      image: debian:12
+      options: --privileged --init --cgroupns=host --volume /tmp
     timeout-minutes: 90
     steps:
+      - &toolchain
+        name: Install git, a linker and rustup
+        run: |
+          apt-get update -q
+          apt-get install -q -y --no-install-recommends ca-certificates curl gcc git libc6-dev
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          curl --proto '=https' -fsS https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain none
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
       - uses: actions/checkout@v5
         with:
           # The upgrade test builds the previous release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - name: Run all tests as root, with the runner's rustup
-        run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" .ci/run
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: .ci/run
 
   packages:
     if: startsWith(github.ref, 'refs/tags/v')
@@ -35,13 +49,7 @@ jobs:
     container: debian:12
     timeout-minutes: 90
     steps:
-      - name: Install git, a linker and rustup
-        run: |
-          apt-get update -q
-          apt-get install -q -y --no-install-recommends ca-certificates curl gcc git libc6-dev
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          curl --proto '=https' -fsS https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain none
-          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+      - *toolchain
       - uses: actions/checkout@v5
         with:
           persist-credentials: false

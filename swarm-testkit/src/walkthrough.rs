@@ -68,11 +68,7 @@ fn push_one(
     write_script(&root, "www/cgi-bin/index.cgi", SITE)?;
     let users = "root:x:0:0::/:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n";
     fs::write(root.join("etc/passwd"), users)?;
-    let directory = newest("/usr/lib/postgresql")?;
-    if !programs.is_empty() {
-        copy_programs(&root, &directory, programs)?;
-    }
-    let path = format!("PATH=/bin:{}/bin", directory.display());
+    let path = format!("PATH=/bin:{}", copy_postgres(&root, programs)?.display());
     let start = Start {
         command,
         environment: &[&path],
@@ -81,8 +77,9 @@ fn push_one(
     lab.push_to_hub_mirror(name, &Layer::of(&root)?, &start)
 }
 
-/// Copies binaries with everything that they load.
-fn copy_programs(root: &Path, installed: &Path, programs: &[&str]) -> anyhow::Result<()> {
+/// Copies binaries of PostgreSQL with everything that they load. Returns their directory.
+pub fn copy_postgres(root: &Path, programs: &[&str]) -> anyhow::Result<PathBuf> {
+    let installed = newest("/usr/lib/postgresql")?;
     let mut files: Vec<_> = programs
         .iter()
         .map(|name| installed.join("bin").join(name))
@@ -98,13 +95,16 @@ fn copy_programs(root: &Path, installed: &Path, programs: &[&str]) -> anyhow::Re
         fs::create_dir_all(&data)?;
         run(Command::new("chmod").arg("1777").arg(data))?;
     }
-    copy_with_libraries(root, files)
+    if !files.is_empty() {
+        copy_with_libraries(root, files)?;
+    }
+    Ok(installed.join("bin"))
 }
 
 /// The last entry of a directory.
 fn newest(directory: &str) -> anyhow::Result<PathBuf> {
     let entries =
-        fs::read_dir(directory).context("PostgreSQL is installed by `cargo xtask setup`")?;
+        fs::read_dir(directory).context("PostgreSQL is installed by `cargo xtask test`")?;
     let entries = entries.filter_map(Result::ok).map(|entry| entry.path());
     entries.max().context("no version of PostgreSQL")
 }

@@ -29,10 +29,6 @@ pub const CONVERGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The port that [`Swarm::create_web`] publishes.
 pub const PUBLISHED: u16 = 8080;
 
-/// Without this flag, `service create` and every later `update` and `scale` watch the running tasks
-/// for five seconds.
-pub const NO_MONITOR: &str = "--update-monitor=1ms";
-
 /// A lab whose hosts are one swarm; host 1 is the manager.
 #[derive(Debug)]
 pub struct Swarm {
@@ -151,8 +147,7 @@ impl Swarm {
         let mut words = vec![
             "service",
             "create",
-            "--quiet",
-            NO_MONITOR,
+            "--detach",
             "--name",
             name,
             "--replicas",
@@ -161,7 +156,7 @@ impl Swarm {
         words.extend(flags);
         words.push(&image);
         self.manager().swarm(&words)?;
-        self.until_started(name, replicas, &before)?;
+        self.until_started(name, replicas, &before, &flags.join(" "))?;
         self.tasks()
     }
 
@@ -175,17 +170,20 @@ impl Swarm {
         } else {
             self.lab.web_image()
         };
-        self.run(&format!("service create --quiet {NO_MONITOR} --name={name} --constraint=node.hostname==host{host} {words} {image}"))?;
-        Ok(self.until_started(name, 1, &before)?.remove(0))
+        self.run(&format!("service create --detach --name={name} --constraint=node.hostname==host{host} {words} {image}"))?;
+        Ok(self.until_started(name, 1, &before, words)?.remove(0))
     }
 
     /// Waits for this many running tasks of a new service. Other tasks do not count: those of a
     /// removed service, perhaps of the same name, run on for a moment after `service rm`.
+    /// Unless the test's `words` have `--detach`, the tasks must also serve. The command itself
+    /// would go on watching them for five seconds.
     fn until_started(
         &self,
         service: &str,
         count: usize,
         before: &[Task],
+        words: &str,
     ) -> anyhow::Result<Vec<Task>> {
         let what = format!("{count} running tasks of {service}");
         let started = wait::until(&what, CONVERGE_TIMEOUT, || {
@@ -198,7 +196,12 @@ impl Swarm {
             ensure!(tasks.len() == count, "running are {tasks:?}");
             Ok(tasks)
         });
-        let started = started.and_then(|tasks| self.until_programmed(service).map(|()| tasks));
+        let started = started.and_then(|tasks| {
+            if !words.contains("--detach") {
+                self.until_serving(service, count)?;
+            }
+            Ok(tasks)
+        });
         started.with_context(|| {
             let states = self.run(&format!("service ps --no-trunc {service}"));
             states.unwrap_or_else(|error| error.to_string())

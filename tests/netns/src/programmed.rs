@@ -3,42 +3,28 @@
 
 use std::fs;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use swarm_testkit::{lab::Host, wait};
 
 use crate::{CONVERGE_TIMEOUT, Swarm, api};
 
 impl Swarm {
-    /// Waits until every ready node has the service's running tasks in its maps, on those of their
-    /// networks that it knows.
-    pub fn until_programmed(&self, service: &str) -> anyhow::Result<()> {
-        let service = api::get(self.manager(), &format!("/services/{service}"))?;
-        for host in self
-            .lab
-            .hosts()
-            .iter()
-            .filter(|host| host.agent_pid().is_some())
-        {
-            wait::until(
-                &format!("{} to program", host.name()),
-                CONVERGE_TIMEOUT,
-                || {
-                    let ready = format!("{} ready", host.name());
-                    if !api::node_states(self.manager())?.contains(&ready) {
-                        return Ok(());
-                    }
-                    let mut tasks = api::list(self.manager(), "/tasks")?;
-                    tasks.retain(|it| {
-                        it["ServiceID"] == service["ID"]
-                            && it["DesiredState"] == "running"
-                            && it["Status"]["State"] == "running"
-                    });
-                    check(host, &tasks)
-                },
-            )?;
-        }
-        Ok(())
+    /// Waits until the service has this many tasks in the state Running, and every ready node has
+    /// them in its maps, on those of their networks that it knows.
+    pub fn until_serving(&self, service: &str, count: usize) -> anyhow::Result<()> {
+        let id = &api::get(self.manager(), &format!("/services/{service}"))?["ID"];
+        wait::until(&format!("{service} to serve"), CONVERGE_TIMEOUT, || {
+            let mut tasks = api::list(self.manager(), "/tasks")?;
+            tasks.retain(|it| it["ServiceID"] == *id && it["Status"]["State"] == "running");
+            ensure!(tasks.len() == count, "{} tasks are Running", tasks.len());
+            let nodes = api::node_states(self.manager())?;
+            let is_ready = |host: &&Host| {
+                host.agent_pid().is_some() && nodes.contains(&format!("{} ready", host.name()))
+            };
+            let mut ready = self.lab.hosts().iter().filter(is_ready);
+            ready.try_for_each(|host| check(host, &tasks).context(host.name().to_owned()))
+        })
     }
 }
 

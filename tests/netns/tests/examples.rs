@@ -5,8 +5,7 @@ use std::{
     collections::BTreeSet,
     fs,
     net::{SocketAddr, TcpListener},
-    os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::Command,
 };
 
@@ -16,6 +15,7 @@ use swarm_testkit::{
     lab::{self, Lab, Layer, Start},
     netns::run,
     wait,
+    walkthrough::copy_postgres,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
@@ -205,13 +205,11 @@ fn push_nginx(lab: &Lab) -> anyhow::Result<()> {
 fn push_postgres_and_wiki(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.directory().join("image-postgres");
     lab::busybox(&root)?;
-    let path = format!("PATH=/bin:{}", copy_postgres(&root)?.display());
+    let binaries = copy_postgres(&root, &["initdb", "pg_isready", "postgres", "psql"])?;
+    let path = format!("PATH=/bin:{}", binaries.display());
     lab::write_script(&root, "start", POSTGRES)?;
     lab::write_script(&root, "www/cgi-bin/index.cgi", WIKI)?;
     fs::write(root.join("etc/passwd"), "postgres:x:70:70::/tmp:/bin/sh\n")?;
-    let data = root.join("var/lib/postgresql");
-    fs::create_dir_all(&data)?;
-    fs::set_permissions(data, fs::Permissions::from_mode(0o1777))?;
 
     let layer = Layer::of(&root)?;
     let database = Start {
@@ -225,25 +223,4 @@ fn push_postgres_and_wiki(lab: &Lab) -> anyhow::Result<()> {
         ..database
     };
     lab.push_to_hub_mirror("requarks/wiki:2", &layer, &wiki)
-}
-
-/// Copies this machine's newest PostgreSQL below `root`; returns the directory of its binaries.
-fn copy_postgres(root: &Path) -> anyhow::Result<PathBuf> {
-    let base = Path::new("/usr/lib/postgresql");
-    let entries = fs::read_dir(base).context("PostgreSQL is installed by `cargo xtask setup`")?;
-    let versions = entries.flatten().map(|entry| entry.file_name());
-    let version = versions.max().context("no version of PostgreSQL")?;
-    let installed = base.join(&version);
-    let names = [
-        "bin/initdb",
-        "bin/pg_isready",
-        "bin/postgres",
-        "bin/psql",
-        "lib/dict_snowball.so",
-        "lib/plpgsql.so",
-    ];
-    let mut files = Vec::from(names.map(|name| installed.join(name)));
-    files.push(Path::new("/usr/share/postgresql").join(version));
-    lab::copy_with_libraries(root, files)?;
-    Ok(installed.join("bin"))
 }

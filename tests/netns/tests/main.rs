@@ -11,6 +11,7 @@ mod background;
 mod cli;
 mod cluster;
 mod dns;
+mod examples;
 mod host;
 mod import;
 mod network;

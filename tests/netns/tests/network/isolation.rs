@@ -89,9 +89,7 @@ fn connects_to_nodes(swarm: &Swarm, attacker: &Task) {
         let listener = host.netns().run(|| Ok(TcpListener::bind(any)?)).unwrap();
         let to = SocketAddr::from((ingress_address(host), PORT));
         let open = |timeout| Ok(TcpStream::connect_timeout(&to, timeout)?);
-        host.netns()
-            .run(|| open(swarm_tests_netns::CONVERGE_TIMEOUT))
-            .unwrap();
+        host.netns().run(|| open(CONVERGE_TIMEOUT)).unwrap();
         let opened = attacker.netns().run(|| open(REFUSED_AFTER));
         assert!(opened.is_err(), "the task reached {} at {to}", host.name());
         drop(listener);

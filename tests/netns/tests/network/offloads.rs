@@ -6,7 +6,6 @@ use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     os::fd::AsRawFd as _,
     thread,
-    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, ensure};

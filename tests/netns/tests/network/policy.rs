@@ -2,7 +2,7 @@
 
 use std::{
     io::{Read as _, Write as _},
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
 };
 
 use swarm_testkit::{
@@ -55,9 +55,9 @@ fn addresses(client: &Task, name: &str, task: &Task) -> [Ipv4Addr; 2] {
 }
 
 /// A connection that must succeed, however busy the machine is.
-fn admitted(from: &Netns, to: impl Into<std::net::SocketAddr>) -> std::net::TcpStream {
+fn admitted(from: &Netns, to: impl Into<SocketAddr>) -> TcpStream {
     let to = to.into();
-    from.run(|| Ok(std::net::TcpStream::connect_timeout(&to, CONVERGE_TIMEOUT)?))
+    from.run(|| Ok(TcpStream::connect_timeout(&to, CONVERGE_TIMEOUT)?))
         .unwrap()
 }
 
