@@ -16,7 +16,7 @@ use swarm_manager_replica::{Builder, SharedStore, StateMachine, types::Snapshot}
 
 use crate::{
     env::{Sabotage, lock},
-    invariants::history::SharedHistory,
+    invariants::history::{Applied, SharedHistory},
 };
 use crate::{
     raft_types::{Command, Entry, LogId, RaftId, SnapshotMeta, StoredMembership, TypeConfig},
@@ -109,14 +109,14 @@ impl RaftStateMachine<TypeConfig> for Observed {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             self.check_alive()?;
+            let committed = command(&entry).cloned();
+            let is_normal = committed.is_some();
             let entry = self.sabotaged(entry);
-            let id = entry.log_id;
-            let command: Option<&Command> = match &entry.payload {
-                EntryPayload::Normal(command) => Some(command),
-                EntryPayload::Blank | EntryPayload::Membership(_) => None,
+            let committed = Applied {
+                id: entry.log_id,
+                command: committed,
             };
-            let is_normal = command.is_some();
-            lock(&self.history.inner).applied(self.member, id, command);
+            lock(&self.history.inner).applied(self.member, committed, command(&entry));
             let one = futures::stream::iter([Ok((entry, responder))]);
             self.inner().apply(one).await?;
             if is_normal {
@@ -150,6 +150,13 @@ impl RaftStateMachine<TypeConfig> for Observed {
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot<SnapshotData>>> {
         self.inner().get_current_snapshot().await
+    }
+}
+
+fn command(entry: &Entry) -> Option<&Command> {
+    match &entry.payload {
+        EntryPayload::Normal(command) => Some(command),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
     }
 }
 

@@ -94,9 +94,11 @@ impl History {
         }
     }
 
-    /// A member is about to apply an entry.
-    pub(crate) fn applied(&mut self, member: RaftId, id: LogId, command: Option<&Command>) {
-        let verdict = same_state::check_entry(self, member, id, command);
+    /// A member is about to apply a committed entry as `command`. The two differ only where a
+    /// planted bug changes the entry's effect, and clients were promised the committed one.
+    pub(crate) fn applied(&mut self, member: RaftId, entry: Applied, command: Option<&Command>) {
+        let id = entry.id;
+        let verdict = same_state::check_entry(self, member, id, entry.command.as_ref());
         self.record_verdict(verdict);
         if id.index != self.entries.len() as u64 {
             return;
@@ -104,10 +106,7 @@ impl History {
         let changes = command.map_or(0, |command| command.0.changes.len());
         self.env
             .trace(format_args!("committed {} {changes} changes", id.index));
-        self.entries.push(Applied {
-            id,
-            command: command.cloned(),
-        });
+        self.entries.push(entry);
         let verdict = one_leader::check_entry(self);
         self.record_verdict(verdict);
         if let Some(command) = command {
