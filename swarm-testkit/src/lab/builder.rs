@@ -2,7 +2,6 @@
 //! `buildkitd`. Also Docker's client with its plugins. `cargo xtask setup` provides the binaries.
 
 use std::{
-    env,
     fs::{self, File},
     io::ErrorKind,
     os::unix::{fs::symlink, process::CommandExt as _},
@@ -13,6 +12,7 @@ use std::{
 
 use anyhow::Context as _;
 
+use super::image::find_binary;
 use crate::{
     netns::{Netns, run},
     wait,
@@ -45,7 +45,7 @@ pub(super) fn start(setup: &Setup<'_>) -> anyhow::Result<PathBuf> {
     let log = File::create(path("log"))?;
     let mut dockerd = setup
         .netns
-        .command(find("dockerd-new")?)
+        .command(find_binary("dockerd-new")?)
         .arg("--config-file")
         .arg(path("daemon.json"))
         .stdin(Stdio::null())
@@ -101,19 +101,11 @@ pub(super) fn link_plugins(configuration: &Path) -> anyhow::Result<()> {
     let plugins = configuration.join("cli-plugins");
     fs::create_dir_all(&plugins)?;
     for plugin in ["buildx", "compose"] {
-        let binary = find(&format!("{plugin}-new"))?;
+        let binary = find_binary(&format!("{plugin}-new"))?;
         match symlink(binary, plugins.join(format!("docker-{plugin}"))) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
             Ok(()) | Err(_) => {}
         }
     }
     Ok(())
-}
-
-fn find(binary: &str) -> anyhow::Result<PathBuf> {
-    let directories = env::var_os("PATH").unwrap_or_default();
-    env::split_paths(&directories)
-        .map(|directory| directory.join(binary))
-        .find(|path| path.is_file())
-        .with_context(|| format!("no {binary} on PATH: run this through `cargo xtask`"))
 }

@@ -3,7 +3,7 @@
 //! saw.
 
 use std::{
-    fs,
+    env, fs,
     os::unix::fs::{PermissionsExt as _, symlink},
     path::{Path, PathBuf},
     process::Command,
@@ -150,14 +150,19 @@ pub fn copy_with_libraries(root: &Path, mut files: Vec<PathBuf>) -> anyhow::Resu
     run(copy.args(files).arg(root)).map(drop)
 }
 
-fn static_busybox() -> anyhow::Result<&'static Path> {
-    let path = ["/bin/busybox", "/usr/bin/busybox"]
-        .map(Path::new)
-        .into_iter()
-        .find(|path| path.exists())
-        .context("no busybox; `cargo xtask setup` installs it")?;
+/// Where a binary is on `PATH`, to which xtask adds the tools that it does not install.
+pub fn find_binary(name: &str) -> anyhow::Result<PathBuf> {
+    let directories = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&directories)
+        .map(|directory| directory.join(name))
+        .find(|path| path.is_file())
+        .with_context(|| format!("{name} is not on PATH: run this through `cargo xtask`"))
+}
+
+fn static_busybox() -> anyhow::Result<PathBuf> {
+    let path = find_binary("busybox")?;
     // A dynamically linked binary names its loader in its first page.
-    let bytes = fs::read(path)?;
+    let bytes = fs::read(&path)?;
     let head = &bytes[..bytes.len().min(4096)];
     if head
         .windows(8)
@@ -172,7 +177,7 @@ fn static_busybox() -> anyhow::Result<&'static Path> {
 }
 
 fn configuration(layer: &Blob, start: &Start<'_>) -> String {
-    let architecture = match std::env::consts::ARCH {
+    let architecture = match env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,

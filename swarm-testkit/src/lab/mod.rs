@@ -33,7 +33,7 @@ pub use self::{
     containerd::TaskProcess,
     dockerd::Dockerd,
     host::Host,
-    image::{Layer, Start, busybox, copy_with_libraries, write_script},
+    image::{Layer, Start, busybox, copy_with_libraries, find_binary, write_script},
     network::ipv6_of,
 };
 use crate::netns::{self, Netns};

@@ -217,10 +217,10 @@ impl Swarm {
     /// Pushes an image of busybox, a program of this machine, and these files.
     pub fn push_program(&self, program: &str, files: &[(&str, &str)]) -> anyhow::Result<()> {
         let root = self.lab.directory().join(format!("image-{program}"));
-        let binary = run(Command::new("which").arg(program))?;
+        let binary = lab::find_binary(program)?;
         lab::busybox(&root)?;
-        lab::copy_with_libraries(&root, vec![binary.trim().into()])?;
-        std::os::unix::fs::symlink(binary.trim(), root.join("bin").join(program))?;
+        lab::copy_with_libraries(&root, vec![binary.clone()])?;
+        std::os::unix::fs::symlink(binary, root.join("bin").join(program))?;
         for (path, text) in files {
             lab::write_script(&root, path, text)?;
         }

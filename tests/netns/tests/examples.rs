@@ -5,7 +5,6 @@ use std::{
     collections::BTreeSet,
     fs,
     net::{SocketAddr, TcpListener},
-    path::PathBuf,
     process::Command,
 };
 
@@ -185,7 +184,7 @@ fn connect(swarm: &Swarm, service: &str, server: &str) -> anyhow::Result<String>
 
 fn push_nginx(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.directory().join("image-nginx");
-    let binary = PathBuf::from(run(Command::new("which").arg("nginx"))?.trim());
+    let binary = lab::find_binary("nginx")?;
     let directory = binary.parent().context("a directory of binaries")?;
     let path = format!("PATH=/bin:{}", directory.display());
     lab::busybox(&root)?;

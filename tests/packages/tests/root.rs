@@ -8,6 +8,7 @@ use std::{
     process::{Command, Output},
 };
 
+use swarm_testkit::lab::find_binary;
 use tempfile::TempDir;
 
 use crate::run;
@@ -56,7 +57,7 @@ impl Root {
         }
         root.write("etc/passwd", "root:x:0:0::/:/bin/sh\n");
         root.write("etc/group", "root:x:0:\n");
-        root.copy_from_this_machine("/bin/busybox");
+        root.copy(&find_binary("busybox").unwrap(), "/bin/busybox");
         run(root
             .chroot("/bin/busybox")
             .args(["--install", "-s", "/bin"]));
@@ -93,12 +94,12 @@ impl Root {
             .split_whitespace()
             .filter(|word| word.starts_with('/'))
         {
-            self.copy_from_this_machine(library);
+            self.copy(Path::new(library), library);
         }
     }
 
-    fn copy_from_this_machine(&self, file: &str) {
-        let to = self.path(&file[1..]);
+    fn copy(&self, file: &Path, to: &str) {
+        let to = self.path(&to[1..]);
         fs::create_dir_all(to.parent().unwrap()).unwrap();
         // By another process: a file that a forked child has open for writing cannot be executed.
         run(Command::new("cp").arg(file).arg(to));

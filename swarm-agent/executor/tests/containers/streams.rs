@@ -48,7 +48,7 @@ async fn clients_get_every_byte_however_slow_they_are() {
     let world = World::new().await;
     let executor = world.connect().await;
     let base = world.setup(&executor, "app:server").await;
-    let data = std::fs::read("/bin/busybox").unwrap();
+    let data = std::fs::read(swarm_testkit::lab::find_binary("busybox").unwrap()).unwrap();
     let cat = create(&executor, "cat", &base, "cat; echo -n after >&2", |setup| {
         setup.spec.open_stdin = true;
         setup.standalone = Some(RuntimeOptions {

@@ -341,8 +341,9 @@ fn run(command: &mut Command) -> Vec<u8> {
 fn busybox_layer() -> (Vec<u8>, String) {
     layer(|root| {
         std::fs::create_dir_all(root.join("bin")).unwrap();
-        std::fs::copy("/bin/busybox", root.join("bin/busybox")).unwrap();
-        for applet in String::from_utf8(run(Command::new("/bin/busybox").arg("--list")))
+        let busybox = swarm_testkit::lab::find_binary("busybox").unwrap();
+        std::fs::copy(&busybox, root.join("bin/busybox")).unwrap();
+        for applet in String::from_utf8(run(Command::new(busybox).arg("--list")))
             .unwrap()
             .lines()
         {

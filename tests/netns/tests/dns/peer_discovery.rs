@@ -1,13 +1,12 @@
 //! Software that finds its peers by name before it listens.
 
-use std::{collections::BTreeSet, net::SocketAddr, process::Command};
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use anyhow::ensure;
 use serde_json::{Value, json};
 use swarm_testkit::{
     http,
-    lab::{Lab, Layer, Start, busybox, copy_with_libraries, write_script},
-    netns::run,
+    lab::{Lab, Layer, Start, busybox, copy_with_libraries, find_binary, write_script},
     wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
@@ -28,12 +27,15 @@ exec ETCD --name "$(hostname)" --data-dir /data/etcd --initial-cluster "$(echo $
 "#;
 
 fn push_etcd(lab: &Lab) -> anyhow::Result<()> {
-    let etcd = run(Command::new("sh").args(["-c", "command -v etcd"]))
-        .expect("etcd; `cargo xtask setup` fetches it");
+    let etcd = find_binary("etcd")?;
     let root = lab.directory().join("etcd");
     busybox(&root)?;
-    copy_with_libraries(&root, vec![etcd.trim().into()])?;
-    write_script(&root, "bin/member", &MEMBER.replace("ETCD", etcd.trim()))?;
+    copy_with_libraries(&root, vec![etcd.clone()])?;
+    write_script(
+        &root,
+        "bin/member",
+        &MEMBER.replace("ETCD", &etcd.to_string_lossy()),
+    )?;
     let start = Start {
         command: &["/bin/member"],
         ..Start::default()

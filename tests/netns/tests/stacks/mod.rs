@@ -11,7 +11,12 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use swarm_testkit::{http, lab::Host, netns::run, wait};
+use swarm_testkit::{
+    http,
+    lab::{Host, find_binary},
+    netns::run,
+    wait,
+};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stacks");
@@ -21,12 +26,10 @@ const PROMETHEUS: &str = "127.0.0.1:9090";
 
 /// A client's command about stacks, with the variables of the files.
 fn stack(swarm: &Swarm, mut client: Command, words: &[&str]) -> String {
-    let traefik = run(Command::new("sh").args(["-c", "command -v traefik"]))
-        .expect("Traefik; `cargo xtask setup` fetches it if micromamba is installed");
     client
         .current_dir(FILES)
         .env("IMAGE", swarm.lab.web_image())
-        .env("TRAEFIK", traefik.trim())
+        .env("TRAEFIK", find_binary("traefik").unwrap())
         .env("SOCKET", swarm.manager().socket())
         .env("SHOP_KEY", "geheim-4711")
         .arg("stack")

@@ -1,12 +1,12 @@
 //! Applications that drive standalone containers: Compose, Traefik's docker provider and
 //! Testcontainers.
 
-use std::{net::SocketAddr, path::Path, process::Command};
+use std::{net::SocketAddr, path::Path};
 
 use anyhow::ensure;
 use swarm_testkit::{
     http,
-    lab::{Lab, Plan},
+    lab::{Lab, Plan, find_binary},
     netns::run,
     wait, walkthrough,
 };
@@ -32,12 +32,10 @@ with Network() as network:
 "#;
 
 fn compose(lab: &Lab, link: &Path, proxy_port: &str, words: &[&str]) -> String {
-    let traefik = run(Command::new("sh").args(["-c", "command -v traefik"]))
-        .expect("Traefik; `cargo xtask setup` fetches it if micromamba is installed");
     let mut docker = lab.host(1).docker_with_plugins().unwrap();
     docker
         .current_dir(PROJECT)
-        .env("TRAEFIK", traefik.trim())
+        .env("TRAEFIK", find_binary("traefik").unwrap())
         .env("SOCKET", link)
         .env("PROXY_PORT", proxy_port);
     let done = run(docker.arg("compose").args(words));

@@ -198,7 +198,7 @@ fn a_shell_is_left_with_the_detach_keys_and_found_again_after_the_agent_was_kill
 fn pipes_carry_binary_data_and_files_and_logs_outlast_a_power_cut() {
     let (mut lab, image) = lab();
     let host = lab.host(1);
-    let data = fs::read("/bin/busybox").unwrap();
+    let data = fs::read(swarm_testkit::lab::find_binary("busybox").unwrap()).unwrap();
     let run = ["run", "--rm", "-i", &image, "sh", "-c", "cat; exit 3"];
     let mut client = Session::on_pipes(host, &run);
     client.send(&data).input = None;
