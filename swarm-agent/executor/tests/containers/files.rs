@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use serde_json::json;
-use swarm_agent_executor::{ContainerFile, Executor};
+use swarm_agent_executor::{ContainerFile, Executor, SIGTERM};
 
 use crate::support::{World, id, read, run_script, shell, wait_for_line, within};
 
@@ -62,6 +62,38 @@ async fn a_container_reads_its_secrets_and_nothing_of_them_stays() {
     let printed = crate::support::output(&executor, &name).await;
     let expected = "400 33:44 /run/secrets/key\n444 33:44 /etc/app/app.conf\ngeheim\nread-only\n1\nstarted\nready\n";
     assert_eq!(printed["stdout"], expected);
+}
+
+/// The executor deletes the task, waits for the log shim, and then removes the secrets. The test
+/// stands in for a shim that is slow to end.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_end_is_not_reported_while_another_call_still_removes_the_secrets() {
+    let world = World::new().await;
+    let executor = world.connect().await;
+    let mut setup = world.setup(&executor, "app:server").await;
+    setup.files = vec![file("/run/secrets/key", "geheim", 0o400)];
+    let name = id("slow");
+    executor.create(&name, &setup).await.unwrap();
+    executor.start(&name).await.unwrap();
+    wait_for_line(&executor, &name, "ready").await;
+    let run_dir = world.config().run_dir;
+    let socket = run_dir.join("streams/slow/output.sock");
+    std::fs::remove_file(&socket).unwrap();
+    let shim = tokio::net::UnixListener::bind(&socket).unwrap();
+    executor.kill(&name, SIGTERM).await.unwrap();
+    let (connection, _) = within(shim.accept()).await.unwrap();
+    let left_after_wait = async {
+        within(executor.wait(&name)).await.unwrap();
+        mounts(&run_dir.join("files"))
+    };
+    // Makes more calls to containerd than `wait` does.
+    let end_of_shim = async {
+        for _ in 0..5 {
+            executor.inspect(&name).await.unwrap();
+        }
+        drop(connection);
+    };
+    assert_eq!(tokio::join!(left_after_wait, end_of_shim).0, [""; 0]);
 }
 
 /// Whether a file below a directory has these bytes. Leaves out what is in memory, and the log,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -220,7 +220,8 @@ impl World {
         config: &serde_json::Value,
         change: impl FnOnce(&Path),
     ) -> String {
-        let (base, top) = (busybox_layer(), files_layer(change));
+        static BUSYBOX: LazyLock<(Vec<u8>, String)> = LazyLock::new(busybox_layer);
+        let (base, top) = (BUSYBOX.clone(), files_layer(change));
         let file = json!({
             "architecture": "amd64", "os": "linux", "config": config,
             "rootfs": { "type": "layers", "diff_ids": [base.1, top.1] },
@@ -327,7 +328,7 @@ fn layer(build: impl FnOnce(&Path)) -> (Vec<u8>, String) {
     let file = directory.path().join("layer.tar");
     std::fs::write(&file, tar).unwrap();
     (
-        run(Command::new("gzip").args(["-n", "-c"]).arg(file)),
+        run(Command::new("gzip").args(["-1", "-n", "-c"]).arg(file)),
         diff_id,
     )
 }

@@ -107,7 +107,14 @@ impl Engine {
                 self.record_exit(id, response.exit_status, timestamp(response.exited_at))
                     .await
             }
-            None => ended_elsewhere(id, &directory.history()),
+            None => {
+                let history = directory.history();
+                // The call that has deleted the task may still be closing the run.
+                if history.exit.is_some() && !history.closed {
+                    self.close(id).await?;
+                }
+                ended_elsewhere(id, &history)
+            }
         }
     }
 
