@@ -100,6 +100,8 @@ fn send_while(bench: &mut Bench, packet: &[u8], mut change: impl FnMut() + Send)
             // A packet that could not be sent is missing from the counters. A panic would leave the
             // writer waiting.
             drop(bench.fixture.pass(bench.program.text(), packet));
+            // On the writer's CPU each change would otherwise wait for the end of a time slice.
+            std::thread::yield_now();
         }
     });
     sent.into_inner()
