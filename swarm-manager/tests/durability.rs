@@ -244,6 +244,7 @@ impl Drop for Tmpfs {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     let mut disk = None;
     let host = Host::start_on(|dir| disk = Some(Tmpfs::mount(&dir.join("state")))).await;
@@ -293,6 +294,7 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_read_only_disk_is_reported_and_the_manager_works_once_it_is_writable() {
     let mut disk = None;
     let host = Host::start_on(|dir| disk = Some(Tmpfs::mount(&dir.join("state")))).await;

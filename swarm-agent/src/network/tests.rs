@@ -147,6 +147,7 @@ async fn our_interfaces(network: &Network) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn containers_keep_their_connections_while_the_host_joins_and_leaves_a_swarm() {
     testing::isolate();
     let dir = tempfile::tempdir().unwrap();

@@ -142,6 +142,7 @@ async fn until(mut reached: impl AsyncFnMut() -> bool) {
 
 /// The old database must not keep its volume beside its replacement.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_task_counts_as_ended_only_when_its_container_has_ended() {
     let bench = Bench::new();
     let container = bench.run_container(TASK).await;
@@ -170,6 +171,7 @@ async fn a_task_counts_as_ended_only_when_its_container_has_ended() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_task_that_is_to_stop_while_its_image_is_pulled_ends_at_once() {
     let bench = Bench::new();
     let mut session = bench.start().await;
@@ -184,6 +186,7 @@ async fn a_task_that_is_to_stop_while_its_image_is_pulled_ends_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_task_that_runs_from_the_local_image_says_why() {
     let bench = Bench::new();
     let task = task(TASK, TaskState::Running);
@@ -199,6 +202,7 @@ async fn a_task_that_runs_from_the_local_image_says_why() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_task_waits_for_containerd_before_it_is_rejected() {
     let bench = Bench::new();
     let mut session = bench.start().await;
@@ -230,6 +234,7 @@ fn damage(dir: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn containers_without_a_task_end_once_the_assignments_are_known() {
     let bench = Bench::new();
     damage(bench.dir.path());
@@ -248,6 +253,7 @@ async fn containers_without_a_task_end_once_the_assignments_are_known() {
 
 /// An agent was killed between the end of the assignment and the end of the container.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn what_an_earlier_agent_did_not_finish_removing_is_removed_at_start() {
     let bench = Bench::new();
     let container = bench.run_container(TASK).await;
@@ -268,6 +274,7 @@ async fn what_an_earlier_agent_did_not_finish_removing_is_removed_at_start() {
 
 /// An agent that is killed must find its containers' tasks in its files, or it would end them.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_task_is_on_the_disk_before_it_runs() {
     let bench = Bench::new();
     let mut session = bench.start().await;
@@ -332,6 +339,7 @@ async fn running_container(bench: &Bench, session: &mut Session) -> ContainerId 
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_task_runs_once_its_container_is_healthy_and_fails_when_it_is_no_longer() {
     let bench = Bench::new();
     let mut session = bench.start().await;
@@ -371,6 +379,7 @@ async fn a_task_runs_once_its_container_is_healthy_and_fails_when_it_is_no_longe
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_task_that_never_becomes_healthy_never_runs() {
     for ends_by_itself in [false, true] {
         let bench = Bench::new();
@@ -404,6 +413,7 @@ fn publishing(port: u16) -> Task {
 
 /// Without a health check, the sockets in the task's namespace tell whether it can serve.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_published_task_runs_once_its_port_is_open() {
     let bench = Bench::new();
     let mut session = bench.start().await;

@@ -117,6 +117,7 @@ fn rows(text: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_makes_joins_and_leaves_a_swarm() {
     let engine = Engine::start(World::fresh()).await;
     let out = engine.refuses("node ls").await;
@@ -180,6 +181,7 @@ async fn the_client_makes_joins_and_leaves_a_swarm() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_shows_nodes_info_and_version() {
     let engine = Engine::start(World::manager()).await;
     let out = engine.prints("node ls").await;
@@ -243,6 +245,7 @@ async fn the_client_shows_nodes_info_and_version() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_runs_a_service() {
     let engine = Engine::start(World::manager()).await;
     assert_eq!(
@@ -343,6 +346,7 @@ async fn the_client_runs_a_service() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_warns_when_the_registry_does_not_respond() {
     let engine = Engine::start(World::manager()).await;
     let ran = engine
@@ -359,6 +363,7 @@ async fn the_client_warns_when_the_registry_does_not_respond() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_shows_networks_containers_and_logs() {
     let engine = Engine::start(World::manager()).await;
     let out = engine.prints("network ls").await;

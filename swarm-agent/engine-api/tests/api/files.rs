@@ -56,6 +56,7 @@ async fn a_worker_shows_no_secrets() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_stores_secrets_and_gives_them_to_services() {
     let engine = Engine::start(World::manager()).await;
     let file = engine.socket.with_file_name("key");

@@ -9,6 +9,7 @@ use crate::support::{
 };
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_pulls_shows_and_removes_images() {
     let engine = Engine::start(World::fresh()).await;
     let pulled = engine.prints("pull alpine:3.10").await;
@@ -51,6 +52,7 @@ async fn the_client_pulls_shows_and_removes_images() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_tags_pushes_imports_and_searches_images() {
     let engine = Engine::start(World::fresh()).await;
     engine.prints("tag 2414 quay.io/a/b").await;
@@ -92,6 +94,7 @@ async fn the_client_tags_pushes_imports_and_searches_images() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_manages_volumes_and_sees_what_they_use() {
     let engine = Engine::start(World::fresh()).await;
     let nfs = "volume create --opt type=nfs --opt o=addr=10.0.0.9,rw --opt device=:/data --label a=b shared";
@@ -133,6 +136,7 @@ async fn the_client_manages_volumes_and_sees_what_they_use() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_removes_everything_that_is_unused() {
     let engine = Engine::start(World::manager()).await;
     engine.prints("network create -d overlay idle").await;
@@ -143,6 +147,7 @@ async fn the_client_removes_everything_that_is_unused() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn events_of_the_cluster_and_of_the_node_are_streamed_and_replayed() {
     let world = World::manager();
     let change = |kind: &str, name: &str| Event {
@@ -196,6 +201,7 @@ fn escape(text: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_runs_commands_in_containers() {
     let engine = with_web().await;
     let name = engine.world.lock().containers()[0].name.clone();
@@ -245,6 +251,7 @@ async fn the_client_runs_commands_in_containers() {
 }
 
 #[tokio::test]
+#[ignore = "needs the docker client"]
 async fn the_client_copies_files_out_of_containers_and_into_them() {
     let engine = with_web().await;
     let name = engine.world.lock().containers()[0].name.clone();

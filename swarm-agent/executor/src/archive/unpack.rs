@@ -177,6 +177,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn an_entry_without_an_owner_belongs_to_root() {
         let directory = tempfile::tempdir().unwrap();
         let blank = io::Cursor::new(archive(&[("f", EntryType::Regular)]));

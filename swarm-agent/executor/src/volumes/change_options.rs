@@ -92,6 +92,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn options_change_unless_the_task_would_lose_its_data() {
         let top = tempfile::tempdir().unwrap();
         let store = VolumeStore::open(top.path()).unwrap();

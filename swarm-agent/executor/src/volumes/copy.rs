@@ -188,6 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn owners_modes_times_attributes_and_all_kinds_of_files_are_kept() {
         let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let old = |name: &str| from.path().join(name);

@@ -250,6 +250,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn the_last_pass_brings_every_kind_of_change() {
         let [from, to, host] = [(); 3].map(|()| tempdir().unwrap());
         let old = |name: &str| from.path().join(name);

@@ -289,6 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn volumes_are_made_once_and_removed_when_unused() {
         let directory = tempfile::tempdir().unwrap();
         let store = VolumeStore::open(directory.path()).unwrap();

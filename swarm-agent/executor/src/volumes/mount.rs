@@ -292,6 +292,7 @@ mod tests {
 
     /// Needs root, as all tests of this crate with mounts do.
     #[test]
+    #[ignore = "needs root"]
     fn a_volume_is_mounted_once_and_its_content_stays_when_it_is_unmounted() {
         let directory = tempfile::tempdir().unwrap();
         let (device, target) = (directory.path().join("a b"), directory.path().join("to"));

@@ -203,6 +203,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn the_volume_gets_the_owner_of_the_images_directory() {
         for files in [&[][..], &[("a", "")]] {
             let (image, volume) = (with_files(files), with_files(&[]));

@@ -440,6 +440,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn a_manager_that_died_is_started_again_with_the_nodes_present_address() {
         let dir = tempfile::tempdir().unwrap();
         let mut options = testing::options(dir.path(), &["--advertise-addr", "10.9.9.9:1"]);
@@ -473,6 +474,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs root"]
     async fn an_adopted_manager_whose_binary_was_replaced_is_restarted() {
         let dir = tempfile::tempdir().unwrap();
         let mut options = testing::options(dir.path(), &[]);

@@ -124,6 +124,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn state_changes_its_owner_without_following_links() {
         let dir = tempfile::tempdir().unwrap();
         let (state, outside) = (dir.path().join("state"), dir.path().join("outside"));

@@ -175,6 +175,7 @@ async fn leaving_names_what_cannot_be_removed_and_removes_the_rest() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn leaving_ends_a_join_that_reaches_no_manager() {
     let dir = tempfile::tempdir().unwrap();
     let member = Member::resume(testing::parts(dir.path())).await;
@@ -209,6 +210,7 @@ async fn leaving_ends_a_join_that_reaches_no_manager() {
 /// After an agent was killed in the middle of a change of role, the certificate says which role the
 /// node has.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_restarted_node_has_the_role_in_its_certificate() {
     for (role, said, keeps_state) in [
         (Role::Worker, "192.0.2.1", false), // starting fails here, because the host does not have this address

@@ -125,6 +125,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn only_the_agents_ports_come_and_go_in_a_long_list_also_over_a_restart() {
         unshare(CloneFlags::CLONE_NEWNET).unwrap(); // for this thread
         let record = std::env::temp_dir().join(format!("swarm-reserved-{}", std::process::id()));
