@@ -48,11 +48,3 @@ pub(crate) fn tool(name: &str) -> io::Result<PathBuf> {
     fs::create_dir_all(&directory)?;
     Ok(directory.join(name))
 }
-
-/// What all checkouts of a user share.
-pub(crate) fn cache() -> PathBuf {
-    let given = env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let given = given.filter(|path| path.is_absolute());
-    let user = given.or_else(|| Some(env::home_dir()?.join(".cache")));
-    user.map_or_else(target, |cache| cache.join("swarm-xtask"))
-}

@@ -1,5 +1,5 @@
 //! The binaries of an earlier release, for the tests of upgrades: built once from its source, and
-//! kept in the user's cache. Dependencies that did not change since are shared with the ordinary
+//! kept. Dependencies that did not change since are shared with the ordinary
 //! build.
 
 use std::{
@@ -15,8 +15,20 @@ use crate::{
     build::{Binaries, commit},
     ebpf,
     phase::phase,
-    process, workspace,
+    process,
+    setup::machine,
+    workspace,
 };
+
+/// Root runs the tests. Its cache is not in its home, which is private: before 0.4.0, the manager's
+/// user has to be able to reach the binary.
+fn cache() -> PathBuf {
+    if machine::is_root() {
+        "/var/cache/swarm-xtask".into()
+    } else {
+        workspace::target().join("releases")
+    }
+}
 
 /// The newest version in `releases`.
 pub(crate) fn previous() -> anyhow::Result<String> {
@@ -33,7 +45,7 @@ pub(crate) fn previous() -> anyhow::Result<String> {
 pub(crate) fn locate(version: &str) -> anyhow::Result<(String, PathBuf)> {
     let tree = fs::read_to_string(workspace::root().join(format!("releases/{version}/source")))?;
     let tree = tree.trim();
-    let kept = workspace::cache().join(format!("release-{version}-{tree}"));
+    let kept = cache().join(format!("release-{version}-{tree}"));
     if !kept.exists() {
         commit::tree_of(tree).with_context(|| {
             format!("the tests of upgrades need the source of {version}: git fetch --unshallow")
@@ -51,6 +63,7 @@ pub(crate) fn build(version: &str) -> anyhow::Result<Binaries> {
         commit::unpack(&tree, &source)?;
         phase(&format!("release {version}"), || compile(&source))?;
         Binaries::in_directory(&workspace::target().join("debug")).copy_to(&kept)?;
+        process::run(process::command("chmod").args(["-R", "a+rX"]).arg(cache()))?;
         fs::remove_dir_all(&source)?;
     }
     Ok(Binaries::in_directory(&kept))

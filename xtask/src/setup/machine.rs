@@ -40,7 +40,7 @@ pub(crate) fn check(build_gib: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0)
 }
 

@@ -128,7 +128,7 @@ fn an_agent_that_starts_slowly_keeps_its_tasks() {
     slow.exec("mkfifo", &[&file]).unwrap();
     let (slow_down, killed_down) = (
         format!("{} down", slow.name()),
-        format!("{} Down", killed.name()),
+        format!("{} down", killed.name()),
     );
     let blamed = thread::scope(|scope| {
         let starting = scope.spawn(|| slow.spawn_agent());
@@ -171,7 +171,7 @@ fn after_a_power_cut_of_all_hosts_the_service_responds_again() {
 
 /// How `unready` shows a host that is down.
 fn down(swarm: &Swarm, number: usize) -> String {
-    format!("{} Down", swarm.lab.host(number).name())
+    format!("{} down", swarm.lab.host(number).name())
 }
 
 fn until_down(swarm: &Swarm, asked: usize, lost: usize) {
