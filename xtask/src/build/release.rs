@@ -34,7 +34,8 @@ fn cache() -> PathBuf {
 pub(crate) fn previous() -> anyhow::Result<String> {
     let all = fs::read_dir(workspace::root().join("releases"))?.flatten();
     let versions = all.filter_map(|entry| entry.file_name().into_string().ok());
-    let numbers = |it: &String| Vec::from_iter(it.split('.').map(|part| part.parse::<u32>().ok()));
+    let numbers =
+        |it: &String| -> Vec<Option<u32>> { it.split('.').map(|part| part.parse().ok()).collect() };
     versions
         .max_by_key(numbers)
         .context("there are no files of any release")

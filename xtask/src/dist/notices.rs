@@ -65,7 +65,7 @@ fn linked() -> anyhow::Result<BTreeSet<String>> {
         linked.extend(
             listed
                 .lines()
-                .map(|line| Vec::from_iter(line.split(' ').take(2)).join(" ")),
+                .map(|line| line.split(' ').take(2).collect::<Vec<_>>().join(" ")),
         );
     }
     Ok(linked)

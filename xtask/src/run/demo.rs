@@ -32,9 +32,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         arguments.push("--stop".into());
     } else {
         machine::check(build::SIZE_GIB)?;
-        println!(
-            "On two cores the first build takes about @DEMO@ minutes, and the demo half a minute."
-        );
+        println!("On two cores the first build takes about 9 minutes, and the demo half a minute.");
         setup::run_and_start_building(&[Need::Lab])?;
         let binaries = build::build(Compiler::Plain, &[PACKAGE])?;
         arguments.extend(["--agent".into(), binaries.agent.into()]);

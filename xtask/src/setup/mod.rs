@@ -69,7 +69,8 @@ fn run_beside(needs: &[Need], build: fn() -> anyhow::Result<()>) -> anyhow::Resu
             if let Err(error) = &downloaded {
                 println!("set-up has failed, and ends after the running build: {error:#}");
             }
-            downloaded.and(process::joined(compiled))
+            let compiled = process::joined(compiled);
+            downloaded.and(compiled)
         })?;
         if needs.contains(&Need::Nextest) {
             nextest::ensure()?;

@@ -115,7 +115,8 @@ mod tests {
     #[test]
     fn a_job_lacks_only_its_own_tools_that_are_not_there() {
         let lacking = |needs: &[Need], is_there: fn(&str) -> bool| {
-            Vec::from_iter(missing(needs, is_there).iter().map(|tool| tool.1))
+            let tools = missing(needs, is_there);
+            tools.iter().map(|tool| tool.1).collect::<Vec<_>>()
         };
         assert_eq!(lacking(&[Need::Build], |_| false), ["cc", "protoc"]);
         let has_most = |binary: &str| !["runc", "keepalived", "etcd"].contains(&binary);

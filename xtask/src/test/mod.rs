@@ -76,12 +76,10 @@ fn prepare(Options { kinds, arguments }: &Options) -> anyhow::Result<()> {
         machine::check(BUILD_GIB.0)?;
     }
     if kinds.contains(&Kind::Main) && arguments.is_empty() {
-        println!(
-            "On two cores the tests take about @TEST@ minutes after the demo, and @BOTH@ without it."
-        );
+        println!("On two cores the tests take about 14 minutes after the demo, and 20 without it.");
     }
     if kinds.contains(&Kind::Full) && arguments.is_empty() {
-        println!("On two cores `full` takes about @FULL@ minutes after `cargo xtask test`.");
+        println!("On two cores `full` takes about 20 minutes after `cargo xtask test`.");
     }
     setup::run_and_start_building(&needs)
 }

@@ -1,4 +1,8 @@
 //! A host for one test: a separate network namespace and a runtime inside it.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests: a failure ends the test"
+)]
 
 use std::future::Future;
 use std::path::Path;

@@ -114,7 +114,7 @@ fn trace(lab: &Lab) -> anyhow::Result<()> {
         wait::until("the trace", CONVERGE_TIMEOUT, || {
             let text = fs::read_to_string(&path)?;
             ensure!(text.matches('\n').count() >= count, "{text}");
-            Ok(Vec::from_iter(text.lines().take(count)).join("\n"))
+            Ok(text.lines().take(count).collect::<Vec<_>>().join("\n"))
         })
     };
     let request = || http::get((host.ip(), PORT).into(), "/");
@@ -134,9 +134,8 @@ fn update(lab: &Lab) -> anyhow::Result<()> {
     let client = lab.client().spawn(move || {
         let goes_on = |_: &_| stopped.recv_timeout(REQUEST_PAUSE) == Err(RecvTimeoutError::Timeout);
         let turns = servers.into_iter().cycle().take_while(goes_on);
-        Ok(Vec::from_iter(
-            turns.map(|ip| http::get((ip, PORT).into(), "/")),
-        ))
+        let responses = turns.map(|ip| http::get((ip, PORT).into(), "/"));
+        Ok(responses.collect::<Vec<_>>())
     });
     typed(lab.host(1), "service update -q --env-add VERSION=2 web")?;
     drop(stop);
