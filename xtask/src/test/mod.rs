@@ -90,8 +90,8 @@ fn command(kind: Kind, options: &Options) -> anyhow::Result<Command> {
         .has_releases()
         .then(|| release::build(&release::previous()?));
     let previous = previous.transpose()?;
-    let mut tests = Tests::build(|name| kind.builds(name))?.command(&kind.filter());
-    tests.args(&options.arguments);
+    let built = Tests::build(|name| kind.builds(name))?;
+    let mut tests = built.command(&kind.filter(), &options.arguments);
     if !kind.builds("swarm-tests-netns") {
         return Ok(tests);
     }

@@ -37,21 +37,17 @@ impl Tests {
         Ok(Self { list })
     }
 
-    /// The command that runs the tests of a filterset.
-    pub(super) fn command(&self, filter: &str) -> Command {
+    /// The command that runs the tests of a filterset, with the user's arguments.
+    pub(super) fn command(&self, filter: &str, arguments: &[String]) -> Command {
         let cpus = thread::available_parallelism().map_or(1, usize::from);
         let mut cargo = process::cargo();
         cargo
             .args(["nextest", "run", "--binaries-metadata"])
             .arg(&self.list)
             // A test is marked as ignored only because it needs root or a tool.
-            .args([
-                "--run-ignored=all",
-                "--ignore-default-filter",
-                "--filterset",
-                filter,
-            ])
+            .args(["--run-ignored=all", "--ignore-default-filter"])
             .arg(format!("--test-threads={}", TESTS_PER_CPU * cpus))
+            .args(narrowed(filter, arguments))
             .env("RUST_LIB_BACKTRACE", "0");
         cargo
     }
@@ -64,6 +60,31 @@ impl Tests {
             .with_context(|| format!("there is no test binary {id}"))?
             .into())
     }
+}
+
+/// The arguments with our filterset. nextest runs the union of several, so the user's own become
+/// part of ours.
+fn narrowed(filter: &str, arguments: &[String]) -> Vec<String> {
+    let (mut own, mut others) = (Vec::new(), Vec::new());
+    let mut words = arguments.iter().map(String::as_str);
+    while let Some(word) = words.next() {
+        let given = match word {
+            "-E" | "--filterset" => words.next(),
+            _ => word
+                .strip_prefix("--filterset=")
+                .or_else(|| word.strip_prefix("-E")),
+        };
+        match given {
+            Some(given) => own.push(format!("({given})")),
+            None => others.push(word.to_owned()),
+        }
+    }
+    let filterset = if own.is_empty() {
+        format!("--filterset={filter}")
+    } else {
+        format!("--filterset=({filter}) & ({})", own.join(" | "))
+    };
+    [vec![filterset], others].concat()
 }
 
 /// Cargo's arguments for the targets with tests. `--tests` would leave out the integration tests
@@ -91,6 +112,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_users_filterset_narrows_that_of_the_kind() {
+        let given = |line: &str| {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            narrowed("all()", &words).join(" ")
+        };
+        assert_eq!(given("dns"), "--filterset=all() dns");
+        assert_eq!(
+            given("-E test(a) dns --filterset=test(b)"),
+            "--filterset=(all()) & ((test(a)) | (test(b))) dns"
+        );
+    }
 
     #[test]
     fn integration_tests_are_always_built_and_other_targets_if_they_have_tests() {
