@@ -81,7 +81,7 @@ pub enum InvalidRule {
     /// A node has another label than `swarm.traffic.weight`, or its value is no number in the
     /// range.
     #[error(
-        "label {0} is not supported on a node, only {PREFIX}{WEIGHT} with a number from 1 to {MAX_WEIGHT}"
+        "label {0} is not valid: a node takes only {PREFIX}{WEIGHT}, with a whole number from 1 to {MAX_WEIGHT}"
     )]
     OfNode(String),
     /// The only value is `direct`.
