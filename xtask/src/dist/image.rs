@@ -80,6 +80,11 @@ fn layer(stage: &Stage, layout: &Path) -> anyhow::Result<(String, String)> {
             copy(&licence, &root.join(directory))?;
         }
     }
+    // Those two files refer to the texts of the GPL and the LGPL in this directory.
+    let texts = Path::new("/usr/share/common-licenses");
+    if texts.exists() {
+        copy(texts, &root.join("usr/share"))?;
+    }
     normalise_modes(&root)?;
     let file = stage.scratch.join("layer.tar");
     process::run(tar(&file, &root).arg("."))?;
