@@ -1,5 +1,6 @@
 # Three tiers on one network. Labels allow only clients -> proxy -> api -> db, and no service can
-# connect to anything outside. Set API_IMAGE to your own application, which listens on port 80.
+# connect to anything outside, though outside names still resolve. Set API_IMAGE to your own
+# application, which listens on port 80.
 #
 #   openssl rand -hex 16 | swarm-manager secret create shop_db_password -
 #   DB_NODE=node2 swarm-manager stack deploy --compose-file policy.yml shop
