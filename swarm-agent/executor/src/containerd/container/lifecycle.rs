@@ -101,21 +101,17 @@ impl Engine {
             exec_id: String::new(),
         };
         let waited = unless_missing(self.api.tasks().wait(self.api.request(wait)).await);
-        match waited.map_err(self.api.failed("wait for task"))? {
-            Some(response) => {
-                let response = response.into_inner();
-                self.record_exit(id, response.exit_status, timestamp(response.exited_at))
-                    .await
-            }
-            None => {
-                let history = directory.history();
-                // The call that has deleted the task may still be closing the run.
-                if history.exit.is_some() && !history.closed {
-                    self.close(id).await?;
-                }
-                ended_elsewhere(id, &history)
-            }
+        if let Some(response) = waited.map_err(self.api.failed("wait for task"))? {
+            let response = response.into_inner();
+            let at = timestamp(response.exited_at);
+            return self.record_exit(id, response.exit_status, at).await;
         }
+        let history = directory.history();
+        // The call that has deleted the task may still be closing the run.
+        if history.exit.is_some() && !history.closed {
+            self.close(id).await?;
+        }
+        ended_elsewhere(id, &history)
     }
 
     /// Records the end of a container, publishes the event and deletes the task. May be repeated.
