@@ -76,7 +76,7 @@ fn prepare(Options { kinds, arguments }: &Options) -> anyhow::Result<()> {
         machine::check(BUILD_GIB.0)?;
     }
     if kinds.contains(&Kind::Main) && arguments.is_empty() {
-        println!("On two cores the tests take about 14 minutes after the demo, and 20 without it.");
+        println!("On two cores the tests take about 12 minutes after the demo, and 18 without it.");
     }
     if kinds.contains(&Kind::Full) && arguments.is_empty() {
         println!("On two cores `full` takes about 20 minutes after `cargo xtask test`.");
