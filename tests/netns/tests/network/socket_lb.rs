@@ -83,7 +83,9 @@ fn a_task_is_not_stopped_before_a_lost_syn_is_repeated() {
         let start = Instant::now();
         thread::scope(|scope| {
             let get = || client.netns().run(|| page((vip, 80).into()));
-            let requests = [(); 20].map(|()| scope.spawn(get));
+            // The SYNs are repeated at the same moment. More of them would overflow the server's
+            // backlog of 9, and its kernel would answer with SYN cookies.
+            let requests = [(); 8].map(|()| scope.spawn(get));
             let shows = |what, text, count| {
                 let shown = || manager.datapath(&[what]).unwrap().matches(text).count() >= count;
                 wait::until_true(text, CONVERGE_TIMEOUT, shown).unwrap();
