@@ -62,8 +62,9 @@ pub use spec::{
     AttachSpec, ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,
     RegistryCredentials,
 };
+pub use swarm_agent_copier as copier;
 pub use swarm_core::{image_reference::ImageReference, time::Timestamp};
-pub use volumes::{Volume, allocated_bytes, mirror};
+pub use volumes::Volume;
 
 /// The checks and defaults that every [`Executor`] applies, for implementations in other crates.
 pub mod rules {

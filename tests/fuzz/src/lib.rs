@@ -5,7 +5,11 @@
 #[path = "../../../swarm-manager/src/raft/storage/journal/record.rs"]
 mod record;
 
-use std::net::IpAddr;
+use std::{
+    fs, io,
+    net::IpAddr,
+    os::unix::fs::{MetadataExt as _, symlink},
+};
 
 use hickory_proto::op::Message;
 use swarm_agent_net::dns::{
@@ -54,6 +58,38 @@ fn container_request(input: &[u8]) {
     if request.definition().is_ok() && request.update(&update).is_ok() {
         assert!(request.definition().is_ok());
     }
+}
+
+/// The stream that copies a volume, as it is and as the frames of one batch. Nothing beside the
+/// destination changes, although links lead there.
+pub fn copier(input: &[u8]) {
+    let length = u32::try_from(input.len()).unwrap_or(0).to_le_bytes();
+    for stream in [input, &[&length, input].concat()] {
+        let checked = receive_beside_a_file(stream);
+        assert!(checked.is_ok(), "{checked:?}");
+    }
+}
+
+fn receive_beside_a_file(mut stream: &[u8]) -> io::Result<()> {
+    let top = tempfile::tempdir()?;
+    let [destination, outside] = ["destination", "outside"].map(|name| top.path().join(name));
+    fs::create_dir(&destination)?;
+    fs::write(&outside, "of the host")?;
+    symlink("..", destination.join("a"))?;
+    symlink("../outside", destination.join("b"))?;
+    let facts = || -> io::Result<_> {
+        let it = fs::symlink_metadata(&outside)?;
+        let inode = (it.mode(), it.uid(), it.nlink(), it.ctime(), it.ctime_nsec());
+        Ok((inode, fs::read(&outside)?, fs::read_dir(&top)?.count()))
+    };
+    let before = facts()?;
+    drop(swarm_agent_copier::receive(
+        &destination,
+        &mut stream,
+        &mut |_| Ok(()),
+    ));
+    assert_eq!(facts()?, before);
+    Ok(())
 }
 
 /// A task's DNS message, and the host's resolv.conf. A reply fits a datagram and belongs to the
@@ -114,7 +150,7 @@ pub fn template(input: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, path::Path};
+    use std::path::Path;
 
     use super::*;
 
@@ -122,6 +158,7 @@ mod tests {
     fn the_seeds_and_all_their_prefixes_pass() {
         let targets = [
             ("api_request", api_request as fn(&[u8])),
+            ("copier", copier),
             ("dns", dns),
             ("image_reference", image_reference),
             ("journal", journal),

@@ -168,18 +168,6 @@ fn copy_xattrs(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes the extended attributes of `to` that `from` does not have.
-pub(super) fn remove_other_xattrs(from: &File, to: &File) -> io::Result<()> {
-    let (wanted, to) = (xattr_names(&descriptor_path(from))?, descriptor_path(to));
-    for name in xattr_names(&to)?
-        .iter()
-        .filter(|name| !wanted.contains(name))
-    {
-        optional(rustix::fs::removexattr(&to, name))?;
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::lchown;

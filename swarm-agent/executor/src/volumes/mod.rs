@@ -17,13 +17,11 @@ use crate::{Error, Timestamp, sys::dir_tree};
 
 mod change_options;
 pub(crate) mod copy;
-mod mirror;
 mod mount;
 mod populate;
 mod record;
 
 pub(crate) use change_options::Kept;
-pub use mirror::{allocated_bytes, mirror};
 pub use mount::check_options;
 
 /// A named volume.

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, io, path::PathBuf, pin::pin, sync::Arc, time::D
 
 use anyhow::{Context as _, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
-use swarm_agent_executor::{Executor, PullRequest, Status, Volume, mirror, rules::uses_volume};
+use swarm_agent_executor::{Executor, PullRequest, Status, Volume, copier, rules::uses_volume};
 use swarm_api::volume::VolumeCreate;
 use swarm_core::{
     agent_call::{ImportReply, ImportRequest, ReplyItem},
@@ -35,8 +35,9 @@ pub(super) struct Importer {
     options: Arc<Options>,
     executor: Arc<dyn Executor>,
     dockerd: Dockerd,
-    /// Held by the thread that copies a volume, which outlives a cancelled call by a moment.
-    copying: Arc<Mutex<()>>,
+    /// Held by the thread that copies a volume, which outlives a cancelled call by a moment. It
+    /// has the start and the id of each volume's latest pass.
+    copying: Arc<Mutex<BTreeMap<String, (Timestamp, u64)>>>,
 }
 
 impl Importer {
@@ -115,10 +116,19 @@ impl Importer {
         if let Some(user) = writer.or_else(|| reader.filter(|_| since.is_some())) {
             bail!("{user} runs with it");
         }
+        let index = self.options.state_dir.join("import").join(name);
+        let name = name.to_owned();
         let copied = tokio::task::spawn_blocking(move || {
-            let _lock = lock;
+            let (mut passes, began) = (lock, now());
+            let base = passes.remove(&name).filter(|(it, _)| Some(*it) == since);
+            let pass = copier::Pass {
+                base: base.map(|(_, id)| id),
+                is_last: since.is_some(),
+            };
             let mut report = |bytes| progress.send(bytes).map_err(io::Error::other);
-            mirror(&source, &destination, since, &mut report)
+            let summary = copier::copy(&source, &destination, &index, pass, &mut report)?;
+            passes.insert(name, (began, summary.id));
+            io::Result::Ok(began)
         });
         Ok(copied.await??)
     }

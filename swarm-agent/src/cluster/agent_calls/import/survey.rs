@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use nix::sys::statvfs::statvfs;
 use serde_json::Value;
-use swarm_agent_executor::{Error as ExecutorError, allocated_bytes};
+use swarm_agent_executor::{Error as ExecutorError, copier::allocated_bytes};
 use swarm_core::agent_call::{Survey, SurveyedImage, SurveyedVolume};
 
 use super::{Importer, dockerd::text, is_copy};

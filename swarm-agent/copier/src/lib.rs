@@ -1,0 +1,33 @@
+//! Makes a directory equal to another one, in passes: long ones while a container still writes to
+//! the source, and a short one after it has stopped. [`send`] and [`receive`] talk over a byte
+//! stream that has one direction, so the sender remembers what the receiver has.
+//!
+//! A copy keeps owners, modes, times, extended attributes (and so ACLs), hard links, holes and
+//! special files. No symbolic link is followed. Memory does not grow with the number or the size
+//! of files.
+//!
+//! A module imports only from the rows below its own.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `local` | both ends in one process |
+//! | `sender`, `receiver` | the two ends |
+//! | `attributes`, `blocks`, `walk` | a file's metadata; its content; a tree in the order of names |
+//! | `frame`, `spool` | the stream's format; temporary data that may exceed memory |
+
+mod attributes;
+mod blocks;
+mod frame;
+mod local;
+mod receiver;
+mod sender;
+mod spool;
+#[cfg(test)]
+mod tests;
+mod walk;
+
+pub use frame::Summary;
+pub use local::copy;
+pub use receiver::receive;
+pub use sender::{Pass, send};
+pub use walk::allocated_bytes;
