@@ -196,18 +196,21 @@ async fn a_manager_that_was_offline_installs_a_snapshot() {
     }
 }
 
+/// A disk that is too small for the manager to reserve space on.
+const NO_RESERVE: &str = "size=12m";
+
 /// A small separate filesystem for a manager's state.
 struct Tmpfs(PathBuf);
 
 impl Tmpfs {
-    fn mount(path: &Path) -> Self {
+    fn mount(path: &Path, options: &str) -> Self {
         std::fs::create_dir_all(path).unwrap();
         mount(
             Some("tmpfs"),
             path,
             Some("tmpfs"),
             MsFlags::empty(),
-            Some("size=16m"),
+            Some(options),
         )
         .unwrap();
         Self(path.to_owned())
@@ -225,7 +228,12 @@ impl Tmpfs {
 
     /// Uses up all free space.
     fn fill(&self) {
-        let mut filler = std::fs::File::create(self.0.join("filler")).unwrap();
+        let mut options = std::fs::File::options();
+        let filler = options
+            .create(true)
+            .append(true)
+            .open(self.0.join("filler"));
+        let mut filler = filler.unwrap();
         let block = vec![1; 4096];
         while std::io::Write::write_all(&mut filler, &block).is_ok() {}
     }
@@ -247,7 +255,8 @@ impl Drop for Tmpfs {
 #[ignore = "needs root"]
 async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     let mut disk = None;
-    let host = Host::start_on(|dir| disk = Some(Tmpfs::mount(&dir.join("state")))).await;
+    let host =
+        Host::start_on(|dir| disk = Some(Tmpfs::mount(&dir.join("state"), NO_RESERVE))).await;
     let disk = disk.unwrap();
     host.init().await;
     let confirmed = Arc::new(Mutex::new(Vec::new()));
@@ -295,9 +304,46 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root"]
+async fn on_a_full_disk_the_only_manager_restarts_and_removes_services() {
+    let mut disk = None;
+    let mount = |dir: &Path| disk = Some(Tmpfs::mount(&dir.join("state"), "size=32m"));
+    let mut host = Host::start_on(mount).await;
+    let disk = disk.unwrap();
+    host.init().await;
+    let all: Vec<_> = (0..300).map(|number| format!("s{number}")).collect();
+    for name in &all {
+        host.control()
+            .create_service(&service(name, 0))
+            .await
+            .unwrap();
+    }
+    for (round, part) in all.chunks(100).enumerate() {
+        disk.fill();
+        match round {
+            0 => {}
+            1 => host.kill_and_restart().await,
+            _ => {
+                host.signal("TERM").await;
+                host = Host::start_again(host.ended().await.2).await;
+            }
+        }
+        disk.fill();
+        assert!(names(&host.control()).await.contains(&part[0]));
+        for name in part {
+            host.control().remove_service(name).await.unwrap();
+        }
+    }
+    assert_eq!(names(&host.control()).await, [""; 0]);
+    drop(disk); // before the directory is removed
+    host.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_read_only_disk_is_reported_and_the_manager_works_once_it_is_writable() {
     let mut disk = None;
-    let host = Host::start_on(|dir| disk = Some(Tmpfs::mount(&dir.join("state")))).await;
+    let host =
+        Host::start_on(|dir| disk = Some(Tmpfs::mount(&dir.join("state"), NO_RESERVE))).await;
     let disk = disk.unwrap();
     host.init().await;
     host.control()

@@ -12,6 +12,7 @@ mod log_writer;
 mod open;
 pub(crate) mod rebuild;
 mod reseal;
+mod reserve;
 pub(crate) mod seal;
 pub(crate) mod snapshot;
 #[cfg(test)]

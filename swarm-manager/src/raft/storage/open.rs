@@ -10,6 +10,7 @@ use super::{
     integrity::{IntegrityReport, check_integrity, redundant_snapshots},
     journal::JOURNAL_FILE,
     make_tables,
+    reserve::ReservingFile,
     seal::{KEY_FILE, Sealer},
     snapshot::SnapshotDir,
 };
@@ -92,8 +93,8 @@ impl StateDb {
 }
 
 fn open(path: &Path) -> Result<Database, StateError> {
-    builder()
-        .create(path)
+    ReservingFile::open(path)
+        .and_then(|file| builder().create_with_backend(file))
         .map_err(|source| StateError::Database {
             path: path.to_owned(),
             source,

@@ -191,12 +191,18 @@ fn cgroups(namespace: &str) -> usize {
 /// agent go on by themselves.
 fn full_disk(swarm: &Swarm) {
     let host = swarm.manager();
+    let image = swarm.lab.web_image();
+    host.swarm(&["service", "create", "--detach", "--name=hog", &image])
+        .unwrap();
+    swarm.until_tasks(1).unwrap();
     let filler = host.state_dir().join("filler");
     let mut file = File::create(&filler).unwrap();
-    while file.write_all(&[1; 4096]).is_ok() {}
-    drop(file);
+    let mut fill = || while file.write_all(&[1; 4096]).is_ok() {};
+    fill();
+    host.swarm(&["service", "rm", "hog"]).unwrap();
+    swarm.until_tasks(0).unwrap();
     let write = |name: &str| {
-        let labels = format!("text={}", "long ".repeat(2000));
+        let labels = format!("text={}", "long ".repeat(20_000));
         host.swarm(&[
             "network",
             "create",
@@ -206,17 +212,19 @@ fn full_disk(swarm: &Swarm) {
             name,
         ])
     };
-    // The manager ends with the first write that fails. That may be one of its own, so the first
-    // refusal can be a broken connection.
-    assert!((0..100_000).any(|number| write(&format!("lost{number}")).is_err()));
+    // The manager ends with the first write that its reserve has no room for. That may be one of
+    // its own, so the first refusal can be a broken connection.
+    let mut names = (0..100_000).map(|number| format!("lost{number}"));
     wait::until("the agent to say why", CONVERGE_TIMEOUT, || {
-        let refused = host.swarm(&["node", "ls"]).err().context("no refusal")?;
-        let refused = format!("{refused:#}");
+        fill();
+        let refused = names.find_map(|name| write(&name).err());
+        let refused = format!("{:#}", refused.context("no refusal")?);
         let texts = ["Manager is being prepared", "No space left on device"];
         ensure!(texts.iter().all(|text| refused.contains(text)), "{refused}");
         Ok(())
     })
     .unwrap();
+    drop(file);
     fs::remove_file(filler).unwrap();
     wait::until("the manager to write again", CONVERGE_TIMEOUT, || {
         write("after")
