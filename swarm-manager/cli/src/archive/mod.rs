@@ -13,6 +13,10 @@ use std::path::Path;
 
 use crate::values::input;
 
+/// The only extended attribute that Docker's client sends, and the key of its PAX record.
+const CAPABILITY: &str = "security.capability";
+const CAPABILITY_RECORD: &str = "SCHILY.xattr.security.capability";
+
 /// Puts the file's name into an error.
 fn about(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
     move |error| {

@@ -10,7 +10,7 @@ use nix::sys::stat::{major, minor};
 use swarm_api::dockerignore::Ignore;
 use tar::{Builder, EntryType, Header};
 
-use super::about;
+use super::{CAPABILITY, CAPABILITY_RECORD, about};
 
 /// Who owns the files in the archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,6 +120,12 @@ impl<W: Write> Packer<W> {
         found: &Metadata,
         mut header: Header,
     ) -> io::Result<()> {
+        // 24 bytes are the longest format.
+        let mut value = [0; 24];
+        if let Ok(length) = rustix::fs::lgetxattr(path, CAPABILITY, &mut value) {
+            self.builder
+                .append_pax_extensions([(CAPABILITY_RECORD, &value[..length])])?;
+        }
         if found.nlink() > 1 {
             let first = self.linked.entry((found.dev(), found.ino()));
             let first = first.or_insert_with(|| name.to_owned());

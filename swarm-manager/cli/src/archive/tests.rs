@@ -101,3 +101,41 @@ fn no_entry_writes_outside_the_destination() {
         assert_eq!(fs::metadata(&victim).unwrap().nlink(), 1);
     }
 }
+
+#[test]
+#[ignore = "needs root"]
+fn capabilities_are_sent_and_are_extracted_only_with_the_owners() {
+    let net_raw = [1, 0, 0, 2, 0, 32, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    let directory = tempfile::tempdir().unwrap();
+    let ping = directory.path().join("ping");
+    fs::write(&ping, "").unwrap();
+    rustix::fs::setxattr(&ping, CAPABILITY, &net_raw, rustix::fs::XattrFlags::empty()).unwrap();
+    for (keep_owners, expected) in [(true, &net_raw[..]), (false, &[])] {
+        let unpacker = Unpacker {
+            directory: directory.path().canonicalize().unwrap(),
+            name: "copy".into(),
+            named_entries: true,
+            keep_owners,
+        };
+        unpacker.unpack(&pack(&ping, "ping", "")[..]).unwrap();
+        let (copy, mut value) = (ping.with_file_name("copy"), [0; 24]);
+        let length = rustix::fs::getxattr(copy, CAPABILITY, &mut value).unwrap_or(0);
+        assert_eq!(&value[..length], expected);
+    }
+}
+
+#[test]
+fn a_directory_and_a_file_do_not_replace_each_other() {
+    let [with_file, with_directory] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (file, directory) = (
+        with_file.path().join("copy"),
+        with_directory.path().join("copy"),
+    );
+    fs::write(&file, "kept").unwrap();
+    fs::create_dir_all(directory.join("kept")).unwrap();
+    for (source, to) in [(&file, &with_directory), (&directory, &with_file)] {
+        let error = unpack(&pack(source, "top", ""), to.path()).unwrap_err();
+        assert!(error.to_string().contains("cannot overwrite"), "{error}");
+    }
+    assert!(file.is_file() && directory.join("kept").is_dir());
+}

@@ -8,9 +8,11 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+use rustix::fs::{XattrFlags, lsetxattr};
+use rustix::io::Errno;
 use tar::{Archive, Entry, EntryType, Header};
 
-use super::about;
+use super::{CAPABILITY, CAPABILITY_RECORD, about};
 
 #[derive(Debug)]
 pub(crate) struct Unpacker {
@@ -20,7 +22,7 @@ pub(crate) struct Unpacker {
     pub(crate) name: PathBuf,
     /// Whether each entry begins with the name of what is copied. Those of `/` do not.
     pub(crate) named_entries: bool,
-    /// Whether files keep their owners. Otherwise they lose their setuid and setgid bits.
+    /// Whether files keep their owners. Otherwise they lose setuid, setgid and capabilities.
     pub(crate) keep_owners: bool,
 }
 
@@ -88,7 +90,21 @@ impl Unpacker {
             Some((kind, device)) => mknod(path, kind, Mode::empty(), device)?,
             None => drop(entry.unpack(path)?),
         }
-        self.set_owner_and_mode(path, entry.header())
+        self.set_owner_and_mode(path, entry.header())?;
+        let mut records = entry.pax_extensions()?.into_iter().flatten().flatten();
+        let capability = records.find(|record| record.key() == Ok(CAPABILITY_RECORD));
+        let Some(capability) = capability.filter(|_| self.keep_owners) else {
+            return Ok(());
+        };
+        match lsetxattr(
+            path,
+            CAPABILITY,
+            capability.value_bytes(),
+            XattrFlags::empty(),
+        ) {
+            Ok(()) | Err(Errno::NOTSUP | Errno::PERM) => Ok(()),
+            Err(errno) => Err(errno.into()),
+        }
     }
 
     fn finish_directory(&self, path: &Path, header: &Header) -> io::Result<()> {

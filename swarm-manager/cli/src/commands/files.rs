@@ -1,11 +1,13 @@
 //! Archives that pass between the server and a local file or a standard stream.
 
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use hyper::body::Body;
 
 use crate::app::App;
 use crate::attach::until_terminated;
@@ -61,7 +63,11 @@ pub(super) fn is_replaceable(output: &str) -> bool {
 }
 
 /// Writes the file with mode 0600. It gets its name only when it is complete and synced.
-pub(super) async fn save(what: &str, body: Incoming, output: &str) -> Outcome {
+pub(super) async fn save(
+    what: &str,
+    body: impl Body<Data = Bytes, Error: Display> + Unpin,
+    output: &str,
+) -> Outcome {
     let path = Path::new(output);
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let file = tempfile::NamedTempFile::new_in(dir.unwrap_or_else(|| Path::new(".")));
@@ -75,7 +81,7 @@ pub(super) async fn save(what: &str, body: Incoming, output: &str) -> Outcome {
 
 pub(super) async fn copy(
     what: &str,
-    mut body: Incoming,
+    mut body: impl Body<Data = Bytes, Error: Display> + Unpin,
     to: &mut impl Write,
     unwritten: impl Fn(io::Error) -> CliError,
 ) -> Outcome {
@@ -92,5 +98,28 @@ pub(super) fn of_file(path: &str) -> impl Fn(io::Error) -> CliError {
     move |source| {
         let path = path.to_owned();
         CliError::Input { path, source }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_file_is_replaced_only_by_a_complete_download() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("app.tar");
+        fs::write(&path, "old").unwrap();
+        for (end, expected) in [(Err("connection reset"), "old"), (Ok("w"), "new")] {
+            let frames = [Ok("ne"), end].map(|part| part.map(Bytes::from).map(Frame::data));
+            let body = StreamBody::new(futures_util::stream::iter(frames));
+            let saved = save("archive", body, path.to_str().unwrap()).await;
+            assert_eq!(saved.is_ok(), end.is_ok());
+            assert_eq!(fs::read_to_string(&path).unwrap(), expected);
+            assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
+        }
     }
 }
