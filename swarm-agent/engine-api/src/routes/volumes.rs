@@ -111,7 +111,8 @@ async fn remove_volume(
 }
 
 /// Removes volumes that no container has: those without a name, and with the filter `all` the
-/// others as well.
+/// others as well. One with driver options stays, as in Docker: its name would otherwise lead to an
+/// empty directory instead of its device.
 async fn prune(
     State(container_host): State<Arc<dyn Containers>>,
     State(volume_host): State<Arc<dyn Volumes>>,
@@ -128,6 +129,7 @@ async fn prune(
     let mut pruned = VolumesPruned::default();
     for volume in volume_host.volumes().await? {
         let wanted = (all || volume.labels.contains_key(ANONYMOUS))
+            && volume.options.is_empty()
             && users(&volume.name, &containers).next().is_none()
             && filters::prunable(&filters, &volume.labels, volume.created_at, now())?;
         if !wanted {

@@ -127,6 +127,8 @@ async fn the_client_manages_volumes_and_sees_what_they_use() {
         pruned,
         "Deleted Volumes:\nplain\n\nTotal reclaimed space: 2MB\n"
     );
+    let with_options = engine.prints("volume prune -f -a").await;
+    assert_eq!(with_options, "Total reclaimed space: 0B\n");
     assert_eq!(engine.prints("volume rm shared").await, "shared\n");
     let missing = engine.refuses("volume rm shared").await;
     assert_eq!(
