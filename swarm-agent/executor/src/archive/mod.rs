@@ -4,6 +4,7 @@
 //! So a thread does the work whose own root directory is the container's: no path and no link leads
 //! out of it.
 
+mod attributes;
 mod pack;
 mod unpack;
 
@@ -12,7 +13,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{chroot, fchdir};
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
@@ -105,7 +106,7 @@ impl ContainerFiles {
     }
 
     /// Unpacks a tar archive, which may be compressed, into a directory. Files that are there are
-    /// replaced.
+    /// replaced, unless they are mount points.
     pub async fn write(
         self,
         directory: &str,
@@ -114,12 +115,16 @@ impl ContainerFiles {
     ) -> io::Result<()> {
         let directory = absolute(directory);
         let owner = self.user.filter(|_| options.as_container_user);
-        let (root, held) = (self.root, (self.mount_namespace, self.lock));
+        let (root, namespace, lock) = (self.root, self.mount_namespace, self.lock);
         let written = in_thread(move || {
-            let _held = held;
+            let _held = lock;
             let chunk = Bytes::new();
             // First, because it may start a binary of the host.
             let archive = decompressed(Received { archive, chunk })?;
+            // The kernel protects only the mount points of the caller's namespace. Unlinking one of
+            // another namespace unmounts it there.
+            unshare(CloneFlags::CLONE_FS)?;
+            setns(&namespace, CloneFlags::CLONE_NEWNS)?;
             enter(&root)?;
             unpack(
                 archive,

@@ -7,8 +7,14 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _}
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
-use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, major, minor, statx};
+use rustix::fs::{fgetxattr, major, minor};
 use tar::{Builder, EntryType, Header};
+
+use super::attributes::XATTR_PREFIX;
+use crate::sys::mounts::is_mount_root;
+
+/// The only extended attribute that dockerd puts into an archive.
+const CAPABILITY: &str = "security.capability";
 
 /// Directories that the runtime fills. An archive has them empty.
 const RUNTIME_PATHS: [&str; 3] = ["/dev", "/proc", "/sys"];
@@ -56,7 +62,7 @@ impl<W: Write> Packer<W> {
     fn add(&mut self, path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
         let metadata = fs::symlink_metadata(path)?;
         let is_emptied = RUNTIME_PATHS.iter().any(|own| path == Path::new(own))
-            || (self.mounts == Mounts::Empty && is_mount_point(path)?);
+            || (self.mounts == Mounts::Empty && is_mount_root(path)?);
         let (kind, mut header) = (metadata.file_type(), header(&metadata)?);
         if kind.is_symlink() {
             self.archive
@@ -87,6 +93,13 @@ impl<W: Write> Packer<W> {
             .open(path)?;
         let metadata = file.metadata()?;
         let mut header = header(&metadata)?;
+        // Also for a hard link, whose change of owner clears it. The longest format has 24 bytes.
+        let mut value = [0; 24];
+        if let Ok(length) = fgetxattr(&file, CAPABILITY, &mut value) {
+            let key = format!("{XATTR_PREFIX}{CAPABILITY}");
+            self.archive
+                .append_pax_extensions([(key.as_str(), &value[..length])])?;
+        }
         if metadata.nlink() > 1 {
             let first = self.linked.entry((metadata.dev(), metadata.ino()));
             let first = first.or_insert_with(|| name.to_owned());
@@ -108,6 +121,8 @@ impl<W: Write> Packer<W> {
 fn header(metadata: &Metadata) -> io::Result<Header> {
     let mut header = Header::new_gnu();
     header.set_metadata(metadata);
+    header.set_mode(metadata.mode() & 0o7777);
+    header.set_mtime(metadata.mtime().try_into().unwrap_or(0));
     header.set_size(0);
     header.set_device_major(major(metadata.rdev()))?;
     header.set_device_minor(minor(metadata.rdev()))?;
@@ -119,10 +134,8 @@ fn children(path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
         let entry = entry?;
         Ok((entry.path(), name.join(entry.file_name())))
     });
-    inner.collect()
-}
-
-fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())?;
-    Ok(found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+    let mut children = inner.collect::<io::Result<Vec<_>>>()?;
+    // They are taken from the end, which gives dockerd's order.
+    children.sort_unstable_by(|a, b| b.cmp(a));
+    Ok(children)
 }

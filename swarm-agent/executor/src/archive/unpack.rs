@@ -1,12 +1,15 @@
 //! Unpacks a tar archive that a client sends, with Docker's rules for what is there already.
 
 use std::fs;
+use std::io::ErrorKind::{NotADirectory, NotFound, ResourceBusy};
 use std::io::{self, Read};
-use std::os::unix::fs::{PermissionsExt as _, lchown};
 use std::path::{Component, Path, PathBuf};
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use tar::{Archive, Entry, Header};
+
+use super::attributes::Attributes;
+use crate::sys::mounts::is_mount_root;
 
 /// `owner` replaces the user and the group of every entry.
 pub(super) fn unpack(
@@ -16,19 +19,32 @@ pub(super) fn unpack(
     keep_directories: bool,
 ) -> io::Result<()> {
     if !directory.is_dir() {
-        return Err(io::ErrorKind::NotADirectory.into());
+        return Err(NotADirectory.into());
     }
     let mut archive = Archive::new(archive);
-    archive.set_preserve_permissions(true);
-    archive.set_preserve_mtime(true);
+    archive.set_preserve_mtime(false);
+    let mut directories = Vec::new();
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = destination(directory, &entry.path()?)?;
         if path == directory || entry.header().entry_type().is_pax_global_extensions() {
             continue;
         }
+        let attributes = Attributes::of(&mut entry, owner)?;
         make_room(&path, entry.header(), keep_directories)?;
-        extract(&mut entry, directory, &path, owner)?;
+        extract(&mut entry, directory, &path)?;
+        attributes.apply(&path)?;
+        if entry.header().entry_type().is_dir() {
+            directories.push((path, attributes));
+        }
+    }
+    // Last, because each new file changes the time of its directory.
+    for (path, attributes) in directories {
+        match attributes.apply_times(&path) {
+            // A later entry has replaced a directory above it.
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => {}
+            applied => applied?,
+        }
     }
     Ok(())
 }
@@ -61,17 +77,40 @@ fn make_room(path: &Path, header: &Header, keep_directories: bool) -> io::Result
         (true, true) => Ok(()),
         (true, false) if keep_directories => refusal("directory", "non-directory"),
         (false, true) if keep_directories => refusal("non-directory", "directory"),
-        (true, false) => fs::remove_dir_all(path),
-        (false, _) => fs::remove_file(path),
+        (true, false) => check_no_mounts(path).and_then(|()| fs::remove_dir_all(path)),
+        (false, _) => match fs::remove_file(path) {
+            Err(error) if error.kind() == ResourceBusy => Err(busy(path)),
+            removed => removed,
+        },
     }
 }
 
-fn extract(
-    entry: &mut Entry<'_, impl Read>,
-    directory: &Path,
-    path: &Path,
-    owner: Option<(u32, u32)>,
-) -> io::Result<()> {
+/// Fails if the removal of a directory would empty a volume or a directory of the host.
+fn check_no_mounts(directory: &Path) -> io::Result<()> {
+    let mut waiting = vec![directory.to_owned()];
+    while let Some(path) = waiting.pop() {
+        // The container's `/proc` is not mounted for a copy.
+        if path == Path::new("/proc") || is_mount_root(&path)? {
+            return Err(busy(&path));
+        }
+        if fs::symlink_metadata(&path)?.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                waiting.push(entry?.path());
+            }
+        }
+    }
+    Ok(())
+}
+
+fn busy(path: &Path) -> io::Error {
+    let text = format!(
+        "cannot replace the mount point {}: device or resource busy",
+        path.display()
+    );
+    io::Error::new(ResourceBusy, text)
+}
+
+fn extract(entry: &mut Entry<'_, impl Read>, directory: &Path, path: &Path) -> io::Result<()> {
     entry.unpack_in(directory)?;
     let header = entry.header();
     // The library makes an empty file of a device or a FIFO.
@@ -81,18 +120,7 @@ fn extract(
         fs::remove_file(path)?;
         mknod(path, kind, Mode::empty(), makedev(major, minor))?;
     }
-    // Some clients leave the owner's fields blank, which Docker reads as root.
-    let id = |field: io::Result<u64>| u32::try_from(field.unwrap_or(0)).map_err(io::Error::other);
-    let (user, group) = match owner {
-        Some(owner) => owner,
-        None => (id(header.uid())?, id(header.gid())?),
-    };
-    lchown(path, Some(user), Some(group))?;
-    if header.entry_type().is_symlink() || header.entry_type().is_hard_link() {
-        return Ok(());
-    }
-    // A change of the owner clears set-user-ID and set-group-ID.
-    fs::set_permissions(path, fs::Permissions::from_mode(header.mode()?))
+    Ok(())
 }
 
 fn special_kind(header: &Header) -> Option<SFlag> {
@@ -114,6 +142,7 @@ mod tests {
     use tar::EntryType;
 
     use super::*;
+    use crate::archive::pack::{Mounts, pack};
 
     fn archive(entries: &[(&str, EntryType)]) -> Vec<u8> {
         let mut builder = tar::Builder::new(Vec::new());
@@ -197,9 +226,83 @@ mod tests {
         let kind = |directory: &Path, archive| into(directory, archive, true).unwrap_err().kind();
         let outside = archive(&[("../x", EntryType::Regular)]);
         assert_eq!(kind(directory, outside), io::ErrorKind::InvalidInput);
+        assert_eq!(kind(&directory.join("f"), archive(&[])), NotADirectory);
+    }
+
+    /// Version 2 of `security.capability`, with `CAP_NET_RAW`.
+    const CAPABILITY: [u8; 20] = [1, 0, 0, 2, 0, 32, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+
+    fn with_attributes() -> Vec<u8> {
+        let mut builder = tar::Builder::new(Vec::new());
+        let file: [(&str, &[u8]); 3] = [
+            ("SCHILY.xattr.security.capability", &CAPABILITY),
+            ("SCHILY.xattr.com.apple.quarantine", b"x"),
+            ("mtime", b"1000.25"),
+        ];
+        for (name, kind, link, records) in [
+            (
+                "d",
+                EntryType::Directory,
+                "",
+                &[("SCHILY.xattr.trusted.a", &b"b"[..])][..],
+            ),
+            ("d/file", EntryType::Regular, "", &file),
+            ("d/hard", EntryType::Link, "d/file", &file),
+            ("d/pipe", EntryType::Fifo, "", &[]),
+            ("d/soft", EntryType::Symlink, "file", &[]),
+        ] {
+            let mut header = Header::new_ustar();
+            header.set_entry_type(kind);
+            header.set_link_name_literal(link).unwrap();
+            header.set_mode(0o6750);
+            header.set_uid(7);
+            header.set_gid(8);
+            header.set_mtime(0);
+            header.set_size(0);
+            builder
+                .append_pax_extensions(records.iter().copied())
+                .unwrap();
+            builder.append_data(&mut header, name, io::empty()).unwrap();
+        }
+        builder.into_inner().unwrap()
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn owners_modes_times_and_extended_attributes_are_kept_as_by_dockerd() {
+        let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let facts = |top: &Path, name: &str, attribute: &str| {
+            let (path, mut value) = (top.join(name), [0; 64]);
+            let it = fs::symlink_metadata(&path).unwrap();
+            let length = rustix::fs::lgetxattr(&path, attribute, &mut value).unwrap_or(0);
+            let (owner, time) = ((it.uid(), it.gid()), (it.mtime(), it.mtime_nsec()));
+            (owner, it.mode() & 0o7777, time, value[..length].to_vec())
+        };
+        unpack(&with_attributes()[..], first.path(), None, true).unwrap();
+        for (name, attribute, mode, time, value) in [
+            ("d", "trusted.a", 0o6750, (0, 0), &b"b"[..]),
+            (
+                "d/file",
+                "security.capability",
+                0o6750,
+                (1000, 250_000_000),
+                &CAPABILITY,
+            ),
+            ("d/pipe", "trusted.a", 0o6750, (0, 0), b""),
+            ("d/soft", "trusted.a", 0o777, (0, 0), b""),
+        ] {
+            let expected = ((7, 8), mode, time, value.to_vec());
+            assert_eq!(facts(first.path(), name, attribute), expected, "{name}");
+        }
+        // On the way out, dockerd keeps capabilities and whole seconds.
+        let mut packed = Vec::new();
+        pack(first.path(), Path::new(""), Mounts::Included, &mut packed).unwrap();
+        unpack(&packed[..], second.path(), None, true).unwrap();
+        let expected = ((7, 8), 0o6750, (1000, 0), CAPABILITY.to_vec());
         assert_eq!(
-            kind(&directory.join("f"), archive(&[])),
-            io::ErrorKind::NotADirectory
+            facts(second.path(), "d/file", "security.capability"),
+            expected
         );
+        assert_eq!(second.path().join("d/hard").metadata().unwrap().nlink(), 2);
     }
 }

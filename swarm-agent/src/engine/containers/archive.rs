@@ -1,6 +1,6 @@
 //! Files in containers of this host, for `docker cp`, `export` and `diff`.
 
-use std::{io, os::unix::fs::MetadataExt as _, time::UNIX_EPOCH};
+use std::{io, os::unix::fs::MetadataExt as _, path::Path, time::UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -121,7 +121,14 @@ fn failure(error: &io::Error, container: &Container, path: &str) -> HostError {
         }
         io::ErrorKind::InvalidInput => HttpError::invalid(error.to_string()).into(),
         io::ErrorKind::ReadOnlyFilesystem => {
-            HttpError::new(403, "container rootfs is marked read-only").into()
+            let mut read_only = container.mounts.iter().filter(|mount| !mount.rw);
+            let path = Path::new("/").join(path);
+            let text = if read_only.any(|mount| path.starts_with(&mount.destination)) {
+                "mounted volume is marked read-only"
+            } else {
+                "container rootfs is marked read-only"
+            };
+            HttpError::new(403, text).into()
         }
         _ => crate::cluster::membership::failed(path, error),
     }
