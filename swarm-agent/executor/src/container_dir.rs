@@ -1,6 +1,10 @@
 //! The directory of each container below the state directory: the files that are mounted into it,
 //! its log, and what happened to it (`state.json`), which containerd does not remember beyond the
 //! task.
+//!
+//! While a container is created or deleted, a marker `.transient-<id>` is beside its directory.
+//! Only such a directory is a leftover if containerd does not know the container. Any other one may
+//! belong to a container on a disk that is not mounted.
 
 use std::{
     collections::BTreeMap,
@@ -17,13 +21,16 @@ use nix::{
     mount::{MntFlags, umount2},
 };
 use serde::{Deserialize, Serialize};
+use swarm_core::model::MountKind;
 use swarm_disk::Survives;
 
 use crate::{
     Error, Exit, Timestamp,
-    spec::ContainerId,
+    spec::{ContainerId, ContainerSetup},
     sys::{blocking::blocking, damaged_file::report_damage, dir_tree, time},
 };
+
+const TRANSIENT_PREFIX: &str = ".transient-";
 
 /// What happened in the latest run of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,31 +99,106 @@ impl ContainerDirs {
         }
     }
 
-    /// Fails if the container has one already.
+    /// Fails if the container has one already. The new directory is transient.
     pub(crate) fn create(&self, id: &ContainerId) -> Result<ContainerDir, Error> {
         let directory = self.directory(id);
-        match fs::create_dir(&directory.path) {
-            Ok(()) => Ok(directory),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                Err(Error::ContainerExists { id: id.clone() })
-            }
-            Err(error) => Err(Error::file("create", &directory.path)(error)),
+        if directory.exists() {
+            return Err(Error::ContainerExists { id: id.clone() });
         }
+        directory.mark_transient();
+        let created = fs::create_dir(&directory.path);
+        created
+            .inspect_err(|_| directory.mark_lasting())
+            .map_err(Error::file("create", &directory.path))?;
+        Ok(directory)
+    }
+
+    /// The containers whose creation or deletion has begun and not ended.
+    pub(crate) fn transient_ids(&self) -> Result<Vec<ContainerId>, Error> {
+        self.ids_after(TRANSIENT_PREFIX)
+    }
+
+    /// The standalone containers that have a volume, whether containerd knows them or not.
+    pub(crate) fn users_of(&self, volume: &str) -> Result<Vec<ContainerId>, Error> {
+        let mut ids = self.ids()?;
+        ids.retain(|id| {
+            let directory = self.directory(id);
+            let names = fs::read_to_string(directory.volume_names()).unwrap_or_default();
+            names.lines().any(|name| name == volume) && !directory.marker().exists()
+        });
+        Ok(ids)
     }
 
     /// The identifiers of all directories.
     pub(crate) fn ids(&self) -> Result<Vec<ContainerId>, Error> {
+        self.ids_after("")
+    }
+
+    fn ids_after(&self, prefix: &str) -> Result<Vec<ContainerId>, Error> {
         let fail = || Error::file("list", &self.root);
         let mut ids = Vec::new();
         for entry in fs::read_dir(&self.root).map_err(fail())? {
             let name = entry.map_err(fail())?.file_name();
-            ids.extend(name.to_str().and_then(|name| ContainerId::new(name).ok()));
+            let name = name.to_str().and_then(|name| name.strip_prefix(prefix));
+            ids.extend(name.and_then(|name| ContainerId::new(name).ok()));
         }
         Ok(ids)
     }
 }
 
 impl ContainerDir {
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn marker(&self) -> PathBuf {
+        let id = self.path.file_name().unwrap_or_default();
+        self.path
+            .with_file_name(format!("{TRANSIENT_PREFIX}{}", id.display()))
+    }
+
+    /// Lets the next agent remove the directory if containerd does not have the container. A
+    /// failure must not keep a container on a full disk, and can only leave a directory behind.
+    pub(crate) fn mark_transient(&self) {
+        if let Err(error) = File::create(self.marker()) {
+            tracing::debug!(path = %self.path.display(), %error, "cannot mark a directory");
+        }
+    }
+
+    /// Undoes [`Self::mark_transient`].
+    pub(crate) fn mark_lasting(&self) {
+        if let Err(error) = swarm_disk::remove(&self.marker()) {
+            tracing::warn!(path = %self.marker().display(), %error, "cannot remove a marker");
+        }
+    }
+
+    fn volume_names(&self) -> PathBuf {
+        self.path.join("volume-names")
+    }
+
+    /// Notes the volumes of a standalone container for [`ContainerDirs::users_of`].
+    pub(crate) fn note_volumes(&self, setup: &ContainerSetup) -> Result<(), Error> {
+        let names = setup
+            .spec
+            .mounts
+            .iter()
+            .filter_map(|mount| match &mount.kind {
+                MountKind::Volume(volume) => Some(volume.source.as_str()),
+                MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
+            });
+        let text = names.collect::<Vec<_>>().join("\n");
+        let is_noted = || fs::read_to_string(self.volume_names()).is_ok_and(|old| old == text);
+        if setup.standalone.is_none() || text.is_empty() || is_noted() {
+            return Ok(());
+        }
+        write_file(&self.volume_names(), text.as_bytes())
+    }
+
+    /// Exists until the container's volumes with options have been filled from its image.
+    pub(crate) fn unfilled(&self) -> PathBuf {
+        self.path.join("unfilled")
+    }
+
     pub(crate) fn hostname(&self) -> PathBuf {
         self.path.join("hostname")
     }
@@ -142,9 +224,13 @@ impl ContainerDir {
         self.path.join("log-shim.json")
     }
 
-    /// Data of the container's anonymous volumes.
+    /// Has the data of a task's anonymous volumes, by the number of their mount.
+    pub(crate) fn anonymous_volumes(&self) -> PathBuf {
+        self.path.join("volumes")
+    }
+
     pub(crate) fn anonymous_volume(&self, index: usize) -> PathBuf {
-        self.path.join("volumes").join(index.to_string())
+        self.anonymous_volumes().join(index.to_string())
     }
 
     /// Where the snapshot is mounted while the container is made, or files are copied while it does
@@ -248,6 +334,7 @@ impl ContainerDir {
         }
         dir_tree::remove(&self.path).map_err(Error::file("remove", &self.path))?;
         self.unsaved().remove(&self.path);
+        self.mark_lasting();
         Ok(())
     }
 }

@@ -90,6 +90,16 @@ pub trait Executor: ImageStore + fmt::Debug {
     /// Removes a container with its log; `force` kills it first. The anonymous volumes of a task go
     /// with it; those of a standalone container have names, and stay.
     async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error>;
+    /// Gives names to the anonymous volumes of a task that have files, so that they outlive the
+    /// [`Self::delete`] that follows.
+    async fn keep_anonymous_volumes(&self, _id: &ContainerId) -> Result<(), Error> {
+        Ok(())
+    }
+    /// Whether the node has the directory of a container. One that has it and is not listed was
+    /// never deleted, and returns with containerd's disk.
+    fn has_directory(&self, _id: &ContainerId) -> bool {
+        false
+    }
 
     async fn list(&self) -> Result<Vec<Container>, Error>;
     async fn inspect(&self, id: &ContainerId) -> Result<Container, Error>;
@@ -341,6 +351,13 @@ pub enum Event {
     /// A volume was created for a container.
     VolumeCreated {
         name: String,
+    },
+    /// The garbage collector has removed a name of an image.
+    ImageCollected {
+        name: String,
+        image_id: String,
+        /// The image had no other name, and is gone.
+        is_deleted: bool,
     },
     /// Events may have been missed, because the connection was lost or the listener was too slow.
     /// Call `list`.

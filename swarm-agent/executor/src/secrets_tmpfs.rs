@@ -6,7 +6,8 @@
 //!
 //! The same tmpfs has the bind mounts of volume subpaths. The runtime resolves the path of what it
 //! mounts, and other containers that have the volume could replace a component by a symlink to the
-//! host's files. A shareable `/dev/shm` is mounted there, too.
+//! host's files. A shareable `/dev/shm` is mounted there, too, and the device of a task's unnamed
+//! volume with options: nothing in the tmpfs is ever removed recursively.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -14,13 +15,18 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::mount::{MsFlags, mount};
 
 use crate::Error;
 use crate::host::mount_table::is_mount_point;
 use crate::oci::mounts::{OciMount, bind, normalise};
 use crate::spec::{ContainerFile, ContainerId};
 use crate::sys::dir_tree::descriptor_path;
+use crate::sys::mounts::unmount;
+
+/// The names of the mount points of volumes begin with these.
+const SUBPATH: &str = "part";
+const DEVICE: &str = "device";
 
 /// `<run>/files/<container>/<number>`.
 #[derive(Clone, Debug)]
@@ -58,7 +64,32 @@ impl SecretsTmpfs {
 
     /// Where [`Self::mount_subpath`] mounts the subpath for the container's mount of this number.
     pub(crate) fn subpath_mount(&self, id: &ContainerId, number: usize) -> PathBuf {
-        self.directory(id).join(format!("part{number}"))
+        self.directory(id).join(format!("{SUBPATH}{number}"))
+    }
+
+    /// Where the unnamed volume with options of this number is mounted.
+    pub(crate) fn device_mount(&self, id: &ContainerId, number: usize) -> PathBuf {
+        self.directory(id).join(format!("{DEVICE}{number}"))
+    }
+
+    /// Where the container's root file system is mounted while a volume is filled from it.
+    pub(crate) fn image_mount(&self, id: &ContainerId) -> PathBuf {
+        self.directory(id).join("image")
+    }
+
+    /// Unmounts the container's subpaths and devices. Its secrets and configs stay.
+    pub(crate) fn unmount_volumes(&self, id: &ContainerId) -> Result<(), Error> {
+        let entries = fs::read_dir(self.directory(id)).into_iter().flatten();
+        for entry in entries.flatten() {
+            let (name, path) = (entry.file_name(), entry.path());
+            let begins = |prefix: &&str| name.as_encoded_bytes().starts_with(prefix.as_bytes());
+            if [SUBPATH, DEVICE].iter().any(begins) {
+                let remove = |()| fs::remove_dir(&path).or_else(|_| fs::remove_file(&path));
+                let removed = unmount(&path).and_then(remove);
+                removed.map_err(Error::file("unmount volume", &path))?;
+            }
+        }
+        Ok(())
     }
 
     /// Mounts a subpath of a volume, which was found without following links out of the volume.
@@ -139,10 +170,9 @@ impl SecretsTmpfs {
     /// Removes the files of a container. Succeeds as well if there are none.
     pub(crate) fn remove(&self, id: &ContainerId) -> Result<(), Error> {
         let directory = self.directory(id);
-        let removed = match umount2(&directory, MntFlags::MNT_DETACH) {
-            Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(&directory),
-            Err(Errno::ENOENT) => Ok(()),
-            Err(errno) => Err(errno.into()),
+        let removed = match unmount(&directory).and_then(|()| fs::remove_dir(&directory)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
         };
         removed.map_err(Error::file("remove", directory))
     }

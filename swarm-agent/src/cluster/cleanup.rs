@@ -1,11 +1,13 @@
 //! Removes what a node leaves on its host: the manager's process, containers, the overlay state of
 //! the network, and files. This needs no running node, and can be repeated.
 
-use tracing::error;
+use swarm_agent_executor::Error as ExecutorError;
+use tracing::{error, warn};
 
 use crate::{
     cluster::{context::Parts, manager_process::ManagerCommand, wireguard},
-    worker,
+    state::StateError,
+    worker::{self, spec::TASK_LABEL},
 };
 
 /// Removes as much as possible and returns what went wrong. The files go last, so that after a
@@ -25,6 +27,36 @@ pub(crate) async fn remove(parts: &Parts) -> Vec<String> {
         error!(problem, "cannot remove all of the swarm from this host");
     }
     problems
+}
+
+/// Lets the anonymous volumes of all tasks outlive their containers, as when Docker leaves a swarm.
+pub(crate) async fn keep_volumes(parts: &Parts) -> Result<(), ExecutorError> {
+    // Containers that cannot be listed cannot be removed either, which is reported then.
+    let mut tasks = parts.executor.list().await.unwrap_or_default();
+    tasks.retain(|found| found.spec.labels.contains_key(TASK_LABEL));
+    for task in tasks {
+        match parts.executor.keep_anonymous_volumes(&task.id).await {
+            Ok(()) | Err(ExecutorError::NoSuchContainer { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// Sets a Raft state aside that belongs to no node. An interrupted init or join leaves one, but it
+/// may as well be the only copy of a swarm.
+pub(crate) async fn keep_manager_state(parts: &Parts) -> Result<(), StateError> {
+    let directory = parts.options.manager_state_dir();
+    if !directory.join("raft.redb").exists() {
+        return Ok(());
+    }
+    stop_manager(parts).await;
+    let aside = directory.with_extension(format!("old-{}", swarm_proto::now().0));
+    let renamed = std::fs::rename(&directory, &aside);
+    let path = directory;
+    renamed.map_err(|source| StateError::Io { path, source })?;
+    warn!(directory = %aside.display(), "the Raft state of an earlier swarm is set aside; delete it unless `swarm-manager recover` is to read it");
+    Ok(())
 }
 
 /// Ends the manager's process, also one that an earlier agent started.

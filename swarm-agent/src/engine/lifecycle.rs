@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use swarm_agent_engine_api::{HostError, Lifecycle, RemoveOptions, StopOptions, WaitCondition};
-use swarm_agent_executor::{ContainerId, Event, SIGKILL, parse_signal};
+use swarm_agent_executor::{ContainerId, Event, SIGKILL, Status, parse_signal};
 use swarm_api::{
     HttpError,
     container::{
@@ -151,8 +151,17 @@ impl Lifecycle for LocalHost {
 
     async fn remove_container(&self, id: &str, options: RemoveOptions) -> Result<(), HostError> {
         if let Some(id) = self.of_task(id)? {
-            let deleted = self.executor().delete(&id, options.force).await;
-            return deleted.map_err(container_error);
+            let executor = self.executor();
+            let deleted = async {
+                let is_running =
+                    matches!(executor.inspect(&id).await?.status, Status::Running { .. });
+                // As in Docker, only `rm -v` takes the anonymous volumes.
+                if !options.volumes && (options.force || !is_running) {
+                    executor.keep_anonymous_volumes(&id).await?;
+                }
+                executor.delete(&id, options.force).await
+            };
+            return deleted.await.map_err(container_error);
         }
         self.change(id, OF_TASK, |all, one| async move {
             all.remove(&one, options).await

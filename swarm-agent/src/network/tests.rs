@@ -202,3 +202,17 @@ async fn containers_keep_their_connections_while_the_host_joins_and_leaves_a_swa
         umount2(mounted, MntFlags::MNT_DETACH).unwrap();
     }
 }
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_parent_interface_of_the_operator_outlives_its_macvlan_network() {
+    testing::isolate();
+    let add = [
+        "link", "add", "lan", "type", "veth", "peer", "name", "other",
+    ];
+    assert!(Command::new("ip").args(add).status().unwrap().success());
+    let dir = tempfile::tempdir().unwrap();
+    let network = testing::network(&testing::options(dir.path(), &[]));
+    network.release_parent("lan").await.unwrap();
+    nix::net::if_::if_nametoindex("lan").unwrap();
+}

@@ -1,6 +1,9 @@
 //! Removes, at start, the leftovers of an earlier agent: snapshots, directories and tasks without a
 //! container, leases of interrupted pulls, FIFOs of exec processes. The only other client
 //! of our namespace is BuildKit, whose snapshots and leases are its cache.
+//!
+//! That containerd lacks a container does not make it a leftover: its root directory may be on a
+//! disk that is not mounted.
 
 use std::collections::BTreeSet;
 
@@ -22,10 +25,14 @@ impl Engine {
                     "cannot read the container's record in containerd: it has no health check and is stopped with SIGTERM"
                 );
             }
-            if Record::from_stored(&stored).is_some()
+            if let Some(record) = Record::from_stored(&stored)
                 && let Ok(id) = ContainerId::new(stored.id)
             {
-                self.directories.directory(&id).repair();
+                let directory = self.directories.directory(&id);
+                directory.repair();
+                // Releases before 0.4.0 did not note them.
+                let noted = directory.note_volumes(&record.setup);
+                tolerate("note a container's volumes", noted)?;
             }
         }
         Ok(())
@@ -42,15 +49,7 @@ impl Engine {
             .map(|stored| stored.snapshot_key.as_str())
             .collect();
         tolerate("list snapshots", self.clean_up_snapshots(&used).await)?;
-        for id in self.directories.ids()? {
-            if !known.contains(id.as_str()) {
-                tracing::info!(container = %id, "removing the directory of a container that is gone");
-                tolerate(
-                    "remove a directory",
-                    self.directories.directory(&id).remove(),
-                )?;
-            }
-        }
+        self.clean_up_directories(&known)?;
         for id in self.secrets.ids()? {
             if !known.contains(id.as_str()) {
                 tolerate("remove secrets", self.secrets.remove(&id))?;
@@ -58,6 +57,28 @@ impl Engine {
         }
         tolerate("remove streams", self.clean_up_streams(&known))?;
         tolerate("remove pipes", self.clean_up_pipes())
+    }
+
+    fn clean_up_directories(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
+        let transient = self.directories.transient_ids()?;
+        for id in &transient {
+            let directory = self.directories.directory(id);
+            if known.contains(id.as_str()) {
+                directory.mark_lasting();
+            } else {
+                tracing::info!(container = %id, "removing the directory of a container that is gone");
+                tolerate("remove a directory", directory.remove())?;
+            }
+        }
+        for id in self.directories.ids()? {
+            if !known.contains(id.as_str()) && !transient.contains(&id) {
+                tracing::warn!(
+                    container = %id, directory = %self.directories.directory(&id).path().display(),
+                    "containerd does not have this container; its log and volumes are kept. If containerd's disk is missing, mount it and restart containerd and the agent; otherwise delete the directory"
+                );
+            }
+        }
+        Ok(())
     }
 
     async fn clean_up_tasks(&self, known: &BTreeSet<&str>) -> Result<(), Error> {

@@ -21,7 +21,7 @@ mod operations;
 mod runtime;
 mod shims;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +38,7 @@ use tokio_stream::wrappers::BroadcastStream;
 use self::client::Api;
 use self::container::attach::Attachments;
 use self::container::health::Monitors;
+use self::container::volume_mounts::Claims;
 use self::image::pull::Pulls;
 use crate::container_dir::ContainerDirs;
 use crate::executor::{
@@ -153,6 +154,7 @@ struct Engine {
     containers: KeyedLock,
     /// Locks by volume: of those that are other file systems.
     mounting: KeyedLock,
+    claims: Claims,
     monitors: Monitors,
     attachments: Attachments,
     events: broadcast::Sender<Event>,
@@ -288,6 +290,14 @@ impl Executor for ContainerdExecutor {
         self.engine.delete(id, force).await
     }
 
+    async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
+        self.engine.keep_anonymous_volumes(id).await
+    }
+
+    fn has_directory(&self, id: &ContainerId) -> bool {
+        self.engine.directories.directory(id).exists()
+    }
+
     async fn list(&self) -> Result<Vec<Container>, Error> {
         self.engine.list().await
     }
@@ -341,7 +351,9 @@ impl Executor for ContainerdExecutor {
         let users = containers
             .iter()
             .filter(|container| uses_volume(&container.spec, name));
-        let users = users.map(|container| container.id.to_string()).collect();
+        let mut users: BTreeSet<_> = users.map(|container| container.id.clone()).collect();
+        users.extend(self.engine.directories.users_of(name)?);
+        let users = users.iter().map(ToString::to_string).collect();
         let (volumes, name) = (self.engine.volumes.clone(), name.to_owned());
         // Containers decided how much there is to remove.
         joined(tokio::task::spawn_blocking(move || {
@@ -374,6 +386,7 @@ impl Engine {
             images: KeyedLock::default(),
             containers: KeyedLock::default(),
             mounting: KeyedLock::default(),
+            claims: Claims::default(),
             monitors: Monitors::default(),
             attachments: Attachments::default(),
             events: broadcast::Sender::new(EVENT_BACKLOG),

@@ -24,6 +24,17 @@ pub(crate) fn is_mount_point(path: &Path) -> io::Result<bool> {
     Ok(containing(path)?.point == fs::canonicalize(path)?)
 }
 
+/// A mount point at `directory` or below it.
+pub(crate) fn first_below(directory: &Path) -> io::Result<Option<PathBuf>> {
+    let (table, directory) = (
+        fs::read("/proc/thread-self/mountinfo")?,
+        fs::canonicalize(directory)?,
+    );
+    let table = String::from_utf8_lossy(&table);
+    let mut points = table.lines().filter_map(parse).map(|mount| mount.point);
+    Ok(points.find(|point| point.starts_with(&directory)))
+}
+
 /// Of two mounts at one place the later one is visible, and `max_by_key` returns the last.
 fn find(table: &str, path: &Path) -> Option<HostMount> {
     let mounts = table.lines().filter_map(parse);

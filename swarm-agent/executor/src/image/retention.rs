@@ -58,7 +58,7 @@ impl ImageRetention {
         u128::from(disk.used) * 100 > size * u128::from(self.disk_percent)
     }
 
-    /// The images to remove, the longest unused first.
+    /// The images to remove if their registries have them, the longest unused first.
     pub(crate) fn removable(
         self,
         mut images: Vec<ImageUse>,

@@ -6,9 +6,10 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat, openat2};
-use nix::sys::stat::Mode;
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
+use crate::sys::mounts::is_mount_root;
 use crate::sys::random::random_hex;
 
 /// Directories in directories that are removed where they are. Each level takes two descriptors and
@@ -16,18 +17,20 @@ use crate::sys::random::random_hex;
 const MAX_DEPTH: usize = 32;
 
 /// Removes a directory with everything in it; succeeds as well if there is none. Never follows a
-/// link.
+/// link, and fails at a mount point: the files there belong to a share or to the host.
 ///
 /// The standard library's `remove_dir_all` calls itself for every directory in a directory, and
 /// holds each of them open. A container can nest directories so deep that the agent's stack
 /// overflows or its descriptors run out, again after every restart. Here a directory deeper than
 /// [`MAX_DEPTH`] is moved to the top, and its content is removed from there.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    let top = match File::open(path) {
+    match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        opened => opened?,
-    };
-    empty(&top)?;
+        Err(error) => return Err(error),
+        Ok(found) if !found.is_dir() => return fs::remove_file(path),
+        Ok(_) if is_mount_root(path)? => return Err(mounted(path.as_os_str())),
+        Ok(_) => empty(&File::open(path)?)?,
+    }
     fs::remove_dir(path)
 }
 
@@ -45,6 +48,11 @@ pub(crate) fn empty(top: &File) -> io::Result<()> {
         next += 1;
     }
     Ok(())
+}
+
+fn mounted(name: &OsStr) -> io::Error {
+    let text = format!("{} is a mount point: unmount it first", name.display());
+    io::Error::new(io::ErrorKind::ResourceBusy, text)
 }
 
 struct Removal {
@@ -82,7 +90,13 @@ impl Removal {
             return Ok(());
         }
         let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let directory = openat(parent, name, flags, Mode::empty())?;
+        let how = OpenHow::new()
+            .flags(flags)
+            .resolve(ResolveFlag::RESOLVE_NO_XDEV);
+        let directory = match openat2(parent, name, how) {
+            Err(Errno::EXDEV) => return Err(mounted(name)),
+            opened => opened?,
+        };
         self.empty(&File::from(directory), depth + 1)?;
         fs::remove_dir(path)
     }
@@ -128,9 +142,12 @@ pub(crate) fn descriptor_path(file: &File) -> PathBuf {
 mod tests {
     use std::os::unix::fs::symlink;
 
-    use nix::sys::stat::mkdirat;
+    use nix::fcntl::openat;
+    use nix::sys::stat::{Mode, mkdirat};
 
     use super::*;
+    use crate::sys::mounts::tests::{bind, isolate};
+    use crate::sys::mounts::unmount;
 
     /// A hundred bytes of stack for each directory, which is less than a recursive removal needs.
     #[test]
@@ -166,6 +183,29 @@ mod tests {
         symlink(&kept, top.join("link")).unwrap();
         remove(&top).unwrap();
         assert!(!top.exists());
+        symlink(&kept, &top).unwrap();
+        remove(&top).unwrap();
+        assert!(!top.exists());
         assert!(kept.join("file").exists());
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_removal_stops_at_a_mount_point() {
+        isolate();
+        let directory = tempfile::tempdir().unwrap();
+        let [top, point, share] = ["top", "top/a/b", "share"].map(|it| directory.path().join(it));
+        for path in [&point, &share] {
+            fs::create_dir_all(path).unwrap();
+        }
+        fs::write(share.join("file"), "").unwrap();
+        bind(&share, &point);
+        for path in [&top, &point] {
+            let error = remove(path).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::ResourceBusy, "{error}");
+        }
+        assert!(share.join("file").exists());
+        unmount(&point).unwrap();
+        remove(&top).unwrap();
     }
 }

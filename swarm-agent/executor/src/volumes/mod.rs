@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use self::record::Record;
+use crate::host::mount_table;
 use crate::sys::blocking::sync_tree;
 use crate::sys::random::random_hex;
 use crate::{Error, Timestamp, sys::dir_tree};
@@ -182,6 +183,11 @@ impl VolumeStore {
         let path = self.root.join(name);
         // Otherwise the removal of the directory would remove what is mounted on it.
         mount::unmount(&path.join("_data"))?;
+        let failed = || Error::file("remove volume", &path);
+        if let Some(point) = mount_table::first_below(&path).map_err(failed())? {
+            let text = format!("{} is a mount point: unmount it first", point.display());
+            return Err(failed()(std::io::Error::other(text)));
+        }
         let staging = self.root.join(format!("{STAGING_PREFIX}{}", random_hex()?));
         fs::rename(&path, &staging).map_err(Error::file("remove volume", &path))?;
         // Or a power cut could bring the volume back with a part of its files.
@@ -201,7 +207,18 @@ impl VolumeStore {
 }
 
 impl Volume {
-    /// Whether the volume is another file system, which is mounted while a container has it.
+    /// A volume with options that belongs to one task, and is in no [`VolumeStore`].
+    pub(crate) fn unnamed(mountpoint: PathBuf, options: &BTreeMap<String, String>) -> Self {
+        Self {
+            name: String::new(),
+            mountpoint,
+            labels: BTreeMap::new(),
+            options: options.clone(),
+            created_at: crate::sys::time::now(),
+        }
+    }
+
+    /// Whether the volume is another file system, which is mounted while a container runs with it.
     pub(crate) fn needs_mount(&self) -> bool {
         !self.options.is_empty()
     }
@@ -306,6 +323,33 @@ mod tests {
         store.remove("data", vec![]).unwrap();
         let error = store.remove("data", vec![]).unwrap_err();
         assert_eq!(error.to_string(), "get data: no such volume");
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_volume_with_a_mount_in_it_is_not_removed() {
+        use crate::sys::mounts::{tests, unmount};
+        tests::isolate();
+        let directory = tempfile::tempdir().unwrap();
+        let store = VolumeStore::open(directory.path()).unwrap();
+        let none = BTreeMap::new();
+        let volume = store.ensure("data", &none, &none, Timestamp(1), |_| Ok(()));
+        let volume = volume.unwrap();
+        let (share, point) = (directory.path().join("share"), volume.mountpoint.join("in"));
+        for path in [&share, &point] {
+            fs::create_dir(path).unwrap();
+        }
+        fs::write(share.join("file"), "").unwrap();
+        tests::bind(&share, &point);
+        let error = store.remove("data", vec![]).unwrap_err().to_string();
+        assert!(
+            error.ends_with("/in is a mount point: unmount it first"),
+            "{error}"
+        );
+        assert_eq!(store.list().unwrap(), [volume]);
+        unmount(&point).unwrap();
+        store.remove("data", vec![]).unwrap();
+        assert!(share.join("file").exists());
     }
 
     #[test]

@@ -7,11 +7,11 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use nix::errno::Errno;
-use nix::mount::{MntFlags, MsFlags, mount as mount_at, umount2};
+use nix::mount::{MsFlags, mount as mount_at};
 
 use crate::Error;
 use crate::host::mount_table::is_mount_point;
+use crate::sys::mounts;
 
 /// Fails if the driver cannot use these options. Each of them needs the ones that stand behind it.
 pub fn check_options(volume: &str, options: &BTreeMap<String, String>) -> Result<(), Error> {
@@ -128,10 +128,7 @@ fn mount_with(
 
 /// Succeeds as well if nothing is mounted there.
 pub(super) fn unmount(target: &Path) -> Result<(), Error> {
-    match umount2(target, MntFlags::UMOUNT_NOFOLLOW) {
-        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
-        Err(errno) => Err(Error::file("unmount volume", target)(errno.into())),
-    }
+    mounts::unmount(target).map_err(Error::file("unmount volume", target))
 }
 
 /// The flags and the data of mount(2) for the options of mount(8). Of two opposite options, the

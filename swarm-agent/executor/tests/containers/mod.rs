@@ -258,10 +258,8 @@ async fn a_volume_with_options_is_mounted_while_containers_use_it() {
     };
     let (code, _) = run_script(&executor, "writer", &setup, "echo kept > /data/file").await;
     assert_eq!((code, read(device.join("file"))), (0, "kept\n".to_owned()));
-    for container in executor.list().await.unwrap() {
-        executor.delete(&container.id, true).await.unwrap();
-    }
-    assert!(!is_mounted(), "it is no longer in use");
+    assert!(!is_mounted(), "no container runs with it");
+    executor.delete(&id("writer"), false).await.unwrap();
     executor.remove_volume("share").await.unwrap();
     assert_eq!(
         read(device.join("file")),

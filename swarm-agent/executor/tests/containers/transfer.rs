@@ -5,12 +5,14 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 
 use bytes::Bytes;
-use swarm_agent_executor::{ChangeKind, ContainerId, Executor, UnpackOptions};
+use swarm_agent_executor::{
+    ChangeKind, ContainerId, Executor, ImageStore, NewImage, UnpackOptions,
+};
 use swarm_core::model::ContainerSpec;
 use tokio::sync::mpsc;
 
-use super::{volume, with};
-use crate::support::{World, id, read, shell, wait_for_line, within};
+use super::{bind, volume, with};
+use crate::support::{World, id, read, run_script, setup_of, shell, wait_for_line, within};
 
 pub(super) async fn archive_of(
     executor: &dyn Executor,
@@ -204,4 +206,82 @@ async fn links_in_a_container_do_not_lead_a_copy_to_the_host() {
         (33, 44, 0o640)
     );
     executor.delete(&id, true).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_replaces_no_mount_point_and_empties_no_mounted_directory() {
+    let world = World::new().await;
+    let executor = world.connect().await;
+    let mut setup = world.setup(&executor, "app:server").await;
+    let host = world.directory.path().join("host");
+    std::fs::create_dir(&host).unwrap();
+    let file = host.join("conf");
+    std::fs::write(&file, "old").unwrap();
+    setup.spec.mounts = vec![
+        bind(&file, "/rw", false),
+        bind(&file, "/ro", true),
+        bind(&host, "/srv/host", false),
+    ];
+    let id = id("mounted");
+    executor.create(&id, &setup).await.unwrap();
+    executor.start(&id).await.unwrap();
+    for is_running in [true, false] {
+        for name in ["rw", "ro", "etc/hosts", "srv/host", "srv", "proc"] {
+            let refused = unpack(&executor, &id, "/", archive(&[(name, "new")])).await;
+            let kind = refused.unwrap_err().kind();
+            assert_eq!(kind, io::ErrorKind::ResourceBusy, "{name} {is_running}");
+        }
+        for path in ["/rw", "/ro", "/srv/host/conf"] {
+            assert_eq!(archive_of(&executor, &id, path).await.unwrap()["it"], "old");
+        }
+        let stopping = executor.stop(&id, Some(std::time::Duration::ZERO));
+        within(stopping).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_container_has_dockerenv_and_mtab_which_are_in_no_diff_and_no_commit() {
+    let world = World::new().await;
+    let script = "stat -c '%a %s' /.dockerenv; readlink /etc/mtab; stat -c %u:%g /etc";
+    let config = serde_json::json!({ "Cmd": ["/bin/sh"] });
+    let pushed = world.push_changed("etc:1", &config, |root| {
+        std::os::unix::fs::chown(root.join("etc"), Some(7), Some(8)).unwrap();
+    });
+    pushed.await;
+    for snapshotter in ["native", "overlayfs"] {
+        let config = swarm_agent_executor::ContainerdConfig {
+            snapshotter: snapshotter.to_owned(),
+            ..world.config()
+        };
+        let executor = swarm_agent_executor::ContainerdExecutor::connect(config);
+        let executor = executor.await.unwrap();
+        let mut setup = world.setup(&executor, "etc:1").await;
+        setup.spec.read_only = true;
+        let ran = run_script(&executor, snapshotter, &setup, script).await;
+        assert_eq!(ran.1, "755 0\n/proc/mounts\n7:8\n", "{snapshotter}");
+        let (id, new) = (id(snapshotter), NewImage::default());
+        let operations = executor.operations().unwrap();
+        let image = operations.commit(&id, &new, false).await.unwrap();
+        let (digest, _) = image.layers.last().unwrap();
+        let chunks = executor.read_blob(digest, 0).await.unwrap();
+        let layer: Vec<Bytes> = futures::TryStreamExt::try_collect(chunks).await.unwrap();
+        let layer = layer.concat();
+        let mut layer = tar::Archive::new(flate2::read::GzDecoder::new(&layer[..]));
+        for entry in layer.entries().unwrap() {
+            let name = entry.unwrap().path().unwrap().display().to_string();
+            assert!(
+                !name.contains("dockerenv") && !name.contains("mtab"),
+                "{name}"
+            );
+        }
+        let again = run_script(&executor, "again", &setup_of(&image.config_digest), script).await;
+        assert_eq!(again, ran);
+        executor
+            .delete(&crate::support::id("again"), false)
+            .await
+            .unwrap();
+        if snapshotter == "overlayfs" {
+            assert_eq!(executor.changes(&id).await.unwrap(), []);
+        }
+    }
 }

@@ -247,15 +247,61 @@ async fn unused_images_are_removed_when_the_disk_is_full() {
     let executor = connect(Duration::ZERO).await;
     let used = world.setup(&executor, "app:server").await;
     world.setup(&executor, "app:exit7").await;
+    let pinned = format!("pinned@{}", world.push("pinned:1", &json!({})).await);
+    world.setup(&executor, &pinned).await;
     executor.create(&id("uses"), &used).await.unwrap();
     let removed = executor.remove_unused_images().await.unwrap();
-    assert_eq!(removed, [world.image("app:exit7")]);
+    assert_eq!(removed, [world.image("app:exit7"), world.image(&pinned)]);
     executor.start(&id("uses")).await.unwrap();
     executor.delete(&id("uses"), true).await.unwrap();
     drop(executor);
     let executor = connect(Duration::from_mins(5)).await;
     let removed = executor.remove_unused_images().await.unwrap();
     assert!(removed.is_empty(), "used until a moment ago: {removed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_image_is_collected_only_if_its_registry_still_has_it_and_with_an_event() {
+    let world = World::new().await;
+    let config = ContainerdConfig {
+        images: ImageRetention {
+            unused_for: Duration::ZERO,
+            disk_percent: 0,
+        },
+        registries: registries(),
+        ..world.config()
+    };
+    let executor = ContainerdExecutor::connect(config).await.unwrap();
+    let front = Front::start(&world.registry, None).await;
+    let request = PullRequest {
+        image: front.image("app:exit7"),
+        auth: Some(RegistryCredentials::of_user("u".into(), "secret".into())),
+    };
+    let image = executor.pull(&request).await.unwrap().image().clone();
+    for (path, action) in [
+        ("manifests/sha256:", status(404)),
+        ("manifests/exit7", status(404)),
+        ("manifests", status(403)),
+        ("manifests", status(503)),
+        ("", Action::Close),
+    ] {
+        front.script_for(path, std::iter::repeat(action));
+        let removed = executor.remove_unused_images().await.unwrap();
+        assert_eq!(removed, [""; 0], "{path}");
+    }
+    front.script(|request| match request.header("authorization") {
+        Some(_) => Action::Pass,
+        None => status_with(401, "WWW-Authenticate: Basic realm=\"test\""),
+    });
+    let mut events = executor.events();
+    let removed = executor.remove_unused_images().await.unwrap();
+    assert_eq!(removed, std::slice::from_ref(&request.image));
+    let expected = swarm_agent_executor::Event::ImageCollected {
+        name: request.image,
+        image_id: image.config_digest,
+        is_deleted: true,
+    };
+    while within(events.next()).await.unwrap() != expected {}
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -275,6 +275,8 @@ async fn leftovers_of_an_interrupted_agent_are_swept() {
     let config = world.config();
     let directory = config.state_dir.join("containers/leftover");
     std::fs::create_dir_all(directory.join("volumes/0")).unwrap();
+    let marker = config.state_dir.join("containers/.transient-leftover");
+    std::fs::write(&marker, "").unwrap();
     let scratch = directory.join("scratch");
     std::fs::create_dir(&scratch).unwrap();
     mount(
@@ -288,7 +290,7 @@ async fn leftovers_of_an_interrupted_agent_are_swept() {
     let pipes = config.run_dir.join("exec/exec-1");
     std::fs::create_dir_all(&pipes).unwrap();
     let executor = world.connect().await;
-    assert!(!directory.exists() && !pipes.exists());
+    assert!(!directory.exists() && !marker.exists() && !pipes.exists());
     assert_eq!(executor.list().await.unwrap().len(), 1);
     executor.start(&id("kept")).await.unwrap();
     // The same while the agent runs: containerd was restarted in the middle of a creation or a

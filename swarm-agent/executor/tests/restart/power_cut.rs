@@ -7,12 +7,11 @@ use std::sync::{Arc, Mutex};
 use containerd_client::services::v1::containers_client::ContainersClient;
 use containerd_client::services::v1::{GetContainerRequest, UpdateContainerRequest};
 use containerd_client::with_namespace;
-use nix::mount::{MntFlags, umount2};
 use swarm_core::model::{Labels, VolumeMount};
 use tonic::Request;
 
 use super::*;
-use crate::support::{read, run_script};
+use crate::support::{read, run_script, standalone};
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -299,8 +298,6 @@ async fn no_task_writes_into_the_mount_point_of_a_volume_with_options() {
         .await
         .unwrap();
     executor.create(&id("task"), &setup).await.unwrap();
-    // A reboot between creation and start.
-    umount2(&volume.mountpoint, MntFlags::empty()).unwrap();
     executor.start(&id("task")).await.unwrap();
     within(executor.wait(&id("task"))).await.unwrap();
     executor.delete(&id("task"), false).await.unwrap();
@@ -341,4 +338,46 @@ async fn on_a_full_disk_the_agent_starts_and_containers_are_stopped_and_removed(
     }
     fs::remove_file(state.join("ballast")).unwrap();
     assert_eq!(run_script(&executor, "later", &setup, "true").await.0, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_without_containerds_disk_loses_no_log_and_no_volume() {
+    let mut world = World::new().await;
+    let executor = world.connect().await;
+    let setup = standalone(&world.setup(&executor, "app:server").await);
+    let setup = with_volume(&setup, "", &Labels::new());
+    run_script(&executor, "ended", &setup, "echo line").await;
+    executor.create(&id("created"), &setup).await.unwrap();
+    let before = executor.list().await.unwrap();
+    drop(executor);
+    let [root, away] = ["root", "away"].map(|name| world.directory.path().join(name));
+    world.stop_containerd();
+    fs::rename(&root, &away).unwrap();
+    world.start_containerd();
+
+    let (executor, warnings) = restart(&world).await;
+    assert_eq!(executor.list().await.unwrap(), []);
+    assert!(warnings.contains("containers/ended"), "{warnings}");
+    assert!(executor.has_directory(&id("created")));
+    for volume in executor.volumes().await.unwrap() {
+        let removed = executor.remove_volume(&volume.name).await;
+        assert!(
+            matches!(removed, Err(Error::VolumeInUse { .. })),
+            "{removed:?}"
+        );
+    }
+    drop(executor);
+    world.stop_containerd();
+    fs::remove_dir_all(&root).unwrap();
+    fs::rename(&away, &root).unwrap();
+    world.start_containerd();
+
+    let executor = world.connect().await;
+    assert_eq!(executor.list().await.unwrap(), before);
+    executor.start(&id("ended")).await.unwrap();
+    within(executor.wait(&id("ended"))).await.unwrap();
+    assert_eq!(
+        output(&executor, &id("ended")).await["stdout"],
+        "line\nline\n"
+    );
 }

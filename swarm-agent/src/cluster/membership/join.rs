@@ -103,6 +103,7 @@ impl Member {
         if !matches!(*phase, Phase::Inactive) {
             return Err(HostError::AlreadyMember);
         }
+        self.keep_manager_state().await?;
         self.clear().await; // an agent that was killed during an init or a join may have left something
         let attempt = Attempt::default();
         let (member, in_progress) = (Arc::clone(self), attempt.clone());

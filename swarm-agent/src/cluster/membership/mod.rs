@@ -185,6 +185,7 @@ impl Member {
             return Err(HostError::AlreadyMember);
         }
         self.check_nothing_to_rebuild(request)?;
+        self.keep_manager_state().await?;
         match self.initialize(request).await {
             Ok(node) => {
                 let made = Created::first(&node);
@@ -223,6 +224,10 @@ impl Member {
             if matches!(*phase, Phase::Inactive) {
                 return Ok(()); // the join was given up; otherwise it had succeeded just before
             }
+        }
+        if !matches!(*phase, Phase::Inactive) {
+            let kept = cleanup::keep_volumes(&self.parts).await;
+            kept.map_err(|error| failed("keeping the anonymous volumes of tasks", &error))?;
         }
         match std::mem::replace(&mut *phase, Phase::Inactive) {
             Phase::Inactive => return Err(HostError::NotMember),
@@ -310,6 +315,12 @@ impl Member {
         ManagerCommand::new(&self.parts.options, &self.parts.state)
             .and_then(|command| command.prepare())
             .map_err(|error| failed("handing the certificate to the manager", &error))
+    }
+
+    /// Comes before the [`Self::clear`] of a host that is in no swarm.
+    async fn keep_manager_state(&self) -> Result<(), HostError> {
+        let kept = cleanup::keep_manager_state(&self.parts).await;
+        kept.map_err(|error| failed("moving the state of an earlier swarm away", &error))
     }
 
     /// Removes what an earlier membership, or a failed attempt at one, left on this host. Returns

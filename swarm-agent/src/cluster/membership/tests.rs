@@ -175,6 +175,27 @@ async fn leaving_names_what_cannot_be_removed_and_removes_the_rest() {
 }
 
 #[tokio::test]
+async fn a_join_sets_a_raft_state_without_a_node_aside() {
+    let dir = tempfile::tempdir().unwrap();
+    let parts = testing::parts(dir.path());
+    let options = parts.options.clone();
+    fs::create_dir(options.manager_state_dir()).unwrap();
+    fs::write(options.manager_state_dir().join("raft.redb"), "a swarm").unwrap();
+    let request = HostJoin {
+        listen: "0.0.0.0:2377".parse().unwrap(),
+        advertise: Some("127.0.0.1:2377".parse().unwrap()),
+        data_path: None,
+        remotes: vec!["127.0.0.1:1".to_owned()],
+        token: "invalid".to_owned(),
+        availability: Availability::Active,
+    };
+    Member::resume(parts).await.join(request).await.unwrap_err();
+    let entries = fs::read_dir(&options.state_dir).unwrap().flatten();
+    let kept = entries.filter_map(|it| fs::read_to_string(it.path().join("raft.redb")).ok());
+    assert_eq!(kept.collect::<Vec<_>>(), ["a swarm"]);
+}
+
+#[tokio::test]
 #[ignore = "needs root"]
 async fn leaving_ends_a_join_that_reaches_no_manager() {
     let dir = tempfile::tempdir().unwrap();

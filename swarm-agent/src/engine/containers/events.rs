@@ -6,7 +6,7 @@ use futures::{
     FutureExt as _, StreamExt as _,
     stream::{self, BoxStream},
 };
-use swarm_agent_executor::{self as executor, ContainerId};
+use swarm_agent_executor::{self as executor, ContainerId, ImageReference};
 use swarm_api::{
     container::{Container, ContainerState},
     json::enum_names::EnumName as _,
@@ -125,6 +125,11 @@ impl Watcher {
                 at,
             )],
             Of::VolumeCreated { name } => vec![Event::of_volume("create", &name, at)],
+            Of::ImageCollected {
+                name,
+                image_id,
+                is_deleted,
+            } => collected(&name, &image_id, is_deleted, at),
             Of::Resynced => return None,
         })
     }
@@ -168,4 +173,13 @@ impl Watcher {
         }));
         Some(events)
     }
+}
+
+/// The events of `docker rmi NAME`.
+fn collected(name: &str, id: &str, is_deleted: bool, at: Timestamp) -> Vec<Event> {
+    let name = ImageReference::parse(name).map_or_else(|_| name.to_owned(), |it| it.familiar());
+    let event = |action, name| Event::of_host("image", action, id, at).with("name", name);
+    let mut events = vec![event("untag", name.as_str())];
+    events.extend(is_deleted.then(|| event("delete", id)));
+    events
 }

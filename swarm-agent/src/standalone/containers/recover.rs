@@ -47,8 +47,12 @@ impl Containers {
             }
         }
         for (id, record) in records {
-            info!(container = %id, name = record.name, "forgetting a container that is gone");
-            containers.store.remove(&id)?;
+            if containers.executor.has_directory(&id) {
+                warn!(container = %id, name = record.name, "containerd does not have this container; its definition is kept");
+            } else {
+                info!(container = %id, name = record.name, "forgetting a container that is gone");
+                containers.store.remove(&id)?;
+            }
         }
         containers.networks.restore(connected).await;
         Ok(containers)
@@ -108,7 +112,7 @@ impl Containers {
         let code = exit_code(&entry.made.status).filter(|_| has_run || before.auto_remove);
         let next = record.supervision.after_recovery(code, has_rebooted);
         if record.supervision != before
-            && let Err(error) = self.store.save(id, &record).await
+            && let Err(error) = self.store.save_supervision(id, &record).await
         {
             warn!(container = %id, %error, "cannot save a container's restart state");
         }

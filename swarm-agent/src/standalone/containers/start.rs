@@ -95,8 +95,8 @@ impl Containers {
         let has_changed = record.supervision.is_wanted != is_wanted;
         record.supervision.is_wanted = is_wanted;
         if has_changed && record.supervision.outlives_reboot() {
-            match self.store.save(entry.id(), &record).await {
-                // A full disk must not keep a user from stopping and removing containers.
+            match self.store.save_supervision(entry.id(), &record).await {
+                // A failing disk must not keep a user from stopping and removing containers.
                 Err(error) if !is_wanted => {
                     warn!(container = %entry.id(), %error, "a reboot will start this container");
                 }

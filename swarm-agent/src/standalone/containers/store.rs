@@ -3,6 +3,7 @@
 //! | file | content | survives |
 //! |---|---|---|
 //! | `<state-dir>/standalone/ID.json` | the [`Record`] | a power cut |
+//! | `<state-dir>/standalone/ID.stopped` | marks a stop on a full disk | a power cut |
 //! | `<run-dir>/standalone/ID.json` | a running container's addresses and ports | the agent |
 //!
 //! A record is written before the executor's container and removed after it. The directory below
@@ -69,8 +70,11 @@ impl Store {
             let name = path.file_name().and_then(|name| name.to_str());
             let id = name.and_then(|name| ContainerId::new(name.strip_suffix(".json")?).ok());
             let Some(id) = id else { continue };
-            match serde_json::from_slice(&fs::read(&path)?) {
-                Ok(record) => drop(records.insert(id, record)),
+            match serde_json::from_slice::<Record>(&fs::read(&path)?) {
+                Ok(mut record) => {
+                    record.supervision.is_wanted &= !stop_marker(&path).exists();
+                    records.insert(id, record);
+                }
                 Err(error) => swarm_disk::set_aside(
                     &path,
                     &error,
@@ -90,17 +94,44 @@ impl Store {
                 make_dir(parent, 0o700).map_err(io::Error::other)?;
             }
             // The environment may hold passwords.
-            swarm_disk::replace(&path, &content?, 0o600, Survives::PowerCut)
+            swarm_disk::replace(&path, &content?, 0o600, Survives::PowerCut)?;
+            match fs::remove_file(stop_marker(&path)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                removed => removed.and_then(|()| swarm_disk::sync_parent(&path)),
+            }
         };
         let written = tokio::task::spawn_blocking(write).await;
         let written = written.map_err(io::Error::other).flatten();
         written.map_err(|error| self.failed("saving the container", &error))
     }
 
+    /// Saves a record of which only the supervision has changed. That the container is to stay
+    /// stopped is saved on a full disk, too: a hard link takes neither a block nor an inode.
+    pub(super) async fn save_supervision(
+        &self,
+        id: &ContainerId,
+        record: &Record,
+    ) -> Result<(), HostError> {
+        let saved = self.save(id, record).await;
+        if saved.is_ok() || record.supervision.is_wanted {
+            return saved;
+        }
+        let path = file(&self.records, id);
+        let mark = move || match fs::hard_link(&path, stop_marker(&path)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+            Ok(()) | Err(_) => swarm_disk::sync_parent(&path),
+        };
+        let marked = tokio::task::spawn_blocking(mark).await;
+        let marked = marked.map_err(io::Error::other).flatten();
+        marked.map_err(|error| self.failed("saving the container", &error))
+    }
+
     /// A record that a power cut brings back has no container, and is removed again.
     pub(super) fn remove(&self, id: &ContainerId) -> Result<(), HostError> {
+        let path = file(&self.records, id);
         self.remove_connected(id)
-            .and_then(|()| swarm_disk::remove(&file(&self.records, id)))
+            .and_then(|()| swarm_disk::remove(&path))
+            .and_then(|()| swarm_disk::remove(&stop_marker(&path)))
             .map_err(|error| self.failed("removing the container", &error))
     }
 
@@ -142,6 +173,10 @@ fn file(directory: &Path, id: &ContainerId) -> PathBuf {
     directory.join(format!("{id}.json"))
 }
 
+fn stop_marker(record: &Path) -> PathBuf {
+    record.with_extension("stopped")
+}
+
 #[cfg(test)]
 mod tests {
     use swarm_core::standalone::restart::RestartPolicy;
@@ -173,6 +208,31 @@ mod tests {
         fs::write(file(&store.records, &damaged), &STORED[..50]).unwrap();
         assert_eq!(store.records().unwrap(), [(id, record)].into());
         assert!(store.records.join("b2.json.unreadable").exists());
+    }
+
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn a_stop_is_saved_on_a_full_disk() {
+        use nix::mount::{MntFlags, MsFlags, mount, umount2};
+        crate::testing::isolate();
+        let directory = tempfile::tempdir().unwrap();
+        let (top, tmpfs) = (directory.path(), Some("tmpfs"));
+        let options = Some("size=64k,nr_inodes=100");
+        mount(tmpfs, top, tmpfs, MsFlags::empty(), options).unwrap();
+        let store = Store::new(&crate::testing::options(top, &[]));
+        let id = ContainerId::new("a1").unwrap();
+        let wanted: Record = serde_json::from_str(STORED).unwrap();
+        let mut stopped = wanted.clone();
+        stopped.supervision.is_wanted = false;
+        store.save(&id, &wanted).await.unwrap();
+        fs::write(top.join("ballast"), vec![1; 1 << 17]).unwrap_err();
+        store.save_supervision(&id, &stopped).await.unwrap();
+        store.save_supervision(&id, &wanted).await.unwrap_err();
+        assert_eq!(store.records().unwrap()[&id], stopped);
+        fs::remove_file(top.join("ballast")).unwrap();
+        store.save_supervision(&id, &wanted).await.unwrap();
+        assert_eq!(store.records().unwrap()[&id], wanted);
+        umount2(top, MntFlags::MNT_DETACH).unwrap();
     }
 
     fn write_release(directory: &Path) -> io::Result<()> {

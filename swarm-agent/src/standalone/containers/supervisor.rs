@@ -83,7 +83,7 @@ impl Containers {
         };
         if record.supervision != before
             && before.outlives_reboot()
-            && let Err(error) = self.store.save(entry.id(), &record).await
+            && let Err(error) = self.store.save_supervision(entry.id(), &record).await
         {
             warn!(container = %entry.id(), %error, "cannot save the restart count");
         }

@@ -118,6 +118,9 @@ fn a_swarm_can_be_made_after_the_agent_was_killed_during_init() {
         .unwrap();
     assert_ne!(first, second);
     assert_ne!(host.manager_pid().unwrap(), manager);
+    let entries = fs::read_dir(host.state_dir()).unwrap().flatten();
+    let states = entries.filter(|entry| entry.path().join("raft.redb").exists());
+    assert_eq!(states.count(), 2, "the first one is set aside");
 }
 
 /// Checks that no program, map, container or process of a swarm is left.

@@ -281,3 +281,51 @@ fn the_container_of_a_task_is_changed_only_through_its_service() {
     // The gateways of containers are no addresses to advertise.
     docker.ok("swarm init");
 }
+
+#[test]
+fn a_container_returns_with_containerds_disk() {
+    let mut lab = lab();
+    let docker = Client::of(&lab);
+    docker.ok("run --name=app -v /data IMAGE sh -c echo_line_>>/data/file;cat_/data/file");
+    let [root, away] = ["containerd/root", "away"].map(|name| lab.directory().join(name));
+    let boot = |lab: &mut Lab, change: &dyn Fn()| {
+        lab.host_mut(1).kill_agent().unwrap();
+        lab.kill_containerd().unwrap();
+        change();
+        lab.start_containerd().unwrap();
+        lab.host_mut(1).spawn_agent().unwrap();
+    };
+    boot(&mut lab, &|| fs::rename(&root, &away).unwrap());
+    let docker = Client::of(&lab);
+    assert_eq!(docker.ok("ps -aq"), "");
+    docker.ok("volume prune -f");
+    boot(&mut lab, &|| {
+        fs::remove_dir_all(&root).unwrap();
+        fs::rename(&away, &root).unwrap();
+    });
+    let docker = Client::of(&lab);
+    assert_eq!(docker.ok("logs app"), "line");
+    assert_eq!(docker.ok("start -a app"), "line\nline");
+}
+
+#[test]
+fn the_anonymous_volume_of_a_task_outlives_rm_and_leave_but_not_rm_with_volumes() {
+    let swarm = Swarm::up(1).unwrap();
+    let flags = ["--mount=dst=/data", "--restart-condition=none"];
+    let tasks = swarm.create("db", 3, &flags).unwrap();
+    let docker = Client::of(&swarm.lab);
+    for (task, text) in tasks.iter().zip(["removed", "with-volumes", "left"]) {
+        let id = &task.container;
+        docker.ok(&format!("exec {id} sh -c echo_{text}_>/data/file"));
+    }
+    docker.fails(&format!("rm {}", tasks[1].container), 1, "running");
+    docker.ok(&format!("rm -f {}", tasks[0].container));
+    docker.ok(&format!("rm -fv {}", tasks[1].container));
+    docker.ok("swarm leave --force");
+    docker.ok("pull IMAGE");
+    let read = |name| docker.ok(&format!("run --rm -v {name}:/data IMAGE cat /data/file"));
+    let volumes = docker.ok("volume ls -q");
+    let mut kept: Vec<_> = volumes.lines().map(read).collect();
+    kept.sort();
+    assert_eq!(kept, ["left", "removed"]);
+}

@@ -5,9 +5,12 @@ use std::fs;
 use std::path::PathBuf;
 
 use containerd_client::services::v1::DiffRequest;
-use containerd_client::services::v1::snapshots::{Info, StatSnapshotRequest, ViewSnapshotRequest};
+use containerd_client::services::v1::snapshots::{
+    Info, PrepareSnapshotRequest, StatSnapshotRequest,
+};
 use containerd_client::types::Mount;
 
+use super::init_files;
 use crate::containerd::image::content::{KEEPS_IMAGE, UNCOMPRESSED_LABEL};
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::store::Selected;
@@ -15,6 +18,7 @@ use crate::containerd::{Engine, tolerate};
 use crate::image::compose::OCI_LAYER;
 use crate::registry::Search;
 use crate::spec::ContainerId;
+use crate::sys::blocking::blocking;
 use crate::{BlobInfo, Error, Image, NewImage};
 
 impl Engine {
@@ -77,21 +81,25 @@ impl Engine {
         parent: String,
         lease: &str,
     ) -> Result<BlobInfo, Error> {
-        let view = ViewSnapshotRequest {
+        // The image with the container's init files, which therefore are no difference.
+        let base = PrepareSnapshotRequest {
             snapshotter,
-            key: format!("view-{lease}"),
+            key: format!("base-{lease}"),
             parent,
-            ..ViewSnapshotRequest::default()
+            ..PrepareSnapshotRequest::default()
         };
-        let view = self
+        let base = self
             .api
             .snapshots()
-            .view(self.api.leased(view, lease))
+            .prepare(self.api.leased(base, lease))
             .await;
-        let view = view.map_err(self.api.failed("view snapshot"))?;
+        let base = base.map_err(self.api.failed("prepare snapshot"))?;
+        let (base, created_at) = (base.into_inner().mounts, self.record(id).await?.created_at);
+        let scratch = self.config.run_dir.join(format!("base-{lease}"));
+        blocking(|| init_files::add(&base, &scratch, created_at))?;
         let own = self.snapshot_mounts(id).await?;
         let diff = DiffRequest {
-            left: view.into_inner().mounts,
+            left: base.into_iter().map(read_only).collect(),
             right: own.into_iter().map(read_only).collect(),
             media_type: format!("{OCI_LAYER}+gzip"),
             r#ref: lease.to_owned(),

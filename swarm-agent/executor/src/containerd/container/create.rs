@@ -10,14 +10,16 @@ use containerd_client::services::v1::{Container as Stored, CreateContainerReques
 use containerd_client::types;
 use prost_types::Any;
 use serde_json::Value;
-use swarm_core::model::{BindMount, Mount, MountKind, Ulimit};
+use swarm_core::model::{BindMount, Mount, MountKind, Ulimit, VolumeMount};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::HealthPlan;
 use tokio::sync::broadcast;
 use tonic::Code;
 
+use super::init_files;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
+use super::volume_mounts::{COPY, fill};
 use crate::container_dir::{ContainerDir, write_file};
 use crate::containerd::image::content::KEEPS_IMAGE;
 use crate::containerd::image::store::LocalImage;
@@ -30,7 +32,7 @@ use crate::oci::mounts::{normalise, of_user, tmpfs, validate};
 use crate::oci::{self, Prepared};
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
-use crate::volumes::{VolumeStore, copy::copy_tree};
+use crate::volumes::{VolumeStore, check_options, copy::copy_tree};
 use crate::{Error, oci::user, sys::time};
 
 const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
@@ -50,7 +52,7 @@ impl Engine {
         let mounted = self.mounted_volumes(&setup.spec)?;
         let _mounting = self.lock_volumes(&mounted).await;
         // What cannot be changed now is tried again, and reported, at the start.
-        self.update_volumes(None, &setup.spec).await?;
+        self.update_volumes(id, &setup.spec).await?;
         let directory = self.new_directory(id).await?;
         let rootfs = match self.prepare_snapshot(id, &image).await {
             Ok(rootfs) => rootfs,
@@ -61,7 +63,10 @@ impl Engine {
         };
         let creation = self.creation(id, setup, image, directory, completed.warnings);
         let prepared = joined(tokio::task::spawn_blocking(move || {
-            creation.prepare(&rootfs)
+            let scratch = creation.directory.scratch();
+            let (document, record) = creation.prepare(&rootfs)?;
+            init_files::add(&rootfs, &scratch, record.created_at)?;
+            Ok((document, record))
         }));
         let made = match prepared.await {
             Ok((document, record)) => self.create_object(id, &document, &record).await,
@@ -69,9 +74,9 @@ impl Engine {
         };
         if made.is_err() {
             self.remove_files(id, &self.config.snapshotter).await?;
-            self.unmount_unused(&mounted).await;
             self.remove_new_volumes(&completed.volumes);
         } else {
+            self.directories.directory(id).mark_lasting();
             self.publish(Event::Created { id: id.clone() });
         }
         made
@@ -143,10 +148,11 @@ impl Engine {
         id: &ContainerId,
         snapshotter: &str,
     ) -> Result<(), Error> {
+        let directory = self.directories.directory(id);
+        directory.mark_transient();
         self.remove_snapshot(snapshotter, id.as_str()).await?;
         self.secrets.remove(id)?;
         self.remove_streams(id)?;
-        let directory = self.directories.directory(id);
         // The container decided how much there is to remove.
         joined(tokio::task::spawn_blocking(move || directory.remove())).await
     }
@@ -264,6 +270,7 @@ impl Creation {
                 self.warnings.join("\n").as_bytes(),
             )?;
         }
+        self.directory.note_volumes(&self.setup)?;
         self.make_mounts(&root, &mounts)?;
         // A user who may list containers must not find credentials and secrets.
         self.setup.spec.registry_auth.clear();
@@ -314,18 +321,18 @@ impl Creation {
 
     /// Makes what is mounted: secrets, configs and volumes.
     fn make_mounts(&self, root: &Root, mounts: &[(Mount, PathBuf)]) -> Result<(), Error> {
-        let has_subpaths = mounts
-            .iter()
-            .any(|(mount, _)| volume_subpath(mount).is_some());
-        if has_subpaths || !self.setup.files.is_empty() {
+        if !self.setup.files.is_empty() {
             self.secrets.make(&self.id)?;
             self.secrets.write(&self.id, &self.setup.files)?;
         }
-        for (number, (mount, path)) in mounts.iter().enumerate() {
-            self.make_volume(mount, path, root)?;
-            if let Some(part) = volume_subpath(mount) {
-                let found = Root::open(path)?.subpath(part)?;
-                self.secrets.mount_subpath(&self.id, number, &found)?;
+        for (mount, path) in mounts {
+            let MountKind::Volume(wanted) = &mount.kind else {
+                continue;
+            };
+            if self.make_volume(mount, wanted, path, root)? == Content::AtStart {
+                write_file(&self.directory.unfilled(), b"")?;
+            } else if let Some(part) = volume_subpath(mount) {
+                Root::open(path)?.subpath(part)?;
             }
         }
         Ok(())
@@ -362,20 +369,28 @@ impl Creation {
     fn source(&self, mount: &Mount, index: usize) -> Result<PathBuf, Error> {
         match &mount.kind {
             MountKind::Bind(bind) => bind_source(bind),
-            MountKind::Volume(volume) if volume.source.is_empty() => {
+            MountKind::Volume(volume) if !volume.source.is_empty() => {
+                self.volumes.data(&volume.source)
+            }
+            MountKind::Volume(volume) if volume.options.is_empty() => {
                 Ok(self.directory.anonymous_volume(index))
             }
-            MountKind::Volume(volume) => self.volumes.data(&volume.source),
+            MountKind::Volume(volume) => {
+                check_options(&mount.target, &volume.options)?;
+                Ok(self.secrets.device_mount(&self.id, index))
+            }
             MountKind::Tmpfs(_) => Ok(PathBuf::new()),
         }
     }
 
     /// An empty volume gets what the image has at its place, as in Docker.
-    fn make_volume(&self, mount: &Mount, path: &Path, root: &Root) -> Result<(), Error> {
-        const COPY: &str = "copy the image's content to";
-        let MountKind::Volume(wanted) = &mount.kind else {
-            return Ok(());
-        };
+    fn make_volume(
+        &self,
+        mount: &Mount,
+        wanted: &VolumeMount,
+        path: &Path,
+        root: &Root,
+    ) -> Result<Content, Error> {
         let source = (!wanted.no_copy).then(|| root.directory(&mount.target));
         let source = source
             .transpose()
@@ -386,9 +401,12 @@ impl Creation {
             copied.map_err(Error::file(COPY, path))
         };
         let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
+        if name.is_empty() && !options.is_empty() {
+            return Ok(Content::AtStart);
+        }
         if name.is_empty() {
             fs::create_dir_all(path).map_err(Error::file("create volume", path))?;
-            return copy(path, source.as_ref());
+            return copy(path, source.as_ref()).map(|()| Content::Present);
         }
         let now = time::now();
         let fill_new = |data: &Path| copy(data, source.as_ref().filter(|_| options.is_empty()));
@@ -401,13 +419,18 @@ impl Creation {
             );
         }
         if volume.needs_mount() {
-            volume.mount()?;
+            return Ok(Content::AtStart);
         }
-        let seen = Root::open(path)?.directory(volume_subpath(mount).unwrap_or("."));
-        let filled =
-            seen.and_then(|seen| seen.map_or(Ok(()), |seen| volume.fill(&seen, source.as_ref())));
-        filled.map_err(Error::file(COPY, path))
+        fill(&volume, mount, wanted, root).map(|()| Content::Present)
     }
+}
+
+/// When the files of a volume can be reached.
+#[derive(PartialEq, Eq)]
+enum Content {
+    Present,
+    /// Its device is mounted only then, and need not exist before.
+    AtStart,
 }
 
 /// The subpath of a volume that the container sees, if it is not the whole volume.

@@ -12,8 +12,17 @@ use crate::executor::{Change, ChangeKind};
 use crate::spec::ContainerId;
 use crate::sys::dir_tree::{descriptor_path, subdirectory};
 
-/// Files that the runtime makes so that the container's own ones can be mounted there.
-const RUNTIME_PATHS: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
+/// The files of Docker's init layer: those of `init_files`, and the runtime's mount points.
+const RUNTIME_PATHS: [&str; 8] = [
+    "/dev",
+    "/proc",
+    "/sys",
+    "/.dockerenv",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/mtab",
+    "/etc/resolv.conf",
+];
 
 impl Engine {
     pub(crate) async fn changes(&self, id: &ContainerId) -> Result<Vec<Change>, Error> {

@@ -54,15 +54,18 @@ impl Engine {
             });
         }
         let snapshot = self.snapshot_mounts(id).await?;
-        let _mounting = self
-            .lock_volumes(&self.mounted_volumes(&container.spec)?)
-            .await;
+        let volumes = self.mounted_volumes(&container.spec)?;
+        let _mounting = self.lock_volumes(&volumes).await;
         let place = self.directories.directory(id).scratch();
-        let (root, namespace) = blocking(|| {
-            self.restore_mount_sources(id, &container.spec)?;
-            let mounted = in_own_thread(|| assemble(&snapshot, &oci, &place));
+        let made = self.make_mount_sources(id, &container.spec).await;
+        let assembled = made.and_then(|()| {
+            let mounted = blocking(|| in_own_thread(|| assemble(&snapshot, &oci, &place)));
             mounted.map_err(Error::file("mount the container's files on", &place))
-        })?;
+        });
+        // The new namespace has mounts of its own.
+        blocking(|| self.secrets.unmount_volumes(id))?;
+        self.unmount_unused(&volumes, id).await;
+        let (root, namespace) = assembled?;
         Ok(ContainerFiles {
             root,
             user,

@@ -178,8 +178,9 @@ impl Engine {
             exit
         };
         if !history.closed {
-            self.delete_task(id).await?;
-            self.close_run(id, history).await?;
+            let (deleted, record) = tokio::join!(self.delete_task(id), self.record(id));
+            deleted?;
+            self.close_run(id, record.ok().as_ref(), history).await?;
         }
         Ok(exit)
     }
@@ -194,14 +195,22 @@ impl Engine {
     ) -> Result<(), Error> {
         cgroup::kill_processes(id, &record.cgroups_path).await?;
         self.attachments.end(id);
-        self.close_run(id, history).await
+        self.close_run(id, Some(record), history).await
     }
 
     /// Removes what only a run needs, and records that nothing more will be logged.
-    async fn close_run(&self, id: &ContainerId, mut history: History) -> Result<(), Error> {
+    async fn close_run(
+        &self,
+        id: &ContainerId,
+        record: Option<&Record>,
+        mut history: History,
+    ) -> Result<(), Error> {
         self.wait_for_log_shim(id).await;
         self.remove_streams(id)?;
         self.secrets.remove(id)?;
+        if let Some(record) = record {
+            self.release_volumes(id, &record.setup.spec).await;
+        }
         history.closed = true;
         self.directories.directory(id).record_history(history);
         Ok(())
@@ -340,14 +349,14 @@ impl Engine {
                 self.touch_image(&reference).await,
             )?;
         }
+        self.recover_misplaced_data(id, &record.setup.spec)?;
+        self.directories.directory(id).mark_transient();
         // After this step containerd can no longer end anything that belongs to the container.
         let delete = DeleteContainerRequest { id: id.to_string() };
         unless_missing(self.api.containers().delete(self.api.request(delete)).await)
             .map_err(self.api.failed("delete container"))?;
         self.remove_files(id, &stored.snapshotter).await?;
-        let mounted = self.mounted_volumes(&record.setup.spec)?;
-        let _mounting = self.lock_volumes(&mounted).await;
-        self.unmount_unused(&mounted).await;
+        self.release_volumes(id, &record.setup.spec).await;
         self.monitors.forget(id);
         self.publish(Event::Deleted { id: id.clone() });
         Ok(())

@@ -2,15 +2,17 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `create`, `rootfs`, `snapshot_mount` | from a spec to a container |
+//! | `create`, `rootfs`, `init_files`, `snapshot_mount` | from a spec to a container |
 //! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
 //! | `record`, `list` | what is stored about a container, and its state |
 //! | `exec`, `health` | exec processes and health checks |
-//! | `storage`, `files` | volume mounts and disk usage; `docker cp` |
+//! | `volume_mounts`, `anonymous_volumes` | volumes during a run; those that outlive their task |
+//! | `storage`, `files` | disk usage; `docker cp` |
 //! | `diff`, `commit` | `docker diff`; `docker commit` |
 
+mod anonymous_volumes;
 pub(crate) mod attach;
 mod commit;
 pub(crate) mod create;
@@ -18,6 +20,7 @@ pub(crate) mod diff;
 pub(crate) mod exec;
 pub(crate) mod files;
 pub(crate) mod health;
+mod init_files;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
 pub(crate) mod pause;
@@ -29,3 +32,4 @@ mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;
 pub(crate) mod storage;
+pub(crate) mod volume_mounts;

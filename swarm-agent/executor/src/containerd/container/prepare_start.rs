@@ -39,7 +39,7 @@ impl Engine {
         if setup.spec.init == Some(true) {
             blocking(|| self.install_init())?;
         }
-        let mut warnings = self.remount_volumes(id, &setup.spec).await?;
+        let mut warnings = self.mount_volumes(id, &setup.spec).await?;
         warnings.extend(self.host.warnings(&setup.resources).map(str::to_owned));
         for warning in &warnings {
             tracing::warn!(container = %setup.name, "{warning}");

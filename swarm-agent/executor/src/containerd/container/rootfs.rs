@@ -98,20 +98,25 @@ impl Root {
     }
 }
 
-/// A root file system that is mounted read-only; gone when dropped.
+/// A mounted root file system; gone when dropped.
 pub(crate) struct Mounted {
     path: PathBuf,
 }
 
 impl Mounted {
-    /// Mounts it on `path`, a directory that does not exist.
+    /// Mounts it read-only on `path`, a directory that does not exist.
     pub(crate) fn new(mounts: &[types::Mount], path: &Path) -> Result<Self, Error> {
+        Self::writable(&mounts.iter().map(read_only).collect::<Vec<_>>(), path)
+    }
+
+    /// Mounts it with the snapshotter's own options.
+    pub(crate) fn writable(mounts: &[types::Mount], path: &Path) -> Result<Self, Error> {
         fs::create_dir_all(path).map_err(Error::file("create", path))?;
         let mounted = Self {
             path: path.to_owned(),
         };
         for entry in mounts {
-            mount(&read_only(entry), path).map_err(Error::file("mount image on", path))?;
+            mount(entry, path).map_err(Error::file("mount image on", path))?;
         }
         Ok(mounted)
     }

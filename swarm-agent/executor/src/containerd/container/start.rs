@@ -26,7 +26,9 @@ impl Engine {
         }
         self.monitors.forget(id);
         let before = self.directories.directory(id).history();
+        let claim = self.claims.claim(id, &record.setup.spec);
         let started = self.run_task(id, &record, &before).await;
+        drop(claim);
         match &started {
             Ok(pid) => {
                 self.attachments.started(id);

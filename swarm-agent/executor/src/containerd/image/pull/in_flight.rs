@@ -9,8 +9,8 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
 
 use super::Purpose;
-use crate::spec::PullRequest;
-use crate::{Error, PullFailure, PullOutcome};
+use crate::spec::{PullRequest, RegistryCredentials};
+use crate::{Error, ImageReference, PullFailure, PullOutcome};
 
 /// How long after its last failure a registry counts as down, unless it responds earlier.
 const OUTAGE: Duration = Duration::from_mins(5);
@@ -24,9 +24,28 @@ pub(crate) struct Pulls {
     running: Mutex<Vec<(Key, WeakShared<Pull>)>>,
     /// By registry: its last failure, and when that was.
     outages: Mutex<BTreeMap<String, (Instant, PullFailure)>>,
+    /// By repository: those of the last task that had any. They are only in memory.
+    credentials: Mutex<BTreeMap<String, RegistryCredentials>>,
 }
 
 impl Pulls {
+    /// Keeps a task's credentials, with which the garbage collector asks for the task's image.
+    pub(super) fn remember(&self, image: &ImageReference, credentials: &RegistryCredentials) {
+        let mut all = self
+            .credentials
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.insert(image.familiar_name(), credentials.clone());
+    }
+
+    pub(crate) fn credentials(&self, image: &ImageReference) -> Option<RegistryCredentials> {
+        let all = self
+            .credentials
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.get(&image.familiar_name()).cloned()
+    }
+
     /// Notes how a request to a registry has ended. Any proper response ends an outage.
     pub(super) fn record(&self, registry: &str, failure: Option<&PullFailure>) {
         match failure {

@@ -115,6 +115,9 @@ impl Engine {
     ) -> Result<PullOutcome, Error> {
         let reference = ImageReference::parse(&request.image)?;
         let (platform, is_task) = (purpose.platform(), *purpose == Purpose::Task);
+        if let Some(credentials) = request.auth.as_ref().filter(|_| is_task) {
+            self.pulls.remember(&reference, credentials);
+        }
         let copy = match self.use_local_image(&reference, platform).await? {
             Some(image) if reference.digest().is_some() => return Ok(PullOutcome::Present(image)),
             copy => copy.filter(|_| is_task),

@@ -1,0 +1,270 @@
+//! Volumes with driver options. As in Docker, one is mounted when a container starts, and unmounted
+//! when the last running container that has it stops.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeMount};
+use tokio::sync::OwnedMutexGuard;
+
+use super::rootfs::{Mounted, Root};
+use crate::containerd::{Engine, joined};
+use crate::executor::{Container, Status};
+use crate::spec::{ContainerId, uses_volume};
+use crate::sys::blocking::blocking;
+use crate::volumes::Kept;
+use crate::{Error, Volume, sys::time};
+
+/// The operation in an error of filling a volume.
+pub(super) const COPY: &str = "copy the image's content to";
+
+/// The containers that are being started. They do not run yet, but the runtime would bind an empty
+/// mount point if their volumes were unmounted.
+#[derive(Debug, Default)]
+pub(crate) struct Claims(Mutex<BTreeMap<ContainerId, ContainerSpec>>);
+
+/// Ends when it is dropped.
+pub(super) struct Claim<'a>(&'a Claims, &'a ContainerId);
+
+impl Claims {
+    /// The caller holds the container's lock.
+    pub(super) fn claim<'a>(&'a self, id: &'a ContainerId, spec: &ContainerSpec) -> Claim<'a> {
+        self.all().insert(id.clone(), spec.clone());
+        Claim(self, id)
+    }
+
+    fn has_other(&self, volume: &str, id: &ContainerId) -> bool {
+        let claims = |(other, spec)| other != id && uses_volume(spec, volume);
+        self.all().iter().any(claims)
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<ContainerId, ContainerSpec>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.0.all().remove(self.1);
+    }
+}
+
+impl Engine {
+    /// The named volumes of a container that are other file systems, or will be once they are made.
+    pub(crate) fn mounted_volumes(&self, spec: &ContainerSpec) -> Result<BTreeSet<String>, Error> {
+        let mut mounted = BTreeSet::new();
+        for mount in &spec.mounts {
+            let MountKind::Volume(wanted) = &mount.kind else {
+                continue;
+            };
+            if wanted.source.is_empty() {
+                continue;
+            }
+            let needs_mount = match self.volumes.get(&wanted.source)? {
+                // Options of the task replace those that a volume has lost.
+                Some(volume) => volume.needs_mount() || !wanted.options.is_empty(),
+                None => !wanted.options.is_empty(),
+            };
+            if needs_mount {
+                mounted.insert(wanted.source.clone());
+            }
+        }
+        Ok(mounted)
+    }
+
+    /// No other caller mounts or unmounts these volumes while the guards exist. They are taken in
+    /// one order everywhere.
+    pub(crate) async fn lock_volumes(&self, names: &BTreeSet<String>) -> Vec<OwnedMutexGuard<()>> {
+        let mut guards = Vec::new();
+        for name in names {
+            guards.push(self.mounting.lock(name).await);
+        }
+        guards
+    }
+
+    /// Mounts the volumes of a container that starts. Returns warnings about ignored options.
+    pub(crate) async fn mount_volumes(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+    ) -> Result<Vec<String>, Error> {
+        let mounted = self.mounted_volumes(spec)?;
+        let _mounting = self.lock_volumes(&mounted).await;
+        // A killed agent or an earlier release may have left a mount that is stale by now.
+        self.unmount_unused(&mounted, id).await;
+        // In an update, the old task has usually ended only now.
+        let warnings = self.update_volumes(id, spec).await?;
+        self.make_mount_sources(id, spec).await?;
+        Ok(warnings)
+    }
+
+    /// Makes what a container that does not run is to mount. The caller holds the locks of the
+    /// container and of the volumes.
+    pub(super) async fn make_mount_sources(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+    ) -> Result<(), Error> {
+        let unfilled = self.directories.directory(id).unfilled();
+        let snapshot = if unfilled.exists() {
+            Some(self.snapshot_mounts(id).await?)
+        } else {
+            None
+        };
+        blocking(|| {
+            self.secrets.unmount_volumes(id)?;
+            let image = snapshot.map(|snapshot| {
+                self.secrets.ensure(id)?;
+                Mounted::new(&snapshot, &self.secrets.image_mount(id))
+            });
+            let image = image.transpose()?;
+            let root = image.as_ref().map(Mounted::root).transpose()?;
+            for (number, mount) in spec.mounts.iter().enumerate() {
+                self.make_mount_source(id, number, mount, root.as_ref())?;
+            }
+            swarm_disk::remove(&unfilled).map_err(Error::file("remove", &unfilled))
+        })
+    }
+
+    /// A volume with options is filled from `image`, if there is one.
+    fn make_mount_source(
+        &self,
+        id: &ContainerId,
+        number: usize,
+        mount: &Mount,
+        image: Option<&Root>,
+    ) -> Result<(), Error> {
+        let wanted = match &mount.kind {
+            MountKind::Volume(wanted) => wanted,
+            MountKind::Bind(bind) if bind.create_source && !Path::new(&bind.source).exists() => {
+                let source = &bind.source;
+                return fs::create_dir_all(source).map_err(Error::file("create", source));
+            }
+            MountKind::Bind(_) | MountKind::Tmpfs(_) => return Ok(()),
+        };
+        let volume = self.volume_of(id, number, wanted)?;
+        if volume.needs_mount() {
+            volume.mount()?;
+            image.map_or(Ok(()), |image| fill(&volume, mount, wanted, image))?;
+        }
+        if !wanted.subpath.is_empty() {
+            let found = Root::open(&volume.mountpoint)?.subpath(&wanted.subpath)?;
+            self.secrets.ensure(id)?;
+            self.secrets.mount_subpath(id, number, &found)?;
+        }
+        Ok(())
+    }
+
+    /// The volume of a container's mount, with a mount point that exists.
+    fn volume_of(
+        &self,
+        id: &ContainerId,
+        number: usize,
+        wanted: &VolumeMount,
+    ) -> Result<Volume, Error> {
+        let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
+        if !name.is_empty() {
+            return (self.volumes).ensure(name, labels, options, time::now(), |_| Ok(()));
+        }
+        let local = self.directories.directory(id).anonymous_volume(number);
+        // Containers of releases before 0.4.0 have this directory despite their options.
+        if options.is_empty() || local.exists() {
+            return Ok(Volume::unnamed(local, &BTreeMap::new()));
+        }
+        self.secrets.ensure(id)?;
+        let point = self.secrets.device_mount(id, number);
+        fs::create_dir(&point).map_err(Error::file("create", &point))?;
+        Ok(Volume::unnamed(point, options))
+    }
+
+    /// Gives existing volumes the options that a container names, and returns a warning for each
+    /// that keeps its own. The caller holds the locks.
+    pub(crate) async fn update_volumes(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+    ) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::new();
+        for mount in &spec.mounts {
+            let MountKind::Volume(wanted) = &mount.kind else {
+                continue;
+            };
+            let name = &wanted.source;
+            let found = (!name.is_empty())
+                .then(|| self.volumes.get(name))
+                .transpose()?;
+            let Some(volume) = found
+                .flatten()
+                .filter(|it| it.differs_from(&wanted.options))
+            else {
+                continue;
+            };
+            let changed = if self.is_in_use(name, id).await? {
+                Err(Kept::InUse)
+            } else {
+                blocking(|| volume.change_options(&wanted.options))
+            };
+            warnings.extend(changed.err().map(|reason| {
+                format!("volume {name} keeps its old options: {reason}; remove the volume on this node, or use another name")
+            }));
+        }
+        Ok(warnings)
+    }
+
+    /// Whether another container than `id` runs with a volume, or is being started with it.
+    async fn is_in_use(&self, name: &str, id: &ContainerId) -> Result<bool, Error> {
+        let runs = |user: &Container| {
+            let is_running = matches!(user.status, Status::Running { .. });
+            is_running && user.id != *id && uses_volume(&user.spec, name)
+        };
+        // In this order, because a claim ends when its container runs.
+        Ok(self.claims.has_other(name, id) || self.list().await?.iter().any(runs))
+    }
+
+    /// Unmounts the volumes of a container that does not run, unless another one needs them.
+    pub(super) async fn release_volumes(&self, id: &ContainerId, spec: &ContainerSpec) {
+        let mut mounted = self.mounted_volumes(spec).unwrap_or_default();
+        // A start holds the lock for as long as it waits for the volume's server.
+        mounted.retain(|name| !self.claims.has_other(name, id));
+        let _mounting = self.lock_volumes(&mounted).await;
+        self.unmount_unused(&mounted, id).await;
+    }
+
+    /// Unmounts those of these volumes that no other container than `id` needs. The caller holds
+    /// their locks. A failure is only logged, and the next start tries again.
+    pub(super) async fn unmount_unused(&self, names: &BTreeSet<String>, id: &ContainerId) {
+        for name in names {
+            let unmounted = async {
+                match self.volumes.get(name)?.filter(Volume::needs_mount) {
+                    Some(volume) if !self.is_in_use(name, id).await? => {
+                        joined(tokio::task::spawn_blocking(move || volume.unmount())).await
+                    }
+                    Some(_) | None => Ok(()),
+                }
+            };
+            if let Err(error) = unmounted.await {
+                tracing::warn!(volume = %name, %error, "cannot unmount a volume; it stays mounted");
+            }
+        }
+    }
+}
+
+/// Gives the part of a volume that a container sees what the image has there, if it is empty.
+pub(super) fn fill(
+    volume: &Volume,
+    mount: &Mount,
+    wanted: &VolumeMount,
+    image: &Root,
+) -> Result<(), Error> {
+    let data = Root::open(&volume.mountpoint)?;
+    let part = Some(wanted.subpath.as_str()).filter(|part| !part.is_empty());
+    let filled = || {
+        let source = (!wanted.no_copy).then(|| image.directory(&mount.target));
+        let source = source.transpose()?.flatten();
+        let seen = data.directory(part.unwrap_or("."))?;
+        seen.map_or(Ok(()), |seen| volume.fill(&seen, source.as_ref()))
+    };
+    filled().map_err(Error::file(COPY, &volume.mountpoint))
+}
