@@ -7,8 +7,9 @@ mod conversions;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 8] = [
+    const FILES: [&str; 9] = [
         "swarm/v1/types.proto",
+        "swarm/v1/volumes.proto",
         "swarm/v1/control.proto",
         "swarm/v1/dispatcher.proto",
         "swarm/v1/ca.proto",

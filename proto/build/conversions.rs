@@ -12,14 +12,19 @@ use prost_types::{
 
 /// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 7] = [
+const ELSEWHERE: [(&str, &str); 9] = [
+    (
+        "swarm_core::model",
+        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy",
+    ),
+    ("swarm_core::volumes", "VolumeReport VolumeFact"),
     (
         "swarm_core::agent_call",
-        "AgentRequest ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage",
+        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage",
     ),
     (
         "swarm_core::dispatch",
-        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo AttachRequest WantedNetwork",
+        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo VolumeInfo AttachRequest WantedNetwork",
     ),
     (
         "crate::client::session",
@@ -35,7 +40,7 @@ const ELSEWHERE: [(&str, &str); 7] = [
     ),
     (
         "swarm_core::control",
-        "ServicePreview=Preview PlacedTasks RefusedNodes",
+        "ServicePreview=Preview PlacedTasks RefusedNodes VolumeChange",
     ),
     (
         "crate::client",
@@ -63,12 +68,15 @@ const VARIANTS: [&str; 7] = [
 const TUPLES: [&str; 3] = ["EndpointKey", "TaskStatuses", "Programmed"];
 
 /// Fields of core types that are never sent. The receiver sets them to their default.
-const KEPT: [(&str, &[&str]); 5] = [
+const KEPT: [(&str, &[&str]); 7] = [
     // Managers compare requests with it, and read it from their own store.
     ("Meta", &["older_spec"]),
     ("Cluster", &["lock", "removed", "feature_level"]),
     ("RootCa", &["key_pem"]),
     ("RootRotation", &["key_pem"]),
+    ("Service", &["slot_nodes"]),
+    // Managers show it in the status.
+    ("Task", &["volume_warning"]),
     // Agents note them.
     ("ServiceInfo", &["removed", "former"]),
 ];

@@ -79,6 +79,9 @@ const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
 /// The first level whose agents fill Maglev tables by [`crate::datapath::Weighting::Quotas`].
 pub const MAGLEV_QUOTAS: FeatureLevel = FeatureLevel(4);
 
+/// The first level with the homes of [`crate::volumes`].
+pub const VOLUMES: FeatureLevel = FeatureLevel(4);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -109,6 +112,7 @@ fn needed_by(object: &Object) -> FeatureLevel {
         Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
         Object::Node(_) | Object::Task(_) => FIRST,
         Object::File(_) => FILES,
+        Object::Volume(_) => VOLUMES,
     }
 }
 

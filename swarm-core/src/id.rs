@@ -168,6 +168,10 @@ id_type!(
     /// Identifies a secret or a config.
     FileId
 );
+id_type!(
+    /// Identifies the data of a volume, wherever it moves.
+    VolumeId
+);
 
 #[cfg(test)]
 mod tests {

@@ -15,7 +15,7 @@
 //! |---|---|
 //! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `host_check`, `local_images` |
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
-//! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
+//! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
 //! | helpers | `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time`, `hash` |
@@ -61,4 +61,6 @@ pub mod template;
 #[cfg(test)]
 mod testing;
 pub mod time;
+mod volume_moves;
+pub mod volumes;
 pub mod worker;

@@ -530,5 +530,6 @@ pub(crate) fn task(name: &str) -> Task {
         job_iteration: None,
         log_driver: None,
         generic_resources: Vec::new(),
+        volume_warning: String::new(),
     }
 }

@@ -9,7 +9,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use swarm_core::{
-    agent_call::{AgentRequest, CallFailure, CallInput, ImageInfo, Reply, ReplyItem},
+    agent_call::{AgentRequest, CallFailure, CallInput, ImageInfo, Reply, ReplyItem, VolumePass},
     control::ControlError,
     id::{NodeId, TaskId},
 };
@@ -118,6 +118,13 @@ impl AgentsClient {
         };
         let parts = self.inner.fetch_blob(request).await.map_err(failure)?;
         Ok(items(parts.into_inner()))
+    }
+
+    /// A pass of a volume that moves to this node. Needs a channel that serves nothing else.
+    pub async fn fetch_volume(mut self, pass: &VolumePass) -> Result<ReplyStream, CallFailure> {
+        let opened = timeout(CALL_TIMEOUT, self.inner.fetch_volume(pass.to_wire())).await;
+        let opened = opened.map_err(|_| CallFailure::Timeout)?;
+        Ok(items(opened.map_err(failure)?.into_inner()))
     }
 
     /// Subscribes to the calls for the node whose certificate the channel has.

@@ -6,11 +6,11 @@ use futures::{StreamExt as _, stream::BoxStream};
 use swarm_core::{
     autolock::SecretKey,
     ca::SigningRoot,
-    control::{ControlError, Preview, TokenRotation},
+    control::{ControlError, Preview, TokenRotation, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
         Cluster, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
-        ServiceSpec, StoredFile, Task, Version,
+        ServiceSpec, StoredFile, Task, Version, Volume,
     },
     time::Timestamp,
 };
@@ -258,6 +258,26 @@ impl ControlClient {
         let mut rpc = self.rpc();
         within(CALL_TIMEOUT, rpc.remove_network(by(id.as_str()))).await?;
         Ok(())
+    }
+
+    /// Lists the homes of volumes.
+    pub async fn volumes(&self) -> Result<Vec<Volume>, ControlError> {
+        let mut rpc = self.rpc();
+        collect(rpc.list_volumes(wire::Empty {})).await
+    }
+
+    /// Moves or adopts a volume, or cancels its move.
+    pub async fn change_volume(
+        &self,
+        name: &str,
+        change: &VolumeChange,
+    ) -> Result<Volume, ControlError> {
+        let request = wire::ChangeVolumeRequest {
+            name: name.to_owned(),
+            change: Some(change.to_wire()),
+        };
+        let mut rpc = self.rpc();
+        read(within(CALL_TIMEOUT, rpc.change_volume(request)).await?)
     }
 
     /// Gets all secrets, without their content, or all configs.

@@ -18,6 +18,7 @@ use swarm_core::{
     model::{
         AttachedContainer, Availability, CertificateIssuer, NodeDescription, Role, TaskStatus,
     },
+    volumes::VolumeReport,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -128,6 +129,8 @@ pub enum AgentEvent {
     Description(NodeDescription),
     /// The agent ends the session on purpose.
     Goodbye,
+    /// A fact about a volume on the node's disk.
+    Volume(VolumeReport),
 }
 
 /// Client of `swarm.v1.Dispatcher`.

@@ -44,6 +44,7 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<Node>();
     survives::<Network>();
     survives::<StoredFile>();
+    survives::<swarm_core::control::VolumeChange>();
     survives::<RemovedNodes>();
     survives::<Assignment>();
     survives::<AssignmentKey>();

@@ -18,11 +18,11 @@ pub use swarm_core::control::TokenRotation;
 use swarm_core::{
     agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
-    control::{ControlError, Preview},
+    control::{ControlError, Preview, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
-        ServiceSpec, StoredFile, Task, Version,
+        ServiceSpec, StoredFile, Task, Version, Volume,
     },
 };
 
@@ -163,6 +163,13 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// nodes have the lines.
     async fn logs(&self, selector: LogSelector, query: LogQuery)
     -> Result<LogStream, ControlError>;
+
+    /// The homes of volumes.
+    async fn volumes(&self) -> Result<Vec<Volume>, ControlError>;
+
+    /// Moves or adopts a volume, or cancels its move.
+    async fn change_volume(&self, name: &str, change: VolumeChange)
+    -> Result<Volume, ControlError>;
 
     /// Calls the agent of any node, and waits for its whole reply.
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply;

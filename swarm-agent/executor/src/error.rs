@@ -126,6 +126,10 @@ pub enum Error {
     },
     #[error("get {name}: no such volume")]
     NoSuchVolume { name: String },
+    #[error(
+        "volume {name} is sealed on this node, because its data moves or has moved to another one: see `volume ls --all-nodes`"
+    )]
+    VolumeSealed { name: String },
     #[error("remove {name}: volume is in use - [{}]", users.join(", "))]
     VolumeInUse { name: String, users: Vec<String> },
     #[error("{action} {}: {source}", path.display())]

@@ -64,7 +64,7 @@ pub use spec::{
 };
 pub use swarm_agent_copier as copier;
 pub use swarm_core::{image_reference::ImageReference, time::Timestamp};
-pub use volumes::Volume;
+pub use volumes::{Volume, VolumeDisk};
 
 /// The checks and defaults that every [`Executor`] applies, for implementations in other crates.
 pub mod rules {

@@ -333,6 +333,11 @@ impl Options {
         self.state_dir.join("containers")
     }
 
+    /// The executor's volumes.
+    pub(crate) fn volume_disk(&self) -> swarm_agent_executor::VolumeDisk {
+        swarm_agent_executor::VolumeDisk::new(&self.containers_dir())
+    }
+
     /// The settings of the registry client.
     pub(crate) fn registries(&self) -> Registries {
         let usual = Registries::default();

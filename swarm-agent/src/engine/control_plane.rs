@@ -20,11 +20,11 @@ use swarm_core::{
     agent_call::{AgentRequest, CallFailure, ImportReply, ImportRequest, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
-    control::{Code, ControlError, Preview},
+    control::{Code, ControlError, Preview, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
         CertificateIssuer, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec,
-        NodeTls, Role, Service, ServiceSpec, StoredFile, Task, Version,
+        NodeTls, Role, Service, ServiceSpec, StoredFile, Task, Version, Volume,
     },
 };
 use swarm_proto::{
@@ -261,6 +261,18 @@ impl ControlPlane for Cluster {
         Ok(lines(
             self.member.logs().subscribe(&selector, &query).await?,
         ))
+    }
+
+    async fn volumes(&self) -> Result<Vec<Volume>, ControlError> {
+        self.member.control().volumes().await
+    }
+
+    async fn change_volume(
+        &self,
+        name: &str,
+        change: VolumeChange,
+    ) -> Result<Volume, ControlError> {
+        self.member.control().change_volume(name, &change).await
     }
 
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {

@@ -21,6 +21,8 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::Policy
         | AgentRequest::Exec(_)
         | AgentRequest::Import(_)
+        | AgentRequest::Volumes { .. }
+        | AgentRequest::ReadVolume(_)
         | AgentRequest::FindImage { .. }
         | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),
     }

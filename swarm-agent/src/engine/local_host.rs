@@ -72,7 +72,8 @@ impl LocalHost {
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
-                | Assignment::Container(_) => {}
+                | Assignment::Container(_)
+                | Assignment::Volume(_) => {}
             }
         }
         (tasks, networks)

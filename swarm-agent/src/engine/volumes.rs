@@ -37,6 +37,11 @@ impl Volumes for LocalHost {
         let removed = self.executor().remove_volume(name).await;
         removed.map_err(|error| volume_error(&error))
     }
+
+    fn is_kept(&self, name: &str) -> bool {
+        let stamp = self.member.parts().options.volume_disk().stamp(name);
+        stamp.map_or(true, |it| it.is_some_and(|it| it.is_kept || it.sealed != 0))
+    }
 }
 
 fn volume(found: executor::Volume) -> NodeVolume {
@@ -55,7 +60,9 @@ fn volume(found: executor::Volume) -> NodeVolume {
 )]
 fn volume_error(error: &executor::Error) -> HostError {
     match error {
-        executor::Error::VolumeInUse { .. } => HttpError::new(409, error.to_string()).into(),
+        executor::Error::VolumeInUse { .. } | executor::Error::VolumeSealed { .. } => {
+            HttpError::new(409, error.to_string()).into()
+        }
         executor::Error::InvalidVolumeName { .. } | executor::Error::VolumeOptions { .. } => {
             HttpError::invalid(error.to_string()).into()
         }

@@ -64,7 +64,8 @@ impl Names {
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
-                | Assignment::Container(_) => {}
+                | Assignment::Container(_)
+                | Assignment::Volume(_) => {}
             }
         }
         names
@@ -231,7 +232,8 @@ fn networks(assigned: &Assignments) -> Networks<'_> {
         | Assignment::Peer(_)
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
-        | Assignment::Container(_) => None,
+        | Assignment::Container(_)
+        | Assignment::Volume(_) => None,
     });
     let numbered = networks.filter_map(|network| {
         Some((

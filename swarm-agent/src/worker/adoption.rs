@@ -12,7 +12,7 @@ use swarm_core::{
 };
 use tracing::{error, info};
 
-use super::{Worker, runner::Runner, spec};
+use super::{Volumes, Worker, runner::Runner, spec};
 use crate::{
     network::Network,
     state::{LocalTask, LocalTasks},
@@ -23,6 +23,7 @@ impl Worker {
     /// gets its first plan; otherwise entries would vanish and come back while packets use them.
     /// Returns whether the kernel's maps are programmed.
     pub(super) async fn adopt_tasks(&mut self) -> bool {
+        Volumes::follow(&self.host, &self.assignments, true);
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
         let runners: Vec<Runner> = tasks
             .into_iter()

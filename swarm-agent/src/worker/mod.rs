@@ -17,6 +17,7 @@ pub(crate) mod spec;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
@@ -43,6 +44,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
+pub(crate) use volumes::Volumes;
 
 use crate::{
     network::Network,
@@ -68,6 +70,8 @@ pub(crate) struct WorkerContext {
     pub(crate) leader: LeaderLink,
     /// The host's resolv.conf.
     pub(crate) resolv_conf: PathBuf,
+    /// Keeps tasks from mounting a volume without its data.
+    pub(crate) volumes: Volumes,
 }
 
 /// What runners and the sweep report to the worker.
@@ -184,6 +188,7 @@ impl Worker {
         mut outcomes: mpsc::UnboundedReceiver<Report>,
         mut notifications: mpsc::Receiver<notifications::Received>,
     ) {
+        let _keepers = self.host.volumes.guard();
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut commands, mut batch) = (Vec::new(), Vec::new());
@@ -226,6 +231,7 @@ impl Worker {
     async fn command(&mut self, command: Command) {
         match command {
             Command::Connected(session) => {
+                self.host.volumes.connected(session.clone());
                 self.session = Some(session);
                 let all = self
                     .local
@@ -257,7 +263,12 @@ impl Worker {
         };
         let snapshot = deltas.iter().any(|delta| delta.snapshot);
         self.has_files |= snapshot;
-        let is_own = |it: &Assignment| matches!(it, Assignment::Task(_) | Assignment::Container(_));
+        let is_own = |it: &Assignment| {
+            matches!(
+                it,
+                Assignment::Task(_) | Assignment::Container(_) | Assignment::Volume(_)
+            )
+        };
         let has_own = deltas.iter().any(|delta| delta.upserts.iter().any(is_own));
         for delta in deltas {
             dispatch::apply(&mut self.assignments, delta);
@@ -265,7 +276,7 @@ impl Worker {
         self.persister.assignments_changed();
         if has_own {
             // An agent that finds a container without knowing its task would end it, and without
-            // its network it would cut it off.
+            // its network it would cut it off. With an older record it would undo a volume's stamp.
             self.persister
                 .save_all(&self.assignments, &self.local)
                 .await;
@@ -295,6 +306,9 @@ impl Worker {
                 let is_unplanned = is_finished(&local) && local.status.state != TaskState::Shutdown;
                 // Until now its names assumed that it has no health check.
                 let is_checked = local.status.state == TaskState::Ready && local.has_health_check();
+                if local.status.state.is_terminal() {
+                    self.host.volumes.task_ended(&task);
+                }
                 self.local.insert(task.id, local);
                 if (is_unplanned || is_checked) && !task.attachments.is_empty() {
                     self.follow().await;
@@ -352,6 +366,7 @@ impl Worker {
         if self.shutdown.as_ref().is_some_and(Shutdown::is_over) {
             return false; // the data path is being removed
         }
+        Volumes::follow(&self.host, &self.assignments, false);
         let in_service = Arc::new(self.in_service());
         let programmed = match self.host.network.assign(Arc::clone(&in_service)).await {
             Ok(()) => true,

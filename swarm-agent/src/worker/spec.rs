@@ -185,6 +185,7 @@ mod tests {
             job_iteration: None,
             log_driver: None,
             generic_resources: Vec::new(),
+            volume_warning: String::new(),
         }
     }
 }

@@ -63,6 +63,10 @@ impl Bench {
             network: Arc::new(Network::without_kernel(self.dir.path())),
             leader: LeaderLink::default(),
             resolv_conf: self.dir.path().join("resolv.conf"),
+            volumes: Volumes::new(
+                swarm_core::id::NodeId::default(),
+                swarm_agent_executor::VolumeDisk::new(self.dir.path()),
+            ),
         })
     }
 

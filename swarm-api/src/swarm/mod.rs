@@ -11,3 +11,4 @@ pub mod service_spec;
 pub mod task;
 pub mod task_network;
 pub mod task_spec;
+pub mod volume_home;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use swarm_core::{
-    model::{Endpoint, Labels, Network, ServiceMode},
+    model::{Endpoint, Labels, MovePhase, Network, ServiceMode},
     store::{self, Object},
     time::Timestamp,
 };
@@ -190,6 +190,14 @@ impl Event {
                 attributes.insert(format!("{key}.new"), value);
             }
         }
+        if let Object::Volume(volume) = new {
+            // The nodes announce the volume itself; its record has events only when it changes.
+            if old.is_none() || attributes.len() == 1 {
+                return None;
+            }
+            attributes.insert("driver".to_owned(), "local".to_owned());
+            attributes.insert("node".to_owned(), volume.hostname.clone());
+        }
         if let Object::Task(task) = new {
             let owners = [
                 ("service", task.service.as_str()),
@@ -220,8 +228,9 @@ fn is_bookkeeping(old: &Object, new: &Object) -> bool {
         }
         (Object::Service(old), Object::Service(new)) => {
             let is_empty = |it: &Endpoint| it.ports.is_empty() && it.virtual_ips.is_empty();
-            old.endpoint.is_none()
-                && new.endpoint.as_ref().is_some_and(is_empty)
+            let is_allocated =
+                old.endpoint.is_none() && new.endpoint.as_ref().is_some_and(is_empty);
+            (is_allocated || old.slot_nodes != new.slot_nodes)
                 && (&old.spec, &old.update_status) == (&new.spec, &new.update_status)
         }
         (Object::Node(old), Object::Node(new)) => {
@@ -255,6 +264,7 @@ fn subject(object: &Object) -> Option<(&'static str, String, String)> {
             let name = &file.spec.annotations.name;
             named(file.kind.name(), file.id.as_str(), name)
         }
+        Object::Volume(volume) => named("volume", &volume.name, &volume.name),
     }
 }
 
@@ -286,6 +296,12 @@ fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
         Object::Task(task) => [
             ("desiredstate", word(task.desired_state.api_name())),
             ("state", word(task.status.state.api_name())),
+        ]
+        .into(),
+        Object::Volume(volume) => [
+            ("node", volume.hostname.clone()),
+            ("move", word(volume.phase().map_or("none", MovePhase::name))),
+            ("message", volume.message.clone()),
         ]
         .into(),
         Object::Cluster(_) | Object::Network(_) | Object::File(_) => BTreeMap::new(),

@@ -8,6 +8,7 @@ mod exec;
 mod import;
 mod policy_traffic;
 mod reports;
+mod volumes;
 
 use alloc::{string::String, vec::Vec};
 
@@ -20,6 +21,7 @@ pub use reports::{
     Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,
 };
 use serde::{Deserialize, Serialize};
+pub use volumes::{VolumeCopy, VolumePass};
 
 use crate::model::LocalImage;
 
@@ -55,13 +57,23 @@ pub enum AgentRequest {
     },
     /// A step of `import docker`: [`ReplyItem::Import`].
     Import(ImportRequest),
+    /// The node's named volumes with their sizes: [`ReplyItem::Volume`].
+    Volumes {
+        /// Only this one, and without its size.
+        name: Option<String>,
+    },
+    /// One pass of a move: the copier's stream as [`ReplyItem::Data`].
+    ReadVolume(VolumePass),
 }
 
 impl AgentRequest {
     /// Whether the reply can be slower to read than to make, for any length of time. Such a call
     /// needs connections of its own, because it uses up their HTTP/2 windows.
     pub fn is_stream(&self) -> bool {
-        matches!(self, Self::Exec(_) | Self::ReadBlob { .. })
+        matches!(
+            self,
+            Self::Exec(_) | Self::ReadBlob { .. } | Self::ReadVolume(_)
+        )
     }
 }
 
@@ -89,9 +101,10 @@ pub enum ReplyItem {
     /// The command's exit code.
     Exited(u32),
     Image(ImageInfo),
-    /// The next bytes of a blob.
+    /// The next bytes of a blob or of a volume.
     Data(Vec<u8>),
     Import(ImportReply),
+    Volume(VolumeCopy),
 }
 
 /// An image that a node has.

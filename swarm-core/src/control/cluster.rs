@@ -60,6 +60,8 @@ pub fn update_cluster(
     check_version(update.version, cluster.meta)?;
     sizes::cluster(&update.spec, Some(&cluster.spec))?;
     validate::cluster_spec(&update.spec)?;
+    let before = &cluster.spec.annotations.labels;
+    super::volume::check_volume_policy(store, &update.spec.annotations.labels, Some(before))?;
     let mut cluster = cluster.clone();
     let autolock = update.spec.auto_lock_managers;
     if cluster.spec.node_cert_expiry != update.spec.node_cert_expiry {

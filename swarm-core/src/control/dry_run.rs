@@ -13,11 +13,12 @@ use super::{Code, ControlError, create_service};
 use crate::{
     allocator::{allocate_service, allocate_tasks},
     id::{NodeId, Random, ServiceId, TaskId},
-    model::{Node, ServiceMode, ServiceSpec, Task, TaskState},
+    model::{Node, ServiceMode, ServiceSpec, Task, TaskState, Volume},
     orchestrator::{Programmed, reconcile_service},
     scheduler::{Placements, refused_nodes, schedule},
     store::{Draft, Store, Transaction},
     time::Timestamp,
+    volumes::{self, VolumeFact, VolumeReport},
 };
 
 /// Tasks that one preview places at most. A user could ask for billions.
@@ -107,6 +108,8 @@ fn step(
 ) -> Transaction {
     let mut draft = Draft::new(world, now);
     let problem = allocate_service(&mut draft, id).err();
+    volumes::follow_service(&mut draft, id, rng);
+    find_nothing(world, &mut draft);
     reconcile_service(
         &mut draft,
         id,
@@ -123,8 +126,21 @@ fn step(
     let new = waiting(&draft, TaskState::New);
     allocate_tasks(&mut draft, new, problem.as_ref());
     let pending = waiting(&draft, TaskState::Pending);
-    schedule(&mut draft, placements, &pending);
+    schedule(&mut draft, placements, &pending, rng);
     draft.into_transaction()
+}
+
+/// A dry run asks no node for its volumes, and assumes that none has one without a home.
+fn find_nothing(world: &Store, draft: &mut Draft<'_>) {
+    let searched = draft.volumes().filter(|volume| volume.node.is_empty());
+    let searched: Vec<Volume> = searched.cloned().collect();
+    for volume in searched {
+        let report = VolumeReport::of(&volume, VolumeFact::Absent);
+        let has_replied = |node: &&Node| volume.search.iter().any(|it| it.node == node.id);
+        for node in world.nodes().filter(|node| !has_replied(node)) {
+            volumes::take_report(draft, &node.id, &report);
+        }
+    }
 }
 
 fn describe(world: &Store, placements: &Placements, id: &ServiceId) -> Preview {

@@ -11,6 +11,7 @@ mod network;
 mod node;
 mod service;
 mod validate;
+mod volume;
 
 pub use crate::error::{Code, ControlError, NO_LEADER, Reason};
 pub use bootstrap::{InitRequest, bootstrap};
@@ -24,14 +25,15 @@ pub use node::quorum::check_quorum_without;
 pub use node::raft_members::{
     MemberFix, RaftMember, UnreadableMember, member_fixes, remove_unjoined_node,
 };
-pub(crate) use node::restore::is_awaited;
 pub use node::restore::{REJOIN_GRACE, restore};
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
 pub use status::port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
+pub use status::volumes::with_volume_moves;
 pub use validate::etc_files::check as check_etc_files;
+pub use volume::{VolumeChange, change_volume, volume_source};
 
 use crate::model::{Meta, Version};
 

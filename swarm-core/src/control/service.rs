@@ -1,12 +1,13 @@
 //! Creating, updating, rolling back and removing services. The specification is checked by itself,
 //! and against the store where it depends on other objects (names, ports, networks).
 
-use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
+use alloc::{borrow::ToOwned as _, boxed::Box, collections::BTreeMap, format, vec::Vec};
 use core::mem::discriminant;
 
 use super::{
     Code, ControlError, check_version,
     validate::{self, etc_files, ports, sizes},
+    volume::check_volume_policy,
 };
 use crate::{
     feature_level,
@@ -52,6 +53,7 @@ pub fn create_service(
         update_status: None,
         job_status,
         pending_delete: false,
+        slot_nodes: BTreeMap::new(),
     };
     let id = service.id.clone();
     Ok((
@@ -144,12 +146,22 @@ fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError
 }
 
 /// Refuses labels that managers of an earlier release would accept without a check.
-fn check_labels(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+fn check_labels(
+    store: &Store,
+    spec: &ServiceSpec,
+    own: Option<&ServiceId>,
+) -> Result<(), ControlError> {
     const NEEDED: FeatureLevel = FeatureLevel(2);
     let labels = &spec.annotations.labels;
     if let Some(label) = feature_level::label_for_all_nodes(labels) {
         feature_level::check_nodes(store, &format!("label {label}"), feature_level::POLICY)?;
     }
+    check_volume_policy(
+        store,
+        labels,
+        own.and_then(|id| store.service(id))
+            .map(|it| &it.spec.annotations.labels),
+    )?;
     let checked = traffic::labels(labels).into_keys();
     let waits = labels.contains_key(node_wait::WAIT);
     match checked.chain(waits.then(|| node_wait::WAIT.into())).next() {
@@ -169,7 +181,7 @@ fn check_needs(
 ) -> Result<(), ControlError> {
     check_references(store, spec, own)?;
     ports::check(store, spec, own)?;
-    check_labels(store, spec)?;
+    check_labels(store, spec, own)?;
     check_networks(store, spec)
 }
 

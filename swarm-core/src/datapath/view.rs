@@ -82,7 +82,8 @@ impl<'a> View<'a> {
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
-                | Assignment::Container(_),
+                | Assignment::Container(_)
+                | Assignment::Volume(_),
             ) => {}
         }
     }

@@ -10,7 +10,7 @@ use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         Announcements, AttachedContainer, Attachment, EndpointMode, FeatureLevel, FileData, Labels,
-        Network, NetworkAttachmentConfig, PortConfig, Task, TunnelKey,
+        Network, NetworkAttachmentConfig, PortConfig, Task, TunnelKey, Volume,
     },
 };
 
@@ -34,6 +34,8 @@ pub enum AssignmentKey {
     File(FileId),
     /// A standalone container of this node on attachable networks.
     Container(String),
+    /// A volume that this node has a part in, or that is searched for.
+    Volume(String),
 }
 
 /// An item of an assignment set.
@@ -59,6 +61,18 @@ pub enum Assignment {
     File(FileInfo),
     /// See [`AssignmentKey::Container`].
     Container(AttachedContainer),
+    /// See [`AssignmentKey::Volume`].
+    Volume(VolumeInfo),
+}
+
+/// A volume as a node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeInfo {
+    /// The record, without what only the managers need.
+    pub volume: Volume,
+    /// For the target of a move: the tasks that mount it, whose images the node pulls meanwhile.
+    pub tasks: Vec<Task>,
 }
 
 /// A live task, a standalone container or a node's own ingress address, as other nodes on its
@@ -258,7 +272,19 @@ pub fn tasks(assignments: &Assignments) -> impl Iterator<Item = &Task> {
         | Assignment::Peer(_)
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
-        | Assignment::Container(_) => None,
+        | Assignment::Container(_)
+        | Assignment::Volume(_) => None,
+    })
+}
+
+/// The volumes of a set.
+pub fn volumes(assignments: &Assignments) -> impl Iterator<Item = &VolumeInfo> {
+    let from = assignments.range(AssignmentKey::Volume(String::new())..);
+    from.filter_map(|(_, item)| {
+        let Assignment::Volume(volume) = item else {
+            return None;
+        };
+        Some(volume)
     })
 }
 

@@ -3,16 +3,17 @@
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
-use super::{Assignment, EndpointInfo, FileInfo, Peer, ServiceInfo};
+use super::{Assignment, EndpointInfo, FileInfo, Peer, ServiceInfo, VolumeInfo};
 use crate::{
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
     labels::{for_agents, policy, traffic},
     model::{
-        Attachment, EndpointMode, Meta, Network, Node, NodeState, PublishMode, Service, StoredFile,
-        Task, TaskState,
+        Attachment, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node, NodeState,
+        PublishMode, Service, StoredFile, Task, TaskState, Volume,
     },
     spec_templates::Context,
     store::{ObjectId, Store},
+    volumes::mounted,
 };
 
 /// Digits of a container's ID that Docker shows and resolves.
@@ -37,6 +38,31 @@ pub(super) fn file(file: &StoredFile) -> Assignment {
         id: file.id.clone(),
         data: file.spec.data.clone(),
         is_template: file.spec.is_template,
+    })
+}
+
+/// The volumes that a node has a part in, and those that all nodes are asked for.
+pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<Item = VolumeInfo> {
+    let searched = store.volumes_of_node(&NodeId::default());
+    store.volumes_of_node(node).chain(searched).map(|volume| {
+        let mut volume = Volume {
+            meta: Meta::default(),
+            search: Vec::new(),
+            retry: MoveRetry::default(),
+            message: String::new(),
+            ..volume.clone()
+        };
+        let mut tasks = Vec::new();
+        if let Some(moving) = &mut volume.moving {
+            moving.done_bytes = 0;
+            if moving.target == *node && moving.phase == MovePhase::Copying {
+                let mounts = |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
+                let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
+                let running = live.filter(|task| task.status.state == TaskState::Running);
+                tasks.extend(running.filter(mounts).cloned());
+            }
+        }
+        VolumeInfo { volume, tasks }
     })
 }
 
@@ -101,9 +127,11 @@ pub(super) fn endpoint(
             let node = store.node(id).filter(|node| is_reachable(node))?;
             Some(node_endpoint(node, network, address))
         }
-        ObjectId::Cluster(_) | ObjectId::Service(_) | ObjectId::Network(_) | ObjectId::File(..) => {
-            None
-        }
+        ObjectId::Cluster(_)
+        | ObjectId::Service(_)
+        | ObjectId::Network(_)
+        | ObjectId::File(..)
+        | ObjectId::Volume(_) => None,
     }
 }
 

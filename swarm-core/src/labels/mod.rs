@@ -3,6 +3,7 @@
 pub mod node_wait;
 pub mod policy;
 pub mod traffic;
+pub mod volume;
 
 use crate::model::Labels;
 

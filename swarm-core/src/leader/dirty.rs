@@ -36,7 +36,12 @@ impl Leader {
                 self.dirty.networks = true;
                 self.dirty.addresses = true;
                 self.tracker.clear();
+                // The swarm's labels are defaults for volumes, and a new level adopts them.
+                let services = store.services();
+                let mounting = services.filter(|it| !it.spec.task.container.mounts.is_empty());
+                self.dirty.services.extend(mounting.map(|it| it.id.clone()));
             }
+            ObjectId::Volume(name) => self.note_volume(store, name),
             ObjectId::Network(_) => {
                 self.dirty.networks = true;
                 self.dirty.addresses = true;
@@ -62,6 +67,24 @@ impl Leader {
                 }
                 self.note_task(store, id, service);
             }
+        }
+    }
+
+    fn note_volume(&mut self, store: &Store, name: &str) {
+        let Some(volume) = store.volume(name) else {
+            // The tasks that waited for it need a new record.
+            self.dirty.services.extend(self.unplaced.services());
+            return;
+        };
+        for user in &volume.users {
+            if let Some(service) = store.service_by_name(&user.service) {
+                self.tracker.remove(&service.id);
+                self.dirty.services.insert(service.id.clone());
+            }
+        }
+        self.dirty.room = true;
+        if volume.moving.is_some() {
+            self.note_node(store, &volume.node);
         }
     }
 

@@ -32,6 +32,7 @@ use crate::{
     scheduler::Placements,
     store::{Capacity, Draft, Store, Transaction},
     time::Timestamp,
+    volume_moves, volumes,
 };
 
 /// What a step decided.
@@ -148,6 +149,8 @@ impl Leader {
         if let Some(next) = draft.cluster().and_then(|found| forget_ended(found, now)) {
             draft.put_cluster(next);
         }
+        let moves = volume_moves::drive(&mut draft, &self.placements);
+        volumes::conclude_searches(&mut draft);
         self.reconcile(&mut draft, uptime, rng);
         self.proposed = Proposed::of(&draft);
         let transaction = Some(draft.into_transaction()).filter(|found| !found.is_empty());
@@ -160,7 +163,10 @@ impl Leader {
         let removed = removed.map(|end| end.since(now));
         Step {
             transaction,
-            rest: [late, timer, removed].into_iter().flatten().min(),
+            rest: [late, timer, removed, moves.map(|at| at.since(now))]
+                .into_iter()
+                .flatten()
+                .min(),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::{
     orchestrator::{is_updating, reconcile_service},
     scheduler::schedule,
     store::Draft,
+    volumes,
 };
 
 /// The order of the services in a step. A service that fills a transaction goes to the end, so
@@ -75,6 +76,7 @@ impl Leader {
         let problem = allocate_service(draft, id).err();
         // How an update goes on depends on the room on the nodes.
         if self.dirty.services.contains(id) || draft.service(id).is_some_and(is_updating) {
+            volumes::follow_service(draft, id, rng);
             self.orchestrate(draft, id, uptime, rng);
         }
         let mut new = self.unallocated.tasks(id);
@@ -86,7 +88,7 @@ impl Leader {
         }
         let mut pending = self.unplaced.tasks(id);
         pending.extend(draft.waiting(id, TaskState::Pending));
-        schedule(draft, &mut self.placements, &Vec::from_iter(pending));
+        schedule(draft, &mut self.placements, &Vec::from_iter(pending), rng);
     }
 
     fn reconcile_networks(&self, draft: &mut Draft<'_>) {

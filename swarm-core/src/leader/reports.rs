@@ -15,6 +15,7 @@ use crate::{
     model::{Announcements, Node, NodeDescription, NodeState, TaskStatus},
     store::{Draft, Store, Transaction},
     time::Timestamp,
+    volumes::{self, VolumeReport},
 };
 
 /// Time between two writes of reports while there are many.
@@ -49,6 +50,8 @@ pub enum Report {
     Tasks(Vec<(TaskId, TaskStatus)>),
     /// The networks of a standalone container. As a report it never races with the allocator.
     Attach(AttachRequest),
+    /// A fact about a volume on the node's disk.
+    Volume(VolumeReport),
 }
 
 impl Report {
@@ -186,6 +189,7 @@ impl Leader {
                 }
             }
             Report::Attach(request) => attach::decide(draft, node, request)?,
+            Report::Volume(report) => volumes::take_report(draft, node, report),
         }
         Ok(())
     }
@@ -350,7 +354,8 @@ mod tests {
                 Report::Registered { .. }
                 | Report::Left(_)
                 | Report::Described(_)
-                | Report::Attach(_) => {
+                | Report::Attach(_)
+                | Report::Volume(_) => {
                     panic!("{report:?}")
                 }
             })

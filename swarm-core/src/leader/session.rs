@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Leader, report_limits};
 use crate::{
-    control::{Code, ControlError, REJOIN_GRACE, is_awaited},
+    control::{Code, ControlError, REJOIN_GRACE},
     id::{NodeId, TaskId},
     model::{
         Cluster, ClusterSpec, Node, NodeState, Started, Task, TaskState, TaskStatus, transition,
@@ -305,7 +305,7 @@ impl Sessions {
             };
         }
         let known_since = if self.took_over { at } else { self.began };
-        let grace = if is_awaited(node) {
+        let grace = if node.is_awaited() {
             times.grace.max(REJOIN_GRACE)
         } else {
             times.grace

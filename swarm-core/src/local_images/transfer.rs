@@ -10,6 +10,7 @@ use crate::{
     image_reference::ImageReference,
     model::{LocalImage, Node, NodeState, Role, Task, TaskState},
     store::Store,
+    volumes::mounted,
 };
 
 /// The right of a node to copy one image.
@@ -17,16 +18,24 @@ use crate::{
 pub struct Transfer<'a> {
     store: &'a Store,
     task: &'a Task,
+    /// The node that copies it.
+    caller: NodeId,
     /// The image. Only the task determines it, never the node that asks.
     pub reference: ImageReference,
 }
 
 impl<'a> Transfer<'a> {
-    /// Refuses unless the task is assigned to the caller and has not ended.
+    /// Refuses unless the task is assigned to the caller or moves there, and has not ended.
     pub fn of(store: &'a Store, caller: &NodeId, task: &TaskId) -> Result<Self, ControlError> {
         let is_live = |task: &Task| task.is_wanted() && !task.status.state.is_terminal();
         let found = store.task(task);
-        let Some(task) = found.filter(|task| task.node == *caller && is_live(task)) else {
+        let moves_here = |task: &Task| {
+            let volumes = mounted(task).into_iter();
+            let mut moves = volumes.filter_map(|it| store.volume(&it.name)?.moving.as_ref());
+            moves.any(|moving| moving.target == *caller)
+        };
+        let is_callers = |task: &Task| task.node == *caller || moves_here(task);
+        let Some(task) = found.filter(|task| is_callers(task) && is_live(task)) else {
             let text = format!("task {task} is not assigned to node {caller}");
             return Err(ControlError::new(Code::PermissionDenied, text));
         };
@@ -39,6 +48,7 @@ impl<'a> Transfer<'a> {
         Ok(Self {
             store,
             task,
+            caller: caller.clone(),
             reference,
         })
     }
@@ -51,7 +61,7 @@ impl<'a> Transfer<'a> {
             let level = node.description.as_ref().map(|found| found.feature_level);
             node.status.state != NodeState::Down && level >= Some(feature_level::LOCAL_IMAGES)
         };
-        is_trusted && *source != self.task.node && self.store.node(source).is_some_and(serves)
+        is_trusted && *source != self.caller && self.store.node(source).is_some_and(serves)
     }
 
     /// The nodes to ask for the image, the likely ones first.
@@ -76,7 +86,7 @@ impl<'a> Transfer<'a> {
     /// is said to be an entry of one cannot be verified, and only a manager may say so.
     pub fn accepts(&self, source: &NodeId, found: &LocalImage) -> bool {
         let is_verified = self.reference.digest() == Some(found.digest.as_str());
-        let node = self.store.node(&self.task.node);
+        let node = self.store.node(&self.caller);
         is_well_formed(found)
             && (is_verified || self.is_manager(source))
             && node.is_some_and(|node| found.platform.runs_on(node))

@@ -18,6 +18,7 @@ pub mod service;
 mod subnet;
 pub mod task;
 pub mod transition;
+mod volume;
 
 use alloc::{collections::BTreeMap, string::String};
 
@@ -38,6 +39,7 @@ use serde::{Deserialize, Serialize};
 pub use service::*;
 pub use subnet::InvalidSubnet;
 pub use task::*;
+pub use volume::*;
 
 use crate::time::Timestamp;
 

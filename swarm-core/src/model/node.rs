@@ -112,7 +112,23 @@ pub enum NodeState {
     Disconnected,
 }
 
+/// The status message of a worker of a restored swarm. It is stored, and later leaders recognise
+/// the node by it.
+pub(crate) const AWAITED: &str = "waiting for the node to rejoin the restored swarm";
+/// The same for the backup's managers.
+pub(crate) const REPLACED: &str = "manager was replaced by a restore";
+
 impl Node {
+    /// Whether the node has had no session since the swarm was restored.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.status.state == NodeState::Unknown && self.status.message == AWAITED
+    }
+
+    /// Whether it was a manager of the backup that the swarm was restored from.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.status.state == NodeState::Down && self.status.message == REPLACED
+    }
+
     /// The node's own attachment and those of its standalone containers.
     pub fn attachments(&self) -> impl Iterator<Item = &Attachment> {
         let of_containers = self.containers.iter().flat_map(|found| &found.attachments);

@@ -1,12 +1,15 @@
 //! A service: a number of equal tasks, and how clients reach them.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::{Annotations, Attachment, Meta, TaskSpec, TaskState, Version};
-use crate::{id::ServiceId, time::Timestamp};
+use crate::{
+    id::{NodeId, ServiceId},
+    time::Timestamp,
+};
 
 /// First port of the range from which unspecified published ports are allocated.
 pub const FIRST_DYNAMIC_PORT: u16 = 30_000;
@@ -39,6 +42,8 @@ pub struct Service {
     /// Whether the service is being removed. Its tasks are shut down first, then the object is
     /// deleted.
     pub pending_delete: bool,
+    /// The node on which each slot has last run, if the service waits for its nodes.
+    pub slot_nodes: BTreeMap<u64, NodeId>,
 }
 
 /// The user's specification of a service.

@@ -65,6 +65,8 @@ pub struct Task {
     pub log_driver: Option<LogDriver>,
     /// The user-defined resources that the scheduler has given to the task.
     pub generic_resources: Vec<GenericResource>,
+    /// Names the volumes whose data the scheduler has left on another node.
+    pub volume_warning: String,
 }
 
 /// The part of a task that changes during its life. Every intermediate state is written to the log

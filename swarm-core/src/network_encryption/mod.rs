@@ -60,7 +60,8 @@ impl Needs {
                 | Assignment::Service(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
-                | Assignment::Container(_) => {}
+                | Assignment::Container(_)
+                | Assignment::Volume(_) => {}
             }
         }
         needs

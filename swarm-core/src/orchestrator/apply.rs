@@ -1,6 +1,10 @@
 //! Applies a plan to the draft: creates, releases and stops tasks.
 
-use alloc::{borrow::ToOwned as _, collections::BTreeMap, vec::Vec};
+use alloc::{
+    borrow::ToOwned as _,
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 use super::{
     Action, NewTask, Plan,
@@ -15,6 +19,7 @@ use crate::{
     labels::node_wait,
     model::{Meta, Service, Task, TaskState, TaskStatus, UpdateState, UpdateStatus},
     store::Draft,
+    volumes::{self, Home},
 };
 
 /// Applies a plan.
@@ -30,7 +35,7 @@ pub(super) fn apply_plan(
     } else {
         Inherited {
             serves: has_served(draft, service),
-            pinned_nodes: pinned_nodes(draft, service),
+            pinned_nodes: pinned_nodes(draft, service, &plan.created),
         }
     };
     let mut replaced = None;
@@ -136,11 +141,16 @@ fn make_task(
         job_iteration: service.job_status.map(|job| job.iteration),
         log_driver: service.spec.task.log_driver.clone().or(default_driver),
         generic_resources: Vec::new(),
+        volume_warning: alloc::string::String::new(),
     }
 }
 
 /// The node that has the data of each slot, if the service's tasks wait for it.
-fn pinned_nodes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
+fn pinned_nodes(
+    draft: &Draft<'_>,
+    service: &Service,
+    slots: &BTreeSet<SlotKey>,
+) -> BTreeMap<u64, NodeId> {
     let Ok(Some(wait)) = node_wait::wait(&service.spec.annotations.labels) else {
         return BTreeMap::new();
     };
@@ -151,7 +161,18 @@ fn pinned_nodes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
     ran.sort_by_key(|task| task.meta.age());
     // A later task of a slot replaces an earlier one.
     let last = ran.iter().map(|task| (task.slot, task.node.clone()));
-    let mut pinned_nodes: BTreeMap<u64, NodeId> = last.collect();
+    let mut pinned_nodes = service.slot_nodes.clone();
+    pinned_nodes.extend(last);
+    for key in slots {
+        let SlotKey::Number(slot) = *key else {
+            continue;
+        };
+        match volumes::home_of(draft, &volumes::prototype(service, slot)) {
+            Home::At(node) => drop(pinned_nodes.insert(slot, node)),
+            Home::Enforced => drop(pinned_nodes.remove(&slot)),
+            Home::Unknown => {}
+        }
+    }
     let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
     pinned_nodes.retain(|_, id| {
         draft.node(id).is_some_and(|node| {

@@ -17,7 +17,10 @@ use super::{
     slots::{Slot, SlotKey},
     unschedulable::is_unschedulable,
 };
-use crate::model::{Availability, MountKind, NodeState, Task, TaskState};
+use crate::{
+    model::{Availability, MountKind, NodeState, Task, TaskState},
+    volumes::{self, Hold},
+};
 
 /// How far a slot is whose task is to leave its node.
 enum Move<'t> {
@@ -81,6 +84,7 @@ fn must_leave(context: Context<'_>, task: &Task) -> bool {
             && !node.is_shutting_down()
             && (node.spec.availability == Availability::Drain
                 || constraint_enforcer::violates(context, task, node))
+            && volumes::hold(context.draft, task) == Hold::Free
     })
 }
 
@@ -149,7 +153,7 @@ fn may_run_beside(task: &Task) -> bool {
         mount.read_only
             || match &mount.kind {
                 MountKind::Tmpfs(_) => true,
-                MountKind::Volume(volume) => volume.source.is_empty(),
+                MountKind::Volume(volume) => volume.source.is_empty() && volume.options.is_empty(),
                 MountKind::Bind(_) => false,
             }
     })

@@ -24,6 +24,7 @@ use crate::{
     id::NodeId,
     labels::node_wait,
     model::{Availability, NodeState, RestartCondition, RestartPolicy, Task, TaskState},
+    volumes::{self, Hold},
 };
 
 /// How long a replacement waits at most for the old task to stop.
@@ -92,7 +93,7 @@ fn restarts(slot: &Slot<'_>, task: &Task, policy: &RestartPolicy) -> u64 {
 /// Why a task cannot stay on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loss {
-    /// The node is removed, down, shutting down or drained.
+    /// The node is removed, down, shutting down or drained, or the task's data leaves it.
     Node,
     /// The node no longer meets the constraints.
     Constraints,
@@ -105,6 +106,10 @@ fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
     let Some(node) = context.node(&task.node) else {
         return Some(Loss::Node);
     };
+    let hold = volumes::hold(context.draft, task);
+    if hold == Hold::Evicted {
+        return Some(Loss::Node);
+    }
     let is_waited_for = || {
         let wait = context.wait;
         wait.is_some_and(|wait| node_wait::is_home(node, wait, context.now))
@@ -112,10 +117,11 @@ fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
     let is_down = node.status.state == NodeState::Down && !is_waited_for();
     // A replacement that is bound to the node stays pending until the node is back.
     let is_ending = node.is_shutting_down() && task.status.state >= TaskState::Assigned;
-    if is_down || is_ending || node.spec.availability == Availability::Drain {
+    let is_free = hold == Hold::Free;
+    if is_down || is_ending || (is_free && node.spec.availability == Availability::Drain) {
         return Some(Loss::Node);
     }
-    constraint_enforcer::violates(context, task, node).then_some(Loss::Constraints)
+    (is_free && constraint_enforcer::violates(context, task, node)).then_some(Loss::Constraints)
 }
 
 /// Whether the task cannot stay on its node.

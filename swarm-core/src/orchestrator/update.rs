@@ -25,6 +25,7 @@ use crate::{
         UpdateState, UpdateStatus,
     },
     time::Timestamp,
+    volumes::{self, Hold},
 };
 
 /// Whether a task has to be replaced to match the service's current specification. Replica counts,
@@ -394,7 +395,7 @@ impl Progress<'_> {
         plan: &mut Plan,
     ) {
         let runs = |task: &Task| !dirty(context, task) && task.status.state == TaskState::Running;
-        let ready = self.stops_first(slot) || slot.live().any(runs);
+        let ready = self.stops_first(context, slot) || slot.live().any(runs);
         for old in slot.live().filter(|task| dirty(context, task)) {
             if ready || unschedulable::blocks_replacement(context, slot, old, capacity_expected) {
                 plan.stop(&old.id, TaskState::Shutdown);
@@ -402,13 +403,24 @@ impl Progress<'_> {
         }
     }
 
-    fn stops_first(&self, slot: &Slot<'_>) -> bool {
-        self.config.order == UpdateOrder::StopFirst || unschedulable::lacks_capacity(slot)
+    fn stops_first(&self, context: Context<'_>, slot: &Slot<'_>) -> bool {
+        self.config.order == UpdateOrder::StopFirst
+            || unschedulable::lacks_capacity(slot)
+            || (slot.live()).any(|task| volumes::is_exclusive(context.draft, task))
     }
 
     /// Makes the slot's new task. Returns false if one failed beside the old task before
-    /// (start-first) and its pause is not over.
+    /// (start-first) and its pause is not over, and while the slot's data moves to a node that
+    /// meets the new constraints.
     fn begin(&self, context: Context<'_>, key: &SlotKey, slot: &Slot<'_>, plan: &mut Plan) -> bool {
+        let awaits_move = |task: &Task| {
+            task.status.state == TaskState::Running
+                && volumes::hold(context.draft, task) == Hold::Stays
+                && !context.node(&task.node).is_some_and(|it| context.fits(it))
+        };
+        if slot.live().any(awaits_move) {
+            return false;
+        }
         let failed = fresh(context, slot).filter(|task| restart::ended_by_itself(task));
         let failed = failed.last();
         if let Some(task) = failed
@@ -416,7 +428,7 @@ impl Progress<'_> {
         {
             return false;
         }
-        let stop_first = self.stops_first(slot);
+        let stop_first = self.stops_first(context, slot);
         let waits = stop_first && slot.live().any(|task| !task.status.state.is_terminal());
         plan.create(NewTask {
             waits,

@@ -4,6 +4,7 @@
 
 mod explain;
 mod filter;
+mod homes;
 mod host_ports;
 mod placements;
 mod spread;
@@ -11,22 +12,30 @@ mod spread;
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::cmp::Reverse;
 
+pub(crate) use homes::room_for;
 pub(crate) use placements::Placements;
 
 use crate::{
-    id::{NodeId, ServiceId, TaskId},
+    id::{NodeId, Random, ServiceId, TaskId},
     model::{
         Node, Task, TaskState, TaskStatus,
         transition::{self, Component},
     },
     store::Draft,
+    volumes,
 };
 use explain::{Reason, Refusals};
 use filter::Filters;
+use homes::Verdict;
 use spread::Ranking;
 
 /// Places the waiting tasks. The status of those that fit no node says why.
-pub(crate) fn schedule(draft: &mut Draft<'_>, placements: &mut Placements, waiting: &[TaskId]) {
+pub(crate) fn schedule(
+    draft: &mut Draft<'_>,
+    placements: &mut Placements,
+    waiting: &[TaskId],
+    rng: &mut dyn Random,
+) {
     let mut groups: BTreeMap<(ServiceId, u64), Vec<TaskId>> = BTreeMap::new();
     for id in waiting {
         let Some(task) = draft
@@ -38,7 +47,7 @@ pub(crate) fn schedule(draft: &mut Draft<'_>, placements: &mut Placements, waiti
         if !task.is_wanted() || !draft.may_touch(id) {
             continue;
         }
-        if task.node.is_empty() {
+        if task.node.is_empty() || !volumes::followed(draft, task).is_empty() {
             let group = groups.entry((task.service.clone(), task.spec_version));
             group.or_default().push(id.clone());
         } else {
@@ -51,7 +60,46 @@ pub(crate) fn schedule(draft: &mut Draft<'_>, placements: &mut Placements, waiti
         // slots: people expect `web.1` on the best node.
         let order = |task: &Task| (Reverse(task.meta.age()), task.slot);
         ids.sort_by_cached_key(|id| draft.task(id).map(order));
-        place_group(draft, placements, &ids);
+        let follows = |id: &TaskId| {
+            (draft.task(id)).is_some_and(|task| !volumes::followed(draft, task).is_empty())
+        };
+        let (with_volumes, others): (Vec<TaskId>, Vec<TaskId>) = ids.into_iter().partition(follows);
+        for id in &with_volumes {
+            place_with_volumes(draft, placements, id, rng);
+        }
+        place_group(draft, placements, &others);
+    }
+}
+
+/// Places one task, because its volumes may get homes that decide about the next one.
+fn place_with_volumes(
+    draft: &mut Draft<'_>,
+    placements: &mut Placements,
+    id: &TaskId,
+    rng: &mut dyn Random,
+) {
+    let Some(task) = draft.task(id).filter(|_| draft.may_touch(id)).cloned() else {
+        return;
+    };
+    match homes::verdict(draft, placements, &task) {
+        Verdict::Wait(reason) => draft.explain_task(id, &reason),
+        Verdict::Home(node) if task.node.is_empty() || task.node == node => {
+            let filters = Filters::new(&task, draft);
+            if assign_unchecked(draft, placements, &filters, task, &node).is_err() {
+                draft.explain_task(id, "the home of its volume has no free host-mode port");
+            }
+        }
+        Verdict::Anywhere if task.node.is_empty() => {
+            place_group(draft, placements, core::slice::from_ref(id));
+        }
+        Verdict::Home(_) | Verdict::Anywhere => confirm(draft, placements, &task),
+    }
+    let placed = draft
+        .task(id)
+        .filter(|it| it.status.state == TaskState::Assigned);
+    if let Some(mut task) = placed.cloned() {
+        volumes::note_placed(draft, &mut task, rng);
+        draft.put_task(task);
     }
 }
 
@@ -86,7 +134,7 @@ pub(crate) fn fits_instead(
     let is_allowed = new.node.is_empty() || new.node == old.node;
     let node = draft.node(&old.node).filter(|_| is_allowed);
     node.is_some_and(|node| {
-        let usage = placements.usage_without(old);
+        let usage = placements.usage_without(&old.node, [old]);
         Filters::new(new, draft).check(node, &usage).is_ok()
     })
 }
@@ -150,9 +198,20 @@ fn assign(
     node: &NodeId,
 ) -> Result<(), Option<Reason>> {
     let (task, found) = draft.task(id).zip(draft.node(node)).ok_or(None)?;
+    filters.check(found, placements.usage(node))?;
+    assign_unchecked(draft, placements, filters, task.clone(), node)
+}
+
+/// Gives a task a node that has passed the filters.
+fn assign_unchecked(
+    draft: &mut Draft<'_>,
+    placements: &mut Placements,
+    filters: &Filters,
+    mut task: Task,
+    node: &NodeId,
+) -> Result<(), Option<Reason>> {
+    let found = draft.node(node).ok_or(None)?;
     let usage = placements.usage(node);
-    filters.check(found, usage)?;
-    let mut task = task.clone();
     task.node = node.clone();
     task.generic_resources = filters.generic(found, usage).unwrap_or_default();
     if !host_ports::number(draft, found, usage, &mut task) {

@@ -26,6 +26,22 @@ impl Usage {
         self.services.get(service).copied().unwrap_or_default()
     }
 
+    /// Counts a task that has these user-defined resources.
+    pub(super) fn add(&mut self, task: &Task, claimed: &[GenericResource]) {
+        add(&mut self.reserved, task.spec.resources.reservations);
+        self.claimed.add(claimed);
+        if task.is_wanted() {
+            self.tasks = self.tasks.saturating_add(1);
+            let of_service = self.services.entry(task.service.clone()).or_default();
+            *of_service = of_service.saturating_add(1);
+        }
+        for port in host_ports(task) {
+            self.host_ports
+                .entry((port.protocol, port.published_port))
+                .or_insert_with(|| task.id.clone());
+        }
+    }
+
     fn release(&mut self, task: &TaskId, footprint: &Footprint) {
         subtract(&mut self.reserved, footprint.reserved);
         self.claimed.remove(&footprint.claimed);
@@ -89,11 +105,22 @@ impl Placements {
         self.nodes.get(node).unwrap_or(&self.unused)
     }
 
-    /// What would be in use on the task's node if the task had ended.
-    pub(super) fn usage_without(&self, task: &Task) -> Usage {
-        let mut usage = self.usage(&task.node).clone();
-        if let Some(footprint) = self.tasks.get(&task.id) {
-            usage.release(&task.id, footprint);
+    /// The tasks that are wanted on a node.
+    pub(crate) fn tasks_on(&self, node: &NodeId) -> u64 {
+        self.usage(node).tasks
+    }
+
+    /// What would be in use on a node if these of its tasks had ended.
+    pub(super) fn usage_without<'t>(
+        &self,
+        node: &NodeId,
+        tasks: impl IntoIterator<Item = &'t Task>,
+    ) -> Usage {
+        let mut usage = self.usage(node).clone();
+        for task in tasks {
+            if let Some(footprint) = self.tasks.get(&task.id) {
+                usage.release(&task.id, footprint);
+            }
         }
         usage
     }
@@ -126,19 +153,7 @@ impl Placements {
                 .collect(),
         };
         let usage = self.nodes.entry(node.clone()).or_default();
-        add(&mut usage.reserved, footprint.reserved);
-        usage.claimed.add(&footprint.claimed);
-        if footprint.wanted {
-            usage.tasks = usage.tasks.saturating_add(1);
-            let of_service = usage.services.entry(task.service.clone()).or_default();
-            *of_service = of_service.saturating_add(1);
-        }
-        for port in &footprint.host_ports {
-            usage
-                .host_ports
-                .entry(*port)
-                .or_insert_with(|| task.id.clone());
-        }
+        usage.add(task, &footprint.claimed);
         self.tasks.insert(task.id.clone(), footprint);
     }
 

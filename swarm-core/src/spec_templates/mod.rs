@@ -63,6 +63,11 @@ impl Context<'_> {
         self.expander().hostname(&self.task.spec.container.hostname)
     }
 
+    /// A text of the specification with its templates filled in.
+    pub(crate) fn text(&self, template: &str) -> Result<String, String> {
+        self.expander().expand(template)
+    }
+
     /// The content of a secret or config that is a template. It can contain others of the same
     /// task, and the task's environment.
     pub fn file(&self, template: &FileData, contents: &Contents<'_>) -> Result<FileData, String> {

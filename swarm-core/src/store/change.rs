@@ -11,6 +11,7 @@ use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         Cluster, FileKind, Meta, Network, Node, Service, StoredFile, Task, TaskProgress, Version,
+        Volume,
     },
     time::Timestamp,
 };
@@ -30,6 +31,8 @@ pub enum Kind {
     Network,
     /// A secret or a config.
     File(FileKind),
+    /// The home of a volume.
+    Volume,
 }
 
 impl fmt::Display for Kind {
@@ -41,6 +44,7 @@ impl fmt::Display for Kind {
             Self::Task => "task",
             Self::Network => "network",
             Self::File(kind) => kind.name(),
+            Self::Volume => "volume",
         })
     }
 }
@@ -60,6 +64,8 @@ pub enum ObjectId {
     Network(NetworkId),
     /// A secret or a config.
     File(FileKind, FileId),
+    /// The home of the volume with this name.
+    Volume(String),
 }
 
 impl ObjectId {
@@ -72,6 +78,7 @@ impl ObjectId {
             Self::Task(_) => Kind::Task,
             Self::Network(_) => Kind::Network,
             Self::File(kind, _) => Kind::File(*kind),
+            Self::Volume(_) => Kind::Volume,
         }
     }
 }
@@ -85,6 +92,7 @@ impl fmt::Display for ObjectId {
             Self::Task(id) => id.as_str(),
             Self::Network(id) => id.as_str(),
             Self::File(_, id) => id.as_str(),
+            Self::Volume(name) => name,
         };
         write!(f, "{} {id}", self.kind())
     }
@@ -110,6 +118,8 @@ pub enum Object {
     Network(Network),
     /// A secret or a config.
     File(StoredFile),
+    /// The home of a volume.
+    Volume(Volume),
 }
 
 impl Object {
@@ -122,6 +132,7 @@ impl Object {
             Self::Task(object) => ObjectId::Task(object.id.clone()),
             Self::Network(object) => ObjectId::Network(object.id.clone()),
             Self::File(object) => ObjectId::File(object.kind, object.id.clone()),
+            Self::Volume(object) => ObjectId::Volume(object.name.clone()),
         }
     }
 
@@ -134,6 +145,7 @@ impl Object {
             Self::Task(object) => object.meta,
             Self::Network(object) => object.meta,
             Self::File(object) => object.meta,
+            Self::Volume(object) => object.meta,
         }
     }
 
@@ -145,6 +157,7 @@ impl Object {
             Self::Task(object) => &mut object.meta,
             Self::Network(object) => &mut object.meta,
             Self::File(object) => &mut object.meta,
+            Self::Volume(object) => &mut object.meta,
         }
     }
 }

@@ -5,7 +5,7 @@
 //! A draft holds only objects that differ from the stored ones. So a full draft is never an empty
 //! transaction, and a loop that stops at a full draft gets further in the next one.
 
-use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
 use super::{
@@ -15,7 +15,7 @@ use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         Cluster, FeatureLevel, FileKind, Network, Node, Protocol, Service, ServiceSpec, StoredFile,
-        Task, TaskState, Version,
+        Task, TaskState, Version, Volume,
     },
     time::Timestamp,
 };
@@ -50,6 +50,7 @@ pub(crate) struct Draft<'a> {
     base: &'a Store,
     over: Tables,
     removed_tasks: BTreeSet<TaskId>,
+    removed_volumes: BTreeSet<String>,
     /// Approximate size in bytes of the objects in `over`.
     bytes: usize,
     capacity: Capacity,
@@ -67,6 +68,7 @@ impl<'a> Draft<'a> {
             base,
             over: Tables::default(),
             removed_tasks: BTreeSet::new(),
+            removed_volumes: BTreeSet::new(),
             bytes: 0,
             capacity,
             writes: 0,
@@ -99,6 +101,8 @@ impl<'a> Draft<'a> {
             + over.services.len()
             + over.tasks.len()
             + over.networks.len()
+            + over.volumes.len()
+            + self.removed_volumes.len()
             + self.removed_tasks.len();
         touched >= self.capacity.objects || self.bytes >= self.capacity.bytes
     }
@@ -143,6 +147,10 @@ impl<'a> Draft<'a> {
 
     pub(crate) fn service(&self, id: &ServiceId) -> Option<&Service> {
         self.over.services.get(id).or_else(|| self.base.service(id))
+    }
+
+    pub(crate) fn service_by_name(&self, name: &str) -> Option<&Service> {
+        self.service(&self.base.service_by_name(name)?.id)
     }
 
     pub(crate) fn services(&self) -> impl Iterator<Item = &Service> {
@@ -201,6 +209,26 @@ impl<'a> Draft<'a> {
             .chain(self.over.tasks_of_service(id))
     }
 
+    /// The tasks placed on a node.
+    pub(crate) fn tasks_of_node(&self, id: &NodeId) -> impl Iterator<Item = &Task> {
+        let stored = self.base.tasks_of_node(id);
+        stored
+            .filter(|task| self.untouched(&task.id))
+            .chain(self.over.tasks_of_node(id))
+    }
+
+    pub(crate) fn volume(&self, name: &str) -> Option<&Volume> {
+        let stored = || (self.base.volume(name)).filter(|_| !self.removed_volumes.contains(name));
+        self.over.volumes.get(name).or_else(stored)
+    }
+
+    /// The stored volumes, then those that only the draft has.
+    pub(crate) fn volumes(&self) -> impl Iterator<Item = &Volume> {
+        let stored = self.base.volumes().filter_map(|it| self.volume(&it.name));
+        let new = self.over.volumes.values();
+        stored.chain(new.filter(|it| self.base.volume(&it.name).is_none()))
+    }
+
     /// The tasks of a service that only the draft has.
     pub(crate) fn tasks_made_for(&self, id: &ServiceId) -> impl Iterator<Item = &Task> {
         self.over
@@ -252,6 +280,7 @@ impl<'a> Draft<'a> {
             ObjectId::Task(id) => !self.untouched(id),
             ObjectId::Network(id) => self.over.networks.contains_key(id),
             ObjectId::File(..) => false, // only users change secrets and configs
+            ObjectId::Volume(name) => self.over.volumes.contains_key(name),
         }
     }
 
@@ -280,6 +309,7 @@ impl<'a> Draft<'a> {
             Object::Task(task) => base.task(&task.id) == Some(task),
             Object::Network(network) => base.network(&network.id) == Some(network),
             Object::File(file) => base.file(file.kind, &file.id) == Some(file),
+            Object::Volume(volume) => base.volume(&volume.name) == Some(volume),
         }
     }
 
@@ -297,6 +327,21 @@ impl<'a> Draft<'a> {
 
     pub(crate) fn put_network(&mut self, network: Network) {
         self.put(Object::Network(network));
+    }
+
+    pub(crate) fn put_volume(&mut self, volume: Volume) {
+        self.removed_volumes.remove(&volume.name);
+        if self.volume(&volume.name) != Some(&volume) {
+            self.put(Object::Volume(volume));
+        }
+    }
+
+    pub(crate) fn remove_volume(&mut self, name: &str) {
+        self.discard(&ObjectId::Volume(name.into()));
+        if self.base.volume(name).is_some() {
+            self.writes += 1;
+            self.removed_volumes.insert(name.into());
+        }
     }
 
     /// Stores a task. A new task gets its creation time now, because later phases of the step read
@@ -343,6 +388,10 @@ impl<'a> Draft<'a> {
                 });
             }
         }
+        changes.extend(self.removed_volumes.into_iter().map(|name| Change::Remove {
+            expect: self.base.volume(&name).map(|volume| volume.meta.version),
+            id: ObjectId::Volume(name),
+        }));
         let objects = self.over.into_objects();
         let level = self.base.cluster().map(|found| found.feature_level);
         let short = level.is_some_and(|level| level >= ADVANCE);

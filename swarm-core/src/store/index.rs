@@ -15,7 +15,7 @@ use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         Attachment, Cluster, FileKind, Network, Node, Protocol, PublishMode, Service, StoredFile,
-        Task,
+        Task, Volume,
     },
 };
 
@@ -28,6 +28,7 @@ pub(crate) struct Tables {
     pub(crate) tasks: Table<TaskId, Task>,
     pub(crate) networks: Table<NetworkId, Network>,
     pub(crate) files: Table<(FileKind, FileId), StoredFile>,
+    pub(crate) volumes: Table<String, Volume>,
     indexes: Indexes,
 }
 
@@ -43,6 +44,7 @@ struct Indexes {
     services_by_network: BTreeMap<NetworkId, BTreeSet<ServiceId>>,
     networks_by_name: BTreeMap<String, NetworkId>,
     files_by_name: BTreeMap<(FileKind, String), FileId>,
+    volumes_by_node: BTreeMap<NodeId, BTreeSet<String>>,
     addresses: BTreeMap<(NetworkId, Ipv4Addr), ObjectId>,
     vnis: BTreeMap<u32, NetworkId>,
     ports: BTreeMap<(Protocol, u16), ServiceId>,
@@ -62,6 +64,7 @@ impl Tables {
             Object::File(object) => {
                 self.files.insert((object.kind, object.id.clone()), object);
             }
+            Object::Volume(object) => self.volumes.insert(object.name.clone(), object),
         }
         old
     }
@@ -78,6 +81,7 @@ impl Tables {
             ObjectId::Task(id) => self.remove_task(id).map(Object::Task),
             ObjectId::Network(id) => self.networks.remove(id).map(Object::Network),
             ObjectId::File(kind, id) => self.files.remove(&(*kind, id.clone())).map(Object::File),
+            ObjectId::Volume(name) => self.volumes.remove(name).map(Object::Volume),
         };
         if let Some(old) = &old {
             self.indexes.remove(old);
@@ -118,6 +122,7 @@ impl Tables {
                     .map(Box::new)
                     .map(Object::Service),
             )
+            .chain(self.volumes.into_values().map(Object::Volume))
             .chain(self.tasks.into_values().map(Object::Task))
     }
 
@@ -139,6 +144,7 @@ impl Tables {
             ObjectId::Task(id) => self.tasks.get(id).cloned().map(Object::Task),
             ObjectId::Network(id) => self.networks.get(id).cloned().map(Object::Network),
             ObjectId::File(kind, id) => self.file(*kind, id).cloned().map(Object::File),
+            ObjectId::Volume(name) => self.volumes.get(name).cloned().map(Object::Volume),
         }
     }
 
@@ -163,6 +169,11 @@ impl Tables {
             .get(id)
             .into_iter()
             .flat_map(Table::values)
+    }
+
+    pub(crate) fn volumes_of_node(&self, id: &NodeId) -> impl Iterator<Item = &Volume> + use<'_> {
+        let names = self.indexes.volumes_by_node.get(id).into_iter().flatten();
+        names.filter_map(|name| self.volumes.get(name))
     }
 
     pub(crate) fn services_with_tasks(&self) -> impl Iterator<Item = &ServiceId> {
@@ -243,6 +254,12 @@ impl Indexes {
                 let key = (file.kind, file.spec.annotations.name.clone());
                 self.files_by_name.insert(key, file.id.clone());
             }
+            Object::Volume(volume) => {
+                for node in volume.nodes() {
+                    let names = self.volumes_by_node.entry(node.clone()).or_default();
+                    names.insert(volume.name.clone());
+                }
+            }
         }
     }
 
@@ -260,6 +277,18 @@ impl Indexes {
                 let key = (file.kind, file.spec.annotations.name.clone());
                 if self.files_by_name.get(&key) == Some(&file.id) {
                     self.files_by_name.remove(&key);
+                }
+            }
+            Object::Volume(volume) => self.remove_volume(volume),
+        }
+    }
+
+    fn remove_volume(&mut self, volume: &Volume) {
+        for node in volume.nodes() {
+            if let Some(names) = self.volumes_by_node.get_mut(node) {
+                names.remove(&volume.name);
+                if names.is_empty() {
+                    self.volumes_by_node.remove(node);
                 }
             }
         }

@@ -40,7 +40,7 @@ use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         Cluster, FileKind, Meta, Network, Node, Protocol, Service, StoredFile, Task, TaskState,
-        Version,
+        Version, Volume,
     },
 };
 
@@ -135,6 +135,7 @@ impl Store {
             .chain(tasks)
             .chain(networks)
             .chain(files)
+            .chain(self.volumes().cloned().map(Object::Volume))
     }
 
     /// Applies the transaction in the Raft entry `index`: either all of its changes or none.
@@ -243,7 +244,7 @@ impl Store {
                 )
             }
             Object::Cluster(cluster) => return self.check_only_cluster(&cluster.id),
-            Object::Node(_) | Object::Task(_) => return Ok(()),
+            Object::Node(_) | Object::Task(_) | Object::Volume(_) => return Ok(()),
         };
         let free = |holder: &ObjectId| {
             *holder == object.id() || seen.get(holder) == Some(&Version(0)) // the transaction removes it
@@ -295,7 +296,8 @@ impl Store {
             | Object::Node(_)
             | Object::Service(_)
             | Object::Network(_)
-            | Object::File(_) => (None, None, 0),
+            | Object::File(_)
+            | Object::Volume(_) => (None, None, 0),
         };
         // Room is made first, or the ring would double and use all of its memory in turn.
         if self.recent.len() >= RECENT_CHANGES
@@ -335,6 +337,7 @@ impl Store {
             ObjectId::Task(id) => self.task(id)?.meta,
             ObjectId::Network(id) => self.network(id)?.meta,
             ObjectId::File(kind, id) => self.file(*kind, id)?.meta,
+            ObjectId::Volume(name) => self.volume(name)?.meta,
         };
         Some(meta.version)
     }
@@ -451,6 +454,21 @@ impl Store {
         self.tables.files.values()
     }
 
+    /// The home of a volume.
+    pub fn volume(&self, name: &str) -> Option<&Volume> {
+        self.tables.volumes.get(name)
+    }
+
+    /// The homes of all volumes, ordered by name.
+    pub fn volumes(&self) -> impl Iterator<Item = &Volume> {
+        self.tables.volumes.values()
+    }
+
+    /// The volumes that a node has a part in, see [`Volume::nodes`].
+    pub fn volumes_of_node(&self, id: &NodeId) -> impl Iterator<Item = &Volume> + use<'_> {
+        self.tables.volumes_of_node(id)
+    }
+
     /// The addresses in use on a network, with the objects that have them: live tasks, services
     /// (virtual IPs) and nodes, also for their standalone containers.
     pub fn address_holders(
@@ -474,7 +492,8 @@ impl Store {
                 ObjectId::Cluster(_)
                 | ObjectId::Service(_)
                 | ObjectId::Network(_)
-                | ObjectId::File(..) => None,
+                | ObjectId::File(..)
+                | ObjectId::Volume(_) => None,
             });
         nodes.collect()
     }

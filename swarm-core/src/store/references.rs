@@ -152,7 +152,11 @@ pub(super) fn check_put(store: &Store, object: &Object) -> Result<(), StoreError
     match object {
         Object::Service(service) => Ok(check_service(store, service)?),
         Object::Network(network) => Ok(check_network(store, network)?),
-        Object::Cluster(_) | Object::Node(_) | Object::Task(_) | Object::File(_) => Ok(()),
+        Object::Cluster(_)
+        | Object::Node(_)
+        | Object::Task(_)
+        | Object::File(_)
+        | Object::Volume(_) => Ok(()),
     }
 }
 
@@ -269,9 +273,11 @@ pub(super) fn check_remove(store: &Store, id: &ObjectId) -> Result<(), StoreErro
             Some(file) => Ok(check_file_unused(store, file)?),
             None => Ok(()),
         },
-        ObjectId::Cluster(_) | ObjectId::Node(_) | ObjectId::Service(_) | ObjectId::Task(_) => {
-            Ok(())
-        }
+        ObjectId::Cluster(_)
+        | ObjectId::Node(_)
+        | ObjectId::Service(_)
+        | ObjectId::Task(_)
+        | ObjectId::Volume(_) => Ok(()),
     }
 }
 

@@ -3,6 +3,7 @@
 //! use.
 
 use alloc::{collections::BTreeMap, sync::Arc};
+use core::borrow::Borrow;
 
 /// Objects by identifier.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +16,10 @@ impl<K, V> Default for Table<K, V> {
 }
 
 impl<K: Ord, V: Clone> Table<K, V> {
-    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
         self.0.get(key).map(AsRef::as_ref)
     }
 

@@ -16,4 +16,7 @@ pub trait Volumes: Send + Sync + 'static {
 
     /// Removes a volume that no container has.
     async fn remove_volume(&self, name: &str) -> Result<(), HostError>;
+
+    /// Whether the swarm keeps the volume, so that only its name removes it, and no prune.
+    fn is_kept(&self, name: &str) -> bool;
 }

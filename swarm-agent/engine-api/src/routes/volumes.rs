@@ -132,7 +132,7 @@ async fn prune(
             && volume.options.is_empty()
             && users(&volume.name, &containers).next().is_none()
             && filters::prunable(&filters, &volume.labels, volume.created_at, now())?;
-        if !wanted {
+        if !wanted || volume_host.is_kept(&volume.name) {
             continue;
         }
         match remove_volume(&*volume_host, &events, &volume).await {

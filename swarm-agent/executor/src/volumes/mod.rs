@@ -18,11 +18,13 @@ use crate::{Error, Timestamp, sys::dir_tree};
 
 mod change_options;
 pub(crate) mod copy;
+mod homes;
 mod mount;
 mod populate;
 mod record;
 
 pub(crate) use change_options::Kept;
+pub use homes::VolumeDisk;
 pub use mount::check_options;
 
 /// A named volume.
@@ -93,6 +95,7 @@ impl VolumeStore {
             created_at: now,
         };
         if self.get(name)?.is_some() {
+            self.check_unsealed(name)?;
             return self.existing(name, record);
         }
         check_options(name, options)?;
@@ -189,10 +192,14 @@ impl VolumeStore {
             return Err(failed()(std::io::Error::other(text)));
         }
         let staging = self.root.join(format!("{STAGING_PREFIX}{}", random_hex()?));
+        let stamp = self.stamp(name)?;
         fs::rename(&path, &staging).map_err(Error::file("remove volume", &path))?;
         // Or a power cut could bring the volume back with a part of its files.
         swarm_disk::sync_parent(&path).map_err(Error::file("remove volume", path))?;
-        discard(&staging)
+        let noted = self.note_removal(name, stamp.as_ref());
+        discard(&staging)?;
+        // A full disk has room now.
+        noted.or_else(|_| self.note_removal(name, stamp.as_ref()))
     }
 
     fn volume(&self, name: &str, record: Record) -> Volume {

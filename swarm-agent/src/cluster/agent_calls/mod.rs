@@ -3,6 +3,7 @@
 mod exec;
 mod images;
 mod import;
+mod volumes;
 
 use std::sync::Arc;
 
@@ -44,6 +45,7 @@ pub(crate) struct CallHandler {
     leader: LeaderLink,
     reads: Arc<Semaphore>,
     importer: Arc<Importer>,
+    source: Arc<volumes::Source>,
 }
 
 impl CallHandler {
@@ -52,6 +54,7 @@ impl CallHandler {
         let importer = Importer::new(Arc::clone(&options), Arc::clone(&parts.executor));
         Self {
             importer: Arc::new(importer),
+            source: Arc::default(),
             options,
             plane,
             executor: Arc::clone(&parts.executor),
@@ -144,6 +147,13 @@ impl CallHandler {
                 return images::send_blob(executor, &reference, &digest, offset, &reply).await;
             }
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
+            AgentRequest::Volumes { name } => {
+                volumes::list(&*self.executor, self.options.volume_disk(), name).await?
+            }
+            AgentRequest::ReadVolume(pass) => {
+                let source = Arc::clone(&self.source);
+                return source.send(self.options.volume_disk(), pass, &reply).await;
+            }
         };
         Ok(reply.send(&items).await?)
     }

@@ -34,7 +34,7 @@ use crate::{
     host::interfaces::{self, UnderlayError},
     network::{NetworkError, datapath::DataPlane},
     state::{KnownManager, NodeState, StateDir, StateError},
-    worker::{self, LeaderLink, Worker, WorkerContext},
+    worker::{self, LeaderLink, Volumes, Worker, WorkerContext},
 };
 
 /// How long tasks may take to end when the node leaves. Those that take longer are killed.
@@ -125,6 +125,7 @@ impl Node {
             network: Arc::clone(&parts.network),
             leader: leader.clone(),
             resolv_conf: parts.options.resolv_conf.clone(),
+            volumes: Volumes::new(state.node_id.clone(), parts.options.volume_disk()),
         });
         let mut encryption = encryption(parts, &state, underlay.mtu);
         encryption.resume(&parts.state).await;

@@ -10,12 +10,13 @@ use swarm_core::worker::{Health, HealthStatus, Outcome, uses_host_network};
 use tokio::{sync::watch, time::sleep};
 
 use super::Runner;
-use crate::worker::Report;
+use crate::worker::{Report, volumes::is_predecessor};
 
 /// Pauses before the executor is asked again after it failed.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 /// How long a task that has not been started waits for a containerd that is unreachable.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
+const WAITS_FOR_WRITER: &str = "waiting for an earlier task with the same volume to end";
 
 impl Runner {
     /// Starts the container and waits until it can serve. While containerd is unreachable it is not
@@ -24,9 +25,15 @@ impl Runner {
     pub(super) async fn start(&mut self) -> Option<Outcome> {
         let mut pauses = RETRY;
         loop {
+            let admitted = self.host.volumes.admit(&self.task).await;
+            let exclusive = match admitted {
+                Ok(exclusive) => exclusive,
+                Err(refusal) => return Some(Outcome::Failed(refusal)),
+            };
             self.may_run = true;
-            match self.try_to_start().await {
-                Ok(pid) => {
+            match self.try_to_start(&exclusive).await {
+                Ok(None) => self.report_error(WAITS_FOR_WRITER.to_owned()),
+                Ok(Some(pid)) => {
                     self.container_status().pid = pid;
                     self.publish_host_ports();
                     return self.unless_stopped(Self::become_ready).await;
@@ -51,8 +58,18 @@ impl Runner {
         }
     }
 
-    async fn try_to_start(&self) -> Result<u32, ExecutorError> {
-        self.host.executor.start(&self.container_id()?).await
+    /// `None` while an earlier task of the slot runs with one of the `exclusive` volumes.
+    async fn try_to_start(&self, exclusive: &[String]) -> Result<Option<u32>, ExecutorError> {
+        let (id, executor) = (self.container_id()?, &self.host.executor);
+        if exclusive.is_empty() {
+            return executor.start(&id).await.map(Some);
+        }
+        let _starting = self.host.volumes.starting.lock().await;
+        let others = executor.list().await?;
+        if (others.iter()).any(|other| is_predecessor(other, &self.task, exclusive)) {
+            return Ok(None);
+        }
+        executor.start(&id).await.map(Some)
     }
 
     /// Notes which ports of this host lead to the task.

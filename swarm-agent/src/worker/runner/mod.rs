@@ -48,6 +48,8 @@ pub(super) enum StepError {
     DataPath(DataPlaneError),
     #[error(transparent)]
     Refused(NetworkError),
+    #[error("{0}")]
+    Volume(String),
 }
 
 impl From<NetworkError> for StepError {
@@ -199,6 +201,8 @@ impl Runner {
         let (host, task) = (&*self.host, &self.task);
         let image = TaskImage { host, task }.obtain().await?;
         self.pull_warning = image.warning;
+        let admitted = host.volumes.admit(task).await;
+        admitted.map_err(StepError::Volume)?;
         let netns = self.connect().await?;
         let id = self.container_id()?;
         let own = names::own_addresses(&self.task, &self.networks, self.local.local_address);
@@ -321,6 +325,11 @@ impl Runner {
         };
         self.local.status.container.get_or_insert_with(fresh)
     }
+}
+
+/// Gets the image of a task that will come to this node.
+pub(super) async fn pull_image(host: &WorkerContext, task: &Task) -> Result<(), StepError> {
+    TaskImage { host, task }.obtain().await.map(drop)
 }
 
 /// The status of a task that this node cannot take on.

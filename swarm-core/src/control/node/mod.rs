@@ -12,6 +12,7 @@ use super::{
     Code, ControlError, check_quorum_without, check_version,
     node::quorum::only_member,
     validate::{self, sizes},
+    volume,
 };
 use crate::{
     id::NodeId,
@@ -119,10 +120,12 @@ pub fn force_new_cluster(
     let changed = managers
         .map(|node| with_part(node, Role::Worker, None))
         .chain([with_part(&own, Role::Manager, Some(manager))]);
-    Ok(changed.fold(Transaction::new(now), |transaction, node| {
-        let version = node.meta.version;
-        transaction.put(Object::Node(node), version)
-    }))
+    Ok(
+        changed.fold(volume::forget_moves(store, now), |transaction, node| {
+            let version = node.meta.version;
+            transaction.put(Object::Node(node), version)
+        }),
+    )
 }
 
 /// The node with another role and Raft membership.
@@ -208,6 +211,9 @@ pub fn remove_node(
             Code::FailedPrecondition,
             format!("node {id} is not down and can't be removed"),
         ));
+    }
+    if !force {
+        volume::check_no_homes(store, id)?;
     }
     let mut transaction = without(store, node, now);
     // The orchestrators end the tasks that do not fit into this transaction.

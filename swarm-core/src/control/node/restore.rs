@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use crate::control::{ControlError, NewNode, add_node};
 use crate::{
-    model::{Node, NodeState},
+    model::{AWAITED, Node, NodeState, REPLACED},
     store::{Object, Store, Transaction},
     time::Timestamp,
 };
@@ -14,11 +14,6 @@ use crate::{
 /// have to point each one to the new manager, and a task that is moved meanwhile leaves its
 /// volumes behind.
 pub const REJOIN_GRACE: Duration = Duration::from_mins(15);
-
-/// The status message of such a worker. It is stored, and later leaders recognise the node by it.
-const AWAITED: &str = "waiting for the node to rejoin the restored swarm";
-/// The status message of the backup's managers.
-const REPLACED: &str = "manager was replaced by a restore";
 
 /// Adds the node that restores a backup. The backup's managers are down, so their tasks are
 /// rescheduled at once. Its workers get [`REJOIN_GRACE`]. Roles are left to
@@ -38,11 +33,6 @@ pub fn restore(store: &Store, new: NewNode, now: Timestamp) -> Result<Transactio
         transaction = transaction.put(Object::Node(node), version);
     }
     Ok(transaction)
-}
-
-/// Whether a node has had no session since the swarm was restored.
-pub(crate) fn is_awaited(node: &Node) -> bool {
-    node.status.state == NodeState::Unknown && node.status.message == AWAITED
 }
 
 #[cfg(test)]

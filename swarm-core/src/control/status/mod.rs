@@ -2,3 +2,4 @@
 
 pub(crate) mod port_conflicts;
 pub(crate) mod task_counts;
+pub(crate) mod volumes;

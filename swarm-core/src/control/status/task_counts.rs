@@ -52,7 +52,7 @@ pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
     if task.is_wanted() && !task.status.state.is_terminal() && is_lost(store, &task, now) {
         task.desired_state = TaskState::Shutdown;
     }
-    task
+    super::volumes::with_volumes(store, task)
 }
 
 fn is_up(node: &Node) -> bool {

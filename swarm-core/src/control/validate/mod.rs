@@ -88,6 +88,7 @@ pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), Control
         .and_then(|()| traffic::check_container(&spec.task.container.labels))
         .map_err(|error| invalid(format!("{error}")))?;
     node_wait::wait(&spec.annotations.labels).map_err(|error| invalid(format!("{error}")))?;
+    volume_labels(&spec.annotations.labels)?;
     policy::check_service(spec).map_err(|error| invalid(error.to_string()))?;
     mode(spec)?;
     for update in spec.update.iter().chain(&spec.rollback) {
@@ -492,7 +493,11 @@ pub(in crate::control) fn cluster_spec(spec: &ClusterSpec) -> Result<(), Control
     if let Some(driver) = &spec.task_log_driver {
         log_driver(driver)?;
     }
-    Ok(())
+    volume_labels(&spec.annotations.labels)
+}
+
+fn volume_labels(labels: &Labels) -> Result<(), ControlError> {
+    crate::labels::volume::check(labels).map_err(|error| invalid(error.to_string()))
 }
 
 /// Checks that subnets with a prefix of `subnet_size` bits can be allocated from the pools.

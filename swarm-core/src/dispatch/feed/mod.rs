@@ -13,7 +13,9 @@ mod sync;
 mod topic;
 
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, BTreeSet},
+    string::String,
     vec::Vec,
 };
 use core::net::{Ipv4Addr, SocketAddr};
@@ -24,7 +26,7 @@ use super::{
 };
 use crate::{
     id::{NetworkId, NodeId, ServiceId},
-    model::{AttachedContainer, Attachment, TaskState},
+    model::{AttachedContainer, Attachment, TaskState, Volume},
     store::{ObjectId, Store},
 };
 
@@ -43,8 +45,11 @@ pub struct Feed<T> {
     held: BTreeMap<ObjectId, Vec<(NetworkId, Ipv4Addr)>>,
     /// When the node, or one of its tasks, last changed.
     touched: BTreeMap<NodeId, u64>,
-    /// When the ingress network, which all nodes carry, appeared, or any network vanished.
-    networks_changed: u64,
+    /// When every node's own part last changed: the ingress network appeared, a network vanished, or
+    /// a search for a volume began or ended.
+    all_touched: u64,
+    /// The epoch of each volume, and the nodes that have a part in it.
+    volumes: BTreeMap<String, (u64, Vec<NodeId>)>,
     managers: BTreeMap<NodeId, SocketAddr>,
     /// When the cluster object or a manager's address last changed.
     cluster_changed: u64,
@@ -122,6 +127,7 @@ enum Fingerprint {
     File,
     Address(Attachment),
     Container(AttachedContainer),
+    Volume(Box<Volume>),
 }
 
 /// Changes of a node's assignments; `None` is a removal.
@@ -139,7 +145,8 @@ impl<T: Clone + PartialEq> Feed<T> {
             networks: BTreeMap::new(),
             held: BTreeMap::new(),
             touched: BTreeMap::new(),
-            networks_changed: 0,
+            all_touched: 0,
+            volumes: BTreeMap::new(),
             managers: BTreeMap::new(),
             cluster_changed: 0,
         }
@@ -191,7 +198,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     /// Whether a node's own part may have changed after `index`.
     fn concerns(&self, node: &NodeId, index: u64) -> bool {
         let touched = self.touched.get(node).copied().unwrap_or_default();
-        touched.max(self.networks_changed) > index
+        touched.max(self.all_touched) > index
     }
 
     /// Whether the cluster object or a manager's address has changed after `index`.
@@ -241,6 +248,11 @@ impl<T: Clone + PartialEq> Feed<T> {
             let key = AssignmentKey::Container(own.id.clone());
             let make = || Assignment::Container(own.clone());
             add(key, Fingerprint::Container(own.clone()), &make);
+        }
+        for info in view::volumes(store, node) {
+            let key = AssignmentKey::Volume(info.volume.name.clone());
+            let fingerprint = Fingerprint::Volume(Box::new(info.volume.clone()));
+            add(key, fingerprint, &|| Assignment::Volume(info.clone()));
         }
         NodeView {
             items,

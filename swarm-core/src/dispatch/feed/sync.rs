@@ -38,7 +38,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             services: Topic::new(index),
             published: Topic::new(index),
             cluster_changed: index,
-            networks_changed: index,
+            all_touched: index,
             ..Self::new(self.encode)
         };
         for network in store.networks() {
@@ -52,6 +52,9 @@ impl<T: Clone + PartialEq> Feed<T> {
         }
         for service in store.services() {
             self.note_service(store, &service.id);
+        }
+        for volume in store.volumes() {
+            self.note_volume(store, &volume.name);
         }
     }
 
@@ -71,7 +74,24 @@ impl<T: Clone + PartialEq> Feed<T> {
             }
             // The content never changes, and a node gets it together with a task.
             ObjectId::File(..) => {}
+            ObjectId::Volume(name) => self.note_volume(store, name),
         }
+    }
+
+    fn note_volume(&mut self, store: &Store, name: &str) {
+        let index = store.index();
+        let now = store.volume(name);
+        let now = now.map(|volume| (volume.epoch, volume.nodes().cloned().collect()));
+        let before = self.volumes.remove(name);
+        for node in before.iter().chain(&now).flat_map(|(_, nodes)| nodes) {
+            if let Some(touched) = self.touched.get_mut(node) {
+                *touched = index;
+            } else if node.is_empty() && before != now {
+                // The replies to a search concern no node.
+                self.all_touched = index;
+            }
+        }
+        self.volumes.extend(now.map(|now| (name.into(), now)));
     }
 
     fn known(&self, service: &Service) -> ServiceEntry<T> {
@@ -137,7 +157,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         let found = store.network(id).filter(|found| view::is_allocated(found));
         let Some(network) = found else {
             if self.networks.remove(id).is_some() {
-                self.networks_changed = index;
+                self.all_touched = index;
             }
             return;
         };
@@ -158,7 +178,7 @@ impl<T: Clone + PartialEq> Feed<T> {
                 self.note_address(store, id, address);
             }
             if network.spec.ingress {
-                self.networks_changed = index;
+                self.all_touched = index;
             }
         }
     }

@@ -9,6 +9,7 @@ use swarm_core::{
     id::{NetworkId, NodeId, TaskId},
     leader::{Left, SessionId},
     model::{NodeDescription, TaskStatus},
+    volumes::VolumeReport,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -50,6 +51,13 @@ pub enum Event {
         node: NodeId,
         /// The new facts.
         description: Box<NodeDescription>,
+    },
+    /// An agent reports a fact about a volume.
+    Volume {
+        /// The agent's node.
+        node: NodeId,
+        /// The fact.
+        report: VolumeReport,
     },
     /// A node's kernel has programmed a newer index of the store, and the barrier waits for that.
     Programmed {

@@ -240,6 +240,7 @@ impl<P: Platform> Drive<P> {
             Event::Description { node, description } => {
                 reports.add(node, Report::Described(*description));
             }
+            Event::Volume { node, report } => reports.add(node, Report::Volume(report)),
             Event::Programmed { node, index } => leader.programmed(&node, index),
             Event::Attach {
                 node,

@@ -48,7 +48,9 @@ impl Reports {
     pub(super) fn add(&mut self, node: NodeId, report: Report) {
         let queue = match report {
             Report::Registered { .. } | Report::Left(_) => &mut self.sessions,
-            Report::Described(_) | Report::Tasks(_) | Report::Attach(_) => &mut self.others,
+            Report::Described(_) | Report::Tasks(_) | Report::Attach(_) | Report::Volume(_) => {
+                &mut self.others
+            }
         };
         queue.push_back(Waiting {
             node,

@@ -63,8 +63,8 @@ fn unknown(object: &Object, known: &BTreeMap<String, Value>) -> io::Result<Optio
         Object::Service(service) => lost(&service.spec, known.get("service")),
         Object::Network(network) => lost(&network.spec, known.get("network")),
         Object::File(file) => lost(&file.spec, known.get("file")),
-        // A task's specification is a copy of its service's.
-        Object::Task(_) => Ok(None),
+        // A task's specification is a copy of its service's, and a volume has none.
+        Object::Task(_) | Object::Volume(_) => Ok(None),
     }
 }
 

@@ -105,6 +105,7 @@ impl Control for ControlApi {
     type ListNetworksStream = Items<wire::Network>;
     type ListFilesStream = Items<wire::StoredFile>;
     type ListTasksStream = Items<wire::Task>;
+    type ListVolumesStream = Items<wire::Volume>;
     type GetBackupStream = Items<wire::BackupPart>;
     type WatchStream = Items<wire::ClusterEvent>;
 
@@ -430,6 +431,28 @@ impl Control for ControlApi {
         Ok(Response::new(wire::Empty {}))
     }
 
+    async fn list_volumes(
+        &self,
+        _request: Request<wire::Empty>,
+    ) -> Result<Response<Items<wire::Volume>>, Status> {
+        self.list(|store, _| store.volumes().cloned().collect::<Vec<_>>())
+            .await
+    }
+
+    async fn change_volume(
+        &self,
+        request: Request<wire::ChangeVolumeRequest>,
+    ) -> Result<Response<wire::Volume>, Status> {
+        let wire::ChangeVolumeRequest { name, change } = request.into_inner();
+        let change = required(change, "change").map_err(malformed)?;
+        self.write(|store, now| {
+            control::change_volume(store, &name, &change, now, &mut SystemRandom)
+                .map(|txn| ((), txn))
+        })
+        .await?;
+        self.stored(|store| store.volume(&name).cloned())
+    }
+
     async fn list_tasks(
         &self,
         request: Request<wire::ListTasksRequest>,
@@ -518,7 +541,8 @@ fn cluster(store: &Store) -> Result<Cluster, ControlError> {
 
 /// A node with everything that only this manager sees, or that follows from other objects.
 fn shown(store: &Store, running: &Running, node: Node) -> Node {
-    control::with_port_conflicts(store, running.with_live_status(node).with_warnings())
+    let node = running.with_live_status(node).with_warnings();
+    control::with_volume_moves(store, control::with_port_conflicts(store, node))
 }
 
 /// The task counts that `service ls` shows.

@@ -83,7 +83,8 @@ impl Worker {
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
-                | Assignment::Container(_) => None,
+                | Assignment::Container(_)
+                | Assignment::Volume(_) => None,
             })
             .collect();
         let assigned: BTreeSet<&TaskId> = tasks.iter().map(|task| &task.id).collect();

@@ -1,5 +1,5 @@
-//! The routes of the cluster: `/swarm`, `/nodes`, `/services`, `/tasks`, `/secrets`, `/configs` and
-//! `/traffic`.
+//! The routes of the cluster: `/swarm`, `/nodes`, `/services`, `/tasks`, `/secrets`, `/configs`,
+//! `/traffic` and the homes of volumes.
 
 mod backup;
 mod cluster;
@@ -10,6 +10,7 @@ mod nodes;
 mod secrets_configs;
 mod services;
 mod tasks;
+mod volumes;
 
 use axum::{
     Extension, Router,
@@ -19,7 +20,7 @@ use swarm_api::{
     swarm::{
         backup::{BACKUP_PATH, RESTORE_PATH},
         cluster::DATA_PATH_PORT_PATH,
-        node, secret_config, service,
+        node, secret_config, service, volume_home,
     },
     traffic as api_traffic,
 };
@@ -67,6 +68,13 @@ fn object_routes() -> Router<Api> {
         .route("/tasks", get(tasks::list))
         .route("/tasks/{id}", get(tasks::inspect))
         .route("/tasks/{id}/logs", get(tasks::logs))
+        .route(volume_home::PATH, get(volumes::list))
+        .route(&volume_home::path("{name}"), get(volumes::inspect))
+        .route(
+            &volume_home::path("{name}/move"),
+            post(volumes::begin_move).delete(volumes::cancel),
+        )
+        .route(&volume_home::path("{name}/adopt"), post(volumes::adopt))
 }
 
 fn file_routes(kind: FileKind) -> Router<Api> {

@@ -12,7 +12,7 @@ use swarm_api::{
         service_spec::ServiceSpec,
     },
 };
-use swarm_core::{control::port_warnings, model};
+use swarm_core::{control::port_warnings, model, volumes::service_warnings};
 
 use crate::{
     Api, LogSelector,
@@ -102,13 +102,21 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
     })
 }
 
-/// What the user should know about the ports that a service publishes.
+/// What the user should know about the ports that a service publishes, and about its volumes.
 async fn warnings(api: &Api, spec: &model::ServiceSpec) -> Result<Option<Vec<String>>, ApiError> {
-    let mut ports = spec.endpoint.iter().flat_map(|spec| &spec.ports);
-    if ports.next().is_none() {
+    let has_ports = spec.endpoint.iter().any(|spec| !spec.ports.is_empty());
+    let is_volume = |mount: &model::Mount| matches!(mount.kind, model::MountKind::Volume(_));
+    let has_volumes = spec.task.container.mounts.iter().any(is_volume);
+    if !has_ports && !has_volumes {
         return Ok(None);
     }
-    let warnings = port_warnings(spec, &api.control.nodes().await?);
+    let nodes = api.control.nodes().await?;
+    let mut warnings = port_warnings(spec, &nodes);
+    // A leader of an earlier release has no homes.
+    if has_volumes && let Ok(volumes) = api.control.volumes().await {
+        let swarm = api.control.cluster().await?.cluster;
+        warnings.extend(service_warnings(spec, &swarm, &volumes, &nodes));
+    }
     Ok(Some(warnings).filter(|warnings| !warnings.is_empty()))
 }
 

@@ -257,6 +257,7 @@ impl ControlPlane for FakeControl {
             endpoint: None,
             update_status: None,
             pending_delete: false,
+            slot_nodes: BTreeMap::new(),
         };
         service.endpoint = Some(State::endpoint(&service));
         let id = service.id.clone();
@@ -461,12 +462,27 @@ impl ControlPlane for FakeControl {
         Ok(stream::iter(lines).map(Ok).boxed())
     }
 
-    /// The manager's node has 300,000 connections and returns one. The worker's agent fails.
+    async fn volumes(&self) -> Result<Vec<swarm_core::model::Volume>> {
+        Ok(Vec::new())
+    }
+
+    async fn change_volume(
+        &self,
+        name: &str,
+        change: control::VolumeChange,
+    ) -> Result<swarm_core::model::Volume> {
+        Err(ControlError::new(
+            Code::NotFound,
+            format!("{name}: {change:?}"),
+        ))
+    }
+
     async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply> {
         let failed = ImportReply::Failed(format!("{node}: {step:?}"));
         Box::pin(stream::iter([ImportReply::Progress(7), failed]))
     }
 
+    /// The manager's node has 300,000 connections and returns one. The worker's agent fails.
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
         let (items, failure) = match request.clone() {
             AgentRequest::Flows { service, limit } => {
@@ -492,8 +508,13 @@ impl ControlPlane for FakeControl {
                 vec![ReplyItem::Verification(Verification::default())],
                 CallFailure::Error("no assignments".to_owned()),
             ),
-            AgentRequest::Policy | AgentRequest::FindImage { .. } => return Ok(Vec::new()),
-            AgentRequest::Exec(_) | AgentRequest::Import(_) | AgentRequest::ReadBlob { .. } => {
+            AgentRequest::Policy
+            | AgentRequest::Volumes { .. }
+            | AgentRequest::FindImage { .. } => return Ok(Vec::new()),
+            AgentRequest::Exec(_)
+            | AgentRequest::ReadVolume(_)
+            | AgentRequest::Import(_)
+            | AgentRequest::ReadBlob { .. } => {
                 return Err(CallFailure::Unsupported);
             }
         };

@@ -41,6 +41,10 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         Ok(Some(spec))
     })
     .await?;
+    if matches.text("availability").eq_ignore_ascii_case("drain") {
+        let node: Node = app.client.get(&format!("/nodes/{name}"), &[]).await?;
+        crate::commands::volume::homes::explain_drain(app, &node.id).await?;
+    }
     app.say(name)
 }
 

@@ -165,6 +165,11 @@ fn spec_flags() -> Vec<Flag> {
             Kind::Bool,
             "Encrypt new networks between nodes, unless they have the option encrypted=false",
         ),
+        flag(
+            "volume-policy",
+            Kind::Text,
+            "Policy for the volumes of services without the label swarm.volume.policy (\"keep\", \"move\", \"cache\", \"none\")",
+        ),
     ];
     flags.extend(ca_flags());
     flags
@@ -210,6 +215,16 @@ fn merge_spec(spec: &mut ClusterSpec, matches: &Matches) {
         let value = matches.on("encrypted-networks").to_string();
         let labels = spec.labels.get_or_insert_default();
         labels.insert(ENCRYPTED_BY_DEFAULT.to_owned(), value);
+    }
+    if let Some(policy) = matches.given_text("volume-policy") {
+        let labels = spec.labels.get_or_insert_default();
+        labels.remove(swarm_core::labels::volume::POLICY);
+        labels.extend((policy != "none").then(|| {
+            (
+                swarm_core::labels::volume::POLICY.to_owned(),
+                policy.to_owned(),
+            )
+        }));
     }
     merge_ca(&mut spec.ca_config, matches);
 }

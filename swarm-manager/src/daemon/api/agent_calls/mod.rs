@@ -1,13 +1,14 @@
-//! The service for calls to agents. `relay` connects a caller with an agent, and `images` makes
-//! such calls for a node that needs the image of a task.
+//! The service for calls to agents. `relay` connects a caller with an agent, and `images` and
+//! `volumes` make such calls for a node that needs the image of a task, or the data of a move.
 
 mod images;
 mod relay;
+mod volumes;
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
 use swarm_core::{
-    agent_call::CallFailure,
+    agent_call::{CallFailure, VolumePass},
     ca::check_node_role,
     id::{NodeId, TaskId},
     model::Role,
@@ -51,6 +52,7 @@ impl Agents for AgentsApi {
     type CallStream = Parts;
     type OpenStream = Parts;
     type FetchBlobStream = Parts;
+    type FetchVolumeStream = Parts;
     type ListenStream = ReceiverStream<Result<wire::IncomingCall, Status>>;
     type ReplyStream = ReceiverStream<Result<wire::CallInput, Status>>;
 
@@ -115,6 +117,16 @@ impl Agents for AgentsApi {
         let running = self.manager.running().map_err(refuse)?;
         let node = caller::node_of(&request)?;
         images::fetch_blob(running, node, request.into_inner()).map(Response::new)
+    }
+
+    async fn fetch_volume(
+        &self,
+        request: Request<wire::VolumePass>,
+    ) -> Result<Response<Parts>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let pass = VolumePass::from_wire(request.into_inner()).map_err(malformed)?;
+        volumes::fetch(running, node, pass).map(Response::new)
     }
 
     async fn listen(

@@ -309,6 +309,7 @@ impl Session {
                 node,
                 description: Box::new(description),
             },
+            AgentEvent::Volume(report) => Event::Volume { node, report },
             AgentEvent::Goodbye => return Err(End::Agent(Left::ForGood)),
             AgentEvent::Hello(_) => {
                 let text = "a session has one hello";

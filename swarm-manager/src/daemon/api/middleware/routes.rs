@@ -64,7 +64,10 @@ pub(super) fn route(path: &str) -> Option<Route> {
         ("Raft", _) => (Some(Method::Raft), false),
         (_, _) => return None,
     };
-    let bulk = matches!((service, name), ("Agents", "Open" | "FetchBlob" | "Reply"));
+    let bulk = matches!(
+        (service, name),
+        ("Agents", "Open" | "FetchBlob" | "FetchVolume" | "Reply")
+    );
     let streams = matches!(
         (service, name),
         ("Dispatcher", "Session")

@@ -71,7 +71,8 @@ impl Board {
             | Assignment::Peer(_)
             | Assignment::IngressAddress(_)
             | Assignment::File(_)
-            | Assignment::Container(_) => false,
+            | Assignment::Container(_)
+            | Assignment::Volume(_) => false,
         })
     }
 }

@@ -29,4 +29,8 @@ impl Volumes for FakeHost {
         self.0.lock().volumes.retain(|volume| volume.name != name);
         Ok(())
     }
+
+    fn is_kept(&self, _name: &str) -> bool {
+        false
+    }
 }

@@ -1,4 +1,6 @@
-//! `volume`: the volumes of this host.
+//! `volume`: the volumes of this host. `homes` has the commands about those of the swarm.
+
+pub(super) mod homes;
 
 use serde_json::json;
 use swarm_api::volume::{Volume, VolumeCreate, VolumeList, VolumesPruned};
@@ -16,6 +18,13 @@ use crate::format::{human, natural};
 use crate::values::pairs;
 
 pub(super) const COMMANDS: &[Command] = &[
+    leaf(
+        "adopt",
+        "Make a node's copy of a volume the one that services use",
+        "[OPTIONS] VOLUME NODE",
+        Arguments::Exactly(2),
+        (homes::adopt_flags, handler!(homes::adopt)),
+    ),
     leaf(
         "create",
         "Create a volume",
@@ -38,6 +47,13 @@ pub(super) const COMMANDS: &[Command] = &[
         (ls_flags, handler!(ls)),
     )
     .alias(&["list"]),
+    leaf(
+        "move",
+        "Move a volume to another node, with the tasks that use it",
+        "[OPTIONS] VOLUME [NODE]",
+        Arguments::Between(1, 2),
+        (homes::move_flags, handler!(homes::run_move)),
+    ),
     leaf(
         "prune",
         "Remove unused local volumes",
@@ -96,7 +112,9 @@ async fn create(app: &mut App, matches: &Matches) -> Outcome {
 
 fn ls_flags() -> Vec<Flag> {
     let filter = "Provide filter values (e.g. \"dangling=true\")";
+    let all = "List the named volumes of all nodes, with their homes";
     vec![
+        flag("all-nodes", Kind::Bool, all),
         flag("quiet", Kind::Bool, "Only display volume names").short('q'),
         list_format(),
         flag("filter", Kind::Filter, filter).short('f'),
@@ -104,6 +122,9 @@ fn ls_flags() -> Vec<Flag> {
 }
 
 async fn ls(app: &mut App, matches: &Matches) -> Outcome {
+    if matches.on("all-nodes") {
+        return homes::ls(app, matches).await;
+    }
     let filters = filter_query(matches);
     let query: Vec<(&str, &str)> = filters
         .iter()

@@ -1,0 +1,189 @@
+//! The node's part in the homes and moves of volumes. Each assigned volume has a keeper, which makes
+//! the disk follow the record and reports what it finds. `transfer` is the target's side of a move.
+
+mod keeper;
+mod transfer;
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use swarm_agent_executor::{Container, Error, Status, VolumeDisk, rules::uses_volume};
+use swarm_core::{
+    dispatch::{self, Assignments, VolumeInfo},
+    id::NodeId,
+    model::{Task, Volume},
+    volumes::{self, NodeStep, OnDisk, VolumeFact, VolumeReport},
+};
+use swarm_proto::client::AgentEvent;
+use tokio::{
+    sync::{mpsc::UnboundedSender, watch},
+    task::block_in_place,
+};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::debug;
+
+use super::WorkerContext;
+
+/// The volumes that this node has a part in.
+#[derive(Debug)]
+pub(crate) struct Volumes {
+    node: NodeId,
+    disk: VolumeDisk,
+    entries: Mutex<BTreeMap<String, Arc<Assigned>>>,
+    session: Mutex<Option<UnboundedSender<AgentEvent>>>,
+    /// Ends the keepers.
+    closed: CancellationToken,
+    /// Held from the check for another writer until a container runs.
+    pub(super) starting: tokio::sync::Mutex<()>,
+}
+
+/// What a keeper and the tasks of its volume share.
+#[derive(Debug)]
+struct Assigned {
+    name: String,
+    /// `None` once the managers have taken the volume back.
+    info: watch::Sender<Option<VolumeInfo>>,
+    /// Held while the disk is read and changed.
+    disk: tokio::sync::Mutex<()>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Volumes {
+    pub(crate) fn new(node: NodeId, disk: VolumeDisk) -> Self {
+        Self {
+            node,
+            disk,
+            entries: Mutex::default(),
+            session: Mutex::default(),
+            closed: CancellationToken::new(),
+            starting: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Takes the assigned records. What an earlier agent has left for other volumes is cleaned up.
+    pub(super) fn follow(host: &Arc<WorkerContext>, assignments: &Assignments, is_first: bool) {
+        let mut entries = lock(&host.volumes.entries);
+        let mut wanted: BTreeMap<String, Option<&VolumeInfo>> =
+            entries.keys().map(|name| (name.clone(), None)).collect();
+        if is_first {
+            let leftovers = host.volumes.disk.leftovers();
+            wanted.extend(leftovers.into_iter().map(|name| (name, None)));
+        }
+        let assigned = dispatch::volumes(assignments);
+        wanted.extend(assigned.map(|info| (info.volume.name.clone(), Some(info))));
+        for (name, info) in wanted {
+            match entries.entry(name.clone()) {
+                Entry::Occupied(known) if known.get().info.borrow().as_ref() == info => {}
+                Entry::Occupied(known) => drop(known.get().info.send_replace(info.cloned())),
+                Entry::Vacant(new) => {
+                    let assigned = new.insert(Arc::new(Assigned {
+                        name,
+                        info: watch::Sender::new(info.cloned()),
+                        disk: tokio::sync::Mutex::default(),
+                    }));
+                    let keeper = keeper::run(Arc::clone(host), Arc::clone(assigned));
+                    tokio::spawn(
+                        host.volumes
+                            .closed
+                            .clone()
+                            .run_until_cancelled_owned(keeper),
+                    );
+                }
+            }
+        }
+    }
+
+    /// The keepers end when the guard is dropped: those of a later worker have other records.
+    pub(super) fn guard(&self) -> DropGuard {
+        self.closed.clone().drop_guard()
+    }
+
+    /// Begins a session, in which every fact is reported again.
+    pub(super) fn connected(&self, session: UnboundedSender<AgentEvent>) {
+        *lock(&self.session) = Some(session);
+        for assigned in lock(&self.entries).values() {
+            assigned.info.send_modify(|_| {});
+        }
+    }
+
+    /// Has the keepers of a task's volumes report again. The leader keeps the record of a volume
+    /// that does not exist for as long as a task may create it.
+    pub(super) fn task_ended(&self, task: &Task) {
+        for (assigned, _) in self.of_task(task) {
+            assigned.info.send_modify(|_| {});
+        }
+    }
+
+    /// The task's assigned volumes, and whether it writes to each.
+    fn of_task(&self, task: &Task) -> Vec<(Arc<Assigned>, bool)> {
+        let mounts = volumes::mounted(task).into_iter();
+        let entries = lock(&self.entries);
+        let found =
+            mounts.filter_map(|it| Some((Arc::clone(entries.get(&it.name)?), it.is_writable)));
+        found.collect()
+    }
+
+    /// Makes the task's volumes ready, or says why it must not mount them. Returns those that no
+    /// other task of its slot may have meanwhile.
+    pub(super) async fn admit(&self, task: &Task) -> Result<Vec<String>, String> {
+        let mut exclusive = Vec::new();
+        for (assigned, is_writable) in self.of_task(task) {
+            let _disk = assigned.disk.lock().await;
+            let settled = self.settle(&assigned);
+            let (info, disk, step) = settled.map_err(|error| error.to_string())?;
+            let Some(VolumeInfo { volume, .. }) = info else {
+                continue;
+            };
+            if step == NodeStep::Report(VolumeFact::Present) {
+                self.report(&volume, VolumeFact::Present);
+            }
+            let step = volumes::admit(&volume, &self.node, &disk)?;
+            let applied = block_in_place(|| self.disk.apply(&volume.name, &step));
+            applied.map_err(|error| error.to_string())?;
+            let is_local = !disk.copy.is_some_and(|copy| copy.has_options);
+            if is_writable && is_local && volume.policy().is_strict() {
+                exclusive.push(volume.name);
+            }
+        }
+        Ok(exclusive)
+    }
+
+    /// Changes the disk until the next step is of another kind. The caller holds its lock.
+    fn settle(&self, assigned: &Assigned) -> Result<(Option<VolumeInfo>, OnDisk, NodeStep), Error> {
+        let (info, disk, name) = (assigned.info.borrow().clone(), &self.disk, &assigned.name);
+        // A future that is dropped would give up the lock while the work goes on.
+        block_in_place(|| {
+            loop {
+                let found = disk.read(name)?;
+                let step = match &info {
+                    Some(info) => volumes::node_step(&info.volume, &self.node, &found),
+                    None => volumes::stray_step(&found),
+                };
+                if !disk.apply(name, &step)? {
+                    return Ok((info, found, step));
+                }
+            }
+        })
+    }
+
+    fn report(&self, volume: &Volume, fact: VolumeFact) {
+        let event = AgentEvent::Volume(VolumeReport::of(volume, fact));
+        if (lock(&self.session).as_ref()).is_none_or(|session| session.send(event).is_err()) {
+            debug!(volume = volume.name, "report kept for the next session");
+        }
+    }
+}
+
+/// Whether the container is an earlier task of the same slot that still runs with one of these
+/// volumes. It may belong to a service of the same name that was removed.
+pub(super) fn is_predecessor(container: &Container, task: &Task, volumes: &[String]) -> bool {
+    let other = container.name.strip_prefix(&format!("{}.", task.name()));
+    other.is_some_and(|id| id != task.id.as_str() && !id.contains('.'))
+        && matches!(container.status, Status::Running { .. })
+        && (volumes.iter()).any(|name| uses_volume(&container.spec, name))
+}

@@ -1,0 +1,294 @@
+//! The target of a move: pulls pass after pass through the leader into the staging directory.
+
+use std::{
+    io::{self, Read},
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, bail, ensure};
+use futures::TryStreamExt as _;
+use swarm_agent_executor::copier;
+use swarm_agent_session::Backoff;
+use swarm_core::{
+    agent_call::{CallFailure, ReplyItem, VolumePass},
+    dispatch::VolumeInfo,
+    model::Volume,
+    volumes::{Incoming, VolumeFact},
+};
+use tokio::{
+    sync::mpsc,
+    task::{block_in_place, spawn_blocking},
+};
+use tracing::{info, warn};
+
+use super::{Assigned, keeper::check_users};
+use crate::worker::{WorkerContext, runner::pull_image};
+
+/// What the target's disk keeps free besides the volume.
+const RESERVE_BYTES: u64 = 32 << 20;
+/// Passes that may break off in a row, as they do when the leader changes or the source restarts.
+const MAX_FAILURES: u32 = 12;
+const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
+/// The time between two passes while other volumes of the group are still copied.
+const IDLE: Duration = Duration::from_secs(10);
+/// Each report of progress is a write to the Raft log.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Chunks between the connection and the disk.
+const QUEUE: usize = 8;
+
+/// One epoch of a move to this node.
+pub(super) struct Transfer {
+    host: Arc<WorkerContext>,
+    assigned: Arc<Assigned>,
+    incoming: Incoming,
+    directory: PathBuf,
+    /// The last pass, if the directory is as that has left it.
+    base: u64,
+    /// How long the last passes have taken.
+    passes: Vec<Duration>,
+    /// When the last of them ended, if it was quick enough to stop the tasks.
+    converged: Option<Instant>,
+    failures: u32,
+    pauses: Backoff,
+}
+
+/// Whether a further pass would not shorten the last one.
+fn has_converged(passes: &[Duration]) -> bool {
+    const MAX_PASSES: usize = 5;
+    let [.., before, last] = *passes else {
+        return false;
+    };
+    last <= Duration::from_secs(1) || last >= before.mul_f32(0.8) || passes.len() >= MAX_PASSES
+}
+
+impl Transfer {
+    /// Checks that this node can take the volume, and pulls the images of its tasks.
+    pub(super) async fn prepare(
+        host: &Arc<WorkerContext>,
+        assigned: &Arc<Assigned>,
+        info: &VolumeInfo,
+    ) -> anyhow::Result<Self> {
+        let (volume, disk) = (&info.volume, &host.volumes.disk);
+        let (name, moving) = (&volume.name, volume.moving.as_ref().context("no move")?);
+        check_users(host, name, false).await?;
+        let has_options = disk.volume(name)?.is_some_and(|it| !it.options.is_empty());
+        ensure!(!has_options, "its volume {name} has driver options");
+        let incoming = Incoming {
+            id: volume.id.clone(),
+            epoch: volume.epoch,
+            is_complete: false,
+        };
+        let directory = {
+            let _disk = assigned.disk.lock().await;
+            block_in_place(|| disk.staging(name, &incoming, &moving.labels))?
+        };
+        let staged = block_in_place(|| copier::allocated_bytes(&directory));
+        let free = disk.free_bytes()?.saturating_add(staged);
+        let needed = moving.total_bytes.saturating_add(RESERVE_BYTES);
+        let (needed_mib, free_mib) = (needed >> 20, free >> 20);
+        ensure!(
+            needed <= free,
+            "not enough disk space: {needed_mib} MiB are needed, and {free_mib} MiB are free"
+        );
+        for task in &info.tasks {
+            let pulled = pull_image(host, task).await;
+            pulled.with_context(|| format!("cannot get the image of {}", task.name()))?;
+        }
+        Ok(Self {
+            host: Arc::clone(host),
+            assigned: Arc::clone(assigned),
+            incoming,
+            directory,
+            base: 0,
+            passes: Vec::new(),
+            converged: None,
+            failures: 0,
+            pauses: RETRY,
+        })
+    }
+
+    pub(super) fn is_of(&self, volume: &Volume) -> bool {
+        self.incoming.id == volume.id && self.incoming.epoch == volume.epoch
+    }
+
+    /// Runs a pass if one is due, and returns the pause before the next step.
+    pub(super) async fn advance(
+        &mut self,
+        volume: &Volume,
+        is_last: bool,
+    ) -> anyhow::Result<Duration> {
+        let is_fresh = self.converged.is_some_and(|at| at.elapsed() < IDLE);
+        if is_last || !is_fresh {
+            let began = Instant::now();
+            if let Err(failure) = self.pass(volume, is_last).await? {
+                return self.retry(&failure);
+            }
+            (self.failures, self.pauses) = (0, RETRY);
+            self.passes.drain(..self.passes.len().saturating_sub(8));
+            self.passes.push(began.elapsed());
+            self.converged = has_converged(&self.passes).then(Instant::now);
+        }
+        if is_last {
+            self.complete(volume).await?;
+        } else if let Some((_, took)) = self.converged.zip(self.passes.last()) {
+            self.host.volumes.report(volume, VolumeFact::Copied(*took));
+            return Ok(IDLE);
+        }
+        Ok(Duration::ZERO)
+    }
+
+    fn retry(&mut self, failure: &CallFailure) -> anyhow::Result<Duration> {
+        self.failures += 1;
+        if self.failures >= MAX_FAILURES {
+            bail!("cannot read from the source: {failure}");
+        }
+        warn!(volume = self.assigned.name, %failure, "a pass of a move broke off");
+        self.passes.clear();
+        self.converged = None;
+        Ok(self.pauses.pause())
+    }
+
+    /// Marks the staging directory as complete, unless the move has ended meanwhile.
+    async fn complete(&self, volume: &Volume) -> anyhow::Result<()> {
+        let _disk = self.assigned.disk.lock().await;
+        let is_current = |info: &VolumeInfo| self.is_of(&info.volume);
+        if self.assigned.info.borrow().as_ref().is_some_and(is_current) {
+            let complete = Incoming {
+                is_complete: true,
+                ..self.incoming.clone()
+            };
+            block_in_place(|| {
+                self.host
+                    .volumes
+                    .disk
+                    .note_incoming(&volume.name, &complete)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The outer error is this node's own. No thread writes to the directory once it has returned.
+    async fn pass(
+        &mut self,
+        volume: &Volume,
+        is_last: bool,
+    ) -> anyhow::Result<Result<(), CallFailure>> {
+        let pass = VolumePass {
+            name: volume.name.clone(),
+            id: volume.id.clone(),
+            epoch: volume.epoch,
+            base: self.base,
+            is_last,
+        };
+        let (chunks, queue) = mpsc::channel(QUEUE);
+        let (host, record) = (Arc::clone(&self.host), volume.clone());
+        let (directory, began) = (self.directory.clone(), Instant::now());
+        let receiver = spawn_blocking(move || {
+            let mut reported = began;
+            let mut progress = |bytes| {
+                if reported.elapsed() >= PROGRESS_INTERVAL && !is_last {
+                    reported = Instant::now();
+                    host.volumes.report(&record, VolumeFact::Progress(bytes));
+                }
+                Ok(())
+            };
+            let mut input = Chunks::new(queue);
+            let received = copier::receive(&directory, &mut input, &mut progress);
+            (received, input.has_begun)
+        });
+        let mut changes = self.assigned.info.subscribe();
+        let has_ended =
+            changes.wait_for(|info| info.as_ref().is_none_or(|it| !self.is_of(&it.volume)));
+        let fetched = tokio::select! {
+            fetched = self.fetch(&pass, chunks) => fetched,
+            () = async { drop(has_ended.await) } => Err(CallFailure::Error("the move has ended".to_owned())),
+        };
+        let (received, has_begun) = receiver.await?;
+        if has_begun {
+            self.base = 0;
+        }
+        let summary = match (received, fetched) {
+            (Ok(summary), _) => summary,
+            (Err(_), Err(failure)) => return Ok(Err(failure)),
+            (Err(error), Ok(())) => return Err(error).context("cannot write the copy"),
+        };
+        let (sent, took) = (summary.sent_bytes, began.elapsed());
+        info!(volume = pass.name, is_last, sent, ?took, "pass of a move");
+        self.base = summary.id;
+        Ok(Ok(()))
+    }
+
+    /// Ends without a failure if the receiver has given up.
+    async fn fetch(
+        &self,
+        pass: &VolumePass,
+        chunks: mpsc::Sender<Vec<u8>>,
+    ) -> Result<(), CallFailure> {
+        let leader = self.host.leader.connect();
+        let leader = leader.map_err(|error| CallFailure::Error(error.message))?;
+        let mut items = leader.fetch_volume(pass).await?;
+        while let Some(item) = items.try_next().await? {
+            if let ReplyItem::Data(chunk) = item
+                && chunks.send(chunk).await.is_err()
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The bytes of a pass, for a thread that blocks.
+struct Chunks {
+    queue: mpsc::Receiver<Vec<u8>>,
+    current: io::Cursor<Vec<u8>>,
+    has_begun: bool,
+}
+
+impl Chunks {
+    fn new(queue: mpsc::Receiver<Vec<u8>>) -> Self {
+        Self {
+            queue,
+            current: io::Cursor::default(),
+            has_begun: false,
+        }
+    }
+}
+
+impl Read for Chunks {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let read = self.current.read(buffer)?;
+            if read > 0 || buffer.is_empty() {
+                return Ok(read);
+            }
+            let Some(chunk) = self.queue.blocking_recv() else {
+                return Ok(0);
+            };
+            (self.current, self.has_begun) = (io::Cursor::new(chunk), true);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passes_go_on_while_they_get_shorter_and_at_most_five_times() {
+        let cases: [(&[u64], bool); 6] = [
+            (&[0], false),
+            (&[60, 1], true),
+            (&[60, 9], false),
+            (&[60, 9, 8], true),
+            (&[90, 60, 30, 9], false),
+            (&[90, 60, 30, 9, 4], true),
+        ];
+        for (seconds, expected) in cases {
+            let passes: Vec<_> = seconds.iter().copied().map(Duration::from_secs).collect();
+            assert_eq!(has_converged(&passes), expected, "{seconds:?}");
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Our own routes for the homes of volumes.
+//!
+//! | request | effect |
+//! |---|---|
+//! | `GET /swarm.v1/volumes[?copies=1]` | [`VolumeHomes`] |
+//! | `GET /swarm.v1/volumes/NAME` | [`VolumeHome`], as the others return it too |
+//! | `POST /swarm.v1/volumes/NAME/move?node=NODE` | begins a move; `DELETE` cancels it |
+//! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE[&empty=1][&pin=1]` | chooses the home |
+
+use serde::{Deserialize, Serialize};
+use swarm_core::{
+    agent_call,
+    id::NodeId,
+    model::{Node, NodeState, Volume, VolumeData},
+};
+
+/// The path of the list.
+pub const PATH: &str = "/swarm.v1/volumes";
+/// The parameter that has all nodes asked for their volumes.
+pub const COPIES: &str = "copies";
+/// The parameter that names a node.
+pub const NODE: &str = "node";
+/// The parameter of an adoption that begins without the data.
+pub const EMPTY: &str = "empty";
+/// The parameter of an adoption that keeps the volume although no service has a policy.
+pub const PIN: &str = "pin";
+
+/// The path of one volume, or of an action on it.
+pub fn path(rest: &str) -> String {
+    format!("{PATH}/{rest}")
+}
+
+/// The list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct VolumeHomes {
+    /// Ordered by name.
+    pub volumes: Vec<VolumeHome>,
+    /// Names the nodes whose copies are missing.
+    pub warnings: Vec<String>,
+}
+
+/// A volume of the swarm. One that no service follows has only its name and its copies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct VolumeHome {
+    /// Name.
+    pub name: String,
+    /// The identifier of the home. Empty while there is none.
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    /// The hostname of the home, or of the one that was lost.
+    pub home: String,
+    /// `new`, `searching`, `ready`, `moving`, `arriving`, `down`, `missing`, `lost` or `shared`.
+    pub state: String,
+    /// `keep`, `move`, `cache`, or empty.
+    pub policy: String,
+    /// Why a move was aborted, which task has started without the data, or what to do.
+    pub message: String,
+    /// The move that is under way.
+    pub r#move: Option<VolumeMove>,
+    /// What the nodes have under this name.
+    pub copies: Vec<VolumeCopy>,
+}
+
+/// A move.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct VolumeMove {
+    /// The hostname of the target.
+    pub target: String,
+    /// `checking`, `copying`, `stopping`, `sealing` or `final`.
+    pub phase: String,
+    /// What the present pass has covered.
+    pub done_bytes: u64,
+    /// The space that the volume takes.
+    pub total_bytes: u64,
+}
+
+/// A volume on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct VolumeCopy {
+    /// The node's hostname.
+    pub node: String,
+    /// The space that it takes. `None` if it has driver options.
+    pub bytes: Option<u64>,
+    /// Whether a move has sealed it.
+    pub sealed: bool,
+}
+
+/// A node as these routes name it.
+pub fn hostname(node: &Node) -> String {
+    let description = node.description.as_ref();
+    description.map_or_else(|| node.id.to_string(), |it| it.hostname.clone())
+}
+
+impl VolumeHome {
+    /// The record, without the copies.
+    pub fn from_core(volume: &Volume, nodes: &[Node]) -> Self {
+        let find = |id: &NodeId| nodes.iter().find(|node| node.id == *id);
+        let state = match (find(&volume.node), volume.data) {
+            (None, VolumeData::Expected) => "searching",
+            (None, _) => "lost",
+            _ if volume.moving.is_some() => "moving",
+            (_, VolumeData::Shared) => "shared",
+            (_, VolumeData::Missing) => "missing",
+            (Some(node), _) if node.status.state == NodeState::Down => "down",
+            (_, VolumeData::Expected) => "new",
+            (_, VolumeData::Chosen | VolumeData::Empty | VolumeData::Arriving) => "arriving",
+            (_, VolumeData::Present) => "ready",
+        };
+        Self {
+            name: volume.name.clone(),
+            node_id: volume.node.to_string(),
+            home: volume.hostname.clone(),
+            state: state.to_owned(),
+            policy: volume.policy().name().to_owned(),
+            message: volume.message.clone(),
+            r#move: volume.moving.as_ref().map(|moving| VolumeMove {
+                target: find(&moving.target).map(hostname).unwrap_or_default(),
+                phase: moving.phase.name().to_owned(),
+                done_bytes: moving.done_bytes,
+                total_bytes: moving.total_bytes,
+            }),
+            copies: Vec::new(),
+        }
+    }
+}
+
+impl VolumeCopy {
+    /// What a node has replied.
+    pub fn from_core(node: &str, copy: &agent_call::VolumeCopy) -> Self {
+        Self {
+            node: node.to_owned(),
+            bytes: (!copy.has_options).then_some(copy.bytes),
+            sealed: copy.is_sealed,
+        }
+    }
+}

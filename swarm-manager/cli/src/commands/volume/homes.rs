@@ -1,0 +1,196 @@
+//! `volume ls --all-nodes`, `volume move` and `volume adopt`.
+
+use std::time::Duration;
+
+use swarm_api::swarm::volume_home::{
+    COPIES, EMPTY, NODE, PATH, VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, path,
+};
+
+use crate::app::App;
+use crate::error::{CliError, Outcome};
+use crate::flags::{Flag, Kind, Matches, flag};
+use crate::format::table::{Columns, Row, render};
+use crate::format::{human, natural};
+
+const POLL: Duration = Duration::from_millis(200);
+/// How many polls in a row may fail, as they do while the managers elect a leader.
+const MAX_FAILED_POLLS: u32 = 150;
+
+const COLUMNS: Columns = Columns {
+    headers: &[
+        ("Copies", "OTHER COPIES"),
+        ("Home", "HOME"),
+        ("ID", "VOLUME NAME"),
+        ("Message", "MESSAGE"),
+        ("Name", "VOLUME NAME"),
+        ("Policy", "POLICY"),
+        ("Size", "SIZE"),
+        ("State", "STATE"),
+    ],
+    table: "table {{.Name}}\\t{{.Home}}\\t{{.Policy}}\\t{{.State}}\\t{{.Size}}\\t{{.Copies}}\\t{{.Message}}",
+    raw: "name: {{.Name}}\\nhome: {{.Home}}\\nstate: {{.State}}\\n",
+};
+
+pub(super) async fn ls(app: &mut App, matches: &Matches) -> Outcome {
+    if matches.changed("filter") {
+        return Err(CliError::refused(
+            "--filter cannot be combined with --all-nodes",
+        ));
+    }
+    let mut found: VolumeHomes = app.client.get(PATH, &[(COPIES, "1")]).await?;
+    (found.volumes).sort_by(|a, b| natural::compare(&a.name, &b.name));
+    let rows: Vec<Row> = found.volumes.iter().map(row).collect();
+    let (format, quiet) = (matches.text("format"), matches.on("quiet"));
+    app.put(&render(&COLUMNS, format, quiet, &rows)?)?;
+    found.warnings.iter().try_for_each(|text| app.warn(text))
+}
+
+fn size(bytes: u64) -> String {
+    human::decimal_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
+}
+
+fn row(volume: &VolumeHome) -> Row {
+    let is_home = |copy: &&VolumeCopy| copy.node == volume.home && !volume.node_id.is_empty();
+    let (own, others): (Vec<_>, Vec<_>) = volume.copies.iter().partition(is_home);
+    let other = |copy: &&VolumeCopy| match (copy.bytes.map(size), copy.sealed) {
+        (Some(size), true) => format!("{} ({size}, sealed)", copy.node),
+        (Some(size), false) => format!("{} ({size})", copy.node),
+        (None, _) => copy.node.clone(),
+    };
+    let own = own.first().and_then(|copy| copy.bytes);
+    let state = volume.r#move.as_ref().map(progress);
+    let fields = [
+        (
+            "Copies",
+            others.iter().map(other).collect::<Vec<_>>().join(", "),
+        ),
+        ("Home", volume.home.clone()),
+        ("ID", volume.name.clone()),
+        ("Message", volume.message.clone()),
+        ("Name", volume.name.clone()),
+        ("Policy", volume.policy.clone()),
+        ("Size", own.map(size).unwrap_or_default()),
+        ("State", state.unwrap_or_else(|| volume.state.clone())),
+    ];
+    let fields = fields.into_iter();
+    fields
+        .map(|(key, value)| (key.to_owned(), value.into()))
+        .collect()
+}
+
+fn progress(moving: &VolumeMove) -> String {
+    let (target, phase) = (&moving.target, &moving.phase);
+    if phase != "copying" {
+        return format!("moving to {target}: {phase}");
+    }
+    let (done, total) = (size(moving.done_bytes), size(moving.total_bytes));
+    format!("moving to {target}: copying, {done} of {total}")
+}
+
+pub(super) fn move_flags() -> Vec<Flag> {
+    let detach = "Exit immediately instead of waiting for the move to end";
+    vec![
+        flag("cancel", Kind::Bool, "Abort the move that is under way"),
+        flag("detach", Kind::Bool, detach).short('d'),
+    ]
+}
+
+pub(super) async fn run_move(app: &mut App, matches: &Matches) -> Outcome {
+    let name = &matches.args[0];
+    let route = path(&format!("{name}/move"));
+    let node = match (matches.args.get(1), matches.on("cancel")) {
+        (Some(node), false) => node,
+        (None, true) => {
+            let volume: VolumeHome = app.client.delete_for(&route, &[]).await?;
+            return app.say(format_args!("Volume {name} stays on {}.", volume.home));
+        }
+        (None, false) => return Err(CliError::refused("name the node to move the volume to")),
+        (Some(_), true) => return Err(CliError::refused("--cancel takes no node")),
+    };
+    let volume: VolumeHome = app.client.post(&route, &[(NODE, node)], &()).await?;
+    if matches.on("detach") {
+        return app.say(name);
+    }
+    // A move that was aborted at once has its reason already.
+    let target = match &volume.r#move {
+        Some(moving) => moving.target.clone(),
+        None if volume.home == *node || volume.node_id.starts_with(node) => volume.home.clone(),
+        None => node.clone(),
+    };
+    let volume = settled(app, volume).await?;
+    if volume.home != target {
+        let (home, reason) = (&volume.home, &volume.message);
+        return Err(CliError::refused(format!(
+            "volume {name} stays on {home}: {reason}"
+        )));
+    }
+    arrived(app, &volume)
+}
+
+/// Shows a move, and waits until the home has the data.
+async fn settled(app: &mut App, mut volume: VolumeHome) -> Result<VolumeHome, CliError> {
+    let (route, mut shown, mut failures) = (path(&volume.name), None, 0);
+    while matches!(volume.state.as_str(), "moving" | "arriving") {
+        let line = volume.r#move.as_ref().map(progress);
+        if let Some(line) = line.filter(|line| shown.as_ref() != Some(line)) {
+            app.say(format_args!("{}: {line}", volume.name))?;
+            shown = Some(line);
+        }
+        tokio::time::sleep(POLL).await;
+        match app.client.get(&route, &[]).await {
+            Ok(now) => (volume, failures) = (now, 0),
+            Err(CliError::Daemon { status: 500.., .. }) if failures < MAX_FAILED_POLLS => {
+                failures += 1;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(volume)
+}
+
+fn arrived(app: &mut App, volume: &VolumeHome) -> Outcome {
+    let (name, home) = (&volume.name, &volume.home);
+    match volume.state.as_str() {
+        "ready" | "new" => app.say(format_args!("Volume {name} is on {home}.")),
+        "missing" => Err(CliError::refused(format!(
+            "volume {name} {}",
+            volume.message
+        ))),
+        state => Err(CliError::refused(format!(
+            "the home of volume {name} is {home}, and its state is {state}"
+        ))),
+    }
+}
+
+pub(super) fn adopt_flags() -> Vec<Flag> {
+    let help = "Begin with an empty volume on the node, and accept the loss of the data";
+    vec![flag("empty", Kind::Bool, help)]
+}
+
+pub(super) async fn adopt(app: &mut App, matches: &Matches) -> Outcome {
+    let route = path(&format!("{}/adopt", matches.args[0]));
+    let empty = if matches.on("empty") { "1" } else { "0" };
+    let query = [(NODE, matches.args[1].as_str()), (EMPTY, empty)];
+    let volume = app.client.post(&route, &query, &()).await?;
+    let volume = settled(app, volume).await?;
+    arrived(app, &volume)
+}
+
+/// Says what a drain does with each volume of the node.
+pub(in crate::commands) async fn explain_drain(app: &mut App, node_id: &str) -> Outcome {
+    // Docker has no homes.
+    let Ok(found) = app.client.get::<VolumeHomes>(PATH, &[]).await else {
+        return Ok(());
+    };
+    let has_data = |it: &&VolumeHome| it.node_id == node_id && it.state != "shared";
+    for volume in found.volumes.iter().filter(has_data) {
+        let consequence = match volume.policy.as_str() {
+            "move" => "moves to another node; `volume ls --all-nodes` shows how far it is",
+            "keep" => "is kept here, and its tasks stay pending until `volume move`",
+            "cache" => continue,
+            _ => "stays here, and its tasks start elsewhere without that data",
+        };
+        app.warn(format_args!("volume {} {consequence}", volume.name))?;
+    }
+    Ok(())
+}

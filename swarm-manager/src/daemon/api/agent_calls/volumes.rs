@@ -1,0 +1,40 @@
+//! Relays a pass of a volume from the source of its move to the target.
+
+use std::sync::{Arc, atomic::AtomicUsize};
+
+use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, VolumePass},
+    control::volume_source,
+    id::NodeId,
+    store::Store,
+};
+use swarm_proto::Wire as _;
+use tonic::Status;
+
+use super::relay::{Parts, begin, copy, respond};
+use crate::daemon::{
+    Running,
+    api::{agent_stream::until_store, refuse},
+};
+
+/// The stored move gives the caller its right, which ends with that move.
+pub(super) fn fetch(
+    running: Arc<Running>,
+    caller: NodeId,
+    pass: VolumePass,
+) -> Result<Parts, Status> {
+    let request = AgentRequest::ReadVolume(pass.clone()).to_wire();
+    let find_source =
+        move |store: &Store| volume_source(store, &caller, &pass.name, pass.epoch, pass.is_last);
+    let source = find_source(&running.raft.store().read()).map_err(refuse)?;
+    Ok(respond(running, |running, parts| async move {
+        let mut accepted = begin(&running, &source, Some(request)).await?;
+        let bytes = AtomicUsize::new(0);
+        tokio::select! {
+            copied = copy(&mut accepted.upload, &parts, usize::MAX, &bytes) => copied,
+            () = until_store(&running, |store| find_source(store).is_err()) => {
+                Err(CallFailure::Error("the move has ended".to_owned()))
+            }
+        }
+    }))
+}
