@@ -3,6 +3,7 @@
 use swarm_api::swarm::node::{Node, NodeSpec};
 
 use crate::app::App;
+use crate::commands::volume::homes;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::values::pairs;
@@ -36,15 +37,17 @@ pub(super) fn flags() -> Vec<Flag> {
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let name = &matches.args[0];
+    // The homes change with the drain.
+    let mut consequences = Vec::new();
+    if matches.text("availability").eq_ignore_ascii_case("drain") {
+        consequences = homes::drain_warnings(app, name).await;
+    }
     change(app, name, |mut spec| {
         merge(&mut spec, matches)?;
         Ok(Some(spec))
     })
     .await?;
-    if matches.text("availability").eq_ignore_ascii_case("drain") {
-        let node: Node = app.client.get(&format!("/nodes/{name}"), &[]).await?;
-        crate::commands::volume::homes::explain_drain(app, &node.id).await?;
-    }
+    consequences.iter().try_for_each(|text| app.warn(text))?;
     app.say(name)
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use swarm_api::swarm::node::Node;
 use swarm_api::swarm::volume_home::{
     COPIES, EMPTY, NODE, PATH, VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, path,
 };
@@ -176,21 +177,34 @@ pub(super) async fn adopt(app: &mut App, matches: &Matches) -> Outcome {
     arrived(app, &volume)
 }
 
-/// Says what a drain does with each volume of the node.
-pub(in crate::commands) async fn explain_drain(app: &mut App, node_id: &str) -> Outcome {
-    // Docker has no homes.
-    let Ok(found) = app.client.get::<VolumeHomes>(PATH, &[]).await else {
-        return Ok(());
+/// What a drain does with each volume of the node. Nothing if the engine has no homes, or no such
+/// node.
+pub(in crate::commands) async fn drain_warnings(app: &App, node: &str) -> Vec<String> {
+    let found = app
+        .client
+        .get::<VolumeHomes>(PATH, &[])
+        .await
+        .unwrap_or_default();
+    if found.volumes.is_empty() {
+        return Vec::new();
+    }
+    let Ok(node) = app.client.get::<Node>(&format!("/nodes/{node}"), &[]).await else {
+        return Vec::new();
     };
-    let has_data = |it: &&VolumeHome| it.node_id == node_id && it.state != "shared";
-    for volume in found.volumes.iter().filter(has_data) {
+    let has_data = |it: &&VolumeHome| it.node_id == node.id && it.state != "shared";
+    let warning = |volume: &VolumeHome| {
         let consequence = match volume.policy.as_str() {
             "move" => "moves to another node; `volume ls --all-nodes` shows how far it is",
             "keep" => "is kept here, and its tasks stay pending until `volume move`",
-            "cache" => continue,
+            "cache" => return None,
             _ => "stays here, and its tasks start elsewhere without that data",
         };
-        app.warn(format_args!("volume {} {consequence}", volume.name))?;
-    }
-    Ok(())
+        Some(format!("volume {} {consequence}", volume.name))
+    };
+    found
+        .volumes
+        .iter()
+        .filter(has_data)
+        .filter_map(warning)
+        .collect()
 }
