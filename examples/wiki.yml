@@ -1,7 +1,7 @@
 # Wiki.js on port 3000, with PostgreSQL. Both read the database's password from a secret.
 #
 #   openssl rand -hex 16 | swarm-manager secret create wiki_db_password -
-#   DB_NODE=node2 swarm-manager stack deploy --compose-file wiki.yml wiki
+#   swarm-manager stack deploy --compose-file wiki.yml wiki
 #
 # The first visitor sets up the administrator's account, so open the page at once.
 
@@ -35,10 +35,9 @@ services:
       start_period: 5m
     stop_grace_period: 1m
     deploy:
-      placement:
-        # A volume is local to its node. On any other node the database would start empty.
-        constraints:
-          - node.hostname == ${DB_NODE:?name the node that keeps the database}
+      labels:
+        # The database runs only where its data is, and a drain of that node moves both.
+        swarm.volume.policy: move
 
 volumes:
   data:

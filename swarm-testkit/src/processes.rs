@@ -52,10 +52,19 @@ fn read_row(pid: i32) -> Option<Row> {
 
 /// Memory of a process that is in RAM, in KiB.
 pub fn resident_kib(pid: i32) -> anyhow::Result<u64> {
+    status_kib(pid, "VmRSS:")
+}
+
+/// The most that [`resident_kib`] has been.
+pub fn peak_kib(pid: i32) -> anyhow::Result<u64> {
+    status_kib(pid, "VmHWM:")
+}
+
+fn status_kib(pid: i32, field: &str) -> anyhow::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let row = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let row = status.lines().find_map(|line| line.strip_prefix(field));
     let number = row.and_then(|row| row.trim().strip_suffix(" kB"));
-    Ok(number.context("no VmRSS")?.parse()?)
+    Ok(number.with_context(|| format!("no {field}"))?.parse()?)
 }
 
 /// CPU time that a process has used, in user space and in the kernel.

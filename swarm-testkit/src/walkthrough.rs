@@ -48,10 +48,15 @@ echo "visits in the database at $database: ${answer:-0}"
 pub fn push(lab: &Lab) -> anyhow::Result<()> {
     let shell = ["/bin/sh"];
     push_one(lab, "alpine", &[], &shell, "")?;
-    let database = ["postgres", "initdb", "psql"];
-    push_one(lab, "postgres", &database, &["/bin/database"], "postgres")?;
+    push_postgres(lab)?;
     let httpd = ["httpd", "-f", "-p", "0.0.0.0:80", "-h", "/www"];
     push_one(lab, "drupal", &["psql"], &httpd, "")
+}
+
+/// Pushes the image `postgres`.
+pub fn push_postgres(lab: &Lab) -> anyhow::Result<()> {
+    let programs = ["postgres", "initdb", "psql"];
+    push_one(lab, "postgres", &programs, &["/bin/database"], "postgres")
 }
 
 /// Makes an image of busybox and some of PostgreSQL's binaries.

@@ -142,19 +142,25 @@ fn the_database_stays_with_its_volume(swarm: &Swarm, file: &str) {
         })
     };
     create_secret(swarm, "wiki_db_password");
-    deploy(swarm, file, "wiki", &[("DB_NODE", "host2")]);
+    deploy(swarm, file, "wiki", &[]);
     until_listed("/?welcome").unwrap();
 
-    swarm.run("node update --availability=drain host2").unwrap();
-    wait::until("the database to await its node", CONVERGE_TIMEOUT, || {
-        let tasks = swarm.run("service ps --format={{.CurrentState}},{{.Error}} wiki_db")?;
-        ensure!(tasks.contains("no suitable node"), "{tasks}");
-        ensure!(!tasks.contains("Running"), "{tasks}");
+    let running =
+        "service ps --filter=desired-state=running --format={{.Node}}:{{.CurrentState}} wiki_db";
+    let before = swarm.run(running).unwrap();
+    let (home, _) = before.split_once(':').unwrap();
+    swarm
+        .run(&format!("node update --availability=drain {home}"))
+        .unwrap();
+    wait::until("the database to move", CONVERGE_TIMEOUT, || {
+        let task = swarm.run(running)?;
+        ensure!(task.contains("Running") && !task.contains(home), "{task}");
         Ok(())
     })
     .unwrap();
-    let activate = "node update --availability=active host2";
-    swarm.run(activate).unwrap();
+    swarm
+        .run(&format!("node update --availability=active {home}"))
+        .unwrap();
     until_listed("/").unwrap();
 }
 

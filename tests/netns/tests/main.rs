@@ -20,6 +20,7 @@ mod private_registry;
 mod service;
 mod stacks;
 mod standalone;
+mod volumes;
 
 use swarm_testkit::lab::Host;
 

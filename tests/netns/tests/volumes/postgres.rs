@@ -1,0 +1,212 @@
+//! A real PostgreSQL under a client that writes all the time.
+
+use std::{
+    collections::BTreeSet,
+    net::Ipv4Addr,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread::{self, JoinHandle},
+};
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use swarm_testkit::{
+    netns::{self, Netns},
+    walkthrough,
+};
+
+use super::*;
+
+const STACK: &str = r"
+services:
+  db:
+    image: postgres
+    environment: {POSTGRES_PASSWORD: secret}
+    stop_signal: SIGINT
+    ports: ['5432:5432']
+    volumes: ['data:/var/lib/postgresql']
+    deploy:
+      labels: {swarm.volume.policy: move}
+      update_config: {order: start-first, monitor: 1s}
+      rollback_config: {monitor: 1s}
+      restart_policy: {delay: 1s}
+volumes:
+  data:
+";
+const VOLUME: &str = "shop_data";
+/// Makes the first pass long enough for a kill to fall into it.
+const BALLAST_BYTES: usize = 48 << 20;
+
+fn sql(client: &Netns, server: Ipv4Addr, statement: &str) -> anyhow::Result<String> {
+    let mut psql = client.command("timeout");
+    psql.args(["5", "psql", "-qtA", "-U", "postgres", "-c", statement]);
+    psql.env("PGHOST", server.to_string())
+        .env("PGPASSWORD", "secret");
+    netns::run(psql.env("PGCONNECT_TIMEOUT", "2"))
+}
+
+/// Inserts one row after another, and remembers those that were committed.
+struct Writer {
+    committed: Arc<Mutex<BTreeSet<u64>>>,
+    is_over: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+    client: Netns,
+    server: Ipv4Addr,
+}
+
+impl Writer {
+    fn start(swarm: &Swarm) -> Self {
+        let (client, server) = (swarm.lab.client(), swarm.manager().ip());
+        let create = || {
+            sql(
+                &client,
+                server,
+                "create table if not exists rows (id bigint)",
+            )
+        };
+        wait::until("the table", 2 * CONVERGE_TIMEOUT, create).unwrap();
+        let committed = Arc::new(Mutex::new(BTreeSet::new()));
+        let is_over = Arc::new(AtomicBool::new(false));
+        let shared = (
+            Arc::clone(&committed),
+            Arc::clone(&is_over),
+            swarm.lab.client(),
+        );
+        let thread = thread::spawn(move || {
+            let (committed, is_over, client) = shared;
+            for id in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                if sql(&client, server, &format!("insert into rows values ({id})")).is_ok() {
+                    committed.lock().unwrap().insert(id);
+                }
+            }
+        });
+        Self {
+            committed,
+            is_over,
+            thread: Some(thread),
+            client,
+            server,
+        }
+    }
+
+    /// Waits for a further commit, and finds every one so far in the table.
+    fn check(&self, after: &str) {
+        let committed = || self.committed.lock().unwrap().clone();
+        let before = committed().len();
+        let writes = || committed().len() > before + 1;
+        wait::until_true(after, 2 * CONVERGE_TIMEOUT, writes).unwrap();
+        let expected = committed();
+        let select = || sql(&self.client, self.server, "select id from rows");
+        let rows = wait::until(after, CONVERGE_TIMEOUT, select).unwrap();
+        let rows: BTreeSet<u64> = rows.lines().map(|id| id.parse().unwrap()).collect();
+        let lost: Vec<_> = expected.difference(&rows).collect();
+        assert!(lost.is_empty(), "lost after {after}: {lost:?}");
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::Relaxed);
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}
+
+fn deploy(swarm: &Swarm) {
+    let file = swarm.lab.directory().join("stack.yml");
+    fs::write(&file, STACK).unwrap();
+    let deploy = format!("stack deploy --detach -c {} shop", file.display());
+    swarm.run(&deploy).unwrap();
+}
+
+/// A swarm with the database on its last host.
+fn shop(hosts: usize, managers: usize) -> (Swarm, Writer) {
+    let swarm = Swarm::up_with(hosts, managers).unwrap();
+    walkthrough::push_postgres(&swarm.lab).unwrap();
+    run(swarm.lab.host(hosts), &format!("volume create {VOLUME}")).unwrap();
+    let data = volumes_dir(&swarm, hosts).join(VOLUME).join("_data");
+    fs::write(data.join("ballast"), vec![1; BALLAST_BYTES]).unwrap();
+    std::os::unix::fs::chown(data, Some(70), Some(70)).unwrap();
+    deploy(&swarm);
+    let writer = Writer::start(&swarm);
+    until_home(&swarm, VOLUME, hosts, "ready");
+    (swarm, writer)
+}
+
+#[test]
+fn every_row_is_there_after_an_update_a_rollback_no_replicas_and_a_new_deployment() {
+    let (swarm, writer) = shop(2, 1);
+    // Without its data, the scheduler would choose the other host.
+    swarm.start("load", 2, "").unwrap();
+    swarm.run("service update --force --quiet shop_db").unwrap();
+    writer.check("an update");
+
+    let bad_tag = "service update --detach --no-resolve-image --image=postgres:typo shop_db";
+    swarm.run(bad_tag).unwrap();
+    until_prints(swarm.manager(), "service ps shop_db", "Rejected");
+    swarm.run("service rollback --detach shop_db").unwrap();
+    writer.check("a rollback");
+
+    swarm.run("service scale --detach shop_db=0").unwrap();
+    swarm.until_tasks(1).unwrap();
+    swarm.run("service scale --detach shop_db=1").unwrap();
+    writer.check("no replicas");
+
+    swarm.run("stack rm --detach=false shop").unwrap();
+    deploy(&swarm);
+    writer.check("a new deployment");
+    until_home(&swarm, VOLUME, 2, "ready");
+}
+
+/// Kills the host's agent, manager and containers, and starts the agent again.
+fn crash(swarm: &mut Swarm, number: usize) {
+    let tasks = swarm.lab.tasks(swarm.lab.host(number)).unwrap();
+    let host = swarm.lab.host_mut(number);
+    let manager = host.manager_pid().unwrap();
+    host.kill_agent().unwrap();
+    let tasks = tasks.iter().map(|task| task.pid.try_into().unwrap());
+    for pid in tasks.chain([manager]) {
+        let _ended_meanwhile = kill(Pid::from_raw(pid), Signal::SIGKILL);
+    }
+    host.spawn_agent().unwrap();
+}
+
+fn leader(swarm: &Swarm) -> usize {
+    wait::until("a leader", CONVERGE_TIMEOUT, || {
+        let nodes = swarm.run("node ls --format={{.ManagerStatus}}:{{.Hostname}}")?;
+        let leader = nodes.lines().find_map(|it| it.strip_prefix("Leader:host"));
+        Ok(leader.unwrap_or_default().parse()?)
+    })
+    .unwrap()
+}
+
+#[test]
+fn every_row_is_there_after_drains_with_the_source_the_target_and_the_leader_killed() {
+    let (mut swarm, writer) = shop(3, 3);
+    let set = |swarm: &Swarm, host: usize, availability: &str| {
+        let update = format!("node update --availability={availability} host{host}");
+        wait::until(&update, CONVERGE_TIMEOUT, || swarm.run(&update)).unwrap();
+    };
+    set(&swarm, 1, "pause");
+    for (victim, source, target) in [("source", 3, 2), ("target", 2, 3), ("leader", 3, 2)] {
+        let host = match victim {
+            "source" => source,
+            "target" => target,
+            _ => leader(&swarm),
+        };
+        set(&swarm, target, "active");
+        set(&swarm, source, "drain");
+        let staging = volumes_dir(&swarm, target).join(".incoming").join(VOLUME);
+        let has_begun = || {
+            let has_moved = || swarm.tasks().unwrap().iter().any(|it| it.host == target);
+            staging.join("_data/ballast").exists() || has_moved()
+        };
+        wait::until_true("the first pass", 2 * CONVERGE_TIMEOUT, has_begun).unwrap();
+        crash(&mut swarm, host);
+        until_home(&swarm, VOLUME, target, "ready");
+        writer.check(&format!("a drain with the {victim} killed"));
+    }
+}
