@@ -26,7 +26,7 @@ use crate::{
         baseline, docker, encrypted, families, flowtable, ipvs, load_balancing, netkit, overlay,
         programs, xdp,
     },
-    services::{convergence, import, no_loss},
+    services::{convergence, import, no_loss, volume_move},
 };
 
 #[derive(Debug, Parser)]
@@ -105,6 +105,8 @@ enum Name {
     NoLoss,
     /// The time without service of a move from Docker
     Import,
+    /// The time without service of a move of a volume, and its memory
+    Volume,
     /// What swarms of different sizes cost their managers
     Scale,
 }
@@ -183,6 +185,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             "import",
             &import::measure(agent, manager, dockerd?, rounds)?,
         ),
+        Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Failover => {
             let all = failover::measure(&manager, options.trials)?;
             let met = all.iter().all(failover::Series::is_met);

@@ -3,24 +3,19 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpStream},
+    net::SocketAddr,
     path::{Path, PathBuf},
-    thread,
-    time::{Duration, Instant},
 };
 
-use anyhow::{anyhow, ensure};
 use swarm_testkit::{
-    http,
     lab::{Dockerd, Lab, Plan, Underlay},
     netns::run,
-    wait,
 };
 
+use super::downtime::downtime;
 use crate::table::{Median, Peer, Row, Wanted};
 
 const PORT: u16 = 8080;
-const TIMEOUT: Duration = Duration::from_mins(5);
 const FILES: usize = 2_000;
 const FILE_BYTES: usize = 512 * 1024;
 /// Beyond the application's own stop and start, which take no time here.
@@ -95,30 +90,4 @@ pub(crate) fn measure(
         row("down for a move", moved),
         row("down for its undo", undone),
     ])
-}
-
-/// The longest time between two pages, in seconds.
-fn downtime(
-    lab: &Lab,
-    server: SocketAddr,
-    change: impl FnOnce() -> anyhow::Result<String> + Send,
-) -> anyhow::Result<f64> {
-    thread::scope(|scope| {
-        let change = scope.spawn(change);
-        let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
-        lab.client().run(|| {
-            wait::until("the change and a page after it", TIMEOUT, || {
-                let is_over = change.is_finished();
-                // A lost SYN would be sent again only after a second.
-                TcpStream::connect_timeout(&server, Duration::from_millis(100))?;
-                http::get(server, "/")?;
-                longest = longest.max(last.elapsed());
-                last = Instant::now();
-                ensure!(is_over, "the change goes on");
-                Ok(())
-            })
-        })?;
-        change.join().map_err(|_| anyhow!("a thread panicked"))??;
-        Ok(longest.as_secs_f64())
-    })
 }

@@ -1,6 +1,8 @@
 //! Benchmarks of services on whole hosts, beside dockerd: convergence times and lost requests.
 
 pub(crate) mod convergence;
+mod downtime;
 mod floor;
 pub(crate) mod import;
 pub(crate) mod no_loss;
+pub(crate) mod volume_move;
