@@ -12,12 +12,13 @@ use prost_types::{
 
 /// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 9] = [
+const ELSEWHERE: [(&str, &str); 10] = [
     (
         "swarm_core::model",
         "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy",
     ),
     ("swarm_core::volumes", "VolumeReport VolumeFact"),
+    ("swarm_core::import", "CopyVerdict=Verdict"),
     (
         "swarm_core::agent_call",
         "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage",

@@ -10,13 +10,14 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `local` | both ends in one process |
+//! | `local`, `fingerprint` | both ends in one process; whether a tree has changed |
 //! | `sender`, `receiver` | the two ends |
 //! | `attributes`, `blocks`, `walk` | a file's metadata; its content; a tree in the order of names |
 //! | `frame`, `spool` | the stream's format; temporary data that may exceed memory |
 
 mod attributes;
 mod blocks;
+mod fingerprint;
 mod frame;
 mod local;
 mod receiver;
@@ -26,6 +27,7 @@ mod spool;
 mod tests;
 mod walk;
 
+pub use fingerprint::{Fingerprint, fingerprint};
 pub use frame::Summary;
 pub use local::copy;
 pub use receiver::receive;

@@ -222,6 +222,12 @@ fn open(parent: &File, path: &[u8], flags: OFlags, resolve: ResolveFlags) -> io:
     }
 }
 
+/// Whether a file was removed, or replaced by one of another type, after its name was read.
+pub(crate) fn has_vanished(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    matches!(errno, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
+}
+
 /// Opens a file again. Reading it leaves its atime, if this process may ask for that.
 pub(crate) fn open_to_read(file: &File) -> io::Result<File> {
     let open = |flags| rustix::fs::open(descriptor_path(file), flags, Mode::empty());

@@ -5,7 +5,7 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
-use crate::time::Timestamp;
+use crate::{import::Verdict, time::Timestamp};
 
 /// A step of an import on one node.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub enum ImportRequest {
         volumes: Vec<String>,
         images: Vec<String>,
     },
-    /// Makes one engine's volume equal to the other's.
+    /// Makes one engine's volume equal to the other's, as far as its [`Verdict`] allows.
     CopyVolume {
         name: String,
         to_docker: bool,
@@ -32,10 +32,23 @@ pub enum ImportRequest {
         #[debug(skip)]
         auth: String,
     },
+    /// Copies the anonymous volumes of the tasks of Docker's service to named volumes of ours. The
+    /// first pass keeps dockerd from removing them, and the last one follows the tasks' stop.
+    SaveAnonymousVolumes {
+        service_id: String,
+        service_name: String,
+        is_last: bool,
+    },
+    /// Lets a later import overwrite what has been written to our copy of a volume so far.
+    DiscardChanges { name: String },
 }
 
 /// A reply is any number of [`Self::Progress`], and then one of the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "replies are few, and none is kept"
+)]
 pub enum ImportReply {
     /// Bytes so far.
     Progress(u64),
@@ -65,6 +78,10 @@ pub struct Survey {
     /// Those of the request that one of the engines has.
     pub volumes: Vec<SurveyedVolume>,
     pub images: Vec<SurveyedImage>,
+    /// Docker's other containers, if they have volumes.
+    pub stopped_containers: Vec<SurveyedContainer>,
+    /// The names of all volumes in Docker, except anonymous ones.
+    pub docker_volumes: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +106,9 @@ pub struct SurveyedVolume {
     pub own_bytes: Option<u64>,
     /// Both engines have the name, and ours is no copy of Docker's.
     pub clashes: bool,
+    /// What a copy in this direction would do. `None` from an agent of release 0.3.0.
+    pub to_own: Option<Verdict>,
+    pub to_docker: Option<Verdict>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

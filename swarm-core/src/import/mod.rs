@@ -1,10 +1,20 @@
 //! Where a service is on its way from a Docker swarm, and which engine has its current data.
 //!
-//! An import keeps no state of its own. A service that must not run is *parked*: it has no tasks
-//! and no ports, and a label says so. Each step changes one service in one engine, so a run can end
-//! anywhere, and the next one finds its place from the labels.
+//! A service that must not run is *parked*: it has no tasks and no ports, and a label says so. Each
+//! step changes one service in one engine, so a run can end anywhere, and the next one finds its
+//! place from the labels. Whether a volume may be overwritten follows from its [`VolumeRecord`].
+
+mod names;
+#[cfg(test)]
+mod sequences;
+mod volume;
 
 use serde::{Deserialize, Serialize};
+
+pub use self::names::{
+    HELD_AT, aside_prefix, holder_prefix, is_anonymous, saved_name, slot_volume,
+};
+pub use self::volume::{Fingerprint, Side, Verdict, VolumeRecord};
 
 /// What the label of Docker's parked service says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,10 +82,10 @@ pub fn stage(docker: Docker, own: Own) -> Result<Stage, Conflict> {
     }
 }
 
-/// Whether our copy of a volume is the current one, by the stages of the services that mount it.
+/// Whether the services that mount a volume, at these stages, last ran with our copy of it.
 ///
 /// None of ours starts before all are [`Stage::Copied`], and none of Docker's starts again before
-/// the copy back is complete. So while their stages differ, Docker's volume is current.
+/// the copy back is complete. So while their stages differ, it is Docker's copy.
 pub fn is_ours(users: impl IntoIterator<Item = Stage>) -> bool {
     users.into_iter().min() >= Some(Stage::Copied)
 }

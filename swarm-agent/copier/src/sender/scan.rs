@@ -10,7 +10,6 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use rustix::fs::ResolveFlags;
-use rustix::io::Errno;
 
 use super::Pass;
 use super::index::{FileRecord, Reader, Record, Writer};
@@ -20,7 +19,7 @@ use super::settling::{Settling, stamp};
 use crate::attributes;
 use crate::blocks::{BLOCK, Blocks, is_zero};
 use crate::frame::{Frame, Summary};
-use crate::walk::{Walk, open_to_read};
+use crate::walk::{Walk, has_vanished, open_to_read};
 
 pub(super) fn run(
     source: &Path,
@@ -103,8 +102,6 @@ impl Scan<'_, '_> {
 
     /// `None` if the file has vanished or changed its type, which the next pass will see.
     fn unless_vanished<T>(&self, result: io::Result<T>) -> io::Result<Option<T>> {
-        const VANISHED: [Errno; 3] = [Errno::NOENT, Errno::NOTDIR, Errno::LOOP];
-        let has_vanished = |it| Errno::from_io_error(it).is_some_and(|it| VANISHED.contains(&it));
         match &result {
             Err(error) if !self.is_last && has_vanished(error) => Ok(None),
             Ok(_) | Err(_) => result.map(Some),

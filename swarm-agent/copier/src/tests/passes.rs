@@ -228,3 +228,22 @@ fn a_full_disk_keeps_its_error_kind_and_no_mount_point_is_crossed() {
     assert_eq!(crossed.unwrap_err().kind(), io::ErrorKind::CrossesDevices);
     assert!(is_kept);
 }
+
+#[test]
+fn a_fingerprint_changes_with_any_write_but_with_no_read() {
+    let mut pair = Pair::new();
+    let look = |pair: &Pair| crate::fingerprint(&pair.from(""), pair.top.path()).unwrap();
+    assert!(look(&pair).is_empty);
+    let file = pair.from("sub/file");
+    fs::create_dir(pair.from("sub")).unwrap();
+    fs::write(&file, "old").unwrap();
+    let before = look(&pair);
+    pair.pass(false);
+    pair.assert_equal();
+    assert_eq!(look(&pair), before);
+    let modified = fs::metadata(&file).unwrap().modified().unwrap();
+    write_at(&file, 0, b"new");
+    File::open(&file).unwrap().set_modified(modified).unwrap();
+    let after = look(&pair);
+    assert!(after.directory == before.directory && after.files != before.files);
+}

@@ -6,7 +6,9 @@
 //! |---|---|
 //! | `report` | the text of a dry run |
 //! | `plan` | which services move together, and with which volumes and images |
+//! | `volumes` | what happens to each volume of a group |
 //! | `service`, `objects` | one service; networks, secrets, configs and node labels |
+//! | `task_volumes` | anonymous volumes, and those of slots |
 //! | `world`, `parking` | what was read; how a service is kept from running |
 
 mod objects;
@@ -14,11 +16,14 @@ pub(crate) mod parking;
 mod plan;
 pub(crate) mod report;
 mod service;
+mod task_volumes;
 #[cfg(test)]
 mod tests;
+mod volumes;
 mod world;
 
 pub(crate) use objects::{Action, Object};
-pub(crate) use plan::{Group, Plan, Request, Transfer};
+pub(crate) use plan::{Group, Plan, Request};
 pub(crate) use service::{Candidate, wanted_data};
+pub(crate) use volumes::Transfer;
 pub(crate) use world::{Engine, Host, World, has_stopped};

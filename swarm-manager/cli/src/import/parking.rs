@@ -73,6 +73,27 @@ pub(super) fn stop_tasks(spec: &mut Value) {
     }
 }
 
+/// Adds constraints at the end.
+pub(crate) fn pin(spec: &mut Value, pin: &[String]) {
+    if !pin.is_empty() {
+        let constraints = &mut spec["TaskTemplate"]["Placement"]["Constraints"];
+        let mut all = constraints.as_array().cloned().unwrap_or_default();
+        all.extend(pin.iter().map(|it| Value::from(it.as_str())));
+        *constraints = all.into();
+    }
+}
+
+/// Undoes [`pin`]. Docker restarts no task whose node meets the constraints that are left.
+pub(crate) fn unpin(spec: &mut Value, pin: &[String]) {
+    let constraints = spec.pointer_mut("/TaskTemplate/Placement/Constraints");
+    if let Some(all) = constraints.and_then(Value::as_array_mut)
+        && let Some(start) = all.len().checked_sub(pin.len())
+        && all[start..] == *pin
+    {
+        all.truncate(start);
+    }
+}
+
 /// Whether a specification asks for no task.
 pub(super) fn has_no_tasks(spec: &Value) -> bool {
     let mut stopped = spec.clone();

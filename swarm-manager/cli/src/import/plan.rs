@@ -2,15 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::agent_call::SurveyedVolume;
-use swarm_core::import::{self, Phase, Stage};
+use swarm_core::import::{Phase, Stage};
 use swarm_core::model::Labels;
 
 use super::objects::{self, Action, Object};
-use super::parking::LABEL;
-use super::service::{Candidate, mounts};
+use super::service::Candidate;
+use super::volumes::{Direction, Transfer, Volumes, size, transfer};
 use super::world::{Host, World, has_stopped};
-use crate::format::human;
 
 /// What a copy leaves free on a disk.
 const RESERVE_BYTES: u64 = 64 << 20;
@@ -29,6 +27,14 @@ pub(crate) struct Request {
 impl Request {
     pub(crate) fn selects_any(&self) -> bool {
         self.all || !self.stacks.is_empty() || !self.services.is_empty()
+    }
+
+    fn direction(&self) -> Direction {
+        match (self.undo, self.discard_changes) {
+            (false, _) => Direction::Here,
+            (true, false) => Direction::Back,
+            (true, true) => Direction::BackWithoutData,
+        }
     }
 
     fn selects(&self, service: &Candidate) -> bool {
@@ -50,23 +56,15 @@ impl Request {
     }
 }
 
-/// A volume or an image that is copied on one node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Transfer {
-    /// Our ID of the node.
-    pub(crate) node: String,
-    pub(crate) node_name: String,
-    pub(crate) name: String,
-    pub(crate) bytes: u64,
-    /// What it adds to the disk.
-    growth: u64,
-}
-
 /// Services that stop and start at once.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Group {
     pub(crate) services: Vec<Candidate>,
     pub(crate) volumes: Vec<Transfer>,
+    /// The anonymous volumes that have data, by our names for them.
+    pub(crate) anonymous: Vec<Transfer>,
+    /// Our copies whose changes the operator gives up.
+    pub(crate) discarded: Vec<Transfer>,
 }
 
 impl Group {
@@ -115,6 +113,7 @@ impl Plan {
         for service in &mut chosen {
             if request.undo {
                 service.refusals = undo_refusals(world, service, request);
+                service.pin_in_docker(world, !request.discard_changes);
             } else {
                 let refused = plan
                     .refused_objects()
@@ -129,8 +128,15 @@ impl Plan {
         }
         plan.obstacles.extend(left_behind(&chosen, &left));
         for services in grouped(chosen) {
-            let volumes = plan.volumes(world, &all, &services, request);
-            plan.groups.push(Group { services, volumes });
+            let volumes = Volumes::new(world, &all, &services, request.direction());
+            plan.notes.extend(volumes.notes);
+            plan.obstacles.extend(volumes.obstacles);
+            plan.groups.push(Group {
+                services,
+                volumes: volumes.copied,
+                anonymous: volumes.anonymous,
+                discarded: volumes.discarded,
+            });
         }
         plan.check_disks(world, request.undo);
         Ok(plan)
@@ -183,64 +189,14 @@ impl Plan {
         }
     }
 
-    /// The copies of a group's volumes whose current data the other engine has.
-    fn volumes(
-        &mut self,
-        world: &World,
-        all: &[Candidate],
-        group: &[Candidate],
-        request: &Request,
-    ) -> Vec<Transfer> {
-        let names: BTreeSet<_> = group.iter().flat_map(|it| &it.record.volumes).collect();
-        let mut transfers = Vec::new();
-        for name in names {
-            let mut users: Vec<_> = all
-                .iter()
-                .filter(|it| it.record.volumes.contains(name))
-                .collect();
-            // A job has no label in Docker, so its volume goes with the other users, if it has any.
-            if users.iter().any(|it| !it.is_job) {
-                users.retain(|it| !it.is_job);
-            }
-            let is_member = |user: &&Candidate| group.iter().any(|it| it.id == user.id);
-            let is_due = import::is_ours(users.iter().map(|it| it.stage)) == request.undo;
-            if !is_due || request.discard_changes || !users.iter().any(is_member) {
-                continue;
-            }
-            let mut refuse = |why: String| self.obstacles.push(format!("volume {name}: {why}"));
-            for (own, _) in &world.own.services {
-                let has_it = mounts(&own.spec).any(|it| it.source == *name);
-                let stops = request.undo && group.iter().any(|it| it.name == own.spec.name);
-                if has_it && !stops && !own.spec.labels.contains_key(LABEL) {
-                    refuse(format!(
-                        "the service {} of this swarm has it",
-                        own.spec.name
-                    ));
-                }
-            }
-            for (host, volume) in world
-                .hosts
-                .iter()
-                .filter_map(|it| Some((it, it.volume(name)?)))
-            {
-                if let Some(why) = obstacle(host, volume) {
-                    refuse(why);
-                }
-                let (mut from, mut to) = (volume.docker_bytes, volume.own_bytes);
-                if request.undo {
-                    (from, to) = (to, from);
-                }
-                let growth = |bytes: u64| bytes.saturating_sub(to.unwrap_or_default());
-                transfers.extend(from.map(|bytes| transfer(host, name, bytes, growth(bytes))));
-            }
-        }
-        transfers
-    }
-
     fn check_disks(&mut self, world: &World, undo: bool) {
         for Host { id, name, survey } in &world.hosts {
             let volumes = self.groups.iter().flat_map(|group| &group.volumes);
-            let here = volumes.chain(&self.images).filter(|it| it.node == *id);
+            let anonymous = self.groups.iter().flat_map(|group| &group.anonymous);
+            let all = volumes
+                .chain(anonymous.filter(|_| !undo))
+                .chain(&self.images);
+            let here = all.filter(|it| it.node == *id);
             let growth: u64 = here.map(|it| it.growth).sum();
             let free = if undo {
                 survey.docker_free_bytes
@@ -257,20 +213,6 @@ impl Plan {
     }
 }
 
-pub(crate) fn size(bytes: u64) -> String {
-    human::decimal_bytes(bytes.try_into().unwrap_or(i64::MAX))
-}
-
-fn transfer(host: &Host, name: &str, bytes: u64, growth: u64) -> Transfer {
-    Transfer {
-        node: host.id.clone(),
-        node_name: host.name.clone(),
-        name: name.to_owned(),
-        bytes,
-        growth,
-    }
-}
-
 fn check_names(all: &[Candidate], request: &Request) -> Result<(), String> {
     let has_stack = |name: &&String| all.iter().any(|it| it.stack.as_ref() == Some(name));
     if let Some(name) = request.stacks.iter().find(|it| !has_stack(it)) {
@@ -284,25 +226,6 @@ fn check_names(all: &[Candidate], request: &Request) -> Result<(), String> {
         Some(name) => Err(format!("Docker has no service {name}")),
         None => Ok(()),
     }
-}
-
-fn obstacle(host: &Host, volume: &SurveyedVolume) -> Option<String> {
-    let node = &host.name;
-    if volume.clashes {
-        return Some(format!(
-            "{node} has another volume of this name in this swarm: remove that"
-        ));
-    }
-    let mut plain = host
-        .survey
-        .containers
-        .iter()
-        .filter(|it| it.service.is_empty());
-    let user = plain.find(|it| it.volumes.values().any(|name| *name == volume.name))?;
-    Some(format!(
-        "Docker's container {} on {node} runs with it: stop that",
-        user.name
-    ))
 }
 
 /// A network or a volume of both. The networks of the two swarms do not connect.

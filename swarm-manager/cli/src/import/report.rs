@@ -1,9 +1,10 @@
 //! The text of `import docker --dry-run`.
 
 use super::objects::{Action, Object};
-pub(crate) use super::plan::size;
-use super::plan::{Plan, Request, Transfer};
+use super::plan::{Plan, Request};
 use super::service::Candidate;
+use super::volumes::Transfer;
+pub(crate) use super::volumes::size;
 use super::world::World;
 
 pub(crate) fn text(world: &World, plan: &Plan, request: &Request) -> String {
@@ -17,7 +18,9 @@ pub(crate) fn text(world: &World, plan: &Plan, request: &Request) -> String {
         services.join(", ")
     });
     let volumes = plan.groups.iter().flat_map(|group| &group.volumes);
+    let anonymous = plan.groups.iter().flat_map(|group| &group.anonymous);
     let copies = (volumes.map(|it| transfer("volume", it)))
+        .chain(anonymous.map(|it| transfer("an anonymous volume to", it)))
         .chain(plan.images.iter().map(|it| transfer("image", it)));
     let data = plan
         .services()

@@ -13,6 +13,7 @@ use swarm_core::model::FileKind;
 
 use super::objects::ENGINE_PREFIX;
 use super::parking::{self, LABEL, NOWHERE, Record};
+use super::task_volumes;
 use super::world::{Engine, Host, World, has_stopped};
 use crate::compose::NAMESPACE;
 
@@ -42,6 +43,10 @@ pub(crate) struct Candidate {
     pub(super) spec: ServiceSpec,
     /// The volumes and directories that its tasks would miss on another node.
     pub(crate) data: Vec<String>,
+    /// Whether its tasks have anonymous volumes, which end when it is parked.
+    pub(crate) has_anonymous: bool,
+    /// The constraints that make Docker start it where its data is.
+    pub(crate) docker_pin: Vec<String>,
     /// The label for the nodes with that data, if there are several.
     pub(super) node_label: Option<String>,
     pub(super) notes: Vec<String>,
@@ -56,6 +61,10 @@ pub(crate) fn wanted_data(world: &World) -> (Vec<String>, Vec<String>) {
     let (mut volumes, mut images) = (BTreeSet::new(), BTreeSet::new());
     for (service, raw) in &world.docker.services {
         volumes.extend(record(world, service, raw).0.volumes);
+        for host in &world.hosts {
+            let anonymous = task_volumes::anonymous(host, &service.id, &service.spec.name);
+            volumes.extend(anonymous.into_keys());
+        }
         images.extend(image(&service.spec).map(str::to_owned));
     }
     (Vec::from_iter(volumes), Vec::from_iter(images))
@@ -100,15 +109,15 @@ fn record(world: &World, service: &Service, raw: &Value) -> (Record, Result<Dock
     let current = tasks.iter().filter(|it| it.desired_state == "running");
     let mut nodes: BTreeSet<String> = current.clone().map(|it| it.node_id.clone()).collect();
     if nodes.is_empty() {
-        let last = tasks.iter().max_by_key(|it| it.version.index);
+        // A task that waits for its start has no data yet.
+        let order = |it: &&&Task| (it.desired_state != "ready", it.version.index);
+        let last = tasks.iter().max_by_key(order);
         nodes.extend(last.map(|it| it.node_id.clone()));
     }
     let mut volumes = BTreeSet::new();
     for mount in mounts(&service.spec).filter(|it| it.kind == "volume" && !it.source.is_empty()) {
         if is_template(mount) {
-            let all = world.hosts.iter().flat_map(|host| &host.survey.containers);
-            let own = all.filter(|container| container.service == service.id);
-            volumes.extend(own.filter_map(|it| it.volumes.get(&mount.target).cloned()));
+            volumes.extend(task_volumes::templated(world, service, mount));
         } else {
             volumes.insert(mount.source.clone());
         }
@@ -173,6 +182,8 @@ impl Candidate {
             refusals: Vec::from_iter(parsed.as_ref().err().map(ToString::to_string)),
             spec: parsed.unwrap_or_else(|_| service.spec.clone()),
             data: Vec::new(),
+            has_anonymous: false,
+            docker_pin: Vec::new(),
             node_label: None,
             notes: Vec::new(),
             conflict: stage.err(),
@@ -181,7 +192,9 @@ impl Candidate {
         it.name_networks(&world.docker);
         it.translate_placement(world);
         it.translate_binds(world);
+        it.check_templates(world, service);
         it.find_volumes(world);
+        it.find_anonymous(world);
         it.pin(world);
         it
     }
@@ -324,6 +337,31 @@ impl Candidate {
         }
     }
 
+    fn check_templates(&mut self, world: &World, service: &Service) {
+        for mount in mounts(&self.spec).filter(|it| it.kind == "volume" && is_template(it)) {
+            let (source, nodes) = (&mount.source, &self.record.nodes);
+            let has = |word: &str| source.contains(word);
+            // The slot of a global service's task is the ID of its node.
+            let loses_slots = nodes.len() > 1 || self.is_global();
+            let problem = if has(".ID") || has(".Task.Name") || has(".Task.Slot") && loses_slots {
+                Some(format!(
+                    "its tasks would not find their volumes {source} again"
+                ))
+            } else if self.record.running == 0 {
+                Some(format!("no task runs that shows the names of {source}"))
+            } else if has(".Task.Slot") && self.stage == Stage::InDocker {
+                task_volumes::slot_problem(world, service, source, nodes)
+            } else {
+                None
+            };
+            self.refusals.extend(problem);
+        }
+    }
+
+    fn is_global(&self) -> bool {
+        self.spec.mode.global.is_some() || self.spec.mode.global_job.is_some()
+    }
+
     fn find_volumes(&mut self, world: &World) {
         let mut options = BTreeMap::new();
         for mount in mounts(&self.spec).filter(|it| it.kind == "volume") {
@@ -332,17 +370,6 @@ impl Candidate {
                 .as_ref()
                 .and_then(|it| it.driver_config.as_ref());
             options.extend(driver.map(|driver| (&mount.source, &driver.options)));
-            let source = &mount.source;
-            let has =
-                |words: &[&str]| is_template(mount) && words.iter().any(|it| source.contains(it));
-            if has(&[".ID", ".Task.Name"]) || has(&[".Task.Slot"]) && self.record.nodes.len() > 1 {
-                self.refusals.push(format!(
-                    "its tasks would not find their volumes {source} again"
-                ));
-            } else if is_template(mount) && self.record.running == 0 {
-                self.refusals
-                    .push(format!("no task runs that shows the names of {source}"));
-            }
         }
         for name in &self.record.volumes {
             let found = world.hosts.iter().filter_map(|host| host.volume(name));
@@ -358,16 +385,59 @@ impl Candidate {
                 self.data.push(format!("volume {name}"));
             }
         }
-        let running = world.hosts.iter().flat_map(|host| &host.survey.containers);
-        let mounted = running
-            .filter(|it| it.service == self.id)
-            .flat_map(|it| &it.volumes);
-        let anonymous = mounted.filter(|(_, name)| !self.record.volumes.contains(*name));
-        for target in anonymous.map(|(target, _)| target).collect::<BTreeSet<_>>() {
-            self.notes.push(format!(
-                "the anonymous volume at {target} ends with Docker's task, as in any update"
-            ));
+    }
+
+    /// A job is never parked, so its tasks keep their volumes.
+    fn find_anonymous(&mut self, world: &World) {
+        if self.is_job {
+            return;
         }
+        let has_any = |host| !task_volumes::anonymous(host, &self.id, &self.name).is_empty();
+        self.has_anonymous = world.hosts.iter().any(has_any);
+        let is_declared = mounts(&self.spec).any(|it| it.kind == "volume" && it.source.is_empty());
+        let unseen = self
+            .record
+            .nodes
+            .iter()
+            .filter(|id| world.host(id).is_none());
+        for node in unseen.filter(|_| self.stage == Stage::InDocker) {
+            let node = world.docker_name(node);
+            if self.has_anonymous || is_declared {
+                self.refusals.push(format!(
+                    "it has an anonymous volume on {node}, which has no agent of this swarm that reaches its dockerd"
+                ));
+            } else {
+                self.notes.push(format!(
+                    "if its image has a VOLUME, what is in it on {node} ends with Docker's task"
+                ));
+            }
+        }
+    }
+
+    /// Prepares the way back. `follows_data`: what our tasks have written goes back, too.
+    pub(super) fn pin_in_docker(&mut self, world: &World, follows_data: bool) {
+        if self.data.is_empty() || self.is_job || self.is_global() {
+            return;
+        }
+        let own = world.own.service(&self.name).into_iter();
+        let tasks = own.flat_map(|it| world.own.tasks_of(&it.id));
+        let running = tasks.filter(|it| it.desired_state == "running" && !has_stopped(it));
+        let hosts = running.filter_map(|it| world.hosts.iter().find(|host| host.id == it.node_id));
+        let nodes: BTreeSet<_> = hosts.map(|it| it.survey.docker_node.clone()).collect();
+        if follows_data && !nodes.is_empty() {
+            self.record.nodes = nodes;
+        }
+        // Constraints have no "or".
+        let others = world
+            .docker
+            .nodes
+            .iter()
+            .filter(|it| !self.record.nodes.contains(&it.id));
+        self.docker_pin = match Vec::from_iter(&self.record.nodes)[..] {
+            [] => Vec::new(),
+            [node] => vec![format!("node.id=={node}")],
+            _ => others.map(|it| format!("node.id!={}", it.id)).collect(),
+        };
     }
 
     /// Keeps a service with data on the nodes that have it.
@@ -397,7 +467,7 @@ impl Candidate {
             self.refusals
                 .push(format!("it has data on {node}, which {problem}"));
         }
-        if self.spec.mode.global.is_some() || self.spec.mode.global_job.is_some() {
+        if self.is_global() {
             return;
         }
         let hosts: Vec<&Host> = self

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 use swarm_api::json::parse_response;
 use swarm_core::agent_call::{Survey, SurveyedContainer, SurveyedVolume};
-use swarm_core::import::Phase;
+use swarm_core::import::{Phase, Verdict};
 
 use super::*;
 
@@ -29,6 +29,8 @@ fn world() -> World {
             name: "data".to_owned(),
             driver: "local".to_owned(),
             docker_bytes: Some(1000),
+            to_own: Some(Verdict::Copy),
+            to_docker: Some(Verdict::Keep),
             ..SurveyedVolume::default()
         };
         let survey = Survey {
@@ -36,6 +38,7 @@ fn world() -> World {
             docker_root: "/var/lib/docker".to_owned(),
             own_socket: "/run/swarm/swarm.sock".to_owned(),
             own_free_bytes: 1 << 30,
+            docker_free_bytes: 1 << 30,
             volumes: vec![volume],
             ..Survey::default()
         };
@@ -115,7 +118,12 @@ fn parked(world: &mut World, phase: Phase) {
     record.phase = phase;
     record.park(&mut spec);
     add(&mut world.docker, spec, &[]);
-    world.hosts[0].survey.volumes[0].own_bytes = Some(1000);
+    for host in &mut world.hosts {
+        // As release 0.3.0 has left it.
+        let volume = &mut host.survey.volumes[0];
+        volume.own_bytes = Some(1000);
+        [volume.to_own, volume.to_docker] = [Some(Verdict::Unrecorded); 2];
+    }
 }
 
 #[test]
@@ -204,8 +212,8 @@ fn parking_can_be_undone_in_every_mode_and_keeps_unknown_fields() {
 fn a_volume_is_copied_only_from_the_engine_that_has_its_current_data() {
     for (phase, forth, back) in [
         (Phase::Stopped, 2, 0),
-        (Phase::Moved, 0, 1),
-        (Phase::Returning, 0, 1),
+        (Phase::Moved, 0, 2),
+        (Phase::Returning, 0, 2),
     ] {
         let mut world = world();
         parked(&mut world, phase);
@@ -282,4 +290,81 @@ fn what_cannot_be_carried_over_is_refused_by_name() {
     let plan = plan(&world, false);
     assert_refused(&plan, "overlaps with this swarm's network mine");
     assert_refused(&plan, "service app: it needs the network back");
+}
+
+#[test]
+fn the_record_of_a_volume_overrules_the_labels_of_its_services() {
+    use Verdict::{Conflict, Copy, Keep, SetAside, Unrecorded};
+    for (phase, verdict, copies, text) in [
+        (Phase::Stopped, Some(Conflict), 1, "changed in both engines"),
+        (
+            Phase::Stopped,
+            Some(Keep),
+            1,
+            "this swarm's copy is current",
+        ),
+        (Phase::Stopped, Some(Unrecorded), 1, "data-replaced-N"),
+        (Phase::Stopped, None, 1, "upgrade it"),
+        (Phase::Moved, Some(Conflict), 0, ""),
+        (Phase::Moved, Some(Copy), 1, ""),
+        (Phase::Moved, Some(SetAside), 1, "data-replaced-N"),
+    ] {
+        let mut world = world();
+        parked(&mut world, phase);
+        world.hosts.truncate(1);
+        world.hosts[0].survey.volumes[0].to_own = verdict;
+        let plan = plan(&world, false);
+        let said = [plan.refusals(), plan.notes.clone()].concat().join("\n");
+        assert!(said.contains(text), "{said}");
+        let is_refused = copies == 1 && matches!(verdict, Some(Conflict) | None);
+        let outcome = (plan.groups[0].volumes.len(), plan.is_blocked());
+        assert_eq!(outcome, (copies, is_refused), "{phase:?} {verdict:?}");
+    }
+}
+
+#[test]
+fn docker_starts_a_service_on_the_nodes_where_ours_ran() {
+    for (nodes, pin) in [
+        (&[][..], "node.id==d1"),
+        (&["n2"], "node.id==d2"),
+        (&["n1", "n2"], "node.id!=d3"),
+    ] {
+        let mut world = world();
+        parked(&mut world, Phase::Moved);
+        add(&mut world.own, on_volume("db"), nodes);
+        let docker_pin = &plan(&world, true).groups[0].services[0].docker_pin;
+        assert_eq!(docker_pin, &[pin]);
+        let before =
+            json!({"TaskTemplate": {"Placement": {"Constraints": [pin, "node.role==worker"]}}});
+        let mut spec = before.clone();
+        parking::pin(&mut spec, docker_pin);
+        parking::unpin(&mut spec, docker_pin);
+        assert_eq!(spec, before);
+    }
+}
+
+#[test]
+fn every_slot_takes_its_volume_along_or_the_service_stays() {
+    let mut world = world();
+    let slots =
+        json!([{"Type": "volume", "Source": "{{.Service.Name}}{{.Task.Slot}}", "Target": "/data"}]);
+    let mut db = spec("db", &slots);
+    db["Mode"]["Replicated"]["Replicas"] = 2.into();
+    add(&mut world.docker, db, &["d1"]);
+    world.hosts[0].survey.docker_volumes = ["db1", "db2", "db7", "dbx"].map(String::from).into();
+    assert_eq!(wanted_data(&world).0, ["db1", "db2", "db7"]);
+    assert!(!plan(&world, false).is_blocked());
+
+    let mut with_gap = world.clone();
+    with_gap.docker.tasks[0].slot = 7;
+    assert_refused(&plan(&with_gap, false), "scale it to 7");
+    let second = world.hosts[0].survey.docker_volumes.remove(1);
+    world.hosts[1].survey.docker_volumes.push(second);
+    assert_refused(&plan(&world, false), "its volume db2 is on new2");
+}
+
+#[test]
+fn an_anonymous_volume_that_no_agent_can_save_keeps_its_service_in_docker() {
+    let db = spec("db", &json!([{"Type": "volume", "Target": "/data"}]));
+    assert_refused(&plan_of(db, &["d3"]), "an anonymous volume on old3");
 }

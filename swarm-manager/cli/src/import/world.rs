@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use swarm_api::network::NetworkResource;
 use swarm_api::swarm::{node::Node, secret_config::File, service::Service, task::Task};
-use swarm_core::agent_call::{Survey, SurveyedVolume};
+use swarm_core::agent_call::{Survey, SurveyedContainer, SurveyedVolume};
 use swarm_core::model::FileKind;
 
 /// What the Engine API of a manager lists.
@@ -70,6 +70,11 @@ pub(crate) struct Host {
 }
 
 impl Host {
+    /// Docker's, whether they run or not.
+    pub(super) fn containers(&self) -> impl Iterator<Item = &SurveyedContainer> {
+        (self.survey.containers.iter()).chain(&self.survey.stopped_containers)
+    }
+
     pub(super) fn volume(&self, name: &str) -> Option<&SurveyedVolume> {
         self.survey.volumes.iter().find(|it| it.name == name)
     }

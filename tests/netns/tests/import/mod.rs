@@ -4,6 +4,7 @@
 mod moving;
 mod ports;
 mod refusals;
+mod volumes;
 
 use std::{path::Path, process::Command};
 

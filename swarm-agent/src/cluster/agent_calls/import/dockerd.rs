@@ -10,12 +10,9 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{Method, Request, StatusCode, body::Incoming, header};
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarm_agent_executor::{ByteStream, ImageReference, rules::check_name};
-use swarm_api::{
-    json,
-    volume::{Volume, VolumeCreate},
-};
+use swarm_api::volume::{Volume, VolumeCreate};
 use swarm_core::agent_call::SurveyedContainer;
 use tokio::net::UnixStream;
 
@@ -32,6 +29,64 @@ impl Dockerd {
         let listed: Option<Vec<Value>> = self.get("/containers/json").await?;
         let listed = listed.context("dockerd lists no containers")?;
         Ok(listed.iter().map(container).collect())
+    }
+
+    /// Also those that do not run, each with the ID of its image.
+    pub(super) async fn all_containers(&self) -> anyhow::Result<Vec<(SurveyedContainer, String)>> {
+        let listed: Option<Vec<Value>> = self.get("/containers/json?all=1").await?;
+        let listed = listed.context("dockerd lists no containers")?;
+        Ok(listed
+            .iter()
+            .map(|it| (container(it), text(&it["ImageID"])))
+            .collect())
+    }
+
+    /// One that has a volume, and is not meant to run.
+    pub(super) async fn create_container(
+        &self,
+        name: &str,
+        image: &str,
+        volume: &str,
+        target: &str,
+    ) -> anyhow::Result<()> {
+        check_name(name)?;
+        let mount = json!({
+            "Type": "volume", "Source": volume, "Target": target, "VolumeOptions": {"NoCopy": true},
+        });
+        let body = json!({
+            "Image": image,
+            "Entrypoint": ["/swarm-import/does-not-run"],
+            "HostConfig": {"NetworkMode": "none", "Mounts": [mount]},
+        });
+        let path = format!("/containers/create?name={name}");
+        let made = self
+            .request(Method::POST, &path, serde_json::to_vec(&body)?)
+            .await?;
+        made.map(drop)
+            .with_context(|| format!("dockerd has no image {image} to create {name}"))
+    }
+
+    /// With the volumes that dockerd has made for it, but not those that it has by name.
+    pub(super) async fn remove_container(&self, name: &str) -> anyhow::Result<()> {
+        check_name(name)?;
+        let path = format!("/containers/{name}?v=1");
+        self.request(Method::DELETE, &path, Vec::new())
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn volume_names(&self) -> anyhow::Result<Vec<String>> {
+        let listed: Value = self.get("/volumes").await?.unwrap_or_default();
+        let volumes = listed["Volumes"].as_array().into_iter().flatten();
+        Ok(volumes.map(|it| text(&it["Name"])).collect())
+    }
+
+    pub(super) async fn remove_volume(&self, name: &str) -> anyhow::Result<()> {
+        check_name(name)?;
+        let path = format!("/volumes/{name}");
+        self.request(Method::DELETE, &path, Vec::new())
+            .await
+            .map(drop)
     }
 
     pub(super) async fn volume(&self, name: &str) -> anyhow::Result<Option<Volume>> {
@@ -99,7 +154,9 @@ impl Dockerd {
 }
 
 async fn decode<T: DeserializeOwned>(body: Incoming) -> anyhow::Result<T> {
-    Ok(json::parse_response(&body.collect().await?.to_bytes())?)
+    Ok(swarm_api::json::parse_response(
+        &body.collect().await?.to_bytes(),
+    )?)
 }
 
 /// Empty unless the value is a string.

@@ -1,18 +1,20 @@
 //! This node's part of `import docker`: copies volumes and images from the dockerd beside it, and
 //! volumes back.
 
+mod anonymous;
+mod copy;
 mod dockerd;
 mod survey;
+mod volumes;
 
-use std::{collections::BTreeMap, io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _};
-use swarm_agent_executor::{Executor, PullRequest, Status, Volume, copier, rules::uses_volume};
-use swarm_api::volume::VolumeCreate;
+use swarm_agent_executor::{Executor, PullRequest};
 use swarm_core::{
     agent_call::{ImportReply, ImportRequest, ReplyItem},
-    time::Timestamp,
+    import::Side,
 };
 use swarm_proto::{client::ReplySender, now};
 use tokio::{
@@ -20,11 +22,9 @@ use tokio::{
     time::timeout,
 };
 
-use self::dockerd::Dockerd;
+use self::{dockerd::Dockerd, volumes::Names};
 use crate::{config::Options, worker::registry_auth::credentials};
 
-/// The label of a volume that an import has made. No import writes to any other.
-const IMPORTED: &str = "swarm.import.from";
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Takes the bytes that are done, and is closed when the call is cancelled.
@@ -35,9 +35,8 @@ pub(super) struct Importer {
     options: Arc<Options>,
     executor: Arc<dyn Executor>,
     dockerd: Dockerd,
-    /// Held by the thread that copies a volume, which outlives a cancelled call by a moment. It
-    /// has the start and the id of each volume's latest pass.
-    copying: Arc<Mutex<BTreeMap<String, (Timestamp, u64)>>>,
+    /// Held by the thread that copies a volume, which outlives a cancelled call by a moment.
+    copying: Arc<Mutex<()>>,
 }
 
 impl Importer {
@@ -71,7 +70,8 @@ impl Importer {
         request: ImportRequest,
         progress: Progress,
     ) -> anyhow::Result<ImportReply> {
-        let began = match request {
+        let began = now();
+        match request {
             ImportRequest::Survey { volumes, images } => {
                 return self
                     .survey(&volumes, &images)
@@ -83,112 +83,25 @@ impl Importer {
                 to_docker,
                 since,
             } => {
-                let since = Some(since).filter(|time| !time.is_zero());
-                self.copy_volume(&name, to_docker, since, progress).await
+                let to = if to_docker { Side::Docker } else { Side::Own };
+                let (names, is_last) = (Names::same(&name), !since.is_zero());
+                self.copy_volume(names, to, is_last, progress).await?;
             }
             ImportRequest::CopyImage { reference, auth } => {
-                self.copy_image(reference, &auth, progress).await
+                self.copy_image(reference, &auth, progress).await?;
             }
-        };
-        began.map(ImportReply::Copied)
-    }
-
-    async fn copy_volume(
-        &self,
-        name: &str,
-        to_docker: bool,
-        since: Option<Timestamp>,
-        progress: Progress,
-    ) -> anyhow::Result<Timestamp> {
-        let lock = Arc::clone(&self.copying).lock_owned().await;
-        let (docker, own) = self.pair(name, to_docker).await?;
-        if !own.options.is_empty() {
-            return Ok(now()); // both mount the same files
+            ImportRequest::SaveAnonymousVolumes {
+                service_id,
+                service_name,
+                is_last,
+            } => {
+                let service = (&*service_id, &*service_name);
+                self.save_anonymous_volumes(service, is_last, progress)
+                    .await?;
+            }
+            ImportRequest::DiscardChanges { name } => self.discard_changes(&name).await?,
         }
-        let mut ends = [
-            (docker, self.docker_user(name).await?),
-            (own.mountpoint, self.own_user(name).await?),
-        ];
-        if to_docker {
-            ends.reverse();
-        }
-        let [(source, reader), (destination, writer)] = ends;
-        if let Some(user) = writer.or_else(|| reader.filter(|_| since.is_some())) {
-            bail!("{user} runs with it");
-        }
-        let index = self.options.state_dir.join("import").join(name);
-        let name = name.to_owned();
-        let copied = tokio::task::spawn_blocking(move || {
-            let (mut passes, began) = (lock, now());
-            let base = passes.remove(&name).filter(|(it, _)| Some(*it) == since);
-            let pass = copier::Pass {
-                base: base.map(|(_, id)| id),
-                is_last: since.is_some(),
-            };
-            let mut report = |bytes| progress.send(bytes).map_err(io::Error::other);
-            let summary = copier::copy(&source, &destination, &index, pass, &mut report)?;
-            passes.insert(name, (began, summary.id));
-            io::Result::Ok(began)
-        });
-        Ok(copied.await??)
-    }
-
-    /// The directory of Docker's volume, and our volume. The destination is made if it is missing.
-    async fn pair(&self, name: &str, to_docker: bool) -> anyhow::Result<(PathBuf, Volume)> {
-        let (docker, own) = match (
-            self.dockerd.volume(name).await?,
-            self.own_volume(name).await?,
-        ) {
-            (Some(docker), Some(own)) => {
-                let options = docker.options.clone().unwrap_or_default();
-                ensure!(
-                    is_copy(&own, &options),
-                    "both engines have a volume of this name"
-                );
-                (docker, own)
-            }
-            (Some(docker), None) if !to_docker && docker.driver == "local" => {
-                let mut labels = docker.labels.clone().unwrap_or_default();
-                labels.insert(IMPORTED.to_owned(), "docker".to_owned());
-                let options = docker.options.clone().unwrap_or_default();
-                let own = self.executor.create_volume(name, &labels, &options).await?;
-                (docker, own)
-            }
-            (None, Some(own)) if to_docker => {
-                let request = VolumeCreate {
-                    name: name.to_owned(),
-                    driver_opts: own.options.clone(),
-                    labels: own.labels.clone(),
-                    ..VolumeCreate::default()
-                };
-                (self.dockerd.create_volume(&request).await?, own)
-            }
-            (_, _) => bail!("there is no local volume to copy"),
-        };
-        ensure!(
-            docker.driver == "local",
-            "it belongs to the plugin {}",
-            docker.driver
-        );
-        Ok((docker.mountpoint.into(), own))
-    }
-
-    async fn own_volume(&self, name: &str) -> anyhow::Result<Option<Volume>> {
-        let mut volumes = self.executor.volumes().await?.into_iter();
-        Ok(volumes.find(|volume| volume.name == name))
-    }
-
-    async fn docker_user(&self, volume: &str) -> anyhow::Result<Option<String>> {
-        let mut running = self.dockerd.containers().await?.into_iter();
-        let user = running.find(|it| it.volumes.values().any(|name| name == volume));
-        Ok(user.map(|it| format!("Docker's container {}", it.name)))
-    }
-
-    async fn own_user(&self, volume: &str) -> anyhow::Result<Option<String>> {
-        let all = self.executor.list().await?.into_iter();
-        let mut running = all.filter(|it| matches!(it.status, Status::Running { .. }));
-        let user = running.find(|it| uses_volume(&it.spec, volume));
-        Ok(user.map(|it| format!("the container {}", it.name)))
+        Ok(ImportReply::Copied(began))
     }
 
     /// An archive of `docker save` may have other digests than the registry's image.
@@ -197,8 +110,7 @@ impl Importer {
         image: String,
         auth: &str,
         progress: Progress,
-    ) -> anyhow::Result<Timestamp> {
-        let began = now();
+    ) -> anyhow::Result<()> {
         if !image.contains('@')
             && let Some(archive) = self.dockerd.save(&image).await?
         {
@@ -214,11 +126,6 @@ impl Importer {
             let auth = credentials(auth);
             self.executor.pull(&PullRequest { image, auth }).await?;
         }
-        Ok(began)
+        Ok(())
     }
-}
-
-/// Whether our volume stands for one of Docker's with these options.
-fn is_copy(own: &Volume, options: &BTreeMap<String, String>) -> bool {
-    own.options == *options && (!options.is_empty() || own.labels.contains_key(IMPORTED))
 }

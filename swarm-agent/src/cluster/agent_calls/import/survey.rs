@@ -1,14 +1,17 @@
 //! What the two engines of this node have.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use nix::sys::statvfs::statvfs;
 use serde_json::Value;
 use swarm_agent_executor::{Error as ExecutorError, copier::allocated_bytes};
-use swarm_core::agent_call::{Survey, SurveyedImage, SurveyedVolume};
+use swarm_core::{
+    agent_call::{Survey, SurveyedImage, SurveyedVolume},
+    import::{Side, Verdict, is_anonymous},
+};
 
-use super::{Importer, dockerd::text, is_copy};
+use super::{Importer, dockerd::text, volumes::Names};
 use crate::{cluster::agent_calls::images, config::Options};
 
 impl Importer {
@@ -36,6 +39,12 @@ impl Importer {
             containers: self.dockerd.containers().await?,
             ..Survey::default()
         };
+        let all = self.dockerd.all_containers().await?.into_iter();
+        let is_running = |name: &str| survey.containers.iter().any(|it| it.name == name);
+        let stopped = all.filter(|(it, _)| !it.volumes.is_empty() && !is_running(&it.name));
+        survey.stopped_containers = stopped.map(|(it, _)| it).collect();
+        survey.docker_volumes = self.dockerd.volume_names().await?;
+        survey.docker_volumes.retain(|name| !is_anonymous(name));
         for name in volumes {
             survey.volumes.extend(self.volume(name).await?);
         }
@@ -46,32 +55,38 @@ impl Importer {
     }
 
     async fn volume(&self, name: &str) -> anyhow::Result<Option<SurveyedVolume>> {
-        let (docker, own) = (
-            self.dockerd.volume(name).await?,
-            self.own_volume(name).await?,
-        );
-        let (driver, options) = match (&docker, &own) {
-            (Some(it), _) => (it.driver.clone(), it.options.clone().unwrap_or_default()),
-            (None, Some(it)) => ("local".to_owned(), it.options.clone()),
-            (None, None) => return Ok(None),
-        };
-        let clashes = docker.is_some() && own.as_ref().is_some_and(|it| !is_copy(it, &options));
-        let has_files = driver == "local" && options.is_empty();
-        let paths = [
-            docker.map(|it| PathBuf::from(it.mountpoint)),
-            own.map(|it| it.mountpoint),
-        ];
-        let size = move |path: PathBuf| if has_files { allocated_bytes(&path) } else { 0 };
-        let sizes = tokio::task::spawn_blocking(move || paths.map(|path| path.map(size)));
-        let [docker_bytes, own_bytes] = sizes.await?;
-        Ok(Some(SurveyedVolume {
+        let pair = self.pair(Names::same(name)).await?;
+        if pair.docker.is_none() && pair.own.is_none() {
+            return Ok(None);
+        }
+        let mut volume = SurveyedVolume {
             name: name.to_owned(),
-            driver,
-            options,
-            docker_bytes,
-            own_bytes,
-            clashes,
-        }))
+            driver: pair.driver().to_owned(),
+            options: pair.options(),
+            clashes: pair.clashes(),
+            ..SurveyedVolume::default()
+        };
+        let (copies, has_files) = (self.copies(&pair), pair.has_files());
+        // The pass of an interrupted run may not have written its record yet.
+        drop(self.copying.lock().await);
+        let surveyed = tokio::task::spawn_blocking(move || {
+            let size = |data| if has_files { allocated_bytes(data) } else { 0 };
+            volume.docker_bytes = copies.docker.as_deref().map(size);
+            volume.own_bytes = copies.own.as_deref().map(size);
+            let has_both = copies.docker.is_some() && copies.own.is_some();
+            let compared = (has_files && has_both)
+                .then(|| copies.compare())
+                .transpose()?;
+            [volume.to_own, volume.to_docker] = [Side::Own, Side::Docker].map(|to| {
+                let by_presence = match copies.data(to) {
+                    Ok(_) => Verdict::Keep,
+                    Err(_) => Verdict::Copy,
+                };
+                Some(compared.map_or(by_presence, |it| it.verdict(to)))
+            });
+            Ok(Some(volume))
+        });
+        surveyed.await?
     }
 
     async fn image(&self, reference: &str) -> anyhow::Result<SurveyedImage> {

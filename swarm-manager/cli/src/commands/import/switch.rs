@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
 use swarm_core::agent_call::ImportRequest;
 use swarm_core::import::{Phase, Stage};
 use swarm_core::time::Timestamp;
@@ -81,6 +82,7 @@ impl Switch<'_> {
     /// Returns the time without service.
     async fn take(&self, app: &mut App, group: &Group) -> Result<Duration, CliError> {
         let began = self.copy_volumes(app, group, &[]).await?;
+        self.save_anonymous(app, group, false).await?;
         for service in &group.services {
             services::check_unchanged(self.docker, service)
                 .await
@@ -89,13 +91,15 @@ impl Switch<'_> {
         app.say(format_args!("Stopping {} in Docker", group.name()))?;
         let stop = Instant::now();
         let in_docker = |it: &Candidate| it.stage < Stage::Copied;
-        self.park_in_docker(group, in_docker, Phase::Stopped)
+        self.park_in_docker(group, in_docker, Some(Phase::Stopped))
             .await?;
         let ids: Vec<&str> = group.services.iter().map(|it| it.id.as_str()).collect();
         (services::until_stopped(self.docker, &ids, self.timeout).await).map_err(of_docker)?;
         services::until_gone(&app.client, self.hosts, &ids, self.timeout).await?;
         self.copy_volumes(app, group, &began).await?;
-        self.park_in_docker(group, in_docker, Phase::Moved).await?;
+        self.save_anonymous(app, group, true).await?;
+        self.park_in_docker(group, in_docker, Some(Phase::Moved))
+            .await?;
         let mut started = Vec::new();
         for service in &group.services {
             let wanted = service.spec_for(self.own);
@@ -116,11 +120,11 @@ impl Switch<'_> {
         let parked = group.services.iter().filter(|it| !it.is_job);
         let parked: Vec<&str> = parked.map(|it| it.id.as_str()).collect();
         services::until_gone(&app.client, self.hosts, &parked, self.timeout).await?;
-        if !group.volumes.is_empty() {
-            let is_copied = |it: &Candidate| it.stage >= Stage::Copied;
-            self.park_in_docker(group, is_copied, Phase::Returning)
-                .await?;
-        }
+        self.save_anonymous(app, group, true).await?;
+        // The label also keeps the nodes of our tasks, which are about to go.
+        let is_copied = |it: &Candidate| it.stage >= Stage::Copied;
+        let phase = Some(Phase::Returning).filter(|_| !group.volumes.is_empty());
+        self.park_in_docker(group, is_copied, phase).await?;
         let began = self.copy_volumes(app, group, &[]).await?;
         app.say(format_args!("Stopping {} in this swarm", group.name()))?;
         let stop = Instant::now();
@@ -136,26 +140,76 @@ impl Switch<'_> {
         }
         services::until_stopped(&app.client, &ids, self.timeout).await?;
         self.copy_volumes(app, group, &began).await?;
-        let mut started = Vec::new();
-        for service in group.services.iter().filter(|it| !it.is_job) {
-            let start = services::change(self.docker, &service.id, |it| service.record.restore(it));
-            started.push((start.await.map_err(of_docker)?, service));
-        }
+        let step = |_, volume: &Transfer| ImportRequest::DiscardChanges {
+            name: volume.name.clone(),
+        };
+        nodes::copy(app, ("volume", "changes discarded"), &group.discarded, step).await?;
+        let started = self.start_in_docker(group).await.map_err(of_docker)?;
         for (_, own) in own {
             app.client
                 .delete(&format!("/services/{}", own.id), &[])
                 .await?;
         }
         (services::until_running(self.docker, &started, self.timeout).await).map_err(of_docker)?;
-        Ok(stop.elapsed())
+        let pause = stop.elapsed();
+        for (id, service) in started.iter().filter(|(_, it)| !it.docker_pin.is_empty()) {
+            // If no task ran, none was waited for, and Docker may have placed none yet.
+            if service.record.running == 0 {
+                app.warn(format_args!(
+                    "service {}: it stays with its data by the constraint `{}`",
+                    service.name,
+                    service.docker_pin.join("`, `")
+                ))?;
+                continue;
+            }
+            let unpin = |spec: &mut Value| parking::unpin(spec, &service.docker_pin);
+            services::change(self.docker, id, unpin)
+                .await
+                .map_err(of_docker)?;
+        }
+        Ok(pause)
     }
 
-    /// Jobs are left alone, because any update would run them.
+    /// Returns the services with their IDs.
+    async fn start_in_docker<'a>(
+        &self,
+        group: &'a Group,
+    ) -> Result<Vec<(String, &'a Candidate)>, CliError> {
+        let mut started = Vec::new();
+        for service in group.services.iter().filter(|it| !it.is_job) {
+            let start = services::change(self.docker, &service.id, |spec| {
+                service.record.restore(spec);
+                parking::pin(spec, &service.docker_pin);
+            });
+            started.push((start.await?, service));
+        }
+        Ok(started)
+    }
+
+    /// On every node, because Docker may have replaced a task since the plan was made.
+    async fn save_anonymous(&self, app: &mut App, group: &Group, is_last: bool) -> Outcome {
+        let services = group.services.iter().filter(|it| it.has_anonymous);
+        let on_hosts = |it| self.hosts.iter().map(move |host| (it, host));
+        let (services, transfers): (Vec<&Candidate>, Vec<_>) = (services.flat_map(on_hosts))
+            .map(|(it, host): (&Candidate, _)| (it, Transfer::on(host, &it.name)))
+            .unzip();
+        let step = |at: usize, _: &Transfer| ImportRequest::SaveAnonymousVolumes {
+            service_id: services[at].id.clone(),
+            service_name: services[at].name.clone(),
+            is_last,
+        };
+        let verb = if is_last { "saved" } else { "copied" };
+        nodes::copy(app, ("anonymous volumes of", verb), &transfers, step)
+            .await
+            .map(drop)
+    }
+
+    /// Jobs are left alone, because any update would run them. Without a phase, each keeps its own.
     async fn park_in_docker(
         &self,
         group: &Group,
         is_meant: impl Fn(&Candidate) -> bool,
-        phase: Phase,
+        phase: Option<Phase>,
     ) -> Outcome {
         for service in group
             .services
@@ -163,7 +217,7 @@ impl Switch<'_> {
             .filter(|it| !it.is_job && is_meant(it))
         {
             let mut record = service.record.clone();
-            record.phase = phase;
+            record.phase = phase.unwrap_or(record.phase);
             let parked = services::change(self.docker, &service.id, |spec| record.park(spec));
             parked.await.map_err(of_docker)?;
         }
