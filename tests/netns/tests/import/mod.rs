@@ -29,6 +29,11 @@ struct Both {
 
 impl Both {
     fn up(releases: &'static [&'static str]) -> Self {
+        Self::up_after(releases, |_| {})
+    }
+
+    /// Calls `prepare` when Docker has its swarm, and we have none.
+    fn up_after(releases: &'static [&'static str], prepare: fn(&Self)) -> Self {
         let mut lab = Lab::start(&Plan::from_environment(releases.len()).unwrap()).unwrap();
         let start = |(host, release)| {
             let binary = format!("dockerd{release}");
@@ -45,6 +50,7 @@ impl Both {
         };
         let address = both.host(1).ip();
         both.docker(1, &format!("swarm init --advertise-addr {address}"));
+        prepare(&both);
         let listen = "--listen-addr 0.0.0.0:2378";
         both.ours(&format!(
             "swarm init {listen} --advertise-addr {address}:2378 --data-path-port 4792"

@@ -9,7 +9,13 @@ use crate::refusal;
 
 #[test]
 fn the_swarm_takes_the_usual_ports_when_docker_has_freed_them() {
-    let both = Both::up(&[OLD, OLD]);
+    let both = Both::up_after(&[OLD, OLD], |both| {
+        // dockerd binds it after `swarm init` has returned, and only a node's first report of its
+        // ports is made at once.
+        let sockets = || both.host(1).exec("ss", &["-Hlun"]);
+        let is_bound = || sockets().is_ok_and(|it| it.contains(":4789 "));
+        wait::until_true("Docker's VXLAN port", CONVERGE_TIMEOUT, is_bound).unwrap();
+    });
     let swarm = &both.swarm;
     both.ours("network create --driver overlay plain");
     both.ours("network create --driver overlay --opt encrypted sealed");
