@@ -1,13 +1,16 @@
 //! Removes what a node leaves on its host: the manager's process, containers, the overlay state of
 //! the network, and files. This needs no running node, and can be repeated.
 
-use swarm_agent_executor::Error as ExecutorError;
+use swarm_agent_executor::{Error as ExecutorError, Executor};
 use tracing::{error, warn};
 
 use crate::{
     cluster::{context::Parts, manager_process::ManagerCommand, wireguard},
     state::StateError,
-    worker::{self, spec::TASK_LABEL},
+    worker::{
+        self,
+        spec::{SERVICE_LABEL, TASK_LABEL},
+    },
 };
 
 /// Removes as much as possible and returns what went wrong. The files go last, so that after a
@@ -29,13 +32,21 @@ pub(crate) async fn remove(parts: &Parts) -> Vec<String> {
     problems
 }
 
-/// Lets the anonymous volumes of all tasks outlive their containers, as when Docker leaves a swarm.
-pub(crate) async fn keep_volumes(parts: &Parts) -> Result<(), ExecutorError> {
+/// Lets the anonymous volumes of all tasks, or of one service's, outlive their containers, as when
+/// Docker leaves a swarm.
+pub(crate) async fn keep_volumes(
+    executor: &dyn Executor,
+    service: Option<&String>,
+) -> Result<(), ExecutorError> {
     // Containers that cannot be listed cannot be removed either, which is reported then.
-    let mut tasks = parts.executor.list().await.unwrap_or_default();
-    tasks.retain(|found| found.spec.labels.contains_key(TASK_LABEL));
+    let mut tasks = executor.list().await.unwrap_or_default();
+    tasks.retain(|found| {
+        let labels = &found.spec.labels;
+        labels.contains_key(TASK_LABEL)
+            && service.is_none_or(|id| labels.get(SERVICE_LABEL) == Some(id))
+    });
     for task in tasks {
-        match parts.executor.keep_anonymous_volumes(&task.id).await {
+        match executor.keep_anonymous_volumes(&task.id).await {
             Ok(()) | Err(ExecutorError::NoSuchContainer { .. }) => {}
             Err(error) => return Err(error),
         }

@@ -17,6 +17,9 @@ use crate::network::names::NameFiles;
 /// Container label that names the task; the agent finds its containers by it after a restart.
 pub(crate) use swarm_api::container::TASK_ID_LABEL as TASK_LABEL;
 
+/// Container label with the identifier of the task's service.
+pub(crate) const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
+
 /// The container of a task in the network namespace at `netns`.
 pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> ContainerSetup {
     let mut spec = task.spec.container.clone();
@@ -93,7 +96,7 @@ pub(crate) fn pull_request(task: &Task) -> PullRequest {
 fn labels(task: &Task) -> [(String, String); 6] {
     [
         ("com.docker.swarm.node.id", task.node.to_string()),
-        ("com.docker.swarm.service.id", task.service.to_string()),
+        (SERVICE_LABEL, task.service.to_string()),
         (
             "com.docker.swarm.service.name",
             task.service_annotations.name.clone(),

@@ -41,6 +41,8 @@ pub enum ImportRequest {
     },
     /// Lets a later import overwrite what has been written to our copy of a volume so far.
     DiscardChanges { name: String },
+    /// Lets the anonymous volumes of the tasks of our service outlive them.
+    KeepAnonymousVolumes { service_id: String },
 }
 
 /// A reply is any number of [`Self::Progress`], and then one of the others.

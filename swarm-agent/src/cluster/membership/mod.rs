@@ -226,7 +226,7 @@ impl Member {
             }
         }
         if !matches!(*phase, Phase::Inactive) {
-            let kept = cleanup::keep_volumes(&self.parts).await;
+            let kept = cleanup::keep_volumes(&*self.parts.executor, None).await;
             kept.map_err(|error| failed("keeping the anonymous volumes of tasks", &error))?;
         }
         match std::mem::replace(&mut *phase, Phase::Inactive) {

@@ -65,6 +65,8 @@ pub(crate) struct Group {
     pub(crate) anonymous: Vec<Transfer>,
     /// Our copies whose changes the operator gives up.
     pub(crate) discarded: Vec<Transfer>,
+    /// The volumes that our swarm keeps on a node, whatever a later deploy says.
+    pub(crate) homes: Vec<Transfer>,
 }
 
 impl Group {
@@ -132,6 +134,7 @@ impl Plan {
             plan.notes.extend(volumes.notes);
             plan.obstacles.extend(volumes.obstacles);
             plan.groups.push(Group {
+                homes: super::volumes::homes(world, &services),
                 services,
                 volumes: volumes.copied,
                 anonymous: volumes.anonymous,

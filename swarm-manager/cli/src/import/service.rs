@@ -358,7 +358,7 @@ impl Candidate {
         }
     }
 
-    fn is_global(&self) -> bool {
+    pub(super) fn is_global(&self) -> bool {
         self.spec.mode.global.is_some() || self.spec.mode.global_job.is_some()
     }
 
@@ -499,8 +499,23 @@ impl Candidate {
             .iter()
             .any(|it| it.replace(' ', "") == constraint)
         {
+            let is_plain = |name| {
+                hosts[0]
+                    .volume(name)
+                    .is_some_and(|it| it.options.is_empty())
+            };
+            let plain = self
+                .record
+                .volumes
+                .iter()
+                .filter(|name| is_plain(name.as_str()));
+            let advice = if hosts.len() == 1 && plain.count() == self.data.len() {
+                ", and by the homes of its volumes when a deploy removes that"
+            } else {
+                ": add that to its stack file"
+            };
             self.notes.push(format!(
-                "it stays with its data by the constraint `{constraint}`: add that to its stack file"
+                "it stays with its data by the constraint `{constraint}`{advice}"
             ));
             placement.constraints.push(constraint);
         }

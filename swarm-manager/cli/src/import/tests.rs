@@ -141,6 +141,9 @@ fn a_service_stays_on_the_nodes_that_have_its_data() {
         (spread.objects.len(), spread.groups[0].volumes.len()),
         (2, 2)
     );
+    let homes = |plan: &Plan| plan.groups[0].homes.len();
+    assert_eq!(homes(&plan_of(on_volume("db"), &["d2"])), 1);
+    assert_eq!(homes(&spread), 0);
     assert_refused(&plan_of(on_volume("db"), &["d3"]), "it has data on old3");
     let nfs = json!({"DriverConfig": {"Options": {"type": "nfs", "device": ":/export"}}});
     for (mount, is_pinned) in [

@@ -196,6 +196,23 @@ impl Volumes {
     }
 }
 
+/// The plain volumes of a group that are on one of its nodes only. That node becomes their home.
+pub(super) fn homes(world: &World, group: &[Candidate]) -> Vec<Transfer> {
+    let replicated = || group.iter().filter(|it| !it.is_global());
+    let names: BTreeSet<_> = replicated().flat_map(|it| &it.record.volumes).collect();
+    let homes = names.into_iter().filter_map(|name| {
+        let users = replicated().filter(|it| it.record.volumes.contains(name));
+        let nodes: BTreeSet<_> = users.flat_map(|it| &it.record.nodes).collect();
+        let hosts = nodes.into_iter().filter_map(|id| world.host(id));
+        let has_it = |host: &&Host| host.volume(name).is_some_and(|it| it.options.is_empty());
+        let [home] = hosts.filter(has_it).collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        Some(Transfer::on(home, name))
+    });
+    homes.collect()
+}
+
 /// The containers that have a volume, and belong to no service.
 fn plain_users<'a>(
     containers: &'a [SurveyedContainer],

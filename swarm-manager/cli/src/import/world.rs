@@ -48,7 +48,7 @@ impl Engine {
         self.nodes.iter().find(|node| node.id == id)
     }
 
-    pub(super) fn tasks_of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Task> {
+    pub(crate) fn tasks_of<'a>(&'a self, service: &'a str) -> impl Iterator<Item = &'a Task> {
         self.tasks.iter().filter(move |it| it.service_id == service)
     }
 }

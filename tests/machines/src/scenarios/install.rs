@@ -34,6 +34,11 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     form_swarm(run, swarm)?;
     report.step("the application and its database are created", || {
         swarm.follow("application")?;
+        // The later scenarios need the application and its database on different machines.
+        let worker = &swarm.worker.name;
+        swarm
+            .manager
+            .sh(&format!("swarm-manager volume move psql {worker}"))?;
         swarm.until_converged(run, MANUAL_TASKS)
     })?;
     report.check("the application reaches its database", || {

@@ -146,6 +146,12 @@ fn anonymous_volumes_and_those_of_waiting_slots_are_imported() {
         both.docker(1, "ps --all --quiet --filter name=swarm-import"),
         ""
     );
+
+    let cache = both.ours("ps --quiet --filter name=cache");
+    both.ours(&format!("exec {cache} busybox touch /data/ours"));
+    both.ours("import docker --undo --service cache");
+    let kept = both.ours("volume ls --quiet --filter label=com.docker.volume.anonymous");
+    assert!(names(both.own_data(&kept)).contains(&"ours".to_owned()));
 }
 
 #[test]
@@ -168,6 +174,10 @@ fn an_undo_starts_a_service_on_the_node_with_its_data() {
     };
     let before = spec();
     both.ours("import docker --service db");
+    // A deploy of the stack file drops the constraint in the same way.
+    both.ours("service update --detach --constraint-rm node.hostname==host1 db");
+    let home = both.ours("volume ls --all-nodes --format {{.Home}}:{{.Policy}}");
+    assert_eq!(home, "host1:keep");
     both.ours("import docker --undo --service db");
     let tasks = "service ps --filter desired-state=running --format {{.Node}} db";
     assert_eq!(

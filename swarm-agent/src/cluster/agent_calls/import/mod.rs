@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use self::{dockerd::Dockerd, volumes::Names};
-use crate::{config::Options, worker::registry_auth::credentials};
+use crate::{cluster::cleanup, config::Options, worker::registry_auth::credentials};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -100,6 +100,9 @@ impl Importer {
                     .await?;
             }
             ImportRequest::DiscardChanges { name } => self.discard_changes(&name).await?,
+            ImportRequest::KeepAnonymousVolumes { service_id } => {
+                cleanup::keep_volumes(&*self.executor, Some(&service_id)).await?;
+            }
         }
         Ok(ImportReply::Copied(began))
     }

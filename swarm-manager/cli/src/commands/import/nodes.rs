@@ -21,7 +21,7 @@ pub(super) const CONCURRENT_CALLS: usize = 16;
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The last item of the reply.
-async fn call(
+pub(super) async fn call(
     client: &Client,
     node: &str,
     step: &ImportRequest,

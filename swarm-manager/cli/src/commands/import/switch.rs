@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use swarm_api::swarm::{service::Service, volume_home};
 use swarm_core::agent_call::ImportRequest;
 use swarm_core::import::{Phase, Stage};
 use swarm_core::time::Timestamp;
@@ -34,6 +35,24 @@ fn noted(note: &'static str) -> impl FnOnce(CliError) -> CliError {
         source: Box::new(error),
         note,
     }
+}
+
+/// The service has its constraint in any case, so a swarm without homes does not stop the move.
+async fn pin_homes(app: &mut App, group: &Group) -> Outcome {
+    for home in &group.homes {
+        let route = volume_home::path(&format!("{}/adopt", home.name));
+        let query = [
+            (volume_home::NODE, home.node.as_str()),
+            (volume_home::PIN, "1"),
+        ];
+        if let Err(error) = app.client.send(&route, &query, &()).await {
+            let (name, node) = (&home.name, &home.node_name);
+            app.warn(format_args!(
+                "volume {name} has no home on {node}, so add the constraint to the stack file: {error}"
+            ))?;
+        }
+    }
+    Ok(())
 }
 
 impl Switch<'_> {
@@ -100,6 +119,7 @@ impl Switch<'_> {
         self.save_anonymous(app, group, true).await?;
         self.park_in_docker(group, in_docker, Some(Phase::Moved))
             .await?;
+        pin_homes(app, group).await?;
         let mut started = Vec::new();
         for service in &group.services {
             let wanted = service.spec_for(self.own);
@@ -132,6 +152,9 @@ impl Switch<'_> {
             .services
             .iter()
             .filter_map(|it| Some((it, self.own.service(&it.name)?)));
+        for (_, own) in own.clone() {
+            self.keep_own_anonymous(app, own).await?;
+        }
         let mut ids = Vec::new();
         // A job counts as moved until it is removed.
         for (_, own) in own.clone().filter(|(service, _)| !service.is_job) {
@@ -202,6 +225,22 @@ impl Switch<'_> {
         nodes::copy(app, ("anonymous volumes of", verb), &transfers, step)
             .await
             .map(drop)
+    }
+
+    /// Our tasks are about to be removed, and their anonymous volumes would go with them.
+    async fn keep_own_anonymous(&self, app: &App, service: &Service) -> Outcome {
+        let step = ImportRequest::KeepAnonymousVolumes {
+            service_id: service.id.clone(),
+        };
+        let has_task = |host: &&Host| {
+            self.own
+                .tasks_of(&service.id)
+                .any(|it| it.node_id == host.id)
+        };
+        for host in self.hosts.iter().filter(has_task) {
+            nodes::call(&app.client, &host.id, &step, |_| Ok(())).await?;
+        }
+        Ok(())
     }
 
     /// Jobs are left alone, because any update would run them. Without a phase, each keeps its own.
