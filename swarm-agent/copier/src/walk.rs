@@ -256,7 +256,10 @@ pub fn allocated_bytes(directory: &Path) -> u64 {
                 continue;
             };
             match entry.metadata() {
-                Ok(it) if !it.is_dir() => bytes = bytes.saturating_add(it.blocks() * 512),
+                // Each name of a file counts for its share.
+                Ok(it) if !it.is_dir() => {
+                    bytes = bytes.saturating_add(it.blocks() * 512 / it.nlink().max(1))
+                }
                 Ok(_) if open.len() < MAX_OPEN => open.extend(fs::read_dir(entry.path())),
                 Ok(_) => waiting.push(entry.path()),
                 Err(_) => {}

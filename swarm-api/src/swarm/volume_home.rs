@@ -5,7 +5,7 @@
 //! | `GET /swarm.v1/volumes[?copies=1]` | [`VolumeHomes`] |
 //! | `GET /swarm.v1/volumes/NAME` | [`VolumeHome`], as the others return it too |
 //! | `POST /swarm.v1/volumes/NAME/move?node=NODE` | begins a move; `DELETE` cancels it |
-//! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE[&empty=1][&pin=1]` | chooses the home |
+//! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE[&empty=1][&pin=1]` | chooses the home; `DELETE` takes the pin back |
 
 use serde::{Deserialize, Serialize};
 use swarm_core::{
@@ -96,6 +96,12 @@ pub fn hostname(node: &Node) -> String {
 }
 
 impl VolumeHome {
+    /// Whether the home's copy is the only one that tasks use.
+    pub fn is_strict(&self) -> bool {
+        matches!(self.policy.as_str(), "keep" | "move")
+            && !matches!(self.state.as_str(), "searching" | "shared")
+    }
+
     /// The record, without the copies.
     pub fn from_core(volume: &Volume, nodes: &[Node]) -> Self {
         let find = |id: &NodeId| nodes.iter().find(|node| node.id == *id);

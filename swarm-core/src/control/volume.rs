@@ -9,12 +9,12 @@ use crate::{
     feature_level,
     id::{NodeId, Random},
     labels::{self, volume::POLICY},
-    model::{Labels, MovePhase, Node, Volume, VolumeData},
+    model::{Labels, MovePhase, Node, OldCopy, Volume, VolumeData},
     scheduler::Placements,
     store::{Draft, Store, Transaction},
     time::Timestamp,
     volume_moves::{Abort, Group, abort, moving_from},
-    volumes::{hostname, knows_homes, raise_epoch, with_new_home},
+    volumes::{hostname, is_name, knows_homes, raise_epoch, with_new_home},
 };
 
 /// A change of a volume's home. Nodes are named as users name them.
@@ -33,6 +33,8 @@ pub enum VolumeChange {
         /// See [`Volume::is_pinned`].
         is_pinned: bool,
     },
+    /// Take that pin back.
+    Unpin,
 }
 
 fn refused(text: String) -> ControlError {
@@ -84,6 +86,10 @@ pub fn change_volume(
             volume.is_pinned |= is_pinned;
             draft.put_volume(volume);
         }
+        VolumeChange::Unpin => draft.put_volume(Volume {
+            is_pinned: false,
+            ..find(store, name)?.clone()
+        }),
     }
     Ok(draft.into_transaction())
 }
@@ -129,10 +135,7 @@ fn adopted(
         name: name.into(),
         ..Volume::default()
     });
-    let mut letters = name.bytes();
-    let is_name = letters.next().is_some_and(|it| it.is_ascii_alphanumeric())
-        && letters.all(|it| it.is_ascii_alphanumeric() || b"_.-".contains(&it));
-    if !is_name || !(2..=255).contains(&name.len()) {
+    if !is_name(name) {
         let text = format!("{name:?} is not the name of a volume");
         return Err(ControlError::new(Code::InvalidArgument, text));
     }
@@ -156,15 +159,19 @@ fn adopted(
     if has_data {
         return Ok(before);
     }
-    Ok(Volume {
-        data: if is_empty {
-            VolumeData::Empty
-        } else {
-            VolumeData::Chosen
-        },
-        adopted_at: draft.index().saturating_add(1),
-        ..with_new_home(draft, before, &node.id, rng)
-    })
+    let found = before.search.iter().filter(|reply| reply.has_copy);
+    let others = found.map(|reply| &reply.node).chain([&before.node]);
+    let others = others.filter(|id| **id != node.id && draft.node(id).is_some_and(knows_homes));
+    let replaced: Vec<OldCopy> = others.cloned().map(OldCopy::replaced).collect();
+    let mut volume = with_new_home(draft, before, &node.id, rng);
+    volume.old_copies.extend(replaced);
+    volume.adopted_at = draft.index().saturating_add(1);
+    volume.data = if is_empty {
+        VolumeData::Empty
+    } else {
+        VolumeData::Chosen
+    };
+    Ok(volume)
 }
 
 /// The node from which `caller` may read a volume: the source of the move of this epoch, if the

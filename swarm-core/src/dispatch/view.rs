@@ -9,7 +9,7 @@ use crate::{
     labels::{for_agents, policy, traffic},
     model::{
         Attachment, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node, NodeState,
-        PublishMode, Service, StoredFile, Task, TaskState, Volume,
+        PublishMode, Service, StoredFile, Task, TaskState, Volume, VolumeData,
     },
     spec_templates::Context,
     store::{ObjectId, Store},
@@ -41,29 +41,40 @@ pub(super) fn file(file: &StoredFile) -> Assignment {
     })
 }
 
-/// The volumes that a node has a part in, and those that all nodes are asked for.
+/// The volumes that a node has a part in, those that all nodes are asked for, and the shares that
+/// its tasks must not create as directories.
 pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<Item = VolumeInfo> {
     let searched = store.volumes_of_node(&NodeId::default());
-    store.volumes_of_node(node).chain(searched).map(|volume| {
-        let mut volume = Volume {
-            meta: Meta::default(),
-            search: Vec::new(),
-            retry: MoveRetry::default(),
-            message: String::new(),
-            ..volume.clone()
-        };
-        let mut tasks = Vec::new();
-        if let Some(moving) = &mut volume.moving {
-            moving.done_bytes = 0;
-            if moving.target == *node && moving.phase == MovePhase::Copying {
-                let mounts = |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
-                let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
-                let running = live.filter(|task| task.status.state == TaskState::Running);
-                tasks.extend(running.filter(mounts).cloned());
+    let live = store.tasks_of_node(node).filter(|task| is_live(task));
+    let shares = live
+        .flat_map(mounted)
+        .filter_map(|it| store.volume(&it.name));
+    let shares = shares.filter(|it| it.data == VolumeData::Shared && it.policy().is_strict());
+    store
+        .volumes_of_node(node)
+        .chain(searched)
+        .chain(shares)
+        .map(|volume| {
+            let mut volume = Volume {
+                meta: Meta::default(),
+                search: Vec::new(),
+                retry: MoveRetry::default(),
+                message: String::new(),
+                ..volume.clone()
+            };
+            let mut tasks = Vec::new();
+            if let Some(moving) = &mut volume.moving {
+                moving.done_bytes = 0;
+                if moving.target == *node && moving.phase == MovePhase::Copying {
+                    let mounts =
+                        |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
+                    let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
+                    let running = live.filter(|task| task.status.state == TaskState::Running);
+                    tasks.extend(running.filter(mounts).cloned());
+                }
             }
-        }
-        VolumeInfo { volume, tasks }
-    })
+            VolumeInfo { volume, tasks }
+        })
 }
 
 /// The networks that the node's tasks, its standalone containers and the mesh use.

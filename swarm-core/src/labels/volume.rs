@@ -6,6 +6,7 @@
 //! | `swarm.volume.policy=keep` | tasks run only where their data is |
 //! | `swarm.volume.policy=move` | the same, and a drain moves the data |
 //! | `swarm.volume.policy=cache` | tasks are placed without regard to their volumes |
+//! | `swarm.volume.policy=none` | as without a label and without a default |
 //! | `swarm.volume.max-downtime=2m` | a move that keeps the tasks stopped for longer is aborted |
 
 use alloc::string::String;
@@ -25,7 +26,7 @@ pub const DEFAULT_MAX_DOWNTIME: Duration = Duration::from_mins(1);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidLabel {
     /// Of [`POLICY`].
-    #[error("label {POLICY}: {0:?} is not one of keep, move and cache")]
+    #[error("label {POLICY}: {0:?} is not one of keep, move, cache and none")]
     Policy(String),
     /// Of [`MAX_DOWNTIME`].
     #[error("label {MAX_DOWNTIME}: {0:?} is not a duration like 90s, 10m or 24h")]
@@ -34,7 +35,8 @@ pub enum InvalidLabel {
 
 fn parse_policy(value: &str) -> Option<VolumePolicy> {
     let all = [VolumePolicy::Keep, VolumePolicy::Move, VolumePolicy::Cache];
-    all.into_iter().find(|policy| policy.name() == value)
+    let named = all.into_iter().find(|policy| policy.name() == value);
+    named.or_else(|| (value == "none").then_some(VolumePolicy::Prefer))
 }
 
 /// Checks the labels of a service or of the swarm.

@@ -46,7 +46,7 @@ pub struct Volume {
     pub moving: Option<VolumeMove>,
     /// The moves that were aborted in a row.
     pub retry: MoveRetry,
-    /// The sealed copies that moves have left.
+    /// The copies that moves and adoptions have left, until their nodes are done with them.
     pub old_copies: Vec<OldCopy>,
     /// What the operator should know: why a move was aborted, or who started without the data.
     pub message: String,
@@ -195,7 +195,7 @@ pub struct MoveRetry {
     pub target: NodeId,
 }
 
-/// The sealed copy at a former home.
+/// The copy at a former home.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OldCopy {
@@ -207,6 +207,19 @@ pub struct OldCopy {
     pub expires: Option<Timestamp>,
     /// Whether the node is to delete it.
     pub is_due: bool,
+    /// Whether `volume adopt` has chosen another copy instead. The node only marks this one.
+    pub is_replaced: bool,
+}
+
+impl OldCopy {
+    /// The copy of a node that was not chosen.
+    pub fn replaced(node: NodeId) -> Self {
+        Self {
+            node,
+            is_replaced: true,
+            ..Self::default()
+        }
+    }
 }
 
 impl Volume {

@@ -81,6 +81,10 @@ fn begin_if_needed(
     if !group::must_leave(draft, volume) {
         if volume.retry != MoveRetry::default() {
             let mut volume = volume.clone();
+            // No move has begun, and the obstacle does not matter any more.
+            if volume.retry.target.is_empty() {
+                volume.message.clear();
+            }
             volume.retry = MoveRetry::default();
             draft.put_volume(volume);
         }

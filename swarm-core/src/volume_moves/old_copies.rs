@@ -29,7 +29,11 @@ pub(super) fn expire(draft: &mut Draft<'_>) -> Option<Timestamp> {
             && live_tasks(draft, &volume.node, &volume.name)
                 .any(|task| task.status.state == TaskState::Running);
         (volume.old_copies).retain(|copy| draft.node(&copy.node).is_some());
-        for copy in &mut volume.old_copies {
+        for copy in volume
+            .old_copies
+            .iter_mut()
+            .filter(|copy| !copy.is_replaced)
+        {
             if is_safe && runs {
                 copy.expires.get_or_insert(now + RETENTION);
             }

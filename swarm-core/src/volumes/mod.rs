@@ -27,7 +27,7 @@ use alloc::{
 };
 
 pub use mounts::{Mounted, mounted};
-pub(crate) use mounts::{followed, live_tasks, prototype};
+pub(crate) use mounts::{followed, is_name, live_tasks, prototype};
 pub use node::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp, admit, node_step, stray_step};
 pub(crate) use placement::{Hold, Home, Wanted, hold, home_of, is_exclusive, note_placed, wanted};
 pub(crate) use reports::take_report;
@@ -79,6 +79,8 @@ pub(crate) fn with_new_home(
     node: &NodeId,
     rng: &mut dyn Random,
 ) -> Volume {
+    let mut old_copies = before.old_copies.clone();
+    old_copies.retain(|copy| copy.is_replaced && copy.node != *node);
     let mut volume = Volume {
         id: VolumeId::random(rng),
         node: node.clone(),
@@ -90,7 +92,7 @@ pub(crate) fn with_new_home(
         search: Vec::new(),
         moving: None,
         retry: MoveRetry::default(),
-        old_copies: Vec::new(),
+        old_copies,
         message: String::new(),
         ..before
     };

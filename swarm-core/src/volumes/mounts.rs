@@ -12,8 +12,13 @@ use crate::{
     store::Draft,
 };
 
-/// The longest name of a directory.
-const MAX_NAME_BYTES: usize = 255;
+/// Docker's rule for the name of a volume.
+pub(crate) fn is_name(name: &str) -> bool {
+    let mut bytes = name.bytes();
+    (2..=255).contains(&name.len())
+        && bytes.next().is_some_and(|it| it.is_ascii_alphanumeric())
+        && bytes.all(|it| it.is_ascii_alphanumeric() || b"_.-".contains(&it))
+}
 
 /// A volume that can have a home.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,13 +47,11 @@ pub fn mounted(task: &Task) -> Vec<Mounted> {
         } else {
             (source.clone(), false)
         };
-        (1..=MAX_NAME_BYTES)
-            .contains(&name.len())
-            .then_some(Mounted {
-                name,
-                is_per_slot,
-                is_writable: !mount.read_only,
-            })
+        is_name(&name).then_some(Mounted {
+            name,
+            is_per_slot,
+            is_writable: !mount.read_only,
+        })
     });
     mounts.collect()
 }

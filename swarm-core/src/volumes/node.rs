@@ -23,6 +23,8 @@ pub struct Stamp {
     pub sealed: u64,
     /// Whether a prune leaves it alone.
     pub is_kept: bool,
+    /// Whether `volume adopt` has chosen another copy. Only another adoption brings it back.
+    pub is_replaced: bool,
 }
 
 /// What a node has under the name of a volume.
@@ -117,7 +119,7 @@ pub fn node_step(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
         return at_home(volume, disk);
     }
     if volume.node.is_empty() {
-        return NodeStep::Report(search_reply(volume, disk));
+        return search_step(volume, disk);
     }
     let is_complete = disk.incoming.as_ref().is_some_and(|it| it.is_complete);
     match moving.map(|it| it.phase) {
@@ -144,6 +146,7 @@ fn new_stamp(volume: &Volume) -> Stamp {
         arrived: volume.arrived,
         sealed: 0,
         is_kept: volume.policy().is_strict(),
+        is_replaced: false,
     }
 }
 
@@ -156,13 +159,28 @@ fn install(volume: &Volume, disk: &OnDisk) -> NodeStep {
     }
 }
 
+/// Under a strict policy, any copy may be the one that the operator chooses.
+fn search_step(volume: &Volume, disk: &OnDisk) -> NodeStep {
+    let has_files = (disk.copy.as_ref()).is_some_and(|it| !it.is_empty && !it.has_options);
+    let stamp = stamp(disk).cloned().unwrap_or_default();
+    if has_files && volume.policy().is_strict() && !stamp.is_kept {
+        return NodeStep::Write(Stamp {
+            is_kept: true,
+            ..stamp
+        });
+    }
+    NodeStep::Report(search_reply(volume, disk))
+}
+
 fn search_reply(volume: &Volume, disk: &OnDisk) -> VolumeFact {
     let has_copy = match &disk.copy {
         Some(copy) if copy.has_options => return VolumeFact::Shared,
         Some(_) if volume.is_lost() => {
             current(volume, disk).is_some_and(|it| [0, volume.aborted].contains(&it.sealed))
         }
-        Some(copy) => !copy.is_empty && stamp(disk).is_none_or(|it| it.sealed == 0),
+        Some(copy) => {
+            !copy.is_empty && stamp(disk).is_none_or(|it| it.sealed == 0 && !it.is_replaced)
+        }
         None => false,
     };
     if has_copy {
@@ -201,9 +219,10 @@ fn at_home(volume: &Volume, disk: &OnDisk) -> NodeStep {
             .unwrap_or_else(|| report(VolumeFact::Present, VolumeData::Present));
     }
     let is_sealed = stamp(disk).is_some_and(|it| it.sealed != 0);
+    let is_replaced = volume.policy().is_strict() && stamp(disk).is_some_and(|it| it.is_replaced);
     let takes_it = match volume.data {
         VolumeData::Empty => return NodeStep::SetAside,
-        VolumeData::Expected if is_sealed => return NodeStep::SetAside,
+        VolumeData::Expected if is_sealed || is_replaced => return NodeStep::SetAside,
         VolumeData::Expected | VolumeData::Chosen => true,
         VolumeData::Shared => !is_sealed,
         VolumeData::Arriving => false,
@@ -245,9 +264,24 @@ fn with_data(volume: &Volume, stamp: &Stamp) -> Option<NodeStep> {
 /// The step of a former home.
 fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
     let mut copies = volume.old_copies.iter();
-    let Some(due) = copies.find(|copy| copy.node == *node && copy.is_due) else {
+    let Some(due) = copies.find(|copy| copy.node == *node && (copy.is_due || copy.is_replaced))
+    else {
         return NodeStep::Rest;
     };
+    if due.is_replaced {
+        // Without its identifier, no swarm that is restored from a backup takes it for the data.
+        let marked = Stamp {
+            id: VolumeId::default(),
+            is_replaced: true,
+            ..stamp(disk).cloned().unwrap_or_default()
+        };
+        let is_done = disk.copy.is_none() || stamp(disk) == Some(&marked);
+        return if is_done {
+            NodeStep::Report(VolumeFact::Deleted)
+        } else {
+            NodeStep::Write(marked)
+        };
+    }
     match stamp(disk) {
         Some(stamp) if stamp.id == volume.id && stamp.sealed == due.epoch => NodeStep::Delete,
         Some(_) | None => NodeStep::Report(VolumeFact::Deleted),
@@ -265,14 +299,19 @@ pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, 
         let step = is_free.then_some(NodeStep::SetAside);
         return step.ok_or_else(|| format!("volume {name} is sealed on this node by a move"));
     }
-    let may_create = matches!(volume.data, VolumeData::Expected | VolumeData::Shared)
-        || disk.removed.as_ref() == Some(&volume.id);
+    let may_create =
+        volume.data == VolumeData::Expected || disk.removed.as_ref() == Some(&volume.id);
     let has_data = match &disk.copy {
-        Some(copy) => copy.has_options || current(volume, disk).is_some(),
-        None => may_create,
+        Some(copy) => copy.has_options || (is_home && current(volume, disk).is_some()),
+        None => is_home && may_create,
     };
-    if (is_home && has_data) || !volume.policy().is_strict() || volume.data == VolumeData::Shared {
+    if has_data || !volume.policy().is_strict() {
         Ok(NodeStep::Rest)
+    } else if volume.data == VolumeData::Shared {
+        let home = &volume.hostname;
+        Err(format!(
+            "volume {name} has driver options on {home}, but not on this node: create it here too"
+        ))
     } else {
         Err(format!("this node does not have the data of volume {name}"))
     }

@@ -118,11 +118,18 @@ fn obstacle(
         Some(format!(
             "was on {home}, which has left the swarm: let that machine join again, or use `volume adopt {name} NODE`, with --empty to begin without the data"
         ))
+    } else if copies.is_empty() {
+        let node = search::unreachable(draft, volume, task)?;
+        Some(format!(
+            "may be on {}, which is down: bring it back or remove it, or begin anew with `volume adopt --empty {name} NODE`",
+            hostname(draft, node)
+        ))
     } else {
         let nodes: Vec<String> = copies.iter().map(|id| hostname(draft, id)).collect();
         let nodes = nodes.join(", ");
-        (!copies.is_empty())
-            .then(|| format!("exists on {nodes}: choose a copy with `volume adopt {name} NODE`"))
+        Some(format!(
+            "exists on {nodes}: choose a copy with `volume adopt {name} NODE`"
+        ))
     }
 }
 
@@ -188,7 +195,8 @@ pub(crate) fn hold(draft: &Draft<'_>, task: &Task) -> Hold {
                 && task.status.state >= TaskState::Assigned;
         }
         let created = task.meta.older_spec.unwrap_or_default().0;
-        policy.is_strict()
+        // A new label stops nothing that runs.
+        (policy.is_strict() && task.status.state < TaskState::Starting)
             || created < volume.adopted_at
             || draft.node(&task.node).is_some_and(Node::is_replaced)
     });

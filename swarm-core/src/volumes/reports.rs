@@ -72,7 +72,7 @@ pub enum VolumeFact {
     Synced,
     /// The source or the target gives up.
     Failed(String),
-    /// A former home has no sealed copy any more.
+    /// A former home has deleted its sealed copy, or marked its replaced one.
     Deleted,
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
     };
     let is_home = volume.node == *node;
     if report.fact == VolumeFact::Deleted {
-        (volume.old_copies).retain(|copy| copy.node != *node || !copy.is_due);
+        (volume.old_copies).retain(|copy| copy.node != *node || !(copy.is_due || copy.is_replaced));
     } else if let Some(moving) = &mut volume.moving {
         of_move(moving, is_home, node, &report.fact, &hostname(draft, node));
     } else if volume.node.is_empty() {

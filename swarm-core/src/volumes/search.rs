@@ -6,8 +6,9 @@ use alloc::{string::String, vec::Vec};
 
 use super::{epoch_at, hostname, knows_homes, raise_epoch};
 use crate::{
+    constraint::Constraint,
     id::NodeId,
-    model::{NodeState, Volume},
+    model::{NodeState, Task, Volume},
     store::Draft,
     time::Timestamp,
 };
@@ -31,6 +32,23 @@ pub(super) fn is_complete(draft: &Draft<'_>, volume: &Volume) -> bool {
                 .binary_search_by(|reply| reply.node.cmp(&node.id))
                 .is_ok()
     })
+}
+
+/// A node that could not be asked, and on which the task could run.
+pub(super) fn unreachable<'d>(
+    draft: &'d Draft<'_>,
+    volume: &Volume,
+    task: &Task,
+) -> Option<&'d NodeId> {
+    let constraints = Constraint::parse_all(&task.spec.placement.constraints);
+    let node = draft.nodes().find(|node| {
+        node.status.state == NodeState::Down
+            && node.description.is_some()
+            && !node.is_replaced()
+            && constraints.iter().all(|it| it.matches(node))
+            && volume.search.iter().all(|reply| reply.node != node.id)
+    });
+    node.map(|node| &node.id)
 }
 
 /// Whether the search began before a task was made. A volume may have been filled since.

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     id::{NodeId, Random, ServiceId, VolumeId},
-    labels::node_wait,
+    labels::{node_wait, volume::POLICY},
     limits,
     model::{NodeState, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy, VolumeUser},
     store::Draft,
@@ -169,7 +169,11 @@ pub(super) fn is_owner(draft: &Draft<'_>, volume: &Volume, service: &Service) ->
 /// Notes the service's policy. That of a removed service stays as long as it is the strictest, so
 /// that the data is still kept after `stack rm`.
 pub(super) fn add_user(draft: &Draft<'_>, volume: &mut Volume, service: &Service) {
-    let (name, policy) = (&service.spec.annotations.name, policy_of(draft, service));
+    let (name, mut policy) = (&service.spec.annotations.name, policy_of(draft, service));
+    // Only the service's own label makes a cache of what an import has pinned.
+    if volume.is_pinned && !service.spec.annotations.labels.contains_key(POLICY) {
+        policy = policy.max(VolumePolicy::Prefer);
+    }
     if let Some(user) = volume.users.iter_mut().find(|user| user.service == *name) {
         user.policy = policy;
         return;

@@ -17,11 +17,13 @@ use crate::{
 /// The most slots whose volumes a warning about a service covers.
 const MAX_SLOTS: u64 = 100;
 
-/// The state of a move, or why the last one was aborted.
+/// The state of a move, or why the leader has not moved the volume yet.
 fn of_move(store: &Store, volume: &Volume) -> Option<String> {
     let name = &volume.name;
     let Some(moving) = &volume.moving else {
-        let has_failed = volume.retry != MoveRetry::default() && !volume.message.is_empty();
+        let has_failed = volume.policy() == VolumePolicy::Move
+            && volume.retry != MoveRetry::default()
+            && !volume.message.is_empty();
         return has_failed.then(|| format!("volume {name}: {}", volume.message));
     };
     let target = store.node(&moving.target)?.description.as_ref()?;
@@ -34,8 +36,16 @@ pub(crate) fn of_task(store: &Store, task: &Task) -> Vec<String> {
     let is_live = task.is_wanted() && !task.status.state.is_terminal() && !task.node.is_empty();
     let mounts = if is_live { mounted(task) } else { Vec::new() };
     let volumes = mounts.iter().filter_map(|mount| store.volume(&mount.name));
-    let moves = volumes.filter(|volume| volume.node == task.node);
-    let moves = moves.filter_map(|volume| of_move(store, volume));
+    let moves = volumes.filter_map(|volume| {
+        if volume.node == task.node {
+            return of_move(store, volume);
+        }
+        let is_kept = volume.policy().is_strict() && volume.data == VolumeData::Present;
+        let is_followed = !store.service(&task.service)?.spec.mode.is_per_node();
+        let (name, home) = (&volume.name, &volume.hostname);
+        (is_kept && is_followed && !volume.node.is_empty())
+            .then(|| format!("volume {name} is kept on {home}, where the next task must run"))
+    });
     own.into_iter().chain(moves).collect()
 }
 

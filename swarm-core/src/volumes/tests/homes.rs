@@ -9,7 +9,7 @@ use crate::{
     },
     store::{Object, Transaction},
     testing::{healthy, new_node},
-    volumes::service_warnings,
+    volumes::{admit, service_warnings},
 };
 
 #[test]
@@ -101,6 +101,10 @@ fn a_cache_and_a_volume_with_options_hold_no_task() {
     world.set("n2", Availability::Drain);
     assert_eq!(world.places(&db), ["n1"]);
     assert_eq!(world.errors(&db), [""]);
+    let assigned = assignments_for(&world.cluster.store, &id("n1"));
+    let volume = &dispatch::volumes(&assigned).next().unwrap().volume;
+    assert!(admit(volume, &id("n1"), world.disk("n1")).is_err());
+    assert!(admit(volume, &id("n1"), world.disk("n2")).is_ok());
 }
 
 #[test]

@@ -80,8 +80,12 @@ fn the_swarms_label_is_the_default_and_bad_values_are_refused() {
         world.errors(&db),
         ["volume data is on n2, which is drained"]
     );
+    world.update(&db, |spec| {
+        drop(spec.annotations.labels.insert(POLICY.into(), "none".into()))
+    });
+    assert_eq!(world.places(&db), ["n1"]);
     let refused = world.cluster.create(database("x", "Keep")).unwrap_err();
-    let expected = "label swarm.volume.policy: \"Keep\" is not one of keep, move and cache";
+    let expected = "label swarm.volume.policy: \"Keep\" is not one of keep, move, cache and none";
     assert_eq!(refused.message, expected);
 }
 
@@ -111,8 +115,77 @@ fn the_only_copy_is_adopted_and_several_need_a_choice() {
     let db = world.create(database("db", "keep"));
     let choice = "volume data exists on n2, n3: choose a copy with `volume adopt data NODE`";
     assert_eq!(world.errors(&db), [choice]);
+    for node in ["n2", "n3"] {
+        let stamp = world.disk(node).copy.clone().unwrap().stamp.unwrap();
+        assert!(stamp.is_kept, "no prune takes a copy that may be chosen");
+    }
     world.adopt("n3", false).unwrap();
     assert_eq!(world.places(&db), ["n3"]);
+}
+
+#[test]
+fn a_first_task_waits_for_a_node_that_is_down_and_may_have_the_volume() {
+    let mut world = World::new();
+    world.disk("n3").copy = Some(LocalCopy::default());
+    world.lose("n3");
+    let db = world.create(database("db", "keep"));
+    assert!(world.errors(&db)[0].starts_with("volume data may be on n3, which is down: "));
+    let mut spec = database("other", "keep");
+    spec.task.container.mounts = [mount("new")].into();
+    constrain(&mut spec, "n1");
+    let other = world.create(spec);
+    assert_eq!(world.places(&other), ["n1"]);
+    world.cluster.register("n3");
+    world.run();
+    assert_eq!(world.places(&db), ["n3"]);
+}
+
+#[test]
+fn a_copy_that_an_adoption_has_replaced_is_not_used_again_by_itself() {
+    let (mut world, db) = World::with(database("db", "keep"));
+    let backup = world.volume().clone();
+    world.adopt("n1", true).unwrap();
+    assert!(
+        admit(&backup, &id("n2"), world.disk("n2")).is_err(),
+        "after a restore"
+    );
+    world.remove(&db);
+    let removed = Some(world.volume().id.clone());
+    *world.disk("n1") = OnDisk {
+        removed,
+        ..OnDisk::default()
+    };
+    world.run();
+    let db = world.create(database("db", "keep"));
+    assert_eq!(world.places(&db), ["n1"]);
+    world.adopt("n2", false).unwrap();
+    assert_eq!(world.places(&db), ["n2"]);
+}
+
+#[test]
+fn a_new_policy_stops_no_task_and_names_one_that_runs_on_another_copy() {
+    let (mut world, db) = World::with(database("db", ""));
+    let mut spec = database("other", "");
+    constrain(&mut spec, "n3");
+    let other = world.create(spec);
+    world.update(&db, |spec| {
+        drop(spec.annotations.labels.insert(POLICY.into(), "keep".into()))
+    });
+    assert_eq!(world.places(&other), ["n3"]);
+    assert!(
+        world.errors(&other)[0]
+            .ends_with("volume data is kept on n2, where the next task must run")
+    );
+}
+
+#[test]
+fn a_task_with_an_invalid_volume_name_reaches_a_node_that_can_reject_it() {
+    let mut world = World::new();
+    let mut spec = database("db", "keep");
+    spec.task.container.mounts = [mount("a"), mount("my data")].into();
+    let db = world.create(spec);
+    assert_eq!(world.places(&db).len(), 1);
+    assert_eq!(world.cluster.store.volumes().count(), 0);
 }
 
 #[test]

@@ -314,6 +314,10 @@ fn undo_refusals(world: &World, service: &Candidate, request: &Request) -> Vec<S
     if !has_volume || service.stage < Stage::Copied {
         return Vec::new();
     }
+    let away = super::volumes::away_from_docker(world, service);
+    if !away.is_empty() {
+        return away;
+    }
     let before = service
         .record
         .nodes

@@ -326,6 +326,27 @@ fn the_record_of_a_volume_overrules_the_labels_of_its_services() {
 }
 
 #[test]
+fn an_undo_takes_a_kept_volume_from_its_home_and_only_where_docker_had_it() {
+    for (node, state, refusal) in [
+        ("n1", "ready", ""),
+        ("n2", "ready", "run `volume move data new1` first"),
+        ("n1", "moving", "the state of its volume data is moving"),
+    ] {
+        let mut world = world();
+        parked(&mut world, Phase::Moved);
+        let home = json!({"Name": "data", "NodeID": node, "State": state, "Policy": "keep"});
+        world.homes.push(typed(&home));
+        let plan = plan(&world, true);
+        if refusal.is_empty() {
+            let copies: Vec<_> = plan.groups[0].volumes.iter().map(|it| &it.node).collect();
+            assert_eq!((copies, plan.is_blocked()), (vec![&node.to_owned()], false));
+        } else {
+            assert_refused(&plan, refusal);
+        }
+    }
+}
+
+#[test]
 fn docker_starts_a_service_on_the_nodes_where_ours_ran() {
     for (nodes, pin) in [
         (&[][..], "node.id==d1"),

@@ -112,6 +112,9 @@ impl Volumes {
             return self.discarded.extend(ours);
         }
         let (undo, before) = (to == Direction::Back, self.copied.len());
+        // The others are what moves have left.
+        let home = world.strict_home(name).filter(|_| undo && is_ours);
+        let copies = copies.filter(|(host, _)| home.is_none_or(|it| it.node_id == host.id));
         for (host, volume) in copies {
             self.add_copy(host, volume, undo, is_ours == undo);
         }
@@ -194,6 +197,30 @@ impl Volumes {
             }
         }
     }
+}
+
+/// Why the service's volumes must first return to the nodes where it ran in Docker. Docker cannot
+/// send a slot to its data, and would later start a task on its own outdated copy.
+pub(super) fn away_from_docker(world: &World, service: &Candidate) -> Vec<String> {
+    let nodes: Vec<&Host> = (service.record.nodes.iter())
+        .filter_map(|id| world.host(id))
+        .collect();
+    let homes = (service.record.volumes.iter()).filter_map(|name| world.strict_home(name));
+    let reasons = homes.filter_map(|home| {
+        let (name, state, node) = (&home.name, &home.state, &home.home);
+        if !matches!(state.as_str(), "ready" | "new") {
+            return Some(format!(
+                "the state of its volume {name} is {state}: see `volume ls --all-nodes`"
+            ));
+        }
+        let before = &nodes.first()?.name;
+        (nodes.iter().all(|host| host.id != home.node_id)).then(|| {
+            format!(
+                "its volume {name} has moved to {node}: run `volume move {name} {before}` first"
+            )
+        })
+    });
+    reasons.collect()
 }
 
 /// The plain volumes of a group that are on one of its nodes only. That node becomes their home.

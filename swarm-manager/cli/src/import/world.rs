@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use swarm_api::network::NetworkResource;
+use swarm_api::swarm::volume_home::VolumeHome;
 use swarm_api::swarm::{node::Node, secret_config::File, service::Service, task::Task};
 use swarm_core::agent_call::{Survey, SurveyedContainer, SurveyedVolume};
 use swarm_core::model::FileKind;
@@ -88,9 +89,18 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
     /// Why our other nodes are no [`Host`], by name.
     pub(crate) absent: BTreeMap<String, String>,
+    /// Those of our volumes.
+    pub(crate) homes: Vec<VolumeHome>,
 }
 
 impl World {
+    /// The home of a volume whose other copies our tasks do not use.
+    pub(super) fn strict_home(&self, name: &str) -> Option<&VolumeHome> {
+        self.homes
+            .iter()
+            .find(|it| it.name == name && it.is_strict())
+    }
+
     pub(super) fn host(&self, docker_node: &str) -> Option<&Host> {
         let mut hosts = self.hosts.iter();
         hosts.find(|host| host.survey.docker_node == docker_node)

@@ -77,7 +77,10 @@ fn a_kept_volume_survives_a_prune_and_is_not_made_again_after_a_loss() {
             .is_ok_and(|it| it.is_empty())
     };
     wait::until_true("no home", CONVERGE_TIMEOUT, is_forgotten).unwrap();
-    swarm.start("db", 1, &format!("{MOUNT} {KEEP}")).unwrap();
+    swarm.run("swarm update --volume-policy=none").unwrap();
+    swarm.start("db", 1, MOUNT).unwrap();
+    let policies = swarm.run("volume ls --all-nodes --format={{.Name}}:{{.Policy}}");
+    assert_eq!(policies.unwrap(), "data:\n");
 }
 
 #[test]

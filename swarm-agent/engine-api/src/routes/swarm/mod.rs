@@ -74,7 +74,10 @@ fn object_routes() -> Router<Api> {
             &volume_home::path("{name}/move"),
             post(volumes::begin_move).delete(volumes::cancel),
         )
-        .route(&volume_home::path("{name}/adopt"), post(volumes::adopt))
+        .route(
+            &volume_home::path("{name}/adopt"),
+            post(volumes::adopt).delete(volumes::unpin),
+        )
 }
 
 fn file_routes(kind: FileKind) -> Router<Api> {

@@ -108,6 +108,11 @@ pub(crate) async fn cancel(State(api): State<Api>, Path(name): Path<String>) -> 
     change(&api, &name, VolumeChange::Cancel).await
 }
 
+pub(crate) async fn unpin(State(api): State<Api>, Path(name): Path<String>) -> HandlerResult {
+    lookup::manager(&api).await?;
+    change(&api, &name, VolumeChange::Unpin).await
+}
+
 /// The node is asked first: a wrong name must not make the swarm forget the present home.
 pub(crate) async fn adopt(
     State(api): State<Api>,

@@ -6,6 +6,7 @@ use std::path::Path;
 use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use swarm_api::network::{NetworkResource, local};
+use swarm_api::swarm::volume_home::{self, VolumeHome, VolumeHomes};
 use swarm_api::swarm::{node::Node, secret_config::path, service::Service};
 use swarm_core::model::FileKind;
 
@@ -30,6 +31,7 @@ pub(super) async fn world(client: &Client) -> Result<(Client, World), CliError> 
     let mut world = World {
         docker: engine(&docker).await.map_err(of_docker)?,
         own,
+        homes: homes(client).await?,
         ..World::default()
     };
     add_predefined_networks(&docker, &mut world.docker).await?;
@@ -38,6 +40,16 @@ pub(super) async fn world(client: &Client) -> Result<(Client, World), CliError> 
     let wanted = wanted_data(&world);
     survey_nodes(client, &mut world, here, &wanted).await?;
     Ok((docker, world))
+}
+
+/// A leader of an earlier release has none.
+pub(super) async fn homes(client: &Client) -> Result<Vec<VolumeHome>, CliError> {
+    match client.get::<VolumeHomes>(volume_home::PATH, &[]).await {
+        Err(CliError::Daemon {
+            status: 404 | 501, ..
+        }) => Ok(Vec::new()),
+        found => Ok(found?.volumes),
+    }
 }
 
 /// Says which of the two engines has failed.

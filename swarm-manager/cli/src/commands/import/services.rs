@@ -52,6 +52,7 @@ pub(super) async fn check_placement(client: &Client, own: &Engine, service: &Can
         .refused
         .iter()
         .map(|it| it.reason.as_str())
+        .chain(Some(preview.problem.as_str()).filter(|it| it.starts_with("volume ")))
         .collect::<Vec<_>>()
         .join("; ");
     Err(CliError::refused(format!(

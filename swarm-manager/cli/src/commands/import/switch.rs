@@ -10,7 +10,7 @@ use swarm_core::import::{Phase, Stage};
 use swarm_core::time::Timestamp;
 
 use super::raft::Values;
-use super::read::of_docker;
+use super::read::{homes, of_docker};
 use super::{nodes, services};
 use crate::app::App;
 use crate::client::Client;
@@ -50,6 +50,25 @@ async fn pin_homes(app: &mut App, group: &Group) -> Outcome {
             app.warn(format_args!(
                 "volume {name} has no home on {node}, so add the constraint to the stack file: {error}"
             ))?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a volume has begun to move since the plan was made.
+async fn check_homes(client: &Client, group: &Group) -> Outcome {
+    for home in homes(client).await?.iter().filter(|it| it.is_strict()) {
+        let mut copies = group
+            .volumes
+            .iter()
+            .filter(|it| it.name == home.name)
+            .peekable();
+        let is_copied = copies.peek().is_some();
+        if is_copied && (home.r#move.is_some() || copies.all(|it| it.node != home.node_id)) {
+            return Err(CliError::refused(format!(
+                "volume {} has moved meanwhile",
+                home.name
+            )));
         }
     }
     Ok(())
@@ -162,6 +181,7 @@ impl Switch<'_> {
             ids.push(own.id.as_str());
         }
         services::until_stopped(&app.client, &ids, self.timeout).await?;
+        check_homes(&app.client, group).await?;
         self.copy_volumes(app, group, &began).await?;
         let step = |_, volume: &Transfer| ImportRequest::DiscardChanges {
             name: volume.name.clone(),
@@ -175,6 +195,11 @@ impl Switch<'_> {
         }
         (services::until_running(self.docker, &started, self.timeout).await).map_err(of_docker)?;
         let pause = stop.elapsed();
+        for home in &group.homes {
+            // Docker may move the task, and a later import must be able to follow.
+            let route = volume_home::path(&format!("{}/adopt", home.name));
+            let _has_no_home = app.client.delete(&route, &[]).await;
+        }
         for (id, service) in started.iter().filter(|(_, it)| !it.docker_pin.is_empty()) {
             // If no task ran, none was waited for, and Docker may have placed none yet.
             if service.record.running == 0 {

@@ -218,13 +218,10 @@ fn merge_spec(spec: &mut ClusterSpec, matches: &Matches) {
     }
     if let Some(policy) = matches.given_text("volume-policy") {
         let labels = spec.labels.get_or_insert_default();
-        labels.remove(swarm_core::labels::volume::POLICY);
-        labels.extend((policy != "none").then(|| {
-            (
-                swarm_core::labels::volume::POLICY.to_owned(),
-                policy.to_owned(),
-            )
-        }));
+        labels.insert(
+            swarm_core::labels::volume::POLICY.to_owned(),
+            policy.to_owned(),
+        );
     }
     merge_ca(&mut spec.ca_config, matches);
 }

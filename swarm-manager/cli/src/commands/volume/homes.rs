@@ -120,9 +120,12 @@ pub(super) async fn run_move(app: &mut App, matches: &Matches) -> Outcome {
     };
     let volume = settled(app, volume).await?;
     if volume.home != target {
-        let (home, reason) = (&volume.home, &volume.message);
+        let (home, mut reason) = (&volume.home, volume.message.as_str());
+        if reason.is_empty() {
+            reason = "another move has followed";
+        }
         return Err(CliError::refused(format!(
-            "volume {name} stays on {home}: {reason}"
+            "volume {name} is on {home}: {reason}"
         )));
     }
     arrived(app, &volume)
@@ -194,7 +197,9 @@ pub(in crate::commands) async fn drain_warnings(app: &App, node: &str) -> Vec<St
     let has_data = |it: &&VolumeHome| it.node_id == node.id && it.state != "shared";
     let warning = |volume: &VolumeHome| {
         let consequence = match volume.policy.as_str() {
-            "move" => "moves to another node; `volume ls --all-nodes` shows how far it is",
+            "move" => {
+                "moves to a node that can take it; `volume ls --all-nodes` shows how far it is"
+            }
             "keep" => "is kept here, and its tasks stay pending until `volume move`",
             "cache" => return None,
             _ => "stays here, and its tasks start elsewhere without that data",
