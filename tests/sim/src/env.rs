@@ -31,6 +31,16 @@ pub enum Sabotage {
     SilenceUnnoticed,
     /// A node acknowledges assignments before it has them.
     AcknowledgedEarly,
+    /// The seal of a volume does not survive a power cut.
+    SealNotSynced,
+    /// The last pass of a move does not wait for the seal.
+    SealNotAwaited,
+    /// A report about a volume counts for whichever epoch is current when it arrives.
+    EpochNotReported,
+    /// The target of a move reports the last pass before it has synced it.
+    CopyNotSynced,
+    /// The target of a move takes a stream of a finished epoch.
+    OldStreamTaken,
 }
 
 /// Locks; a panic of another task has been reported by then.

@@ -4,7 +4,7 @@
 //! ```text
 //!   clients ─► requests ─► manager (node, drive, write) ─► transport ─► other managers
 //!                              │  log, state machine ─► disk (loses what was not synced)
-//!   nemesis breaks all of it   └─► session ─► worker on each host
+//!   nemesis breaks all of it   └─► session ─► worker and volumes on each host
 //!                       history (what really happened) ─► invariants, one per file
 //! ```
 //!
@@ -23,9 +23,10 @@ mod scenarios;
 mod storage;
 
 pub use env::Sabotage;
+pub use invariants::moves_end::Moves;
 pub use scenarios::large_service::a_small_service_beside_a_huge_one;
 
-pub use scenarios::chaos::{Options, Outcome, run};
+pub use scenarios::chaos::{Options, Outcome, has_volumes, run};
 pub use scenarios::concurrent_membership::a_demotion_during_a_join;
 pub use scenarios::settings::changing_settings;
 pub use scenarios::suspended_managers::suspended_managers;

@@ -28,6 +28,9 @@ struct Arguments {
     /// Prints every event
     #[arg(long)]
     trace: bool,
+    /// Gives every seed services with volumes, not only every fifth
+    #[arg(long)]
+    volumes: bool,
     /// A planted bug, which has to be found
     #[arg(long, value_enum)]
     sabotage: Option<Sabotage>,
@@ -51,8 +54,10 @@ fn main() -> ExitCode {
                         seed,
                         sabotage: arguments.sabotage,
                         keep_trace: arguments.trace,
+                        with_volumes: arguments.volumes,
                     });
-                    failed.fetch_add(u64::from(!report(seed, &outcome)), Ordering::Relaxed);
+                    let is_good = report(seed, &outcome, arguments.volumes);
+                    failed.fetch_add(u64::from(!is_good), Ordering::Relaxed);
                 }
             });
         }
@@ -71,7 +76,7 @@ fn main() -> ExitCode {
 }
 
 /// Prints how a run went; whether it went well.
-fn report(seed: u64, outcome: &Outcome) -> bool {
+fn report(seed: u64, outcome: &Outcome, with_volumes: bool) -> bool {
     for line in &outcome.trace {
         println!("{line}");
     }
@@ -85,11 +90,19 @@ fn report(seed: u64, outcome: &Outcome) -> bool {
         outcome.lasted.as_secs_f64(),
         outcome.digest.get(..12).unwrap_or_default()
     );
+    if outcome.volume_writes > 0 {
+        let (writes, moves) = (outcome.volume_writes, &outcome.moves);
+        println!(
+            "  {writes} writes to volumes, {} moves committed, aborted: {:?}",
+            moves.committed, moves.aborted
+        );
+    }
     match &outcome.violation {
         None => true,
         Some(violation) => {
             eprintln!("seed {seed} FAILED: {violation}");
-            eprintln!("  again, with every event: cargo xtask sim --seed {seed} --trace");
+            let flag = if with_volumes { " --volumes" } else { "" };
+            eprintln!("  again, with every event: cargo xtask sim --seed {seed}{flag} --trace");
             false
         }
     }

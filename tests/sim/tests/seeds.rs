@@ -46,7 +46,7 @@ fn violation(seed: u64, sabotage: Option<Sabotage>) -> Option<String> {
     let outcome = run(Options {
         seed,
         sabotage,
-        keep_trace: false,
+        ..Options::default()
     });
     outcome.violation
 }
@@ -97,6 +97,11 @@ fn found(sabotage: Sabotage) -> String {
         Sabotage::VoteNotSynced => 9,
         Sabotage::RemovalsForgotten => 12,
         Sabotage::AppendNotSynced => 79,
+        Sabotage::SealNotSynced
+        | Sabotage::SealNotAwaited
+        | Sabotage::EpochNotReported
+        | Sabotage::CopyNotSynced
+        | Sabotage::OldStreamTaken => 3,
     };
     let mut found = (first..first + ENOUGH).filter_map(|seed| violation(seed, Some(sabotage)));
     found.next().expect("the bug is found")

@@ -1,5 +1,6 @@
 //! A simulated cluster: its hosts, and what runs on them. `manager`, `state_machine`, `transport`
-//! and `requests` are the manager's side; `session`, `worker` and `supervisor` are the agent's.
+//! and `requests` are the manager's side; `session`, `worker`, `volumes` and `supervisor` are the
+//! agent's.
 
 pub(crate) mod manager;
 pub(crate) mod reachability;
@@ -8,6 +9,7 @@ pub(crate) mod session;
 pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 pub(crate) mod transport;
+pub(crate) mod volumes;
 pub(crate) mod worker;
 
 use std::{
@@ -27,7 +29,7 @@ use swarm_core::{
 };
 
 use crate::{
-    cluster::{manager::Process, worker::Worker},
+    cluster::{manager::Process, volumes::Volumes, worker::Worker},
     env::{Env, Rng, clock, elapsed, lock, sleep},
     invariants::{history::SharedHistory, reachable_nodes_stay_up::Reach},
     network::{HostId, Network},
@@ -77,11 +79,13 @@ impl Host {
         let skew = env.below(2 * SKEW_MS);
         let skew = i64::try_from(skew).unwrap_or(0) - i64::try_from(SKEW_MS).unwrap_or(0);
         let skew = skew * 1_000_000;
+        let node_id = NodeId::random(&mut Rng(env));
+        let volumes = Volumes::new(Arc::clone(env), id, node_id.clone());
         Self {
             id,
-            node_id: NodeId::random(&mut Rng(env)),
+            node_id,
             disk: Disk::new(Arc::clone(env)),
-            worker: Mutex::default(),
+            worker: Mutex::new(Worker::new(volumes)),
             desired_role: Mutex::default(),
             received: Mutex::default(),
             member: Mutex::default(),

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
 use swarm_core::{
-    control::{self, Code, ControlError},
+    control::{self, Code, ControlError, VolumeChange},
     id::NodeId,
     model::{
         Annotations, Availability, ClusterSpec, ContainerSpec, EndpointSpec, FileKind,
@@ -35,6 +35,12 @@ pub(crate) enum Request {
         mode: ServiceMode,
         network: Option<String>,
         port: Option<u16>,
+    },
+    /// Creates the service, or updates the one of its name.
+    Deploy(Box<ServiceSpec>),
+    ChangeVolume {
+        name: String,
+        change: VolumeChange,
     },
     Scale {
         name: String,
@@ -169,6 +175,10 @@ impl Process {
                 let spec = service_spec(store, request)?;
                 control::create_service(store, spec, now, &mut rng).map(|made| made.1)
             }
+            Request::Deploy(spec) => self.deploy(store, spec, now),
+            Request::ChangeVolume { name, change } => {
+                control::change_volume(store, name, change, now, &mut rng)
+            }
             Request::Scale { name, replicas } => update(store, name, now, |spec| {
                 spec.mode = ServiceMode::Replicated {
                     replicas: *replicas,
@@ -228,6 +238,19 @@ impl Process {
 }
 
 impl Process {
+    fn deploy(
+        &self,
+        store: &Store,
+        spec: &ServiceSpec,
+        now: Timestamp,
+    ) -> Result<Transaction, ControlError> {
+        let name = &spec.annotations.name;
+        if store.service_by_name(name).is_some() {
+            return update(store, name, now, |stored| stored.clone_from(spec));
+        }
+        control::create_service(store, spec.clone(), now, &mut self.rng()).map(|made| made.1)
+    }
+
     fn update_cluster(
         &self,
         store: &Store,

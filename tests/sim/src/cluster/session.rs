@@ -10,6 +10,7 @@ use swarm_core::{
     id::{NodeId, TaskId},
     leader::{HeartbeatTimes, Left, SessionId},
     model::{NodeDescription, Platform, Resources, TaskStatus},
+    volumes::VolumeReport,
 };
 use swarm_manager_replica::drive::{Event, Registration};
 
@@ -45,6 +46,7 @@ pub(crate) struct Session {
 struct Report {
     has_heartbeat: bool,
     statuses: Vec<(TaskId, TaskStatus)>,
+    volumes: Vec<VolumeReport>,
     programmed: Option<u64>,
 }
 
@@ -109,6 +111,10 @@ impl Process {
         if report.has_heartbeat {
             self.heartbeat(node, id);
         }
+        for report in report.volumes {
+            let (node, report) = (node.clone(), self.sabotaged(report));
+            self.drive.send(Event::Volume { node, report }).await.ok()?;
+        }
         if !report.statuses.is_empty() {
             let (node, reports) = (node.clone(), report.statuses);
             let event = Event::Statuses { node, reports };
@@ -122,6 +128,16 @@ impl Process {
             self.drive.send(event).await.ok()?;
         }
         Some(received)
+    }
+
+    /// A report as the leader gets it.
+    fn sabotaged(&self, mut report: VolumeReport) -> VolumeReport {
+        if self.cluster.env.sabotage == Some(Sabotage::EpochNotReported)
+            && let Some(volume) = self.store().read().volume(&report.name)
+        {
+            report.epoch = volume.epoch;
+        }
+        report
     }
 
     /// The changes that the agent does not have yet, and the index that its kernel has reached if
@@ -332,6 +348,7 @@ async fn exchange(
     let report = Report {
         has_heartbeat,
         statuses,
+        volumes: lock(&this.worker).volumes.take_reports(),
         programmed,
     };
     let received = async {

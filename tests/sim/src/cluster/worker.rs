@@ -11,7 +11,7 @@ use swarm_core::{
     worker::{Action, Outcome, adopt, conclude, task_step},
 };
 
-use crate::env::Env;
+use crate::{cluster::volumes::Volumes, env::Env};
 
 /// Chance per tick, in thousandths, that a slow action of a task has ended.
 const DONE: u64 = 400;
@@ -19,7 +19,7 @@ const DONE: u64 = 400;
 const DIES: u64 = 2;
 
 /// What survives a restart of the agent.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Worker {
     assignments: Assignments,
     local: BTreeMap<TaskId, TaskStatus>,
@@ -27,19 +27,32 @@ pub(crate) struct Worker {
     outbox: BTreeMap<TaskId, TaskStatus>,
     /// Index of the assignments that the data path has and no manager knows of.
     programmed: Option<u64>,
+    pub(crate) volumes: Volumes,
 }
 
 impl Worker {
+    pub(crate) fn new(volumes: Volumes) -> Self {
+        Self {
+            assignments: Assignments::default(),
+            local: BTreeMap::new(),
+            outbox: BTreeMap::new(),
+            programmed: None,
+            volumes,
+        }
+    }
+
     /// Begins a session, in which every state is reported again.
     pub(crate) fn connected(&mut self) {
         self.outbox = self.local.clone();
         self.programmed = None;
+        self.volumes.connected();
     }
 
     /// New assignments.
     pub(crate) fn take(&mut self, delta: Delta) {
         self.programmed = Some(delta.index);
         apply(&mut self.assignments, delta);
+        self.volumes.follow(&self.assignments);
     }
 
     /// The report for the managers.
@@ -58,6 +71,7 @@ impl Worker {
 
     /// Ends every container, as a power loss does.
     pub(crate) fn power_loss(&mut self, now: Timestamp) {
+        self.volumes.power_loss();
         let mut found = Vec::new();
         for (id, status) in &self.local {
             let next = adopt(status.state, None);
@@ -91,23 +105,28 @@ impl Worker {
         self.local.retain(|id, _| assigned.contains(id));
         for task in tasks {
             let observed = self.observed(&task, now);
-            let (id, action) = (task.id, task_step(observed, task.desired_state));
+            let (id, action) = (task.id.clone(), task_step(observed, task.desired_state));
             let outcome = match action {
                 Action::Advance(_) => Outcome::Done,
                 Action::Wait if chaos && env.chance(DIES) => Outcome::Exited { code: 1 },
                 Action::Rest | Action::Wait => continue,
                 Action::Prepare | Action::Start | Action::Shutdown => {
-                    if !env.chance(DONE) {
+                    let outcome = env.chance(DONE).then(|| self.volumes.act(&task, action));
+                    let Some(outcome) = outcome.flatten() else {
                         continue;
-                    }
-                    Outcome::Done
+                    };
+                    outcome
                 }
             };
             if let Some((state, _message, err)) = conclude(action, outcome) {
                 env.trace(format_args!("task {} {}", id.short(), state.name()));
                 self.set(id, state, err, now);
+                if state.is_terminal() {
+                    self.volumes.task_ended(&task);
+                }
             }
         }
+        self.volumes.reap(|id| Some(self.local.get(id)?.state));
     }
 
     /// The state of a task here; one whose container should be here and is not has failed.

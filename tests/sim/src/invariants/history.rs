@@ -12,8 +12,9 @@ use swarm_core::{dispatch::Assignments, id::NodeId, store::Store};
 use crate::{
     env::{Env, lock},
     invariants::{
-        acknowledged_writes_stay, addresses_are_unique, linearizable, one_leader,
+        acknowledged_writes_stay, addresses_are_unique, linearizable, moves_end, one_leader,
         reachable_nodes_stay_up, removed_nodes_rejected, same_state, stopped_get_no_traffic,
+        volume_writes_stay,
     },
     raft_types::{Command, LogId, RaftId},
 };
@@ -49,6 +50,8 @@ pub(crate) struct History {
     reach: Arc<Mutex<reachable_nodes_stay_up::Reach>>,
     /// What each node has in its data path.
     pub(crate) programmed: BTreeMap<NodeId, Assignments>,
+    pub(crate) volume_writes: volume_writes_stay::Acknowledged,
+    pub(crate) moves: moves_end::Moves,
     violation: Option<String>,
 }
 
@@ -69,6 +72,8 @@ impl SharedHistory {
                 removals: removed_nodes_rejected::Removals::default(),
                 reach,
                 programmed: BTreeMap::new(),
+                volume_writes: BTreeMap::new(),
+                moves: moves_end::Moves::default(),
                 violation: None,
             }),
         })
@@ -119,6 +124,7 @@ impl History {
             match outcome {
                 Ok(events) => {
                     self.removals.committed(id.index, command);
+                    self.moves.note(&self.env, &events);
                     let verdict =
                         stopped_get_no_traffic::check(&self.store, &events, &self.programmed);
                     self.record_verdict(verdict);

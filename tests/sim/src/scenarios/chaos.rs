@@ -16,10 +16,17 @@ use swarm_core::{
 };
 
 use crate::{
-    cluster::{Cluster, Host, manager::Process, reachability, session, supervisor},
+    cluster::{Cluster, Host, manager::Process, reachability, session, supervisor, volumes},
     env::{Env, Rng, Sabotage, elapsed, lock, sleep, spawn, start, within},
-    invariants::{acknowledged_writes_stay, allocated_is_live, same_state, services_run},
-    scenarios::{clients, nemesis, removed_nodes},
+    invariants::{
+        acknowledged_writes_stay, allocated_is_live,
+        moves_end::{self, Moves},
+        same_state, services_run,
+    },
+    scenarios::{
+        clients, nemesis, removed_nodes,
+        volumes::{move_faults, operator},
+    },
 };
 
 /// Hosts, at least and at most.
@@ -29,6 +36,8 @@ const CLIENTS: usize = 3;
 const REMOVED_NODES: usize = 2;
 /// How long faults go on, milliseconds.
 const CHAOS_MS: (u64, u64) = (7_000, 16_000);
+/// The same in a run with volumes, in which one move has to follow another.
+const VOLUME_CHAOS_MS: (u64, u64) = (20_000, 35_000);
 /// How long the cluster may take to come to rest.
 const REST_TIMEOUT: Duration = Duration::from_mins(4);
 /// A cluster that commits no entry for this long is at rest.
@@ -52,6 +61,13 @@ pub struct Options {
     pub sabotage: Option<Sabotage>,
     /// Whether the lines of the trace are kept.
     pub keep_trace: bool,
+    /// Whether the run has volumes even if its seed has none.
+    pub with_volumes: bool,
+}
+
+/// Every fifth seed has services with volumes.
+pub fn has_volumes(seed: u64) -> bool {
+    seed % 5 == 3
 }
 
 /// The result of a run.
@@ -71,6 +87,10 @@ pub struct Outcome {
     pub confirmed: (u64, u64),
     /// Leaders there have been.
     pub leaders: usize,
+    /// How the moves of volumes have ended.
+    pub moves: Moves,
+    /// Writes to volumes that were acknowledged.
+    pub volume_writes: usize,
     /// Virtual time.
     pub lasted: Duration,
 }
@@ -81,8 +101,9 @@ pub fn run(options: Options) -> Outcome {
     let mut runtime = SimRuntime::with_seed(options.seed);
     let hosts = HOSTS.0 + env.below(HOSTS.1 - HOSTS.0 + 1);
     let cluster = Cluster::new(env, usize::try_from(hosts).unwrap_or(4));
+    let with_volumes = options.with_volumes || has_volumes(options.seed);
     let lasted = runtime.block_on(async {
-        if let Err(problem) = whole_life(&cluster).await {
+        if let Err(problem) = whole_life(&cluster, with_volumes).await {
             lock(&cluster.history.inner).record_verdict(Err(problem));
         }
         elapsed()
@@ -97,6 +118,8 @@ pub fn run(options: Options) -> Outcome {
         committed: history.entries.len() as u64,
         confirmed: (history.order.writes, history.order.reads),
         leaders: history.leaders.count(),
+        moves: history.moves.clone(),
+        volume_writes: history.volume_writes.values().map(BTreeSet::len).sum(),
         lasted,
     };
     drop(history);
@@ -108,18 +131,45 @@ pub fn run(options: Options) -> Outcome {
     }
 }
 
-async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let hostless = set_up(cluster).await?;
+async fn whole_life(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), String> {
+    form(cluster).await?;
+    if with_volumes {
+        spawn(volumes::run(Arc::clone(cluster)));
+        operator::begin(cluster).await;
+        until(cluster, "the deployment", || at_rest(cluster).is_ok()).await?;
+    }
+    cause_faults(cluster, with_volumes).await?;
+    if cluster.history.violation().is_some() {
+        return Ok(());
+    }
+    if with_volumes {
+        spawn(operator::finish(Arc::clone(cluster)));
+    }
+    come_to_rest(cluster).await
+}
+
+/// Runs the clients and the faults, and heals the cluster unless an invariant has broken.
+async fn cause_faults(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), String> {
+    let hostless = add_hostless_nodes(cluster).await?;
     let names = Arc::new(Mutex::default());
     cluster.chaos.store(true, Ordering::Relaxed);
     let asking = |_| start(clients::run(Arc::clone(cluster), Arc::clone(&names)));
-    let clients: Vec<_> = (0..CLIENTS).map(asking).collect();
+    let (count, lasts) = if with_volumes {
+        (1, VOLUME_CHAOS_MS)
+    } else {
+        (CLIENTS, CHAOS_MS)
+    };
+    let mut clients: Vec<_> = (0..count).map(asking).collect();
     spawn(reachability::watch(Arc::clone(cluster)));
-    let faults = start(nemesis::run(Arc::clone(cluster)));
+    let mut faults = vec![start(nemesis::run(Arc::clone(cluster)))];
+    if with_volumes {
+        clients.push(start(operator::run(Arc::clone(cluster))));
+        faults.push(start(move_faults::run(Arc::clone(cluster))));
+    }
     for node in hostless {
         spawn(removed_nodes::live(Arc::clone(cluster), node));
     }
-    let end = elapsed() + cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
+    let end = elapsed() + cluster.env.millis(lasts.0, lasts.1);
     while elapsed() < end && cluster.history.violation().is_none() {
         sleep(POLL).await;
     }
@@ -128,9 +178,11 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
         return Ok(());
     }
     // Waits for faults that are in progress, then undoes all that they leave.
-    let ended = within(FAULTS_TIMEOUT, faults).await;
-    let ended = ended.ok_or("faults do not end")?.flatten();
-    ended.map_err(|error| format!("a fault did not end: {error}"))?;
+    for faults in faults {
+        let ended = within(FAULTS_TIMEOUT, faults).await;
+        let ended = ended.ok_or("faults do not end")?.flatten();
+        ended.map_err(|error| format!("a fault did not end: {error}"))?;
+    }
     nemesis::heal_everything(cluster);
     for client in clients {
         // A last request may drain a node.
@@ -138,6 +190,10 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
         let ended = ended.ok_or("a client gets no response")?;
         ended.map_err(|error| format!("a client did not end: {error}"))?;
     }
+    Ok(())
+}
+
+async fn come_to_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
     let give_up = elapsed() + REST_TIMEOUT;
     let activated = Arc::clone(cluster);
     spawn(async move { nemesis::activate_everything(&activated).await });
@@ -166,9 +222,14 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
     }
 }
 
-/// The first manager makes the cluster, the other nodes join, two to four of them as managers.
-/// Gives the nodes that have no host.
+/// Forms the cluster, and gives the nodes that have no host.
 pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String> {
+    form(cluster).await?;
+    add_hostless_nodes(cluster).await
+}
+
+/// The first manager makes the cluster, the other nodes join, two to four of them as managers.
+async fn form(cluster: &Arc<Cluster>) -> Result<(), String> {
     let first = cluster.host(0);
     let raft_id = cluster.env.below(1 << 48) + 1;
     *lock(&first.member) = Some(raft_id);
@@ -198,8 +259,7 @@ pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String
         spawn(session::work(Arc::clone(cluster), host));
         spawn(session::run_sessions(Arc::clone(cluster), host));
     }
-    until(cluster, "set-up", || at_rest(cluster).is_ok()).await?;
-    add_hostless_nodes(cluster).await
+    until(cluster, "set-up", || at_rest(cluster).is_ok()).await
 }
 
 /// Nodes without a host: there is no rest until they are gone.
@@ -268,8 +328,8 @@ fn first_transaction(cluster: &Cluster, host: &Host, raft_id: u64) -> Result<Tra
         .map_err(|error| error.to_string())
 }
 
-/// Whether every member has the same state, is a member as the nodes' roles say, and every service
-/// runs.
+/// Whether every member has the same state, is a member as the nodes' roles say, every move has
+/// ended, and every service runs.
 fn at_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
     let leader = cluster.leader().ok_or("no leader")?;
     let store = leader.store().read().clone();
@@ -310,6 +370,7 @@ fn at_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
             voters.len()
         ));
     }
+    volumes::with_disks(cluster, |disks| moves_end::check(&store, disks))?;
     services_run::check(&store, |node| cluster.runs(node))
 }
 

@@ -137,6 +137,8 @@ fn before(cluster: &Cluster, request: &Request) {
         Request::Read
         | Request::CreateService { .. }
         | Request::SetImage { .. }
+        | Request::Deploy(_)
+        | Request::ChangeVolume { .. }
         | Request::CreateNetwork { .. }
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }
@@ -181,6 +183,8 @@ fn after(cluster: &Cluster, request: &Request, floor: u64, response: &Response) 
         Request::Read
         | Request::Scale { .. }
         | Request::SetImage { .. }
+        | Request::Deploy(_)
+        | Request::ChangeVolume { .. }
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }
         | Request::RotateToken { .. }

@@ -1,5 +1,5 @@
-//! What is done to a cluster. `chaos` is the run of a seed, with `clients`, `nemesis` and
-//! `removed_nodes` as its actors; the other files are scripted scenarios.
+//! What is done to a cluster. `chaos` is the run of a seed, with `clients`, `nemesis`,
+//! `removed_nodes` and `volumes` as its actors; the other files are scripted scenarios.
 
 pub(crate) mod chaos;
 pub(crate) mod clients;
@@ -9,3 +9,4 @@ pub(crate) mod nemesis;
 pub(crate) mod removed_nodes;
 pub(crate) mod settings;
 pub(crate) mod suspended_managers;
+pub(crate) mod volumes;

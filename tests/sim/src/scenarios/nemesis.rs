@@ -24,7 +24,7 @@ const MAX_MANAGERS: usize = 5;
 const CLOCK_STEP_MS: u64 = 60_000;
 
 /// The running end of a fault: resolves when the fault is over.
-type Rest = Vec<Task>;
+pub(super) type Rest = Vec<Task>;
 
 /// Causes faults until the scenario stops them, then waits for the last to end.
 pub(crate) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
@@ -75,7 +75,7 @@ fn one_fault(cluster: &Arc<Cluster>) -> Rest {
     }
 }
 
-fn kill(cluster: &Arc<Cluster>, host: HostId) -> Rest {
+pub(super) fn kill(cluster: &Arc<Cluster>, host: HostId) -> Rest {
     cluster
         .env
         .trace(format_args!("FAULT kill manager of host {host}"));
@@ -110,7 +110,7 @@ fn kill_during_election(cluster: &Arc<Cluster>, leader: HostId, managers: &[Host
     deaths.collect()
 }
 
-fn power_off(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
+pub(super) fn power_off(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     cluster
         .env
         .trace(format_args!("FAULT power off host {host} for {lasts:?}"));
@@ -134,7 +134,7 @@ fn join_later(cluster: &Arc<Cluster>, lasts: Duration) -> Rest {
     vec![rest]
 }
 
-fn isolate(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
+pub(super) fn isolate(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     cluster
         .env
         .trace(format_args!("FAULT isolate host {host} for {lasts:?}"));
@@ -215,7 +215,7 @@ fn freeze(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     Rest::new()
 }
 
-fn kill_agent(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
+pub(super) fn kill_agent(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     cluster
         .env
         .trace(format_args!("FAULT agent of {host} is gone for {lasts:?}"));

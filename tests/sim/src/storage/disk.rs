@@ -72,7 +72,12 @@ impl Write {
                 | Sabotage::StaleReads
                 | Sabotage::RemovalsForgotten
                 | Sabotage::SilenceUnnoticed
-                | Sabotage::AcknowledgedEarly,
+                | Sabotage::AcknowledgedEarly
+                | Sabotage::SealNotSynced
+                | Sabotage::SealNotAwaited
+                | Sabotage::EpochNotReported
+                | Sabotage::CopyNotSynced
+                | Sabotage::OldStreamTaken,
             )
             | None => false,
         }

@@ -1,5 +1,6 @@
-//! A manager's Raft log and snapshots on a simulated disk.
+//! Simulated disks: a manager's Raft log and snapshots, and a host's volumes.
 
 pub(crate) mod disk;
 pub(crate) mod log;
 pub(crate) mod snapshot;
+pub(crate) mod volumes;

@@ -1,0 +1,112 @@
+//! Containers with volumes: they are admitted as by the agent's runner, and write while they run,
+//! with or without an agent.
+
+use swarm_core::{
+    id::TaskId,
+    model::{Task, TaskState},
+    volumes::{self, NodeStep, VolumeFact, mounted, node_step},
+    worker::{Action, Outcome},
+};
+
+use super::Volumes;
+use crate::{invariants::volume_writes_stay::Acknowledged, storage::volumes::Mount};
+
+/// Chance per tick, in thousandths, that a container writes, or syncs its write.
+const WRITES: u64 = 400;
+/// Chance, in thousandths, that a container has ended after its stop signal.
+const STOPS: u64 = 400;
+/// The same per tick, for one whose task is no longer assigned.
+const STRAY_STOPS: u64 = 100;
+
+impl Volumes {
+    /// Carries out a slow action of a task. `None` if it has not ended yet.
+    pub(crate) fn act(&mut self, task: &Task, action: Action) -> Option<Outcome> {
+        let names: Vec<String> = mounted(task).into_iter().map(|it| it.name).collect();
+        if action == Action::Shutdown {
+            let runs = self.disk.mounts.iter().any(|mount| mount.task == task.id);
+            return (!runs || self.env.chance(STOPS)).then_some(Outcome::Done);
+        }
+        if let Err(refusal) = names.iter().try_for_each(|name| self.admit(name)) {
+            return Some(Outcome::Failed(refusal));
+        }
+        if action == Action::Start {
+            let service = &task.service_annotations.name;
+            let is_predecessor = |other: &Mount| {
+                (&other.service, other.slot) == (service, task.slot)
+                    && names.contains(&other.volume)
+                    && (self.assigned(&other.volume)).is_some_and(|it| it.policy().is_strict())
+            };
+            if self.disk.mounts.iter().any(is_predecessor) {
+                return None;
+            }
+            let mounts = names.into_iter().map(|volume| Mount {
+                volume,
+                task: task.id.clone(),
+                service: service.clone(),
+                slot: task.slot,
+                pending: None,
+            });
+            self.disk.mounts.extend(mounts);
+        }
+        Some(Outcome::Done)
+    }
+
+    /// Makes a volume ready for a container, or says why that must not mount it.
+    fn admit(&mut self, name: &str) -> Result<(), String> {
+        if let Some(volume) = self.assigned(name) {
+            let step = loop {
+                let step = node_step(&volume, &self.node, &self.disk.read(name));
+                if !self.apply(name, &step) {
+                    break step;
+                }
+            };
+            if step == NodeStep::Report(VolumeFact::Present) {
+                self.report(&volume, VolumeFact::Present);
+            }
+            let step = volumes::admit(&volume, &self.node, &self.disk.read(name))?;
+            self.apply(name, &step);
+        }
+        // The executor creates a missing volume, and refuses a sealed one.
+        let copy = self.disk.copies.entry(name.to_owned()).or_default();
+        if copy.is_sealed() {
+            return Err(format!("volume {name} is sealed"));
+        }
+        Ok(())
+    }
+
+    /// Has the keepers of a task's volumes report again.
+    pub(crate) fn task_ended(&mut self, task: &Task) {
+        for mount in mounted(task) {
+            if let Some(keeper) = self.keepers.get_mut(&mount.name) {
+                keeper.wake();
+            }
+        }
+    }
+
+    /// Ends the containers of tasks that do not run. `state` is `None` for a task that the managers
+    /// have taken back, whose container has its grace period.
+    pub(crate) fn reap(&mut self, state: impl Fn(&TaskId) -> Option<TaskState>) {
+        self.disk.mounts.retain(|mount| match state(&mount.task) {
+            Some(state) => state == TaskState::Running,
+            None => !self.env.chance(STRAY_STOPS),
+        });
+    }
+
+    /// Lets the containers write, and acknowledges what they sync.
+    pub(super) fn write(&mut self, acknowledged: &mut Acknowledged) {
+        for mount in &mut self.disk.mounts {
+            let copy = self.disk.copies.get_mut(&mount.volume);
+            let Some(copy) = copy.filter(|_| self.env.chance(WRITES)) else {
+                continue;
+            };
+            if let Some(write) = mount.pending.take() {
+                copy.content.sync_one(write);
+                let writes = acknowledged.entry(mount.volume.clone()).or_default();
+                writes.insert(write);
+            } else {
+                let write = *mount.pending.insert(self.env.below(u64::MAX));
+                copy.content.visible.insert(write);
+            }
+        }
+    }
+}

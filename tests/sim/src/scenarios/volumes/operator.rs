@@ -1,0 +1,122 @@
+//! An operator of services with volumes: deploys, updates, scales and removes them, drains nodes
+//! and moves volumes. No node with data is removed, and no copy is adopted.
+
+use std::{sync::Arc, time::Duration};
+
+use swarm_core::{
+    control::VolumeChange,
+    id::NodeId,
+    model::{Availability, ServiceMode, Volume},
+};
+
+use super::stack::{SERVICES, Stateful, TOGETHER};
+use crate::{
+    cluster::{
+        Cluster,
+        requests::{Request, send_request},
+    },
+    env::{lock, sleep},
+};
+
+/// Time between two requests, milliseconds.
+const THINK_TIME_MS: (u64, u64) = (20, 1200);
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Deploys most services before the faults begin. The others get their first home during faults.
+pub(crate) async fn begin(cluster: &Arc<Cluster>) {
+    for service in SERVICES.iter().filter(|_| cluster.env.chance(700)) {
+        send(cluster, deploy(cluster, service, service.replicas)).await;
+    }
+}
+
+/// Runs until the faults end.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    while cluster.is_chaos() {
+        sleep(cluster.env.millis(THINK_TIME_MS.0, THINK_TIME_MS.1)).await;
+        if let Some(request) = choose(&cluster) {
+            send(&cluster, request).await;
+        }
+    }
+}
+
+/// Deploys what is removed or scaled down, so that every volume must be in use at the end. Volumes
+/// that were moved apart while their service was removed are brought together, as its task asks.
+pub(crate) async fn finish(cluster: Arc<Cluster>) {
+    loop {
+        let missing = SERVICES.iter().filter(|it| !is_deployed(&cluster, it));
+        let missing = missing.map(|service| deploy(&cluster, service, service.replicas));
+        let requests: Vec<Request> = missing.chain(reunion(&cluster)).collect();
+        for request in requests {
+            send(&cluster, request).await;
+        }
+        sleep(RETRY).await;
+    }
+}
+
+fn is_deployed(cluster: &Cluster, service: &Stateful) -> bool {
+    let history = lock(&cluster.history.inner);
+    let found = history.store.service_by_name(service.name);
+    let replicas = service.replicas;
+    found.is_some_and(|it| it.spec.mode == ServiceMode::Replicated { replicas })
+}
+
+fn reunion(cluster: &Cluster) -> Option<Request> {
+    let history = lock(&cluster.history.inner);
+    let [one, other] = TOGETHER.map(|name| history.store.volume(name));
+    let (one, other) = (one?, other?);
+    (one.node != other.node && !other.node.is_empty()).then(|| move_to(one, &other.node))
+}
+
+fn choose(cluster: &Cluster) -> Option<Request> {
+    let (env, history) = (&cluster.env, lock(&cluster.history.inner));
+    let service = env.pick(&SERVICES)?;
+    let volumes: Vec<&Volume> = history.store.volumes().collect();
+    let volume = env.pick(&volumes);
+    let set = |node: &NodeId, availability| Request::SetAvailability {
+        node: node.clone(),
+        availability,
+    };
+    Some(match env.below(100) {
+        0..20 => deploy(cluster, service, service.replicas),
+        20..26 => deploy(cluster, service, env.below(service.replicas)),
+        26..31 => Request::RemoveService {
+            name: service.name.to_owned(),
+        },
+        31..39 => set(&volume?.node, Availability::Drain),
+        39..55 => {
+            let mut nodes = history.store.nodes();
+            let drained = nodes.find(|node| node.spec.availability != Availability::Active)?;
+            set(&drained.id, Availability::Active)
+        }
+        // Late messages matter most where a move has been before.
+        55..80 => {
+            let earlier = volume?.old_copies.last().map(|copy| &copy.node);
+            move_to(volume?, earlier.unwrap_or(&volume?.retry.target))
+        }
+        _ => move_to(volume?, &env.pick(&cluster.hosts)?.node_id),
+    })
+}
+
+fn deploy(cluster: &Cluster, service: &Stateful, replicas: u64) -> Request {
+    Request::Deploy(Box::new(service.spec(&cluster.env, replicas)))
+}
+
+fn move_to(volume: &Volume, node: &NodeId) -> Request {
+    Request::ChangeVolume {
+        name: volume.name.clone(),
+        change: VolumeChange::Move(node.to_string()),
+    }
+}
+
+/// Sends a request from any host.
+pub(super) async fn send(cluster: &Arc<Cluster>, request: Request) {
+    let text = if let Request::Deploy(spec) = &request {
+        let (name, image) = (&spec.annotations.name, &spec.task.container.image);
+        format!("Deploy {name} {image} {:?}", spec.mode)
+    } else {
+        format!("{request:?}")
+    };
+    let from = cluster.env.index(cluster.hosts.len());
+    let done = send_request(cluster, from, request).await.is_some();
+    cluster.env.trace(format_args!("operator {text}: {done}"));
+}

@@ -1,0 +1,151 @@
+//! The volumes on a host's disk, as the executor's `VolumeDisk` keeps them, and their mounts. Data
+//! is a set of numbered writes, of which a power cut keeps the synced ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_core::{
+    id::TaskId,
+    volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp},
+};
+
+/// The numbers of writes.
+pub(crate) type Writes = BTreeSet<u64>;
+
+/// The files of a directory.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Content {
+    /// What a reader sees.
+    pub(crate) visible: Writes,
+    synced: Writes,
+}
+
+impl Content {
+    /// Syncs one write, as `fsync` does with one file.
+    pub(crate) fn sync_one(&mut self, write: u64) {
+        self.synced.extend(self.visible.get(&write));
+    }
+
+    pub(crate) fn sync(&mut self) {
+        self.synced.clone_from(&self.visible);
+    }
+
+    /// Makes the directory equal to the source's, as a pass does. Nothing is synced.
+    pub(crate) fn mirror(&mut self, source: &Writes) {
+        self.synced.retain(|write| source.contains(write));
+        self.visible.clone_from(source);
+    }
+}
+
+/// The directory that has a volume's name.
+#[derive(Debug, Default)]
+pub(crate) struct Directory {
+    pub(crate) content: Content,
+    pub(crate) stamp: Option<Stamp>,
+    synced_stamp: Option<Stamp>,
+}
+
+impl Directory {
+    fn new(content: Content, stamp: &Stamp) -> Self {
+        Self {
+            content,
+            stamp: Some(stamp.clone()),
+            synced_stamp: Some(stamp.clone()),
+        }
+    }
+
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.stamp.as_ref().is_some_and(|stamp| stamp.sealed != 0)
+    }
+}
+
+/// The staging directory of a move.
+#[derive(Debug)]
+pub(crate) struct Staging {
+    pub(crate) incoming: Incoming,
+    pub(crate) content: Content,
+}
+
+/// A volume in a running container.
+#[derive(Debug)]
+pub(crate) struct Mount {
+    pub(crate) volume: String,
+    pub(crate) task: TaskId,
+    /// The name of the task's service, and its slot.
+    pub(crate) service: String,
+    pub(crate) slot: u64,
+    /// The write that the container has yet to sync.
+    pub(crate) pending: Option<u64>,
+}
+
+/// See the module. A copy that is set aside is gone, because no service gets it again.
+#[derive(Debug, Default)]
+pub(crate) struct VolumeDisk {
+    pub(crate) copies: BTreeMap<String, Directory>,
+    pub(crate) staging: BTreeMap<String, Staging>,
+    pub(crate) mounts: Vec<Mount>,
+}
+
+impl VolumeDisk {
+    pub(crate) fn read(&self, name: &str) -> OnDisk {
+        let copy = self.copies.get(name).map(|copy| LocalCopy {
+            stamp: copy.stamp.clone(),
+            is_empty: copy.content.visible.is_empty(),
+            has_options: false,
+        });
+        OnDisk {
+            copy,
+            incoming: self.staging.get(name).map(|it| it.incoming.clone()),
+            removed: None,
+        }
+    }
+
+    /// Carries out a step that changes the disk, durably, and returns whether it was one.
+    pub(crate) fn apply(&mut self, name: &str, step: &NodeStep) -> bool {
+        match step {
+            NodeStep::Write(stamp) | NodeStep::Create(stamp) => {
+                let content = self.copies.remove(name).unwrap_or_default().content;
+                (self.copies).insert(name.to_owned(), Directory::new(content, stamp));
+            }
+            NodeStep::Install(stamp) => {
+                let content = self.staging.remove(name).map(|it| it.content);
+                let copy = Directory::new(content.unwrap_or_default(), stamp);
+                self.copies.insert(name.to_owned(), copy);
+            }
+            NodeStep::SetAside | NodeStep::Delete => drop(self.copies.remove(name)),
+            NodeStep::SetAsideIncoming | NodeStep::DeleteIncoming => {
+                self.staging.remove(name);
+            }
+            NodeStep::Rest | NodeStep::Report(_) | NodeStep::Measure | NodeStep::Copy { .. } => {
+                return false;
+            }
+        }
+        true
+    }
+
+    pub(crate) fn is_mounted(&self, name: &str) -> bool {
+        self.mounts.iter().any(|mount| mount.volume == name)
+    }
+
+    /// Syncs everything, as the kernel does from time to time.
+    pub(crate) fn write_back(&mut self) {
+        for copy in self.copies.values_mut() {
+            copy.content.sync();
+            copy.synced_stamp.clone_from(&copy.stamp);
+        }
+        for staging in self.staging.values_mut() {
+            staging.content.sync();
+        }
+    }
+
+    /// Ends the containers, and loses what was not synced.
+    pub(crate) fn power_loss(&mut self) {
+        self.mounts.clear();
+        for copy in self.copies.values_mut() {
+            copy.content.visible.clone_from(&copy.content.synced);
+            copy.stamp.clone_from(&copy.synced_stamp);
+        }
+        for Staging { content, .. } in self.staging.values_mut() {
+            content.visible.clone_from(&content.synced);
+        }
+    }
+}
