@@ -28,7 +28,7 @@ struct Arguments {
     /// Prints every event
     #[arg(long)]
     trace: bool,
-    /// Gives every seed services with volumes, not only every fifth
+    /// Gives every seed services with volumes, not only every eleventh
     #[arg(long)]
     volumes: bool,
     /// A planted bug, which has to be found

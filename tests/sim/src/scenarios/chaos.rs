@@ -65,9 +65,10 @@ pub struct Options {
     pub with_volumes: bool,
 }
 
-/// Every fifth seed has services with volumes.
+/// Every eleventh seed has services with volumes. The period is odd, so that some of these seeds
+/// have tiny transactions.
 pub fn has_volumes(seed: u64) -> bool {
-    seed % 5 == 3
+    seed % 11 == 3
 }
 
 /// The result of a run.
@@ -161,7 +162,13 @@ async fn cause_faults(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), 
     };
     let mut clients: Vec<_> = (0..count).map(asking).collect();
     spawn(reachability::watch(Arc::clone(cluster)));
-    let mut faults = vec![start(nemesis::run(Arc::clone(cluster)))];
+    // Few moves end in a cluster that seldom has a leader.
+    let calm = if with_volumes {
+        1 + cluster.env.below(4)
+    } else {
+        1
+    };
+    let mut faults = vec![start(nemesis::run(Arc::clone(cluster), calm))];
     if with_volumes {
         clients.push(start(operator::run(Arc::clone(cluster))));
         faults.push(start(move_faults::run(Arc::clone(cluster))));

@@ -26,11 +26,12 @@ const CLOCK_STEP_MS: u64 = 60_000;
 /// The running end of a fault: resolves when the fault is over.
 pub(super) type Rest = Vec<Task>;
 
-/// Causes faults until the scenario stops them, then waits for the last to end.
-pub(crate) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
+/// Causes faults until the scenario stops them, then waits for the last to end. `calm`
+/// multiplies the pauses.
+pub(crate) async fn run(cluster: Arc<Cluster>, calm: u64) -> Result<(), SimJoinError> {
     let mut in_progress = Rest::new();
     while cluster.is_chaos() {
-        sleep(cluster.env.millis(PAUSE_MS.0, PAUSE_MS.1)).await;
+        sleep(cluster.env.millis(PAUSE_MS.0, calm * PAUSE_MS.1)).await;
         in_progress.extend(one_fault(&cluster));
     }
     for rest in in_progress {

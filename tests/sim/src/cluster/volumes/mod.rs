@@ -28,7 +28,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// Chance per tick, in thousandths, that the kernel syncs the disk: about every 30 seconds.
 const WRITE_BACK: u64 = 3;
 /// Chance per tick, in thousandths, that an earlier message arrives again while faults happen.
-const LATE: u64 = 150;
+const LATE: u64 = 250;
 
 /// The volumes of a host.
 #[derive(Debug)]

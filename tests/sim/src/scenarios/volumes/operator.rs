@@ -20,6 +20,8 @@ use crate::{
 
 /// Time between two requests, milliseconds.
 const THINK_TIME_MS: (u64, u64) = (20, 1200);
+/// Chance, in thousandths, that a request removes a service or scales it down.
+const TAKEN_DOWN: u64 = 150;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Deploys most services before the faults begin. The others get their first home during faults.
@@ -33,7 +35,12 @@ pub(crate) async fn begin(cluster: &Arc<Cluster>) {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     while cluster.is_chaos() {
         sleep(cluster.env.millis(THINK_TIME_MS.0, THINK_TIME_MS.1)).await;
-        if let Some(request) = choose(&cluster) {
+        let Some(service) = cluster.env.pick(&SERVICES) else {
+            return;
+        };
+        if cluster.env.chance(TAKEN_DOWN) {
+            take_down(&cluster, service).await;
+        } else if let Some(request) = choose(&cluster, service) {
             send(&cluster, request).await;
         }
     }
@@ -67,9 +74,24 @@ fn reunion(cluster: &Cluster) -> Option<Request> {
     (one.node != other.node && !other.node.is_empty()).then(|| move_to(one, &other.node))
 }
 
-fn choose(cluster: &Cluster) -> Option<Request> {
+/// Mostly the service is back while its old containers still run.
+async fn take_down(cluster: &Arc<Cluster>, service: &Stateful) {
+    let (env, name) = (&cluster.env, service.name.to_owned());
+    let replicas = env.below(service.replicas);
+    let request = if env.chance(400) {
+        Request::RemoveService { name }
+    } else {
+        Request::Scale { name, replicas }
+    };
+    send(cluster, request).await;
+    if env.chance(700) {
+        sleep(env.millis(0, 600)).await;
+        send(cluster, deploy(cluster, service, service.replicas)).await;
+    }
+}
+
+fn choose(cluster: &Cluster, service: &Stateful) -> Option<Request> {
     let (env, history) = (&cluster.env, lock(&cluster.history.inner));
-    let service = env.pick(&SERVICES)?;
     let volumes: Vec<&Volume> = history.store.volumes().collect();
     let volume = env.pick(&volumes);
     let set = |node: &NodeId, availability| Request::SetAvailability {
@@ -78,18 +100,14 @@ fn choose(cluster: &Cluster) -> Option<Request> {
     };
     Some(match env.below(100) {
         0..20 => deploy(cluster, service, service.replicas),
-        20..26 => deploy(cluster, service, env.below(service.replicas)),
-        26..31 => Request::RemoveService {
-            name: service.name.to_owned(),
-        },
-        31..39 => set(&volume?.node, Availability::Drain),
-        39..55 => {
+        20..28 => set(&volume?.node, Availability::Drain),
+        28..48 => {
             let mut nodes = history.store.nodes();
             let drained = nodes.find(|node| node.spec.availability != Availability::Active)?;
             set(&drained.id, Availability::Active)
         }
         // Late messages matter most where a move has been before.
-        55..80 => {
+        48..78 => {
             let earlier = volume?.old_copies.last().map(|copy| &copy.node);
             move_to(volume?, earlier.unwrap_or(&volume?.retry.target))
         }
