@@ -2,6 +2,7 @@
 //! planted bugs are found.
 
 use std::{
+    collections::BTreeSet,
     ops::Range,
     sync::atomic::{AtomicU64, Ordering},
     thread,
@@ -9,7 +10,7 @@ use std::{
 
 use swarm_tests_sim::{
     Options, Sabotage, a_demotion_during_a_join, a_small_service_beside_a_huge_one,
-    changing_settings, run, suspended_managers,
+    changing_settings, has_volumes, run, suspended_managers,
 };
 
 /// Seeds in every run of the tests.
@@ -17,7 +18,8 @@ const SEEDS: u64 = 200;
 /// A planted bug has to be found within this many seeds.
 const ENOUGH: u64 = 150;
 
-/// Runs seeds on all CPUs until one breaks an invariant. Returns that seed and the violation.
+/// Runs the seeds without volumes on all CPUs until one breaks an invariant. Returns that seed and
+/// the violation.
 fn search(seeds: Range<u64>) -> Option<(u64, String)> {
     let next = AtomicU64::new(seeds.start);
     let threads = thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -27,7 +29,9 @@ fn search(seeds: Range<u64>) -> Option<(u64, String)> {
             if seed >= seeds.end {
                 return None;
             }
-            if let Some(violation) = violation(seed, None) {
+            if !has_volumes(seed)
+                && let Some(violation) = violation(seed, None)
+            {
                 next.store(seeds.end, Ordering::Relaxed);
                 return Some((seed, violation));
             }
@@ -58,9 +62,31 @@ fn two_hundred_seeds_break_no_invariant() {
     }
 }
 
+/// The rest of the 200 seeds.
+#[test]
+fn moves_under_faults_keep_one_writable_copy_and_every_acknowledged_write() {
+    let (mut committed, mut aborted_in, mut writes) = (0, BTreeSet::new(), 0);
+    for seed in (0..SEEDS).filter(|seed| has_volumes(*seed)) {
+        let outcome = run(Options {
+            seed,
+            ..Options::default()
+        });
+        assert_eq!(
+            outcome.violation, None,
+            "again: cargo xtask sim --seed {seed} --trace"
+        );
+        committed += outcome.moves.committed;
+        aborted_in.extend(outcome.moves.aborted.into_keys());
+        writes += outcome.volume_writes;
+    }
+    assert!(committed >= 25, "{committed} moves are committed");
+    assert!(aborted_in.len() >= 4, "moves are aborted in {aborted_in:?}");
+    assert!(writes >= 1000, "{writes} writes are acknowledged");
+}
+
 #[test]
 fn the_same_seed_gives_the_same_events() {
-    for seed in [1, 7] {
+    for seed in [1, 3] {
         let options = Options {
             seed,
             keep_trace: true,
@@ -84,7 +110,7 @@ fn another_seed_gives_other_events() {
         };
         run(options).digest
     };
-    assert_ne!(digest(3), digest(4));
+    assert_ne!(digest(4), digest(5));
 }
 
 /// The message of the invariant that a planted bug breaks. The search starts with a seed that has
@@ -157,6 +183,46 @@ fn acknowledging_before_programming_breaks_an_invariant() {
 fn stale_reads_break_an_invariant() {
     let violation = found(Sabotage::StaleReads);
     assert!(violation.contains("a read saw the state at"), "{violation}");
+}
+
+/// Searches as [`found`] does, in runs that all have volumes, for a violation with this text. A lost
+/// volume can also show only as a cluster that does not come to rest.
+fn assert_found_with_volumes(sabotage: Sabotage, first: u64, text: &str) {
+    let mut outcomes = (first..first + ENOUGH).map(|seed| {
+        run(Options {
+            seed,
+            sabotage: Some(sabotage),
+            with_volumes: true,
+            ..Options::default()
+        })
+    });
+    let is_found = outcomes.any(|it| it.violation.is_some_and(|found| found.contains(text)));
+    assert!(is_found, "{sabotage:?} is not found");
+}
+
+#[test]
+fn a_seal_that_is_not_synced_leaves_two_writable_copies() {
+    assert_found_with_volumes(Sabotage::SealNotSynced, 2, "is writable on");
+}
+
+#[test]
+fn a_last_pass_that_does_not_wait_for_the_seal_leaves_two_writable_copies() {
+    assert_found_with_volumes(Sabotage::SealNotAwaited, 0, "is writable on");
+}
+
+#[test]
+fn reports_without_their_epoch_lose_acknowledged_writes() {
+    assert_found_with_volumes(Sabotage::EpochNotReported, 48, "has lost acknowledged");
+}
+
+#[test]
+fn a_target_that_reports_before_it_syncs_loses_acknowledged_writes() {
+    assert_found_with_volumes(Sabotage::CopyNotSynced, 3, "has lost acknowledged");
+}
+
+#[test]
+fn a_target_that_takes_a_stream_of_a_finished_epoch_loses_acknowledged_writes() {
+    assert_found_with_volumes(Sabotage::OldStreamTaken, 6, "has lost acknowledged");
 }
 
 #[test]

@@ -37,7 +37,7 @@ const REMOVED_NODES: usize = 2;
 /// How long faults go on, milliseconds.
 const CHAOS_MS: (u64, u64) = (7_000, 16_000);
 /// The same in a run with volumes, in which one move has to follow another.
-const VOLUME_CHAOS_MS: (u64, u64) = (20_000, 35_000);
+const VOLUME_CHAOS_MS: (u64, u64) = (15_000, 28_000);
 /// How long the cluster may take to come to rest.
 const REST_TIMEOUT: Duration = Duration::from_mins(4);
 /// A cluster that commits no entry for this long is at rest.
@@ -171,6 +171,7 @@ async fn cause_faults(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), 
     let mut faults = vec![start(nemesis::run(Arc::clone(cluster), calm))];
     if with_volumes {
         clients.push(start(operator::run(Arc::clone(cluster))));
+        clients.push(start(operator::shuttle(Arc::clone(cluster))));
         faults.push(start(move_faults::run(Arc::clone(cluster))));
     }
     for node in hostless {

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use swarm_core::{
     control::VolumeChange,
     id::NodeId,
-    model::{Availability, ServiceMode, Volume},
+    model::{Availability, ServiceMode, Volume, VolumeData},
 };
 
 use super::stack::{SERVICES, Stateful, TOGETHER};
@@ -22,6 +22,7 @@ use crate::{
 const THINK_TIME_MS: (u64, u64) = (20, 1200);
 /// Chance, in thousandths, that a request removes a service or scales it down.
 const TAKEN_DOWN: u64 = 150;
+const SHUTTLE_MS: (u64, u64) = (100, 900);
 const RETRY: Duration = Duration::from_secs(1);
 
 /// Deploys most services before the faults begin. The others get their first home during faults.
@@ -44,6 +45,30 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             send(&cluster, request).await;
         }
     }
+}
+
+/// Moves one volume back and forth until the faults end. A late message can do harm only where a
+/// move has been before.
+pub(crate) async fn shuttle(cluster: Arc<Cluster>) {
+    while cluster.is_chaos() {
+        sleep(cluster.env.millis(SHUTTLE_MS.0, SHUTTLE_MS.1)).await;
+        if let Some(request) = next_trip(&cluster) {
+            send(&cluster, request).await;
+        }
+    }
+}
+
+fn next_trip(cluster: &Cluster) -> Option<Request> {
+    let history = lock(&cluster.history.inner);
+    let mut volumes = history.store.volumes();
+    let volume =
+        volumes.find(|it| matches!(it.data, VolumeData::Present | VolumeData::Arriving))?;
+    let mut hosts = cluster
+        .hosts
+        .iter()
+        .filter_map(|host| history.store.node(&host.node_id));
+    let target = hosts.find(|node| node.id != volume.node && node.accepts_tasks())?;
+    volume.moving.is_none().then(|| move_to(volume, &target.id))
 }
 
 /// Deploys what is removed or scaled down, so that every volume must be in use at the end. Volumes
@@ -99,17 +124,12 @@ fn choose(cluster: &Cluster, service: &Stateful) -> Option<Request> {
         availability,
     };
     Some(match env.below(100) {
-        0..20 => deploy(cluster, service, service.replicas),
-        20..28 => set(&volume?.node, Availability::Drain),
-        28..48 => {
+        0..30 => deploy(cluster, service, service.replicas),
+        30..42 => set(&volume?.node, Availability::Drain),
+        42..70 => {
             let mut nodes = history.store.nodes();
             let drained = nodes.find(|node| node.spec.availability != Availability::Active)?;
             set(&drained.id, Availability::Active)
-        }
-        // Late messages matter most where a move has been before.
-        48..78 => {
-            let earlier = volume?.old_copies.last().map(|copy| &copy.node);
-            move_to(volume?, earlier.unwrap_or(&volume?.retry.target))
         }
         _ => move_to(volume?, &env.pick(&cluster.hosts)?.node_id),
     })
