@@ -186,7 +186,7 @@ fn stale_reads_break_an_invariant() {
 }
 
 /// Searches as [`found`] does, in runs that all have volumes, for a violation with this text. A lost
-/// volume can also show only as a cluster that does not come to rest.
+/// volume without acknowledged writes shows only as a service that does not run.
 fn assert_found_with_volumes(sabotage: Sabotage, first: u64, text: &str) {
     let mut outcomes = (first..first + ENOUGH).map(|seed| {
         run(Options {
@@ -202,7 +202,7 @@ fn assert_found_with_volumes(sabotage: Sabotage, first: u64, text: &str) {
 
 #[test]
 fn a_seal_that_is_not_synced_leaves_two_writable_copies() {
-    assert_found_with_volumes(Sabotage::SealNotSynced, 2, "is writable on");
+    assert_found_with_volumes(Sabotage::SealNotSynced, 0, "is writable on");
 }
 
 #[test]
@@ -212,17 +212,17 @@ fn a_last_pass_that_does_not_wait_for_the_seal_leaves_two_writable_copies() {
 
 #[test]
 fn reports_without_their_epoch_lose_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::EpochNotReported, 48, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::EpochNotReported, 0, "has lost acknowledged");
 }
 
 #[test]
 fn a_target_that_reports_before_it_syncs_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::CopyNotSynced, 3, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::CopyNotSynced, 0, "has lost acknowledged");
 }
 
 #[test]
 fn a_target_that_takes_a_stream_of_a_finished_epoch_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::OldStreamTaken, 6, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::OldStreamTaken, 0, "has lost acknowledged");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{id::NodeId, store::Store};
+use swarm_core::{id::NodeId, store::Store, volumes::Stamp};
 
 use crate::storage::volumes::{Content, VolumeDisk, Writes};
 
@@ -18,19 +18,21 @@ pub(crate) fn check(
 ) -> Result<(), String> {
     for (name, writes) in acknowledged {
         let has_all = |content: &Content| writes.is_subset(&content.visible);
+        let volume = store.volume(name);
+        let volume = volume.ok_or_else(|| format!("volume {name} has data, but no record"))?;
+        // What an earlier move has left at the home is never used again.
+        let is_current = |stamp: &Stamp| stamp.arrived >= volume.arrived;
         let in_copy = |disk: &VolumeDisk| {
             let copy = disk.copies.get(name);
-            copy.is_some_and(|it| has_all(&it.content))
+            copy.is_some_and(|it| it.stamp.as_ref().is_none_or(is_current) && has_all(&it.content))
         };
         // Between the commit of a move and the rename, the data is in the staging directory.
         let in_staging = |disk: &VolumeDisk| {
             let staging = disk.staging.get(name);
             staging.is_some_and(|it| it.incoming.is_complete && has_all(&it.content))
         };
-        let home = store.volume(name).map(|volume| &volume.node);
-        let home = home.ok_or_else(|| format!("volume {name} has data, but no record"))?;
         for (node, disk) in disks {
-            let is_needed = disk.is_mounted(name) || (*node == home && !in_staging(disk));
+            let is_needed = disk.is_mounted(name) || (**node == volume.node && !in_staging(disk));
             if is_needed && !in_copy(disk) {
                 return Err(format!(
                     "volume {name} has lost acknowledged writes on node {node}"

@@ -14,8 +14,9 @@ use crate::{
 };
 
 const POLL: Duration = Duration::from_millis(50);
-/// Chance, in thousandths, that a change of the phase is followed by a fault.
-const FAULTS: u64 = 250;
+/// Chance, in thousandths, that a change of the phase is followed by a fault. Each run has one of
+/// these: with few faults, many moves follow each other.
+const FAULTS: [u64; 3] = [30, 100, 250];
 /// How long a fault lasts, milliseconds. The long ones get a node marked down.
 const SHORT_MS: (u64, u64) = (200, 2000);
 const LONG_MS: (u64, u64) = (15_000, 22_000);
@@ -24,11 +25,12 @@ const LONG_MS: (u64, u64) = (15_000, 22_000);
 pub(crate) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
     let mut known: BTreeMap<String, Volume> = BTreeMap::new();
     let mut in_progress = Rest::new();
+    let chance = cluster.env.pick(&FAULTS).copied().unwrap_or_default();
     while cluster.is_chaos() {
         sleep(POLL).await;
         for (old, new) in changed(&cluster, &mut known) {
             if let Some(moving) = new.moving.as_ref().or(old.moving.as_ref())
-                && cluster.env.chance(FAULTS)
+                && cluster.env.chance(chance)
             {
                 let ends = [&old.node, &moving.target];
                 in_progress.extend(one_fault(&cluster, new.name.clone(), ends));

@@ -6,10 +6,10 @@ use std::{sync::Arc, time::Duration};
 use swarm_core::{
     control::VolumeChange,
     id::NodeId,
-    model::{Availability, ServiceMode, Volume, VolumeData},
+    model::{Availability, ServiceMode, Volume},
 };
 
-use super::stack::{SERVICES, Stateful, TOGETHER};
+use super::stack::{ALONE, SERVICES, Stateful, TOGETHER};
 use crate::{
     cluster::{
         Cluster,
@@ -60,9 +60,7 @@ pub(crate) async fn shuttle(cluster: Arc<Cluster>) {
 
 fn next_trip(cluster: &Cluster) -> Option<Request> {
     let history = lock(&cluster.history.inner);
-    let mut volumes = history.store.volumes();
-    let volume =
-        volumes.find(|it| matches!(it.data, VolumeData::Present | VolumeData::Arriving))?;
+    let volume = history.store.volume(ALONE)?;
     let mut hosts = cluster
         .hosts
         .iter()

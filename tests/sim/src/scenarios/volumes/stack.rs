@@ -19,6 +19,8 @@ pub(super) struct Stateful {
     pub(super) replicas: u64,
 }
 
+/// A volume that moves without others.
+pub(super) const ALONE: &str = "db";
 /// The volumes that one service mounts together.
 pub(super) const TOGETHER: [&str; 2] = ["files", "archive"];
 
@@ -26,7 +28,7 @@ pub(super) const SERVICES: [Stateful; 4] = [
     Stateful {
         name: "v-db",
         policy: "move",
-        volumes: &["db"],
+        volumes: &[ALONE],
         replicas: 1,
     },
     Stateful {
