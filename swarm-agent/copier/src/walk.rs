@@ -258,7 +258,7 @@ pub fn allocated_bytes(directory: &Path) -> u64 {
             match entry.metadata() {
                 // Each name of a file counts for its share.
                 Ok(it) if !it.is_dir() => {
-                    bytes = bytes.saturating_add(it.blocks() * 512 / it.nlink().max(1))
+                    bytes = bytes.saturating_add(it.blocks() * 512 / it.nlink().max(1));
                 }
                 Ok(_) if open.len() < MAX_OPEN => open.extend(fs::read_dir(entry.path())),
                 Ok(_) => waiting.push(entry.path()),

@@ -1,5 +1,5 @@
 //! The homes of named local volumes: the swarm records which node has a volume's data, and tasks
-//! follow it. [`crate::volume_moves`] takes the data to another node.
+//! follow it. `volume_moves` takes the data to another node.
 //!
 //! | module | who decides | what |
 //! |---|---|---|

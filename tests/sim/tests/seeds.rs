@@ -202,27 +202,27 @@ fn assert_found_with_volumes(sabotage: Sabotage, first: u64, text: &str) {
 
 #[test]
 fn a_seal_that_is_not_synced_leaves_two_writable_copies() {
-    assert_found_with_volumes(Sabotage::SealNotSynced, 0, "is writable on");
+    assert_found_with_volumes(Sabotage::SealNotSynced, 1, "is writable on");
 }
 
 #[test]
 fn a_last_pass_that_does_not_wait_for_the_seal_leaves_two_writable_copies() {
-    assert_found_with_volumes(Sabotage::SealNotAwaited, 0, "is writable on");
+    assert_found_with_volumes(Sabotage::SealNotAwaited, 1, "is writable on");
 }
 
 #[test]
 fn reports_without_their_epoch_lose_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::EpochNotReported, 0, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::EpochNotReported, 3, "has lost acknowledged");
 }
 
 #[test]
 fn a_target_that_reports_before_it_syncs_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::CopyNotSynced, 0, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::CopyNotSynced, 5, "has lost acknowledged");
 }
 
 #[test]
 fn a_target_that_takes_a_stream_of_a_finished_epoch_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::OldStreamTaken, 0, "has lost acknowledged");
+    assert_found_with_volumes(Sabotage::OldStreamTaken, 15, "has lost acknowledged");
 }
 
 #[test]

@@ -4,13 +4,16 @@
 
 use std::time::Duration;
 
-use swarm_agent_executor::{Error as ExecutorError, Exit, Status};
+use swarm_agent_executor::{Container, Error as ExecutorError, Exit, Status, rules::uses_volume};
 use swarm_agent_session::Backoff;
-use swarm_core::worker::{Health, HealthStatus, Outcome, uses_host_network};
+use swarm_core::{
+    model::Task,
+    worker::{Health, HealthStatus, Outcome, uses_host_network},
+};
 use tokio::{sync::watch, time::sleep};
 
 use super::Runner;
-use crate::worker::{Report, volumes::is_predecessor};
+use crate::worker::Report;
 
 /// Pauses before the executor is asked again after it failed.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
@@ -189,6 +192,15 @@ impl Runner {
             Ok(_) | Err(_) => Err(error),
         }
     }
+}
+
+/// Whether the container is an earlier task of the same slot that still runs with one of these
+/// volumes. It may belong to a service of the same name that was removed.
+fn is_predecessor(container: &Container, task: &Task, volumes: &[String]) -> bool {
+    let other = container.name.strip_prefix(&format!("{}.", task.name()));
+    other.is_some_and(|id| id != task.id.as_str() && !id.contains('.'))
+        && matches!(container.status, Status::Running { .. })
+        && (volumes.iter()).any(|name| uses_volume(&container.spec, name))
 }
 
 /// Resolves when the health check comes to a result. Never does if the container ends before.

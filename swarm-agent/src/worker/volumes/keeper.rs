@@ -122,7 +122,7 @@ impl Keeper {
         // A search does not wait for a disk that cannot be read.
         match volume {
             Some(volume) if volume.moving.is_some() => {
-                self.report(volume, VolumeFact::Failed(error))
+                self.report(volume, VolumeFact::Failed(error));
             }
             Some(volume) if volume.node.is_empty() && !volume.policy().is_strict() => {
                 self.report(volume, VolumeFact::Absent);

@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use swarm_agent_executor::{Container, Error, Status, VolumeDisk, rules::uses_volume};
+use swarm_agent_executor::{Error, VolumeDisk};
 use swarm_core::{
     dispatch::{self, Assignments, VolumeInfo},
     id::NodeId,
@@ -177,13 +177,4 @@ impl Volumes {
             debug!(volume = volume.name, "report kept for the next session");
         }
     }
-}
-
-/// Whether the container is an earlier task of the same slot that still runs with one of these
-/// volumes. It may belong to a service of the same name that was removed.
-pub(super) fn is_predecessor(container: &Container, task: &Task, volumes: &[String]) -> bool {
-    let other = container.name.strip_prefix(&format!("{}.", task.name()));
-    other.is_some_and(|id| id != task.id.as_str() && !id.contains('.'))
-        && matches!(container.status, Status::Running { .. })
-        && (volumes.iter()).any(|name| uses_volume(&container.spec, name))
 }

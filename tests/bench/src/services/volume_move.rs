@@ -15,9 +15,10 @@ use std::{
 use anyhow::Context as _;
 use swarm_testkit::{
     lab::{Lab, Plan, Underlay},
-    processes::resident_kib,
+    processes::{peak_kib, resident_kib},
+    wait,
 };
-use swarm_tests_netns::{PUBLISHED, Swarm};
+use swarm_tests_netns::{PUBLISHED, Swarm, api};
 
 use super::downtime::downtime;
 use crate::table::{Median, Peer, Row, Wanted};
@@ -49,6 +50,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         let (down, grown) = growth(&swarm, moved)?;
         moves.push(down);
         growths.push(grown);
+        println!("  down for {down:.2} s, grown by {grown:.1} MiB");
     }
     let mut down = row("down for 1 GiB, 1 % changing", "s", &moves, TARGET_S);
     down.peers.push(Peer {
@@ -115,7 +117,7 @@ fn write_files(data: &Path) -> anyhow::Result<()> {
 }
 
 /// Runs `work` while every hundredth page of the file is rewritten each second, as long as the
-/// service's present task runs. Every pass thus finds 1 % changed, all over the file.
+/// service's present task runs.
 #[expect(clippy::disallowed_methods, reason = "paces the load")]
 fn while_changing<T>(
     swarm: &Swarm,
@@ -162,7 +164,14 @@ fn growth_of(
     println!("volume {name}");
     create(swarm, name, "")?;
     fill(&data(swarm, name, 2))?;
-    let (_, grown) = growth(swarm, || swarm.run(&format!("volume move {name} host3")))?;
+    let has_moved = || {
+        let volume = api::get(swarm.manager(), &format!("/swarm.v1/volumes/{name}"));
+        volume.is_ok_and(|it| it["Home"] == "host3" && it["State"] == "ready")
+    };
+    let ((), grown) = growth(swarm, || {
+        swarm.run(&format!("volume move --detach {name} host3"))?;
+        wait::until_true("the move", Duration::from_mins(20), has_moved)
+    })?;
     for host in [2, 3] {
         fs::remove_dir_all(data(swarm, name, host))?;
     }
@@ -186,7 +195,7 @@ fn growth<T>(swarm: &Swarm, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow:
     let result = work()?;
     let mut most = 0;
     for (pid, before) in pids.iter().zip(before) {
-        most = most.max(swarm_testkit::processes::peak_kib(*pid)?.saturating_sub(before));
+        most = most.max(peak_kib(*pid)?.saturating_sub(before));
     }
     Ok((result, f64::from(u32::try_from(most)?) / 1024.0))
 }
