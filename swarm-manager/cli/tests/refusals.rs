@@ -73,6 +73,7 @@ const OURS: &[&str] = &[
     "--encrypted-networks",
     "--memory-swap",
     "--memory-swappiness",
+    "--volume-policy",
 ];
 /// Flags that we refuse, so that our help texts leave them out.
 const REFUSED: &[&str] = &[
