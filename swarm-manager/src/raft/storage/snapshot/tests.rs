@@ -231,7 +231,7 @@ fn measured() {
     }
     let (_vote, _meta, arrived) = incoming.finish().unwrap();
     let moved = began.elapsed().saturating_sub(written);
-    let grown = peak_kilobytes() - before;
+    let grown = peak_kilobytes().saturating_sub(before);
     assert!(data.info().size_bytes >= (megabytes << 20) as u64 * 9 / 10);
     assert!(grown < 8 * 1024, "grew by {grown} KiB");
     assert_eq!(arrived.info().sha256, data.info().sha256);

@@ -21,11 +21,17 @@ pub(crate) fn alone(test: &str, variable: &str, value: &str) -> String {
 }
 
 /// Peak memory use of this process since its start, or since 5 was written to `clear_refs`.
+///
+/// The pages of the executable are left out. The kernel maps as many around a page fault as the
+/// page cache happens to have, so their number differs by megabytes from run to run.
 pub(crate) fn peak_kilobytes() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM"));
-    let digits: String = line.unwrap().chars().filter(char::is_ascii_digit).collect();
-    digits.parse().unwrap()
+    let field = |name: &str| -> u64 {
+        let line = status.lines().find(|line| line.starts_with(name));
+        let digits: String = line.unwrap().chars().filter(char::is_ascii_digit).collect();
+        digits.parse().unwrap()
+    };
+    field("VmHWM") - field("RssFile")
 }
 
 const ALONE: &str = "SWARM_MEASURES_DATABASE";
@@ -48,7 +54,7 @@ fn measured() {
     for number in 0..128 {
         database.put_meta(&format!("{number}"), &value).unwrap();
     }
-    let grown = peak_kilobytes() - before;
+    let grown = peak_kilobytes().saturating_sub(before);
     assert!(
         grown < 32 << 10,
         "64 MiB on disk need {grown} KiB of memory"
