@@ -81,7 +81,7 @@ fn the_swarms_label_is_the_default_and_bad_values_are_refused() {
         ["volume data is on n2, which is drained"]
     );
     world.update(&db, |spec| {
-        drop(spec.annotations.labels.insert(POLICY.into(), "none".into()))
+        drop(spec.annotations.labels.insert(POLICY.into(), "none".into()));
     });
     assert_eq!(world.places(&db), ["n1"]);
     let refused = world.cluster.create(database("x", "Keep")).unwrap_err();
@@ -169,7 +169,7 @@ fn a_new_policy_stops_no_task_and_names_one_that_runs_on_another_copy() {
     constrain(&mut spec, "n3");
     let other = world.create(spec);
     world.update(&db, |spec| {
-        drop(spec.annotations.labels.insert(POLICY.into(), "keep".into()))
+        drop(spec.annotations.labels.insert(POLICY.into(), "keep".into()));
     });
     assert_eq!(world.places(&other), ["n3"]);
     assert!(
