@@ -14,8 +14,8 @@ use std::{
     io::{self, Read as _},
     path::{Path, PathBuf},
     process::Stdio,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
 };
 
 use serde::{Deserialize, Serialize};
@@ -35,8 +35,10 @@ use tracing::{info, warn};
 
 use crate::config::Options;
 
-/// Time between two writes of the names. Only what changes in the last moments of an agent is lost.
-const WRITE_PERIOD: Duration = Duration::from_secs(1);
+/// The pause after saving the names is so many times as long as that took, up to [`MAX_PAUSE`]. Only
+/// what changes in the last moments of an agent is lost.
+const PAUSE_FACTOR: u32 = 50;
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long a standby may take to end.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -50,10 +52,18 @@ struct ResolverState {
 /// The resolvers of one agent, by the name of their task's namespace.
 type Served = BTreeMap<String, (Arc<SharedNames>, Servers)>;
 
+/// The resolvers with their files. Each has its own, so that a container has one before it starts,
+/// and keeps it while a new agent takes over the others.
+#[derive(Debug)]
+struct Saved {
+    directory: PathBuf,
+    served: Mutex<Served>,
+}
+
 /// The agent's side.
 #[derive(Debug)]
 pub(crate) struct Standby {
-    served: Arc<Mutex<Served>>,
+    saved: Arc<Saved>,
     changes: watch::Sender<()>,
     /// Its standard input ends with this agent, however that ends.
     _process: Option<Child>,
@@ -70,11 +80,14 @@ impl Standby {
 
     /// Keeps the names in a directory up to date for a process.
     pub(crate) fn with_process(run_dir: &Path, process: Option<Child>) -> Self {
-        let served = Arc::default();
+        let saved = Arc::new(Saved {
+            directory: names_dir(run_dir),
+            served: Mutex::default(),
+        });
         let (changes, changed) = watch::channel(());
-        tokio::spawn(persist(names_file(run_dir), Arc::clone(&served), changed));
+        tokio::spawn(persist(Arc::clone(&saved), changed));
         Self {
-            served,
+            saved,
             changes,
             _process: process,
             socket: socket(run_dir),
@@ -83,15 +96,14 @@ impl Standby {
 
     /// Includes the resolver of a namespace from now on.
     pub(crate) fn serve(&self, namespace: &str, names: Arc<SharedNames>, servers: Servers) {
-        self.lock_served()
-            .insert(namespace.to_owned(), (names, servers));
-        self.note_changes();
+        (self.saved.lock()).insert(namespace.to_owned(), (names, servers));
+        self.saved.write(namespace);
     }
 
     /// The container of a namespace was disconnected.
     pub(crate) fn forget(&self, namespace: &str) {
-        self.lock_served().remove(namespace);
-        self.note_changes();
+        self.saved.lock().remove(namespace);
+        self.saved.write(namespace);
     }
 
     /// Some names may have changed.
@@ -104,15 +116,21 @@ impl Standby {
         if let Err(error) = dismiss(&self.socket).await {
             warn!(%error, "cannot end the earlier standby resolver; it may reply with outdated names");
         }
-    }
-
-    fn lock_served(&self) -> std::sync::MutexGuard<'_, Served> {
-        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+        // The files of containers that have ended meanwhile go.
+        let files = fs::read_dir(&self.saved.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
+        for name in files.filter_map(|it| it.file_name().into_string().ok()) {
+            if !self.saved.lock().contains_key(&name) {
+                self.saved.write(&name);
+            }
+        }
     }
 }
 
-fn names_file(run_dir: &Path) -> PathBuf {
-    run_dir.join("names.json")
+fn names_dir(run_dir: &Path) -> PathBuf {
+    run_dir.join("names")
 }
 
 /// The active standby ends when a process connects to it here. Earlier releases use this name too.
@@ -133,33 +151,53 @@ fn spawn(options: &Options) -> io::Result<Child> {
         .spawn()
 }
 
-/// Writes the names whenever they have changed.
-async fn persist(file: PathBuf, served: Arc<Mutex<Served>>, mut changed: watch::Receiver<()>) {
+/// Saves the names whenever they have changed.
+async fn persist(saved: Arc<Saved>, mut changed: watch::Receiver<()>) {
     while changed.changed().await.is_ok() {
-        let (file, served) = (file.clone(), Arc::clone(&served));
-        let written = tokio::task::spawn_blocking(move || write(&file, &served)).await;
-        if let Ok(Err(error)) = written {
-            warn!(%error, "cannot save the names for the standby resolver");
-        }
-        sleep(WRITE_PERIOD).await;
+        let (saved, start) = (Arc::clone(&saved), Instant::now());
+        drop(tokio::task::spawn_blocking(move || saved.write_all()).await); // it warns itself
+        sleep((start.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE)).await;
     }
 }
 
-/// No sync: the file is needed only while the host runs.
-fn write(file: &Path, served: &Mutex<Served>) -> io::Result<()> {
-    let served = served
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone();
-    let states = served.into_iter().map(|(namespace, (names, servers))| {
-        let states = ResolverState {
-            servers,
-            names: names.current(),
+impl Saved {
+    fn lock(&self) -> MutexGuard<'_, Served> {
+        self.served.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write_all(&self) {
+        let namespaces: Vec<String> = self.lock().keys().cloned().collect();
+        for namespace in namespaces {
+            self.write(&namespace);
+        }
+    }
+
+    /// Writes or removes the file of a namespace. No sync: it is needed only while the host runs.
+    fn write(&self, namespace: &str) {
+        let (served, file) = (self.lock(), self.directory.join(namespace));
+        let write = |(names, servers): &(Arc<SharedNames>, Servers)| {
+            let state = ResolverState {
+                servers: servers.clone(),
+                names: names.current(),
+            };
+            fs::create_dir_all(&self.directory)?;
+            swarm_disk::replace(&file, &serde_json::to_vec(&state)?, 0o644, Survives::Crash)
         };
-        (namespace, states)
+        if let Err(error) = (served.get(namespace)).map_or_else(|| swarm_disk::remove(&file), write)
+        {
+            warn!(%error, namespace, "cannot save the names for the standby resolver");
+        }
+    }
+}
+
+/// What the agents have saved, by namespace. A file that was being written has another name.
+fn read(directory: &Path) -> BTreeMap<String, ResolverState> {
+    let files = fs::read_dir(directory).into_iter().flatten().flatten();
+    let states = files.filter_map(|file| {
+        let state = serde_json::from_slice(&fs::read(file.path()).ok()?).ok()?;
+        Some((file.file_name().into_string().ok()?, state))
     });
-    let states: BTreeMap<String, ResolverState> = states.collect();
-    swarm_disk::replace(file, &serde_json::to_vec(&states)?, 0o644, Survives::Crash)
+    states.collect()
 }
 
 /// The process itself: waits for the end of its agent, and then serves until the next agent
@@ -174,20 +212,15 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 async fn take_over(options: &Options) -> anyhow::Result<()> {
+    let states = read(&names_dir(&options.run_dir));
+    if states.is_empty() {
+        return Ok(()); // the agent has ended before it had a container
+    }
     // It is there if the agent was killed before it could dismiss it.
     let socket = socket(&options.run_dir);
     dismiss(&socket).await?;
     swarm_disk::remove(&socket)?;
     let next_agent = UnixListener::bind(&socket)?;
-    let file = names_file(&options.run_dir);
-    let text = match fs::read(&file) {
-        // The agent has ended before it had a task.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok(swarm_disk::remove(&socket)?);
-        }
-        read => read.map_err(|error| anyhow::anyhow!("cannot read {}: {error}", file.display()))?,
-    };
-    let states: BTreeMap<String, ResolverState> = serde_json::from_slice(&text)?;
     let namespaces = NetnsDir::open(options.namespaces_dir())?;
     let resolvers = open_resolvers(&namespaces, states).await;
     if resolvers.is_empty() {

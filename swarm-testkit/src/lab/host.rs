@@ -118,6 +118,20 @@ impl Host {
         self.directory.join("run/swarm.sock")
     }
 
+    /// The names that the agent has saved for its standby resolver, as text.
+    pub fn standby_names(&self) -> String {
+        let files = fs::read_dir(self.directory.join("run/names"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let complete = files
+            .map(|it| it.path())
+            .filter(|it| it.extension().is_none());
+        complete
+            .filter_map(|it| fs::read_to_string(it).ok())
+            .collect()
+    }
+
     /// The socket of a dockerd that runs beside the agent.
     pub fn dockerd_socket(&self) -> PathBuf {
         self.directory.join("run/docker.sock")

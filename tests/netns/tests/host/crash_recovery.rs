@@ -164,6 +164,21 @@ fn names_resolve_while_no_agent_runs_and_follow_the_next_one() {
         .unwrap()
     };
     let before = known("tasks.web", 2);
+    // A change is saved a moment after the resolver has it.
+    let saved = format!(r#""tasks.web":{}"#, serde_json::json!(before));
+    let swapped = format!(
+        r#""tasks.web":{}"#,
+        serde_json::json!([before[1], before[0]])
+    );
+    wait::until("the names to be saved", CONVERGE_TIMEOUT, || {
+        let names = swarm.lab.host(2).standby_names();
+        anyhow::ensure!(
+            names.contains(&saved) || names.contains(&swapped),
+            "{names}"
+        );
+        Ok(())
+    })
+    .unwrap();
     for _restart in 0..2 {
         swarm.lab.host_mut(2).kill_agent().unwrap();
         assert_eq!(known("tasks.web", 2), before);

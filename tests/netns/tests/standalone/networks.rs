@@ -405,9 +405,7 @@ fn restart(lab: &mut Lab, client: &Container, check: &mut impl FnMut(&str)) {
         let length = resolver.recv(&mut reply)?;
         Ok(reply[..length].ends_with(&[172, 18, 0, 2]))
     };
-    let saved = lab.host(1).socket().with_file_name("names.json");
-    let both =
-        || std::fs::read_to_string(&saved).is_ok_and(|it| it.matches("client.net").count() == 2);
+    let both = || lab.host(1).standby_names().matches("client.net").count() == 2;
     wait::until_true("the names to be saved", CONVERGE_TIMEOUT, both).unwrap();
     lab.host_mut(1).kill_agent().unwrap();
     wait::until_true("the standby resolver", CONVERGE_TIMEOUT, || {
