@@ -25,7 +25,7 @@ const ELSEWHERE: [(&str, &str); 10] = [
     ),
     (
         "swarm_core::dispatch",
-        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo VolumeInfo AttachRequest WantedNetwork",
+        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer ProtectedPort FileInfo VolumeInfo AttachRequest WantedNetwork",
     ),
     (
         "crate::client::session",

@@ -83,8 +83,9 @@ pub struct Config {
     pub prefers_high_ports: u32,
     /// How many new flows to other nodes a CPU tracks in a second.
     pub remote_flows_per_second: u32,
-    /// Zero.
-    pub pad: u32,
+    /// Whether the kernel has IPsec. Without it, the verifier refuses the helper that reads its
+    /// state.
+    pub has_xfrm: u32,
 }
 
 /// Offsets in the kernel's `struct sk_buff`, in bits. They differ from kernel to kernel, and the
@@ -134,6 +135,6 @@ impl Config {
         kept_ports_end: 0,
         prefers_high_ports: 0,
         remote_flows_per_second: REMOTE_FLOWS_PER_SECOND,
-        pad: 0,
+        has_xfrm: 0,
     };
 }

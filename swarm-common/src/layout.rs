@@ -20,6 +20,9 @@ use crate::maps::{
     SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, Traffic,
     VerdictCount, VerdictKey, VipClient,
 };
+use crate::maps::{
+    IPSEC_SELECTORS, IpsecEnds, IpsecKey, IpsecSelector, IpsecValue, NodeKey, NodePort, NodeValue,
+};
 use crate::verdict;
 
 /// Meaning of the map contents; raise it when a field changes its meaning but not its offset.
@@ -67,7 +70,8 @@ layout! { LAYOUT:
         vni: u32 = 0, flags: u32 = 4, addr: Addr = 8, gateway: Addr = 24, netmask: Addr = 40,
         mac: [u8; 6] = 56, pad: [u8; 2] = 62, ingress_ports: u32 = 64, host_ports: u32 = 68, name_be: u32 = 72,
         identity: u32 = 76, policy: u32 = 80, egress_policy: u32 = 84, netns_id: u32 = 88,
-    } = 92;
+        snat_addr: Addr = 92,
+    } = 108;
     SourceKey { ifindex: u32 = 0, addr: Addr = 4 } = 20;
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
@@ -95,6 +99,15 @@ layout! { LAYOUT:
     BackendNodeValue { node: Addr = 0 } = 16;
     PeerKey { node: Addr = 0 } = 16;
     PeerValue { flags: u32 = 0, secure_ifindex: u32 = 4 } = 8;
+    NodePort { addr: Addr = 0, port_be: u16 = 16, proto: u8 = 18, pad: u8 = 19 } = 20;
+    NodeKey { prefix_len: u32 = 0, at: NodePort = 4 } = 24;
+    NodeValue { flags: u32 = 0, policy: u32 = 4, target_port_be: u16 = 8, pad: u16 = 10 } = 12;
+    IpsecEnds { direction: u32 = 0, local: Addr = 4, remote: Addr = 20 } = 36;
+    IpsecKey { prefix_len: u32 = 0, ends: IpsecEnds = 4 } = 40;
+    IpsecSelector {
+        ports_be: [u16; 2] = 0, masks_be: [u16; 2] = 4, reqid: u32 = 8, proto: u8 = 12, action: u8 = 13, pad: u16 = 14,
+    } = 16;
+    IpsecValue { selectors: [IpsecSelector; IPSEC_SELECTORS] = 0 } = 128;
     LocalAddressKey { addr: Addr = 0 } = 16;
     LocalAddressValue { ifindex: u32 = 0 } = 4;
     NicKey { ifindex: u32 = 0 } = 4;
@@ -148,7 +161,7 @@ layout! { LAYOUT:
         masquerade_port_min: u16 = 30, masquerade_port_max: u16 = 32, packet_id: u16 = 34, skb: SkbLayout = 36, tunnel_ifindex: u32 = 44,
         flows_per_client: u32 = 48,
         announced_addr: Addr = 52, random_ports: u16 = 68, logs: u16 = 70,
-        kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76, remote_flows_per_second: u32 = 80, pad: u32 = 84,
+        kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76, remote_flows_per_second: u32 = 80, has_xfrm: u32 = 84,
     } = 88;
 }
 

@@ -6,7 +6,10 @@ use alloc::{
     vec::Vec,
 };
 
-use crate::model::{HeldPort, MIN_UNDERLAY_MTU, Protocol, Subnet};
+use crate::{
+    datapath::HostRules,
+    model::{HeldPort, MIN_UNDERLAY_MTU, Protocol, Subnet},
+};
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,12 +77,14 @@ pub struct Host {
     pub dockerd: bool,
     /// Whether `--ingress-hook` asks for XDP.
     pub uses_xdp: bool,
+    /// The rules of its owner that the programs may bypass.
+    pub rules: HostRules,
 }
 
 /// The findings, in the order of the table.
 pub fn findings(host: &Host) -> Vec<Finding> {
     type Check = fn(&Host) -> Outcome;
-    const CHECKS: [(&str, Check); 11] = [
+    const CHECKS: [(&str, Check); 12] = [
         ("kernel", kernel),
         ("BTF", btf),
         ("cgroups", cgroups),
@@ -88,6 +93,7 @@ pub fn findings(host: &Host) -> Vec<Finding> {
         ("MTU", mtu),
         ("LRO", large_receive_offload),
         ("subnets", subnets),
+        ("host rules", host_rules),
         ("clock", clock),
         ("dockerd", dockerd),
         ("XDP", xdp),
@@ -243,6 +249,14 @@ fn subnets(host: &Host) -> Outcome {
     outcome(Verdict::Warning, overlaps, advice)
 }
 
+fn host_rules(host: &Host) -> Outcome {
+    let (found, advice): (Vec<_>, Vec<_>) = host.rules.bypassed().into_iter().unzip();
+    if found.is_empty() {
+        return ok("routes, ip rules and IPsec policies apply to containers; netfilter does not");
+    }
+    outcome(Verdict::Warning, found.join("; "), advice.join("; "))
+}
+
 fn clock(host: &Host) -> Outcome {
     if host.clock_synchronised {
         return ok("synchronised");
@@ -305,6 +319,7 @@ mod tests {
             clock_synchronised: true,
             dockerd: false,
             uses_xdp: false,
+            rules: HostRules::default(),
         }
     }
 
@@ -319,7 +334,7 @@ mod tests {
     fn each_fault_is_one_finding_that_says_what_to_do() {
         type Case = (fn(&mut Host), &'static str, Verdict, &'static str);
         #[rustfmt::skip]
-        let cases: [Case; 15] = [
+        let cases: [Case; 16] = [
             (|h| h.kernel = Err("5.10".into()), "kernel", Failure, "6.1"),
             (|h| h.btf = false, "BTF", Failure, "CONFIG_DEBUG_INFO_BTF"),
             (|h| h.cgroup2 = false, "cgroups", Warning, "unified_cgroup"),
@@ -332,6 +347,7 @@ mod tests {
             (|h| h.underlay.as_mut().unwrap().mtu = 600, "MTU", Failure, "682"),
             (|h| h.interfaces[0].large_receive_offload = true, "LRO", Warning, "-K eth0 lro off"),
             (|h| h.routes[1].0 = "10.1.0.0/16".parse().unwrap(), "subnets", Warning, "addr-pool"),
+            (|h| h.rules.cannot_forward_ipv6 = true, "host rules", Warning, "forwarding=1"),
             (|h| h.clock_synchronised = false, "clock", Warning, "chrony"),
             (|h| h.dockerd = true, "dockerd", Ok, "DOCKER_HOST"),
             (|h| h.interfaces[0].gains_by_xdp = true, "XDP", Ok, "SWARM_INGRESS_HOOK=auto"),

@@ -147,6 +147,12 @@ pub fn host_netns_cookie() -> u64 {
     read!(host_netns_cookie)
 }
 
+/// Whether the kernel has IPsec.
+#[inline(always)]
+pub fn has_xfrm() -> bool {
+    read!(has_xfrm) != 0
+}
+
 /// Whether the programs can log their reasons.
 #[inline(always)]
 pub fn logs() -> bool {

@@ -29,7 +29,7 @@
 //! | `policy` | access checks, anti-spoofing, and the rules between services |
 //! | `lb` | backend selection (Maglev) |
 //! | `conntrack` | flows, TCP state, SNAT ports, quotas, rewriting of packets |
-//! | `reply`, `route` | ARP, neighbour discovery, echo and reject replies; FIB lookups |
+//! | `reply`, `route` | ARP, neighbour discovery, echo and reject replies; FIB lookups and IPsec policies |
 //! | `observe`, `rate_limit` | counters and traces; limits for replies, new flows and probes |
 //! | `maps`, `socket` | the maps that the agent knows; socket addresses, lookups and storage |
 //! | `ip` | the IP families, and the only place that narrows an address |

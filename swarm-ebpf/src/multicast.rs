@@ -1,5 +1,6 @@
 //! Multicast and broadcast within a network. Every endpoint of the sender's node gets a copy, as on
-//! a bridge, and so does each other node with a member of the group, for its own endpoints.
+//! a bridge, and so does each other node with a member of the group, for its own endpoints. On a
+//! local network the host takes part too.
 //!
 //! A program can send a copy only as it is, and each node needs other outer headers. So the packet
 //! goes to one node, and a copy passes the sender's interface again for the next one. Its mark has
@@ -8,7 +9,7 @@
 
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::EthHdr;
-use swarm_common::maps::{ENDPOINT_PROTECTED, InterfaceValue, LOCAL_MEMBERS};
+use swarm_common::maps::{ENDPOINT_PROTECTED, HOST_ROUTED, InterfaceValue, LOCAL_MEMBERS};
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
@@ -55,6 +56,11 @@ pub fn from_task(packet: Packet, parsed: &Parsed, sender: &InterfaceValue) -> Ou
     }
     if position == 0 {
         rate_limit::admits_multicast(ifindex, to_local(packet, parsed, vni)?);
+        if sender.flags & HOST_ROUTED != 0
+            && let Some(host) = maps::gateway_endpoint()
+        {
+            packet.copy_to(host.ifindex)?;
+        }
     }
     let (to, dst) = (Tunnel::current()?, &parsed.tuple.dst);
     let group = if is_for_all(dst) {
@@ -76,6 +82,16 @@ pub fn from_task(packet: Packet, parsed: &Parsed, sender: &InterfaceValue) -> Ou
     packet.store(0, &[0_u8; 6])?;
     encap::to_node(packet, parsed, vni, &to.node, &to.mac)?;
     Ok(Verdict::MulticastRemote)
+}
+
+/// Copies a frame of the host for a group to the local network whose gateway is its source. Returns
+/// `false` if it is another frame.
+#[inline(always)]
+pub fn from_host(packet: Packet, parsed: &Parsed) -> bool {
+    // The lowest bit of the first byte marks a group (IEEE 802).
+    packet.load::<[u8; 6]>(0).is_ok_and(|mac| mac[0] & 1 != 0)
+        && maps::source(packet.ifindex(), &parsed.tuple.src)
+            .is_some_and(|vni| to_local(packet, parsed, vni).is_ok())
 }
 
 /// Sends a copy to each endpoint of a network on this node. Returns how many there are.

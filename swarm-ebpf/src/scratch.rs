@@ -38,6 +38,8 @@ pub enum Slot {
     XdpKey,
     /// What the slow path has done, for the flow cache.
     FlowNotes,
+    /// The key of a lookup in a trie, written directly before it.
+    TrieKey,
     /// For the duration of one function that calls no other with this slot.
     Temporary,
 }

@@ -85,6 +85,7 @@ impl DataPath {
         if probe.route_source {
             config.programs.route_flags = ROUTE_WITH_SOURCE;
         }
+        config.programs.has_xfrm = fib_lookup::has_xfrm().into();
         config.programs.skb = crate::btf::skb_layout().map_err(DataPathError::NoKernelTypes)?;
         let tcx = match config.attach {
             AttachMode::Auto => probe.tcx,
@@ -253,6 +254,9 @@ impl DataPath {
         let is_lost = |key| !desired.endpoints.contains_key(key);
         let known = self.reconciler.known();
         let has_lost_endpoints = known.is_none_or(|maps| maps.endpoints.keys().any(is_lost));
+        if !desired.ipsec.is_empty() {
+            fib_lookup::forward_from_loopback();
+        }
         let report = self.reconciler.apply(&mut self.maps, desired)?;
         if !self.active {
             self.activate()?;
@@ -431,7 +435,12 @@ impl DataPath {
     }
 
     fn attach_task(&mut self, hook: Hook) -> Result<(), DataPathError> {
-        let name = loader::TASK_INGRESS;
+        // The VXLAN device gets the packets of other nodes that IPsec has protected.
+        let name = if hook == Hook::Task(self.config.programs.tunnel_ifindex) {
+            loader::UNDERLAY_INGRESS
+        } else {
+            loader::TASK_INGRESS
+        };
         self.links
             .attach(loader::classifier(&mut self.ebpf, name)?, name, hook)
     }

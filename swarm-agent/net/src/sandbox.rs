@@ -184,14 +184,16 @@ impl Sandboxes {
         let namespace = self.directory.ensure(&wanted.name)?;
         let task = Netlink::open_in(&namespace).await?;
         if former.is_none() {
-            sysctl::write_in(&namespace, sysctl::task_defaults()).await?;
+            namespace
+                .run_in_async(sysctl::write_task_defaults)
+                .await??;
             task.set_up("lo").await?;
         }
         self.remove_other_interfaces(wanted, &task).await?;
         let mut interfaces = Vec::with_capacity(wanted.attachments.len());
         for attachment in &wanted.attachments {
             let kept = match former {
-                Some(former) => self.keep(former, attachment, &namespace, &task).await?,
+                Some(former) => self.keep(former, attachment, &task).await?,
                 None => None,
             };
             interfaces.push(match kept {
@@ -303,7 +305,7 @@ impl Sandboxes {
             task.set_gso_max_size(&ends.peer, bytes).await?;
         }
         if !is_kept {
-            set_route(task, namespace, ends.peer.index, attachment).await?;
+            set_route(task, ends.peer.index, attachment).await?;
             (task.ensure_only_addresses(ends.peer.index, &attachment.addresses)).await?;
         }
         Ok(AppliedInterface {
@@ -321,7 +323,6 @@ impl Sandboxes {
         &self,
         former: &TaskSandbox,
         attachment: &Attachment,
-        namespace: &Netns,
         task: &Netlink,
     ) -> Result<Option<AppliedInterface>, NetError> {
         let is_same = |it: &&Attachment| {
@@ -350,7 +351,7 @@ impl Sandboxes {
         if let Some(found) = &found
             && before.default_gateways != attachment.default_gateways
         {
-            set_route(task, namespace, found.task_ifindex, attachment).await?;
+            set_route(task, found.task_ifindex, attachment).await?;
         }
         Ok(found)
     }
@@ -399,7 +400,7 @@ async fn set_up_macvlan(
     task.ensure_only_addresses(link.index, &attachment.addresses)
         .await?;
     task.set_up(&link.name).await?;
-    set_route(task, namespace, link.index, attachment).await?;
+    set_route(task, link.index, attachment).await?;
     Ok(AppliedInterface::macvlan(link))
 }
 
@@ -453,17 +454,11 @@ async fn is_complete(
         .all(|(address, _)| is_present(*address)))
 }
 
-async fn set_route(
-    task: &Netlink,
-    namespace: &Netns,
-    ifindex: u32,
-    attachment: &Attachment,
-) -> Result<(), NetError> {
+async fn set_route(task: &Netlink, ifindex: u32, attachment: &Attachment) -> Result<(), NetError> {
     for gateway in &attachment.default_gateways {
         task.ensure_default_route(*gateway, ifindex).await?;
     }
-    let filter = sysctl::rp_filter(&attachment.ifname, attachment.ipv4_gateway().is_some());
-    sysctl::write_in(namespace, vec![filter]).await
+    Ok(())
 }
 
 /// Turns IPv6 on if the interface is to have such an address, and off otherwise.

@@ -45,30 +45,27 @@ fn write(key: &str, value: &str) -> Result<(), NetError> {
     })
 }
 
-/// The settings of every task. Docker sets the first two: ping and low ports without privileges.
-/// The reverse-path filter is turned off, because replies from a virtual IP can arrive on another
-/// interface than the one that the route uses ([`rp_filter`] turns it on where external clients
-/// come in). With MTU probing, a connection finds the path MTU even if no ICMP error reports it
-/// (RFC 4821); the kernel starts probing only when it detects a black hole.
-pub fn task_defaults() -> Vec<(String, String)> {
-    [
-        ("net.ipv4.ping_group_range", "0 2147483647"),
-        ("net.ipv4.ip_unprivileged_port_start", "0"),
-        ("net.ipv4.conf.all.rp_filter", "0"),
-        ("net.ipv4.conf.default.rp_filter", "0"),
-        ("net.ipv4.tcp_mtu_probing", "1"),
-    ]
-    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-    .into()
-}
-
-/// The reverse-path filter of one interface. It is on for the interface with the default route, by
-/// which external clients reach the task. Such a client could otherwise spoof the address of a
-/// neighbour on another network of the task.
-pub fn rp_filter(ifname: &str, has_default_route: bool) -> (String, String) {
-    let value = if has_default_route { "1" } else { "0" };
-    let key = format!("net.ipv4.conf.{}.rp_filter", escape(ifname));
-    (key, value.to_owned())
+/// Writes the settings of every container into the namespace of the calling thread. Docker sets the
+/// first two: ping and low ports without privileges. Its containers inherit forwarding from a host on
+/// which it has turned that on. With MTU probing, a connection finds the path MTU even if no ICMP
+/// error reports it (RFC 4821); the kernel starts probing only when it detects a black hole.
+///
+/// The reverse-path filter is inherited as with Docker, but a strict one becomes loose: replies from
+/// a virtual IP can arrive on another interface than the one that the route uses.
+pub fn write_task_defaults() -> Result<(), NetError> {
+    write("net.ipv4.ping_group_range", "0 2147483647")?;
+    write("net.ipv4.ip_unprivileged_port_start", "0")?;
+    write("net.ipv4.ip_forward", "1")?;
+    write("net.ipv4.tcp_mtu_probing", "1")?;
+    for key in [
+        "net.ipv4.conf.all.rp_filter",
+        "net.ipv4.conf.default.rp_filter",
+    ] {
+        if read(key)? == "1" {
+            write(key, "2")?;
+        }
+    }
+    Ok(())
 }
 
 /// Makes an interface announce its addresses when it comes up.

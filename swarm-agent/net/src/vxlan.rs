@@ -3,8 +3,9 @@
 //! While it is up, the kernel knows that the overlay's UDP port belongs to a tunnel. GRO then
 //! coalesces the segments of an inner TCP connection before the programs see them, which saves two
 //! thirds of the work on a link with a small MTU. The device also encapsulates the few packets that
-//! the programs cannot. The programs take every packet from other nodes before it. What reaches it
-//! in another way, such as fragments from unknown peers, must be dropped there.
+//! the programs cannot, and carries VXLAN that the host's IPsec policies select. The programs take
+//! every other packet from other nodes before it. What reaches it in another way,
+//! such as fragments from unknown peers, must be dropped there.
 
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVxlan};
 

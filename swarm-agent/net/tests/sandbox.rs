@@ -157,14 +157,18 @@ async fn check_inside(namespace: &Netns) {
     let keys = [
         "net.ipv4.ping_group_range",
         "net.ipv4.ip_unprivileged_port_start",
-        "net.ipv4.conf.all.rp_filter",
+        "net.ipv4.ip_forward",
         "net.ipv4.conf.eth0.rp_filter",
         "net.ipv4.conf.eth1.rp_filter",
         "net.ipv4.ip_local_port_range",
     ];
     let read = move || keys.map(|key| sysctl::read(key).unwrap());
     let inside = namespace.run_in_async(read).await.unwrap();
-    assert_eq!(inside, ["0\t2147483647", "0", "0", "1", "0", "2000\t3000"]);
+    let filter = if inside[3] == "0" { "0" } else { "2" }; // as the machine has it, but never strict
+    assert_eq!(
+        inside,
+        ["0\t2147483647", "0", "1", filter, filter, "2000\t3000"]
+    );
     let outside = Netns::current()
         .unwrap()
         .run_in_async(move || sysctl::read(keys[5]))

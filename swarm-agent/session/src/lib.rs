@@ -116,6 +116,8 @@ pub struct Session {
     pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     /// The multicast groups and floating addresses of the containers, for the other nodes.
     pub announcements: watch::Receiver<Announcements>,
+    /// The host's addresses.
+    pub addresses: watch::Receiver<Vec<std::net::IpAddr>>,
     /// Becomes true when the host reboots or powers off.
     pub shutting_down: watch::Receiver<bool>,
     /// Takes the roots to trust and the issuer that our certificate must have, as the managers send
@@ -259,6 +261,7 @@ impl Session {
             .tunnel_keys
             .clone_from(&self.tunnel_keys.borrow());
         description.announcements = self.announcements.borrow().clone();
+        description.addresses.clone_from(&self.addresses.borrow());
         description.shutting_down = *self.shutting_down.borrow();
         hello
     }
@@ -329,7 +332,8 @@ impl Session {
         let mut held_ports = self.held_ports.clone();
         held_ports.mark_unchanged();
         let mut tunnel_keys = self.tunnel_keys.clone();
-        let mut announcements = self.announcements.clone();
+        let (mut announcements, mut addresses) =
+            (self.announcements.clone(), self.addresses.clone());
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
         facts.mark_changed(); // the certificate may have changed since the hello, and the ports as well
         loop {
@@ -341,6 +345,7 @@ impl Session {
                 Ok(()) = warnings.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = announcements.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = addresses.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = shutting_down.changed() => AgentEvent::Description(self.hello().description),
                 Some(report) = outbox.next() => report,
                 // Without it, the managers would wait for the node, and send connections to its

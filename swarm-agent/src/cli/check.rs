@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use crate::{
     cli::output::put,
     config::Options,
-    host::interfaces,
+    host::{interfaces, rules},
     state::{NodeState, StateDir},
 };
 
@@ -95,6 +95,9 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
         clock_synchronised: is_clock_synchronised(),
         dockerd: is_running("dockerd"),
         uses_xdp: options.ingress_hook != IngressHook::Tc,
+        rules: rules::read(&netlink, Ipv4Addr::LOCALHOST.into())
+            .await?
+            .rules,
     })
 }
 

@@ -70,6 +70,7 @@ impl LocalHost {
                 Assignment::Endpoint(_)
                 | Assignment::Service(_)
                 | Assignment::Peer(_)
+                | Assignment::ThisNode(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)

@@ -11,6 +11,7 @@ use swarm_api::system::facts;
 use swarm_core::model::Announcements;
 use swarm_core::{
     feature_level,
+    labels::traffic::NODE_ALLOW_LIST,
     model::{GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
     time::Timestamp,
 };
@@ -77,10 +78,12 @@ impl HostFacts {
                 .collect(),
             ..facts::HostFacts::default()
         };
+        let mut engine_labels = ingress_hook(options.ingress_hook, xdp_nics(options.ingress_hook));
+        engine_labels.extend(allow_list(options));
         Ok(Self {
             engine,
             started_at: swarm_proto::now(),
-            engine_labels: ingress_hook(options.ingress_hook, xdp_nics(options.ingress_hook)),
+            engine_labels,
         })
     }
 
@@ -110,6 +113,7 @@ impl HostFacts {
             held_ports: Vec::new(),
             tunnel_keys: Vec::new(),
             announcements: Announcements::default(),
+            addresses: Vec::new(),
             shutting_down: false,
         }
     }
@@ -134,6 +138,14 @@ fn ingress_hook(hook: IngressHook, cards: Vec<(String, String)>) -> Labels {
         IngressHook::Auto | IngressHook::Xdp => format!("xdp: {}", cards.join(", ")),
     };
     Labels::from([(String::from("swarm.ingress-hook"), text)])
+}
+
+/// The node's allow-list for `policy check`, unless it would make the description too large.
+fn allow_list(options: &Options) -> Option<(String, String)> {
+    const MAX_BYTES: usize = 16 * 1024;
+    let subnets: Vec<_> = (options.allowed_sources()?.iter().map(ToString::to_string)).collect();
+    let list = subnets.join(",");
+    (list.len() <= MAX_BYTES).then(|| (NODE_ALLOW_LIST.to_owned(), list))
 }
 
 /// A field of os-release(5), without its quotes.

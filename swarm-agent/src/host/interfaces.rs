@@ -103,7 +103,12 @@ pub(crate) async fn underlay(
 /// an IPv4 address, the loopback interface last.
 pub(crate) async fn default_underlay(netlink: &Netlink) -> Result<Underlay, NetError> {
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
-    let addresses = read(netlink, loopback).await?.addresses;
+    let addresses = classify(
+        &netlink.links().await?,
+        &netlink.addresses().await?,
+        loopback,
+    )
+    .addresses;
     let mut ipv4 = addresses.iter().map(|it| it.0).filter(IpAddr::is_ipv4);
     let address = default_source().or_else(|| ipv4.next());
     netlink.underlay(address.unwrap_or(loopback)).await
@@ -153,14 +158,18 @@ pub(crate) async fn is_foreign(netlink: &Netlink, address: IpAddr) -> Result<boo
     Ok(!addresses.iter().any(|own| own.address == address))
 }
 
-/// What the host has now; `own` is its address for packets between nodes.
-pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
-    let links = netlink.links().await?;
-    let addresses = netlink.addresses().await?;
-    Ok(classify(&links, &addresses, own))
+/// Whether an interface has the name of a bridge for containers or virtual machines behind a NAT.
+/// Many hosts have the same private address on it.
+pub(super) fn is_nat_bridge(name: &str) -> bool {
+    const PREFIXES: [&str; 7] = [
+        "docker", "virbr", "lxcbr", "lxdbr", "incusbr", "cni", "podman",
+    ];
+    let is_id = |id: &str| id.len() == 12 && id.bytes().all(|it| it.is_ascii_hexdigit());
+    PREFIXES.iter().any(|it| name.starts_with(it)) || name.strip_prefix("br-").is_some_and(is_id)
 }
 
-fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNetwork {
+/// The addresses and interfaces of a host; `own` is its address for packets between nodes.
+pub(super) fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNetwork {
     let outside = || {
         links
             .iter()
@@ -196,11 +205,23 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
     };
     let receives =
         |link: &&Link| link.index != LOOPBACK && !link.is_port && link.framing != Framing::Other;
+    let is_unique = |ip: &IpAddr| !matches!(ip, IpAddr::V4(ip) if ip.is_link_local());
+    let public = outside().filter(|link| !is_nat_bridge(&link.name));
+    let mut reported: Vec<IpAddr> = public
+        .flat_map(on)
+        .filter(reachable)
+        .filter(is_unique)
+        .collect();
+    reported.push(own);
+    reported.sort_by_key(|ip| (*ip != own, *ip));
+    reported.dedup();
     HostNetwork {
+        reported,
         addresses: outside()
             .flat_map(|link| on(link).filter(reachable).map(move |ip| (ip, link.index)))
             .collect(),
         nics: outside().filter(receives).map(nic).collect(),
+        ..HostNetwork::default()
     }
 }
 
@@ -295,6 +316,11 @@ mod tests {
         let expected = ["192.0.2.1 1", "192.168.0.1 2", "100.64.0.1 4"];
         assert_eq!(ips[..3], expected);
         assert_eq!(ips[3..], ["172.17.0.1 6", "10.9.0.1 7"]);
+        let reported: Vec<_> = network.reported.iter().map(IpAddr::to_string).collect();
+        assert_eq!(
+            reported,
+            ["10.9.0.1", "100.64.0.1", "192.0.2.1", "192.168.0.1"]
+        );
         let nics: Vec<_> = (network.nics.iter())
             .map(|nic| (nic.ifindex, nic.has_ethernet, nic.is_untrusted))
             .collect();

@@ -4,3 +4,4 @@ pub(crate) mod facts;
 pub(crate) mod interfaces;
 pub(crate) mod port_conflicts;
 pub(crate) mod route;
+pub(crate) mod rules;

@@ -62,6 +62,7 @@ impl Names {
                 }
                 Assignment::Task(_)
                 | Assignment::Peer(_)
+                | Assignment::ThisNode(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
@@ -230,6 +231,7 @@ fn networks(assigned: &Assignments) -> Networks<'_> {
         | Assignment::Endpoint(_)
         | Assignment::Service(_)
         | Assignment::Peer(_)
+        | Assignment::ThisNode(_)
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
         | Assignment::Container(_)

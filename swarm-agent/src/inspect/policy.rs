@@ -41,7 +41,10 @@ impl Names {
         }
         let (from, address) = (from?, IpAddr::from(packet.dst));
         policies.explain_egress(from, port, || {
-            let is_peer = |it: &Assignment| matches!(it, Assignment::Peer(it) if it.data_path_addr == address);
+            let is_peer = |it: &Assignment| {
+                matches!(it, Assignment::Peer(it) | Assignment::ThisNode(it)
+                    if it.data_path_addr == address || it.addresses.contains(&address))
+            };
             if self.assigned.values().any(is_peer) {
                 Party::Node(Some(address))
             } else {

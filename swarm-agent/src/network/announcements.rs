@@ -1,6 +1,6 @@
 //! Follows the multicast groups of containers, and the addresses that those with `NET_ADMIN` add.
-//! The programs say when to look. What a container has is read from its namespace, so nothing has
-//! to be believed, and the next agent finds the same.
+//! The programs say when to look for groups, and netlink when for addresses. What a container has is
+//! read from its namespace, so nothing has to be believed, and the next agent finds the same.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,7 @@ use std::{
 };
 
 use swarm_agent_datapath::AnnouncementRing;
-use swarm_agent_net::{AppliedSandbox, NetError, Netlink, Sandboxes, multicast};
+use swarm_agent_net::{AppliedSandbox, NetError, Netlink, NetlinkMonitor, Sandboxes, multicast};
 use swarm_core::{
     datapath::{EndpointSpec, InterfaceSpec, Owner},
     id::NetworkId,
@@ -20,15 +20,16 @@ use swarm_core::{
 };
 use tokio::{
     io::{Interest, unix::AsyncFd},
-    sync::watch,
-    time::{MissedTickBehavior, interval, sleep},
+    sync::{mpsc, watch},
+    time::sleep,
 };
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
 use super::datapath::DataPlane;
 
-/// How often the containers with a floating address are read: removing one sends no packet.
-const POLL_PERIOD: Duration = Duration::from_secs(1);
+/// Delay before the next attempt when the data plane has refused the addresses.
+const RETRY: Duration = Duration::from_secs(1);
 /// The least time between two readings. What changes goes through Raft to every node.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
@@ -97,11 +98,13 @@ impl Announcer {
                 return warn!(%error, "cannot follow the containers' multicast groups and floating addresses");
             }
         };
-        let (mut changes, mut polls) = (self.watched.subscribe(), interval(POLL_PERIOD));
-        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut changes = self.watched.subscribe();
+        let (changed, mut readdressed) = mpsc::unbounded_channel();
+        let mut monitors = BTreeMap::new();
         let (mut found, mut stale, mut planned) = (Found::new(), BTreeSet::new(), BTreeMap::new());
         loop {
             let watched = changes.borrow_and_update().clone();
+            monitors = monitor(&sandboxes, &watched, monitors, &changed).await;
             found = refresh(&sandboxes, &watched, found, &std::mem::take(&mut stale)).await;
             self.publish(&found);
             let holders = found.iter().filter(|(_, it)| !it.addresses.is_empty());
@@ -117,9 +120,11 @@ impl Announcer {
                     stale.extend(&mut ring);
                     ready.clear_ready();
                 }
-                _ = polls.tick(), if !floating.is_empty() => stale.extend(floating.keys()),
+                Some(ifindex) = readdressed.recv() => stale.extend([ifindex]),
+                () = sleep(RETRY), if floating != planned => {}
                 _ = changes.changed() => {}
             }
+            stale.extend(std::iter::from_fn(|| readdressed.try_recv().ok()));
         }
     }
 
@@ -159,6 +164,42 @@ fn open(bpffs: &Path) -> io::Result<(AnnouncementRing, AsyncFd<OwnedFd>)> {
     )]
     let signal = AsyncFd::with_interest(descriptor, Interest::READABLE)?;
     Ok((ring, signal))
+}
+
+/// The tasks that wait for address changes in containers, by the index of a container's first veth.
+type Monitors = BTreeMap<u32, AbortOnDropHandle<()>>;
+
+/// Follows the containers that can add addresses, and no others. `changed` gets their indexes.
+async fn monitor(
+    sandboxes: &Sandboxes,
+    watched: &BTreeMap<Owner, Vec<Watched>>,
+    mut before: Monitors,
+    changed: &mpsc::UnboundedSender<u32>,
+) -> Monitors {
+    let mut monitors = Monitors::new();
+    for (owner, veths) in watched {
+        let Some(ifindex) = veths
+            .iter()
+            .find(|it| it.given.is_some())
+            .map(|it| it.host_ifindex)
+        else {
+            continue;
+        };
+        if let Some(running) = before.remove(&ifindex) {
+            monitors.insert(ifindex, running);
+        } else if let Ok(Some(namespace)) = sandboxes.namespace(owner.name()) {
+            let (opened, changed) = (NetlinkMonitor::open_in(&namespace).await, changed.clone());
+            let Ok(mut events) = opened.inspect_err(|error| {
+                warn!(%error, "cannot follow a container's addresses; it has to announce them");
+            }) else {
+                continue;
+            };
+            let follow =
+                async move { while changed.send(ifindex).is_ok() && events.next().await {} };
+            monitors.insert(ifindex, AbortOnDropHandle::new(tokio::spawn(follow)));
+        }
+    }
+    monitors
 }
 
 /// Reads the containers with a veth that is new or `stale`, and drops those that are gone.

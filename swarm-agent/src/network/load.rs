@@ -15,7 +15,10 @@ use tracing::warn;
 use super::{
     Network, NetworkError, big_tcp, host_endpoint::HostEndpoint, lock, nics, vxlan_device,
 };
-use crate::{host::interfaces, state::NodeState};
+use crate::{
+    host::{interfaces, rules},
+    state::NodeState,
+};
 
 /// What exists while the programs are loaded.
 #[derive(Debug)]
@@ -67,7 +70,7 @@ impl Network {
             Some(node) => vxlan_device::create(netlink, node.data_path_port).await,
             None => None,
         };
-        let network = interfaces::read(netlink, own).await?;
+        let network = rules::read(netlink, own).await?;
         let config = self.config(programs(own, node, vxlan)?, &network);
         plane.load(config, self.facts(node, network)).await?;
         let sandboxes = self.sandboxes()?.clone();

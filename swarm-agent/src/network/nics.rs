@@ -1,5 +1,6 @@
-//! Keeps the data plane up to date with the host's interfaces and addresses. They change while the
-//! agent runs: an address moves to another host, an interface is recreated, a VPN comes up.
+//! Keeps the data plane up to date with the host's interfaces, addresses and IPsec policies. They
+//! change while the agent runs: an address moves to another host, an interface is recreated, a VPN
+//! comes up.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -10,16 +11,19 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use super::datapath::{DataPlane, DataPlaneError};
-use crate::host::interfaces;
+use crate::host::rules;
 
 /// Delay before the next attempt when something has failed and nothing changes meanwhile.
 const RETRY: Duration = Duration::from_secs(1);
+
+/// The longest time between two readings. No event reports a change of what is only warned of.
+const REREAD: Duration = Duration::from_secs(30);
 
 /// Passes every change on to the data plane until that is unloaded.
 pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, advertised: IpAddr) {
     let mut watcher = Watcher::new(plane, advertised);
     loop {
-        match NetlinkMonitor::open() {
+        match NetlinkMonitor::with_rules() {
             Ok(changes) => {
                 if watcher.follow(&netlink, own, changes).await.is_err() {
                     return;
@@ -62,12 +66,12 @@ impl Watcher {
     ) -> Result<(), DataPlaneError> {
         loop {
             enable_fib_lookup();
-            let updated = match interfaces::read(netlink, own).await {
+            let updated = match rules::read(netlink, own).await {
                 Ok(network) => self.update(network).await,
                 Err(error) => Err(DataPlaneError::Kernel(error.to_string())),
             };
             let is_open = match updated {
-                Ok(()) => changes.next().await,
+                Ok(()) => timeout(REREAD, changes.next()).await.unwrap_or(true),
                 Err(DataPlaneError::Down) => return Err(DataPlaneError::Down),
                 Err(error) => {
                     warn!(%error, "cannot update the data plane with the host's interfaces; retrying");
@@ -116,7 +120,7 @@ mod tests {
         let all = addresses.iter().map(|ip| (ip.parse().unwrap(), 2));
         HostNetwork {
             addresses: all.collect(),
-            nics: Vec::new(),
+            ..HostNetwork::default()
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
 /// Activates the interface while all other nodes can cope with it. Nodes of an earlier release
 /// cannot.
 pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, ifindex: u32) {
-    if let Err(error) = plane.block(ifindex).await {
+    if let Err(error) = plane.guard_tunnel(ifindex).await {
         // Whoever can send to the port through the loopback interface could spoof any address.
         warn!(%error, "cannot attach the program to the VXLAN device; it stays down");
         return;

@@ -81,6 +81,9 @@ pub struct NodeDescription {
     #[serde(rename = "TLSInfo")]
     #[core(tls)]
     pub tls_info: TlsInfo,
+    /// The addresses that policies count as the node's. Docker has no such member.
+    #[omitempty]
+    pub addresses: Vec<String>,
 }
 
 /// Version and labels of an agent.

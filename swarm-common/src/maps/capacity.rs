@@ -35,6 +35,10 @@ pub const MEMBERS: usize = 32_768;
 pub const ANNOUNCEMENTS_BYTES: usize = 65_536;
 /// Entries of `peers`.
 pub const PEERS: usize = 16_384;
+/// Entries of `nodes`, a trie.
+pub const NODES: usize = 4_194_304;
+/// Entries of `ipsec`, a trie.
+pub const IPSEC: usize = 1_048_576;
 /// Entries of `local_addresses`.
 pub const LOCAL_ADDRESSES: usize = 1_024;
 /// Entries of `nics`.

@@ -50,7 +50,8 @@ pub const ENDPOINT_RESTRICTED: u32 = 4;
 /// draining.
 pub const ENDPOINT_DRAINING: u32 = 8;
 
-/// [`EndpointValue::flags`]: its interface has a [policy](InterfaceValue::policy).
+/// [`EndpointValue::flags`]: its interface has a [policy](InterfaceValue::policy) of either
+/// direction.
 pub const ENDPOINT_PROTECTED: u32 = 32;
 
 /// [`EndpointValue::flags`], [`InterfaceValue::flags`]: other endpoints of its network may route
@@ -128,6 +129,8 @@ pub struct InterfaceValue {
     pub egress_policy: u32,
     /// The identifier of the task's network namespace (`ip netns list-id`), for socket lookups.
     pub netns_id: u32,
+    /// The source of what it sends to the outside; [`Addr::NONE`] for that of the route.
+    pub snat_addr: Addr,
 }
 
 /// `sources` key: a further address the task behind a veth owns (on its other attachments).

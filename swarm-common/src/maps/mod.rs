@@ -12,8 +12,10 @@ pub mod capacity;
 mod conntrack;
 mod counters;
 mod endpoints;
+mod ipsec;
 mod multicast;
 pub mod names;
+mod nodes;
 mod policy;
 mod services;
 mod socket_lb;
@@ -31,7 +33,12 @@ pub use endpoints::{
     EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, InterfaceKey, InterfaceValue, NET_ADMIN,
     ROUTER, SourceKey, SourceValue,
 };
+pub use ipsec::{
+    IPSEC_BYPASS, IPSEC_IN, IPSEC_KERNEL, IPSEC_OUT, IPSEC_REQUIRED, IPSEC_SELECTORS, IpsecEnds,
+    IpsecKey, IpsecPolicy, IpsecSelector, IpsecValue,
+};
 pub use multicast::{Announcement, LOCAL_MEMBERS, MemberKey, MemberValue};
+pub use nodes::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue};
 pub use policy::{
     FIRST_PEER, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, PolicyFlow,
     RULE_AUDITED, RULE_DENIED, RangeValue, RuleKey, RuleValue, Traffic, VerdictCount, VerdictKey,

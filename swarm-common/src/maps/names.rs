@@ -31,6 +31,10 @@ pub const POLICY_RANGES: &str = "policy_ranges";
 pub const MEMBERS: &str = "members";
 /// `Hash<PeerKey, PeerValue>`: nodes whose VXLAN is accepted. Agent.
 pub const PEERS: &str = "peers";
+/// `LpmTrie<NodePort, NodeValue>`: the addresses of all nodes, and their ports with a policy. Agent.
+pub const NODES: &str = "nodes";
+/// `LpmTrie<IpsecEnds, IpsecValue>`: the host's IPsec policies. Agent.
+pub const IPSEC: &str = "ipsec";
 /// `Hash<LocalAddressKey, LocalAddressValue>`: this node's own addresses. Agent.
 pub const LOCAL_ADDRESSES: &str = "local_addresses";
 /// `Hash<NicKey, NicValue>`: this node's interfaces outside of the overlay. Agent.
@@ -115,7 +119,7 @@ pub const FLOWS: [&str; 6] = [
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
 /// Every map, in the order above: what the loader pins.
-pub const ALL: [&str; 44] = [
+pub const ALL: [&str; 46] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -131,6 +135,8 @@ pub const ALL: [&str; 44] = [
     POLICY_RANGES,
     MEMBERS,
     PEERS,
+    NODES,
+    IPSEC,
     LOCAL_ADDRESSES,
     NICS,
     META,

@@ -10,8 +10,9 @@ use core::{cmp::Reverse, net::IpAddr};
 use swarm_common::{
     Addr,
     maps::{
-        ENDPOINT_HOST, EndpointKey, EndpointValue, GATEWAY_VNI, INGRESS_VNI, LOCAL_MEMBERS,
-        MemberKey, MemberValue, ROUTER, ServiceKey, SourceKey, SourceValue,
+        ENDPOINT_HOST, EndpointKey, EndpointValue, GATEWAY_VNI, HOST_ROUTED, INGRESS_VNI,
+        InterfaceKey, LOCAL_MEMBERS, MemberKey, MemberValue, ROUTER, ServiceKey, SourceKey,
+        SourceValue,
     },
 };
 
@@ -196,6 +197,13 @@ pub(super) fn floating_addresses(view: &View<'_>, maps: &mut DesiredMaps) {
             let ifindex = holder.ifindex;
             maps.sources
                 .insert(SourceKey { ifindex, addr }, SourceValue { vni });
+            let sender = maps
+                .interfaces
+                .get(&InterfaceKey::new(ifindex, !addr.is_v4()));
+            if sender.is_some_and(|it| it.flags & HOST_ROUTED != 0) {
+                let (vni, routed) = (GATEWAY_VNI, EndpointValue { other, ..holder });
+                maps.endpoints.insert(EndpointKey { vni, addr }, routed);
+            }
         }
     }
 }

@@ -13,6 +13,8 @@ use swarm_common::{
     },
 };
 
+use swarm_common::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
+
 use crate::model::Protocol;
 
 /// The desired content of a node's maps. Names of fields and types are those of
@@ -43,6 +45,10 @@ pub struct DesiredMaps {
     pub allowed: BTreeMap<AllowedKey, AllowedValue>,
     /// `peers`
     pub peers: BTreeMap<PeerKey, PeerValue>,
+    /// `nodes`
+    pub nodes: BTreeMap<NodeKey, NodeValue>,
+    /// `ipsec`
+    pub ipsec: BTreeMap<IpsecKey, IpsecValue>,
     /// `local_addresses`
     pub local_addresses: BTreeMap<LocalAddressKey, LocalAddressValue>,
     /// `nics`

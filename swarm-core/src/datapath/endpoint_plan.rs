@@ -8,9 +8,9 @@ use swarm_common::{
     allow_list::{AllowedKey, AllowedValue, TASK_SUBNETS},
     mac,
     maps::{
-        ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, EndpointKey, EndpointValue,
-        INGRESS_VNI, INTERNAL, InterfaceKey, InterfaceValue, LOCAL_VNI, NET_ADMIN, PEER_NODES,
-        PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
+        ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED, EndpointKey,
+        EndpointValue, INGRESS_VNI, INTERNAL, InterfaceKey, InterfaceValue, LOCAL_VNI, NET_ADMIN,
+        PEER_NODES, PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
     },
 };
 
@@ -64,6 +64,19 @@ fn policies(view: &View<'_>, interface: &LocalInterface) -> [u32; 3] {
     ]
 }
 
+/// Whether a task is on a network that keeps its members apart.
+fn is_isolated(view: &View<'_>, owner: &Owner) -> bool {
+    let Owner::Task(id) = owner else {
+        return false;
+    };
+    let mut attachments = view
+        .tasks
+        .get(id)
+        .into_iter()
+        .flat_map(|it| &it.attachments);
+    attachments.any(|it| view.policies.isolates(&it.network))
+}
+
 pub(super) fn local_endpoint(
     view: &View<'_>,
     interface: &LocalInterface,
@@ -73,13 +86,18 @@ pub(super) fn local_endpoint(
     let is_host = matches!(interface.owner, Owner::Host | Owner::Gateway);
     let flags = flag(is_host, ENDPOINT_HOST) | router(interface.has_net_admin, vni);
     let [identity, policy, egress_policy] = policies(view, interface);
+    // Members of an isolated network must not meet on the ingress network instead.
+    let is_restricted = vni == INGRESS_VNI && is_isolated(view, &interface.owner);
     let addr = Addr::from(interface.address);
     let chosen = interface.standalone.as_ref().and_then(|own| own.mac);
     let mac = chosen.unwrap_or_else(|| mac::of(interface.address.octets()));
     let ifindex = interface.ifindex;
     let endpoint = EndpointValue {
         ifindex,
-        flags: flags | flag(policy != 0, ENDPOINT_PROTECTED) | family(interface.address),
+        flags: flags
+            | flag(policy | egress_policy != 0, ENDPOINT_PROTECTED)
+            | flag(is_restricted, ENDPOINT_RESTRICTED)
+            | family(interface.address),
         mac,
         identity,
         other: interface.ipv6.map_or(Addr::NONE, |it| it.address.into()),
@@ -100,6 +118,7 @@ pub(super) fn local_endpoint(
         policy,
         egress_policy,
         netns_id: interface.netns_id.unwrap_or(u32::MAX),
+        snat_addr: interface.snat_addr(false),
         ..InterfaceValue::default()
     };
     maps.interfaces.insert(InterfaceKey::v4(ifindex), value);

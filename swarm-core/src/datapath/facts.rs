@@ -4,7 +4,9 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
+use swarm_common::{Addr, maps::IpsecPolicy};
 
+use super::HostRules;
 use crate::{
     id::{NetworkId, NodeId, TaskId},
     model::{FloatingAddress, Ipv6Link, Subnet, addresses, is_placeholder},
@@ -36,6 +38,12 @@ pub struct HostNetwork {
     pub addresses: Vec<(IpAddr, u32)>,
     /// The interfaces through which clients and other nodes reach this one.
     pub nics: Vec<Nic>,
+    /// Those of its addresses that other nodes take for this one's.
+    pub reported: Vec<IpAddr>,
+    /// Its IPsec policies.
+    pub ipsec: Vec<IpsecPolicy>,
+    /// Its rules that the programs may bypass.
+    pub rules: HostRules,
 }
 
 /// An interface of the host outside the overlay.
@@ -113,7 +121,13 @@ impl LocalInterface {
         addresses(self.address, self.ipv6.map(|it| it.address))
     }
 
-    /// The subnets of those.
+    /// The source that its network names for what it sends to the outside in one family.
+    pub(super) fn snat_addr(&self, is_v6: bool) -> Addr {
+        let mut named = self.standalone.iter().flat_map(|it| &it.snat_addresses);
+        (named.find(|it| it.is_ipv6() == is_v6)).map_or(Addr::NONE, |it| (*it).into())
+    }
+
+    /// The subnets of its addresses.
     pub fn subnets(&self) -> impl Iterator<Item = IpNet> + use<> {
         let ipv4 = (!is_placeholder(self.address)).then(|| self.subnet.into());
         ipv4.into_iter()
@@ -155,6 +169,8 @@ pub struct StandaloneSettings {
     pub is_internal: bool,
     /// Whether the other containers of its network may send it only replies.
     pub is_isolated: bool,
+    /// The sources of what it sends to the outside, at most one of each family.
+    pub snat_addresses: Vec<IpAddr>,
     /// `None` for the MAC address that follows from its IP address.
     pub mac: Option<[u8; 6]>,
     /// Its further addresses, in 169.254.0.0/16.

@@ -43,6 +43,7 @@ pub(super) fn add_entries(view: &View<'_>, maps: &mut DesiredMaps) {
             addr,
             gateway: link.gateway.into(),
             netmask: addr.netmask(link.subnet.prefix_len),
+            snat_addr: interface.snat_addr(true),
             ..value
         };
         maps.interfaces

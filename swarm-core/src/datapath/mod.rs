@@ -3,11 +3,13 @@
 
 mod announced;
 mod balancing;
+mod bypassed;
 mod desired;
 mod diff;
 mod endpoint;
 mod endpoint_plan;
 mod facts;
+mod ipsec;
 mod ipv6;
 mod maglev;
 mod maintenance;
@@ -21,6 +23,7 @@ pub mod standalone;
 mod standalone_plan;
 mod view;
 
+pub use bypassed::{HostRules, RoutingRule, RuleInput};
 pub use desired::DesiredMaps;
 pub use diff::{MapDelta, diff};
 pub use endpoint::{

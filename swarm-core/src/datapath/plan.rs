@@ -19,8 +19,9 @@ use super::{
     desired::{DesiredMaps, flag},
     endpoint_plan::{local_endpoints, remote_endpoints},
     facts::{HostNetwork, LocalFacts},
+    ipsec::plan_ipsec,
     ipv6,
-    policy::plan_policies,
+    policy::{plan_nodes, plan_policies},
     published::published,
     socket_lb::socket_lb_entries,
     standalone_plan,
@@ -53,7 +54,9 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
         };
         maps.peers.insert(PeerKey { node }, value);
     }
+    plan_nodes(&view, &mut maps);
     host_network(&facts.network, &mut maps);
+    plan_ipsec(&facts.network.ipsec, &mut maps);
     maps
 }
 

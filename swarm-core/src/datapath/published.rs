@@ -13,9 +13,8 @@ use swarm_common::{
     Addr,
     allow_list::{AllowedKey, AllowedValue},
     maps::{
-        BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, DSR, ENDPOINT_RESTRICTED,
-        EndpointKey, HOST_MODE, INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, MASQUERADED,
-        NO_IPV6, PublishedValue,
+        BackendNodeKey, BackendNodeValue, DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE,
+        INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, MASQUERADED, NO_IPV6, PublishedValue,
     },
 };
 
@@ -141,7 +140,7 @@ impl Planner<'_, '_> {
             service: number,
             backend_count,
             flags: HOST_MODE,
-            policy: self.backend_policy(number),
+            policy: (view.policies).number(Scope::Incoming(Some(&task.service), None)),
             ..PublishedValue::default()
         };
         // A manager of an earlier release leaves ports without a number.
@@ -161,18 +160,6 @@ impl Planner<'_, '_> {
                 restrict(vni, interface.address, self.maps);
             }
         }
-    }
-
-    /// The policy of the only backend in a table, which is on this node.
-    fn backend_policy(&self, table: u32) -> u32 {
-        let maps = &*self.maps;
-        let backend = maps.maglev.get(&table).and_then(|slots| slots.first());
-        let policy = backend.and_then(|&backend| {
-            let BackendValue { vni, addr, .. } = *maps.backends.get(&BackendKey { backend })?;
-            let ifindex = maps.endpoints.get(&EndpointKey { vni, addr })?.ifindex;
-            Some(maps.interfaces.get(&InterfaceKey::v4(ifindex))?.policy)
-        });
-        policy.unwrap_or_default()
     }
 
     /// Publishes ports that lead to the same backends; former ones only where they are free.

@@ -27,7 +27,7 @@ use crate::{
         view::View,
     },
     hash::mix,
-    model::{Ipv6Link, Subnet},
+    model::{Ipv6Link, Subnet, addresses},
 };
 
 /// The subnet of [`PORTS_CLIENT`] and [`PORTS_GATEWAY`].
@@ -81,6 +81,7 @@ pub fn gateway_interfaces(networks: &[LocalNetwork], foreign: &[IpNet]) -> Vec<L
 pub(super) fn plan_interfaces(view: &View<'_>, maps: &mut DesiredMaps) {
     let all = view.facts.interfaces.iter();
     let mut routed = Vec::new();
+    let mut host_ifindex = 0;
     for own in all.clone().filter(|own| own.owner == Owner::Gateway) {
         for subnet in own.subnets() {
             let key =
@@ -92,6 +93,7 @@ pub(super) fn plan_interfaces(view: &View<'_>, maps: &mut DesiredMaps) {
             continue;
         }
         let ifindex = own.ifindex;
+        host_ifindex = ifindex;
         for addr in own.addresses().map(Addr::from) {
             (maps.local_addresses).insert(LocalAddressKey { addr }, LocalAddressValue { ifindex });
         }
@@ -101,6 +103,12 @@ pub(super) fn plan_interfaces(view: &View<'_>, maps: &mut DesiredMaps) {
         if let (None, Some(settings)) = (&interface.network, &interface.standalone) {
             let is_routed = interface.subnets().all(|it| routed.contains(&it));
             container(interface, settings, is_routed, maps);
+            // The source of the host's multicast names the network that it is for.
+            let gateways = addresses(interface.gateway, interface.ipv6.map(|it| it.gateway));
+            for addr in gateways.filter(|_| is_routed).map(Addr::from) {
+                let (ifindex, vni) = (host_ifindex, settings.vni);
+                (maps.sources).insert(SourceKey { ifindex, addr }, SourceValue { vni });
+            }
         }
     }
 }

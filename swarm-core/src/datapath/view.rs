@@ -29,6 +29,7 @@ pub(super) struct View<'a> {
     pub(super) services: Vec<&'a ServiceInfo>,
     pub(super) tasks: BTreeMap<&'a TaskId, &'a Task>,
     pub(super) peers: BTreeMap<&'a NodeId, &'a Peer>,
+    pub(super) this_node: Option<&'a Peer>,
 }
 
 impl<'a> View<'a> {
@@ -44,6 +45,7 @@ impl<'a> View<'a> {
             services: Vec::new(),
             tasks: BTreeMap::new(),
             peers: BTreeMap::new(),
+            this_node: None,
         };
         for (key, assignment) in assignments {
             view.add(key, assignment);
@@ -72,6 +74,7 @@ impl<'a> View<'a> {
             (AssignmentKey::Task(id), Assignment::Task(task)) => {
                 self.tasks.insert(id, task);
             }
+            (_, Assignment::ThisNode(own)) => self.this_node = Some(own),
             (AssignmentKey::Peer(id), Assignment::Peer(peer)) => {
                 self.peers.insert(id, peer);
             }

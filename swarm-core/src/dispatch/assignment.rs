@@ -23,8 +23,8 @@ pub enum AssignmentKey {
     Network(NetworkId),
     /// A live task or standalone container anywhere on one of those networks.
     Endpoint(NetworkId, Ipv4Addr),
-    /// A service on one of those networks, one with ports in the mesh, or one with a task on this
-    /// node.
+    /// A service on one of those networks, one with ports in the mesh or with a policy for its
+    /// `mode=host` ports, or one with a task on this node.
     Service(ServiceId),
     /// Another node of the data path.
     Peer(NodeId),
@@ -36,6 +36,8 @@ pub enum AssignmentKey {
     Container(String),
     /// A volume that this node has a part in, or that is searched for.
     Volume(String),
+    /// This node as the others see it, if it has reported its addresses.
+    ThisNode,
 }
 
 /// An item of an assignment set.
@@ -63,6 +65,8 @@ pub enum Assignment {
     Container(AttachedContainer),
     /// See [`AssignmentKey::Volume`].
     Volume(VolumeInfo),
+    /// See [`AssignmentKey::ThisNode`].
+    ThisNode(Peer),
 }
 
 /// A volume as a node sees it.
@@ -231,6 +235,20 @@ pub struct Peer {
     pub tunnel_keys: Vec<TunnelKey>,
     /// The multicast groups and floating addresses of its containers.
     pub announcements: Announcements,
+    /// All addresses at which other machines reach it.
+    pub addresses: Vec<IpAddr>,
+    /// The `mode=host` ports of its tasks that have a policy.
+    pub protected_ports: Vec<ProtectedPort>,
+}
+
+/// A port that one node publishes for a service with a policy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProtectedPort {
+    /// The service.
+    pub service: ServiceId,
+    /// The port.
+    pub port: PortConfig,
 }
 
 impl Default for Peer {
@@ -243,6 +261,8 @@ impl Default for Peer {
             feature_level: FeatureLevel::default(),
             tunnel_keys: Vec::new(),
             announcements: Announcements::default(),
+            addresses: Vec::new(),
+            protected_ports: Vec::new(),
         }
     }
 }
@@ -270,6 +290,7 @@ pub fn tasks(assignments: &Assignments) -> impl Iterator<Item = &Task> {
         | Assignment::Endpoint(_)
         | Assignment::Service(_)
         | Assignment::Peer(_)
+        | Assignment::ThisNode(_)
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
         | Assignment::Container(_)

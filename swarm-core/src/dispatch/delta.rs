@@ -21,6 +21,7 @@ pub fn key_of(item: &Assignment) -> AssignmentKey {
         }
         Assignment::Service(service) => AssignmentKey::Service(service.id.clone()),
         Assignment::Peer(peer) => AssignmentKey::Peer(peer.node.clone()),
+        Assignment::ThisNode(_) => AssignmentKey::ThisNode,
         Assignment::IngressAddress(_) => AssignmentKey::IngressAddress,
         Assignment::File(file) => AssignmentKey::File(file.id.clone()),
         Assignment::Container(container) => AssignmentKey::Container(container.id.clone()),

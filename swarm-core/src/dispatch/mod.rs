@@ -11,7 +11,7 @@ mod view;
 
 pub use assignment::{
     Assignment, AssignmentKey, Assignments, Delta, EndpointInfo, FileInfo, Former, Peer, Phase,
-    ServiceInfo, VolumeInfo, tasks, volumes,
+    ProtectedPort, ServiceInfo, VolumeInfo, tasks, volumes,
 };
 pub use attach::{AttachRequest, WantedNetwork, corrections};
 pub use delta::{apply, key_of, snapshot};

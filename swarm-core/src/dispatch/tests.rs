@@ -40,6 +40,7 @@ fn lines(set: &Assignments) -> Vec<String> {
         }
         Assignment::Service(service) => Some(alloc::format!("service {}", service.name)),
         Assignment::Peer(peer) => Some(alloc::format!("peer {}", peer.hostname)),
+        Assignment::ThisNode(own) => Some(alloc::format!("this node {:?}", own.addresses)),
         Assignment::IngressAddress(own) => Some(alloc::format!("own {}", own.address)),
         Assignment::File(file) => Some(alloc::format!("file of {:?}", file.data)),
         Assignment::Container(own) => Some(alloc::format!("container {}", own.names[0])),
@@ -272,6 +273,7 @@ fn aliases_stand_for_tasks_where_there_is_no_vip() {
         | Assignment::Network(_)
         | Assignment::Service(_)
         | Assignment::Peer(_)
+        | Assignment::ThisNode(_)
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
         | Assignment::Container(_)

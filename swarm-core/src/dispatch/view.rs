@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
-use super::{Assignment, EndpointInfo, FileInfo, Peer, ServiceInfo, VolumeInfo};
+use super::{Assignment, EndpointInfo, FileInfo, Peer, ProtectedPort, ServiceInfo, VolumeInfo};
 use crate::{
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
     labels::{for_agents, policy, traffic},
@@ -249,15 +249,41 @@ pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -
     }
 }
 
-/// Whether every node needs the service, because it publishes ports through the mesh.
+fn publishes(service: &Service, mode: PublishMode) -> bool {
+    let mut ports = service.endpoint.iter().flat_map(|found| &found.ports);
+    ports.any(|port| port.publish_mode == mode)
+}
+
+/// Whether every node needs the service, because it publishes ports through the mesh, or because
+/// nodes judge what they send to its ports.
 pub(super) fn is_published(service: &Service) -> bool {
-    let ports = service.endpoint.iter().flat_map(|found| &found.ports);
-    let mut modes = ports.map(|port| port.publish_mode);
-    modes.any(|mode| mode == PublishMode::Ingress)
+    publishes(service, PublishMode::Ingress) || has_protected_ports(service)
+}
+
+/// Whether the service has `mode=host` ports and a policy for them.
+pub(super) fn has_protected_ports(service: &Service) -> bool {
+    publishes(service, PublishMode::Host)
+        && policy::Policy::incoming(Some((&service.spec.annotations).into()), None).is_some()
+}
+
+fn protected_ports(store: &Store, node: &NodeId) -> Vec<ProtectedPort> {
+    let is_protected = |task: &&Task| {
+        task.host_ports().next().is_some()
+            && is_live(task)
+            && (store.service(&task.service)).is_some_and(has_protected_ports)
+    };
+    let tasks = store.tasks_of_node(node).filter(is_protected);
+    let ports = tasks.flat_map(|task| {
+        task.host_ports().map(|port| ProtectedPort {
+            service: task.service.clone(),
+            port: port.clone(),
+        })
+    });
+    ports.collect()
 }
 
 /// A node as the others see it; `None` if packets cannot be sent to it.
-pub(super) fn peer(node: &Node) -> Option<Peer> {
+pub(super) fn peer(store: &Store, node: &Node) -> Option<Peer> {
     let description = node.description.as_ref();
     let peer = Peer {
         node: node.id.clone(),
@@ -274,6 +300,10 @@ pub(super) fn peer(node: &Node) -> Option<Peer> {
         announcements: description
             .map(|found| found.announcements.clone())
             .unwrap_or_default(),
+        addresses: description
+            .map(|found| found.addresses.clone())
+            .unwrap_or_default(),
+        protected_ports: protected_ports(store, &node.id),
     };
     is_reachable(node).then_some(peer)
 }

@@ -64,6 +64,9 @@ const GATEWAY: &str = "gateway";
 /// The value of [`AFFINITY`].
 const CLIENT_IP: &str = "client-ip";
 
+/// The engine label in which a node shows its `--allow-published-from`.
+pub const NODE_ALLOW_LIST: &str = "swarm.allow-published-from";
+
 /// Why a label says nothing that can be carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidRule {

@@ -44,6 +44,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     stored.held_ports.truncate(HELD_PORTS);
     stored.tunnel_keys.truncate(TUNNEL_KEYS);
     stored.announcements.truncate();
+    stored.addresses.truncate(NodeDescription::MAX_ADDRESSES);
     let rest = NodeDescription {
         warnings: Vec::new(),
         held_ports: Vec::new(),

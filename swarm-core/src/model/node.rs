@@ -152,6 +152,11 @@ impl Node {
         description.is_some_and(|found| found.shutting_down)
     }
 
+    /// Whether its agent has reported the host's addresses. Those before 0.4.0 do not.
+    pub(crate) fn has_reported_addresses(&self) -> bool {
+        (self.description.as_ref()).is_some_and(|found| !found.addresses.is_empty())
+    }
+
     /// Whether new tasks may be placed on the node.
     pub fn accepts_tasks(&self) -> bool {
         self.status.state == NodeState::Ready
@@ -203,8 +208,15 @@ pub struct NodeDescription {
     pub tunnel_keys: Vec<TunnelKey>,
     /// The multicast groups and floating addresses of its containers.
     pub announcements: super::Announcements,
+    /// The addresses at which other machines reach the host.
+    pub addresses: Vec<IpAddr>,
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,
+}
+
+impl NodeDescription {
+    /// Most addresses of one node. Every node gets them.
+    pub const MAX_ADDRESSES: usize = 256;
 }
 
 /// A public key of a node.

@@ -58,6 +58,7 @@ impl Needs {
                 Assignment::Task(_)
                 | Assignment::Endpoint(_)
                 | Assignment::Service(_)
+                | Assignment::ThisNode(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)

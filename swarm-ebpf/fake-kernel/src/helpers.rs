@@ -17,7 +17,7 @@ use std::ptr::{self, NonNull};
 use crate::bindings::{
     __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4, BPF_F_ADJ_ROOM_ENCAP_L3_IPV6, BPF_F_MARK_MANGLED_0,
     BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_NET, bpf_fib_lookup, bpf_redir_neigh,
-    bpf_sock, bpf_sock_tuple, bpf_tunnel_key,
+    bpf_sock, bpf_sock_tuple, bpf_tunnel_key, bpf_xfrm_state,
 };
 use crate::kernel::{self, Redirect};
 use crate::packet::{ETHERNET, Packet};
@@ -215,6 +215,27 @@ pub unsafe fn bpf_skb_change_head(skb: *mut __sk_buff, bytes: u32, _flags: u64) 
 pub unsafe fn bpf_skb_set_tunnel_key(
     _skb: *mut __sk_buff,
     _key: *mut bpf_tunnel_key,
+    _size: u32,
+    _flags: u64,
+) -> i64 {
+    EINVAL
+}
+
+/// See [`bpf_skb_set_tunnel_key`].
+pub unsafe fn bpf_skb_get_tunnel_key(
+    _skb: *mut __sk_buff,
+    _key: *mut bpf_tunnel_key,
+    _size: u32,
+    _flags: u64,
+) -> i64 {
+    EINVAL
+}
+
+/// No packet was decrypted here.
+pub unsafe fn bpf_skb_get_xfrm_state(
+    _skb: *mut __sk_buff,
+    _index: u32,
+    _state: *mut bpf_xfrm_state,
     _size: u32,
     _flags: u64,
 ) -> i64 {

@@ -27,6 +27,10 @@ pub fn learn(packet: Packet, outcome: Outcome) {
 fn insert(packet: Packet, verdict: Verdict) -> Option<()> {
     let arrived = entry::arrived().filter(|arrived| arrived.may_be_learned)?;
     let notes = flow_notes::get().filter(|notes| notes.egress != Egress::Other)?;
+    // The key does not say that a packet has come through IPsec.
+    if packet.is_from_vxlan_device() || packet.is_decrypted() {
+        return None;
+    }
     let (key, flow) = (&arrived.key, &conntrack::scratch().ok()?.this);
     let tracking = tracking(verdict, key, notes)?;
     // A probe's result arrives from one node and leaves for another.
@@ -97,7 +101,10 @@ fn set_egress(packet: Packet, entry: &mut Entry, egress: Egress) -> Option<()> {
             U::load_addr(packet, U::DST_OFFSET, &mut entry.node).ok()?;
             entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
         }),
-        Egress::Outside => scratch::copy(&mut entry.route, route::found().ok()?),
+        Egress::Outside => {
+            let route = route::found().ok().filter(|route| route.is_ipsec == 0)?;
+            scratch::copy(&mut entry.route, route);
+        }
         Egress::Other => {}
     }
     entry.egress = egress;

@@ -10,8 +10,8 @@
 //! | length, TTL, offloaded checksum | they are checked for each packet |
 //!
 //! A packet that fails any of these takes the slow path, which decides what becomes of it. So do
-//! SYNs, fragments, ICMP, flows that are translated for a VIP, to the other IP family or encrypted, and all packets while
-//! tracing is on.
+//! SYNs, fragments, ICMP, flows that are translated for a VIP, to the other IP family or encrypted
+//! (WireGuard or IPsec), and all packets while tracing is on.
 //!
 //! - `entry`: the map; `find`, `send`: the fast path; `learn`: makes entries.
 

@@ -29,7 +29,8 @@ pub fn local(packet: Packet, parsed: &Parsed, endpoint: &EndpointValue, sent: Ve
         return Ok(reset);
     }
     packet.mark_for_host()?;
-    if endpoint.flags & ENDPOINT_HOST == 0 {
+    // The task's kernel drops a decrypted packet unless it has passed the veth, which clears that.
+    if endpoint.flags & ENDPOINT_HOST == 0 && !packet.is_decrypted() {
         Packet::redirect_peer(endpoint.ifindex);
         flow_notes::egress(Egress::Task, endpoint.ifindex);
     } else {
@@ -58,7 +59,13 @@ pub fn to_task(packet: Packet, parsed: &Parsed, sent: Verdict) -> Outcome {
 pub fn to_outside(packet: Packet, parsed: &Parsed, sent: Verdict) -> Outcome {
     policy::check_egress(parsed)?;
     let length = path_mtu::segment_len(packet, parsed)?;
-    let mtu = route::send(packet, &parsed.tuple, length)?;
+    let (tuple, flow) = (&parsed.tuple, &conntrack::scratch()?.this.key);
+    let sender = if sent == Verdict::MasqueradeOut {
+        (&flow.src, flow.sport_be)
+    } else {
+        (&tuple.src, tuple.sport_be)
+    };
+    let mtu = route::send(packet, tuple, sender, length)?;
     if mtu == 0 {
         flow_notes::egress(Egress::Outside, 0);
     } else if path_mtu::reject_on_egress(packet, parsed, length, mtu)? {

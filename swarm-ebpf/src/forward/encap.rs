@@ -61,22 +61,24 @@ pub fn to_node(
     if path_mtu::is_too_long(packet, parsed, vni, node)? {
         return Err(DropReason::TooBig);
     }
-    let _cached = route::to_node(packet, node)?;
+    let is_ipsec = route::to_node(packet, node)?.is_ipsec != 0;
     let header: &mut TunnelHdr = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
     write_tunnel_header(header, parsed, vni, inner_dst);
     // The ingress node forwards a reply to the client. After GRO there, it would leave marked as a
     // tunnel packet, and a NIC would segment it wrongly.
-    let is_ethernet = vni != INGRESS_RETURN_VNI || maps::peer(node).flags & PEER_GRO == 0;
+    let is_ethernet =
+        vni != INGRESS_RETURN_VNI || is_ipsec || maps::peer(node).flags & PEER_GRO == 0;
     if !is_ethernet {
         header.inner.ether_type_be = by_family!(parsed.is_v6, F => F::NO_GRO_ETHER_TYPE_BE);
     }
     if is_encrypted(vni) {
         return send_encrypted(packet, parsed, node, header);
     }
-    // This fails if the packet is inside of a tunnel already.
-    if packet
-        .grow_for_encapsulation(config::is_underlay_v6(), is_ethernet)
-        .is_err()
+    // Growing fails if the packet is inside of a tunnel already.
+    if is_ipsec
+        || packet
+            .grow_for_encapsulation(config::is_underlay_v6(), is_ethernet)
+            .is_err()
     {
         return send_to_vxlan_device(packet, vni, node, &header.inner);
     }
@@ -165,8 +167,8 @@ pub fn repeat_headers<U: Family>(
 }
 
 /// Has the node's own VXLAN interface encapsulate the packet, because the programs cannot: a task
-/// has a tunnel of its own, or forwards a packet that this node's kernel has coalesced (GRO). That
-/// interface encrypts nothing.
+/// has a tunnel of its own, or forwards a packet that this node's kernel has coalesced (GRO), or an
+/// IPsec policy selects the packet. That interface does not use WireGuard.
 #[global]
 fn send_to_vxlan_device(
     packet: Packet,

@@ -1,41 +1,80 @@
 //! Packets between the host and the standalone containers of its local networks. The host has each
 //! network's gateway address on `swlocal0`, as it has on a bridge with Docker. So these packets are
 //! not translated and have no conntrack entry.
+//!
+//! The host may have a route through a container that is a router. It then also takes packets from
+//! behind that container, from the addresses that the route covers.
 
-use swarm_common::maps::{GATEWAY_VNI, HOST_ROUTED, InterfaceValue};
+use swarm_common::maps::{GATEWAY_VNI, HOST_ROUTED, InterfaceValue, ROUTER};
 use swarm_common::verdict::Verdict;
 
 use super::deliver;
 use crate::global::global;
-use crate::packet::{Packet, Parsed};
-use crate::{conntrack, maps, policy};
+use crate::maps::Endpoint;
+use crate::packet::{Bytes, Packet, Parsed};
+use crate::{conntrack, maps, policy, route};
 
-/// Delivers a packet of the host to a container. Returns `false` if it is another packet.
+/// Whether the host itself has sent a packet to its local networks. It may be a router, but not
+/// for the networks of containers.
 #[inline(always)]
-pub fn to_container(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> bool {
-    // The host may be a router, but not for the networks of containers.
-    interface.vni == GATEWAY_VNI
-        && maps::is_local_address(&parsed.tuple.src)
-        && maps::endpoint(GATEWAY_VNI, &parsed.tuple.dst).is_some_and(|container| {
-            deliver::local(packet, parsed, container, Verdict::DeliverLocal).is_ok()
-        })
+pub fn is_from_host(parsed: &Parsed, interface: &InterfaceValue) -> bool {
+    interface.vni == GATEWAY_VNI && maps::is_local_address(&parsed.tuple.src)
+}
+
+/// Delivers such a packet to a container: its destination, or else the router that the frame names.
+/// Returns `false` if there is neither.
+#[inline(always)]
+pub fn to_container(packet: Packet, parsed: &Parsed) -> bool {
+    let container = maps::endpoint(GATEWAY_VNI, &parsed.tuple.dst).or_else(|| {
+        let router = maps::endpoint_named(GATEWAY_VNI, packet.load(0).ok()?);
+        router.filter(|it| it.flags & ROUTER != 0)
+    });
+    container.is_some_and(|it| deliver::local(packet, parsed, it, Verdict::DeliverLocal).is_ok())
 }
 
 /// Delivers a container's packet to the host. Returns `false` if it is for another address or for a
 /// published port, or if the host has no route back.
 #[global(route_to_host)]
 pub fn to_host(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> bool {
+    let src = &parsed.tuple.src;
+    let is_floating = || {
+        !src.is_link_local()
+            && maps::endpoint(GATEWAY_VNI, src).is_some_and(|it| it.ifindex == packet.ifindex())
+    };
     interface.flags & HOST_ROUTED != 0
-        && parsed.tuple.src == interface.addr
         && maps::is_local_address(&parsed.tuple.dst)
-        && !is_taken(packet, parsed)
+        && (*src == interface.addr || is_floating())
+        && deliver_to_host(packet, parsed)
+}
+
+/// Delivers a packet whose source was checked. Returns `false` if it is for a published port.
+#[inline(always)]
+pub fn deliver_to_host(packet: Packet, parsed: &Parsed) -> bool {
+    !is_taken(packet, parsed)
         && maps::gateway_endpoint()
             .is_some_and(|host| deliver::local(packet, parsed, host, Verdict::DeliverLocal).is_ok())
 }
 
+/// Whether a router forwards a packet to the host, and the host's route back leads through it.
+#[global]
+pub fn is_from_behind(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> bool {
+    interface.flags & HOST_ROUTED != 0
+        && maps::is_local_address(&parsed.tuple.dst)
+        && route::back(packet, &parsed.tuple).is_ok()
+        && router(GATEWAY_VNI).is_some_and(|it| it.ifindex == packet.ifindex())
+}
+
+/// The container of a network that is the next hop of the route that was found last.
+#[inline(always)]
+pub fn router(vni: u32) -> Option<&'static Endpoint> {
+    let next_hop = &mut Parsed::other().ok()?.tuple.dst;
+    route::found().ok()?.read_next_hop(next_hop)?;
+    maps::endpoint(vni, next_hop).filter(|it| it.flags & ROUTER != 0)
+}
+
 /// Whether the destination port is not for the host's processes: it is the data path's, or it is
 /// published and none of them has it.
-#[inline(always)]
+#[global(is_taken_from_host)]
 fn is_taken(packet: Packet, parsed: &Parsed) -> bool {
     let tuple = &parsed.tuple;
     if parsed.is_related() {

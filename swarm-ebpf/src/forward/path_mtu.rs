@@ -179,7 +179,7 @@ pub fn reject_on_egress(
         return Err(DropReason::TooBig); // the first fragment has caused an error
     }
     if may_leave || icmp_error::send(packet, parsed, icmp::FRAG_NEEDED, mtu as u16).is_err() {
-        route.take();
+        route.send(packet)?;
         return Ok(false);
     }
     rate_limit::check_reply(Sender::Task, &parsed.tuple.dst)?;

@@ -79,8 +79,7 @@ fn build<F: Family, const EXTENSION: usize>(
     super::write_header(packet, ends, F::ICMP, payload_len, ipv4::TTL)?;
     packet.store(F::L4, &message)?;
     packet.store_words(F::L4 + icmp::LEN, &whole[..quote_len / 4])?;
-    Packet::redirect(packet.ifindex());
-    Ok(())
+    packet.send_back()
 }
 
 #[global(sum_of_quote)]

@@ -3,6 +3,7 @@
 mod addresses;
 mod endpoints;
 mod lookup;
+mod nodes;
 mod ports;
 
 pub(crate) use self::addresses::{
@@ -18,6 +19,7 @@ pub(crate) use self::lookup::{
     is_vip_client, is_wireguard, maglev, member, nic, note_vip_client, peer, read, service,
     service_at, socket_lb, source,
 };
+pub(crate) use self::nodes::{node, node_port};
 pub(crate) use self::ports::{copy_published_at, is_published, published_at, published_port};
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
@@ -35,6 +37,7 @@ use swarm_common::maps::{
     ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbValue,
     SourceKey, SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient, capacity,
 };
+use swarm_common::maps::{IpsecEnds, IpsecValue, NodePort, NodeValue};
 use swarm_common::verdict;
 
 /// Flags of maps that allocate memory for an entry when it is written. Their capacity is for large
@@ -109,6 +112,12 @@ pub static ANNOUNCEMENTS: RingBuf<Announcement, { capacity::ANNOUNCEMENTS_BYTES 
 
 #[btf_map(name = "peers")]
 pub static PEERS: HashMap<PeerKey, PeerValue, { capacity::PEERS }, SPARSE> = HashMap::new();
+
+#[btf_map(name = "nodes")]
+pub static NODES: LpmTrie<NodePort, NodeValue, { capacity::NODES }> = LpmTrie::new();
+
+#[btf_map(name = "ipsec")]
+pub static IPSEC: LpmTrie<IpsecEnds, IpsecValue, { capacity::IPSEC }> = LpmTrie::new();
 
 #[btf_map(name = "local_addresses")]
 pub static LOCAL_ADDRESSES: HashMap<

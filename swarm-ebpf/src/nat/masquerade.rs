@@ -2,7 +2,7 @@
 //! TCP, UDP and ICMP echo, and for tasks with `NET_ADMIN` protocols without ports, such as GRE
 //! and ESP. Of those a node has one flow with each peer.
 //!
-//! The source address is the one that the node's own packets to the same destination have. The
+//! The source address is the node's on the packet's route, unless the network names another. The
 //! source port is from a range that Linux does not use for the node's own connections, unless UDP
 //! keeps its own (`snat_preferred`). Packets to the node's own addresses are masqueraded as well
 //! (see `host_access`).
@@ -10,13 +10,14 @@
 use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::{icmp, ipproto, tcp};
 use swarm_common::maps::{
-    ENDPOINT_HOST, FLOW_REPLY, FlowValue, INGRESS_VNI, InterfaceValue, MASQUERADE_VNI, NET_ADMIN,
+    ENDPOINT_HOST, FLOW_REPLY, FlowValue, GATEWAY_VNI, INGRESS_VNI, InterfaceValue, MASQUERADE_VNI,
+    NET_ADMIN,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
 use super::host_access;
 use crate::conntrack::{self, Nat, related, rewrite, snat_ports, snat_preferred};
-use crate::forward::{deliver, path_mtu};
+use crate::forward::{deliver, host_route, path_mtu};
 use crate::global::{Outcome, global};
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
@@ -29,7 +30,10 @@ use crate::{maps, policy, route};
 fn is_carried(parsed: &Parsed, sender: &InterfaceValue) -> bool {
     let dst = &parsed.tuple.dst;
     if parsed.is_portless() {
-        return sender.flags & NET_ADMIN != 0 && !maps::is_peer(dst) && !maps::is_own_node(dst);
+        return sender.flags & NET_ADMIN != 0
+            && !maps::is_peer(dst)
+            && maps::node(dst).is_none()
+            && !maps::is_own_node(dst);
     }
     !ipproto::is_icmp(parsed.tuple.proto) || parsed.icmp_kind == icmp::ECHO_REQUEST
 }
@@ -52,7 +56,7 @@ pub fn outgoing(packet: Packet, parsed: &mut Parsed, vni: u32, sender: &Interfac
     let is_remembered = conntrack::lookup_forward::<Nat>(scratch, parsed, vni);
     let is_known = is_remembered
         && !is_outdated(packet, opens)
-        && !(opens && is_rerouted(packet, parsed, &scratch.this.value));
+        && !(opens && is_rerouted(packet, parsed, sender, &scratch.this.value));
     if !is_known {
         if !opens && (is_remembered || is_for_own_published_port(parsed, is_own)) {
             return reject::send(packet, parsed, Sender::Task);
@@ -62,7 +66,7 @@ pub fn outgoing(packet: Packet, parsed: &mut Parsed, vni: u32, sender: &Interfac
             // port the server would reply with a reset.
             return Err(DropReason::NoFlow);
         }
-        match prepare_flow(packet, parsed, is_own) {
+        match prepare_flow(packet, parsed, sender) {
             Err(DropReason::NoBackend) => return reject::send(packet, parsed, Sender::Task),
             // A task has a route for IPv6 whether or not its node has one.
             Err(DropReason::NoRoute) if parsed.is_v6 => return reject::no_route(packet, parsed),
@@ -116,24 +120,50 @@ fn is_outdated(packet: Packet, opens: bool) -> bool {
 /// to its destination has changed. The next router may refuse the old address. A TCP connection
 /// cannot change its address, so this is only for packets that may begin a flow.
 #[inline(always)]
-fn is_rerouted(packet: Packet, parsed: &Parsed, value: &FlowValue) -> bool {
+fn is_rerouted(
+    packet: Packet,
+    parsed: &Parsed,
+    sender: &InterfaceValue,
+    value: &FlowValue,
+) -> bool {
     value.vni == MASQUERADE_VNI
+        && sender.snat_addr.is_none()
         && route::source(packet, &parsed.tuple).is_ok_and(|src| *src != value.src)
 }
 
 /// Writes the translation of a new flow into the scratch memory.
 #[inline(always)]
-fn prepare_flow(packet: Packet, parsed: &Parsed, is_own: bool) -> Result<(), DropReason> {
-    if is_own || maps::is_own_node(&parsed.tuple.dst) {
+fn prepare_flow(
+    packet: Packet,
+    parsed: &Parsed,
+    sender: &InterfaceValue,
+) -> Result<(), DropReason> {
+    if sender.flags & ENDPOINT_HOST != 0 || maps::is_own_node(&parsed.tuple.dst) {
         return host_access::prepare_flow(packet);
     }
-    prepare_outbound(packet, parsed)
+    prepare_outbound(packet, parsed, sender)
 }
 
 #[global]
-fn prepare_outbound(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
+fn prepare_outbound(
+    packet: Packet,
+    parsed: &Parsed,
+    sender: &InterfaceValue,
+) -> Result<(), DropReason> {
     policy::check_masquerade_destination(&parsed.tuple.dst)?;
-    let (src, scratch) = (route::source(packet, &parsed.tuple)?, conntrack::scratch()?);
+    let (mut src, scratch) = (route::source(packet, &parsed.tuple)?, conntrack::scratch()?);
+    // A route of the host through a container serves only the containers that may reach that one.
+    if host_route::router(GATEWAY_VNI).is_some()
+        && host_route::router(sender.vni).is_none_or(|router| policy::is_restricted(router))
+    {
+        return Err(DropReason::NoRoute);
+    }
+    if !sender.snat_addr.is_none() {
+        src = &sender.snat_addr;
+        if !maps::is_local_address(src) {
+            return Err(DropReason::NoRoute);
+        }
+    }
     scratch.begin(MASQUERADE_VNI);
     scratch.this.value.src = *src;
     Ok(())

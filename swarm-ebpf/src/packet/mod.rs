@@ -16,23 +16,29 @@ use aya_ebpf::bindings::{
     BPF_F_ADJ_ROOM_ENCAP_L3_IPV6, BPF_F_ADJ_ROOM_ENCAP_L4_UDP, BPF_F_ADJ_ROOM_FIXED_GSO,
     BPF_F_DONT_FRAGMENT, BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM,
     BPF_F_TUNINFO_IPV6, BPF_F_ZERO_CSUM_TX, bpf_redir_neigh, bpf_redir_neigh__bindgen_ty_1,
-    bpf_tunnel_key as TunnelKey,
+    bpf_tunnel_key as TunnelKey, bpf_xfrm_state,
 };
 use aya_ebpf::helpers::{
     bpf_clone_redirect, bpf_csum_update, bpf_l3_csum_replace, bpf_l4_csum_replace, bpf_redirect,
     bpf_redirect_neigh, bpf_redirect_peer, bpf_skb_adjust_room, bpf_skb_change_head,
-    bpf_skb_change_proto, bpf_skb_change_tail, bpf_skb_change_type, bpf_skb_pull_data,
-    bpf_skb_set_tunnel_key, bpf_skb_store_bytes, bpf_skb_vlan_pop,
+    bpf_skb_change_proto, bpf_skb_change_tail, bpf_skb_change_type, bpf_skb_get_tunnel_key,
+    bpf_skb_get_xfrm_state, bpf_skb_pull_data, bpf_skb_set_tunnel_key, bpf_skb_store_bytes,
+    bpf_skb_vlan_pop,
 };
 use core::ffi::c_void;
+use core::mem::MaybeUninit;
 use core::ptr;
 use swarm_common::hdr::{ENCAP_LEN, ENCAP_LEN_V6, eth};
 use swarm_common::verdict::DropReason;
 
-use crate::global::Argument;
+use crate::config;
+use crate::global::{Argument, global};
 
 /// Offset of the IP header.
 pub const L3: usize = eth::LEN;
+
+/// Index of the loopback interface in every network namespace (`LOOPBACK_IFINDEX`, net/flow.h).
+pub const LOOPBACK: u32 = 1;
 
 /// To the interface's receiving side (`BPF_F_INGRESS`, linux/bpf.h).
 const INGRESS: u64 = 1;
@@ -159,6 +165,41 @@ impl Packet {
     pub fn set_mark(self, mark: u32) {
         // SAFETY: the kernel passes a valid context, in which programs may write this field.
         unsafe { (*self.skb).mark = mark };
+    }
+
+    /// The `reqid` of the security association with which the kernel has decrypted the packet.
+    #[inline(always)]
+    pub fn ipsec_reqid(self) -> Option<u32> {
+        if !config::has_xfrm() {
+            return None;
+        }
+        let mut state = MaybeUninit::<bpf_xfrm_state>::uninit();
+        let size = size_of::<bpf_xfrm_state>() as u32;
+        // SAFETY: valid context; the place is as long as said.
+        ok(unsafe { bpf_skb_get_xfrm_state(self.skb, 0, state.as_mut_ptr(), size, 0) }).ok()?;
+        // SAFETY: the helper has filled it.
+        Some(unsafe { state.assume_init_ref() }.reqid)
+    }
+
+    /// Whether the kernel has decrypted the packet.
+    #[inline(always)]
+    pub fn is_decrypted(self) -> bool {
+        is_decrypted(self)
+    }
+
+    /// Whether the node's VXLAN device has decapsulated the packet.
+    #[inline(always)]
+    pub fn is_from_vxlan_device(self) -> bool {
+        self.ifindex() == config::tunnel_ifindex()
+    }
+
+    /// Reads the outer headers of such a packet.
+    #[inline(always)]
+    pub fn read_tunnel_key(self, key: &mut TunnelKey, is_v6: bool) -> Result<(), DropReason> {
+        let flags = if is_v6 { BPF_F_TUNINFO_IPV6.into() } else { 0 };
+        let size = size_of::<TunnelKey>() as u32;
+        // SAFETY: valid context; the key is as long as said.
+        ok(unsafe { bpf_skb_get_tunnel_key(self.skb, key, size, flags) })
     }
 
     /// Makes the first `bytes` of the packet contiguous, or the whole packet if it is shorter.
@@ -388,6 +429,25 @@ impl Packet {
         unsafe { bpf_redirect(ifindex, INGRESS) };
     }
 
+    /// Has the kernel forward the packet, which applies the host's IPsec policies. The MAC address
+    /// of the loopback interface is zero.
+    #[inline(always)]
+    pub fn enter_stack(self) -> Result<(), DropReason> {
+        self.store(0, &[0_u8; 6])?;
+        Self::enter(LOOPBACK);
+        Ok(())
+    }
+
+    /// Sends a reply that the packet has become the way it came: encrypted, if it was.
+    #[inline(always)]
+    pub fn send_back(self) -> Result<(), DropReason> {
+        if self.is_decrypted() {
+            return self.enter_stack();
+        }
+        Self::redirect(self.ifindex());
+        Ok(())
+    }
+
     /// Redirects the packet to the other end of a veth pair, in that end's namespace.
     #[inline(always)]
     pub fn redirect_peer(ifindex: u32) {
@@ -416,6 +476,12 @@ impl Packet {
         // SAFETY: no parameters: the kernel looks up the next hop of the packet's destination.
         unsafe { bpf_redirect_neigh(ifindex, ptr::null_mut(), 0, 0) };
     }
+}
+
+/// With a frame of its own, because the callers have no stack left.
+#[global]
+fn is_decrypted(packet: Packet) -> bool {
+    packet.ipsec_reqid().is_some()
 }
 
 /// How a change of packet content affects a transport checksum.

@@ -39,6 +39,8 @@ pub struct Parsed {
     /// Who has sent it, to the policy of its receiver. A reply in a tracked flow counts as a node's
     /// packet.
     pub peer: u32,
+    /// For a client outside: the policy of the published port, or 0 for that of the task.
+    pub port_policy: u32,
 }
 
 impl Parsed {

@@ -9,8 +9,8 @@ use swarm_common::maps::{
 use swarm_common::verdict::DropReason;
 use swarm_common::{Addr, notifications};
 
-use crate::packet::Parsed;
-use crate::{config, maps};
+use crate::packet::{Packet, Parsed};
+use crate::{config, maps, route};
 
 /// Multicast is for the members of a network. Those of the ingress network have not chosen each
 /// other, and a node is none.
@@ -20,6 +20,15 @@ pub fn check_multicast(vni: u32, sender_flags: u32) -> Result<(), DropReason> {
         return Err(DropReason::Multicast);
     }
     Ok(())
+}
+
+/// Whether an IPsec policy of the host keeps a received packet from the programs. Routers send
+/// their ICMP errors in clear text, and the kernel has checked the packets of WireGuard itself.
+#[inline(always)]
+pub fn is_left_to_ipsec(packet: Packet, parsed: &Parsed) -> bool {
+    !route::ipsec::admits(packet, &parsed.tuple)
+        && !parsed.is_error()
+        && !maps::is_wireguard(packet.ifindex())
 }
 
 /// Nothing leaves an internal network.

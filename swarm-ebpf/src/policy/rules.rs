@@ -1,5 +1,5 @@
 //! The policy between services: what a task receives is judged on its own node, after every
-//! translation, and what it sends to the outside before. Each packet of the slow path is judged, so
+//! translation, and what it sends to the outside before (`nodes`). Each packet of the slow path is judged, so
 //! a new rule also counts for connections that exist.
 
 use aya_ebpf::btf_maps::lpm_trie::Key;
@@ -7,20 +7,20 @@ use swarm_common::Addr;
 use swarm_common::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::maps::{
-    InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_POLICY, PEER_UNKNOWN,
-    RULE_AUDITED, RULE_DENIED, Traffic, VerdictCount, VerdictKey,
+    InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, RULE_AUDITED,
+    RULE_DENIED, Traffic, VerdictCount, VerdictKey,
 };
 use swarm_common::verdict::DropReason;
 
 use super::flows;
+use crate::conntrack;
 use crate::global::global;
 use crate::maps::{self, POLICY_RANGES, POLICY_RULES, POLICY_VERDICTS};
 use crate::observe::explain::Reason;
 use crate::packet::{Packet, Parsed};
-use crate::{config, conntrack};
 
 #[inline(always)]
-fn traffic(policy: u32, peer: u32, parsed: &Parsed, port_be: u16) -> Traffic {
+pub(super) fn traffic(policy: u32, peer: u32, parsed: &Parsed, port_be: u16) -> Traffic {
     let (proto, port_be) = match parsed.tuple.proto {
         ipproto::ICMP | ipproto::ICMPV6 => (ipproto::ICMP, 0),
         proto => (proto, port_be),
@@ -37,7 +37,7 @@ fn traffic(policy: u32, peer: u32, parsed: &Parsed, port_be: u16) -> Traffic {
 /// The rule that admits this traffic, [`RULE_AUDITED`] or [`RULE_DENIED`]. `addr`: the peer's, which
 /// counts unless the peer is a service.
 #[global]
-fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
+pub(super) fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
     let for_peer = |peer| {
         let rule = POLICY_RULES.get(&Key::new(Traffic::BITS, Traffic { peer, ..*traffic }));
         rule.map(|found| found.rule)
@@ -62,7 +62,7 @@ fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
 /// Counts a verdict, and returns whether the packet passes. Of an admitted TCP connection only the
 /// SYN counts. `has_addr`: the peer's address is kept if no rule admits it.
 #[global(count_policy_verdict)]
-fn count(parsed: &Parsed, traffic: &Traffic, rule: u32, has_addr: bool) -> bool {
+pub(super) fn count(parsed: &Parsed, traffic: &Traffic, rule: u32, has_addr: bool) -> bool {
     let is_admitted = rule > RULE_AUDITED;
     match rule {
         RULE_DENIED => Reason::Denied.note_with(traffic.policy, traffic.peer),
@@ -98,11 +98,27 @@ pub fn check_incoming(packet: Packet, parsed: &Parsed, ifindex: u32) -> Result<(
         return Ok(());
     }
     let task = maps::interface(ifindex, parsed.is_v6).ok_or(DropReason::Policy)?;
+    if task.policy != 0 {
+        judge(packet, parsed, task)?;
+    }
+    // The task's replies go through the router that has sent this, past its egress rules.
+    if task.egress_policy != 0
+        && parsed.peer != PEER_OUTSIDE
+        && (parsed.tuple.proto != ipproto::TCP || tcp::is_syn(parsed.tcp_flags))
+        && !maps::is_on_link(&parsed.tuple.src, task)
+    {
+        flows::note_incoming(parsed, task.vni);
+    }
+    Ok(())
+}
+
+#[inline(always)]
+fn judge(packet: Packet, parsed: &Parsed, task: &InterfaceValue) -> Result<(), DropReason> {
     let (is_tcp, is_client) = (
         parsed.tuple.proto == ipproto::TCP,
         parsed.peer == PEER_OUTSIDE,
     );
-    if task.policy == 0 || (!is_tcp && !is_client && flows::is_reply(packet, parsed, task)) {
+    if !is_tcp && !is_client && flows::is_reply(packet, parsed, task) {
         return Ok(());
     }
     // The task may see its gateway in place of a client.
@@ -111,7 +127,12 @@ pub fn check_incoming(packet: Packet, parsed: &Parsed, ifindex: u32) -> Result<(
     } else {
         &parsed.tuple.src
     };
-    let traffic = traffic(task.policy, parsed.peer, parsed, parsed.tuple.dport_be);
+    let policy = if is_client && parsed.port_policy != 0 {
+        parsed.port_policy
+    } else {
+        task.policy
+    };
+    let traffic = traffic(policy, parsed.peer, parsed, parsed.tuple.dport_be);
     let rule = find_rule(&traffic, source);
     if rule <= RULE_AUDITED && is_tcp && !is_client && flows::is_reply(packet, parsed, task) {
         return Ok(());
@@ -119,48 +140,8 @@ pub fn check_incoming(packet: Packet, parsed: &Parsed, ifindex: u32) -> Result<(
     if !count(parsed, &traffic, rule, false) {
         return Err(DropReason::Policy);
     }
-    if !is_tcp && !is_client && !parsed.is_echo() {
+    if !is_client && flows::needs_entry(parsed) {
         flows::note_incoming(parsed, task.vni);
     }
     Ok(())
-}
-
-/// Judges a task's packet to the outside or to a node. For a published port the policy of its
-/// service counts here, because behind this node the sender is no longer known.
-#[global]
-pub fn check_outgoing(parsed: &Parsed, sender: &InterfaceValue) -> Result<(), DropReason> {
-    let tuple = &parsed.tuple;
-    let port = maps::published_port(tuple.proto, tuple.dport_be).filter(|port| port.policy != 0);
-    if port.is_none() && sender.egress_policy == 0 {
-        return Ok(());
-    }
-    let is_to_node = maps::is_own_node(&tuple.dst) || maps::is_peer(&tuple.dst);
-    if sender.egress_policy != 0 {
-        let peer = if is_to_node { PEER_NODES } else { PEER_OUTSIDE };
-        let traffic = traffic(sender.egress_policy, peer, parsed, tuple.dport_be);
-        if !count(parsed, &traffic, find_rule(&traffic, &tuple.dst), true) {
-            return Err(DropReason::EgressPolicy);
-        }
-    }
-    if let Some(port) = port.filter(|_| is_to_node) {
-        let traffic = traffic(port.policy, sender.identity, parsed, port.target_port_be);
-        if !count(parsed, &traffic, find_rule(&traffic, &tuple.src), false) {
-            return Err(DropReason::Policy);
-        }
-    }
-    Ok(())
-}
-
-/// Who a client of the routing mesh is to a policy: a node, if that has made [`check_outgoing`]
-/// for it.
-#[global]
-pub fn client_peer(parsed: &Parsed) -> u32 {
-    let (src, dst) = (&parsed.tuple.src, &parsed.tuple.dst);
-    let own = config::announced_addr();
-    let is_from_node = *src == own || maps::peer(src).flags & PEER_POLICY != 0;
-    if is_from_node && (*dst == own || *dst == config::node_addr() || maps::is_peer(dst)) {
-        PEER_NODES
-    } else {
-        PEER_OUTSIDE
-    }
 }

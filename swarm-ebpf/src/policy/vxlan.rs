@@ -30,6 +30,16 @@ pub fn check_peer_interface(packet: Packet, node: &Addr) -> Result<(), DropReaso
     Ok(())
 }
 
+/// What the node's VXLAN device has decapsulated is accepted only if the kernel has demanded IPsec
+/// for it.
+#[inline(always)]
+pub fn check_decapsulated(packet: Packet, node: &Addr, local: &Addr) -> Result<(), DropReason> {
+    if packet.is_tagged() || !route::ipsec::protects_vxlan_from(node, local) {
+        return Err(DropReason::UnknownInterface);
+    }
+    Ok(())
+}
+
 /// Packets of encrypted networks, and only those, arrive through WireGuard.
 #[inline(always)]
 pub fn check_encryption(vni: u32, ifindex: u32) -> Result<(), DropReason> {

@@ -12,7 +12,7 @@
 //!   task of its own, and the node's own connections continue to published ports;
 //! - to a VIP: a backend is selected, and the flow is tracked and translated;
 //! - to an endpoint: delivered here or encapsulated to its node; a reply is translated back first;
-//! - in a frame for a task that is a router: delivered to that one;
+//! - in a frame for a task that is a router: delivered to that one, if the egress policy allows;
 //! - between the host and a standalone container: delivered as it is (`host_route`);
 //! - nothing else leaves an internal network;
 //! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to
@@ -24,7 +24,7 @@ use swarm_common::endpoint_cache::Stamp;
 use swarm_common::hdr::{arp, eth, icmp};
 use swarm_common::mac;
 use swarm_common::maps::{
-    ENDPOINT_HOST, HOST_ROUTED, InterfaceValue, ROUTER, ServiceValue, is_encrypted,
+    ENDPOINT_HOST, HOST_ROUTED, InterfaceValue, MASQUERADE_VNI, ROUTER, ServiceValue, is_encrypted,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
@@ -75,8 +75,13 @@ fn handle(packet: Packet) -> Outcome {
     }
     let interface = sender(packet, parsed.is_v6)?;
     parsed.peer = interface.identity;
-    if host_route::to_container(packet, parsed, interface) {
-        return Ok(Verdict::DeliverLocal);
+    if host_route::is_from_host(parsed, interface) {
+        if multicast::from_host(packet, parsed) {
+            return Ok(Verdict::MulticastLocal);
+        }
+        if host_route::to_container(packet, parsed) {
+            return Ok(Verdict::DeliverLocal);
+        }
     }
     let source_vni = match policy::check_task_source(parsed, packet.ifindex(), interface) {
         Err(_) if policy::is_forwarded_by_task(parsed, interface) => {
@@ -202,14 +207,21 @@ fn related(
     interface: &InterfaceValue,
     source_vni: u32,
 ) -> Outcome {
-    match related_dispatch::from_task(packet, parsed, source_vni) {
-        Err(DropReason::NoFlow | DropReason::Fragment)
-            if host_route::to_host(packet, parsed, interface) =>
-        {
-            Ok(Verdict::DeliverLocal)
-        }
-        outcome => outcome,
+    let outcome = related_dispatch::from_task(packet, parsed, source_vni);
+    if !matches!(outcome, Err(DropReason::NoFlow | DropReason::Fragment)) {
+        return outcome;
     }
+    // The host may route masqueraded packets through the sender.
+    if interface.flags & (ROUTER | HOST_ROUTED) == ROUTER | HOST_ROUTED
+        && parsed.is_error()
+        && let Some(outcome) = masquerade::reply(packet, parsed, MASQUERADE_VNI)
+    {
+        return outcome;
+    }
+    if host_route::to_host(packet, parsed, interface) {
+        return Ok(Verdict::DeliverLocal);
+    }
+    outcome
 }
 
 /// To a task of the same network, here or on another node.
@@ -281,14 +293,27 @@ fn to_router(
     to: &Endpoint,
 ) -> Outcome {
     policy::check_task_to_endpoint(parsed, to)?;
+    if interface.egress_policy != 0
+        && !maps::is_on_link(&parsed.tuple.dst, interface)
+        && let Err(reason) = policy::check_routed(packet, parsed, interface)
+    {
+        return reject::forbidden(packet, parsed, reason);
+    }
     let verdict = send(packet, parsed, interface, to)?;
     let is_sent = matches!(verdict, Verdict::DeliverLocal | Verdict::Encapsulate);
     Ok(if is_sent { Verdict::Routed } else { verdict })
 }
 
-/// What a router forwards reaches the endpoints of its network, and nothing else.
+/// What a router forwards reaches the endpoints of its network, and a host that routes through it.
 #[inline(always)]
 fn from_router(packet: Packet, parsed: &mut Parsed, interface: &InterfaceValue) -> Outcome {
+    if host_route::is_from_behind(packet, parsed, interface) {
+        if let Some(outcome) = masquerade::reply(packet, parsed, MASQUERADE_VNI) {
+            return outcome;
+        }
+        let is_delivered = host_route::deliver_to_host(packet, parsed);
+        return (is_delivered.then_some(Verdict::DeliverLocal)).ok_or(DropReason::NotAllowed);
+    }
     parsed.src_mac = mac::of(interface.name_be.to_ne_bytes());
     let to =
         maps::endpoint(interface.vni, &parsed.tuple.dst).or_else(|| next_hop(packet, interface));

@@ -25,7 +25,7 @@ pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
     TCX_NEXT
 }
 
-/// Whether the packet is for this node, or has to be dropped.
+/// Whether the packet is for this node, or may have to be dropped.
 #[inline(always)]
 fn is_for_next_program(packet: Packet) -> bool {
     let (V4::ETHER_TYPE_BE | V6::ETHER_TYPE_BE, Ok(parsed)) =
@@ -38,7 +38,8 @@ fn is_for_next_program(packet: Packet) -> bool {
         packet.make_linear(F::HEADER_LEN);
         F::load_addr(Bare(packet), F::DST_OFFSET, dst).is_ok()
     });
-    (has_dst && (*dst == config::announced_addr() || maps::is_local_address(dst)))
+    let is_own = *dst == config::announced_addr() || maps::is_local_address(dst);
+    (has_dst && (is_own || policy::has_protected_port(dst)))
         || policy::check_transit(packet, false).is_err()
 }
 

@@ -105,6 +105,5 @@ fn reset(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
     let change = csum::fold(u32::from(reset.csum_be) * 2 + rest);
     let kind = CsumChange::word(false);
     packet.replace_l4(l4 + tcp::CSUM_OFFSET, 0, change.into(), kind)?;
-    Packet::redirect(packet.ifindex());
-    Ok(())
+    packet.send_back()
 }

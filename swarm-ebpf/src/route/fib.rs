@@ -1,8 +1,8 @@
 //! Routing of packets that leave the node, by the node's own routing tables, including policy rules
 //! and routes of VPNs.
 //!
-//! The lookup is made as for a packet of the node itself, with the loopback interface as input
-//! interface. The kernel refuses such a lookup unless forwarding is enabled for that interface; the
+//! The lookup is made with the container's address as source, as the kernel does before it
+//! masquerades, and with the loopback interface as input interface. The kernel refuses such a lookup unless forwarding is enabled for that interface; the
 //! agent enables it. If it is disabled again, packets leave through the interface that has the
 //! node's address.
 //!
@@ -17,14 +17,12 @@ use swarm_common::hdr::{EthHdr, ipproto};
 use swarm_common::maps::{LocalAddressKey, NicKey};
 use swarm_common::verdict::DropReason;
 
+use super::ipsec;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
-use crate::packet::Packet;
+use crate::packet::{LOOPBACK, Packet};
 use crate::scratch::{self, Slot};
 use crate::{config, maps};
-
-/// Index of the loopback interface in every network namespace (`LOOPBACK_IFINDEX`, net/flow.h).
-const LOOPBACK: u32 = 1;
 
 /// Results of a FIB lookup (`BPF_FIB_LKUP_RET_*`, linux/bpf.h).
 const FOUND: i32 = 0;
@@ -53,6 +51,8 @@ pub struct Route {
     pub mtu: u32,
     /// Whether the MAC addresses are there. XDP needs them. Elsewhere the kernel can fill them in.
     pub(super) has_macs: u32,
+    /// Whether an IPsec policy selects the packets. They then go through the kernel's stack.
+    pub is_ipsec: u32,
     /// From the interface to the next hop.
     pub ethernet: EthHdr,
 }
@@ -66,6 +66,32 @@ impl Route {
         } else {
             Packet::redirect_to_neighbour(self.ifindex, self.family, self.next_hop_be);
         }
+    }
+
+    /// The same for a route that may be one of IPsec.
+    #[inline(always)]
+    pub fn send(&self, packet: Packet) -> Result<(), DropReason> {
+        if self.is_ipsec != 0 {
+            return packet.enter_stack();
+        }
+        self.take();
+        Ok(())
+    }
+
+    /// Notes whether an IPsec policy selects the packets, and leaves room for ESP if so.
+    #[inline(always)]
+    pub(super) fn set_ipsec(&mut self, is_selected: bool) {
+        self.is_ipsec = is_selected.into();
+        if is_selected {
+            self.mtu = self.mtu.saturating_sub(ipsec::OVERHEAD);
+        }
+    }
+
+    /// Copies the next hop, if the lookup has named one.
+    #[inline(always)]
+    pub fn read_next_hop(&self, place: &mut Addr) -> Option<()> {
+        ip::read_kernel_addr(place, &self.next_hop_be, self.family == ip::V6::AF.into());
+        (self.family != 0).then_some(())
     }
 }
 
@@ -98,12 +124,12 @@ pub fn prepare(src: &Addr, dst: &Addr, dport_be: u16, has_source: bool) -> Resul
     Ok(())
 }
 
-/// The same for packets with these addresses and ports.
+/// The same for packets with this destination and protocol, from this address and port.
 #[inline(always)]
-fn prepare_for(tuple: &FiveTuple, has_source: bool) -> Result<(), DropReason> {
-    prepare(&tuple.src, &tuple.dst, tuple.dport_be, has_source)?;
+fn prepare_for(tuple: &FiveTuple, src: &Addr, sport_be: u16) -> Result<(), DropReason> {
+    prepare(src, &tuple.dst, tuple.dport_be, true)?;
     let params = params()?;
-    (params.l4_protocol, params.sport) = (tuple.proto, tuple.sport_be);
+    (params.l4_protocol, params.sport) = (tuple.proto, sport_be);
     Ok(())
 }
 
@@ -210,22 +236,37 @@ fn through_own_interface(route: &mut Route, is_v6: bool) {
 }
 
 #[inline(always)]
-fn resolve_egress(context: *mut c_void, needs_macs: bool) -> Result<&'static Route, DropReason> {
+fn resolve_egress(
+    context: *mut c_void,
+    needs_macs: bool,
+) -> Result<&'static mut Route, DropReason> {
     let route = scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?;
     resolve(context, route, needs_macs)?;
     Ok(route)
 }
 
 #[global]
-fn find_route(packet: Packet, tuple: &FiveTuple, has_source: bool) -> Result<(), DropReason> {
-    prepare_for(tuple, has_source)?;
+fn find_route(
+    packet: Packet,
+    tuple: &FiveTuple,
+    src: &Addr,
+    sport_be: u16,
+) -> Result<(), DropReason> {
+    prepare_for(tuple, src, sport_be)?;
     resolve_egress(packet.context(), false).map(drop)
 }
 
-/// The address that the node's own packets to this destination would carry.
+/// Finds the route from the node to the source of a packet. [`found`] has it then.
+#[global(find_route_back)]
+pub fn back(packet: Packet, tuple: &FiveTuple) -> Result<(), DropReason> {
+    prepare(&tuple.dst, &tuple.src, tuple.sport_be, false)?;
+    resolve_egress(packet.context(), false).map(drop)
+}
+
+/// The node's address on the route that a container's packet takes.
 #[inline(always)]
 pub fn source(packet: Packet, tuple: &FiveTuple) -> Result<&'static Addr, DropReason> {
-    find_route(packet, tuple, false)?;
+    find_route(packet, tuple, &tuple.src, tuple.sport_be)?;
     let src = &found()?.src;
     if src.is_none() || *src == Addr::v4([0; 4]) || src.is_link_local() {
         return Err(DropReason::NoRoute);
@@ -234,19 +275,25 @@ pub fn source(packet: Packet, tuple: &FiveTuple) -> Result<&'static Addr, DropRe
 }
 
 /// Redirects a packet along the route to its destination. Returns 0, or the length that fits if
-/// `length` does not.
+/// `length` does not. `src` and `sport_be` select the route: those before masquerading.
 #[inline(always)]
-pub fn send(packet: Packet, tuple: &FiveTuple, length: u32) -> Result<u32, DropReason> {
-    find_route(packet, tuple, true)?;
-    let route = found()?;
+pub fn send(
+    packet: Packet,
+    tuple: &FiveTuple,
+    (src, sport_be): (&Addr, u16),
+    length: u32,
+) -> Result<u32, DropReason> {
+    find_route(packet, tuple, src, sport_be)?;
+    let route: &mut Route = scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?;
+    route.set_ipsec(ipsec::selects_sent(tuple));
     if length > route.mtu {
         return Ok(route.mtu);
     }
-    route.take();
+    route.send(packet)?;
     Ok(0)
 }
 
-/// The route that [`send`] has found last.
+/// The route to the outside that was found last.
 #[inline(always)]
 pub fn found() -> Result<&'static Route, DropReason> {
     Ok(scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?)
@@ -268,10 +315,14 @@ pub fn is_own(packet: Packet, addr: &Addr) -> bool {
         && params().is_ok_and(|params| fib_lookup(packet.context(), params, 0) == NOT_FORWARDED)
 }
 
-/// The route to a packet's destination with MAC addresses. `context`: of the running program.
+/// The route to a packet's destination with MAC addresses, unless it needs IPsec. `context`: of the
+/// running program.
 #[cfg(target_arch = "bpf")]
 #[inline(always)]
 pub fn with_macs(context: *mut c_void, tuple: &FiveTuple) -> Result<&'static Route, DropReason> {
-    prepare_for(tuple, true)?;
-    resolve_egress(context, true)
+    if ipsec::selects_sent(tuple) {
+        return Err(DropReason::NoRoute);
+    }
+    prepare_for(tuple, &tuple.src, tuple.sport_be)?;
+    Ok(resolve_egress(context, true)?)
 }

@@ -11,6 +11,7 @@ use swarm_common::maps::{NIC_UNTRUSTED, NicKey};
 use swarm_common::verdict::DropReason;
 
 use super::fib::{self, Route};
+use super::ipsec;
 use crate::global::global;
 use crate::ip::{Family, by_family};
 use crate::packet::{Bytes, Packet};
@@ -124,6 +125,7 @@ fn refresh(context: *mut c_void, node: &Addr, needs_macs: bool) -> Result<(), Dr
     // ports learns how long its packets may be to fit into the tunnel, and the kernel would have
     // that shorten the tunnel itself. `path_mtu` knows what routers report.
     entry.route.mtu = fib::mtu_of(entry.route.ifindex);
+    entry.route.set_ipsec(ipsec::selects_vxlan_to(node));
     entry.node = *node;
     entry.is_in_use = false;
     entry.epoch = epoch();

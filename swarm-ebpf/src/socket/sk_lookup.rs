@@ -1,6 +1,6 @@
 //! Lookups of sockets: of the node's own processes, whose packets are not translated, and of tasks.
 
-use aya_ebpf::bindings::{bpf_sock, bpf_sock_tuple};
+use aya_ebpf::bindings::{BPF_TCP_LISTEN, bpf_sock, bpf_sock_tuple};
 use aya_ebpf::helpers::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp};
 use core::ffi::c_void;
 use swarm_common::Addr;
@@ -45,6 +45,13 @@ impl Query {
         netns_id.cast_signed() >= 0 && look_up(context, self, proto, netns_id.into()) != NO_SOCKET
     }
 
+    /// Whether a TCP socket of a task that is no listener receives them.
+    #[inline(always)]
+    pub fn is_connected_in(&mut self, context: *mut c_void, netns_id: u32) -> bool {
+        netns_id.cast_signed() >= 0
+            && look_up(context, self, ipproto::TCP, netns_id.into()) == FOUND
+    }
+
     /// Whether the node's UDP socket that receives them is bound to their IPv4 destination, not to
     /// 0.0.0.0.
     #[inline(always)]
@@ -56,6 +63,7 @@ impl Query {
 const NO_SOCKET: u32 = 0;
 const FOUND: u32 = 1;
 const BOUND: u32 = 2;
+const LISTENER: u32 = 3;
 
 #[inline(never)]
 fn look_up(context: *mut c_void, query: &mut Query, proto: u8, netns: u64) -> u32 {
@@ -69,10 +77,10 @@ fn look_up(context: *mut c_void, query: &mut Query, proto: u8, netns: u64) -> u3
     let tuple = &raw mut query.tuple;
     if proto == ipproto::TCP {
         // SAFETY: a valid context; the tuple is initialised as far as said.
-        return release(
-            unsafe { bpf_skc_lookup_tcp(context, tuple, len, netns, 0) },
-            FOUND,
-        );
+        let socket = unsafe { bpf_skc_lookup_tcp(context, tuple, len, netns, 0) };
+        // SAFETY: null, or valid until it is released.
+        let listens = unsafe { socket.as_ref() }.is_some_and(|it| it.state == BPF_TCP_LISTEN);
+        return release(socket, if listens { LISTENER } else { FOUND });
     }
     if proto != ipproto::UDP {
         return NO_SOCKET;

@@ -69,6 +69,7 @@ pub fn full_config() -> Result<Config> {
         logs: 1,
         kept_ports_end: 32_768,
         prefers_high_ports: 1,
+        has_xfrm: 1,
         flows_per_client: 1_000,
         skb: btf::skb_layout()?,
         ..Config::UNSET

@@ -17,6 +17,7 @@ use swarm_common::maps::{
     ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
     SourceKey, SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
 };
+use swarm_common::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
 use swarm_tests_bpf::verifier::{self, INSTRUCTION_LIMIT, Stats};
@@ -49,6 +50,8 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::POLICY_RANGES, sizes::<AllowedKey, RangeValue>()),
         (names::MEMBERS, sizes::<MemberKey, MemberValue>()),
         (names::PEERS, sizes::<PeerKey, PeerValue>()),
+        (names::NODES, sizes::<NodeKey, NodeValue>()),
+        (names::IPSEC, sizes::<IpsecKey, IpsecValue>()),
         (
             names::LOCAL_ADDRESSES,
             sizes::<LocalAddressKey, LocalAddressValue>(),

@@ -3,8 +3,9 @@
 use anyhow::Result;
 use swarm_common::maps::{
     ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointKey, EndpointValue, INGRESS_VNI, InterfaceKey,
-    InterfaceValue, LocalAddressKey, LocalAddressValue, NicKey, NicValue, PEER_NODES, PEER_POLICY,
-    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, names,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, NODE_JUDGES, NicKey, NicValue, NodeKey,
+    NodePort, NodeValue, PEER_NODES, PEER_POLICY, PeerKey, PeerValue, PublishedKey, PublishedValue,
+    ServiceKey, ServiceValue, names,
 };
 use swarm_common::{Addr, mac};
 
@@ -84,7 +85,51 @@ impl DualStack {
             };
             maps.put(names::PUBLISHED, key, value)?;
         }
+        self.nodes(maps)?;
         self.underlay(node, maps)
+    }
+
+    /// Both addresses of both nodes, and the published port.
+    fn nodes(&self, maps: &mut impl Maps) -> Result<()> {
+        let addresses = NODES
+            .into_iter()
+            .flat_map(|it| [Addr::v4(it), ipv6::addr(it)]);
+        for addr in addresses {
+            let at = NodePort {
+                addr,
+                ..NodePort::default()
+            };
+            let (prefix_len, flags) = (NodePort::ADDR_BITS, NODE_JUDGES);
+            maps.put(
+                names::NODES,
+                NodeKey { prefix_len, at },
+                NodeValue {
+                    flags,
+                    ..NodeValue::default()
+                },
+            )?;
+        }
+        for proto in [6, 17] {
+            let at = NodePort {
+                port_be: world::PUBLISHED.to_be(),
+                proto,
+                ..NodePort::default()
+            };
+            let value = NodeValue {
+                policy: self.policies.numbers(1)[0],
+                target_port_be: world::TARGET.to_be(),
+                ..NodeValue::default()
+            };
+            maps.put(
+                names::NODES,
+                NodeKey {
+                    prefix_len: NodePort::BITS,
+                    at,
+                },
+                value,
+            )?;
+        }
+        Ok(())
     }
 
     fn underlay(&self, node: usize, maps: &mut impl Maps) -> Result<()> {
@@ -150,7 +195,7 @@ impl DualStack {
                 },
                 ifindex: if is_here { ifindex } else { 0 },
                 flags: flags
-                    | if is_here && policy != 0 {
+                    | if is_here && policy | egress_policy != 0 {
                         ENDPOINT_PROTECTED
                     } else {
                         0

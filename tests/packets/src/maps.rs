@@ -5,7 +5,7 @@ use std::any::Any;
 use anyhow::{Result, anyhow, bail};
 use aya::Pod;
 use swarm_common::allow_list::AllowedKey;
-use swarm_common::maps::{RuleKey, names};
+use swarm_common::maps::{NodeKey, RuleKey, names};
 use swarm_ebpf::maps;
 use swarm_fake_kernel::btf_maps::{AnyMap, lpm_trie::Key};
 
@@ -23,6 +23,8 @@ pub fn put<K: Pod, V: Pod>(name: &str, key: K, value: V) -> Result<()> {
         map.put(&Key::new(rule.prefix_len, rule.traffic), &value)
     } else if let Some(range) = any.downcast_ref::<AllowedKey>() {
         map.put(&Key::new(range.prefix_len, range.client), &value)
+    } else if let Some(node) = any.downcast_ref::<NodeKey>() {
+        map.put(&Key::new(node.prefix_len, node.at), &value)
     } else {
         map.put(any, &value)
     };
@@ -39,6 +41,7 @@ fn by_name(name: &str) -> Result<&'static dyn AnyMap> {
         names::MAGLEV => &maps::MAGLEV,
         names::PUBLISHED => &maps::PUBLISHED,
         names::PEERS => &maps::PEERS,
+        names::NODES => &maps::NODES,
         names::NICS => &maps::NICS,
         names::POLICY_RULES => &maps::POLICY_RULES,
         names::POLICY_RANGES => &maps::POLICY_RANGES,

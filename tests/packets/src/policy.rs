@@ -1,5 +1,5 @@
-//! Random policies for the services of [`crate::cluster`], as entries of the maps and as a plain
-//! model that says which conversations may begin.
+//! Random policies for the services of [`crate::cluster`], as entries of the maps and as labels,
+//! from which `swarm_core` says which conversations may begin.
 
 use anyhow::Result;
 use fastrand::Rng;
@@ -8,6 +8,9 @@ use swarm_common::allow_list::AllowedKey;
 use swarm_common::maps::{
     FIRST_PEER, PEER_ANY, PEER_NODES, PEER_OUTSIDE, RangeValue, RuleKey, RuleValue, Traffic, names,
 };
+use swarm_core::labels::policy::check::{Client, Dialled, End, Member, Path, verdict};
+use swarm_core::labels::policy::{ALLOW, EGRESS, Ports};
+use swarm_core::model::{Annotations, PortConfig, Protocol};
 
 use crate::cluster::Party;
 use crate::ipv6;
@@ -107,36 +110,89 @@ impl Policies {
         Ok(())
     }
 
-    /// Whether a client may begin this conversation.
+    /// A service with its rules as labels.
+    fn service(&self, service: usize) -> End {
+        let both = [
+            (ALLOW, &self.incoming[service]),
+            (EGRESS, &self.egress[service]),
+        ];
+        let labels = both.into_iter().filter_map(|(name, rules)| {
+            let rules: Vec<String> = rules.as_ref()?.iter().map(text).collect();
+            let list = if rules.is_empty() {
+                "none".into()
+            } else {
+                rules.join(",")
+            };
+            Some((name.to_owned(), list))
+        });
+        End::Service(Member {
+            service: Annotations {
+                name: format!("service{}", identity(service)),
+                labels: labels.collect(),
+            },
+            ..Member::default()
+        })
+    }
+
+    /// Whether a client may begin this conversation, as `policy check` says.
     pub fn allow(&self, client: Party, tuple: Tuple) -> bool {
-        let admits = |policy: &Option<Vec<Rule>>, peer, addr, port| {
-            let wanted = (tuple.proto, if tuple.proto == 1 { 0 } else { port });
-            policy.as_ref().is_none_or(|rules| {
-                rules.iter().any(|(named, ports)| {
-                    ([peer, PEER_ANY].contains(named) || (*named == RANGE && addr == CLIENT))
-                        && ports.is_none_or(|it| it == wanted)
-                })
-            })
+        let (from, own) = match client {
+            Party::Task(task) => (self.service(SERVICE_OF[task]), Some(SERVICE_OF[task])),
+            Party::Outside(_) => (End::Outside(Some(tuple.src.into())), None),
+            Party::Own(_) | Party::Stack(_) => (End::Node(None), None),
         };
-        let (peer, own) = match client {
-            Party::Task(task) => (identity(SERVICE_OF[task]), Some(SERVICE_OF[task])),
-            Party::Outside(_) => (PEER_OUTSIDE, None),
-            Party::Own(_) | Party::Stack(_) => return true,
+        let (address, network) = (Some(tuple.dst.into()), Annotations::default());
+        let protocol = if tuple.proto == 6 {
+            Protocol::Tcp
+        } else {
+            Protocol::Udp
         };
-        let is_to_node = [NODE_A, NODE_B].contains(&tuple.dst);
-        let server = match (own, tuple.dst) {
-            (_, CLIENT) => None,
-            _ if is_to_node => (tuple.dport == PUBLISHED).then_some((1, TARGET)),
-            (Some(2), _) => Some((3, tuple.dport)),
-            (Some(3), _) => Some((2, tuple.dport)),
-            (_, world::VIP_SELF) => Some((0, tuple.dport)),
-            _ => Some((1, tuple.dport)),
+        let port = PortConfig {
+            protocol,
+            target_port: TARGET,
+            published_port: PUBLISHED,
+            ..PortConfig::default()
         };
-        let leaves = own.filter(|_| is_to_node || tuple.dst == CLIENT);
-        let to = if is_to_node { PEER_NODES } else { PEER_OUTSIDE };
-        leaves.is_none_or(|own| admits(&self.egress[own], to, tuple.dst, tuple.dport))
-            && server.is_none_or(|(service, port)| {
-                admits(&self.incoming[service], peer, tuple.src, port)
-            })
+        let dialled = Dialled {
+            port: &port,
+            address,
+            client: Client::Any,
+            allow_list: None,
+        };
+        let on_network = |service| (self.service(service), tuple.dport, Path::Network(&network));
+        let (to, port, path) = match (own, tuple.dst) {
+            (_, CLIENT) => (End::Outside(address), tuple.dport, Path::Outbound),
+            (_, NODE_A | NODE_B) if tuple.dport == PUBLISHED && tuple.proto != 1 => {
+                (self.service(1), TARGET, Path::Published(dialled))
+            }
+            (_, NODE_A | NODE_B) => (End::Node(address), tuple.dport, Path::Outbound),
+            (Some(2), _) => on_network(3),
+            (Some(3), _) => on_network(2),
+            (_, world::VIP_SELF) => on_network(0),
+            _ => on_network(1),
+        };
+        let ports = if tuple.proto == 1 {
+            Ports::Icmp
+        } else {
+            Ports::single(protocol, port)
+        };
+        verdict(&from, &to, ports, path).is_open
+    }
+}
+
+/// A rule as it stands in a label.
+fn text((peer, ports): &Rule) -> String {
+    let peer = match *peer {
+        PEER_ANY => "any".into(),
+        PEER_OUTSIDE => "outside".into(),
+        PEER_NODES => "nodes".into(),
+        RANGE => Addr::v4(CLIENT).to_string(),
+        service => format!("service{service}"),
+    };
+    match ports {
+        None => peer,
+        Some((6, port)) => format!("{peer}:{port}/tcp"),
+        Some((17, port)) => format!("{peer}:{port}/udp"),
+        Some(_) => format!("{peer}:icmp"),
     }
 }

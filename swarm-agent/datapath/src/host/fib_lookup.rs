@@ -29,6 +29,26 @@ pub fn enable_fib_lookup() {
     }
 }
 
+/// Whether the kernel has IPsec.
+pub(crate) fn has_xfrm() -> bool {
+    Path::new("/proc/sys/net/core/xfrm_acq_expires").exists()
+}
+
+/// Lets the kernel forward the packets that the programs hand it for IPsec. They arrive through the
+/// loopback interface, with an address of the host as source. Before Linux 6.17, IPv6 cannot be
+/// forwarded from one interface alone.
+pub(crate) fn forward_from_loopback() {
+    for (family, name) in [(IPV4, "lo/accept_local"), (IPV6, "lo/force_forwarding")] {
+        let file = Path::new(family).join(name);
+        if has_value(&file, "0")
+            && let Err(error) = fs::write(&file, "1")
+        {
+            let file = file.display();
+            tracing::warn!(%error, %file, "cannot set up forwarding from lo; containers do not reach the peers of IPsec policies");
+        }
+    }
+}
+
 fn has_value(file: &Path, value: &str) -> bool {
     fs::read_to_string(file).is_ok_and(|text| text.trim() == value)
 }

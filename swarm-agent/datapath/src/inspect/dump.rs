@@ -4,7 +4,8 @@ use std::fmt;
 
 use swarm_common::allow_list::{AllowedClient, ROUTED_SUBNETS, TASK_SUBNETS};
 use swarm_common::maps::{
-    ENDPOINT_DRAINING, ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue, Traffic,
+    ENDPOINT_DRAINING, ENDPOINT_HOST, IPSEC_IN, IpsecEnds, NIC_UNTRUSTED, PublishedKey,
+    PublishedValue, Traffic,
 };
 use swarm_core::datapath::DesiredMaps;
 
@@ -22,6 +23,8 @@ impl fmt::Display for Dump<'_> {
         self.allowed(f)?;
         self.policies(f)?;
         self.members(f)?;
+        self.node_ports(f)?;
+        self.ipsec(f)?;
         self.nodes(f)
     }
 }
@@ -194,6 +197,39 @@ impl Dump<'_> {
             } else {
                 writeln!(f, "  {:>6} {} on {}", key.vni, key.group, value.addr)?;
             }
+        }
+        Ok(())
+    }
+
+    fn node_ports(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "nodes ({})", self.0.nodes.len())?;
+        for (key, value) in &self.0.nodes {
+            if key.at.addr.is_none() {
+                write!(f, "  every address")?;
+            } else {
+                write!(f, "  {}", key.at.addr)?;
+            }
+            if value.policy != 0 {
+                let (port, protocol) = (u16::from_be(key.at.port_be), protocol(key.at.proto));
+                write!(f, " port {port}/{protocol} policy {}", value.policy)?;
+            }
+            writeln!(f)?;
+        }
+        Ok(())
+    }
+
+    fn ipsec(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "ipsec ({})", self.0.ipsec.len())?;
+        for key in self.0.ipsec.keys() {
+            let IpsecEnds {
+                direction,
+                local,
+                remote,
+            } = key.ends;
+            let family_bits = if remote.is_v4() { 32 } else { 128 };
+            let bits = (key.prefix_len + family_bits).saturating_sub(IpsecEnds::BITS);
+            let way = if direction == IPSEC_IN { "from" } else { "to" };
+            writeln!(f, "  {local} {way} {remote}/{bits}")?;
         }
         Ok(())
     }

@@ -14,6 +14,7 @@ use swarm_common::maps::{
     PublishedValue, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceValue, SocketLbKey,
     SocketLbValue, SourceKey, SourceValue, names,
 };
+use swarm_common::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
 use swarm_core::datapath::DesiredMaps;
 
 /// One map written by the agent.
@@ -97,6 +98,10 @@ plain_tables! {
     Allowed: allowed = ALLOWED, AllowedKey => AllowedValue;
     /// Nodes whose VXLAN is accepted.
     Peers: peers = PEERS, PeerKey => PeerValue;
+    /// The addresses of all nodes, and their ports with a policy.
+    Nodes: nodes = NODES, NodeKey => NodeValue;
+    /// The host's IPsec policies.
+    Ipsec: ipsec = IPSEC, IpsecKey => IpsecValue;
     /// This node's own addresses.
     LocalAddresses: local_addresses = LOCAL_ADDRESSES, LocalAddressKey => LocalAddressValue;
     /// This node's interfaces outside of the overlay.
@@ -160,9 +165,11 @@ pub(crate) trait ForEachTable {
     /// Tables that others refer to come first. This is the order for additions.
     fn referred_first(&mut self) -> Result<(), Self::Error> {
         self.visit::<Nics>()?;
+        self.visit::<Ipsec>()?;
         self.visit::<Peers>()?;
         self.visit::<PolicyRules>()?;
         self.visit::<PolicyRanges>()?;
+        self.visit::<Nodes>()?;
         self.visit::<Interfaces>()?;
         self.visit::<Sources>()?;
         self.visit::<Endpoints>()?;
@@ -193,9 +200,11 @@ pub(crate) trait ForEachTable {
         self.visit::<Endpoints>()?;
         self.visit::<Sources>()?;
         self.visit::<Interfaces>()?;
+        self.visit::<Nodes>()?;
         self.visit::<PolicyRanges>()?;
         self.visit::<PolicyRules>()?;
         self.visit::<Peers>()?;
+        self.visit::<Ipsec>()?;
         self.visit::<Nics>()
     }
 }
@@ -231,6 +240,6 @@ mod tests {
         removals.referring_first().unwrap();
         removals.0.reverse();
         assert_eq!(additions.0, removals.0);
-        assert_eq!(additions.0.len(), 17);
+        assert_eq!(additions.0.len(), 19);
     }
 }

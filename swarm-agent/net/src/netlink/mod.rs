@@ -1,5 +1,6 @@
 //! A netlink connection to one network namespace. The submodules have its requests for links,
-//! addresses and routes, the monitor of their changes, and the list of sockets.
+//! addresses, routes and rules, the monitor of their changes, and the lists of sockets and of IPsec
+//! policies.
 //!
 //! A netlink socket always stays in the namespace of the thread that opened it. A connection to a
 //! task's namespace is therefore opened on a thread inside that namespace, and then driven by the
@@ -10,7 +11,9 @@ pub mod link;
 pub mod macvlan;
 pub(crate) mod monitor;
 pub mod route;
+pub mod rules;
 pub mod sock_diag;
+pub mod xfrm;
 
 use std::sync::Arc;
 

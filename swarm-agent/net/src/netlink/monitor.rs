@@ -1,10 +1,12 @@
 //! Netlink notifications about the interfaces and addresses of a namespace, and about the
-//! forwarding setting of its loopback interface.
+//! forwarding settings of its loopback interface, and about its routing rules and IPsec policies.
 
 use std::time::Duration;
 use std::{fmt, io};
 
-use futures::{StreamExt as _, channel::mpsc::UnboundedReceiver};
+use futures::{
+    FutureExt as _, StreamExt as _, channel::mpsc::UnboundedReceiver, future::OptionFuture,
+};
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::{
     AddressFamily, RouteNetlinkMessage, address::AddressScope, link::LinkAttribute,
@@ -13,8 +15,10 @@ use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use rtnetlink::{Handle, MulticastGroup};
 
+use super::xfrm;
 use crate::error::NetError;
 use crate::ifname::is_task_interface;
+use crate::netns::Netns;
 
 /// Changes within this time of the first one are reported together with it: a veth pair alone makes
 /// half a dozen.
@@ -26,6 +30,8 @@ pub struct NetlinkMonitor {
     messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
     /// Notifications about forwarding, which `netlink-packet-route` cannot parse.
     forwarding: TokioSocket,
+    /// Notifications about IPsec policies, if they are wanted.
+    ipsec: Option<TokioSocket>,
     /// Without it the connection ends.
     _handle: Handle,
 }
@@ -39,17 +45,41 @@ impl fmt::Debug for NetlinkMonitor {
 impl NetlinkMonitor {
     /// Listens in the namespace of the calling thread. Must be called in a tokio runtime.
     pub fn open() -> Result<Self, NetError> {
-        let groups = [
+        Self::with_groups(&[])
+    }
+
+    /// The same in another namespace, which lives at least as long as the monitor.
+    pub async fn open_in(namespace: &Netns) -> Result<Self, NetError> {
+        let runtime = tokio::runtime::Handle::current();
+        let open = move || {
+            let _entered = runtime.enter();
+            Self::open()
+        };
+        namespace.run_in_async(open).await?
+    }
+
+    /// As [`Self::open`], and for routing rules and IPsec policies too.
+    pub fn with_rules() -> Result<Self, NetError> {
+        Ok(Self {
+            ipsec: xfrm::subscribe().map_err(subscribe_failed)?,
+            ..Self::with_groups(&[MulticastGroup::Ipv4Rule, MulticastGroup::Ipv6Rule])?
+        })
+    }
+
+    fn with_groups(further: &[MulticastGroup]) -> Result<Self, NetError> {
+        let mut groups = vec![
             MulticastGroup::Link,
             MulticastGroup::Ipv4Ifaddr,
             MulticastGroup::Ipv6Ifaddr,
         ];
+        groups.extend(further);
         let (connection, handle, messages) =
             rtnetlink::new_multicast_connection(&groups).map_err(subscribe_failed)?;
         drop(tokio::spawn(connection));
         Ok(Self {
             messages,
             forwarding: forwarding().map_err(subscribe_failed)?,
+            ipsec: None,
             _handle: handle,
         })
     }
@@ -66,6 +96,8 @@ impl NetlinkMonitor {
                 message = self.forwarding.recv_from_full() => {
                     message.ok().map(|(it, _)| is_about_loopback(&it))
                 }
+                // An error says that notifications were lost.
+                Some(_) = OptionFuture::from(self.ipsec.as_ref().map(TokioSocket::recv_from_full)) => Some(true),
             };
             match is_change {
                 None => return false,
@@ -76,6 +108,9 @@ impl NetlinkMonitor {
         tokio::time::sleep(DEBOUNCE).await;
         while let Ok(message) = self.messages.try_recv() {
             drop(message);
+        }
+        if let Some(ipsec) = &self.ipsec {
+            while ipsec.recv_from_full().now_or_never().is_some() {}
         }
         true
     }
@@ -122,5 +157,6 @@ fn forwarding() -> io::Result<TokioSocket> {
     let inner = socket.socket_mut();
     inner.bind_auto()?;
     inner.add_membership(MulticastGroup::Ipv4Netconf as u32)?;
+    inner.add_membership(MulticastGroup::Ipv6Netconf as u32)?;
     Ok(socket)
 }

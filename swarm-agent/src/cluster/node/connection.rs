@@ -1,7 +1,7 @@
 //! The node's connections to the managers: its session, the renewal of its certificate, the
 //! publisher of its tasks' logs, and the handler of the managers' calls.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use swarm_agent_executor::Executor;
 use swarm_agent_session::{DesiredRole, Session, SessionStatus};
@@ -32,6 +32,7 @@ pub(super) struct Connection {
     pub(super) opened: watch::Sender<Option<Arc<Certificates>>>,
     pub(super) facts: HostFacts,
     pub(super) warnings: watch::Receiver<Vec<String>>,
+    pub(super) addresses: watch::Receiver<Vec<IpAddr>>,
     pub(super) calls: CallHandler,
     pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     pub(super) announcements: watch::Receiver<Announcements>,
@@ -94,6 +95,7 @@ impl Connection {
             facts: certificates.facts(),
             held_ports: port_conflicts::follow().await,
             warnings: self.warnings,
+            addresses: self.addresses,
             tunnel_keys: self.tunnel_keys,
             announcements: self.announcements,
             shutting_down: self.shutting_down,

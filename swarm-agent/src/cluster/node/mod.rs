@@ -163,6 +163,7 @@ impl Node {
             opened,
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
+            addresses: plane.addresses(),
             calls: CallHandler::new(parts, plane.clone(), leader),
             tunnel_keys,
             announcements: parts.network.announcements(),

@@ -7,6 +7,7 @@ mod thread;
 use std::{
     collections::BTreeMap,
     io,
+    net::IpAddr,
     sync::{
         Arc,
         mpsc::{Sender, channel},
@@ -48,8 +49,8 @@ enum Change {
     Detach(Owner),
     Assign(Arc<Assignments>),
     Network(HostNetwork),
-    /// An interface from which nothing may come.
-    Block(u32),
+    /// The node's VXLAN device.
+    Tunnel(u32),
     /// The interfaces that encrypt.
     Secure(BTreeMap<NodeId, u32>),
     /// See [`LocalFacts::floating`].
@@ -80,6 +81,7 @@ pub(crate) struct DataPlane {
 #[derive(Clone, Debug, Default)]
 struct Outputs {
     warnings: watch::Sender<Vec<String>>,
+    addresses: watch::Sender<Vec<IpAddr>>,
     gro: watch::Sender<Option<bool>>,
     needs: watch::Sender<Needs>,
 }
@@ -110,6 +112,11 @@ impl DataPlane {
     /// What operators should know about the data plane, a sentence each.
     pub(crate) fn warnings(&self) -> watch::Receiver<Vec<String>> {
         self.outputs.warnings.subscribe()
+    }
+
+    /// The host's addresses that other nodes have to know.
+    pub(crate) fn addresses(&self) -> watch::Receiver<Vec<IpAddr>> {
+        self.outputs.addresses.subscribe()
     }
 
     /// Whether the kernel may use GRO on VXLAN from other nodes; `None` until there is a plan.
@@ -143,9 +150,9 @@ impl DataPlane {
         self.change(Change::Log).await
     }
 
-    /// Drops everything that arrives through an interface.
-    pub(crate) async fn block(&self, ifindex: u32) -> Result<(), DataPlaneError> {
-        self.change(Change::Block(ifindex)).await
+    /// Drops what arrives through the node's VXLAN device, unless IPsec has protected it.
+    pub(crate) async fn guard_tunnel(&self, ifindex: u32) -> Result<(), DataPlaneError> {
+        self.change(Change::Tunnel(ifindex)).await
     }
 
     /// Attaches an owner's interfaces to the data path, in place of those that it had. Before the

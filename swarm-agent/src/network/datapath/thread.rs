@@ -16,6 +16,7 @@ use swarm_core::{
         DesiredMaps, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule, Owner, plan,
     },
     dispatch::Assignments,
+    model::NodeDescription,
     network_encryption::Needs,
 };
 use tracing::{error, warn};
@@ -200,13 +201,15 @@ impl Plane {
                 self.facts.network = network;
                 self.datapath.set_nics(self.facts.network.nics.clone())?;
             }
-            // The task program drops what comes through an interface that is not in the maps.
-            Change::Block(ifindex) => self.datapath.attach_task_interface(ifindex)?,
+            Change::Tunnel(ifindex) => self.datapath.attach_task_interface(ifindex)?,
         }
         Ok(())
     }
 
     fn apply(&mut self, waiting: Vec<Reply>) {
+        let reported = &self.facts.network.reported;
+        (self.outputs.addresses)
+            .send_if_modified(|known| std::mem::replace(known, reported.clone()) != *reported);
         let applied = match self.desired() {
             Some(desired) => self.datapath.apply(&desired).map(|report| {
                 self.crowded = report.pressure;
@@ -227,14 +230,23 @@ impl Plane {
         }
     }
 
-    /// Warns operators which maps are almost full, and which drivers have refused the XDP program.
+    /// Warns operators which maps are almost full, which drivers have refused the XDP program, and
+    /// which rules of the host are bypassed.
     fn warn(&self) {
         let crowded = self
             .crowded
             .iter()
             .chain(self.datapath.conntrack_pressure());
         let refusals = self.datapath.xdp_warnings().cloned();
-        let warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
+        let mut warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
+        let bypassed = self.facts.network.rules.bypassed().into_iter();
+        warnings.extend(bypassed.map(|(found, advice)| format!("{found}: {advice}")));
+        let limit = NodeDescription::MAX_ADDRESSES;
+        if self.facts.network.reported.len() > limit {
+            warnings.push(format!(
+                "policies count only {limit} of this host's addresses as a node's"
+            ));
+        }
         self.outputs.warnings.send_if_modified(|known| {
             let is_new = *known != warnings;
             if is_new {

@@ -1,7 +1,7 @@
 //! The options of Docker's bridge driver.
 
-use alloc::{collections::BTreeMap, format, string::String};
-use core::net::Ipv4Addr;
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::NetworkRecord;
 use crate::network_options::MTU;
@@ -10,6 +10,9 @@ use crate::network_options::MTU;
 const ICC: &str = "com.docker.network.bridge.enable_icc";
 /// The address at which ports are published unless they name one.
 const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
+/// The source addresses of outbound traffic.
+const HOST_IPV4: &str = "com.docker.network.host_ipv4";
+const HOST_IPV6: &str = "com.docker.network.host_ipv6";
 /// The beginning of the interfaces' names in containers.
 pub const IFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 /// The same as `EnableIPv4` and `EnableIPv6` of a request.
@@ -36,6 +39,15 @@ impl NetworkRecord {
     pub fn host_binding(&self) -> Option<Ipv4Addr> {
         self.spec.options.get(HOST_BINDING)?.parse().ok()
     }
+
+    /// The source addresses that it names for outbound traffic.
+    pub fn snat_addresses(&self) -> Vec<IpAddr> {
+        let named = [HOST_IPV4, HOST_IPV6].map(|name| self.spec.options.get(name));
+        let addresses = named.into_iter().filter_map(|it| it?.parse().ok());
+        addresses
+            .filter(|it: &IpAddr| !it.is_unspecified())
+            .collect()
+    }
 }
 
 /// What options say about having IPv4, and about having IPv6.
@@ -60,7 +72,8 @@ pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), String> {
             // The limits of IPv4 (RFC 791).
             MTU => value.parse::<u16>().is_ok_and(|mtu| mtu >= 68),
             ICC | ENABLE_IPV4 | ENABLE_IPV6 => boolean(value).is_some(),
-            HOST_BINDING => value.parse::<Ipv4Addr>().is_ok(),
+            HOST_BINDING | HOST_IPV4 => value.parse::<Ipv4Addr>().is_ok(),
+            HOST_IPV6 => (value.parse::<Ipv6Addr>()).is_ok_and(|it| it.to_ipv4_mapped().is_none()),
             IFACE_PREFIX => {
                 let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
                 (1..=MAX_PREFIX).contains(&value.len()) && value.bytes().all(is_letter)

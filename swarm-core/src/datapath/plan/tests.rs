@@ -219,6 +219,7 @@ fn facts() -> LocalFacts {
                     ipv6: None
                 },
             ],
+            ..HostNetwork::default()
         },
         interfaces: alloc::vec![
             interface(Owner::Task(id('t')), 'i', 0, 5, 11),

@@ -2,6 +2,7 @@
 //! it follows from the assignments, so reports can turn the numbers back into names.
 
 mod entries;
+mod nodes;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,7 @@ use core::ops::RangeInclusive;
 
 use swarm_common::maps::{FIRST_PEER, PEER_UNKNOWN, RULE_AUDITED};
 
-pub(super) use self::entries::plan_policies;
+pub(super) use self::{entries::plan_policies, nodes::plan_nodes};
 use super::numbers::{LISTS, numbers_in};
 use crate::{
     dispatch::{self, Assignment, Assignments, ServiceInfo},
@@ -28,7 +29,8 @@ const RANGES: RangeInclusive<u32> = u32::MAX / 2 + 1..=u32::MAX;
 /// The traffic that has one policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Scope<'a> {
-    /// To a service, or else to standalone containers, on a network, or else on the node-local one.
+    /// To a service, or else to standalone containers, on a network, or else on the node-local one
+    /// and at `mode=host` ports.
     Incoming(Option<&'a ServiceId>, Option<&'a NetworkId>),
     /// From a service to the outside.
     Egress(&'a ServiceId),
@@ -59,7 +61,7 @@ pub struct Policies<'a> {
 }
 
 impl<'a> Policies<'a> {
-    /// Those of the node's tasks and containers, and those of the services with ports in the mesh.
+    /// Those of the node's tasks and containers, and those of the services with published ports.
     pub fn of(assignments: &'a Assignments) -> Self {
         let (mut services, mut networks) = (BTreeMap::new(), BTreeMap::new());
         for item in assignments.values() {
@@ -99,7 +101,8 @@ impl<'a> Policies<'a> {
     fn scopes(&self, assignments: &'a Assignments) -> impl Iterator<Item = Scope<'a>> {
         let of_tasks = dispatch::tasks(assignments).flat_map(|task| {
             let networks = task.attachments.iter().map(|it| Some(&it.network));
-            let networks = networks.chain(task.attachments.is_empty().then_some(None));
+            let is_local = task.attachments.is_empty() || task.host_ports().next().is_some();
+            let networks = networks.chain(is_local.then_some(None));
             let incoming = networks.map(|network| Scope::Incoming(Some(&task.service), network));
             incoming.chain([Scope::Egress(&task.service)])
         });
@@ -108,18 +111,19 @@ impl<'a> Policies<'a> {
             .values()
             .find(|it| it.spec.ingress)
             .map(|it| &it.id);
-        let is_meshed = |it: &&&ServiceInfo| {
-            it.ports
-                .iter()
-                .any(|port| port.publish_mode == PublishMode::Ingress)
-        };
-        let meshed = self.services.values().filter(is_meshed);
-        let meshed = meshed.map(move |it| Scope::Incoming(Some(&it.id), ingress));
+        let published = self.services.values().flat_map(move |service| {
+            let has = |mode| service.ports.iter().any(|port| port.publish_mode == mode);
+            let meshed = has(PublishMode::Ingress).then_some(ingress);
+            let networks = meshed
+                .into_iter()
+                .chain(has(PublishMode::Host).then_some(None));
+            networks.map(|network| Scope::Incoming(Some(&service.id), network))
+        });
         let of_containers = self
             .networks
             .keys()
             .map(|id| Scope::Incoming(None, Some(id)));
-        of_tasks.chain(meshed).chain(of_containers)
+        of_tasks.chain(published).chain(of_containers)
     }
 
     fn policy(&self, scope: Scope<'_>) -> Option<Policy> {
@@ -135,6 +139,12 @@ impl<'a> Policies<'a> {
     /// The number of a policy; 0 if there is none.
     pub(super) fn number(&self, scope: Scope<'a>) -> u32 {
         self.numbered.get(&scope).map_or(0, |(number, _)| *number)
+    }
+
+    /// Whether a network keeps its members apart.
+    pub(super) fn isolates(&self, network: &'a NetworkId) -> bool {
+        let found = self.numbered.get(&Scope::Incoming(None, Some(network)));
+        found.is_some_and(|(_, policy)| !policy.is_audited)
     }
 
     /// The number of a service as a peer.

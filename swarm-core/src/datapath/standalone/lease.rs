@@ -55,6 +55,7 @@ impl Lease {
                 vni: found.vni,
                 is_internal: macvlan::is_internal(&network.spec),
                 is_isolated: network.is_isolated(),
+                snat_addresses: network.snat_addresses(),
                 ..StandaloneSettings::default()
             }),
             macvlan: macvlan::Parent::of(&network.id, &network.spec),

@@ -21,8 +21,8 @@ use alloc::{
 use core::net::{Ipv4Addr, SocketAddr};
 
 use super::{
-    Assignment, AssignmentKey, Assignments, Delta, ServiceInfo, delta::key_of, feed::topic::Topic,
-    view,
+    Assignment, AssignmentKey, Assignments, Delta, Peer, ServiceInfo, delta::key_of,
+    feed::topic::Topic, view,
 };
 use crate::{
     id::{NetworkId, NodeId, ServiceId},
@@ -38,7 +38,7 @@ pub struct Feed<T> {
     seen: Option<u64>,
     peers: Topic<AssignmentKey, T>,
     services: Topic<ServiceId, ServiceEntry<T>>,
-    /// Services that all nodes know, because they publish ports through the mesh.
+    /// Services that all nodes know, see [`view::is_published`].
     published: Topic<ServiceId, T>,
     networks: BTreeMap<NetworkId, OnNetwork<T>>,
     /// The addresses of live tasks and of nodes.
@@ -70,6 +70,7 @@ struct ServiceEntry<T> {
     info: ServiceInfo,
     networks: BTreeSet<NetworkId>,
     is_published: bool,
+    has_protected_ports: bool,
     encoded: T,
 }
 
@@ -128,6 +129,7 @@ enum Fingerprint {
     Address(Attachment),
     Container(AttachedContainer),
     Volume(Box<Volume>),
+    ThisNode(Box<Peer>),
 }
 
 /// Changes of a node's assignments; `None` is a removal.
@@ -243,6 +245,12 @@ impl<T: Clone + PartialEq> Feed<T> {
             let fingerprint = Fingerprint::Address(address.clone());
             let make = || Assignment::IngressAddress(address.clone());
             add(AssignmentKey::IngressAddress, fingerprint, &make);
+        }
+        let described = store.node(node).filter(|it| it.has_reported_addresses());
+        if let Some(own) = described.and_then(|node| view::peer(store, node)) {
+            let fingerprint = Fingerprint::ThisNode(Box::new(own.clone()));
+            let make = || Assignment::ThisNode(own.clone());
+            add(AssignmentKey::ThisNode, fingerprint, &make);
         }
         for own in store.node(node).iter().flat_map(|node| &node.containers) {
             let key = AssignmentKey::Container(own.id.clone());

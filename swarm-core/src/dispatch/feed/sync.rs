@@ -68,6 +68,13 @@ impl<T: Clone + PartialEq> Feed<T> {
             ObjectId::Task(id) => {
                 if let Some(node) = &touched.node {
                     self.touched.insert(node.clone(), index);
+                    let service = touched
+                        .service
+                        .as_ref()
+                        .and_then(|id| self.services.get(id));
+                    if service.is_some_and(|it| it.has_protected_ports) {
+                        self.note_peer(store, node);
+                    }
                 }
                 let held = store.task(id).map_or(&[][..], addresses);
                 self.note_holder(store, touched.id.clone(), held);
@@ -100,6 +107,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         ServiceEntry {
             networks: networks.map(|config| config.network.clone()).collect(),
             is_published: view::is_published(service),
+            has_protected_ports: view::has_protected_ports(service),
             encoded: (self.encode)(&Assignment::Service(info.clone())),
             info,
         }
@@ -121,15 +129,29 @@ impl<T: Clone + PartialEq> Feed<T> {
                 on.services.set(index, id.clone(), here);
             }
         }
+        let is_protected =
+            |it: Option<&ServiceEntry<T>>| it.is_some_and(|it| it.has_protected_ports);
+        let is_changed = is_protected(before) != is_protected(now.as_ref());
         self.services.set(index, id.clone(), now);
+        if is_changed {
+            // The tasks may have left the store in the same change.
+            for node in store.nodes() {
+                self.touched.insert(node.id.clone(), index);
+                self.note_peer(store, &node.id);
+            }
+        }
+    }
+
+    fn note_peer(&mut self, store: &Store, id: &NodeId) {
+        let peer = store.node(id).and_then(|node| view::peer(store, node));
+        let peer = peer.map(|peer| (self.encode)(&Assignment::Peer(peer)));
+        (self.peers).set(store.index(), AssignmentKey::Peer(id.clone()), peer);
     }
 
     fn note_node(&mut self, store: &Store, id: &NodeId) {
         let index = store.index();
         let node = store.node(id);
-        let peer = node.and_then(view::peer).map(Assignment::Peer);
-        let peer = peer.map(|peer| (self.encode)(&peer));
-        self.peers.set(index, AssignmentKey::Peer(id.clone()), peer);
+        self.note_peer(store, id);
         let manager = node.and_then(|node| Some(node.manager.as_ref()?.addr));
         if self.managers.get(id) != manager.as_ref() {
             self.cluster_changed = index;

@@ -274,6 +274,11 @@ impl Policy {
         Some(policy)
     }
 
+    /// Whether a network keeps its members apart, and does not only audit them.
+    pub fn isolates(network: &Annotations) -> bool {
+        Self::incoming(None, Some(network)).is_some_and(|it| !it.is_audited)
+    }
+
     /// The policy for a service's connections to the outside and to nodes.
     pub fn egress(labels: &Labels) -> Option<Self> {
         let parsed = Parsed::stored(labels, ALLOW, "");

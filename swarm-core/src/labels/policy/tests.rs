@@ -1,10 +1,10 @@
 use alloc::{string::ToString as _, vec};
 
 use super::{
-    check::{End, Member, ways},
+    check::{End, Host, Member, Segment, Swarm},
     *,
 };
-use crate::model::{Protocol, STACK_LABEL};
+use crate::model::{PortConfig, Protocol, STACK_LABEL};
 
 fn named(name: &str, labels: &[(&str, &str)]) -> Annotations {
     let labels = labels
@@ -14,6 +14,96 @@ fn named(name: &str, labels: &[(&str, &str)]) -> Annotations {
         name: name.into(),
         labels: labels.collect(),
     }
+}
+
+fn segment(labels: &[(&str, &str)]) -> Segment {
+    Segment {
+        network: named("app", labels),
+        is_internal: false,
+    }
+}
+
+fn published() -> PortConfig {
+    PortConfig {
+        target_port: 80,
+        published_port: 8080,
+        ..PortConfig::default()
+    }
+}
+
+#[test]
+fn a_way_through_a_published_port_depends_on_both_ends_and_on_the_allow_lists() {
+    const LIST: (&str, &str) = ("swarm.traffic.allow", "192.0.2.0/25");
+    let ip = |text: &str| text.parse().unwrap();
+    let host = |address, list: Option<&str>| Host {
+        addresses: vec![ip(address)],
+        allow_list: list.map(|it| vec![it.parse().unwrap()]),
+    };
+    let web = Member {
+        service: named("web", &[LIST]),
+        ports: vec![published()],
+        ..Member::default()
+    };
+    let swarm = Swarm {
+        hosts: vec![
+            host("192.0.2.1", None),
+            host("192.0.2.200", Some("192.0.2.64/26")),
+        ],
+        services: vec![web.clone()],
+    };
+    let task = |labels, is_internal| {
+        End::Service(Member {
+            service: named("cli", labels),
+            networks: vec![Segment {
+                is_internal,
+                ..segment(&[])
+            }],
+            ..Member::default()
+        })
+    };
+    let (open, some) = (
+        "allowed: there is no policy",
+        ", but not at every address of the nodes",
+    );
+    let outside = |address| End::Outside(Some(ip(address)));
+    for (from, expected) in [
+        (outside("192.0.2.70"), open.into()),
+        (outside("192.0.2.7"), format!("{open}{some}")),
+        (
+            outside("192.0.2.130"),
+            "denied: 192.0.2.130 is not in swarm.traffic.allow".into(),
+        ),
+        (
+            End::Outside(None),
+            format!("{open}, for the clients on its allow-lists"),
+        ),
+        (End::Node(None), open.into()),
+        (task(&[], false), format!("{open}{some}")),
+        (
+            task(&[(EGRESS, "outside")], false),
+            "denied: no rule allows it (outbound)".into(),
+        ),
+        (
+            task(&[], true),
+            "denied: the source has no network that leads outside (outbound)".into(),
+        ),
+    ] {
+        let found = swarm.ways(
+            &from,
+            &End::Service(web.clone()),
+            Ports::single(Protocol::Tcp, 80),
+        );
+        assert_eq!(found[0].verdict, expected, "{from:?}");
+    }
+    let (second, port) = (
+        End::Node(Some(ip("192.0.2.200"))),
+        Ports::single(Protocol::Tcp, 8080),
+    );
+    let found = swarm.ways(&outside("192.0.2.7"), &second, port);
+    assert_eq!(
+        (found[0].name.as_str(), found[0].is_open),
+        ("published port of web", false)
+    );
 }
 
 #[test]
@@ -121,8 +211,9 @@ fn the_rules_of_a_service_and_of_its_network_add_up() {
         let member = |service| {
             End::Service(Member {
                 service,
-                networks: vec![named("app", shared)],
-                targets: vec![http],
+                networks: vec![segment(shared)],
+                ports: vec![published()],
+                node_network: None,
             })
         };
         let source = if from == "outside" {
@@ -130,7 +221,7 @@ fn the_rules_of_a_service_and_of_its_network_add_up() {
         } else {
             member(named(from, &[]))
         };
-        let found = ways(&source, &member(named("db", own)), http);
+        let found = Swarm::default().ways(&source, &member(named("db", own)), http);
         assert!(
             found[0].verdict.starts_with(expected),
             "{own:?} {shared:?} {from}: {found:?}"

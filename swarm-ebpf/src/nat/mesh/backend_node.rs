@@ -58,7 +58,7 @@ pub fn from_ingress_node(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel)
     } else if scratch.this.value.node != from.node {
         conntrack::set_ingress_node::<Port>(scratch, &from.node);
     }
-    to_task(packet, parsed, task, 0, Verdict::PublishedDeliver)
+    to_task(packet, parsed, task, None, Verdict::PublishedDeliver)
 }
 
 #[inline(always)]

@@ -3,7 +3,7 @@
 
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::maps::{
-    DSR, EndpointValue, FLOW_DSR, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
+    DSR, EndpointValue, FLOW_DSR, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, IPSEC_OUT,
     MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
@@ -103,7 +103,7 @@ fn serve(
             packet,
             parsed,
             endpoint,
-            published.flags,
+            Some(published),
             Verdict::PublishedLocal,
         );
     }
@@ -128,8 +128,9 @@ fn forward(
     }
     let mut mac = endpoint.mac;
     // Other nodes may not reach a client that came through another interface, such as a container
-    // behind a bridge of this node.
+    // behind a bridge of this node. Nor do they have this node's IPsec policies.
     if published.flags & DSR != 0
+        && !route::ipsec::selects_received(&parsed.tuple, IPSEC_OUT)
         && route::to_node(packet, &endpoint.node)?.ifindex == packet.ifindex()
     {
         mac[0] |= mac::DSR;

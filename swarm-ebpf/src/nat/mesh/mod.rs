@@ -31,7 +31,7 @@ use swarm_common::allow_list::TASK_SUBNETS;
 use swarm_common::conntrack::tcp_state;
 use swarm_common::maps::{
     ENDPOINT_DRAINING, ENDPOINT_PROTECTED, EndpointValue, FlowValue, HOST_MODE, INGRESS_RETURN_VNI,
-    INGRESS_VNI, MASQUERADED, PEER_OUTSIDE, PublishedValue,
+    INGRESS_VNI, MASQUERADED, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -101,22 +101,20 @@ fn prepare_local_flow(
     Ok(())
 }
 
-/// Translates a client's packet as the flow in the scratch memory says, and delivers it. `flags`:
-/// of the port. Other nodes do not know the policy of one that this node publishes alone.
+/// Translates a client's packet as the flow in the scratch memory says, and delivers it. `port`:
+/// `None` for one of the mesh.
 #[inline(always)]
 fn to_task(
     packet: Packet,
     parsed: &mut Parsed,
     task: &EndpointValue,
-    flags: u32,
+    port: Option<&PublishedValue>,
     sent: Verdict,
 ) -> Outcome {
     if task.flags & ENDPOINT_PROTECTED != 0 {
-        parsed.peer = if flags & HOST_MODE == 0 {
-            policy::client_peer(parsed)
-        } else {
-            PEER_OUTSIDE
-        };
+        let own = port.filter(|port| port.flags & HOST_MODE != 0);
+        parsed.port_policy = own.map_or(0, |port| port.policy);
+        parsed.peer = policy::client_peer(parsed, own.is_some());
     }
     rewrite::translate(packet, parsed)?;
     deliver::local(packet, parsed, task, sent)

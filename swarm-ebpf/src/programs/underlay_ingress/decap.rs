@@ -1,6 +1,8 @@
 //! VXLAN from another node: checks the peer and the inner addresses, removes the outer headers, and
 //! passes the packet on to a task or to the routing mesh.
 
+use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
+use swarm_common::Addr;
 use swarm_common::endpoint_cache::Stamp;
 use swarm_common::hdr::{TunnelHdr, VxlanHdr, udp};
 use swarm_common::mac::MeshProbe;
@@ -15,16 +17,20 @@ use crate::global::{Outcome, global};
 use crate::nat::mesh::probe;
 use crate::nat::{mesh, vip};
 use crate::packet::{Bytes, L3, Packet, Parsed};
-
+use crate::scratch::{self, Slot};
 use crate::{config, ip, maps, multicast, policy};
 
 /// `parsed` has the outer headers, and afterwards the inner ones.
 #[inline(always)]
 pub(super) fn decapsulate(packet: Packet, parsed: &mut Parsed) -> Outcome {
     let from = Tunnel::current()?;
-    from.node = parsed.tuple.src;
     let stamp = endpoint_cache::stamp();
-    let inner = parse_tunnel(packet, parsed, from);
+    let inner = if packet.is_from_vxlan_device() {
+        Ok(parse_decapsulated(packet, parsed, from)?)
+    } else {
+        from.node = parsed.tuple.src;
+        parse_tunnel(packet, parsed, from)
+    };
     if let Ok(vni) = inner
         && let Some(path) = endpoint_cache::slot_in(vni, &parsed.tuple)
         && path.is_of(
@@ -77,8 +83,42 @@ fn parse_tunnel(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel) -> Resul
     Ok(vni)
 }
 
+/// The same for a packet that the node's VXLAN device has taken. The device also gets what the
+/// programs have not checked, such as fragments, so only IPsec vouches for the sender.
+#[global]
+fn parse_decapsulated(
+    packet: Packet,
+    parsed: &mut Parsed,
+    from: &mut Tunnel,
+) -> Result<u32, DropReason> {
+    let key: &mut TunnelKey = scratch::get(Slot::Temporary).ok_or(DropReason::UnknownPeer)?;
+    let is_v6 = config::is_underlay_v6();
+    (packet.read_tunnel_key(key, is_v6)).map_err(|_| DropReason::UnknownInterface)?;
+    // The kernel gives an IPv4 address in native byte order here.
+    let read = |place: &mut Addr, words: &[u32; 4]| {
+        *place = if is_v6 {
+            Addr { words_be: *words }
+        } else {
+            Addr::from_be32(words[0].to_be())
+        };
+    };
+    let local = &mut parsed.tuple.dst;
+    // SAFETY: every content is valid.
+    read(&mut from.node, unsafe { &key.__bindgen_anon_1.remote_ipv6 });
+    // SAFETY: as above.
+    read(local, unsafe { &key.__bindgen_anon_3.local_ipv6 });
+    let vni = key.tunnel_id & 0x00ff_ffff;
+    policy::check_decapsulated(packet, &from.node, local)?;
+    ip::parse(packet, parsed)?;
+    (from.mac, parsed.src_mac) = (packet.load(0)?, packet.load(6)?);
+    Ok(vni)
+}
+
 #[inline(always)]
 fn shrink(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
+    if packet.is_from_vxlan_device() {
+        return Ok(());
+    }
     packet.shrink_after_decapsulation(config::is_underlay_v6(), parsed.is_v6)
 }
 

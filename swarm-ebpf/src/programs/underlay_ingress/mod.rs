@@ -8,7 +8,9 @@
 //! - to one of this node's addresses: replies in masqueraded flows, then published ports that no
 //!   process of the node has;
 //! - everything else is not ours and passes, unless the host would forward it into the overlay
-//!   (`transit`).
+//!   (`transit`) or to a port whose policy forbids it.
+//!
+//! What an IPsec policy of the host does not admit is left to the kernel (`route::ipsec`).
 
 mod decap;
 
@@ -25,6 +27,7 @@ use crate::global::Outcome;
 use crate::nat::{masquerade, mesh, related_dispatch};
 use crate::observe::{counters, trace};
 use crate::packet::{Packet, Parsed};
+use crate::reply::reject;
 use crate::{config, flow_cache, ip, maps, policy, route};
 
 #[classifier]
@@ -44,13 +47,28 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
 
 #[inline(always)]
 fn handle(packet: Packet) -> Outcome {
+    let parsed = Parsed::current()?;
+    if !packet.is_from_vxlan_device()
+        && let Some(outcome) = unless_vxlan(packet, parsed).transpose()
+    {
+        return outcome;
+    }
+    decapsulate(packet, parsed)
+}
+
+/// Handles a packet of an interface of the host. `None` if it is VXLAN for this node.
+#[inline(always)]
+fn unless_vxlan(packet: Packet, parsed: &mut Parsed) -> Result<Option<Verdict>, DropReason> {
     if is_of_vlan(packet)? {
-        return Ok(Verdict::Pass);
+        return Ok(Some(Verdict::Pass));
     }
     fragment::strip_sent(packet)?;
-    let parsed = Parsed::current()?;
-    if ip::parse(packet, parsed).is_err() {
-        return policy::check_transit(packet, true);
+    if let Err(reason) = ip::parse(packet, parsed) {
+        policy::check_unparsed(parsed, reason)?;
+        return policy::check_transit(packet, true).map(Some);
+    }
+    if policy::is_left_to_ipsec(packet, parsed) {
+        return Ok(Some(Verdict::Pass));
     }
     let tuple = &parsed.tuple;
     if tuple.proto == ipproto::UDP
@@ -60,15 +78,12 @@ fn handle(packet: Packet) -> Outcome {
     {
         // An interface on top of this one (macvlan) may have the frame's MAC address. Its own
         // program comes next.
-        if !packet.is_for_host() {
-            return Ok(Verdict::Pass);
-        }
-        return decapsulate(packet, parsed);
+        return Ok((!packet.is_for_host()).then_some(Verdict::Pass));
     }
     if parsed.tuple.proto == ipproto::UDP {
         policy::check_transit(packet, true)?;
     }
-    to_address(packet, parsed)
+    to_address(packet, parsed).map(Some)
 }
 
 /// Handles a packet that is not VXLAN.
@@ -82,7 +97,10 @@ fn to_address(packet: Packet, parsed: &mut Parsed) -> Outcome {
             return outcome;
         }
     } else if !is_for_new_address(packet, parsed) {
-        return Ok(Verdict::Pass);
+        return match policy::check_forwarded(packet, parsed) {
+            Ok(()) => Ok(Verdict::Pass),
+            Err(reason) => reject::forbidden(packet, parsed, reason),
+        };
     }
     let tuple = &parsed.tuple;
     let outcome = match maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be) {

@@ -3,7 +3,7 @@
 use swarm_common::hdr::{TunnelHdr, ipproto, tcp};
 use swarm_common::maps::{
     DSR, EndpointValue, FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI,
-    MASQUERADE_VNI, PublishedValue,
+    IPSEC_IN, IPSEC_OUT, MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
@@ -20,6 +20,7 @@ use crate::maps::Endpoint;
 use crate::nat::mesh::{self, probe};
 use crate::observe::service_stats;
 use crate::packet::{Bytes, Parsed};
+use crate::route::ipsec;
 use crate::scratch::{self, Slot};
 use crate::{config, lb, maps, policy, route};
 
@@ -67,6 +68,9 @@ fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
     let port = maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be);
     let port = port.ok_or(NotSent::ToKernel)?;
     only_if(policy::is_allowed(port, &tuple.src) && !tcp::is_syn_ack(parsed.tcp_flags))?;
+    only_if(
+        !ipsec::selects_received(tuple, IPSEC_IN) && !ipsec::selects_received(tuple, IPSEC_OUT),
+    )?;
     let scratch = conntrack::scratch()?;
     only_if(!probe::is_flow_doubtful(scratch, parsed, port.service))?;
     let is_known = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
@@ -77,6 +81,7 @@ fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
     };
     let route = route::to_node_with_macs(frame.context.cast(), &task.node)?;
     let mtu = path_mtu::inner_mtu_by_route(&task.node, route);
+    only_if(route.is_ipsec == 0)?;
     only_if(route.ifindex == frame.ifindex() && u32::from(parsed.ip_len) <= mtu)?;
     if !is_known {
         open(scratch, parsed, port, task)?;

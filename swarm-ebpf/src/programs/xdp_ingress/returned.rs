@@ -1,7 +1,7 @@
 //! A reply from a backend node: without its encapsulation on to the client.
 
 use swarm_common::hdr::EthHdr;
-use swarm_common::maps::INGRESS_RETURN_VNI;
+use swarm_common::maps::{INGRESS_RETURN_VNI, IPSEC_IN};
 use swarm_common::verdict::Verdict;
 
 use super::frame::{self, Frame, NotSent, only_if};
@@ -70,6 +70,7 @@ fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
     frame::parse(frame, false, parsed)?;
     only_if(parsed.tuple.dst == config::node_addr())?;
     policy::check_peer(&parsed.tuple.src)?;
+    only_if(!route::ipsec::selects_received(&parsed.tuple, IPSEC_IN))?;
     let to_node = route::to_node_with_macs(frame.context.cast(), &parsed.tuple.src)?;
     only_if(to_node.ifindex == frame.ifindex())?;
     frame::parse(frame, true, parsed)?;

@@ -95,6 +95,7 @@ impl Worker {
                 | Assignment::Endpoint(_)
                 | Assignment::Service(_)
                 | Assignment::Peer(_)
+                | Assignment::ThisNode(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)

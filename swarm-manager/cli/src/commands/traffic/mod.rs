@@ -1,6 +1,7 @@
 //! `flows`, `top`, `drops` and `verify`: reports of the nodes' data paths. Docker has no such
 //! commands.
 
+mod check;
 pub(super) mod policy;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,14 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use swarm_api::network::NetworkResource;
-use swarm_api::swarm::{node::Node, service::Service};
+use swarm_api::swarm::service::Service;
 use swarm_api::traffic::{self, OfNode, PolicyTraffic, Report};
-use swarm_core::labels::policy::check::{End, Member, ways};
-use swarm_core::labels::policy::{Ports, split_ports};
-use swarm_core::model::{Annotations, Protocol};
 
-use super::{common_flags, fetch, fields, warn};
+use super::{check::check, common_flags, fetch, fields, warn};
 use crate::app::App;
 use crate::commands::{Arguments, Command, handler, leaf, no_flags};
 use crate::error::{CliError, Outcome};
@@ -101,81 +97,4 @@ async fn suggest(app: &mut App, matches: &Matches) -> Outcome {
         ))?;
     }
     warn(app, report.warning)
-}
-
-/// Fails unless there is a way on which packets pass.
-async fn check(app: &mut App, matches: &Matches) -> Outcome {
-    let (source, given) = (&matches.args[0], &matches.args[1]);
-    let invalid = |reason| CliError::refused(format!("invalid destination {given:?}: {reason}"));
-    let (destination, mut ports) = split_ports(given).map_err(invalid)?;
-    if let Ports::Range { protocol, .. } = &mut ports {
-        protocol.get_or_insert(Protocol::Tcp);
-    }
-    let ways = ways(
-        &end(app, source).await?,
-        &end(app, destination).await?,
-        ports,
-    );
-    for way in &ways {
-        app.say(format!("{}: {}", way.name, way.verdict))?;
-    }
-    let reason = match &ways[..] {
-        all if all.iter().any(|way| way.is_open) => return Ok(()),
-        [] => "they share no network, and no published port leads there",
-        _ => "no rule allows it",
-    };
-    Err(CliError::refused(format!(
-        "{source} does not reach {given}: {reason}"
-    )))
-}
-
-/// A service, an address, `outside` or `nodes`.
-async fn end(app: &App, name: &str) -> Result<End, CliError> {
-    if let Ok(address) = name.parse() {
-        let nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
-        let is_node = nodes
-            .iter()
-            .any(|node| node.status.addr.parse() == Ok(address));
-        return Ok(if is_node { End::Node } else { End::Outside }(Some(
-            address,
-        )));
-    }
-    let spec = match name {
-        "outside" => return Ok(End::Outside(None)),
-        "nodes" => return Ok(End::Node(None)),
-        _ => {
-            service(app, name.strip_prefix("service=").unwrap_or(name))
-                .await?
-                .spec
-        }
-    };
-    let mut networks = Vec::new();
-    for attachment in spec.attachments() {
-        let path = format!("/networks/{}", attachment.target);
-        let NetworkResource { name, labels, .. } = app.client.get(&path, &[]).await?;
-        networks.push(Annotations {
-            name,
-            labels: labels.unwrap_or_default(),
-        });
-    }
-    let ports = spec
-        .endpoint_spec
-        .iter()
-        .flat_map(|endpoint| &endpoint.ports);
-    let targets = ports.filter_map(|port| {
-        let protocol = if port.protocol.is_empty() {
-            "tcp"
-        } else {
-            &port.protocol
-        };
-        Ports::parse(&format!("{}/{protocol}", port.target_port))
-    });
-    Ok(End::Service(Member {
-        targets: targets.collect(),
-        service: Annotations {
-            name: spec.name,
-            labels: spec.labels,
-        },
-        networks,
-    }))
 }

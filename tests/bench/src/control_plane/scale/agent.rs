@@ -69,6 +69,7 @@ impl Board {
             | Assignment::Network(_)
             | Assignment::Service(_)
             | Assignment::Peer(_)
+            | Assignment::ThisNode(_)
             | Assignment::IngressAddress(_)
             | Assignment::File(_)
             | Assignment::Container(_)
@@ -190,6 +191,7 @@ fn session(
         warnings: watch::channel(Vec::new()).1,
         tunnel_keys: watch::channel(Vec::new()).1,
         announcements: watch::Sender::default().subscribe(),
+        addresses: watch::channel(Vec::new()).1,
         shutting_down: watch::channel(false).1,
         trust: watch::Sender::default(),
         roles: mpsc::unbounded_channel().0,

@@ -1,0 +1,41 @@
+//! Lookups in `nodes`: which addresses belong to nodes, and which of their ports have a policy.
+
+use aya_ebpf::btf_maps::lpm_trie::Key;
+use swarm_common::Addr;
+use swarm_common::maps::{NodeKey, NodePort, NodeValue};
+
+use super::NODES;
+use crate::global::global;
+use crate::scratch::{self, Slot};
+
+#[inline(always)]
+fn find(addr: &Addr, proto: u8, port_be: u16) -> Option<&'static NodeValue> {
+    let key: &mut NodeKey = scratch::get(Slot::TrieKey)?;
+    scratch::copy(&mut key.at.addr, addr);
+    (key.prefix_len, key.at.pad) = (NodePort::BITS, 0);
+    (key.at.proto, key.at.port_be) = (proto, port_be);
+    // SAFETY: both types are a prefix length and a `NodePort`.
+    NODES.get(unsafe { &*core::ptr::from_ref(key).cast::<Key<NodePort>>() })
+}
+
+/// The flags of the node with an address; `None` if it is no node's.
+#[global(find_node)]
+pub fn node(addr: &Addr) -> Option<u32> {
+    Some(find(addr, 0, 0)?.flags)
+}
+
+/// Copies the entry of a port at an address, or that of the address if the port has no policy.
+/// Returns `false` if the address is no node's.
+#[global(find_node_port)]
+pub fn node_port(addr: &Addr, proto: u8, port_be: u16, place: &mut NodeValue) -> bool {
+    let Some(found) = find(addr, proto, port_be) else {
+        return false;
+    };
+    scratch::copy(place, found);
+    if place.policy == 0
+        && let Some(of_mesh) = find(&Addr::NONE, proto, port_be)
+    {
+        scratch::copy(place, of_mesh);
+    }
+    true
+}

@@ -1,0 +1,166 @@
+//! `policy check`: reads the swarm's objects, and prints what [`Swarm::ways`] makes of them.
+
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use swarm_api::network::{NetworkResource, local};
+use swarm_api::swarm::{node::Node, service::Service, task::Task};
+use swarm_core::labels::policy::check::{End, Host, Member, Segment, Swarm};
+use swarm_core::labels::policy::{Ports, split_ports};
+use swarm_core::labels::traffic::{self, NODE_ALLOW_LIST};
+use swarm_core::model::{Annotations, PortConfig, Protocol, PublishMode};
+
+use crate::app::App;
+use crate::error::{CliError, Outcome};
+use crate::flags::Matches;
+
+/// Fails unless there is a way on which packets pass.
+pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {
+    let (source, given) = (&matches.args[0], &matches.args[1]);
+    let invalid = |reason| CliError::refused(format!("invalid destination {given:?}: {reason}"));
+    let (destination, mut ports) = split_ports(given).map_err(invalid)?;
+    if let Ports::Range { protocol, .. } = &mut ports {
+        protocol.get_or_insert(Protocol::Tcp);
+    }
+    let networks: Vec<NetworkResource> = app.client.get("/networks", &[]).await?;
+    let services: Vec<Service> = app.client.get("/services", &[]).await?;
+    let nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
+    let objects = Objects {
+        swarm: Swarm {
+            hosts: nodes.iter().map(host).collect(),
+            services: services.iter().map(|it| member(it, &networks)).collect(),
+        },
+        services,
+        networks,
+    };
+    let from = objects.end(app, source).await?;
+    let to = objects.end(app, destination).await?;
+    let ways = objects.swarm.ways(&from, &to, ports);
+    for way in &ways {
+        app.say(format!("{}: {}", way.name, way.verdict))?;
+    }
+    let reason = match &ways[..] {
+        all if all.iter().any(|way| way.is_open) => return Ok(()),
+        [] => "they share no network, and no published port leads there",
+        _ => "no rule allows it",
+    };
+    Err(CliError::refused(format!(
+        "{source} does not reach {given}: {reason}"
+    )))
+}
+
+struct Objects {
+    swarm: Swarm,
+    services: Vec<Service>,
+    networks: Vec<NetworkResource>,
+}
+
+impl Objects {
+    /// A service, an address, `outside` or `nodes`.
+    async fn end(&self, app: &App, name: &str) -> Result<End, CliError> {
+        Ok(match (name, name.parse()) {
+            (_, Ok(address)) => self.at(app, address).await?,
+            ("outside", _) => End::Outside(None),
+            ("nodes", _) => End::Node(None),
+            _ => {
+                let name = name.strip_prefix("service=").unwrap_or(name);
+                let service = app.client.get(&format!("/services/{name}"), &[]).await?;
+                End::Service(member(&service, &self.networks))
+            }
+        })
+    }
+
+    /// Who has an address. One of a network that no task and no service has is a container's.
+    async fn at(&self, app: &App, address: IpAddr) -> Result<End, CliError> {
+        if (self.swarm.hosts.iter()).any(|host| host.addresses.contains(&address)) {
+            return Ok(End::Node(Some(address)));
+        }
+        let contains = |network: &&NetworkResource| {
+            let mut pools = network.ipam.config.iter().flatten();
+            ["overlay", "bridge"].contains(&network.driver.as_str())
+                && pools.any(|it| {
+                    it.subnet
+                        .parse()
+                        .is_ok_and(|it: IpNet| it.contains(&address))
+                })
+        };
+        let networks: Vec<_> = self.networks.iter().filter(contains).collect();
+        if networks.is_empty() {
+            return Ok(End::Outside(Some(address)));
+        }
+        let is_it = |cidr: &String| cidr.parse().is_ok_and(|it: IpNet| it.addr() == address);
+        let tasks: Vec<Task> = app.client.get("/tasks", &[]).await?;
+        let has_it = |task: &&Task| {
+            task.desired_state == "running"
+                && (task.networks_attachments.iter()).any(|it| it.addresses.iter().any(is_it))
+        };
+        let task = tasks.iter().find(has_it);
+        let owner = self.services.iter().find(|service| {
+            task.is_some_and(|task| task.service_id == service.id)
+                || (service.endpoint.virtual_ips.iter()).any(|vip| is_it(&vip.addr))
+        });
+        Ok(match owner {
+            Some(service) => End::Service(member(service, &self.networks)),
+            None if networks.iter().all(|it| it.ingress) => End::Node(None),
+            None => End::Container(address, networks.into_iter().map(segment).collect()),
+        })
+    }
+}
+
+fn host(node: &Node) -> Host {
+    let description = &node.description;
+    let addresses = description.addresses.iter().chain([&node.status.addr]);
+    let list = description.engine.labels.get(NODE_ALLOW_LIST);
+    let subnets = |list: &String| {
+        let items = list.split(',');
+        items.filter_map(|it| traffic::source(it).ok()).collect()
+    };
+    Host {
+        addresses: addresses.filter_map(|it| it.parse().ok()).collect(),
+        allow_list: list.map(subnets),
+    }
+}
+
+fn segment(network: &NetworkResource) -> Segment {
+    Segment {
+        network: Annotations {
+            name: network.name.clone(),
+            labels: network.labels.clone().unwrap_or_default(),
+        },
+        is_internal: network.internal,
+    }
+}
+
+fn member(service: &Service, networks: &[NetworkResource]) -> Member {
+    let spec = &service.spec;
+    let targets = || spec.attachments().iter().map(|it| &it.target);
+    let node_network = targets().find_map(|target| local::find(target));
+    let attached = networks.iter().filter(|network| {
+        node_network.is_none() && targets().any(|it| [&network.id, &network.name].contains(&it))
+    });
+    let ports = service.endpoint.ports.iter().filter_map(|port| {
+        Some(PortConfig {
+            name: String::new(),
+            protocol: match port.protocol.as_str() {
+                "" | "tcp" => Protocol::Tcp,
+                "udp" => Protocol::Udp,
+                _ => return None,
+            },
+            target_port: port.target_port.try_into().ok()?,
+            published_port: port.published_port.try_into().ok()?,
+            publish_mode: match port.publish_mode.as_str() {
+                "host" => PublishMode::Host,
+                _ => PublishMode::Ingress,
+            },
+        })
+    });
+    Member {
+        service: Annotations {
+            name: spec.name.clone(),
+            labels: spec.labels.clone(),
+        },
+        networks: attached.map(segment).collect(),
+        ports: ports.collect(),
+        node_network,
+    }
+}
