@@ -8,6 +8,7 @@ mod hook;
 mod host;
 mod import;
 mod install;
+mod ipsec;
 mod power;
 mod removal;
 mod upgrade;
@@ -25,6 +26,8 @@ pub(crate) enum Scenario {
     Application,
     /// Users, socket, confinement, networkd, journal, and a restart of the agents
     Host,
+    /// The application under IPsec policies between the machines, with real ESP
+    Ipsec,
     /// A reboot of the worker under load
     Reboot,
     /// A power-off and boot of the only manager under load
@@ -92,6 +95,7 @@ impl State {
             }
             Scenario::Application => application::run(run, self.converged(run)?),
             Scenario::Host => host::run(run, self.converged(run)?),
+            Scenario::Ipsec => ipsec::run(run, self.converged(run)?),
             Scenario::Reboot => power::reboot_worker(run, self.converged(run)?),
             Scenario::PowerOff => power::power_off_manager(run, self.converged(run)?),
             Scenario::PowerCut => power::cut(run, self.converged(run)?),

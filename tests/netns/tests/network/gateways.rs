@@ -1,19 +1,17 @@
 //! What containers with `NET_ADMIN` may do: route for others, hold a floating address, and have
 //! tunnels to the outside.
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 use socket2::{Domain, Socket, Type};
-use swarm_testkit::{
-    netns::{Netns, run},
-    wait,
-};
-use swarm_tests_netns::{APP, CONVERGE_TIMEOUT, Swarm, until_page};
+use swarm_testkit::{netns::Netns, wait};
+use swarm_tests_netns::{APP, CONVERGE_TIMEOUT, Swarm, Task, until_page};
 
 use super::{
-    ipv6::{connect, round_trip},
+    ipv6::{connect, round_trip, socket},
     isolation::REFUSED_AFTER,
 };
+use crate::host_rules::shell;
 
 const FLOATING: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 200);
 /// The argument is the priority.
@@ -35,10 +33,6 @@ exec keepalived --dont-fork --log-console --vrrp -f /tmp/conf
 ";
 const PAGE: &str =
     "#!/bin/sh\nprintf '\\r\\n'\necho \"task $(hostname) saw client $REMOTE_ADDR\"\n";
-
-fn shell(netns: &Netns, script: &str) {
-    run(netns.command("sh").args(["-ec", script])).unwrap();
-}
 
 #[test]
 fn keepalived_moves_an_address_between_nodes() {
@@ -87,9 +81,7 @@ fn keepalived_moves_an_address_between_nodes() {
     shell(&clients[0].netns(), "ip address add 10.0.0.201/24 dev eth0");
     shell(
         &backup.netns(),
-        &format!(
-            "ip address add {taken}/32 dev eth0; ip address add 10.0.0.202/24 dev eth0; busybox arping -U -c1 -w1 -I eth0 10.0.0.202 || true"
-        ),
+        &format!("ip address add {taken}/32 dev eth0; ip address add 10.0.0.202/24 dev eth0"),
     );
     until_page(&clients[0].netns(), ([10, 0, 0, 202], 80)).unwrap();
     assert!(connect(&clients[1].netns(), ([10, 0, 0, 201], 80)).is_err());
@@ -114,7 +106,7 @@ fn esp(netns: &Netns) -> UdpSocket {
 fn a_task_is_the_gateway_of_others() {
     let mut swarm = Swarm::up(2).unwrap();
     swarm.run("network create -d overlay app").unwrap();
-    let flags = "--network=app --cap-add=NET_ADMIN --sysctl=net.ipv4.ip_forward=1";
+    let flags = "--network=app --cap-add=NET_ADMIN";
     let vpn = swarm
         .start(
             "vpn",
@@ -184,4 +176,31 @@ fn a_task_is_the_gateway_of_others() {
             .unwrap()
             .contains("default via 192.168.9.2")
     );
+    egress_rules_hold_through_the_gateway(&swarm, &tasks, &remote);
+}
+
+/// What comes from behind the gateway still gets its replies.
+fn egress_rules_hold_through_the_gateway(swarm: &Swarm, tasks: &[Task], remote: &Netns) {
+    const FAR: Ipv4Addr = Ipv4Addr::new(192, 168, 9, 2);
+    for task in tasks {
+        let (near, own) = (task.netns(), task.address(APP).unwrap());
+        let _listener = remote.run(|| Ok(TcpListener::bind((FAR, 7001))?)).unwrap();
+        let label = format!("--label-add=swarm.policy.egress={FAR}:7000/udp");
+        swarm
+            .run(&format!("service update --detach {label} app{}", task.host))
+            .unwrap();
+        wait::until_true("the rule", CONVERGE_TIMEOUT, || {
+            connect(&near, (FAR, 7001)).is_err()
+                && swarm
+                    .run("policy ls")
+                    .is_ok_and(|it| it.contains(&format!("app{} ", task.host)))
+        })
+        .unwrap();
+        let receiver = socket(remote, 7001);
+        socket(&near, 0).send_to(&[0; 3000], (FAR, 7001)).unwrap();
+        assert!(receiver.recv(&mut [0; 3000]).is_err());
+        round_trip(&near, remote, (FAR, 7000), 3000);
+        round_trip(remote, &near, (own, 7002), 3000);
+        until_page(remote, (own, 80)).unwrap();
+    }
 }

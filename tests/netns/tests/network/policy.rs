@@ -196,6 +196,7 @@ fn rules_come_from_an_audit_and_end_what_they_forbid() {
         .unwrap();
     let mut forbidden = admitted(&other.netns(), (vip, 7001));
     let _accepted = listener.accept().unwrap();
+    drop(listener); // the connection must not pass for one of the task's own
     label(&swarm, "db", "mode=enforce");
     until_closed(&other.netns(), (vip, 80));
     forbidden.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
