@@ -12,7 +12,11 @@ use prost_types::{
 
 /// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 10] = [
+const ELSEWHERE: [(&str, &str); 11] = [
+    (
+        "swarm_core::agent_call",
+        "ProbePath ProbeRequest ProbePartner ProbeObservations ProbeLink NetworkTestReport ProbeResult NetworkProblem UntestedNode",
+    ),
     (
         "swarm_core::model",
         "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy",

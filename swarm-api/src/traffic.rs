@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use swarm_core::agent_call::CallFailure;
 pub use swarm_core::agent_call::{
-    Connection, ConnectionState, DropReport, MapDifference, PolicyTraffic, ServiceTraffic,
-    Verification,
+    Connection, ConnectionState, DropReport, MapDifference, NetworkProblem, NetworkTestReport,
+    PolicyTraffic, ProbePath, ProbeResult, ServiceTraffic, UntestedNode, Verification,
 };
 
 /// `GET`: a [`Report`] of [`Connection`]s.
@@ -19,9 +19,13 @@ pub const DROPS: &str = "/traffic/drops";
 pub const POLICY: &str = "/traffic/policy";
 /// `POST`, because it repairs the maps: a [`Report`] with a [`Verification`] for each node.
 pub const VERIFY: &str = "/traffic/verify";
+/// `POST`: sends probes between all nodes, and responds with a [`NetworkTestReport`].
+pub const TEST: &str = "/traffic/test";
+/// The same between this node and a few others, on the overlay only. It works on workers, too.
+pub const TEST_NODE: &str = "/traffic/test/node";
 
-/// Query parameter of all routes: names or identifiers of nodes, separated by commas. The default
-/// is every node that is ready.
+/// Query parameter of every [`Report`]: names or identifiers of nodes, separated by commas. The
+/// default is every node that is ready.
 pub const NODES: &str = "nodes";
 /// Query parameter of [`CONNECTIONS`]: the name of a service.
 pub const SERVICE: &str = "service";

@@ -79,6 +79,9 @@ const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
 /// The first level whose agents fill Maglev tables by [`crate::datapath::Weighting::Quotas`].
 pub const MAGLEV_QUOTAS: FeatureLevel = FeatureLevel(4);
 
+/// The first level whose agents take part in a [`crate::network_test`].
+pub const NETWORK_TEST: FeatureLevel = FeatureLevel(4);
+
 /// The first level with the homes of [`crate::volumes`].
 pub const VOLUMES: FeatureLevel = FeatureLevel(4);
 

@@ -13,7 +13,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `host_check`, `local_images` |
+//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_test`, `host_check`, `local_images` |
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
@@ -52,6 +52,7 @@ pub mod macvlan;
 pub mod model;
 pub mod network_encryption;
 pub mod network_options;
+pub mod network_test;
 pub mod orchestrator;
 pub mod scheduler;
 pub mod spec_templates;

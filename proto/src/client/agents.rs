@@ -9,7 +9,10 @@ use futures::{
     stream::{self, BoxStream},
 };
 use swarm_core::{
-    agent_call::{AgentRequest, CallFailure, CallInput, ImageInfo, Reply, ReplyItem, VolumePass},
+    agent_call::{
+        AgentRequest, CallFailure, CallInput, ImageInfo, NetworkTestReport, Reply, ReplyItem,
+        VolumePass,
+    },
     control::ControlError,
     id::{NodeId, TaskId},
 };
@@ -27,6 +30,10 @@ use crate::{
 
 /// How long the leader waits for a whole reply. Reading full conntrack tables takes seconds.
 pub const AGENT_CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a test of all nodes may take. The leader's limits for its steps add up to less.
+const NETWORK_TEST_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long the test of one node may delay its join.
+const NODE_TEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximal number of items in one message.
 const ITEMS_PER_PART: usize = 512;
 /// Number of messages of a call that may wait in each direction.
@@ -125,6 +132,22 @@ impl AgentsClient {
         let opened = timeout(CALL_TIMEOUT, self.inner.fetch_volume(pass.to_wire())).await;
         let opened = opened.map_err(|_| CallFailure::Timeout)?;
         Ok(items(opened.map_err(failure)?.into_inner()))
+    }
+
+    /// Sends probes between all nodes. Needs the rights of a manager.
+    pub async fn test_network(mut self) -> Result<NetworkTestReport, ControlError> {
+        read(
+            within(
+                NETWORK_TEST_TIMEOUT,
+                self.inner.test_network(wire::Empty {}),
+            )
+            .await?,
+        )
+    }
+
+    /// Sends probes between the node whose certificate the channel has and a few others.
+    pub async fn test_node(mut self) -> Result<NetworkTestReport, ControlError> {
+        read(within(NODE_TEST_TIMEOUT, self.inner.test_node(wire::Empty {})).await?)
     }
 
     /// Subscribes to the calls for the node whose certificate the channel has.

@@ -60,6 +60,7 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<CallInput>();
     survives::<ReplyItem>();
     survives::<CallFailure>();
+    survives::<swarm_core::agent_call::NetworkTestReport>();
     survives::<InitRequest>();
     survives::<Initialized>();
     survives::<ManagerState>();

@@ -14,6 +14,7 @@ mod ifname;
 pub mod multicast;
 pub mod netlink;
 pub mod netns;
+pub mod probe_namespace;
 pub mod sandbox;
 pub mod sysctl;
 pub mod vxlan;

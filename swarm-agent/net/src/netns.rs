@@ -152,6 +152,12 @@ impl Netns {
         Self::at(Path::new(CURRENT), "current")
     }
 
+    /// A new namespace without a file. It ends when its last descriptor or socket is closed.
+    pub(crate) async fn anonymous(name: &'static str) -> Result<Self, NetError> {
+        let create = move || leave_namespace().and_then(|()| Self::at(Path::new(CURRENT), name));
+        Self::current()?.run_in_async(create).await?
+    }
+
     /// Opens a namespace by path, such as `/proc/<pid>/ns/net`.
     pub fn at(path: &Path, name: &str) -> Result<Self, NetError> {
         let file = File::open(path).map_err(|source| file_error("open", path, source))?;
@@ -259,11 +265,16 @@ fn enter(namespace: &File) -> Result<(), NetError> {
     })
 }
 
-fn mount_new_namespace(target: &Path) -> Result<(), NetError> {
+/// Moves the calling thread into a new namespace.
+fn leave_namespace() -> Result<(), NetError> {
     unshare(CloneFlags::CLONE_NEWNET).map_err(|errno| NetError::System {
         action: "create a network namespace",
         source: errno.into(),
-    })?;
+    })
+}
+
+fn mount_new_namespace(target: &Path) -> Result<(), NetError> {
+    leave_namespace()?;
     mount_namespace(Path::new(CURRENT), target)
 }
 

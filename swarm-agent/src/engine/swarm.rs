@@ -16,8 +16,10 @@ use swarm_api::{
     system::facts::{Membership, MembershipState},
 };
 use swarm_core::{
+    agent_call::NetworkTestReport,
     autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
-    control::Code,
+    control::{Code, ControlError},
+    feature_level,
     id::{NodeId, TaskId},
 };
 use swarm_proto::client::{AgentsClient, Phase};
@@ -127,6 +129,16 @@ impl Swarm for LocalHost {
         .await
     }
 
+    async fn test_network(&self) -> Result<NetworkTestReport, HostError> {
+        let agents = AgentsClient::new(self.member.parts().options.manager_channel());
+        agents.test_network().await.map_err(test_failed)
+    }
+
+    async fn test_node(&self) -> Result<NetworkTestReport, HostError> {
+        let leader = self.member.phase.leader().ok_or(HostError::NotMember)?;
+        leader.connect()?.test_node().await.map_err(test_failed)
+    }
+
     async fn exec_in_task(
         &self,
         node: &NodeId,
@@ -136,6 +148,16 @@ impl Swarm for LocalHost {
         let agents = AgentsClient::new(self.member.parts().options.manager_channel());
         task_exec::start(agents, node, task, request).await
     }
+}
+
+fn test_failed(error: ControlError) -> HostError {
+    if error.code != Code::Unimplemented {
+        return error.into();
+    }
+    let release = feature_level::release(feature_level::NETWORK_TEST);
+    let text =
+        format!("the leader is too old for a network test: upgrade the managers to {release}");
+    HttpError::new(501, text).into()
 }
 
 /// Finishes a change of the membership also if the client that asked for it goes away meanwhile.

@@ -5,6 +5,7 @@
 //!   connect, disconnect   one container, a task's or any other               connect
 //!   adopt, resume         standalone containers of an earlier agent          standalone
 //!   join, assign, leave   the overlay state of a swarm, beside the above     overlay
+//!   open_probes           the interfaces of a network test                   probes
 //! ```
 //!
 //! The programs are loaded for a swarm or for the first standalone container, so a host without
@@ -24,6 +25,7 @@ mod macvlan;
 pub(crate) mod names;
 mod nics;
 mod overlay;
+pub(crate) mod probes;
 mod standalone;
 #[cfg(test)]
 mod tests;

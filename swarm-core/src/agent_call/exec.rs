@@ -35,7 +35,7 @@ pub struct ExecRequest {
     pub width: u16,
 }
 
-/// What the caller sends while a command runs.
+/// What the caller sends while a command or a network test runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CallInput {
     /// The agent acknowledges each with [`super::ReplyItem::StdinTaken`].
@@ -48,6 +48,12 @@ pub enum CallInput {
     /// The output is no longer wanted, and the command is to outlive the call. Otherwise it gets
     /// SIGHUP when the call ends before it.
     Detach,
+    /// All nodes of a test are prepared, but for those with these numbers.
+    StartProbes {
+        absent: Vec<u16>,
+    },
+    /// All nodes have sent their probes.
+    EndProbes,
 }
 
 /// The container of a task, or why no command can run in it.

@@ -7,6 +7,7 @@
 mod exec;
 mod import;
 mod policy_traffic;
+mod probes;
 mod reports;
 mod volumes;
 
@@ -17,6 +18,10 @@ pub use import::{
     ImportReply, ImportRequest, Survey, SurveyedContainer, SurveyedImage, SurveyedVolume,
 };
 pub use policy_traffic::PolicyTraffic;
+pub use probes::{
+    NetworkProblem, NetworkTestReport, ProbeLink, ProbeObservations, ProbePartner, ProbePath,
+    ProbeRequest, ProbeResult, UntestedNode,
+};
 pub use reports::{
     Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,
 };
@@ -44,7 +49,7 @@ pub enum AgentRequest {
     /// Compare the eBPF maps with the plan and repair them: one [`ReplyItem::Verification`].
     Verify,
     /// Run a command: [`ReplyItem::NotStarted`], or [`ReplyItem::Started`], its output and
-    /// [`ReplyItem::Exited`]. The only request with [`CallInput`].
+    /// [`ReplyItem::Exited`]. It takes [`CallInput`].
     Exec(ExecRequest),
     /// One [`ReplyItem::Image`] if the node has all of an image. A digest goes before the name.
     FindImage { reference: String },
@@ -64,6 +69,10 @@ pub enum AgentRequest {
     },
     /// One pass of a move: the copier's stream as [`ReplyItem::Data`].
     ReadVolume(VolumePass),
+    /// A part in a network test: [`ReplyItem::ProbeStep`] when the node is prepared, another one
+    /// when it has sent its probes after [`CallInput::StartProbes`], and [`ReplyItem::Probes`]
+    /// after [`CallInput::EndProbes`].
+    Probe(ProbeRequest),
 }
 
 impl AgentRequest {
@@ -105,6 +114,9 @@ pub enum ReplyItem {
     Data(Vec<u8>),
     Import(ImportReply),
     Volume(VolumeCopy),
+    /// The node waits for the next step of a network test.
+    ProbeStep,
+    Probes(ProbeObservations),
 }
 
 /// An image that a node has.

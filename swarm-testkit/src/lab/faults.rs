@@ -12,11 +12,16 @@ const TABLE: &str = "faults";
 impl Lab {
     /// Drops everything that host `from` sends to host `to`; the other direction keeps working.
     pub fn drop_packets(&self, from: usize, to: usize) -> anyhow::Result<()> {
+        self.drop_matching(from, to, "")
+    }
+
+    /// The same for the packets that also match an expression of nftables, as `udp dport 53`.
+    pub fn drop_matching(&self, from: usize, to: usize, matches: &str) -> anyhow::Result<()> {
         let (from, to) = (self.host(from).ip(), self.host(to).ip());
         self.nft(&format!(
             "add table bridge {TABLE}; \
              add chain bridge {TABLE} between {{ type filter hook forward priority 0; }}; \
-             add rule bridge {TABLE} between ip saddr {from} ip daddr {to} drop"
+             add rule bridge {TABLE} between ip saddr {from} ip daddr {to} {matches} drop"
         ))
     }
 

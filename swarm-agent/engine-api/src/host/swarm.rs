@@ -8,6 +8,7 @@ use swarm_api::{
     container::exec::ExecCreate, swarm::address::InterfaceAddress, system::facts::Membership,
 };
 use swarm_core::{
+    agent_call::NetworkTestReport,
     autolock::SecretKey,
     id::{NodeId, TaskId},
     model::{Availability, ClusterSpec, Subnet},
@@ -111,6 +112,12 @@ pub trait Swarm: Send + Sync + 'static {
     /// Leaves the cluster: stops and removes its containers, the manager and all state. The API has
     /// checked that a manager leaves only when forced.
     async fn leave(&self) -> Result<(), HostError>;
+
+    /// On a manager: sends probes between all nodes.
+    async fn test_network(&self) -> Result<NetworkTestReport, HostError>;
+
+    /// Sends probes between this node and a few others.
+    async fn test_node(&self) -> Result<NetworkTestReport, HostError>;
 
     /// On a manager: runs a command in a task on any node.
     async fn exec_in_task(

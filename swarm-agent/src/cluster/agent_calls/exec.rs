@@ -131,7 +131,13 @@ impl Command {
                     terminal.send([height, width]).await.unwrap_or_default();
                 }
                 (CallInput::Detach, ..) => self.detached.cancel(),
-                (CallInput::Stdin(_) | CallInput::Resize { .. }, ..) => {}
+                (
+                    CallInput::Stdin(_)
+                    | CallInput::Resize { .. }
+                    | CallInput::StartProbes { .. }
+                    | CallInput::EndProbes,
+                    ..,
+                ) => {}
             }
         }
         if self.detached.is_cancelled() {

@@ -3,6 +3,7 @@
 mod exec;
 mod images;
 mod import;
+mod probes;
 mod volumes;
 
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use self::import::Importer;
+use self::{import::Importer, probes::Tester};
 use super::{context::Parts, leader_stream};
 use crate::{
     config::Options,
@@ -45,6 +46,7 @@ pub(crate) struct CallHandler {
     leader: LeaderLink,
     reads: Arc<Semaphore>,
     importer: Arc<Importer>,
+    tester: Arc<Tester>,
     source: Arc<volumes::Source>,
 }
 
@@ -52,8 +54,10 @@ impl CallHandler {
     pub(crate) fn new(parts: &Parts, plane: DataPlane, leader: LeaderLink) -> Self {
         let options = Arc::new(parts.options.clone());
         let importer = Importer::new(Arc::clone(&options), Arc::clone(&parts.executor));
+        let tester = Tester::new(Arc::clone(&options), Arc::clone(&parts.network));
         Self {
             importer: Arc::new(importer),
+            tester: Arc::new(tester),
             source: Arc::default(),
             options,
             plane,
@@ -133,6 +137,10 @@ impl CallHandler {
                 // A task of its own, which outlives a cancelled call to end the command.
                 let (executor, state) = (Arc::clone(&self.executor), self.state.clone());
                 return tokio::spawn(exec::run(executor, state, request, reply, input)).await?;
+            }
+            AgentRequest::Probe(request) => {
+                // A task of its own, which outlives a cancelled call to clean up.
+                return tokio::spawn(Arc::clone(&self.tester).run(request, reply, input)).await?;
             }
             AgentRequest::FindImage { reference } => {
                 let found = images::find(&*self.executor, &reference).await?;

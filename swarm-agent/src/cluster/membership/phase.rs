@@ -22,6 +22,7 @@ use crate::{
         node::{Node, NodeError},
     },
     state::{KnownManager, NodeState},
+    worker::LeaderLink,
 };
 
 /// The host's place in a swarm, with everything that runs for it.
@@ -54,6 +55,7 @@ impl Phase {
                 sessions: node.sessions.clone(),
                 live_peers: node.live_peers.clone(),
                 manager_error: node.manager_error(),
+                leader: node.leader.clone(),
             })),
             Self::Error { text, expired } => View::Error {
                 text: text.clone(),
@@ -79,6 +81,7 @@ struct ActiveView {
     sessions: watch::Receiver<SessionStatus>,
     live_peers: watch::Receiver<BTreeSet<NodeId>>,
     manager_error: Option<watch::Receiver<String>>,
+    leader: LeaderLink,
 }
 
 impl View {
@@ -160,6 +163,15 @@ impl SharedPhase {
             View::Inactive => Err(AttachError::NoSwarm),
             View::Pending(attempt) => Err(AttachError::NoManager(attempt.last_error())),
             View::Error { text, .. } => Err(AttachError::NoManager(text.clone())),
+        }
+    }
+
+    /// What connects this node to the leader; `None` unless the host is a node.
+    pub(crate) fn leader(&self) -> Option<LeaderLink> {
+        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*view {
+            View::Active(node) => Some(node.leader.clone()),
+            View::Inactive | View::Pending(_) | View::Error { .. } => None,
         }
     }
 

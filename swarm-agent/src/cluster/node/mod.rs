@@ -91,6 +91,8 @@ pub(crate) struct Node {
     pub(crate) sessions: watch::Receiver<SessionStatus>,
     /// The peers that it has a working WireGuard tunnel to.
     pub(crate) live_peers: watch::Receiver<BTreeSet<NodeId>>,
+    /// Opens further connections to the leader.
+    pub(crate) leader: LeaderLink,
     supervisor: Option<Supervisor>,
     /// On managers: seals the private key on disk with the key that the manager names.
     sealing: Option<AbortOnDropHandle<()>>,
@@ -164,7 +166,7 @@ impl Node {
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
             addresses: plane.addresses(),
-            calls: CallHandler::new(parts, plane.clone(), leader),
+            calls: CallHandler::new(parts, plane.clone(), leader.clone()),
             tunnel_keys,
             announcements: parts.network.announcements(),
             shutting_down: shutting_down.subscribe(),
@@ -182,6 +184,7 @@ impl Node {
             managers,
             sessions,
             live_peers,
+            leader,
             supervisor: None,
             sealing: None,
             plane,
@@ -417,6 +420,7 @@ impl Node {
             managers,
             sessions,
             live_peers: watch::Sender::default().subscribe(),
+            leader: LeaderLink::default(),
             supervisor: None,
             sealing: None,
             plane: DataPlane::scripted([]),

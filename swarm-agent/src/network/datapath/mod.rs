@@ -5,7 +5,7 @@
 mod thread;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     net::IpAddr,
     sync::{
@@ -22,6 +22,7 @@ use swarm_core::{
     id::NodeId,
     model::FloatingAddress,
     network_encryption::Needs,
+    network_test::Fixture,
 };
 use tokio::sync::{oneshot, watch};
 use tracing::debug;
@@ -55,6 +56,9 @@ enum Change {
     Secure(BTreeMap<NodeId, u32>),
     /// See [`LocalFacts::floating`].
     Floating(BTreeMap<u32, Vec<FloatingAddress>>),
+    BeginTest(Fixture),
+    /// By the node's number in that test.
+    EndTest(u16),
     /// Programs that can log their reasons.
     Log,
     /// Interfaces have been removed since they were detached.
@@ -84,6 +88,7 @@ struct Outputs {
     addresses: watch::Sender<Vec<IpAddr>>,
     gro: watch::Sender<Option<bool>>,
     needs: watch::Sender<Needs>,
+    tunnels: watch::Sender<BTreeSet<NodeId>>,
 }
 
 impl DataPlane {
@@ -135,6 +140,21 @@ impl DataPlane {
         devices: BTreeMap<NodeId, u32>,
     ) -> Result<(), DataPlaneError> {
         self.change(Change::Secure(devices)).await
+    }
+
+    /// The peers to which the maps have a tunnel.
+    pub(crate) fn tunnels(&self) -> watch::Receiver<BTreeSet<NodeId>> {
+        self.outputs.tunnels.subscribe()
+    }
+
+    /// Attaches the interfaces of a network test, and adds its entries to the plan.
+    pub(crate) async fn begin_test(&self, fixture: Fixture) -> Result<(), DataPlaneError> {
+        self.change(Change::BeginTest(fixture)).await
+    }
+
+    /// Undoes that for the test in which this node has a number.
+    pub(crate) async fn end_test(&self, number: u16) -> Result<(), DataPlaneError> {
+        self.change(Change::EndTest(number)).await
     }
 
     /// Leads these addresses to the veths whose containers have added them.

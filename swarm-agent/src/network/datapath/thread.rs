@@ -18,6 +18,7 @@ use swarm_core::{
     dispatch::Assignments,
     model::NodeDescription,
     network_encryption::Needs,
+    network_test::Fixture,
 };
 use tracing::{error, warn};
 
@@ -60,6 +61,8 @@ struct Plane {
     datapath: DataPath,
     facts: LocalFacts,
     interfaces: BTreeMap<Owner, Vec<LocalInterface>>,
+    /// The network tests that run, by the node's number in each.
+    tests: BTreeMap<u16, Fixture>,
     /// `None` until the first ones arrive. Nothing is planned before that, because an empty plan
     /// would remove what an earlier agent programmed.
     assignments: Option<Arc<Assignments>>,
@@ -82,6 +85,7 @@ impl Plane {
             datapath: DataPath::open(config)?,
             facts,
             interfaces: BTreeMap::new(),
+            tests: BTreeMap::new(),
             assignments: None,
             repaired: 0,
             crowded: Vec::new(),
@@ -185,25 +189,60 @@ impl Plane {
             Change::Attach(owner, interfaces) => self.attach(owner, interfaces)?,
             Change::Detach(owner) => self.detach(&owner),
             Change::Assign(assignments) => {
-                let needs = Needs::of(&assignments);
-                self.outputs.needs.send_if_modified(|known| {
-                    let is_new = *known != needs;
-                    *known = needs;
-                    is_new
-                });
                 self.assignments = Some(assignments);
+                self.publish_needs();
             }
+            Change::BeginTest(fixture) => self.begin_test(fixture)?,
+            Change::EndTest(number) => self.end_test(number)?,
             Change::Sweep => drop(self.datapath.sweep()?),
             Change::Log => self.datapath.enable_log()?,
             Change::Floating(addresses) => self.facts.floating = addresses,
             Change::Secure(devices) => self.facts.secure = devices,
             Change::Network(network) => {
                 self.facts.network = network;
-                self.datapath.set_nics(self.facts.network.nics.clone())?;
+                self.attach_nics()?;
             }
             Change::Tunnel(ifindex) => self.datapath.attach_task_interface(ifindex)?,
         }
         Ok(())
+    }
+
+    fn publish_needs(&self) {
+        let mut needs = (self.assignments.as_deref()).map_or_else(Needs::default, Needs::of);
+        needs.is_needed |= self.tests.values().any(Fixture::encrypts);
+        self.outputs.needs.send_if_modified(|known| {
+            let is_new = *known != needs;
+            *known = needs;
+            is_new
+        });
+    }
+
+    fn attach_nics(&mut self) -> Result<(), DataPathError> {
+        let mut nics = self.facts.network.nics.clone();
+        nics.extend(self.tests.values().filter_map(Fixture::nic));
+        self.datapath.set_nics(nics)
+    }
+
+    fn begin_test(&mut self, fixture: Fixture) -> Result<(), DataPathError> {
+        let (endpoints, nic) = (Vec::from_iter(fixture.endpoints()), fixture.nic());
+        self.tests.insert(fixture.request.number, fixture);
+        self.publish_needs();
+        for ifindex in endpoints {
+            self.datapath.attach_task_interface(ifindex)?;
+        }
+        nic.map_or(Ok(()), |_| self.attach_nics())
+    }
+
+    fn end_test(&mut self, number: u16) -> Result<(), DataPathError> {
+        let Some(fixture) = self.tests.remove(&number) else {
+            return Ok(());
+        };
+        self.detach_programs(&fixture.endpoints().collect());
+        // Only the probes through the mesh have conntrack entries.
+        self.is_sweep_due |= fixture.nic().is_some();
+        let detached = fixture.nic().map_or(Ok(()), |_| self.attach_nics());
+        self.publish_needs(); // last, because the tunnel that this removes is among the NICs
+        detached
     }
 
     fn apply(&mut self, waiting: Vec<Reply>) {
@@ -214,6 +253,7 @@ impl Plane {
             Some(desired) => self.datapath.apply(&desired).map(|report| {
                 self.crowded = report.pressure;
                 self.warn();
+                (self.outputs.tunnels).send_replace(self.facts.secure.keys().cloned().collect());
                 let gro = Some(desired.may_use_gro());
                 self.outputs
                     .gro
@@ -274,7 +314,11 @@ impl Plane {
 
     fn desired(&mut self) -> Option<DesiredMaps> {
         self.facts.interfaces = self.interfaces.values().flatten().cloned().collect();
-        Some(plan(self.assignments.as_ref()?, &self.facts))
+        let mut maps = plan(self.assignments.as_ref()?, &self.facts);
+        for test in self.tests.values() {
+            test.plan(&mut maps);
+        }
+        Some(maps)
     }
 
     fn attach(

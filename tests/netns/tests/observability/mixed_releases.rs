@@ -56,9 +56,20 @@ fn an_older_worker_reports_flows_and_drops_and_runs_commands() {
     }
     let said = swarm.run("service exec --node host2 web busybox echo hello");
     assert_eq!(said.unwrap().trim(), "hello");
+    assert_eq!(
+        swarm.run("network test").unwrap().trim(),
+        "host2 was not tested: it runs version 0.3.0, and the test needs 0.4.0.\n\
+         There is no pair of nodes to test."
+    );
 }
 
 #[test]
 fn under_an_older_leader_managers_of_both_releases_get_the_flows_of_both() {
-    check_flows_and_top(&swarm(2, 1), &[1, 2]);
+    let swarm = swarm(2, 1);
+    check_flows_and_top(&swarm, &[1, 2]);
+    let refusal = swarm.lab.host(2).swarm(&["network", "test"]).unwrap_err();
+    assert!(
+        refusal.to_string().contains("the leader is too old"),
+        "{refusal}"
+    );
 }

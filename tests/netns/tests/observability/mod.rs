@@ -2,6 +2,7 @@
 
 mod guide;
 mod mixed_releases;
+mod network_test;
 mod reports;
 mod trace;
 

@@ -5,6 +5,7 @@ mod backup;
 mod cluster;
 mod import;
 pub(super) mod local_images;
+mod network_test;
 mod node_reports;
 mod nodes;
 mod secrets_configs;
@@ -35,6 +36,8 @@ pub(super) fn routes() -> Router<Api> {
         .route(api_traffic::DROPS, get(node_reports::drops))
         .route(api_traffic::POLICY, get(node_reports::policy))
         .route(api_traffic::VERIFY, post(node_reports::verify))
+        .route(api_traffic::TEST, post(network_test::of_swarm))
+        .route(api_traffic::TEST_NODE, post(network_test::of_node))
         .route("/swarm", get(cluster::inspect))
         .route("/swarm/init", post(cluster::init))
         .route("/swarm/join", post(cluster::join))

@@ -513,6 +513,7 @@ impl ControlPlane for FakeControl {
             | AgentRequest::FindImage { .. } => return Ok(Vec::new()),
             AgentRequest::Exec(_)
             | AgentRequest::ReadVolume(_)
+            | AgentRequest::Probe(_)
             | AgentRequest::Import(_)
             | AgentRequest::ReadBlob { .. } => {
                 return Err(CallFailure::Unsupported);

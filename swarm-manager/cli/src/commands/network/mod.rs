@@ -4,6 +4,7 @@ mod connect;
 mod create;
 mod ls;
 mod rm;
+pub(super) mod test;
 
 use swarm_api::network::NetworkResource;
 
@@ -64,6 +65,13 @@ pub(super) const COMMANDS: &[Command] = &[
         (rm::flags, handler!(rm::run)),
     )
     .alias(&["remove"]),
+    leaf(
+        "test",
+        "Send probes between the nodes, and name the cause of each failure",
+        "[OPTIONS]",
+        Arguments::None,
+        (test::flags, handler!(test::run)),
+    ),
 ];
 
 fn inspect_flags() -> Vec<Flag> {

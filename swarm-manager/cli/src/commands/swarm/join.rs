@@ -4,6 +4,7 @@ use swarm_api::{swarm::cluster::JoinRequest, system::info::Info};
 
 use super::{address_flags, availability};
 use crate::app::App;
+use crate::commands::network;
 use crate::error::Outcome;
 use crate::flags::{Flag, Kind, Matches, flag};
 
@@ -29,7 +30,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     } else {
         "worker"
     };
-    app.say(format_args!("This node joined a swarm as a {role}."))
+    app.say(format_args!("This node joined a swarm as a {role}."))?;
+    network::test::after_join(app).await
 }
 
 pub(super) fn leave_flags() -> Vec<Flag> {

@@ -1,7 +1,9 @@
 //! The service for calls to agents. `relay` connects a caller with an agent, and `images` and
 //! `volumes` make such calls for a node that needs the image of a task, or the data of a move.
+//! `network_test` makes them for probes between the nodes.
 
 mod images;
+mod network_test;
 mod relay;
 mod volumes;
 
@@ -127,6 +129,26 @@ impl Agents for AgentsApi {
         let node = caller::node_of(&request)?;
         let pass = VolumePass::from_wire(request.into_inner()).map_err(malformed)?;
         volumes::fetch(running, node, pass).map(Response::new)
+    }
+
+    async fn test_network(
+        &self,
+        _request: Request<wire::Empty>,
+    ) -> Result<Response<wire::NetworkTestReport>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        Ok(Response::new(
+            network_test::of_swarm(&running).await.to_wire(),
+        ))
+    }
+
+    async fn test_node(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<wire::NetworkTestReport>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let report = network_test::of_node(&running, &node).await;
+        Ok(Response::new(report.map_err(refuse)?.to_wire()))
     }
 
     async fn listen(

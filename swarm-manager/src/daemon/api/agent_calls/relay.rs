@@ -28,7 +28,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::images::TransferSlots;
+use super::{images::TransferSlots, network_test::NetworkTests};
 use crate::{clock::SystemRandom, daemon::Running};
 
 /// How long an agent may take to accept a call. It does so before it starts the work.
@@ -44,6 +44,7 @@ pub(super) type Parts = ReceiverStream<Result<wire::ReplyPart, Status>>;
 pub(crate) struct Relay {
     state: Mutex<State>,
     pub(super) transfers: TransferSlots,
+    pub(super) tests: NetworkTests,
 }
 
 #[derive(Debug, Default)]

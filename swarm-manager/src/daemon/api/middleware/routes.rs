@@ -53,7 +53,9 @@ pub(super) fn route(path: &str) -> Option<Route> {
         // Every manager reports to its own host's agent what it has applied. It could not refuse a
         // manager that was removed meanwhile.
         ("Local", _) | ("Control", "Watch") => (None, false),
-        ("Control", _) | ("Agents", "Call" | "Open") => (Some(Method::Control), true),
+        ("Control", _) | ("Agents", "Call" | "Open" | "TestNetwork") => {
+            (Some(Method::Control), true)
+        }
         ("Dispatcher" | "Agents", _) => (Some(Method::DispatcherSession), true),
         ("Logs", "Subscribe") => (Some(Method::LogsSubscribe), true),
         ("Logs", _) => (Some(Method::LogsPublish), true),
@@ -151,6 +153,8 @@ mod tests {
             ("/swarm.v1.Agents/Call", false, false, true, true),
             ("/swarm.v1.Agents/Open", false, false, true, true),
             ("/swarm.v1.Agents/FetchBlob", false, true, true, true),
+            ("/swarm.v1.Agents/TestNetwork", false, false, true, true),
+            ("/swarm.v1.Agents/TestNode", false, true, true, true),
             ("/swarm.v1.Control/GetCluster", false, false, true, true),
             ("/swarm.v1.Raft/AppendEntries", false, false, true, true),
             ("/swarm.v1.Raft/AppendStream", false, false, true, true),

@@ -13,6 +13,7 @@ use swarm_api::{
     system::facts::{Membership, MembershipState},
 };
 use swarm_core::{
+    agent_call::NetworkTestReport,
     autolock::SecretKey,
     id::{NodeId, TaskId},
 };
@@ -84,6 +85,14 @@ impl Swarm for FakeHost {
         self.record("leave".to_owned());
         self.0.lock().membership = Membership::default();
         Ok(())
+    }
+
+    async fn test_network(&self) -> Result<NetworkTestReport> {
+        Ok(NetworkTestReport::default())
+    }
+
+    async fn test_node(&self) -> Result<NetworkTestReport> {
+        Ok(NetworkTestReport::default())
     }
 
     async fn exec_in_task(

@@ -1,0 +1,105 @@
+//! Sets up and removes what this node has during a network test: a namespace with a veth and a
+//! socket for each [`Role`], and their entries in the maps.
+
+use std::{
+    collections::BTreeMap,
+    future::poll_fn,
+    io,
+    net::SocketAddr,
+    task::{Context, Poll},
+};
+
+use swarm_agent_net::probe_namespace::{ProbeInterface, ProbeNamespace};
+use swarm_core::{
+    agent_call::ProbeRequest,
+    network_test::{Datagram, Fixture, PREFIX_LEN, PROBE_PORT, Role},
+};
+use tokio::{io::ReadBuf, net::UdpSocket};
+use tracing::{debug, warn};
+
+use super::{Network, NetworkError, datapath::DataPlaneError};
+
+/// The interfaces and sockets of one test. [`Network::close_probes`] removes them.
+#[derive(Debug)]
+pub(crate) struct Probes {
+    pub(crate) fixture: Fixture,
+    namespace: ProbeNamespace,
+    sockets: Vec<(Role, UdpSocket)>,
+}
+
+impl Probes {
+    /// Sends a probe. One that the kernel refuses counts as lost.
+    pub(crate) async fn send(&self, datagram: Datagram) {
+        let socket = self.sockets.iter().find(|(role, _)| *role == datagram.from);
+        if let Some((_, socket)) = socket
+            && let Err(error) = socket.send_to(&datagram.payload, datagram.to).await
+        {
+            debug!(%error, to = %datagram.to, "cannot send a probe");
+        }
+    }
+
+    /// The next datagram at any interface, with its source and length. Cancel safe.
+    pub(crate) async fn receive(&self, buffer: &mut [u8]) -> io::Result<(Role, SocketAddr, usize)> {
+        poll_fn(|context: &mut Context<'_>| {
+            for (role, socket) in &self.sockets {
+                let mut read = ReadBuf::new(&mut *buffer);
+                if let Poll::Ready(source) = socket.poll_recv_from(context, &mut read) {
+                    return Poll::Ready(source.map(|it| (*role, it, read.filled().len())));
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+impl Network {
+    /// Prepares this node for a test. Must not be cancelled. A failure leaves nothing behind.
+    pub(crate) async fn open_probes(&self, request: ProbeRequest) -> Result<Probes, NetworkError> {
+        let mtu = self.loaded.lock().await.as_ref().map(|loaded| loaded.mtu);
+        let mut probes = Probes {
+            fixture: Fixture {
+                request,
+                mtu: mtu.ok_or(DataPlaneError::Down)?,
+                interfaces: BTreeMap::new(),
+            },
+            namespace: ProbeNamespace::create(self.netlink.clone()).await?,
+            sockets: Vec::new(),
+        };
+        if let Err(error) = self.connect_probes(&mut probes).await {
+            self.close_probes(probes).await;
+            return Err(error);
+        }
+        Ok(probes)
+    }
+
+    async fn connect_probes(&self, probes: &mut Probes) -> Result<(), NetworkError> {
+        let fixture = &mut probes.fixture;
+        for role in Role::all_of(&fixture.request) {
+            let address = role.address(fixture.request.number);
+            let interface = ProbeInterface {
+                address,
+                reaches: (role.counterpart().address(0), PREFIX_LEN),
+                mtu: role.mtu(fixture.mtu),
+                // Replies of published ports leave by the host's routes.
+                is_routed: role == Role::Client,
+            };
+            let ifindex = probes.namespace.add(interface).await?;
+            fixture.interfaces.insert(role, ifindex);
+            let socket = probes.namespace.bind(address, PROBE_PORT).await?;
+            probes.sockets.push((role, socket));
+        }
+        Ok(self.plane.begin_test(fixture.clone()).await?)
+    }
+
+    /// Removes what [`Self::open_probes`] has made.
+    pub(crate) async fn close_probes(&self, probes: Probes) {
+        match self.plane.end_test(probes.fixture.request.number).await {
+            Ok(()) | Err(DataPlaneError::Down) => {}
+            Err(error) => warn!(%error, "cannot remove a network test's entries from the maps"),
+        }
+        if let Err(error) = probes.namespace.remove().await {
+            warn!(%error, "cannot remove a network test's interfaces; the kernel does so later");
+        }
+    }
+}
