@@ -211,6 +211,24 @@ impl ContainerDir {
         self.path.join("resolv.conf")
     }
 
+    fn name_files_owner_file(&self) -> PathBuf {
+        self.path.join("name-files-of")
+    }
+
+    /// The container whose `hostname`, `hosts` and `resolv.conf` this one has in place of its own.
+    pub(crate) fn name_files_owner(&self) -> Option<ContainerId> {
+        ContainerId::new(fs::read_to_string(self.name_files_owner_file()).ok()?).ok()
+    }
+
+    pub(crate) fn set_name_files_owner(&self, owner: &ContainerId) -> Result<(), Error> {
+        write_file(&self.name_files_owner_file(), owner.as_str().as_bytes())
+    }
+
+    /// The files that are mounted at `/etc/hostname`, `/etc/hosts` and `/etc/resolv.conf`.
+    pub(crate) fn name_files(&self) -> [PathBuf; 3] {
+        [self.hostname(), self.hosts(), self.resolv_conf()]
+    }
+
     pub(crate) fn log(&self) -> PathBuf {
         self.path.join("json.log")
     }

@@ -50,13 +50,17 @@ pub trait Executor: ImageStore + fmt::Debug {
     /// A task's container is started once. A standalone one starts again after an exit, a failed
     /// start or a reboot, with its files and its log; the other calls concern its latest run.
     async fn start(&self, id: &ContainerId) -> Result<u32, Error>;
-    /// Replaces `/etc/hosts` and `/etc/resolv.conf` of a standalone container, running or not.
+    /// Replaces `/etc/hosts` and `/etc/resolv.conf` of a standalone container, running or not. One
+    /// that runs keeps its edits: single lines of the first, and the second as a whole.
     async fn set_name_files(
         &self,
         id: &ContainerId,
         hosts: &str,
         resolv_conf: &str,
     ) -> Result<(), Error>;
+    /// From its next start on, a standalone container has the very `/etc/hostname`, `/etc/hosts`
+    /// and `/etc/resolv.conf` of another container.
+    async fn share_name_files(&self, id: &ContainerId, other: &ContainerId) -> Result<(), Error>;
     /// Freezes the processes of a running container. SIGKILL and its stop signal resume it.
     async fn pause(&self, id: &ContainerId) -> Result<(), Error>;
     async fn resume(&self, id: &ContainerId) -> Result<(), Error>;

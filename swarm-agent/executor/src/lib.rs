@@ -10,6 +10,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `containerd` | the implementation |
+//! | `name_files` | `/etc/hosts` and `/etc/resolv.conf`, with the container's edits |
 //! | `container_dir`, `secrets_tmpfs` | a container's files on the host |
 //! | `executor`, `image_store`, `image_operations` | the traits |
 //! | `oci`, `registry` | the runtime spec; the registry client |
@@ -28,6 +29,7 @@ mod image;
 mod image_operations;
 mod image_store;
 pub mod logs;
+mod name_files;
 mod oci;
 mod registry;
 mod secrets_tmpfs;

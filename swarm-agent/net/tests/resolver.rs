@@ -7,6 +7,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -108,6 +109,31 @@ fn upstream(socket: UdpSocket, address: Ipv4Addr) -> SocketAddr {
     own
 }
 
+/// The host's server gets a query only while the task has a route out and is not confined.
+async fn only_with_a_way_out(task: &Netns, shared: &SharedNames) {
+    for (route, is_confined, expected) in [
+        ("add 10.0.1.0/24 dev lo", false, &[][..]),
+        ("add blackhole default", false, &[]),
+        ("replace default dev lo", true, &[]),
+        ("replace default dev lo", false, &["192.0.2.9"]),
+        ("del default", false, &[]),
+    ] {
+        let ip = move || {
+            Command::new("ip")
+                .arg("route")
+                .args(route.split(' '))
+                .status()
+        };
+        assert!(inside(task, ip).await.unwrap().success());
+        shared.replace(NameTable {
+            is_confined,
+            ..names([10, 0, 1, 2])
+        });
+        let reply = inside(task, || query_udp("example.com.")).await;
+        assert_eq!(addresses(&reply), expected, "{route}");
+    }
+}
+
 #[test]
 fn tasks_resolve_names_of_the_swarm_and_all_others() {
     support::on_a_fresh_host("swnet-e", |run_dir| async move {
@@ -139,10 +165,7 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
             addresses(&inside(&task, || query_tcp("web.")).await),
             ["10.0.1.2"]
         );
-        assert_eq!(
-            addresses(&inside(&task, || query_udp("example.com.")).await),
-            ["192.0.2.9"]
-        );
+        only_with_a_way_out(&task, &shared).await;
 
         let truncated = inside(&task, || query_udp("many.")).await;
         assert!(truncated.metadata.truncation);

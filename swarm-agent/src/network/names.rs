@@ -115,6 +115,7 @@ pub(crate) fn name_table(names: TaskNames) -> NameTable {
     NameTable {
         preferred: records(names.preferred),
         networks: networks.collect(),
+        is_confined: names.is_confined,
     }
 }
 

@@ -15,6 +15,7 @@ use core::net::{IpAddr, Ipv4Addr};
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, ServiceInfo},
     id::{NetworkId, ServiceId},
+    labels::policy::Policy,
     model::{self, Network, Task},
 };
 
@@ -28,6 +29,8 @@ pub struct TaskNames {
     pub preferred: Records,
     /// Its networks, in the order in which they are searched.
     pub networks: Vec<NetworkNames>,
+    /// Whether its policy allows nothing outside. The host then forwards none of its queries.
+    pub is_confined: bool,
 }
 
 /// The names on one network of a task.
@@ -48,7 +51,10 @@ pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> 
         task: Some(task),
         has_health_check,
     };
-    let mut found = TaskNames::default();
+    let mut found = TaskNames {
+        is_confined: is_confined(assignments, task),
+        ..TaskNames::default()
+    };
     let mut of_stack = BTreeSet::new();
     for network in networks(assignments, task) {
         let (own, mut all) = client.names_on(assignments, network);
@@ -62,6 +68,15 @@ pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> 
         found.networks.push(all);
     }
     found
+}
+
+/// A change of labels replaces no task, so those of the service go before the task's copy.
+fn is_confined(assignments: &Assignments, task: &Task) -> bool {
+    let labels = match assignments.get(&AssignmentKey::Service(task.service.clone())) {
+        Some(Assignment::Service(service)) => &service.labels,
+        Some(_) | None => &task.service_annotations.labels,
+    };
+    Policy::egress(labels).is_some_and(|policy| policy.rules.is_empty() && !policy.is_audited)
 }
 
 /// The names that a standalone container resolves on a network of the swarm.

@@ -141,6 +141,10 @@ impl Executor for FailingExecutor {
         executor.set_name_files(id, hosts, resolv_conf).await
     }
 
+    async fn share_name_files(&self, id: &ContainerId, other: &ContainerId) -> Result<(), Error> {
+        self.reach().await?.share_name_files(id, other).await
+    }
+
     async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
         self.reach().await?.pause(id).await
     }

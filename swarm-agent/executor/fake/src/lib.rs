@@ -253,6 +253,10 @@ impl Executor for FakeExecutor {
         self.state().running(id).map(drop)
     }
 
+    async fn share_name_files(&self, id: &ContainerId, _: &ContainerId) -> Result<(), Error> {
+        self.state().running(id).map(drop)
+    }
+
     async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
         self.set_paused(&mut self.state(), id, true)
     }

@@ -237,6 +237,10 @@ impl Executor for ContainerdExecutor {
         self.engine.set_name_files(id, hosts, resolv_conf).await
     }
 
+    async fn share_name_files(&self, id: &ContainerId, other: &ContainerId) -> Result<(), Error> {
+        self.engine.share_name_files(id, other).await
+    }
+
     async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
         self.engine.pause(id).await
     }

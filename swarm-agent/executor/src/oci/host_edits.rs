@@ -1,7 +1,7 @@
 //! The parts of a standalone container's runtime specification that differ from one start to the
 //! next: device numbers, CDI specifications, and the processes of other containers.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use swarm_core::standalone::runtime::{IoLimit, IoLimitKind};
@@ -24,6 +24,8 @@ pub(crate) struct HostEdits {
     pub(crate) namespaces: Vec<(&'static str, u32)>,
     /// The directory of the host that is its `/dev/shm`.
     pub(crate) shm: Option<PathBuf>,
+    /// Its own name files, each with the mount of another container that takes its place.
+    pub(crate) name_files: Vec<(PathBuf, Value)>,
     /// They apply unless the container sets them.
     pub(crate) link_env: Vec<String>,
 }
@@ -49,6 +51,9 @@ impl HostEdits {
                 *mount = json!(bind(directory, "/dev/shm", &["rbind", "rprivate"]));
             }
         }
+        for (own, shared) in &self.name_files {
+            share_file(document, own, shared);
+        }
         edit_list(&mut document["process"]["env"], |env| {
             for entry in &self.link_env {
                 if !env.iter().any(|own| sets_same_variable(own, entry)) {
@@ -58,6 +63,18 @@ impl HostEdits {
         });
         for edits in &self.cdi {
             apply_cdi(document, edits);
+        }
+    }
+}
+
+/// Replaces the mount of a file. The container has none if its user has mounted something there.
+fn share_file(document: &mut Value, own: &Path, shared: &Value) {
+    let is_read_only = document["root"]["readonly"] == true;
+    let mounts = document["mounts"].as_array_mut().into_iter().flatten();
+    for mount in mounts.filter(|mount| mount["source"].as_str() == own.to_str()) {
+        mount.clone_from(shared);
+        if is_read_only {
+            edit_list(&mut mount["options"], |options| options.push(json!("ro")));
         }
     }
 }

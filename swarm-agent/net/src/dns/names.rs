@@ -17,6 +17,8 @@ pub trait Names: Send + Sync + 'static {
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>>;
     /// The name that an address belongs to. `None` if the address does not belong to the swarm.
     fn name_of(&self, address: IpAddr) -> Option<String>;
+    /// Whether the task's policy forbids the outside, and with it the host's name servers.
+    fn is_confined(&self) -> bool;
 }
 
 /// The names on one network.
@@ -38,6 +40,9 @@ pub struct NameTable {
     pub preferred: BTreeMap<String, Vec<IpAddr>>,
     /// The networks in lookup order. The first network that has a name determines the reply.
     pub networks: Vec<NetworkNames>,
+    /// See [`Names::is_confined`].
+    #[serde(default)]
+    pub is_confined: bool,
 }
 
 /// A table of names that can be replaced while resolvers read it.
@@ -82,6 +87,10 @@ impl Names for NameTable {
             .find_map(|network| network.reverse.get(&address))
             .cloned()
     }
+
+    fn is_confined(&self) -> bool {
+        self.is_confined
+    }
 }
 
 impl SharedNames {
@@ -110,6 +119,10 @@ impl Names for SharedNames {
 
     fn name_of(&self, address: IpAddr) -> Option<String> {
         self.current().name_of(address)
+    }
+
+    fn is_confined(&self) -> bool {
+        self.current().is_confined
     }
 }
 
@@ -144,6 +157,7 @@ mod tests {
         NameTable {
             preferred: [("cache".to_owned(), vec![ip("10.0.2.9")])].into(),
             networks: vec![front, back],
+            is_confined: false,
         }
     }
 

@@ -97,6 +97,9 @@ impl Service {
     }
 
     async fn forward(&self, request: &[u8], transport: Transport) -> Decision {
+        if self.upstreams.are_of_host() && self.names.is_confined() {
+            return refuse(request, ResponseCode::ServFail);
+        }
         match self.upstreams.query(request, transport).await {
             Some(reply) => Decision::Reply(reply),
             None => refuse(request, ResponseCode::ServFail),

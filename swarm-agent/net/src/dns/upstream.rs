@@ -1,6 +1,6 @@
 //! Forwards requests as raw bytes: to the host's own DNS servers from the host's namespace, and to
-//! those that a task was given from the task's. So a task reaches no server that it could not reach
-//! itself, unless it may reach the outside.
+//! those that a task was given from the task's. A query can carry data, so the host's servers get
+//! none from a task that has no route out, or whose policy forbids the outside.
 //!
 //! Follows Docker's rules: at most three servers are queried, with four seconds for each. The next
 //! one is tried if a server does not reply, fails or refuses.
@@ -14,12 +14,13 @@ use nix::net::if_::if_nametoindex;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
 use super::reply::Transport;
 use super::{DNS_PORT, RESOLVER_ADDRESS};
 use crate::dns::etc_files::ResolvConf;
+use crate::netlink::Netlink;
 use crate::netns::Netns;
 
 const MAX_SERVERS: usize = 3;
@@ -31,6 +32,11 @@ const MAX_PENDING: usize = 8192;
 /// The response codes after which Docker tries the next server.
 const SERVFAIL: u8 = 2;
 const REFUSED: u8 = 5;
+/// Addresses for documentation (RFC 5737, RFC 3849), to which only a default route leads.
+const OUTSIDE: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(198, 51, 100, 53)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0x53, 0x53, 0, 0, 0, 0x53)),
+];
 
 /// Where requests for unknown names go.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,8 +52,10 @@ pub enum Servers {
 #[derive(Debug)]
 pub(super) struct Upstreams {
     servers: Servers,
-    /// Where they are queried from; `None`: from this process' namespace.
-    from: Option<Netns>,
+    /// The task's namespace; `None`: that of this process.
+    task: Option<Netns>,
+    /// For the task's routes, from the first query to a server of the host on.
+    netlink: OnceCell<Netlink>,
 }
 
 /// The requests of all tasks that wait for a server.
@@ -85,11 +93,53 @@ fn upstream_addresses(nameservers: &[String]) -> Vec<SocketAddr> {
         .collect()
 }
 
+/// The task needs a route to one of these addresses before the host queries a server for it. A
+/// default route stands in where the task could not query the server itself: on the host's
+/// loopback interface or link, or in an IP family that the task may lack.
+fn needed_routes(server: IpAddr) -> impl Iterator<Item = IpAddr> {
+    let is_of_host = server.is_loopback()
+        || server.is_unspecified()
+        || matches!(server, IpAddr::V6(it) if it.is_unicast_link_local());
+    OUTSIDE.into_iter().map(move |outside| {
+        let is_direct = !is_of_host && outside.is_ipv4() == server.is_ipv4();
+        if is_direct { server } else { outside }
+    })
+}
+
 impl Upstreams {
     /// For the task in this namespace.
     pub(super) fn new(servers: Servers, task: Netns) -> Self {
-        let from = matches!(servers, Servers::OfTask(_)).then_some(task);
-        Self { servers, from }
+        Self {
+            servers,
+            task: Some(task),
+            netlink: OnceCell::new(),
+        }
+    }
+
+    /// Whether the queries leave from the host's namespace, past the task's routes and policy.
+    pub(super) const fn are_of_host(&self) -> bool {
+        matches!(self.servers, Servers::OfHost(_))
+    }
+
+    /// Whether the task's routes of this moment permit a query. A VPN client changes them.
+    async fn is_routed(&self, server: IpAddr) -> bool {
+        let Some(task) = self.task.as_ref().filter(|_| self.are_of_host()) else {
+            return true;
+        };
+        let opened = self.netlink.get_or_try_init(|| Netlink::open_in(task));
+        let netlink = match opened.await {
+            Ok(netlink) => netlink,
+            Err(error) => {
+                tracing::debug!(%error, "cannot read a task's routes; its query is not forwarded");
+                return false;
+            }
+        };
+        for address in needed_routes(server) {
+            if netlink.has_route_to(address).await {
+                return true;
+            }
+        }
+        false
     }
 
     /// Queries the servers in turn. `None` if none of them replies.
@@ -97,6 +147,9 @@ impl Upstreams {
         let _permit = PENDING.try_acquire().ok()?;
         let mut refusal = None;
         for server in &self.servers.addresses() {
+            if !self.is_routed(server.ip()).await {
+                continue;
+            }
             let exchange = async {
                 match transport {
                     Transport::Udp => self.query_udp(*server, request).await,
@@ -118,7 +171,7 @@ impl Upstreams {
         &self,
         open: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let Some(from) = &self.from else {
+        let Some(from) = self.task.as_ref().filter(|_| !self.are_of_host()) else {
             return open();
         };
         let runtime = tokio::runtime::Handle::current();
@@ -227,6 +280,17 @@ mod tests {
     }
 
     #[test]
+    fn a_default_route_stands_in_where_a_task_cannot_query_the_server_itself() {
+        let needed = |server: &str| Vec::from_iter(needed_routes(server.parse().unwrap()));
+        let [v4, v6]: [IpAddr; 2] = ["10.0.0.1", "fd00::1"].map(|it| it.parse().unwrap());
+        assert_eq!(needed("10.0.0.1"), [v4, OUTSIDE[1]]);
+        assert_eq!(needed("fd00::1"), [OUTSIDE[0], v6]);
+        for server in ["127.0.0.53", "::1", "fe80::1", "0.0.0.0"] {
+            assert_eq!(needed(server), OUTSIDE);
+        }
+    }
+
+    #[test]
     fn the_hosts_servers_follow_its_file() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("resolv.conf");
@@ -249,7 +313,8 @@ mod tests {
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let upstreams = std::sync::Arc::new(Upstreams {
             servers: Servers::OfTask(vec![server.local_addr().unwrap()]),
-            from: None,
+            task: None,
+            netlink: OnceCell::new(),
         });
         let silent = (0..1500).map(|_| {
             let upstreams = upstreams.clone();

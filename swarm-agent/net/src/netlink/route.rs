@@ -3,6 +3,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use futures::StreamExt as _;
+use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteScope,
 };
@@ -73,6 +76,28 @@ impl Netlink {
             Err(error) if !error.is_existing() => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
+    }
+
+    /// Whether a socket could send to an address, as `ip route get` says. No packet is sent.
+    pub(crate) async fn has_route_to(&self, address: IpAddr) -> bool {
+        let route = match address {
+            IpAddr::V4(to) => (RouteMessageBuilder::<Ipv4Addr>::new())
+                .destination_prefix(to, 32)
+                .build(),
+            IpAddr::V6(to) => (RouteMessageBuilder::<Ipv6Addr>::new())
+                .destination_prefix(to, 128)
+                .build(),
+        };
+        let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetRoute(route));
+        request.header.flags = NLM_F_REQUEST;
+        // One at a time: a burst of replies would overrun the socket's buffer.
+        let _alone = self.listing.lock().await;
+        let mut handle = self.handle().clone();
+        let Ok(mut replies) = handle.request(request) else {
+            return false;
+        };
+        let reply = replies.next().await;
+        reply.is_some_and(|reply| matches!(reply.payload, NetlinkPayload::InnerMessage(_)))
     }
 
     async fn routes(&self) -> Result<Vec<RouteMessage>, NetError> {

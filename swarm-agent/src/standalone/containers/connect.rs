@@ -1,6 +1,6 @@
 //! Connects a container to its networks for a run, and keeps what it has got.
 
-use std::{fs, sync::Arc};
+use std::sync::Arc;
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{ContainerId, Status};
@@ -30,13 +30,7 @@ impl Containers {
             );
             return Err(Failure::from(conflict(text)).waiting());
         }
-        let [_, hosts, resolv_conf] = &other.name_files;
-        let read = |path| fs::read_to_string(path).map_err(|error| failed("reading names", &error));
-        let (hosts, resolv_conf) = (read(hosts)?, read(resolv_conf)?);
-        Ok(self
-            .executor
-            .set_name_files(id, &hosts, &resolv_conf)
-            .await?)
+        Ok(self.executor.share_name_files(id, &other.id).await?)
     }
 
     /// Makes the container's network what `record` says, and reports the differences.

@@ -219,3 +219,25 @@ fn the_ingress_network_has_no_names() {
         assert_eq!(resolve(&found, name), None, "{name}");
     }
 }
+
+#[test]
+fn only_an_enforced_policy_that_allows_nothing_outside_confines_queries() {
+    const EGRESS: &str = crate::labels::policy::EGRESS;
+    let mut task = client("shop_db", "t1");
+    (task.service_annotations.labels).insert(EGRESS.into(), "none".into());
+    assert!(names(&assignments([]), &task, false).is_confined);
+    for (labels, expected) in [
+        (&[][..], false),
+        (&[(EGRESS, "none")], true),
+        (&[(EGRESS, "outside:443")], false),
+        (&[(EGRESS, "none"), ("swarm.policy.mode", "audit")], false),
+    ] {
+        let service = Assignment::Service(ServiceInfo {
+            id: task.service.clone(),
+            labels: labels.iter().map(|it| (it.0.into(), it.1.into())).collect(),
+            ..ServiceInfo::default()
+        });
+        let found = names(&assignments([service]), &task, false);
+        assert_eq!(found.is_confined, expected, "{labels:?}");
+    }
+}

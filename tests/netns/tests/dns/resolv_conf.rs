@@ -11,7 +11,7 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 use crate::refusal;
 
 /// A name server on the host's loopback interface, where tasks cannot reach it themselves.
-fn name_server(host: &Host, last: u8) -> UdpSocket {
+pub(super) fn name_server(host: &Host, last: u8) -> UdpSocket {
     let address = Ipv4Addr::new(127, 0, 0, last);
     let server = host.netns().run(|| Ok(UdpSocket::bind((address, 53))?));
     let server = server.unwrap();

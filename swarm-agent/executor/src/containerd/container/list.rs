@@ -42,6 +42,7 @@ impl Engine {
     fn container(&self, id: &ContainerId, record: Record, task: Option<&Process>) -> Container {
         let directory = self.directories.directory(id);
         let status = status(&record, &directory.history(), task);
+        let names_of = directory.name_files_owner().unwrap_or_else(|| id.clone());
         Container {
             id: id.clone(),
             name: record.setup.name,
@@ -65,11 +66,7 @@ impl Engine {
             health_plan: record.health,
             log_driver: record.setup.log_driver,
             log_path: Some(directory.log()),
-            name_files: [
-                directory.hostname(),
-                directory.hosts(),
-                directory.resolv_conf(),
-            ],
+            name_files: self.directories.directory(&names_of).name_files(),
         }
     }
 

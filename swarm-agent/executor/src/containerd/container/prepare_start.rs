@@ -11,7 +11,7 @@ use crate::logs::forward::Origin;
 use crate::logs::shim::LogShimConfig;
 use crate::spec::{ContainerId, LogRotation};
 use crate::sys::blocking::blocking;
-use crate::{Error, oci};
+use crate::{Error, name_files, oci};
 
 impl Engine {
     /// All of it is made now, because a reboot or a power cut may lie between creation and start.
@@ -60,12 +60,32 @@ impl Engine {
         resolv_conf: &str,
     ) -> Result<(), Error> {
         let _writing = self.containers.lock(id.as_str()).await;
-        let directory = self.directories.directory(id);
-        if !directory.exists() {
-            return Err(Error::NoSuchContainer { id: id.clone() });
+        let directory = self.existing_directory(id)?;
+        let (hosts_file, resolv_conf_file) = (directory.hosts(), directory.resolv_conf());
+        // The history of a run that a reboot has ended has no exit.
+        if directory.history().is_running() && self.live_pid(id).await?.is_some() {
+            return blocking(|| {
+                name_files::update(&hosts_file, hosts, name_files::merge_lines)?;
+                name_files::update(&resolv_conf_file, resolv_conf, name_files::keep_whole)
+            });
         }
-        write_file(&directory.hosts(), hosts.as_bytes())?;
-        write_file(&directory.resolv_conf(), resolv_conf.as_bytes())
+        name_files::replace(&hosts_file, hosts)?;
+        name_files::replace(&resolv_conf_file, resolv_conf)
+    }
+
+    pub(crate) async fn share_name_files(
+        &self,
+        id: &ContainerId,
+        other: &ContainerId,
+    ) -> Result<(), Error> {
+        let _writing = self.containers.lock(id.as_str()).await;
+        let owner = self.existing_directory(other)?.name_files_owner();
+        (self.existing_directory(id)?).set_name_files_owner(owner.as_ref().unwrap_or(other))
+    }
+
+    fn existing_directory(&self, id: &ContainerId) -> Result<ContainerDir, Error> {
+        let directory = Some(self.directories.directory(id)).filter(ContainerDir::exists);
+        directory.ok_or_else(|| Error::NoSuchContainer { id: id.clone() })
     }
 }
 

@@ -1,16 +1,17 @@
 //! Looks up what may have changed since a standalone container was created or last started, and
-//! puts it into the runtime specification: devices, and the namespaces of other containers.
+//! puts it into the runtime specification: devices, and the namespaces and name files of other
+//! containers.
 
 use std::path::PathBuf;
 
 use containerd_client::types::v1::Status as TaskStatus;
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarm_core::standalone::runtime::{Namespace, RuntimeOptions, Shm};
 
 use super::BASE_SPEC;
 use crate::Error;
 use crate::containerd::Engine;
-use crate::containerd::container::record::parse_spec;
+use crate::containerd::container::record::{parse_spec, runtime_spec};
 use crate::host::cdi;
 use crate::host::devices::{self, DeviceNode};
 use crate::oci::host_edits::HostEdits;
@@ -33,6 +34,7 @@ impl Engine {
         let mut document = parse_spec(&base.or_insert_with(|| spec.clone()).value)?;
         let mut edits = blocking(|| self.find_devices(options, &document))?;
         self.find_namespaces(id, options, &mut edits).await?;
+        edits.name_files = self.find_name_files(id).await?;
         edits.link_env.clone_from(&options.link_env);
         edits.apply(&mut document);
         let edited = document.to_string().into_bytes();
@@ -99,12 +101,43 @@ impl Engine {
         Ok(())
     }
 
-    /// The first process of the container whose namespace of this kind is to be joined.
-    async fn running_pid(&self, other: &str, kind: &str) -> Result<u32, Error> {
-        let task = self.task(&ContainerId::new(other)?).await?;
+    /// What the owner of a shared network namespace has mounted, which may be a user's file.
+    async fn find_name_files(&self, id: &ContainerId) -> Result<Vec<(PathBuf, Value)>, Error> {
+        let directory = self.directories.directory(id);
+        let Some(owner) = directory.name_files_owner() else {
+            return Ok(Vec::new());
+        };
+        let document = runtime_spec(&self.stored(&owner).await?)?;
+        let mounts = document["mounts"].as_array().map_or(&[][..], Vec::as_slice);
+        let of_owner = self.directories.directory(&owner).name_files();
+        let targets = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
+        let files = directory.name_files().into_iter().zip(of_owner);
+        let shared = files.zip(targets).filter_map(|((own, generated), target)| {
+            let mut mount = mounts
+                .iter()
+                .find(|it| it["destination"] == target)?
+                .clone();
+            // The owner's read-only root does not bind others, but a user's `:ro` does.
+            if mount["source"].as_str() == generated.to_str() {
+                mount["options"] = json!(["rbind", "rprivate"]);
+            }
+            Some((own, mount))
+        });
+        Ok(shared.collect())
+    }
+
+    /// The first process of a container that runs or is paused.
+    pub(crate) async fn live_pid(&self, id: &ContainerId) -> Result<Option<u32>, Error> {
+        let task = self.task(id).await?;
         let task =
             task.filter(|it| matches!(it.status(), TaskStatus::Running | TaskStatus::Paused));
-        task.map(|task| task.pid).ok_or_else(|| {
+        Ok(task.map(|task| task.pid))
+    }
+
+    /// The first process of the container whose namespace of this kind is to be joined.
+    async fn running_pid(&self, other: &str, kind: &str) -> Result<u32, Error> {
+        let pid = self.live_pid(&ContainerId::new(other)?).await?;
+        pid.ok_or_else(|| {
             let kind = kind.to_uppercase();
             Error::invalid_setting(format!(
                 "failed to join {kind} namespace: container {other} is not running"
