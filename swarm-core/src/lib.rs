@@ -17,7 +17,7 @@
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
-//! | helpers | `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `error` |
+//! | helpers | `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `spelling`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -56,6 +56,7 @@ pub mod network_test;
 pub mod orchestrator;
 pub mod scheduler;
 pub mod spec_templates;
+pub mod spelling;
 pub mod standalone;
 pub mod store;
 pub mod template;

@@ -8,6 +8,7 @@ use swarm_agent_engine_api::{Builder, HostError};
 use swarm_agent_executor::{APPARMOR_PROFILE, ContainerId, Error};
 use swarm_core::{
     allocator::local_networks::BRIDGE_DRIVER,
+    labels::traffic::Rules,
     model::ContainerSpec,
     standalone::networking::{EndpointConfig, Networking},
 };
@@ -54,6 +55,7 @@ impl Node for LocalHost {
         };
         let client = Client {
             has_net_admin: false,
+            allowed: Rules::default(),
             name: id.to_string(),
             id,
             spec: ContainerSpec::default(),

@@ -11,7 +11,7 @@ use swarm_api::system::facts;
 use swarm_core::model::Announcements;
 use swarm_core::{
     feature_level,
-    labels::traffic::NODE_ALLOW_LIST,
+    labels::table::{INGRESS_HOOK, NODE_ALLOW_LIST},
     model::{GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
     time::Timestamp,
 };
@@ -137,7 +137,7 @@ fn ingress_hook(hook: IngressHook, cards: Vec<(String, String)>) -> Labels {
         }
         IngressHook::Auto | IngressHook::Xdp => format!("xdp: {}", cards.join(", ")),
     };
-    Labels::from([(String::from("swarm.ingress-hook"), text)])
+    Labels::from([(String::from(INGRESS_HOOK), text)])
 }
 
 /// The node's allow-list for `policy check`, unless it would make the description too large.

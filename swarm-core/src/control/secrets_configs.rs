@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     id::{FileId, Random},
+    labels::table::Kind,
     model::{FileKind, FileSpec, Meta, StoredFile, Version},
     store::{Object, ObjectId, Store, Transaction, check_file_unused},
     time::Timestamp,
@@ -56,7 +57,7 @@ pub fn update_file(
         return Err(ControlError::new(Code::InvalidArgument, text));
     }
     sizes::object(kind.name(), &spec.annotations, Some(&file.spec.annotations))?;
-    validate::labels(&spec.annotations.labels)?;
+    validate::labels(Kind::Secret, &spec.annotations.labels)?;
     file.spec
         .annotations
         .labels

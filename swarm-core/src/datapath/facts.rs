@@ -9,6 +9,7 @@ use swarm_common::{Addr, maps::IpsecPolicy};
 use super::HostRules;
 use crate::{
     id::{NetworkId, NodeId, TaskId},
+    labels::traffic::Rules,
     model::{FloatingAddress, Ipv6Link, Subnet, addresses, is_placeholder},
     standalone::networking::BoundPort,
 };
@@ -177,4 +178,6 @@ pub struct StandaloneSettings {
     pub link_local: Vec<Ipv4Addr>,
     /// The ports of the host that lead to it.
     pub ports: Vec<BoundPort>,
+    /// The sources that reach them.
+    pub allowed: Rules,
 }

@@ -57,7 +57,7 @@ pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut Desired
     for task in view.tasks.values() {
         planner.host_ports(task);
     }
-    let allow_list = planner.list(None);
+    let allow_list = |own: Option<&[IpNet]>| list_number(view, &mut planner.lists, own);
     standalone_plan::plan_ports(view, tables, allow_list, planner.maps);
     planner.allow_lists();
     mark_interfaces(view, tables, maps);
@@ -193,16 +193,8 @@ impl Planner<'_, '_> {
         is_restricted
     }
 
-    /// The provisional number of the list of sources that both the service and this node allow; 0
-    /// if they allow all.
     fn list(&mut self, of_service: Option<&[IpNet]>) -> u32 {
-        let sources = match (of_service, self.view.facts.allowed_sources.as_deref()) {
-            (None, None) => return 0,
-            (Some(some), None) | (None, Some(some)) => some.to_vec(),
-            (Some(one), Some(other)) => intersection(one, other),
-        };
-        let next = u32::try_from(self.lists.len() + 1).unwrap_or(u32::MAX);
-        *self.lists.entry(sources).or_insert(next)
+        list_number(self.view, &mut self.lists, of_service)
     }
 
     /// Writes the lists that ports refer to. A list's number is a hash of its content, so a port
@@ -228,6 +220,22 @@ impl Planner<'_, '_> {
             }
         }
     }
+}
+
+/// The provisional number of the list of sources that both a port's owner and this node allow; 0 if
+/// they allow all.
+fn list_number(
+    view: &View<'_>,
+    lists: &mut BTreeMap<Vec<IpNet>, u32>,
+    own: Option<&[IpNet]>,
+) -> u32 {
+    let sources = match (own, view.facts.allowed_sources.as_deref()) {
+        (None, None) => return 0,
+        (Some(some), None) | (None, Some(some)) => some.to_vec(),
+        (Some(one), Some(other)) => intersection(one, other),
+    };
+    let next = u32::try_from(lists.len() + 1).unwrap_or(u32::MAX);
+    *lists.entry(sources).or_insert(next)
 }
 
 fn hash_of(list: &[IpNet]) -> u64 {

@@ -149,10 +149,11 @@ fn container(
 }
 
 /// Adds the published ports. A container keeps its port if a service gets the same number later.
+/// `allow_list` numbers the sources that reach a port.
 pub(super) fn plan_ports(
     view: &View<'_>,
     tables: &Tables<'_>,
-    allow_list: u32,
+    mut allow_list: impl FnMut(Option<&[IpNet]>) -> u32,
     maps: &mut DesiredMaps,
 ) {
     let mut at_addresses = Vec::new();
@@ -180,7 +181,7 @@ pub(super) fn plan_ports(
                         Some(IpAddr::V6(Ipv6Addr::UNSPECIFIED)) => NO_IPV4,
                         Some(_) | None => 0,
                     },
-                allow_list,
+                allow_list: allow_list(settings.allowed.sources_of(port)),
                 policy: 0,
             };
             if let Some(address) = port.host_address.filter(|it| !it.is_unspecified()) {

@@ -1,7 +1,19 @@
 //! Labels that configure features for which Docker has no option. Every client can set labels.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `table` | every `swarm.*` label, with its kinds of object and its parser |
+//! | `review` | what is refused, and what gets a warning |
+//! | `near_miss` | the labels that an unknown name may stand for |
+//! | `traffic`, `policy`, `volume`, `node_wait` | what the values mean |
 
+mod near_miss;
 pub mod node_wait;
 pub mod policy;
+pub mod review;
+pub mod table;
+#[cfg(test)]
+mod tests;
 pub mod traffic;
 pub mod volume;
 

@@ -16,8 +16,8 @@
 //! A node may have the label `swarm.traffic.weight=3`: its tasks then get three times as many
 //! connections as others.
 //!
-//! An unknown label with this prefix is refused: a list with a spelling mistake would protect
-//! nothing.
+//! A standalone container may have the `allow` labels. On a service, an unknown label with this
+//! prefix is refused: a list with a spelling mistake would protect nothing.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -28,12 +28,13 @@ use core::{net::IpAddr, time::Duration};
 
 use ipnet::{AddrParseError, IpNet};
 
-use crate::model::{
-    EndpointMode, Labels, NodeNetwork, PortConfig, Protocol, PublishMode, ServiceSpec,
+use crate::{
+    model::{EndpointMode, Labels, NodeNetwork, PortConfig, Protocol, PublishMode, ServiceSpec},
+    standalone::{Definition, networking::BoundPort},
 };
 
 /// How all of these labels begin.
-const PREFIX: &str = "swarm.traffic.";
+pub(super) const PREFIX: &str = "swarm.traffic.";
 /// Behind [`PREFIX`]: all connections of a client reach the same task.
 const AFFINITY: &str = "affinity";
 /// Behind [`PREFIX`]: the return path of replies to clients of published ports.
@@ -64,16 +65,11 @@ const GATEWAY: &str = "gateway";
 /// The value of [`AFFINITY`].
 const CLIENT_IP: &str = "client-ip";
 
-/// The engine label in which a node shows its `--allow-published-from`.
-pub const NODE_ALLOW_LIST: &str = "swarm.allow-published-from";
-
 /// Why a label says nothing that can be carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidRule {
-    /// No label has this name.
-    #[error(
-        "label {0} is not known: labels that begin with \"{PREFIX}\" are {PREFIX}{AFFINITY}, {PREFIX}{PREFER}, {PREFIX}{RETURN}, {PREFIX}{SOURCE}, {PREFIX}{TRANSLATE}, {PREFIX}{DRAIN_TIMEOUT}, {PREFIX}{ALLOW} and {PREFIX}{ALLOW}.PORT[/tcp|/udp]"
-    )]
+    /// No label has this name, or its suffix is no port.
+    #[error("label {0} is not known: only {PREFIX}{ALLOW} has a suffix, which is .PORT[/tcp|/udp]")]
     Unknown(String),
     /// There is one kind of affinity.
     #[error("label {PREFIX}{AFFINITY}: {0:?} is not supported, only \"{CLIENT_IP}\"")]
@@ -122,11 +118,6 @@ pub enum InvalidRule {
     /// The service publishes nothing that could be restricted.
     #[error("label {PREFIX}{0} needs a published port")]
     NothingPublished(&'static str),
-    /// The containers have the label instead of the service.
-    #[error(
-        "label {0} belongs to the service, not to its containers: use --label, or labels below deploy in a stack"
-    )]
-    OfContainer(String),
     /// DSR applies only to ports of the routing mesh.
     #[error("label {PREFIX}{RETURN} needs a port that is published with ingress mode")]
     NothingReturned,
@@ -238,6 +229,25 @@ impl Rules {
         Ok(rules)
     }
 
+    /// Reads the allow-lists of a standalone container, on which the other labels have no effect.
+    pub fn of_container(labels: &Labels) -> Result<Self, InvalidRule> {
+        Self::read(&allow_lists(labels))
+    }
+
+    /// Rules that admit no source. They stand in for labels that cannot be read.
+    pub fn closed() -> Self {
+        Self {
+            common: Some(Vec::new()),
+            ..Self::default()
+        }
+    }
+
+    /// The sources that reach the published port of a standalone container; `None`: any source.
+    pub fn sources_of(&self, port: &BoundPort) -> Option<&[IpNet]> {
+        let own = self.of_port.get(&(port.host_port, port.protocol));
+        own.or(self.common.as_ref()).map(Vec::as_slice)
+    }
+
     /// The sources that reach ports without a list of their own; `None`: any source.
     pub fn common_sources(&self) -> Option<&[IpNet]> {
         self.common.as_deref()
@@ -256,12 +266,23 @@ impl Rules {
     }
 }
 
-/// Checks that no container has a label that would have an effect if its service had it.
-pub fn check_container(container: &Labels) -> Result<(), InvalidRule> {
-    match labels(container).into_keys().next() {
-        Some(label) => Err(InvalidRule::OfContainer(label)),
-        None => Ok(()),
-    }
+/// Those of the labels that restrict published ports.
+pub(super) fn allow_lists(all: &Labels) -> Labels {
+    let mut lists = labels(all);
+    lists.retain(|label, _| label.split('.').nth(2) == Some(ALLOW));
+    lists
+}
+
+/// Whether such a label applies to one of the ports that a standalone container asks for.
+pub(super) fn restricts_one_of(label: &str, container: &Definition) -> bool {
+    let mut ports = container.networking.ports.iter();
+    let Some((port, protocols)) = named_port(label) else {
+        return ports.next().is_some() || container.publish_all;
+    };
+    ports.any(|it| {
+        let is_its = |(first, last): (u16, u16)| (first..=last).contains(&port);
+        protocols.contains(&it.protocol) && it.host_ports.is_some_and(is_its)
+    })
 }
 
 /// How many connections the tasks of a node with these labels get beside those of others. Fails if
@@ -319,11 +340,7 @@ fn has_vip(spec: &ServiceSpec) -> bool {
 fn ports_exist(labels: &Labels, ports: &[PortConfig]) -> Result<(), InvalidRule> {
     let published: BTreeSet<_> = ports.iter().map(PortConfig::published).collect();
     for label in labels.keys() {
-        let port = label.strip_prefix(PREFIX).and_then(|name| {
-            let (_allow, port) = name.split_once('.')?;
-            port_and_protocols(port)
-        });
-        let Some((port, protocols)) = port else {
+        let Some((port, protocols)) = named_port(label) else {
             continue;
         };
         if !protocols
@@ -334,6 +351,12 @@ fn ports_exist(labels: &Labels, ports: &[PortConfig]) -> Result<(), InvalidRule>
         }
     }
     Ok(())
+}
+
+/// The port in the suffix of a label.
+fn named_port(label: &str) -> Option<(u16, &'static [Protocol])> {
+    let (_allow, port) = label.strip_prefix(PREFIX)?.split_once('.')?;
+    port_and_protocols(port)
 }
 
 /// `8080` or `53/udp`.
@@ -527,14 +550,6 @@ mod tests {
             let is_in = |list: &[IpNet]| list.iter().any(|subnet| subnet.contains(&address));
             prop_assert_eq!(is_in(&intersection(&one, &other)), is_in(&one) && is_in(&other));
         }
-    }
-
-    #[test]
-    fn a_label_at_the_wrong_place_is_refused() {
-        let refused = |label| check_container(&labels_of(&[(label, "10.0.0.1")]));
-        assert_eq!(refused("com.example.owner"), Ok(()));
-        let text = refused("swarm.traffic.allow").unwrap_err().to_string();
-        assert!(text.contains("belongs to the service"), "{text}");
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub(crate) mod build;
 mod containers;
 pub(crate) mod events;
 mod images;
+mod labels;
 mod lookup;
 mod networks;
 mod swarm;

@@ -18,6 +18,7 @@ use swarm_api::{
 use swarm_core::{
     allocator::local_networks::{NetworkRecord, find_config},
     control::{Code, find_network_among},
+    labels::review,
     model::Network,
 };
 
@@ -28,7 +29,7 @@ use crate::{
         request::{HandlerResult, Query, created, empty, json_request, now, ok, parse_filters},
     },
     preconditions::{self, NotManager},
-    routes::lookup::find_local,
+    routes::{labels, lookup::find_local},
 };
 
 pub(super) fn routes() -> Router<Api> {
@@ -250,17 +251,17 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
         let config = find_config(&local, request.config_name());
         config.map_err(|missing| HttpError::new(404, missing.to_string()))?;
     }
-    let created_id = api.control.create_network(request.into_core()?).await;
+    let spec = request.into_core()?;
+    let services = labels::selectable(&api, &spec.annotations.labels).await?;
+    let warnings = review::network_warnings(&spec.annotations, &services);
+    let created_id = api.control.create_network(spec).await;
     let id = created_id.map_err(|error| {
         match (error.code, error.reason) {
             (Code::AlreadyExists, None) => taken(),
             (_, _) => error.into(), // a second ingress network has another text
         }
     })?;
-    created(&NetworkCreated {
-        id: id.to_string(),
-        warning: String::new(),
-    })
+    reply_created(id.to_string(), &name, &warnings)
 }
 
 async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
@@ -277,12 +278,16 @@ async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
         return Err(name_taken(&name).into());
     }
     let driver = spec.driver.clone();
+    let warnings = review::network_warnings(&spec.annotations, &[]);
     let id = api.networks.create_network(spec).await?;
     publish(api, "create", &id, &name, &driver);
-    created(&NetworkCreated {
-        id,
-        warning: String::new(),
-    })
+    reply_created(id, &name, &warnings)
+}
+
+fn reply_created(id: String, name: &str, warnings: &[String]) -> HandlerResult {
+    labels::log(&format!("network {name}"), warnings);
+    let warning = warnings.join("\n");
+    created(&NetworkCreated { id, warning })
 }
 
 fn name_taken(name: &str) -> HttpError {

@@ -14,12 +14,14 @@ use swarm_api::{
     system::events::Event,
     volume::{ANONYMOUS, NodeVolume, Volume, VolumeCreate, VolumeList, VolumesPruned, users},
 };
+use swarm_core::labels::{review, table::Kind};
 
 use crate::{
     Api, Containers, HostError, System, Volumes,
     http::request::{
         HandlerResult, Query, created, empty, json_request, now, ok, parse_filters, random_hex,
     },
+    routes::labels,
     state::event_bus::EventBus,
 };
 
@@ -81,6 +83,8 @@ async fn create(
     let is_new = find(&*volume_host, &request.name).await?.is_none();
     let volume = volume_host.create_volume(request).await?;
     if is_new {
+        let warnings = review::warnings(Kind::Volume, &volume.labels);
+        labels::log(&format!("volume {}", volume.name), &warnings);
         events.publish(Event::of_volume("create", &volume.name, now()));
     }
     created(&Volume::from_volume(&volume))

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{ContainerId, Status};
-use swarm_core::standalone::networking::Connected;
+use swarm_core::{
+    labels::traffic::{InvalidRule, Rules},
+    standalone::networking::Connected,
+};
 use tracing::warn;
 
 use super::{
@@ -86,8 +89,19 @@ pub(super) fn client(entry: &Entry, record: &Record) -> Client {
         id: entry.id().clone(),
         name: record.name.clone(),
         has_net_admin: spec.has_net_admin() || record.request.host_config.privileged,
+        allowed: allow_lists(entry).unwrap_or_else(|error| {
+            warn!(container = record.name, %error, "cannot read an allow-list; the container's published ports are closed until it is recreated with a valid one");
+            Rules::closed()
+        }),
         spec,
         domain_name: record.domain_name.clone(),
         networking: record.networking.clone(),
     }
+}
+
+/// The labels of its image count, too. Nothing has checked those, nor any that 0.3.0 has stored.
+pub(super) fn allow_lists(entry: &Entry) -> Result<Rules, InvalidRule> {
+    let mut spec = entry.made.spec.clone();
+    entry.made.effective.apply(&mut spec);
+    Rules::of_container(&spec.labels)
 }

@@ -12,12 +12,15 @@ use swarm_api::{
     container::create::{ContainerCreate, ContainerCreated},
 };
 use swarm_core::{
-    model::{Mount, MountKind},
+    labels::{review, table::Kind},
+    model::{MACVLAN, Mount, MountKind},
     standalone::{Definition, restart::Supervision, runtime::Namespace},
 };
 use tracing::warn;
 
-use super::{Change, Containers, Entry, error::container_error, store::Record};
+use super::{
+    Change, Containers, Entry, connect::allow_lists, error::container_error, store::Record,
+};
 use crate::cluster::membership::failed_text;
 
 impl Containers {
@@ -28,6 +31,10 @@ impl Containers {
         request: ContainerCreate,
     ) -> Result<ContainerCreated, HostError> {
         let (definition, mut warnings) = request.definition()?;
+        // Not in `definition`, which also reads the requests that earlier releases have stored.
+        review::check(Kind::Container, &request.labels).map_err(HttpError::invalid)?;
+        let is_on_macvlan = self.is_on_macvlan(&definition);
+        warnings.extend(review::container_warnings(&definition, is_on_macvlan));
         let mut random = [0; 32];
         getrandom::fill(&mut random)
             .map_err(|error| failed_text("cannot generate an identifier", &error.to_string()))?;
@@ -47,6 +54,9 @@ impl Containers {
                 self.index().entries.insert(id.clone(), Arc::clone(&entry));
                 self.notify(&entry, Change::Created);
                 warnings.extend(self.executor.warnings(&id));
+                warnings.extend(allow_lists(&entry).err().map(|error| {
+                    format!("the published ports are closed, because of the image's {error}")
+                }));
                 let id = id.to_string();
                 Ok(ContainerCreated { id, warnings })
             }
@@ -56,6 +66,12 @@ impl Containers {
                 Err(error)
             }
         }
+    }
+
+    fn is_on_macvlan(&self, definition: &Definition) -> bool {
+        let endpoints = definition.networking.endpoints.iter();
+        let mut networks = endpoints.filter_map(|it| self.networks.resolve(&it.network));
+        networks.any(|(id, _)| self.networks.driver(&id) == MACVLAN)
     }
 
     async fn make(

@@ -291,6 +291,7 @@ impl Networks {
             id,
             leases,
             &bound(&connection.ports),
+            &client.allowed,
             sysctls,
             client.has_net_admin,
         );

@@ -33,6 +33,7 @@ use swarm_core::{
     control::find_network_among,
     datapath::standalone::Lease,
     dispatch::{Assignment, Assignments},
+    labels::traffic::Rules,
     model::ContainerSpec,
     standalone::networking::{Connected, Networking},
 };
@@ -56,6 +57,8 @@ pub(crate) struct Client {
     pub(crate) domain_name: String,
     pub(crate) networking: Networking,
     pub(crate) has_net_admin: bool,
+    /// The sources that reach its published ports.
+    pub(crate) allowed: Rules,
 }
 
 /// What a connected container has got, and the text of its name files.

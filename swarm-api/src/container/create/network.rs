@@ -8,7 +8,6 @@ use core::{
 use std::collections::BTreeMap;
 
 use swarm_core::{
-    labels::policy,
     model::Protocol,
     standalone::{
         Definition,
@@ -154,8 +153,6 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Result<(), HttpError> {
     let host = &request.host_config;
-    policy::refuse(&request.labels, "on a container of no service")
-        .map_err(|error| HttpError::invalid(error.to_string()))?;
     definition.exposed_ports = request.exposed()?;
     let ports = port_bindings(host)?;
     if let Some(container) = host.network_mode.strip_prefix("container:") {

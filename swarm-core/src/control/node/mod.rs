@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     id::NodeId,
-    labels::traffic,
+    labels::table::Kind,
     model::{
         Annotations, Availability, ManagerStatus, Meta, Node, NodeSpec, NodeState, NodeStatus,
         Role, Task, TaskState, Version,
@@ -150,9 +150,7 @@ pub fn update_node(
     let node = current(store, id)?;
     check_version(version, node.meta)?;
     sizes::object("node", &spec, Some(&node.spec))?;
-    validate::labels(&spec.annotations.labels)?;
-    let weight = traffic::weight(&spec.annotations.labels);
-    weight.map_err(|error| ControlError::new(Code::InvalidArgument, format!("{error}")))?;
+    validate::labels(Kind::Node, &spec.annotations.labels)?;
     if node.spec.role == Role::Manager && spec.role == Role::Worker {
         check_demotion(store, id, unreachable)?;
     }

@@ -16,7 +16,7 @@ use super::{Code, ControlError};
 use crate::{
     constraint::Constraint,
     image_reference::ImageReference,
-    labels::{node_wait, policy, traffic},
+    labels::{policy, review, table::Kind, traffic},
     logs::driver,
     macvlan,
     model::{
@@ -65,18 +65,18 @@ pub(in crate::control) fn name(name: &str) -> Result<(), ControlError> {
     Ok(())
 }
 
-/// Labels have keys.
-pub(in crate::control) fn labels(labels: &Labels) -> Result<(), ControlError> {
+/// Labels have keys, and ours can be read.
+pub(in crate::control) fn labels(kind: Kind, labels: &Labels) -> Result<(), ControlError> {
     if labels.contains_key("") {
         return Err(invalid("label key must not be empty"));
     }
-    Ok(())
+    review::check(kind, labels).map_err(invalid)
 }
 
 /// Checks the specification of a service.
 pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), ControlError> {
     name(&spec.annotations.name)?;
-    labels(&spec.annotations.labels)?;
+    labels(Kind::Service, &spec.annotations.labels)?;
     container(&spec_templates::example(spec).map_err(invalid)?)?;
     task_spec(&spec.task)?;
     let endpoint = spec.endpoint.clone().unwrap_or_default();
@@ -84,11 +84,8 @@ pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), Control
     if let Some(network) = spec.task.node_network {
         ports_of_node_network(network, &endpoint.ports)?;
     }
-    traffic::check(spec)
-        .and_then(|()| traffic::check_container(&spec.task.container.labels))
-        .map_err(|error| invalid(format!("{error}")))?;
-    node_wait::wait(&spec.annotations.labels).map_err(|error| invalid(format!("{error}")))?;
-    volume_labels(&spec.annotations.labels)?;
+    review::check(Kind::Task, &spec.task.container.labels).map_err(invalid)?;
+    traffic::check(spec).map_err(|error| invalid(error.to_string()))?;
     policy::check_service(spec).map_err(|error| invalid(error.to_string()))?;
     mode(spec)?;
     for update in spec.update.iter().chain(&spec.rollback) {
@@ -254,7 +251,7 @@ pub(in crate::control) fn file_spec(kind: FileKind, spec: &FileSpec) -> Result<(
             "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]",
         ));
     }
-    labels(&spec.annotations.labels)?;
+    labels(Kind::Secret, &spec.annotations.labels)?;
     if spec.is_template {
         spec_templates::check_file(&spec.data).map_err(invalid)?;
     }
@@ -407,7 +404,7 @@ pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), Control
         return Err(invalid("ingress network cannot be attachable"));
     }
     network_name(&spec.annotations.name)?;
-    labels(&spec.annotations.labels)?;
+    labels(Kind::Network, &spec.annotations.labels)?;
     network_driver(spec).map_err(invalid)?;
     spec.check_families().map_err(invalid)?;
     policy::check_network(spec).map_err(|error| invalid(error.to_string()))?;
@@ -493,11 +490,7 @@ pub(in crate::control) fn cluster_spec(spec: &ClusterSpec) -> Result<(), Control
     if let Some(driver) = &spec.task_log_driver {
         log_driver(driver)?;
     }
-    volume_labels(&spec.annotations.labels)
-}
-
-fn volume_labels(labels: &Labels) -> Result<(), ControlError> {
-    crate::labels::volume::check(labels).map_err(|error| invalid(error.to_string()))
+    review::check(Kind::Swarm, &spec.annotations.labels).map_err(invalid)
 }
 
 /// Checks that subnets with a prefix of `subnet_size` bits can be allocated from the pools.

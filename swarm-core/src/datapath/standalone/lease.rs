@@ -14,6 +14,7 @@ use swarm_common::maps::is_encrypted;
 use crate::{
     allocator::local_networks::{self, HOST_DRIVER, NetworkRecord},
     datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner, StandaloneSettings},
+    labels::traffic::Rules,
     macvlan,
     model::{Attachment, Network},
     network_options,
@@ -144,6 +145,7 @@ pub fn arrange(
     id: &str,
     leases: &mut [Lease],
     ports: &[BoundPort],
+    allowed: &Rules,
     sysctls: &BTreeMap<String, String>,
     has_net_admin: bool,
 ) -> EndpointSpec {
@@ -166,6 +168,7 @@ pub fn arrange(
         };
         interface.has_default_route = egress == Some(index);
         let settings = interface.standalone.get_or_insert_default();
+        settings.allowed.clone_from(allowed);
         settings.mac = lease.config.mac;
         settings.link_local.clone_from(&lease.config.link_local);
         settings.ports = if egress == Some(index) {

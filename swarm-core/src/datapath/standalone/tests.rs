@@ -4,6 +4,7 @@ use alloc::{collections::BTreeMap, format, string::String, vec, vec::Vec};
 
 use swarm_common::{
     Addr,
+    allow_list::AllowedKey,
     config::PORTS_GATEWAY,
     maps::{GATEWAY_VNI, HOST_ROUTED, InterfaceKey},
 };
@@ -14,6 +15,7 @@ use crate::{
     datapath::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, plan},
     dispatch::Assignments,
     id::NodeId,
+    labels::traffic::Rules,
     model::{NetworkAllocation, Protocol, Subnet},
     standalone::networking::{BoundPort, EndpointConfig, Link},
 };
@@ -53,7 +55,14 @@ fn port(address: Option<[u8; 4]>, host_port: u16, target: u16) -> BoundPort {
 
 /// Each interface with its name and address, a `*` for the default route, and its number of ports.
 fn arranged(leases: &mut [Lease]) -> Vec<String> {
-    let spec = arrange("c", leases, &[port(None, 80, 80)], &BTreeMap::new(), false);
+    let spec = arrange(
+        "c",
+        leases,
+        &[port(None, 80, 80)],
+        &Rules::default(),
+        &BTreeMap::new(),
+        false,
+    );
     let shown = spec.interfaces.iter().map(|it| {
         let route = if it.has_default_route { "*" } else { "" };
         let ports = it.standalone.as_ref().unwrap().ports.len();
@@ -120,6 +129,10 @@ fn containers_have_names_aliases_and_private_links() {
 /// The plan for one container with these ports on each of the networks 1, 2 and so on. Its veth has
 /// the network's number.
 fn planned(ports: &[BoundPort], foreign: &[Subnet]) -> DesiredMaps {
+    planned_for(&Rules::default(), ports, foreign)
+}
+
+fn planned_for(allowed: &Rules, ports: &[BoundPort], foreign: &[Subnet]) -> DesiredMaps {
     let networks: Vec<_> = (1..)
         .zip(ports)
         .map(|(number, _)| network(number))
@@ -131,7 +144,14 @@ fn planned(ports: &[BoundPort], foreign: &[Subnet]) -> DesiredMaps {
     );
     for (ifindex, (network, port)) in (1..).zip(networks.iter().zip(ports)) {
         let leases = &mut [lease(network, 2)];
-        let mut spec = arrange(&network.id, leases, &[*port], &BTreeMap::new(), false);
+        let mut spec = arrange(
+            &network.id,
+            leases,
+            &[*port],
+            allowed,
+            &BTreeMap::new(),
+            false,
+        );
         let interface = spec.interfaces.remove(0);
         interfaces.push(LocalInterface {
             owner: spec.owner,
@@ -202,4 +222,29 @@ fn one_port_leads_to_another_container_at_each_address() {
     assert_eq!(elsewhere, [0]);
     let first = |maps| at(maps, addresses[0], 80_u16.to_be());
     assert_eq!(first(&planned(&ports[..1], &[])), first(&maps));
+}
+
+#[test]
+fn a_port_has_its_own_allow_list_or_the_containers_at_every_address() {
+    let labels = [
+        ("swarm.traffic.allow", "192.0.2.7"),
+        ("swarm.traffic.allow.82", "192.0.2.8"),
+        ("swarm.traffic.affinity", "no effect here"),
+    ];
+    let labels = labels.map(|(name, value)| (name.into(), value.into()));
+    let rules = Rules::of_container(&labels.into()).unwrap();
+    let ports = [port(None, 81, 1), port(Some([192, 0, 2, 1]), 82, 2)];
+    for (rules, expected) in [
+        (rules, [Some(7), Some(8), Some(8)]),
+        (Rules::closed(), [None; 3]),
+    ] {
+        let maps = planned_for(&rules, &ports, &[]);
+        let all = maps.published.values().chain(maps.address_ports.values());
+        let admitted = all.filter(|it| it.service != 0).map(|it| {
+            assert_ne!(it.allow_list, 0);
+            let key = |host| AllowedKey::subnet(it.allow_list, Addr::v4([192, 0, 2, host]), 32);
+            (7..=8_u8).find(|host| maps.allowed.contains_key(&key(*host)))
+        });
+        assert_eq!(admitted.collect::<Vec<_>>(), expected);
+    }
 }

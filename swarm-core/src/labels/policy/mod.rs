@@ -13,6 +13,7 @@ pub mod check;
 mod rule;
 #[cfg(test)]
 mod tests;
+pub mod unmatched;
 
 use alloc::{format, string::String, vec::Vec};
 
@@ -20,21 +21,19 @@ pub use self::rule::{Identity, Party, Ports, Rule, Selector, digest, split_ports
 use crate::model::{Annotations, Labels, NetworkSpec, NodeNetwork, ServiceSpec};
 
 /// How all of these labels begin.
-const PREFIX: &str = "swarm.policy.";
+pub(super) const PREFIX: &str = "swarm.policy.";
 /// The label with a service's rules for incoming connections.
 pub const ALLOW: &str = "swarm.policy.allow";
 /// The label with its rules for outbound ones.
 pub const EGRESS: &str = "swarm.policy.egress";
-const ISOLATE: &str = "swarm.policy.isolate";
-const MODE: &str = "swarm.policy.mode";
+pub(super) const ISOLATE: &str = "swarm.policy.isolate";
+pub(super) const MODE: &str = "swarm.policy.mode";
 
 /// Why labels say nothing that can be enforced.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPolicy {
     /// No label of this kind of object has the name.
-    #[error(
-        "label {0} is not known here: a service has {ALLOW}[.NAME], {EGRESS}[.NAME] and {MODE}, a network {ISOLATE}[.NAME] and {MODE}"
-    )]
+    #[error("label {0} is not known here")]
     Unknown(String),
     /// There are two modes.
     #[error("label {MODE}: {0:?} is not supported, only \"audit\" and \"enforce\"")]
@@ -138,7 +137,7 @@ fn list(label: &str, text: &str, stack: &str, is_egress: bool) -> Result<Vec<Rul
         match &rule.selector {
             Selector::Service(_) | Selector::Stack(_) | Selector::Label(_) if is_egress => {
                 return Err(invalid(
-                    "a service is protected by its own label swarm.policy.allow",
+                    "expected outside, nodes, any, an address or a subnet: a service is protected by its own label swarm.policy.allow",
                 ));
             }
             Selector::Nodes if !is_egress => return Err(invalid("nodes are always admitted")),
@@ -160,25 +159,29 @@ fn list(label: &str, text: &str, stack: &str, is_egress: bool) -> Result<Vec<Rul
 }
 
 /// Refuses these labels where nothing would enforce them. `place` completes "has no effect".
-pub fn refuse(labels: &Labels, place: &'static str) -> Result<(), InvalidPolicy> {
+fn refuse(labels: &Labels, place: &'static str) -> Result<(), InvalidPolicy> {
     let found = labels.keys().find(|name| is_label(name));
     found.map_or(Ok(()), |label| {
         Err(InvalidPolicy::NoEffect(label.clone(), place))
     })
 }
 
-/// Checks the labels of a service and of its containers.
+/// Checks that labels can be read. `incoming` is [`ALLOW`] or [`ISOLATE`].
+pub(super) fn check_values(labels: &Labels, incoming: &str) -> Result<(), InvalidPolicy> {
+    Parsed::read(labels, incoming, "").map(drop)
+}
+
+/// Checks the labels of a service.
 pub fn check_service(spec: &ServiceSpec) -> Result<(), InvalidPolicy> {
     let labels = &spec.annotations.labels;
-    Parsed::read(labels, ALLOW, "")?;
+    check_values(labels, ALLOW)?;
     if spec.task.node_network == Some(NodeNetwork::Host) {
         refuse(
             labels,
             "on the network host: its packets bypass the data path",
         )?;
     }
-    let place = "on containers: use --label, or labels below deploy in a stack";
-    refuse(&spec.task.container.labels, place)
+    Ok(())
 }
 
 /// Checks the labels of a network.
@@ -189,7 +192,7 @@ pub fn check_network(spec: &NetworkSpec) -> Result<(), InvalidPolicy> {
     } else if spec.driver != "overlay" {
         refuse(labels, "on other networks than overlays")?;
     }
-    Parsed::read(labels, ISOLATE, "").map(drop)
+    check_values(labels, ISOLATE)
 }
 
 /// A service as the owner of rules.

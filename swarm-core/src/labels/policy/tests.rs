@@ -167,8 +167,6 @@ fn labels_that_nothing_would_enforce_are_refused() {
     };
     spec.task.node_network = Some(NodeNetwork::Host);
     assert!(check_service(&spec).is_err());
-    spec.task.container.labels = core::mem::take(&mut spec.annotations.labels);
-    assert!(check_service(&spec).is_err());
 }
 
 #[test]

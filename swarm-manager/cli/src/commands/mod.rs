@@ -11,6 +11,7 @@ mod image;
 mod import;
 mod info;
 mod inspect;
+mod labels;
 mod login;
 mod logs;
 mod network;

@@ -4,13 +4,11 @@ use ipnet::IpNet;
 use serde_json::json;
 use swarm_api::network::{NetworkCreate, NetworkResource, VNI_OPTION, local};
 use swarm_api::swarm::secret_config::{File, FileSpec};
+use swarm_core::labels::table::IMPORT_ID;
 use swarm_core::model::{FileKind, Labels};
 
 use super::world::{Engine, Host, World};
 
-/// The ID that a secret has in Docker. Values cannot be read, so this label tells a second run that
-/// it is the same secret.
-const SOURCE: &str = "swarm.import.id";
 /// Our nodes have no engine labels, so Docker's become node labels with this prefix.
 pub(super) const ENGINE_PREFIX: &str = "engine.";
 
@@ -119,7 +117,7 @@ fn file(kind: FileKind, docker: &File, own: &Engine) -> Result<Option<Action>, S
         if let Some(found) = found {
             spec.labels.clone_from(&found.labels);
         }
-        spec.labels.insert(SOURCE.to_owned(), docker.id.clone());
+        spec.labels.insert(IMPORT_ID.to_owned(), docker.id.clone());
     }
     match found {
         None => Ok(Some(Action::CreateFile(kind, docker.id.clone(), spec))),

@@ -10,7 +10,7 @@ use swarm_core::import::Phase;
 
 /// Docker's service has a [`Record`] in this label. Ours has the version of Docker's service that
 /// it was made of.
-pub(crate) const LABEL: &str = "swarm.import.parked";
+pub(crate) const LABEL: &str = swarm_core::labels::table::IMPORT_PARKED;
 /// A global service has no number of replicas that could be zero.
 pub(super) const NOWHERE: &str = "node.id==none";
 

@@ -9,6 +9,7 @@ use swarm_api::container::mount::Mount;
 use swarm_api::network::local;
 use swarm_api::swarm::{service::Service, service_spec::ServiceSpec, task::Task};
 use swarm_core::import::{self, Docker, Own, Stage};
+use swarm_core::labels::table::IMPORT_DATA;
 use swarm_core::model::FileKind;
 
 use super::objects::ENGINE_PREFIX;
@@ -489,7 +490,7 @@ impl Candidate {
             _ => {
                 let label = self
                     .node_label
-                    .insert(format!("swarm.import.data.{}", self.name));
+                    .insert(format!("{IMPORT_DATA}.{}", self.name));
                 format!("node.labels.{label}==true")
             }
         };

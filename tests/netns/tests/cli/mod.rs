@@ -4,4 +4,5 @@
 pub(crate) mod commands;
 pub(crate) mod dockerd_parity;
 pub(crate) mod flags;
-pub(crate) mod walkthrough;
+pub(crate) mod labels;
+mod walkthrough;

@@ -1,5 +1,6 @@
 //! Standalone containers, and what else a host does beside the swarm.
 
+mod allow_lists;
 mod applications;
 mod build;
 mod cli;

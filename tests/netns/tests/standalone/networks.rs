@@ -23,8 +23,8 @@ const LOCALHOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const HOST_GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
 
 /// A running container, with a TCP listener and a UDP echo on [`PORT`].
-struct Container {
-    netns: Netns,
+pub(super) struct Container {
+    pub(super) netns: Netns,
     listener: TcpListener,
 }
 
@@ -41,7 +41,7 @@ fn try_docker(lab: &Lab, line: &str) -> anyhow::Result<String> {
 }
 
 #[track_caller]
-fn docker(lab: &Lab, line: &str) -> String {
+pub(super) fn docker(lab: &Lab, line: &str) -> String {
     match try_docker(lab, line) {
         Ok(text) => text,
         Err(error) => panic!("{error:#}\n{}", lab.host(1).log_tail()),
@@ -49,13 +49,13 @@ fn docker(lab: &Lab, line: &str) -> String {
 }
 
 #[track_caller]
-fn refused(lab: &Lab, line: &str, expected: &str) {
+pub(super) fn refused(lab: &Lab, line: &str, expected: &str) {
     let text = format!("{:#}", try_docker(lab, line).unwrap_err());
     assert!(text.contains(expected), "{text}");
 }
 
 #[track_caller]
-fn container(lab: &Lab, name: &str, flags: &str) -> Container {
+pub(super) fn container(lab: &Lab, name: &str, flags: &str) -> Container {
     docker(lab, &format!("run -d --name {name} {flags} IMAGE"));
     let pid = docker(lab, &format!("inspect -f {{{{.State.Pid}}}} {name}"));
     let netns = Netns::of_process(pid.parse().unwrap());

@@ -9,11 +9,15 @@ use swarm_api::{
     logs::flag,
     swarm::node::{Node, NodeSpec},
 };
+use swarm_core::labels::{review, table::Kind};
 
 use crate::{
     Api,
     http::request::{HandlerResult, Query, empty, json_request, object_version, ok, parse_filters},
-    routes::lookup::{manager, node},
+    routes::{
+        labels,
+        lookup::{manager, node},
+    },
 };
 
 pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
@@ -45,7 +49,9 @@ pub(crate) async fn update(
     manager(&api).await?;
     let spec = spec.into_core()?;
     let node = node(&api, &id).await?;
+    let warnings = review::warnings(Kind::Node, &spec.annotations.labels);
     api.control.update_node(&node.id, version, spec).await?;
+    labels::log(&format!("node {}", node.id), &warnings);
     empty(StatusCode::OK)
 }
 

@@ -12,7 +12,7 @@ use swarm_api::{
         service_spec::ServiceSpec,
     },
 };
-use swarm_core::{control::port_warnings, model, volumes::service_warnings};
+use swarm_core::{control::port_warnings, labels::review, model, volumes::service_warnings};
 
 use crate::{
     Api, LogSelector,
@@ -25,6 +25,7 @@ use crate::{
         },
     },
     routes::{
+        labels,
         lookup::{manager, service_networks},
         swarm::local_images,
     },
@@ -102,16 +103,18 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
     })
 }
 
-/// What the user should know about the ports that a service publishes, and about its volumes.
+/// What the user should know about a service's labels, its published ports and its volumes.
 async fn warnings(api: &Api, spec: &model::ServiceSpec) -> Result<Option<Vec<String>>, ApiError> {
+    let services = labels::selectable(api, &spec.annotations.labels).await?;
+    let mut warnings = review::service_warnings(spec, &services);
     let has_ports = spec.endpoint.iter().any(|spec| !spec.ports.is_empty());
     let is_volume = |mount: &model::Mount| matches!(mount.kind, model::MountKind::Volume(_));
     let has_volumes = spec.task.container.mounts.iter().any(is_volume);
     if !has_ports && !has_volumes {
-        return Ok(None);
+        return Ok(Some(warnings).filter(|warnings| !warnings.is_empty()));
     }
     let nodes = api.control.nodes().await?;
-    let mut warnings = port_warnings(spec, &nodes);
+    warnings.extend(port_warnings(spec, &nodes));
     // A leader of an earlier release has no homes.
     if has_volumes && let Ok(volumes) = api.control.volumes().await {
         let swarm = api.control.cluster().await?.cluster;

@@ -6,17 +6,13 @@ use anyhow::{Context as _, bail, ensure};
 use swarm_agent_executor::{Status, Volume, rules::uses_volume};
 use swarm_api::volume::{ANONYMOUS, Volume as DockerVolume, VolumeCreate};
 use swarm_core::import::{Side, Verdict, aside_prefix};
+use swarm_core::labels::table::{IMPORT_FROM, IMPORT_REPLACED};
 use tokio::task::spawn_blocking;
 
 use super::{
     Importer, Progress,
     copy::{Copies, exchange, has_record},
 };
-
-/// The label of a volume that an import has made.
-const IMPORTED: &str = "swarm.import.from";
-/// The label of a volume that has what was set aside of another, with that one's name.
-const REPLACED: &str = "swarm.import.replaced";
 
 type Map = BTreeMap<String, String>;
 
@@ -92,7 +88,7 @@ impl Pair {
 }
 
 fn is_copy(own: &Volume) -> bool {
-    own.labels.contains_key(IMPORTED) || has_record(own)
+    own.labels.contains_key(IMPORT_FROM) || has_record(own)
 }
 
 impl Importer {
@@ -187,7 +183,7 @@ impl Importer {
     async fn create_copy(&self, names: Names<'_>, to: Side, pair: &Pair) -> anyhow::Result<()> {
         let mut labels = pair.labels(to.other());
         if to == Side::Own {
-            labels.insert(IMPORTED.to_owned(), "docker".to_owned());
+            labels.insert(IMPORT_FROM.to_owned(), "docker".to_owned());
         }
         if names.docker != names.own {
             labels.remove(ANONYMOUS); // or `volume prune` would remove it
@@ -232,7 +228,7 @@ impl Importer {
             }
             number += 1;
         };
-        let labels = [(REPLACED.to_owned(), name.to_owned())].into();
+        let labels = [(IMPORT_REPLACED.to_owned(), name.to_owned())].into();
         let data = self.create(&aside, side, labels, Map::new()).await?;
         let exchanged = exchange(copies.data(side)?, &data);
         exchanged.with_context(|| format!("cannot set its content aside as {aside}"))?;

@@ -84,6 +84,7 @@ pub(super) fn flags() -> Vec<Flag> {
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let request = request(matches).map_err(CliError::refused)?;
     let created: NetworkCreated = app.client.post("/networks/create", &[], &request).await?;
+    (created.warning.lines()).try_for_each(|text| app.warn(text))?;
     app.say(created.id)
 }
 

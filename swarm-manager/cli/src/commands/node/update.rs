@@ -1,8 +1,10 @@
 //! `node update`, `node promote` and `node demote`.
 
 use swarm_api::swarm::node::{Node, NodeSpec};
+use swarm_core::labels::table;
 
 use crate::app::App;
+use crate::commands::labels;
 use crate::commands::volume::homes;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -47,6 +49,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         Ok(Some(spec))
     })
     .await?;
+    labels::warn(app, table::Kind::Node, &pairs(matches.list("label-add")))?;
     consequences.iter().try_for_each(|text| app.warn(text))?;
     app.say(name)
 }

@@ -6,7 +6,7 @@ use super::row::Given;
 use super::spec_fields::container;
 use super::{DETACH, Extras, QUIET, fetch, network_id, registry, send, table, wait};
 use crate::app::App;
-use crate::commands::secret_config;
+use crate::commands::{labels, secret_config};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Matches};
 use crate::values::attachment;
@@ -40,6 +40,9 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         extras.query.push(("rollback", "previous"));
     }
     send(app, &service, &extras).await?;
+    if matches.changed("label-add") {
+        labels::warn_of_service(app, &service.spec).await?;
+    }
     if let Some(warning) = warning {
         app.warn(warning)?;
     }

@@ -1,11 +1,11 @@
 //! `stack deploy`. Everything is checked before the first change. A stack that is deployed again
 //! gets the changes of its files, and nothing else.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::json;
-use swarm_api::network::NetworkCreate;
+use swarm_api::network::{NetworkCreate, NetworkCreated};
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
 use swarm_api::swarm::service::{Service, ServiceCreated};
 use swarm_api::swarm::service_spec::ServiceSpec;
@@ -17,6 +17,7 @@ use super::remove::{POLL, remove_object};
 use super::{COMPOSE_FILE, changes, checked, load, stack};
 use crate::app::App;
 use crate::client::filters;
+use crate::commands::labels::{self, annotations};
 use crate::commands::service::{Extras, registry, send};
 use crate::commands::wait;
 use crate::compose::{IMAGE, Plan, Planned, file_references};
@@ -72,6 +73,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let mut pruned = swarm.obsolete(&stack, &plan);
     pruned.retain(|_| matches.on("prune"));
     preflight::check(app, &stack, &mut plan, &swarm, &pruned).await?;
+    warn_of_rules(app, &plan, &swarm, &pruned)?;
     let ids = apply(app, matches, plan, &swarm, &pruned).await?;
     if matches.on("detach") {
         return Ok(());
@@ -82,6 +84,20 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         errors.extend(waited.err());
     }
     join(errors)
+}
+
+/// Warns of the rules of policies that will select nothing once the stack is deployed.
+fn warn_of_rules(app: &mut App, plan: &Plan, swarm: &Existing, pruned: &[&Service]) -> Outcome {
+    let mut specs: BTreeMap<_, _> = (swarm.services.iter())
+        .map(|(name, service)| (name, &service.spec))
+        .collect();
+    specs.retain(|name, _| pruned.iter().all(|it| it.spec.name != **name));
+    specs.extend(plan.services.iter().map(|it| (&it.spec.name, &it.spec)));
+    let of_service = |spec: &ServiceSpec| annotations(&spec.name, &spec.labels);
+    let all: Vec<_> = specs.into_values().map(of_service).collect();
+    let networks = (plan.networks.iter()).map(|it| annotations(&it.spec.name, &it.spec.labels));
+    let mut owners = networks.chain(plan.services.iter().map(|it| of_service(&it.spec)));
+    owners.try_for_each(|owner| labels::warn_of_rules(app, &owner, &all))
 }
 
 /// Makes the changes, and returns the identifiers of the services.
@@ -148,8 +164,9 @@ async fn create_network(app: &mut App, network: &NetworkCreate, swarm: &Existing
     let name = &network.name;
     let Some(known) = swarm.network(name) else {
         app.say(format_args!("Creating network {name}"))?;
-        let created = app.client.send("/networks/create", &[], network).await;
-        return created.map_err(failed("create network", name));
+        let created = app.client.post("/networks/create", &[], network).await;
+        let created: NetworkCreated = created.map_err(failed("create network", name))?;
+        return (created.warning.lines()).try_for_each(|text| app.warn(text));
     };
     let changed = changes::of_network(known, network).join(", ");
     if changed.is_empty() {

@@ -7,7 +7,7 @@ use swarm_api::network::{NetworkResource, local};
 use swarm_api::swarm::{node::Node, service::Service, task::Task};
 use swarm_core::labels::policy::check::{End, Host, Member, Segment, Swarm};
 use swarm_core::labels::policy::{Ports, split_ports};
-use swarm_core::labels::traffic::{self, NODE_ALLOW_LIST};
+use swarm_core::labels::{table::NODE_ALLOW_LIST, traffic};
 use swarm_core::model::{Annotations, PortConfig, Protocol, PublishMode};
 
 use crate::app::App;

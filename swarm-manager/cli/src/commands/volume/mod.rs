@@ -4,10 +4,11 @@ pub(super) mod homes;
 
 use serde_json::json;
 use swarm_api::volume::{Volume, VolumeCreate, VolumeList, VolumesPruned};
+use swarm_core::labels::table;
 
 use super::prune::{self, Prune};
 use super::{
-    Arguments, Command, filter_query, handler, inspect, inspect_format, leaf, list_format,
+    Arguments, Command, filter_query, handler, inspect, inspect_format, labels, leaf, list_format,
 };
 use crate::app::App;
 use crate::error::{CliError, Outcome, join};
@@ -107,6 +108,7 @@ async fn create(app: &mut App, matches: &Matches) -> Outcome {
         cluster_volume_spec: None,
     };
     let volume: Volume = app.client.post("/volumes/create", &[], &request).await?;
+    labels::warn(app, table::Kind::Volume, &request.labels)?;
     app.say(volume.name)
 }
 

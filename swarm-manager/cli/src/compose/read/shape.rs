@@ -1,5 +1,7 @@
 //! Checks a value against its shape in the schema, and gives it the long form.
 
+use swarm_core::spelling::distance;
+
 use crate::compose::limits::Size;
 use crate::compose::node::{Data, Members, Node, Problem};
 use crate::compose::schema::Shape;
@@ -96,19 +98,4 @@ fn unknown(name: &str, fields: &[(&str, Shape)]) -> String {
         Some((0..=2, known)) => format!("is an unknown field: did you mean {known}?"),
         Some(_) | None => "is an unknown field".to_owned(),
     }
-}
-
-/// The Levenshtein distance, in bytes.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for x in a.bytes() {
-        let mut diagonal = row[0];
-        row[0] += 1;
-        for (at, y) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = row[at + 1];
-            row[at + 1] = replaced.min(row[at] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

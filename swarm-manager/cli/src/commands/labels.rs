@@ -1,0 +1,45 @@
+//! The warnings about labels that no reply of the server has.
+
+use swarm_api::swarm::service::Service;
+use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_core::labels::policy::unmatched::{self, Services};
+use swarm_core::labels::table::Kind;
+use swarm_core::labels::{policy, review};
+use swarm_core::model::{Annotations, Labels};
+
+use crate::app::App;
+use crate::error::Outcome;
+
+/// For nodes and volumes, whose replies have no member for warnings.
+pub(super) fn warn(app: &mut App, kind: Kind, labels: &Labels) -> Outcome {
+    let warnings = review::warnings(kind, labels);
+    warnings.iter().try_for_each(|text| app.warn(text))
+}
+
+pub(super) fn annotations(name: &str, labels: &Labels) -> Annotations {
+    Annotations {
+        name: name.to_owned(),
+        labels: labels.clone(),
+    }
+}
+
+/// Warns of the rules of a stack's service or network that select none of `all` services. The
+/// server cannot tell, because it does not know which services are still to come.
+pub(super) fn warn_of_rules(app: &mut App, owner: &Annotations, all: &[Annotations]) -> Outcome {
+    let of_server = unmatched::warnings(owner, Services::OfUnfinishedStack(all));
+    let mut warnings = unmatched::warnings(owner, Services::All(all));
+    warnings.retain(|text| !of_server.contains(text));
+    warnings.iter().try_for_each(|text| app.warn(text))
+}
+
+/// The same for one service that is changed by itself.
+pub(super) async fn warn_of_service(app: &mut App, spec: &ServiceSpec) -> Outcome {
+    let own = annotations(&spec.name, &spec.labels);
+    if own.stack().is_empty() || !policy::is_set(&own.labels) {
+        return Ok(());
+    }
+    let services: Vec<Service> = app.client.get("/services", &[]).await?;
+    let specs = services.iter().map(|service| &service.spec);
+    let all: Vec<_> = specs.map(|it| annotations(&it.name, &it.labels)).collect();
+    warn_of_rules(app, &own, &all)
+}
