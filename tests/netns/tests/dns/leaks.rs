@@ -123,7 +123,7 @@ fn no_query_leaves_a_container_without_a_route_out_or_a_task_without_egress() {
     })
     .unwrap();
     assert!(!is_forwarded(&task.netns()).unwrap());
-    assert_eq!(task.resolve("web").unwrap().len(), 1);
+    assert_eq!(task.resolve("web.").unwrap().len(), 1);
 
     swarm.lab.host_mut(1).kill_agent().unwrap();
     for (container, expected) in [(open, true), (vpn, false), (task.netns(), false)] {
