@@ -23,16 +23,20 @@ pub fn diff<K: Ord + Clone, V: PartialEq + Clone>(
     desired: &BTreeMap<K, V>,
     actual: &BTreeMap<K, V>,
 ) -> MapDelta<K, V> {
-    let changed = desired
-        .iter()
-        .filter(|(key, value)| actual.get(*key) != Some(*value));
-    let stale = actual.keys().filter(|key| !desired.contains_key(*key));
-    MapDelta {
-        puts: changed
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect(),
-        removals: stale.cloned().collect(),
+    let (mut puts, mut removals) = (Vec::new(), Vec::new());
+    // Both are in order, so one pass does it.
+    let mut actual = actual.iter().peekable();
+    for (key, value) in desired {
+        while let Some((stale, _)) = actual.next_if(|(other, _)| *other < key) {
+            removals.push(stale.clone());
+        }
+        let found = actual.next_if(|(other, _)| *other == key);
+        if found.is_none_or(|(_, other)| other != value) {
+            puts.push((key.clone(), value.clone()));
+        }
     }
+    removals.extend(actual.map(|(stale, _)| stale.clone()));
+    MapDelta { puts, removals }
 }
 
 #[cfg(test)]
