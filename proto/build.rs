@@ -7,9 +7,10 @@ mod conversions;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 10] = [
+    const FILES: [&str; 11] = [
         "swarm/v1/types.proto",
         "swarm/v1/volumes.proto",
+        "swarm/v1/bans.proto",
         "swarm/v1/control.proto",
         "swarm/v1/dispatcher.proto",
         "swarm/v1/ca.proto",

@@ -38,7 +38,7 @@ groups:
           summary: 'The eBPF map {{ $labels.map }} of {{ $labels.instance }} is almost full'
           description: The node needs more memory, or less of what the map holds; see docs/limits.md.
       - alert: SwarmDataPathDropsPackets
-        expr: sum by (instance, reason) (rate(swarm_datapath_dropped_packets_total{reason!~"NoFlow|Multicast|Protocol|Unasked|Suppressed"}[5m])) > 1
+        expr: sum by (instance, reason) (rate(swarm_datapath_dropped_packets_total{reason!~"NoFlow|Multicast|Protocol|Unasked|Suppressed|Banned"}[5m])) > 1
         for: 5m
         labels: { severity: warning }
         annotations:

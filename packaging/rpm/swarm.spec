@@ -37,6 +37,7 @@ if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 %files
 %defattr(-,root,root,-)
 %config(noreplace) /etc/default/swarm-agent
+%config(noreplace) /etc/fail2ban/action.d/swarm.conf
 /usr/bin/*
 /usr/lib/NetworkManager/conf.d/*
 /usr/lib/systemd/network/*

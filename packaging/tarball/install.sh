@@ -32,6 +32,9 @@ install_files() {
     done
     mkdir -p /etc/default
     [ -e /etc/default/swarm-agent ] || cp etc/default/swarm-agent /etc/default/
+    # fail2ban reads the operator's changes from swarm.local.
+    mkdir -p /etc/fail2ban/action.d
+    cp etc/fail2ban/action.d/swarm.conf /etc/fail2ban/action.d/
     sync
     /usr/libexec/swarm/host-setup installed
 }
@@ -40,7 +43,7 @@ remove_files() {
     [ -x /usr/libexec/swarm/host-setup ] || fail "swarm is not installed"
     /usr/libexec/swarm/host-setup removing
     find usr -type f | while read -r file; do rm -f "/$file"; done
-    rm -rf /usr/share/doc/swarm /usr/libexec/swarm
+    rm -rf /usr/share/doc/swarm /usr/libexec/swarm /etc/fail2ban/action.d/swarm.conf
     if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 }
 

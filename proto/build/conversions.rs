@@ -19,7 +19,7 @@ const ELSEWHERE: [(&str, &str); 11] = [
     ),
     (
         "swarm_core::model",
-        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy",
+        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy AddressRange Ban BanShard BanChange BanOutcome",
     ),
     ("swarm_core::volumes", "VolumeReport VolumeFact"),
     ("swarm_core::import", "CopyVerdict=Verdict"),

@@ -20,12 +20,13 @@
 //! | [`filters`], [`swarm`] | the `filters` parameter; the cluster and its objects |
 //! | [`image`], [`network`], [`volume`] | the objects that containers use |
 //! | [`container`] | a container, its spec, and its sub-resources |
-//! | [`logs`], [`traffic`] | log streams, traffic reports |
+//! | [`logs`], [`traffic`], [`bans`] | log streams, traffic reports, bans |
 //! | [`dockerignore`] | the files that stay out of a build context |
 //! | [`json`] | Go's JSON, and the conversions of fields |
 //! | [`error`], [`version`] | errors and versions of the API |
 #![forbid(unsafe_code)]
 
+pub mod bans;
 pub mod build;
 pub mod container;
 pub mod dockerignore;

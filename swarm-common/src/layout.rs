@@ -7,6 +7,7 @@
 
 use crate::addr::Addr;
 use crate::allow_list::{AllowedClient, AllowedKey, AllowedValue};
+use crate::bans::{BanFilterPage, BanValue, PAGE_WORDS};
 use crate::config::{Config, SkbLayout};
 use crate::endpoint_cache::{PathIn, PathOut, Stamp};
 use crate::flow::FlowEntry;
@@ -95,6 +96,8 @@ layout! { LAYOUT:
     AllowedClient { list: u32 = 0, addr: Addr = 4 } = 20;
     AllowedKey { prefix_len: u32 = 0, client: AllowedClient = 4 } = 24;
     AllowedValue { flags: u32 = 0 } = 4;
+    BanValue { until_s: u32 = 0 } = 4;
+    BanFilterPage { words: [u64; PAGE_WORDS] = 0 } = 512;
     BackendNodeKey { service: u32 = 0, position: u32 = 4 } = 8;
     BackendNodeValue { node: Addr = 0 } = 16;
     PeerKey { node: Addr = 0 } = 16;

@@ -14,6 +14,7 @@
 
 pub mod addr;
 pub mod allow_list;
+pub mod bans;
 pub mod config;
 pub mod conntrack;
 pub mod csum;

@@ -77,6 +77,8 @@ pod!(
     crate::maps::IpsecValue,
     crate::maps::NodeKey,
     crate::maps::NodeValue,
+    crate::bans::BanFilterPage,
+    crate::bans::BanValue,
     crate::endpoint_cache::PathIn,
     crate::endpoint_cache::PathOut,
     crate::config::Config,

@@ -222,6 +222,8 @@ numbered! {
         EgressPolicy = "not allowed by the sender's egress policy",
         /// The sender has exceeded its rate of multicast packets.
         MulticastRate = "multicast exceeds the rate limit",
+        /// A packet to a published port from a banned address.
+        Banned = "client is banned",
     }
 }
 

@@ -85,6 +85,9 @@ pub const NETWORK_TEST: FeatureLevel = FeatureLevel(4);
 /// The first level with the homes of [`crate::volumes`].
 pub const VOLUMES: FeatureLevel = FeatureLevel(4);
 
+/// The first level with [`crate::bans`].
+pub const BANS: FeatureLevel = FeatureLevel(4);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -116,6 +119,7 @@ fn needed_by(object: &Object) -> FeatureLevel {
         Object::Node(_) | Object::Task(_) => FIRST,
         Object::File(_) => FILES,
         Object::Volume(_) => VOLUMES,
+        Object::Bans(_) => BANS,
     }
 }
 

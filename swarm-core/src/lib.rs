@@ -13,11 +13,11 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_test`, `host_check`, `local_images` |
+//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_test`, `host_check`, `host_firewall`, `local_images` |
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
-//! | helpers | `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `spelling`, `error` |
+//! | helpers | `bans`, `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `spelling`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -29,6 +29,7 @@ extern crate std;
 pub mod agent_call;
 pub mod allocator;
 pub mod autolock;
+pub mod bans;
 pub mod byte_size;
 pub mod ca;
 pub mod constraint;
@@ -39,6 +40,7 @@ mod error;
 pub mod feature_level;
 mod hash;
 pub mod host_check;
+pub mod host_firewall;
 pub mod id;
 pub mod image_reference;
 pub mod import;

@@ -9,8 +9,8 @@ use swarm_core::{
     control::{ControlError, Preview, TokenRotation, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
-        Cluster, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
-        ServiceSpec, StoredFile, Task, Version, Volume,
+        BanChange, BanOutcome, BanShard, Cluster, ClusterSpec, FileKind, FileSpec, Network,
+        NetworkSpec, Node, NodeSpec, Service, ServiceSpec, StoredFile, Task, Version, Volume,
     },
     time::Timestamp,
 };
@@ -278,6 +278,19 @@ impl ControlClient {
         };
         let mut rpc = self.rpc();
         read(within(CALL_TIMEOUT, rpc.change_volume(request)).await?)
+    }
+
+    /// Lists the swarm's bans.
+    pub async fn bans(&self) -> Result<Vec<BanShard>, ControlError> {
+        let mut rpc = self.rpc();
+        collect(rpc.list_bans(wire::Empty {})).await
+    }
+
+    /// Adds or removes bans of the swarm.
+    pub async fn change_bans(&self, change: &BanChange) -> Result<BanOutcome, ControlError> {
+        let mut rpc = self.rpc();
+        // A long list takes many commits.
+        read(within(CALL_TIMEOUT * 6, rpc.change_bans(change.to_wire())).await?)
     }
 
     /// Gets all secrets, without their content, or all configs.

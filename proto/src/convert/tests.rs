@@ -45,6 +45,8 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<Network>();
     survives::<StoredFile>();
     survives::<swarm_core::control::VolumeChange>();
+    survives::<swarm_core::model::BanChange>();
+    survives::<swarm_core::model::BanOutcome>();
     survives::<RemovedNodes>();
     survives::<Assignment>();
     survives::<AssignmentKey>();

@@ -8,12 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use aya::Ebpf;
 use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::conntrack::timeout::Expiry;
 use swarm_common::maps::{ENDPOINT_DRAINING, EndpointKey, EndpointValue, SocketLbRecord, names};
+use swarm_core::bans::BanPlan;
 use swarm_core::datapath::{DesiredMaps, Nic, delays_drain};
 
 use crate::bpf::{bpffs, syscall};
@@ -25,6 +27,7 @@ use crate::host::snat_ports::{self, Reserved, SnatRange};
 use crate::host::xdp::IngressHook;
 use crate::host::{ethtool, fib_lookup, neighbours};
 use crate::inspect::{observer::Observer, trace};
+use crate::maps::bans::BanMaps;
 use crate::maps::counters::Counters;
 use crate::maps::kernel::KernelMaps;
 use crate::maps::pressure::MapPressure;
@@ -32,7 +35,7 @@ use crate::maps::store::{MapStore, read_all};
 use crate::programs::links::{self, AttachMode, Hook, Links};
 use crate::programs::loader;
 use crate::reconcile::report::{ApplyReport, VerifyReport};
-use crate::reconcile::{MAX_KEEPALIVES, Reconciler};
+use crate::reconcile::{MAX_KEEPALIVES, Reconciler, raise_generation};
 use crate::upgrade::release_0_1::Migration;
 use crate::upgrade::vip_clients;
 
@@ -66,6 +69,7 @@ pub struct DataPath {
     ebpf: Ebpf,
     links: Links,
     maps: KernelMaps,
+    bans: BanMaps,
     reconciler: Reconciler,
     /// Whether the links carry this agent's programs.
     active: bool,
@@ -105,6 +109,7 @@ impl DataPath {
         let maps = KernelMaps::open(&config.bpffs)?;
         let filled = maps.meta()?.generation > 0;
         let mut datapath = Self {
+            bans: BanMaps::open(&config.bpffs)?,
             config,
             ebpf,
             links,
@@ -268,6 +273,16 @@ impl DataPath {
             self.sweep_sockets()?;
         }
         Ok(report)
+    }
+
+    /// Enforces these bans. Must be called periodically, because the wall clock may be set.
+    pub fn apply_bans(&mut self, plan: &Arc<BanPlan>) -> Result<(), DataPathError> {
+        let changed = self.bans.apply(plan);
+        // Generation 0 means that the maps have had no plan, and then nothing is cached.
+        if !matches!(changed, Ok(false)) && self.maps.meta()?.generation > 0 {
+            raise_generation(&mut self.maps)?;
+        }
+        Ok(changed.map(drop)?)
     }
 
     /// Has the sockets whose backend is gone send a segment, which the programs reply to with a

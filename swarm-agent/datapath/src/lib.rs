@@ -46,6 +46,7 @@ pub use inspect::drops::{DroppedPacket, Drops};
 pub use inspect::dump::Dump;
 pub use inspect::observer::Observer;
 pub use maps::announcements::AnnouncementRing;
+pub use maps::bans::BanMaps;
 pub use maps::counters::Counters;
 pub use maps::pressure::MapPressure;
 pub use maps::store::MapStore;

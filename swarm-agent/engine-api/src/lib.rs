@@ -3,8 +3,8 @@
 //!
 //! Handlers decode and encode with `swarm-api`, and call [`ControlPlane`] (the cluster, through a
 //! manager) or the traits of this node: [`Swarm`], [`Containers`], [`Lifecycle`], [`Images`],
-//! [`Volumes`], [`Networks`], [`System`], [`Builder`]. Decisions are pure functions in `swarm-api`
-//! or in [`preconditions`]. Nothing here knows containerd, gRPC or Raft.
+//! [`Volumes`], [`Networks`], [`Bans`], [`System`], [`Builder`]. Decisions are pure functions in
+//! `swarm-api` or in [`preconditions`]. Nothing here knows containerd, gRPC or Raft.
 //!
 //! A module imports only from the rows below its own.
 //!
@@ -29,7 +29,7 @@ mod state;
 
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 pub use host::{
-    AttachSession, Builder, BuiltImage, Containers, ExecSession, FileStream, Host, HostError,
+    AttachSession, Bans, Builder, BuiltImage, Containers, ExecSession, FileStream, Host, HostError,
     HostInit, HostJoin, HostRestore, Images, ImportSource, Lifecycle, Networks, PullEvent,
     PushEvent, RemoveOptions, StopOptions, Swarm, System, Volumes, WaitCondition,
 };

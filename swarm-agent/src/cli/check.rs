@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use crate::{
     cli::output::put,
     config::Options,
-    host::{interfaces, rules},
+    host::{firewall, interfaces, rules},
     state::{NodeState, StateDir},
 };
 
@@ -38,7 +38,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let findings = findings(&runtime.block_on(gather(options))?);
+    let mut findings = findings(&runtime.block_on(gather(options))?);
+    findings.push(runtime.block_on(firewall::read()).finding());
     put(table(&findings)?)?;
     let is_fit = findings.iter().all(|it| it.verdict != Verdict::Failure);
     ensure!(

@@ -74,7 +74,8 @@ impl LocalHost {
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
-                | Assignment::Volume(_) => {}
+                | Assignment::Volume(_)
+                | Assignment::Bans(_) => {}
             }
         }
         (tasks, networks)

@@ -4,6 +4,7 @@
 //! of its own.
 
 pub(crate) mod admin;
+mod bans;
 mod builder;
 mod containers;
 mod control_plane;

@@ -1,6 +1,7 @@
 //! What the host has and the agent only reads: resources, interfaces, routes and bound ports.
 
 pub(crate) mod facts;
+pub(crate) mod firewall;
 pub(crate) mod interfaces;
 pub(crate) mod port_conflicts;
 pub(crate) mod route;

@@ -136,6 +136,9 @@ fn advice(reason: DropReason) -> &'static str {
         R::NotAllowed => {
             "The published port or the node has an allow list, and this client is not on it: see docs/networking.md. Or a machine behind this host has sent into the ingress network: it has to use a published port."
         }
+        R::Banned => {
+            "A ban covers the client's address. `swarm-manager ban ls ADDRESS` on this node shows which one, and `ban rm` removes it."
+        }
         R::Internal => {
             "The network was created with `--internal`: its tasks reach only each other."
         }

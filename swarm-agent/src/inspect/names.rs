@@ -66,7 +66,8 @@ impl Names {
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
-                | Assignment::Volume(_) => {}
+                | Assignment::Volume(_)
+                | Assignment::Bans(_) => {}
             }
         }
         names
@@ -235,7 +236,8 @@ fn networks(assigned: &Assignments) -> Networks<'_> {
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
         | Assignment::Container(_)
-        | Assignment::Volume(_) => None,
+        | Assignment::Volume(_)
+        | Assignment::Bans(_) => None,
     });
     let numbered = networks.filter_map(|network| {
         Some((

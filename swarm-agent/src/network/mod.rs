@@ -14,6 +14,7 @@
 //! keep maps, conntrack entries and namespaces.
 
 mod announcements;
+mod bans;
 mod big_tcp;
 mod connect;
 pub(crate) mod datapath;
@@ -48,14 +49,14 @@ use swarm_core::{
 use tokio::sync::watch;
 
 use self::{
-    announcements::Announcer, connect::Connection, datapath::DataPlaneError, dns_standby::Standby,
-    gateway::Gateway, load::Loaded,
+    announcements::Announcer, bans::Bans, connect::Connection, datapath::DataPlaneError,
+    dns_standby::Standby, gateway::Gateway, load::Loaded,
 };
 pub(crate) use self::{
     connect::{Dns, Endpoint},
     datapath::DataPlane,
 };
-use crate::config::Options;
+use crate::{config::Options, state::StateDir};
 
 /// Why a container was not connected, or the data path not loaded.
 #[derive(Debug, thiserror::Error)]
@@ -85,6 +86,7 @@ pub(crate) struct Network {
     options: Options,
     netlink: Netlink,
     plane: DataPlane,
+    bans: Bans,
     standby: Standby,
     /// Opened at the first use, because that creates a directory.
     sandboxes: OnceLock<Sandboxes>,
@@ -107,7 +109,9 @@ impl Network {
     /// A network without containers or overlay. It changes nothing on the host.
     pub(crate) fn new(options: &Options, netlink: Netlink, standby: Standby) -> io::Result<Self> {
         let plane = DataPlane::start(options.datapath_verify_period())?;
+        let bans = Bans::open(StateDir::at(&options.state_dir), plane.clone());
         Ok(Self {
+            bans: bans.map_err(io::Error::other)?,
             gateway: Gateway::new(netlink.clone(), plane.clone()),
             announcer: Announcer::default(),
             assignments: watch::Sender::default(),
@@ -128,6 +132,11 @@ impl Network {
     /// The programs and their maps.
     pub(crate) const fn plane(&self) -> &DataPlane {
         &self.plane
+    }
+
+    /// The clients that reach no published port of this host.
+    pub(crate) const fn bans(&self) -> &Bans {
+        &self.bans
     }
 
     /// The resolver that takes over while no agent runs.

@@ -38,6 +38,12 @@ impl Network {
     /// Removes the overlay state and the tasks' endpoints, also those of an earlier agent. Other
     /// containers stay connected. Can be repeated, and returns what could not be removed.
     pub(crate) async fn leave(&self) -> Vec<String> {
+        let mut problems = self.leave_overlay().await;
+        problems.extend(self.bans.leave().await.err().map(|error| error.message));
+        problems
+    }
+
+    async fn leave_overlay(&self) -> Vec<String> {
         let mut slot = self.loaded.lock().await;
         if self.has_unknown_tasks.swap(false, Ordering::Relaxed) {
             self.standby.dismiss_earlier().await;

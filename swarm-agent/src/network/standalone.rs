@@ -59,6 +59,10 @@ impl Network {
     /// Completes the start of the agent. `is_member`: the host is in a swarm. If its node could not
     /// start, the programs of the earlier agent go on with their maps.
     pub(crate) async fn resume(&self, is_member: bool) {
+        // An agent of 0.3.0 leaves a swarm without removing its bans.
+        if !is_member && let Err(error) = self.bans.leave().await {
+            warn!(%error, "cannot remove the bans of an earlier swarm");
+        }
         let is_task = |name: &str| is_member && name.parse::<TaskId>().is_ok();
         let mut slot = self.loaded.lock().await;
         if is_member && slot.as_ref().is_none_or(|it| it.assignments.is_none()) {

@@ -2,6 +2,7 @@
 //! with which the next agent continues while no manager is reachable. Files are replaced
 //! atomically; after a crash either the old or the new content is there.
 
+mod bans;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use swarm_core::{
 };
 use swarm_disk::Survives;
 
+pub(crate) use self::bans::{BanList, BanScope};
 pub(crate) use self::tasks::{LocalTask, LocalTasks};
 use crate::host::interfaces::Announced;
 

@@ -270,9 +270,15 @@ impl Worker {
             )
         };
         let has_own = deltas.iter().any(|delta| delta.upserts.iter().any(is_own));
-        for delta in deltas {
+        let mut bans = Vec::new();
+        for mut delta in deltas {
+            if delta.snapshot {
+                bans.clear();
+            }
+            bans.extend(delta.take_bans());
             dispatch::apply(&mut self.assignments, delta);
         }
+        self.host.network.bans().assign(bans, snapshot).await;
         self.persister.assignments_changed();
         if has_own {
             // An agent that finds a container without knowing its task would end it, and without

@@ -244,7 +244,7 @@ fn is_bookkeeping(old: &Object, new: &Object) -> bool {
 fn subject(object: &Object) -> Option<(&'static str, String, String)> {
     let named = |kind, id: &str, name: &str| Some((kind, id.to_owned(), name.to_owned()));
     match object {
-        Object::Cluster(_) => None,
+        Object::Cluster(_) | Object::Bans(_) => None,
         Object::Node(node) => {
             let hostname = node.description.as_ref().map(|found| &found.hostname);
             let name = Some(&node.spec.annotations.name).filter(|name| !name.is_empty());
@@ -304,7 +304,9 @@ fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
             ("message", volume.message.clone()),
         ]
         .into(),
-        Object::Cluster(_) | Object::Network(_) | Object::File(_) => BTreeMap::new(),
+        Object::Cluster(_) | Object::Network(_) | Object::File(_) | Object::Bans(_) => {
+            BTreeMap::new()
+        }
     }
 }
 

@@ -23,6 +23,10 @@ pub const BACKEND_NODES: usize = BACKENDS;
 /// Entries of `allowed`: one for each subnet of each distinct allow-list. A trie takes no memory
 /// for unused capacity.
 pub const ALLOWED: usize = 1_048_576;
+/// Entries of `bans`, also a trie: those of a swarm and of the host, while both are replaced.
+pub const BANS: usize = 1_048_576;
+/// Entries of `ban_filter`.
+pub const BAN_FILTER: usize = crate::bans::SWITCH as usize + 1;
 /// Entries of `policy_rules`, and of `policy_ranges`. Both are tries.
 pub const POLICY_RULES: usize = 1_048_576;
 /// Entries of `policy_flows`. An LRU map evicts before it is full.

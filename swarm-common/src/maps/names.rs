@@ -23,6 +23,10 @@ pub const ADDRESS_PORTS: &str = "address_ports";
 pub const BACKEND_NODES: &str = "sites";
 /// `LpmTrie<AllowedClient, AllowedValue>`: the allow lists of restricted published ports. Agent.
 pub const ALLOWED: &str = "allowed";
+/// `LpmTrie<AllowedClient, BanValue>`: the clients that reach no published port. Agent.
+pub const BANS: &str = "bans";
+/// `Array<BanFilterPage>`: a bitmap of the addresses that may be in `bans`. Agent.
+pub const BAN_FILTER: &str = "ban_filter";
 /// `LpmTrie<Traffic, RuleValue>`: what each policy admits. Agent.
 pub const POLICY_RULES: &str = "policy_rules";
 /// `LpmTrie<AllowedClient, RangeValue>`: the address ranges in the rules of each policy. Agent.
@@ -119,7 +123,7 @@ pub const FLOWS: [&str; 6] = [
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
 /// Every map, in the order above: what the loader pins.
-pub const ALL: [&str; 46] = [
+pub const ALL: [&str; 48] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -131,6 +135,8 @@ pub const ALL: [&str; 46] = [
     ADDRESS_PORTS,
     BACKEND_NODES,
     ALLOWED,
+    BANS,
+    BAN_FILTER,
     POLICY_RULES,
     POLICY_RANGES,
     MEMBERS,

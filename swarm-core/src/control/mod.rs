@@ -4,6 +4,7 @@
 //! beyond the stored objects. The leader allocates addresses and schedules tasks after the
 //! transaction is committed.
 
+mod ban;
 mod bootstrap;
 mod cluster;
 mod lookup;
@@ -14,6 +15,7 @@ mod validate;
 mod volume;
 
 pub use crate::error::{Code, ControlError, NO_LEADER, Reason};
+pub use ban::{change_bans, unenforced_bans, with_unenforced_bans};
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, TokenRotation, update_cluster};
 pub use data_path_port::change_data_path_port;

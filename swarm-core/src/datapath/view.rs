@@ -86,7 +86,8 @@ impl<'a> View<'a> {
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
-                | Assignment::Volume(_),
+                | Assignment::Volume(_)
+                | Assignment::Bans(_),
             ) => {}
         }
     }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        Announcements, AttachedContainer, Attachment, EndpointMode, FeatureLevel, FileData, Labels,
-        Network, NetworkAttachmentConfig, PortConfig, Task, TunnelKey, Volume,
+        Announcements, AttachedContainer, Attachment, BanShard, EndpointMode, FeatureLevel,
+        FileData, Labels, Network, NetworkAttachmentConfig, PortConfig, Task, TunnelKey, Volume,
     },
 };
 
@@ -38,6 +38,8 @@ pub enum AssignmentKey {
     Volume(String),
     /// This node as the others see it, if it has reported its addresses.
     ThisNode,
+    /// A shard of the swarm's bans. The agent keeps these apart, see [`Delta::take_bans`].
+    Bans(u8),
 }
 
 /// An item of an assignment set.
@@ -67,6 +69,8 @@ pub enum Assignment {
     Volume(VolumeInfo),
     /// See [`AssignmentKey::ThisNode`].
     ThisNode(Peer),
+    /// See [`AssignmentKey::Bans`].
+    Bans(BanShard),
 }
 
 /// A volume as a node sees it.
@@ -294,7 +298,8 @@ pub fn tasks(assignments: &Assignments) -> impl Iterator<Item = &Task> {
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
         | Assignment::Container(_)
-        | Assignment::Volume(_) => None,
+        | Assignment::Volume(_)
+        | Assignment::Bans(_) => None,
     })
 }
 
@@ -321,6 +326,22 @@ pub struct Delta<T = Assignment> {
     pub upserts: Vec<T>,
     /// Keys of removed items.
     pub removals: Vec<AssignmentKey>,
+}
+
+impl Delta {
+    /// Takes the shards of the bans out. An assignment set is copied, planned and saved at every
+    /// change, which long lists would slow down. Shards are emptied, and never removed.
+    pub fn take_bans(&mut self) -> Vec<BanShard> {
+        let mut shards = Vec::new();
+        self.upserts.retain_mut(|item| {
+            let Assignment::Bans(shard) = item else {
+                return true;
+            };
+            shards.push(core::mem::take(shard));
+            false
+        });
+        shards
+    }
 }
 
 impl<T> Default for Delta<T> {

@@ -26,6 +26,7 @@ pub fn key_of(item: &Assignment) -> AssignmentKey {
         Assignment::File(file) => AssignmentKey::File(file.id.clone()),
         Assignment::Container(container) => AssignmentKey::Container(container.id.clone()),
         Assignment::Volume(info) => AssignmentKey::Volume(info.volume.name.clone()),
+        Assignment::Bans(shard) => AssignmentKey::Bans(shard.number),
     }
 }
 

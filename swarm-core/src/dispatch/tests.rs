@@ -45,6 +45,7 @@ fn lines(set: &Assignments) -> Vec<String> {
         Assignment::File(file) => Some(alloc::format!("file of {:?}", file.data)),
         Assignment::Container(own) => Some(alloc::format!("container {}", own.names[0])),
         Assignment::Volume(info) => Some(alloc::format!("volume {}", info.volume.name)),
+        Assignment::Bans(shard) => Some(alloc::format!("bans {}", shard.number)),
     };
     let mut lines: Vec<String> = set.values().filter_map(line).collect();
     lines.sort();
@@ -277,7 +278,8 @@ fn aliases_stand_for_tasks_where_there_is_no_vip() {
         | Assignment::IngressAddress(_)
         | Assignment::File(_)
         | Assignment::Container(_)
-        | Assignment::Volume(_) => None,
+        | Assignment::Volume(_)
+        | Assignment::Bans(_) => None,
     });
     let task = cluster.store.tasks().next().unwrap();
     assert_eq!(*names.unwrap(), [task.container_name(), "www".to_string()]);

@@ -142,7 +142,8 @@ pub(super) fn endpoint(
         | ObjectId::Service(_)
         | ObjectId::Network(_)
         | ObjectId::File(..)
-        | ObjectId::Volume(_) => None,
+        | ObjectId::Volume(_)
+        | ObjectId::Bans(_) => None,
     }
 }
 

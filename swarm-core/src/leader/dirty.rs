@@ -46,7 +46,8 @@ impl Leader {
                 self.dirty.networks = true;
                 self.dirty.addresses = true;
             }
-            ObjectId::File(..) => {} // services refer only to existing ones
+            // Services refer only to existing files, and no controller reads the bans.
+            ObjectId::File(..) | ObjectId::Bans(_) => {}
             ObjectId::Service(id) => {
                 self.tracker.remove(id);
                 self.dirty.addresses = true;

@@ -2,6 +2,7 @@
 //! what managers decided or observed.
 
 mod announcement;
+mod ban;
 pub mod cluster;
 pub mod health;
 mod ipv6;
@@ -23,6 +24,7 @@ mod volume;
 use alloc::{collections::BTreeMap, string::String};
 
 pub use announcement::*;
+pub use ban::*;
 pub use cluster::*;
 pub use health::*;
 pub use ipv6::*;

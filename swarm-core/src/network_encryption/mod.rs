@@ -62,7 +62,8 @@ impl Needs {
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
-                | Assignment::Volume(_) => {}
+                | Assignment::Volume(_)
+                | Assignment::Bans(_) => {}
             }
         }
         needs

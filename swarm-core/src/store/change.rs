@@ -10,8 +10,8 @@ use super::Conflict;
 use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        Cluster, FileKind, Meta, Network, Node, Service, StoredFile, Task, TaskProgress, Version,
-        Volume,
+        BanShard, Cluster, FileKind, Meta, Network, Node, Service, StoredFile, Task, TaskProgress,
+        Version, Volume,
     },
     time::Timestamp,
 };
@@ -33,6 +33,8 @@ pub enum Kind {
     File(FileKind),
     /// The home of a volume.
     Volume,
+    /// A shard of the bans.
+    Bans,
 }
 
 impl fmt::Display for Kind {
@@ -45,6 +47,7 @@ impl fmt::Display for Kind {
             Self::Network => "network",
             Self::File(kind) => kind.name(),
             Self::Volume => "volume",
+            Self::Bans => "ban shard",
         })
     }
 }
@@ -66,6 +69,8 @@ pub enum ObjectId {
     File(FileKind, FileId),
     /// The home of the volume with this name.
     Volume(String),
+    /// The shard of the bans with this number.
+    Bans(u8),
 }
 
 impl ObjectId {
@@ -79,6 +84,7 @@ impl ObjectId {
             Self::Network(_) => Kind::Network,
             Self::File(kind, _) => Kind::File(*kind),
             Self::Volume(_) => Kind::Volume,
+            Self::Bans(_) => Kind::Bans,
         }
     }
 }
@@ -93,6 +99,7 @@ impl fmt::Display for ObjectId {
             Self::Network(id) => id.as_str(),
             Self::File(_, id) => id.as_str(),
             Self::Volume(name) => name,
+            Self::Bans(number) => return write!(f, "{} {number}", self.kind()),
         };
         write!(f, "{} {id}", self.kind())
     }
@@ -120,6 +127,8 @@ pub enum Object {
     File(StoredFile),
     /// The home of a volume.
     Volume(Volume),
+    /// A shard of the bans.
+    Bans(BanShard),
 }
 
 impl Object {
@@ -133,6 +142,7 @@ impl Object {
             Self::Network(object) => ObjectId::Network(object.id.clone()),
             Self::File(object) => ObjectId::File(object.kind, object.id.clone()),
             Self::Volume(object) => ObjectId::Volume(object.name.clone()),
+            Self::Bans(object) => ObjectId::Bans(object.number),
         }
     }
 
@@ -146,6 +156,7 @@ impl Object {
             Self::Network(object) => object.meta,
             Self::File(object) => object.meta,
             Self::Volume(object) => object.meta,
+            Self::Bans(object) => object.meta,
         }
     }
 
@@ -158,6 +169,7 @@ impl Object {
             Self::Network(object) => &mut object.meta,
             Self::File(object) => &mut object.meta,
             Self::Volume(object) => &mut object.meta,
+            Self::Bans(object) => &mut object.meta,
         }
     }
 }

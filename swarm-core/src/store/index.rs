@@ -14,8 +14,8 @@ use super::{Object, ObjectId, table::Table};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        Attachment, Cluster, FileKind, Network, Node, Protocol, PublishMode, Service, StoredFile,
-        Task, Volume,
+        Attachment, BanShard, Cluster, FileKind, Network, Node, Protocol, PublishMode, Service,
+        StoredFile, Task, Volume,
     },
 };
 
@@ -29,6 +29,7 @@ pub(crate) struct Tables {
     pub(crate) networks: Table<NetworkId, Network>,
     pub(crate) files: Table<(FileKind, FileId), StoredFile>,
     pub(crate) volumes: Table<String, Volume>,
+    pub(crate) bans: Table<u8, BanShard>,
     indexes: Indexes,
 }
 
@@ -65,6 +66,7 @@ impl Tables {
                 self.files.insert((object.kind, object.id.clone()), object);
             }
             Object::Volume(object) => self.volumes.insert(object.name.clone(), object),
+            Object::Bans(object) => self.bans.insert(object.number, object),
         }
         old
     }
@@ -82,6 +84,7 @@ impl Tables {
             ObjectId::Network(id) => self.networks.remove(id).map(Object::Network),
             ObjectId::File(kind, id) => self.files.remove(&(*kind, id.clone())).map(Object::File),
             ObjectId::Volume(name) => self.volumes.remove(name).map(Object::Volume),
+            ObjectId::Bans(number) => self.bans.remove(number).map(Object::Bans),
         };
         if let Some(old) = &old {
             self.indexes.remove(old);
@@ -110,7 +113,7 @@ impl Tables {
         self.tasks.remove(id)
     }
 
-    /// All objects but secrets and configs, those first that others refer to.
+    /// All objects but secrets, configs and bans, those first that others refer to.
     pub(crate) fn into_objects(self) -> impl Iterator<Item = Object> {
         let cluster = self.cluster.into_iter().map(Object::Cluster);
         cluster
@@ -145,6 +148,7 @@ impl Tables {
             ObjectId::Network(id) => self.networks.get(id).cloned().map(Object::Network),
             ObjectId::File(kind, id) => self.file(*kind, id).cloned().map(Object::File),
             ObjectId::Volume(name) => self.volumes.get(name).cloned().map(Object::Volume),
+            ObjectId::Bans(number) => self.bans.get(number).cloned().map(Object::Bans),
         }
     }
 
@@ -240,7 +244,7 @@ impl Tables {
 impl Indexes {
     fn add(&mut self, object: &Object) {
         match object {
-            Object::Cluster(_) => {}
+            Object::Cluster(_) | Object::Bans(_) => {}
             Object::Node(node) => {
                 if node.manager.is_some() {
                     self.members.insert(node.id.clone());
@@ -265,7 +269,7 @@ impl Indexes {
 
     fn remove(&mut self, object: &Object) {
         match object {
-            Object::Cluster(_) => {}
+            Object::Cluster(_) | Object::Bans(_) => {}
             Object::Node(node) => {
                 self.members.remove(&node.id);
                 self.remove_addresses(object, node.attachments());

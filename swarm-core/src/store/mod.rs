@@ -39,8 +39,8 @@ pub use size::size_of;
 use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        Cluster, FileKind, Meta, Network, Node, Protocol, Service, StoredFile, Task, TaskState,
-        Version, Volume,
+        BanShard, Cluster, FileKind, Meta, Network, Node, Protocol, Service, StoredFile, Task,
+        TaskState, Version, Volume,
     },
 };
 
@@ -136,6 +136,7 @@ impl Store {
             .chain(networks)
             .chain(files)
             .chain(self.volumes().cloned().map(Object::Volume))
+            .chain(self.bans().cloned().map(Object::Bans))
     }
 
     /// Applies the transaction in the Raft entry `index`: either all of its changes or none.
@@ -244,7 +245,9 @@ impl Store {
                 )
             }
             Object::Cluster(cluster) => return self.check_only_cluster(&cluster.id),
-            Object::Node(_) | Object::Task(_) | Object::Volume(_) => return Ok(()),
+            Object::Node(_) | Object::Task(_) | Object::Volume(_) | Object::Bans(_) => {
+                return Ok(());
+            }
         };
         let free = |holder: &ObjectId| {
             *holder == object.id() || seen.get(holder) == Some(&Version(0)) // the transaction removes it
@@ -297,7 +300,8 @@ impl Store {
             | Object::Service(_)
             | Object::Network(_)
             | Object::File(_)
-            | Object::Volume(_) => (None, None, 0),
+            | Object::Volume(_)
+            | Object::Bans(_) => (None, None, 0),
         };
         // Room is made first, or the ring would double and use all of its memory in turn.
         if self.recent.len() >= RECENT_CHANGES
@@ -338,6 +342,7 @@ impl Store {
             ObjectId::Network(id) => self.network(id)?.meta,
             ObjectId::File(kind, id) => self.file(*kind, id)?.meta,
             ObjectId::Volume(name) => self.volume(name)?.meta,
+            ObjectId::Bans(number) => self.ban_shard(*number)?.meta,
         };
         Some(meta.version)
     }
@@ -469,6 +474,16 @@ impl Store {
         self.tables.volumes_of_node(id)
     }
 
+    /// A shard of the bans.
+    pub fn ban_shard(&self, number: u8) -> Option<&BanShard> {
+        self.tables.bans.get(&number)
+    }
+
+    /// The shards of the bans that were ever written.
+    pub fn bans(&self) -> impl Iterator<Item = &BanShard> {
+        self.tables.bans.values()
+    }
+
     /// The addresses in use on a network, with the objects that have them: live tasks, services
     /// (virtual IPs) and nodes, also for their standalone containers.
     pub fn address_holders(
@@ -493,7 +508,8 @@ impl Store {
                 | ObjectId::Service(_)
                 | ObjectId::Network(_)
                 | ObjectId::File(..)
-                | ObjectId::Volume(_) => None,
+                | ObjectId::Volume(_)
+                | ObjectId::Bans(_) => None,
             });
         nodes.collect()
     }

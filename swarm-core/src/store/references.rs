@@ -156,7 +156,8 @@ pub(super) fn check_put(store: &Store, object: &Object) -> Result<(), StoreError
         | Object::Node(_)
         | Object::Task(_)
         | Object::File(_)
-        | Object::Volume(_) => Ok(()),
+        | Object::Volume(_)
+        | Object::Bans(_) => Ok(()),
     }
 }
 
@@ -277,7 +278,8 @@ pub(super) fn check_remove(store: &Store, id: &ObjectId) -> Result<(), StoreErro
         | ObjectId::Node(_)
         | ObjectId::Service(_)
         | ObjectId::Task(_)
-        | ObjectId::Volume(_) => Ok(()),
+        | ObjectId::Volume(_)
+        | ObjectId::Bans(_) => Ok(()),
     }
 }
 

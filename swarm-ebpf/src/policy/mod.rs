@@ -3,6 +3,7 @@
 //!
 //! - `source`: anti-spoofing for tasks, clients and returned replies;
 //! - `access`: who may reach a network, a restricted port, or the node itself;
+//! - `bans`: the clients that reach no published port;
 //! - `rules`, `flows`: the policy between services, and the flows whose replies it admits;
 //! - `nodes`: that policy for what leaves the networks: to the outside and to the nodes' addresses;
 //! - `vxlan`: which VXLAN packets are accepted, and who may send to the data path port;
@@ -10,6 +11,7 @@
 //! - `csum_offload`: an offloaded checksum must not overwrite headers that were checked.
 
 mod access;
+mod bans;
 mod csum_offload;
 mod flows;
 mod nodes;
@@ -25,6 +27,7 @@ pub use self::access::{
     check_task_to_endpoint, check_unsolicited_to_node, check_vip_backend, is_allowed_from_own_node,
     is_left_to_ipsec, is_restricted,
 };
+pub use self::bans::check_bans;
 pub use self::csum_offload::{check_csum_offload, check_csum_offload_of};
 pub use self::flows::note_outgoing;
 pub use self::nodes::{

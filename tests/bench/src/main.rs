@@ -23,8 +23,8 @@ use swarm_testkit::supervise;
 use crate::{
     control_plane::{failover, raft, scale},
     datapath::{
-        baseline, docker, encrypted, families, flowtable, ipvs, load_balancing, netkit, overlay,
-        programs, xdp,
+        bans, baseline, docker, encrypted, families, flowtable, ipvs, load_balancing, netkit,
+        overlay, programs, xdp,
     },
     services::{convergence, import, no_loss, volume_move},
 };
@@ -85,6 +85,8 @@ enum Name {
     Programs,
     /// One forwarded packet on one core, beside nftables
     Xdp,
+    /// The same with 100,000 bans of other clients, beside none
+    Bans,
     /// sockperf, iperf3, wrk and dnsperf, beside a swarm of dockerd
     Docker,
     /// A VIP beside one of IPVS
@@ -125,6 +127,7 @@ fn main() -> anyhow::Result<ExitCode> {
             | Name::Programs
             | Name::Docker
             | Name::Xdp
+            | Name::Bans
             | Name::Ipvs
             | Name::Flowtable
             | Name::Netkit
@@ -168,6 +171,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         Name::Families => report("families", &families::measure(agent, manager, rounds)?),
         Name::Programs => report("programs", &programs::measure(rounds)?),
         Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
+        Name::Bans => report("bans", &bans::measure(rounds)?),
         Name::Docker => report(
             "docker",
             &docker::measure(agent, manager, dockerd?, rounds)?,

@@ -2,12 +2,14 @@
 //! counters.
 
 use std::os::fd::AsFd as _;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
 use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
 use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
+use swarm_agent_datapath::BanMaps;
 pub use swarm_agent_datapath::OBJECT;
 use swarm_common::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_common::config::{CONFIG_GLOBAL, Config};
@@ -15,6 +17,8 @@ use swarm_common::maps::{
     Counter, DropCount, Meta, PublishedKey, PublishedValue, VipClient, names, vip_client,
 };
 use swarm_common::verdict::{COUNTERS, DropReason, Program, Verdict};
+use swarm_core::bans::BanPlan;
+use swarm_core::model::Ban;
 use swarm_tests_packets::maps::Maps;
 
 /// Programs at traffic control hooks.
@@ -190,6 +194,20 @@ impl Fixture {
             allowed.insert(&entry, AllowedValue::default(), 0)?;
         }
         Ok(())
+    }
+
+    /// Replaces the bans, as an agent does that has just started.
+    pub fn ban(&mut self, bans: &[Ban]) -> Result<()> {
+        let open = |name| -> Result<Map> {
+            let same = map_data(&self.ebpf, name)?
+                .fd()
+                .as_fd()
+                .try_clone_to_owned()?;
+            Ok(Map::from_map_data(MapData::from_fd(same)?)?)
+        };
+        let mut maps = BanMaps::new(open(names::BANS)?, open(names::BAN_FILTER)?)?;
+        maps.apply(&Arc::new(BanPlan::new(bans)))?;
+        self.raise_generation()
     }
 
     /// Records in the maps that a local task is attached to a subnet.

@@ -6,6 +6,7 @@
 
 use aya_obj::btf::BtfKind;
 use swarm_common::allow_list::{AllowedKey, AllowedValue};
+use swarm_common::bans::{BanFilterPage, BanValue};
 use swarm_common::config::Config;
 use swarm_common::endpoint_cache::{PathIn, PathOut};
 use swarm_common::maps::{
@@ -46,6 +47,8 @@ fn every_program_loads_and_every_map_has_its_sizes() {
             sizes::<BackendNodeKey, BackendNodeValue>(),
         ),
         (names::ALLOWED, sizes::<AllowedKey, AllowedValue>()),
+        (names::BANS, sizes::<AllowedKey, BanValue>()),
+        (names::BAN_FILTER, sizes::<u32, BanFilterPage>()),
         (names::POLICY_RULES, sizes::<RuleKey, RuleValue>()),
         (names::POLICY_RANGES, sizes::<AllowedKey, RangeValue>()),
         (names::MEMBERS, sizes::<MemberKey, MemberValue>()),

@@ -1,5 +1,6 @@
 //! The eBPF programs in the kernel: one test binary with a module for each subject.
 
+mod bans;
 mod cgroup_programs;
 mod client_quotas;
 mod concurrent_updates;

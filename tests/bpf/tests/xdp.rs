@@ -10,7 +10,7 @@ use std::net::{TcpStream, UdpSocket};
 
 use aya::programs::{Xdp, XdpMode};
 use swarm_common::maps::{DSR, FlowKey, FlowValue, PublishedKey, PublishedValue, names};
-use swarm_common::verdict::{Program, Verdict};
+use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_testkit::netns::offload;
 use swarm_testkit::wait;
@@ -161,6 +161,32 @@ fn a_changed_allow_list_counts_on_the_fast_path_too() {
     server.set_read_timeout(Some(timeout)).unwrap();
     client.write_all(b"x").unwrap();
     server.read(&mut [0]).unwrap_err();
+}
+
+#[test]
+fn a_ban_stops_a_connection_on_the_fast_path_until_it_is_removed() {
+    let mut cluster = cluster("xb");
+    let listener = listen(&cluster.far, TARGET).unwrap();
+    let opened = Connection::open(&cluster.client, 0, at(NODE_A, PUBLISHED), &listener);
+    let Connection {
+        mut client,
+        mut server,
+    } = opened.unwrap();
+    transfer(&mut client, &mut server);
+    cluster.node_a.ban(&crate::bans::bans("192.0.2.3")).unwrap();
+    client.write_all(b"x").unwrap();
+    wait::until_true("the segment to be dropped", DEADLINE, || {
+        let drops = cluster.node_a.drops().unwrap();
+        drops
+            .iter()
+            .any(|it| it.0 == DropReason::Banned && it.1 > 0)
+    })
+    .unwrap();
+    server.set_nonblocking(true).unwrap();
+    server.read(&mut [0]).unwrap_err();
+    server.set_nonblocking(false).unwrap();
+    cluster.node_a.ban(&[]).unwrap();
+    server.read_exact(&mut [0]).unwrap();
 }
 
 /// Sends more SYNs than a node remembers in a second, each from another port of an unused address.

@@ -31,6 +31,7 @@ fn every_format_installs_the_same_files() {
     assert_eq!(files(&installed(Format::Tarball)), all);
     for expected in [
         "644 etc/default/swarm-agent",
+        "644 etc/fail2ban/action.d/swarm.conf",
         "644 usr/lib/NetworkManager/conf.d/swarm.conf",
         "644 usr/lib/systemd/network/10-swarm.network",
         "644 usr/lib/systemd/system/swarm-agent.service",

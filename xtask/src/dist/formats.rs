@@ -22,7 +22,8 @@ pub(super) fn deb(stage: &Stage) -> anyhow::Result<PathBuf> {
         &metadata.join("md5sums"),
         &process::output(find.current_dir(&root))?,
     )?;
-    write(&metadata.join("conffiles"), "/etc/default/swarm-agent\n")?;
+    let conffiles = "/etc/default/swarm-agent\n/etc/fail2ban/action.d/swarm.conf\n";
+    write(&metadata.join("conffiles"), conffiles)?;
     copy(&workspace::root().join("packaging/deb/."), &metadata)?;
     let control = fs::read_to_string(metadata.join("control"))?
         .replace("@VERSION@", VERSION)

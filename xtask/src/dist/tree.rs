@@ -12,6 +12,7 @@ use crate::{build::Binaries, process, workspace};
 /// Files and directories of the checkout, and the directory of the host that each is copied into.
 const COPIED: &[(&str, &str)] = &[
     ("packaging/default/.", "etc/default"),
+    ("packaging/fail2ban/.", "etc/fail2ban/action.d"),
     ("packaging/systemd/.", "usr/lib/systemd/system"),
     ("packaging/network/.", "usr/lib/systemd/network"),
     ("packaging/sysusers.d/.", "usr/lib/sysusers.d"),

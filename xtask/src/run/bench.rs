@@ -19,7 +19,7 @@ const EMULATED: [&str; 3] = ["ipvs", "flowtable", "netkit"];
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, docker, ipvs,
-    /// flowtable, netkit, encrypted, failover, raft, control, no-loss, import, scale
+    /// flowtable, netkit, bans, encrypted, failover, raft, control, no-loss, import, scale
     name: String,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]

@@ -208,7 +208,7 @@ impl Drop for PrivateSource {
 }
 
 /// Downloads a package from the machine's own sources and unpacks it into a directory.
-fn unpack(package: &str, to: &Path) -> anyhow::Result<()> {
+pub(super) fn unpack(package: &str, to: &Path) -> anyhow::Result<()> {
     let directory = to.join("deb");
     fs::create_dir_all(&directory)?;
     let own_user = ["-o".to_owned(), "APT::Sandbox::User=root".to_owned()];

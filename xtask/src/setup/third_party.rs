@@ -1,7 +1,7 @@
-//! Daemons that tests run beside the product: two releases of dockerd, and Avahi. They are taken
-//! out of their packages and kept below `target/tools`.
+//! Daemons that tests run beside the product: two releases of dockerd, Avahi and fail2ban. They are
+//! taken out of their packages and kept below `target/tools`.
 
-use std::{fs, path::PathBuf};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
 use anyhow::Context as _;
 
@@ -14,6 +14,7 @@ const NEW_DOCKERD: (&str, &str) = ("trixie", "26.1.5");
 
 pub(super) fn ensure() -> anyhow::Result<()> {
     ensure_avahi()?;
+    ensure_fail2ban()?;
     ensure_dockerd()?;
     ensure_new_dockerd()
 }
@@ -51,4 +52,24 @@ fn ensure_avahi() -> anyhow::Result<()> {
     }
     apt::install(&["libavahi-core7", "libdaemon0", "libdbus-1-3", "libexpat1"])?;
     apt::keep_binary("avahi-daemon", "avahi-daemon")
+}
+
+/// Installed, its package would ban this machine's SSH clients from the next boot on.
+fn ensure_fail2ban() -> anyhow::Result<()> {
+    const SCRIPT: &str = r#"#!/bin/sh
+root=$(dirname "$0")/../fail2ban/usr
+PYTHONPATH=$root/lib/python3/dist-packages exec /usr/bin/python3 "$root/bin/fail2ban-server" "$@"
+"#;
+    if process::find("fail2ban-server").is_some() {
+        return Ok(());
+    }
+    println!("fetching fail2ban into target/tools");
+    apt::install(&["python3"])?;
+    apt::unpack("fail2ban", &workspace::tools().join("fail2ban"))?;
+    let script = workspace::tool("fail2ban-server")?;
+    fs::write(&script, SCRIPT)?;
+    Ok(fs::set_permissions(
+        script,
+        fs::Permissions::from_mode(0o755),
+    )?)
 }

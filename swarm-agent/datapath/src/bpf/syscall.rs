@@ -8,6 +8,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr;
+use std::time::Duration;
 
 use aya::Pod;
 use nix::libc;
@@ -140,6 +141,11 @@ fn batch(command: libc::c_long, attributes: &mut Entries) -> io::Result<()> {
 
 /// Seconds of the clock that programs read (`CLOCK_MONOTONIC`).
 pub(crate) fn monotonic_s() -> u32 {
+    u32::try_from(monotonic().as_secs()).unwrap_or_default()
+}
+
+/// The time of that clock.
+pub(crate) fn monotonic() -> Duration {
     let mut now = libc::timespec {
         tv_sec: 0,
         tv_nsec: 0,
@@ -149,7 +155,8 @@ pub(crate) fn monotonic_s() -> u32 {
     unsafe {
         libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut now);
     }
-    u32::try_from(now.tv_sec).unwrap_or_default()
+    let seconds = now.tv_sec.try_into().unwrap_or_default();
+    Duration::new(seconds, now.tv_nsec.try_into().unwrap_or_default())
 }
 
 /// Replaces the program behind the link pinned at `path`. The switch is atomic: every packet

@@ -288,7 +288,7 @@ impl MapStore for KernelMaps {
 
 /// A longest-prefix map as a hash map: reading, writing and removing whole entries is the same
 /// system call for both.
-fn as_hash(map: Map) -> Map {
+pub(super) fn as_hash(map: Map) -> Map {
     if let Map::LpmTrie(data) = map {
         Map::HashMap(data)
     } else {
@@ -296,7 +296,7 @@ fn as_hash(map: Map) -> Map {
     }
 }
 
-fn absent_is_fine(removed: Result<(), MapError>) -> Result<(), MapError> {
+pub(super) fn absent_is_fine(removed: Result<(), MapError>) -> Result<(), MapError> {
     match removed {
         Err(MapError::SyscallError(error))
             if error.io_error.kind() == std::io::ErrorKind::NotFound =>

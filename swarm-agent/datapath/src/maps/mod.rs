@@ -2,6 +2,7 @@
 //! maps, and the tables that the agent writes.
 
 pub(crate) mod announcements;
+pub(crate) mod bans;
 pub(crate) mod counters;
 #[cfg(test)]
 pub(crate) mod failing;

@@ -247,7 +247,7 @@ impl Reconciler {
 }
 
 /// Raises the generation of the maps, which invalidates the programs' caches.
-fn raise_generation(store: &mut impl MapStore) -> Result<u64, StoreError> {
+pub(crate) fn raise_generation(store: &mut impl MapStore) -> Result<u64, StoreError> {
     let meta = store.meta()?;
     let generation = meta.generation + 1;
     store.set_meta(Meta {

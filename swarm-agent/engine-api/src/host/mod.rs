@@ -1,6 +1,7 @@
 //! This node as the routes see it: one trait for each subject. The agent implements them in
 //! `swarm-agent/src/engine`, in files of the same names.
 
+mod bans;
 mod builder;
 mod containers;
 mod error;
@@ -12,6 +13,7 @@ mod system;
 mod volumes;
 
 use axum::body::Bytes;
+pub use bans::Bans;
 pub use builder::{Builder, BuiltImage};
 pub use containers::{AttachSession, Containers, ExecSession};
 pub use error::HostError;
@@ -27,6 +29,9 @@ pub use volumes::Volumes;
 pub type FileStream = BoxStream<'static, std::io::Result<Bytes>>;
 
 /// A type that implements every subject. Only [`crate::Api::new`] needs all of them.
-pub trait Host: Swarm + Containers + Lifecycle + Images + Volumes + Networks + System {}
+pub trait Host:
+    Swarm + Containers + Lifecycle + Images + Volumes + Networks + Bans + System
+{
+}
 
-impl<T: Swarm + Containers + Lifecycle + Images + Volumes + Networks + System> Host for T {}
+impl<T: Swarm + Containers + Lifecycle + Images + Volumes + Networks + Bans + System> Host for T {}

@@ -4,6 +4,7 @@
 //! this node, add a method to the subject's trait in `host/`, and implement it in the files of the
 //! same name in `swarm-agent/src/engine/` and `tests/api/support/fake_host/`.
 
+mod bans;
 pub(crate) mod build;
 mod containers;
 pub(crate) mod events;
@@ -32,6 +33,7 @@ pub(crate) fn router(api: Api) -> Router {
         .merge(images::routes())
         .merge(build::routes())
         .merge(volumes::routes())
+        .merge(bans::routes())
         .fallback(page_not_found)
         .method_not_allowed_fallback(page_not_found)
         .with_state(api)

@@ -10,7 +10,8 @@ use axum::extract::FromRef;
 
 use self::{event_bus::EventBus, exec_store::ExecStore, resolved_images::ResolvedImages};
 use crate::{
-    Builder, Containers, ControlPlane, Host, Images, Lifecycle, Networks, Swarm, System, Volumes,
+    Bans, Builder, Containers, ControlPlane, Host, Images, Lifecycle, Networks, Swarm, System,
+    Volumes,
 };
 
 /// The state of the router. A handler extracts the parts that it uses, for example
@@ -24,6 +25,7 @@ pub struct Api {
     pub(crate) images: Arc<dyn Images>,
     pub(crate) volumes: Arc<dyn Volumes>,
     pub(crate) networks: Arc<dyn Networks>,
+    pub(crate) bans: Arc<dyn Bans>,
     pub(crate) system: Arc<dyn System>,
     pub(crate) builder: Arc<dyn Builder>,
     pub(crate) events: EventBus,
@@ -46,6 +48,7 @@ impl Api {
             images: host.clone(),
             volumes: host.clone(),
             networks: host.clone(),
+            bans: host.clone(),
             system: host,
             builder,
             events: EventBus::default(),
@@ -72,6 +75,7 @@ substates! {
     images: Arc<dyn Images>,
     volumes: Arc<dyn Volumes>,
     networks: Arc<dyn Networks>,
+    bans: Arc<dyn Bans>,
     system: Arc<dyn System>,
     builder: Arc<dyn Builder>,
     events: EventBus,

@@ -77,3 +77,18 @@ async fn a_worker_refuses_to_call_other_nodes() {
     let response = engine.get("/traffic/drops").await;
     assert_eq!(response.refusal(), refused(503, WORKER_TEXT));
 }
+
+#[tokio::test]
+async fn a_faulty_request_for_bans_changes_nothing() {
+    let engine = Engine::start(World::manager()).await;
+    for (route, body) in [
+        ("add", json!({"Addresses": ["192.0.2.1", "192.0.2.0/33"]})),
+        ("add", json!({"Addresses": ["192.0.2.1"], "Duration": 0})),
+        ("add", json!({"Addresses": ["192.0.2.1"], "For": 1})),
+        ("remove", json!({"Addresses": ["192.0.2.1"], "Duration": 1})),
+    ] {
+        let response = engine.post(&format!("/swarm.v1/bans/{route}"), body).await;
+        assert_eq!(response.status, 400, "{}", response.json());
+    }
+    assert_eq!(engine.world.lock().asked, [""; 0]);
+}

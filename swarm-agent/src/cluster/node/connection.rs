@@ -20,7 +20,7 @@ use crate::{
         node_key::NodeKey,
     },
     config::Options,
-    host::{facts::HostFacts, port_conflicts},
+    host::{facts::HostFacts, firewall, port_conflicts},
     state::{KnownManager, NodeState},
     worker,
 };
@@ -94,7 +94,7 @@ impl Connection {
             },
             facts: certificates.facts(),
             held_ports: port_conflicts::follow().await,
-            warnings: self.warnings,
+            warnings: firewall::add_warning(self.warnings),
             addresses: self.addresses,
             tunnel_keys: self.tunnel_keys,
             announcements: self.announcements,

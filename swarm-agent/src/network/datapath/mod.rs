@@ -17,6 +17,7 @@ use std::{
 
 use swarm_agent_datapath::{DataPathConfig, VerifyReport};
 use swarm_core::{
+    bans::BanPlan,
     datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
     dispatch::Assignments,
     id::NodeId,
@@ -71,6 +72,8 @@ enum Request {
     Change(Change, Reply),
     Verify(oneshot::Sender<Result<(VerifyReport, usize), DataPlaneError>>),
     DelaysDrain(oneshot::Sender<Result<bool, DataPlaneError>>),
+    /// The shared bans have changed. That needs no plan of the other maps.
+    Bans(Reply),
     Unload(Reply),
 }
 
@@ -81,7 +84,7 @@ pub(crate) struct DataPlane {
     outputs: Outputs,
 }
 
-/// What the thread publishes.
+/// What the thread publishes, and the bans that it reads.
 #[derive(Clone, Debug, Default)]
 struct Outputs {
     warnings: watch::Sender<Vec<String>>,
@@ -89,6 +92,7 @@ struct Outputs {
     gro: watch::Sender<Option<bool>>,
     needs: watch::Sender<Needs>,
     tunnels: watch::Sender<BTreeSet<NodeId>>,
+    bans: watch::Sender<Arc<BanPlan>>,
 }
 
 impl DataPlane {
@@ -163,6 +167,16 @@ impl DataPlane {
         addresses: BTreeMap<u32, Vec<FloatingAddress>>,
     ) -> Result<(), DataPlaneError> {
         self.change(Change::Floating(addresses)).await
+    }
+
+    /// Sets the bans for programs that are loaded from now on, and for [`Self::enforce_bans`].
+    pub(crate) fn set_bans(&self, plan: BanPlan) {
+        self.outputs.bans.send_replace(Arc::new(plan));
+    }
+
+    /// Returns when the maps have the bans that were set last, if the programs are loaded.
+    pub(crate) async fn enforce_bans(&self) -> Result<(), DataPlaneError> {
+        self.call(Request::Bans).await
     }
 
     /// Loads programs that can log their reasons.
@@ -262,6 +276,7 @@ impl DataPlane {
                     Ok(
                         Request::Load(_, reply)
                         | Request::Change(_, reply)
+                        | Request::Bans(reply)
                         | Request::Unload(reply),
                     ) => respond(reply, results.next().unwrap()),
                     Ok(Request::DelaysDrain(reply)) => respond(reply, Ok(false)),

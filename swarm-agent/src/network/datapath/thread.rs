@@ -32,6 +32,7 @@ pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: D
             Request::Load(settings, reply) => match Plane::open(*settings, outputs) {
                 Ok(mut plane) => {
                     plane.adopt(std::mem::take(&mut known));
+                    plane.keep_bans();
                     respond(reply, Ok(()));
                     plane.run(inbox, verify_period);
                 }
@@ -49,6 +50,7 @@ pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: D
                 known.clear();
                 respond(reply, Ok(()));
             }
+            Request::Bans(reply) => respond(reply, Ok(())),
             Request::Change(_, reply) => respond(reply, Err(DataPlaneError::Down)),
             Request::Verify(reply) => respond(reply, Err(DataPlaneError::Down)),
             Request::DelaysDrain(reply) => respond(reply, Ok(false)),
@@ -73,6 +75,8 @@ struct Plane {
     /// Whether a standalone container was detached just now. The next one gets its address, and
     /// would have to wait until its flows are removed.
     is_sweep_due: bool,
+    /// Why the maps lack bans.
+    ban_failure: Option<String>,
     outputs: Outputs,
 }
 
@@ -90,6 +94,7 @@ impl Plane {
             repaired: 0,
             crowded: Vec::new(),
             is_sweep_due: false,
+            ban_failure: None,
             outputs: outputs.clone(),
         })
     }
@@ -112,6 +117,7 @@ impl Plane {
         self.datapath.sweep_flows()?;
         self.datapath = DataPath::open(config)?;
         self.facts = facts;
+        self.keep_bans();
         Ok(())
     }
 
@@ -148,6 +154,7 @@ impl Plane {
                         Ok(()) => waiting.push(reply),
                         Err(error) => respond(reply, Err(kernel(&error))),
                     },
+                    Request::Bans(reply) => respond(reply, self.apply_bans()),
                     Request::Verify(reply) => respond(reply, self.verify()),
                     Request::DelaysDrain(reply) => {
                         let delays = self.datapath.delays_drain();
@@ -174,7 +181,7 @@ impl Plane {
                 if let Err(error) = self.datapath.end_abandoned_watch() {
                     warn!(%error, "cannot turn off an abandoned trace; the programs keep writing events");
                 }
-                self.warn();
+                self.keep_bans(); // and the warnings
             }
             MaintenanceJob::Verify => match self.compare() {
                 Ok(report) => report_repairs(&report),
@@ -270,6 +277,20 @@ impl Plane {
         }
     }
 
+    fn apply_bans(&mut self) -> Result<(), DataPlaneError> {
+        self.keep_bans();
+        let failure = self.ban_failure.clone();
+        failure.map_or(Ok(()), |text| Err(DataPlaneError::Kernel(text)))
+    }
+
+    /// Writes the bans. A failure becomes a warning, and the next sweep tries again.
+    fn keep_bans(&mut self) {
+        let plan = Arc::clone(&self.outputs.bans.borrow());
+        let failure = self.datapath.apply_bans(&plan).err();
+        self.ban_failure = failure.map(|error| format!("bans are not enforced: {error}"));
+        self.warn();
+    }
+
     /// Warns operators which maps are almost full, which drivers have refused the XDP program, and
     /// which rules of the host are bypassed.
     fn warn(&self) {
@@ -277,7 +298,11 @@ impl Plane {
             .crowded
             .iter()
             .chain(self.datapath.conntrack_pressure());
-        let refusals = self.datapath.xdp_warnings().cloned();
+        let refusals = self
+            .datapath
+            .xdp_warnings()
+            .chain(&self.ban_failure)
+            .cloned();
         let mut warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
         let bypassed = self.facts.network.rules.bypassed().into_iter();
         warnings.extend(bypassed.map(|(found, advice)| format!("{found}: {advice}")));

@@ -1,4 +1,4 @@
-//! Change logs shared by all sessions: one for each network, one for the peers and one for the
+//! Change logs shared by all sessions: one for each network, and one each for peers, bans and
 //! services. A session is a cursor into these logs. A change therefore costs one visit of the
 //! changed objects and one delta for each affected node; no session scans the whole store.
 //!
@@ -37,6 +37,7 @@ pub struct Feed<T> {
     /// Index of the store that the logs reflect; `None` before the first sync.
     seen: Option<u64>,
     peers: Topic<AssignmentKey, T>,
+    bans: Topic<AssignmentKey, T>,
     services: Topic<ServiceId, ServiceEntry<T>>,
     /// Services that all nodes know, see [`view::is_published`].
     published: Topic<ServiceId, T>,
@@ -142,6 +143,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             encode,
             seen: None,
             peers: Topic::new(0),
+            bans: Topic::new(0),
             services: Topic::new(0),
             published: Topic::new(0),
             networks: BTreeMap::new(),
@@ -190,6 +192,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             |on: &OnNetwork<T>| on.items.has_changed(index) || on.services.has_changed(index);
         let is_shared = self.has_new_settings(index)
             || self.peers.has_changed(index)
+            || self.bans.has_changed(index)
             || self.services.has_changed(index)
             || self.networks.values().any(on_network);
         move |node: &NodeId| {
@@ -275,6 +278,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         let peers = self.peers.items().filter(|(key, _)| **key != this);
         let networks = own.networks.iter().filter_map(|id| self.networks.get(id));
         let shared = networks.flat_map(|on| on.items.items()).chain(peers);
+        let shared = shared.chain(self.bans.items());
         let services = self.services.items().filter(|(id, _)| self.sees(own, id));
         let services = services.map(|(_, service)| self.service(own, service));
         let own = own.items.values().map(|item| item.sent.clone());
@@ -304,6 +308,9 @@ impl<T: Clone + PartialEq> Feed<T> {
             if *key != this {
                 changes.insert(key.clone(), self.peers.get(key).cloned());
             }
+        }
+        for key in self.bans.since(since)? {
+            changes.insert(key.clone(), self.bans.get(key).cloned());
         }
         self.network_changes(since, before, now, &mut changes)?;
         self.service_changes(since, before, now, &mut changes)?;

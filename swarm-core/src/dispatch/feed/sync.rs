@@ -35,6 +35,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         *self = Self {
             seen: Some(index),
             peers: Topic::new(index),
+            bans: Topic::new(index),
             services: Topic::new(index),
             published: Topic::new(index),
             cluster_changed: index,
@@ -55,6 +56,9 @@ impl<T: Clone + PartialEq> Feed<T> {
         }
         for volume in store.volumes() {
             self.note_volume(store, &volume.name);
+        }
+        for shard in store.bans() {
+            self.note_bans(store, shard.number);
         }
     }
 
@@ -82,7 +86,15 @@ impl<T: Clone + PartialEq> Feed<T> {
             // The content never changes, and a node gets it together with a task.
             ObjectId::File(..) => {}
             ObjectId::Volume(name) => self.note_volume(store, name),
+            ObjectId::Bans(number) => self.note_bans(store, *number),
         }
+    }
+
+    fn note_bans(&mut self, store: &Store, number: u8) {
+        let shard = store.ban_shard(number).cloned().map(Assignment::Bans);
+        let item = shard.map(|shard| (self.encode)(&shard));
+        self.bans
+            .set(store.index(), AssignmentKey::Bans(number), item);
     }
 
     fn note_volume(&mut self, store: &Store, name: &str) {

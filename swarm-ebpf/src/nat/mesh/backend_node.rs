@@ -31,6 +31,7 @@ pub fn from_ingress_node(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel)
         }
         return deliver::to_task(packet, parsed, Verdict::PublishedDeliver);
     }
+    policy::check_bans(parsed)?;
     let published = maps::published_port(parsed.tuple.proto, parsed.tuple.dport_be);
     if let Some(published) = published {
         policy::check_allow_list(parsed, published)?;

@@ -53,6 +53,7 @@ pub fn from_client(packet: Packet, parsed: &mut Parsed, published: &PublishedVal
         return Ok(Verdict::Pass);
     }
     policy::check_client_source(parsed)?;
+    policy::check_bans(parsed)?;
     policy::check_allow_list(parsed, published)?;
     if !is_known
         && probe::is_mid_connection(parsed)

@@ -71,6 +71,7 @@ fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
     only_if(
         !ipsec::selects_received(tuple, IPSEC_IN) && !ipsec::selects_received(tuple, IPSEC_OUT),
     )?;
+    policy::check_bans(parsed)?;
     let scratch = conntrack::scratch()?;
     only_if(!probe::is_flow_doubtful(scratch, parsed, port.service))?;
     let is_known = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);

@@ -1,6 +1,7 @@
 //! The commands: the tree of their names, and one file per command. A command reads its flags,
 //! calls the server, and prints the response.
 
+mod ban;
 mod build;
 pub(crate) mod completion;
 mod container;
@@ -165,6 +166,12 @@ const TOP_LEVEL: &[Command] = &[
     login::LOGOUT.section(Section::Common),
     version::VERSION.section(Section::Common),
     info::INFO.section(Section::Common),
+    group(
+        "ban",
+        "Ban clients from published ports",
+        Section::Management,
+        ban::COMMANDS,
+    ),
     group(
         "builder",
         "Manage builds",

@@ -7,11 +7,12 @@ use std::{pin::Pin, sync::Arc};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use swarm_api::system::events::Event;
 use swarm_core::{
+    bans,
     control::{self, Code, ControlError},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
-        Cluster, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
-        ServiceSpec, StoredFile, Task, Version,
+        BanChange, Cluster, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec,
+        Service, ServiceSpec, StoredFile, Task, Version,
     },
     store::{Store, Transaction},
     time::Timestamp,
@@ -106,6 +107,7 @@ impl Control for ControlApi {
     type ListFilesStream = Items<wire::StoredFile>;
     type ListTasksStream = Items<wire::Task>;
     type ListVolumesStream = Items<wire::Volume>;
+    type ListBansStream = Items<wire::BanShard>;
     type GetBackupStream = Items<wire::BackupPart>;
     type WatchStream = Items<wire::ClusterEvent>;
 
@@ -453,6 +455,40 @@ impl Control for ControlApi {
         self.stored(|store| store.volume(&name).cloned())
     }
 
+    async fn list_bans(
+        &self,
+        _request: Request<wire::Empty>,
+    ) -> Result<Response<Items<wire::BanShard>>, Status> {
+        self.list(|store, _| store.bans().cloned().collect::<Vec<_>>())
+            .await
+    }
+
+    async fn change_bans(
+        &self,
+        request: Request<wire::BanChange>,
+    ) -> Result<Response<wire::BanOutcome>, Status> {
+        let change = BanChange::from_wire(request.into_inner()).map_err(malformed)?;
+        let (BanChange::Add { ranges, .. } | BanChange::Remove { ranges }) = &change;
+        if ranges.len() == 1 {
+            let written = self.write(|store, now| control::change_bans(store, &change, now));
+            return Ok(Response::new(written.await?.to_wire()));
+        }
+        let store = self.read(|store, _| Ok(store.clone())).await?; // the clone shares the objects
+        let checked = tokio::task::spawn_blocking(move || {
+            let (outcome, _) = control::change_bans(&store, &change, now())?;
+            Ok::<_, ControlError>((outcome.to_wire(), bans::split(&change)))
+        });
+        let checked = checked
+            .await
+            .map_err(|error| Status::internal(error.to_string()))?;
+        let (outcome, parts) = checked.map_err(refuse)?;
+        for part in parts {
+            self.write(|store, now| control::change_bans(store, &part, now))
+                .await?;
+        }
+        Ok(Response::new(outcome))
+    }
+
     async fn list_tasks(
         &self,
         request: Request<wire::ListTasksRequest>,
@@ -542,6 +578,7 @@ fn cluster(store: &Store) -> Result<Cluster, ControlError> {
 /// A node with everything that only this manager sees, or that follows from other objects.
 fn shown(store: &Store, running: &Running, node: Node) -> Node {
     let node = running.with_live_status(node).with_warnings();
+    let node = control::with_unenforced_bans(store, node, now());
     control::with_volume_moves(store, control::with_port_conflicts(store, node))
 }
 

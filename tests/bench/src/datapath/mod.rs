@@ -1,5 +1,6 @@
 //! Benchmarks of packets: throughput, latency and cost per packet, beside the kernel's own paths.
 
+pub(crate) mod bans;
 pub(crate) mod baseline;
 pub(crate) mod docker;
 pub(crate) mod encrypted;

@@ -1,6 +1,7 @@
 //! What a SYN with a new 5-tuple costs a node that only forwards it, in bursts.
 
 use std::{
+    ops::RangeFrom,
     thread,
     time::{Duration, Instant},
 };
@@ -31,12 +32,16 @@ const OURS: [(&str, Program); 2] = [
 /// The number of clients, whose addresses start at 192.0.2.100.
 const CLIENTS: u32 = 100;
 
-/// `node`: the programs and maps of node a.
-pub(super) fn measure(all: &mut [Contender<'_>], node: &Fixture, turns: u32) -> Result<()> {
+/// `node`: the programs and maps of node a. `numbers`: those of the flows that it has not seen.
+pub(super) fn measure(
+    all: &mut [Contender<'_>],
+    node: &Fixture,
+    turns: u32,
+    numbers: &mut RangeFrom<u32>,
+) -> Result<()> {
     // Beyond their rate limit, flows are forwarded without being tracked, which is cheaper.
     let period = Duration::from_secs(1) * 2 * (FLOWS + BURST) / (REMOTE_FLOWS_PER_SECOND * 3 / 4);
     let mut senders: Vec<(&str, Bursts)> = Vec::new();
-    let mut numbers = 0..;
     for _ in 0..turns {
         let end = Instant::now() + period;
         for one in &mut *all {

@@ -58,3 +58,32 @@ fn a_data_path_port_that_is_in_use_fails_check_init_and_join() {
     swarm_testkit::wait::until_true("the node's networks to be stored", deadline, is_found)
         .unwrap();
 }
+
+#[test]
+fn check_and_the_nodes_status_name_the_firewalls_that_published_ports_bypass() {
+    let lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    let host = lab.host(1);
+    assert!(check(host, "firewall").1.starts_with("firewall ok"));
+    for rule in [
+        "-N DOCKER-USER",
+        "-A DOCKER-USER -j DROP",
+        "-N ufw-user-input",
+    ] {
+        host.exec("iptables", &rule.split(' ').collect::<Vec<_>>())
+            .unwrap();
+    }
+    host.exec("nft", &["add table inet firewalld"]).unwrap();
+    let found = "published ports bypass the rules in DOCKER-USER and ufw and firewalld";
+    assert_eq!(
+        check(host, "firewall"),
+        (true, format!("firewall warn {found}"))
+    );
+    let swarm = swarm_tests_netns::Swarm::on(lab).unwrap();
+    let is_shown = || {
+        swarm
+            .run("node inspect host1")
+            .is_ok_and(|it| it.contains(found))
+    };
+    let deadline = swarm_tests_netns::CONVERGE_TIMEOUT;
+    swarm_testkit::wait::until_true("the warning", deadline, is_shown).unwrap();
+}

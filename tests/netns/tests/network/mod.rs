@@ -1,5 +1,6 @@
 //! The data path with real traffic: overlay, published ports, egress, and the hosts' own networks.
 
+pub(crate) mod bans;
 pub(crate) mod egress;
 pub(crate) mod encryption;
 pub(crate) mod gateways;

@@ -99,7 +99,8 @@ impl Worker {
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
-                | Assignment::Volume(_) => None,
+                | Assignment::Volume(_)
+                | Assignment::Bans(_) => None,
             })
             .collect();
         let assigned: BTreeSet<&TaskId> = tasks.iter().map(|task| &task.id).collect();

@@ -73,7 +73,8 @@ impl Board {
             | Assignment::IngressAddress(_)
             | Assignment::File(_)
             | Assignment::Container(_)
-            | Assignment::Volume(_) => false,
+            | Assignment::Volume(_)
+            | Assignment::Bans(_) => false,
         })
     }
 }

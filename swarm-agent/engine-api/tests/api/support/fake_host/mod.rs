@@ -1,5 +1,6 @@
 //! This node in memory: one file for each trait of the host.
 
+mod bans;
 mod containers;
 mod images;
 mod lifecycle;

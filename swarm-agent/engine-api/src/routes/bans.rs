@@ -1,0 +1,48 @@
+//! `/swarm.v1/bans`: the clients that reach no published port.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::{Request, State},
+    routing::{get, post},
+};
+use swarm_api::{
+    HttpError,
+    bans::{ADD_PATH, BanRequest, BansChanged, PATH, REMOVE_PATH},
+};
+
+use crate::{
+    Api, Bans,
+    http::{
+        error::ApiError,
+        request::{HandlerResult, json_request, ok},
+    },
+};
+
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route(PATH, get(list))
+        .route(ADD_PATH, post(add))
+        .route(REMOVE_PATH, post(remove))
+}
+
+async fn list(State(bans): State<Arc<dyn Bans>>) -> HandlerResult {
+    ok(&bans.bans().await?)
+}
+
+async fn add(State(bans): State<Arc<dyn Bans>>, request: Request) -> HandlerResult {
+    let warnings = bans.change_bans(body(request).await?.addition()?).await?;
+    ok(&BansChanged { warnings })
+}
+
+async fn remove(State(bans): State<Arc<dyn Bans>>, request: Request) -> HandlerResult {
+    let warnings = bans.change_bans(body(request).await?.removal()?).await?;
+    ok(&BansChanged { warnings })
+}
+
+/// Unlike Docker's bodies, this one has no unknown members: a misspelt duration would ban for ever.
+async fn body(request: Request) -> Result<BanRequest, ApiError> {
+    let (_, body) = json_request(request).await?;
+    Ok(serde_json::from_slice(&body).map_err(HttpError::invalid_json)?)
+}

@@ -1,0 +1,20 @@
+//! A fake of [`Bans`], which has none and records the changes.
+
+use async_trait::async_trait;
+use swarm_agent_engine_api::Bans;
+use swarm_api::bans::BanList;
+use swarm_core::model::BanChange;
+
+use super::{FakeHost, Result};
+
+#[async_trait]
+impl Bans for FakeHost {
+    async fn bans(&self) -> Result<BanList> {
+        Ok(BanList::default())
+    }
+
+    async fn change_bans(&self, change: BanChange) -> Result<Vec<String>> {
+        self.record(format!("{change:?}"));
+        Ok(Vec::new())
+    }
+}

@@ -1,0 +1,58 @@
+//! The files of the bans: one for each shard, so that a single ban does not rewrite a long list.
+
+use std::{collections::BTreeMap, fs};
+
+use swarm_core::{bans::SHARDS, model::BanShard};
+
+use super::{StateDir, StateError, make_dir, remove, write_json};
+
+/// A list of bans, by the numbers of its shards.
+pub(crate) type BanList = BTreeMap<u8, BanShard>;
+
+/// Whose list it is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BanScope {
+    /// The host's own. It stays when the host joins or leaves a swarm.
+    Host,
+    /// A copy of the swarm's, for a start without managers.
+    Swarm,
+}
+
+impl BanScope {
+    const fn directory(self) -> &'static str {
+        match self {
+            Self::Host => "bans",
+            Self::Swarm => "swarm-bans",
+        }
+    }
+}
+
+impl StateDir {
+    /// The saved bans. A damaged shard is set aside.
+    pub(crate) fn bans(&self, scope: BanScope) -> Result<BanList, StateError> {
+        let consequence = match scope {
+            BanScope::Host => "its bans are not enforced until they are added again",
+            BanScope::Swarm => "its bans are not enforced until a manager has sent them again",
+        };
+        let mut list = BanList::new();
+        for number in 0..SHARDS {
+            let name = format!("{}/{number}.json", scope.directory());
+            let shard: Option<BanShard> = self.rebuildable(&name, consequence)?;
+            list.extend(shard.map(|shard| (number, shard)));
+        }
+        Ok(list)
+    }
+
+    /// Replaces the file of a shard.
+    pub(crate) fn save_bans(&self, scope: BanScope, shard: &BanShard) -> Result<(), StateError> {
+        let directory = self.root.join(scope.directory());
+        make_dir(&directory, 0o700)?;
+        write_json(&directory.join(format!("{}.json", shard.number)), shard)
+    }
+
+    /// Removes the copy of the swarm's bans.
+    pub(crate) fn forget_swarm_bans(&self) -> Result<(), StateError> {
+        let directory = self.root.join(BanScope::Swarm.directory());
+        remove(&directory, |path| fs::remove_dir_all(path))
+    }
+}

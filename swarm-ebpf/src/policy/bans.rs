@@ -1,0 +1,58 @@
+//! Banned clients reach no published port. `swarm_common::bans` explains the maps.
+
+use aya_ebpf::btf_maps::Array;
+use aya_ebpf::btf_maps::lpm_trie::{Key, LpmTrie};
+use aya_ebpf::macros::btf_map;
+use swarm_common::Addr;
+use swarm_common::allow_list::{AllowedClient, CLIENT_BITS};
+use swarm_common::bans::{self, BanFilterPage, BanValue, PAGE_WORDS};
+use swarm_common::maps::capacity;
+use swarm_common::verdict::DropReason;
+
+use crate::global::global;
+use crate::packet::Parsed;
+use crate::{conntrack, maps};
+
+#[btf_map(name = "bans")]
+static BANS: LpmTrie<AllowedClient, BanValue, { capacity::BANS }> = LpmTrie::new();
+
+#[btf_map(name = "ban_filter")]
+static BAN_FILTER: Array<BanFilterPage, { capacity::BAN_FILTER }> = Array::new();
+
+/// Drops a banned client's packet to a published port. Every packet outside the caches is checked,
+/// and a new ban empties those, so it also counts for connections that exist. The backend node
+/// checks again, because it may have bans of its own.
+#[inline(always)]
+pub fn check_bans(parsed: &Parsed) -> Result<(), DropReason> {
+    let client = &parsed.tuple.src;
+    // A node may have joined from a banned range, or got an address in one.
+    if is_banned(client) && !maps::is_peer(client) && !maps::is_local_address(client) {
+        return Err(DropReason::Banned);
+    }
+    Ok(())
+}
+
+/// The end of a ban is checked here, so that it needs no agent.
+#[global]
+fn is_banned(client: &Addr) -> bool {
+    if word(bans::SWITCH, 0) == 0 {
+        return false;
+    }
+    let bit = bans::bit(client);
+    let index = (bit / 64) as usize;
+    if word((index / PAGE_WORDS) as u32, index) >> (bit % 64) & 1 == 0 {
+        return false;
+    }
+    let client = AllowedClient {
+        list: AllowedClient::list_of(bans::LIST, *client),
+        addr: *client,
+    };
+    let ban = BANS.get(&Key::new(CLIENT_BITS, client));
+    ban.is_some_and(|ban| conntrack::now_s() < ban.until_s)
+}
+
+#[inline(always)]
+fn word(page: u32, index: usize) -> u64 {
+    let page = BAN_FILTER.get(page);
+    page.map_or(0, |page| page.words[index % PAGE_WORDS])
+}
