@@ -89,7 +89,7 @@ impl Lifecycle for LocalHost {
         request: ContainerCreate,
     ) -> Result<ContainerCreated, HostError> {
         let containers = Arc::clone(&self.containers);
-        let created = async move { containers.create(name, request).await };
+        let created = async move { Box::pin(containers.create(name, request)).await };
         to_the_end(Box::pin(created)).await
     }
 

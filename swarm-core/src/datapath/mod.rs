@@ -14,6 +14,7 @@ mod ipv6;
 mod maglev;
 mod maintenance;
 mod names;
+mod nodes;
 mod numbers;
 mod plan;
 mod policy;

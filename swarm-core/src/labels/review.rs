@@ -1,4 +1,4 @@
-//! Judges the labels of an object by the [table](super::table). An invalid value is refused. A
+//! Judges the labels of an object by the [table]. An invalid value is refused. A
 //! label without effect gets a warning that names the right form, unless its prefix is reserved on
 //! that kind of object: earlier releases accepted such labels, and other tools use `swarm.` too.
 

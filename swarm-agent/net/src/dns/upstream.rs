@@ -281,7 +281,7 @@ mod tests {
 
     #[test]
     fn a_default_route_stands_in_where_a_task_cannot_query_the_server_itself() {
-        let needed = |server: &str| Vec::from_iter(needed_routes(server.parse().unwrap()));
+        let needed = |server: &str| needed_routes(server.parse().unwrap()).collect::<Vec<_>>();
         let [v4, v6]: [IpAddr; 2] = ["10.0.0.1", "fd00::1"].map(|it| it.parse().unwrap());
         assert_eq!(needed("10.0.0.1"), [v4, OUTSIDE[1]]);
         assert_eq!(needed("fd00::1"), [OUTSIDE[0], v6]);

@@ -231,7 +231,7 @@ impl Plane {
     }
 
     fn begin_test(&mut self, fixture: Fixture) -> Result<(), DataPathError> {
-        let (endpoints, nic) = (Vec::from_iter(fixture.endpoints()), fixture.nic());
+        let (endpoints, nic) = (fixture.endpoints().collect::<Vec<_>>(), fixture.nic());
         self.tests.insert(fixture.request.number, fixture);
         self.publish_needs();
         for ifindex in endpoints {

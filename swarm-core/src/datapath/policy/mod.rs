@@ -2,7 +2,6 @@
 //! it follows from the assignments, so reports can turn the numbers back into names.
 
 mod entries;
-mod nodes;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -12,7 +11,7 @@ use core::ops::RangeInclusive;
 
 use swarm_common::maps::{FIRST_PEER, PEER_UNKNOWN, RULE_AUDITED};
 
-pub(super) use self::{entries::plan_policies, nodes::plan_nodes};
+pub(super) use self::entries::plan_policies;
 use super::numbers::{LISTS, numbers_in};
 use crate::{
     dispatch::{self, Assignment, Assignments, ServiceInfo},

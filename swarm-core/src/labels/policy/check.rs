@@ -137,7 +137,7 @@ impl Member {
         let Ok(rules) = Rules::read(&self.service.labels) else {
             return Some(Vec::new());
         };
-        let list = rules.own_sources(port).or(rules.common_sources());
+        let list = rules.own_sources(port).or_else(|| rules.common_sources());
         list.map(<[IpNet]>::to_vec)
     }
 }
@@ -371,7 +371,7 @@ impl Swarm {
         }
         let open = all.iter().find(|it| it.is_open);
         let mut best =
-            (open.or(all.first()).cloned()).unwrap_or_else(|| at(&Host::default(), only));
+            (open.or_else(|| all.first()).cloned()).unwrap_or_else(|| at(&Host::default(), only));
         if best.is_open && all.iter().any(|it| !it.is_open) {
             best.verdict += ", but not at every address of the nodes";
         }

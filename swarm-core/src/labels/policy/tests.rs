@@ -31,8 +31,8 @@ fn published() -> PortConfig {
     }
 }
 
-#[test]
-fn a_way_through_a_published_port_depends_on_both_ends_and_on_the_allow_lists() {
+/// Two nodes and a published service; the service and the second node have an allow-list.
+fn swarm_with_allow_lists() -> Swarm {
     const LIST: (&str, &str) = ("swarm.traffic.allow", "192.0.2.0/25");
     let ip = |text: &str| text.parse().unwrap();
     let host = |address, list: Option<&str>| Host {
@@ -44,13 +44,20 @@ fn a_way_through_a_published_port_depends_on_both_ends_and_on_the_allow_lists() 
         ports: vec![published()],
         ..Member::default()
     };
-    let swarm = Swarm {
+    Swarm {
         hosts: vec![
             host("192.0.2.1", None),
             host("192.0.2.200", Some("192.0.2.64/26")),
         ],
-        services: vec![web.clone()],
-    };
+        services: vec![web],
+    }
+}
+
+#[test]
+fn a_way_through_a_published_port_depends_on_both_ends_and_on_the_allow_lists() {
+    let ip = |text: &str| text.parse().unwrap();
+    let swarm = swarm_with_allow_lists();
+    let web = &swarm.services[0];
     let task = |labels, is_internal| {
         End::Service(Member {
             service: named("cli", labels),

@@ -45,15 +45,12 @@ fn arrives(from: &UdpSocket, to: (IpAddr, u16), receiver: &UdpSocket) -> bool {
     from.send_to(b"x", to).is_ok() && receiver.recv(&mut [0; 8]).is_ok()
 }
 
-#[test]
-fn a_network_leaves_by_its_own_rule_and_from_its_own_address() {
-    let lab = start();
-    let (host, client, outside) = (lab.host(1), lab.client(), lab.client_ip());
-    let [a, b, c, _] = outside.octets();
-    let second = Ipv4Addr::new(a, b, c, 100);
+/// Gives host 1 a second address, and an uplink for the sources in 172.30.0.0/24 and fd00:30::/64.
+fn add_uplink(lab: &Lab, second: Ipv4Addr) -> Netns {
+    let outside = lab.client_ip();
     let (name, uplink) = lab.namespace("uplink").unwrap();
     shell(
-        host.netns(),
+        lab.host(1).netns(),
         &format!(
         "ip address add {second}/32 dev eth0; ip address add {}/128 dev eth0 nodad preferred_lft 0
         ip link add wan0 up type veth peer name wan0 netns {name}
@@ -68,8 +65,18 @@ fn a_network_leaves_by_its_own_rule_and_from_its_own_address() {
         "ip link set wan0 up; ip address add 10.98.0.2/24 dev wan0; ip address add fd98::2/64 dev wan0 nodad
         ip address add {outside}/32 dev lo; ip address add {ipv6}/128 dev wan0 nodad
         ip route add 10.98.0.1 dev wan0 src {outside}; ip route add fd98::1 dev wan0 src {ipv6}",
-ipv6 =         ipv6_of(outside)
+        ipv6 = ipv6_of(outside)
     ));
+    uplink
+}
+
+#[test]
+fn a_network_leaves_by_its_own_rule_and_from_its_own_address() {
+    let lab = start();
+    let (host, client, outside) = (lab.host(1), lab.client(), lab.client_ip());
+    let [a, b, c, _] = outside.octets();
+    let second = Ipv4Addr::new(a, b, c, 100);
+    let uplink = add_uplink(&lab, second);
     swarm(
         &lab,
         "network create --ipv6 --subnet=172.30.0.0/24 --subnet=fd00:30::/64 ruled",

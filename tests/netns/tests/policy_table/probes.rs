@@ -103,10 +103,11 @@ impl Probe {
 }
 
 /// Waits until these probes have passed, or until the deadline.
-pub(super) fn settle<'a>(probes: impl Iterator<Item = &'a Probe> + Clone, servers: &Servers) {
+pub(super) fn settle<'a>(probes: impl Iterator<Item = &'a Probe>, servers: &Servers) {
+    let probes: Vec<_> = probes.collect();
     let all_passed = || {
         servers.drain();
-        let pending = probes.clone().filter(|it| !it.has_passed(servers));
+        let pending = probes.iter().filter(|it| !it.has_passed(servers));
         pending.inspect(|it| it.send()).count() == 0
     };
     drop(wait::until_true("the probes", CONVERGE_TIMEOUT, all_passed)); // the caller names the others

@@ -9,18 +9,18 @@ use swarm_common::{
     maps::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue},
 };
 
-use super::Scope;
+use super::{
+    desired::{DesiredMaps, flag, port_key},
+    policy::Scope,
+    view::View,
+};
 use crate::{
-    datapath::{
-        desired::{DesiredMaps, flag, port_key},
-        view::View,
-    },
     dispatch::Peer,
     model::{PortConfig, PublishMode},
 };
 
 /// Adds the entries.
-pub(in crate::datapath) fn plan_nodes(view: &View<'_>, maps: &mut DesiredMaps) {
+pub(super) fn plan_nodes(view: &View<'_>, maps: &mut DesiredMaps) {
     for service in &view.services {
         let policy = (view.policies).number(Scope::Incoming(Some(&service.id), view.ingress));
         let ports = service.ports.iter();
