@@ -26,7 +26,7 @@ static BAN_FILTER: Array<BanFilterPage, { capacity::BAN_FILTER }> = Array::new()
 pub fn check_bans(parsed: &Parsed) -> Result<(), DropReason> {
     let client = &parsed.tuple.src;
     // A node may have joined from a banned range, or got an address in one.
-    if is_banned(client) && !maps::is_peer(client) && !maps::is_local_address(client) {
+    if is_banned(client) && maps::node(client).is_none() && !maps::is_local_address(client) {
         return Err(DropReason::Banned);
     }
     Ok(())

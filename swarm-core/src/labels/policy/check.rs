@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use super::{Identity, Party, Policy, Ports, Verdict, digests};
 use crate::{
     labels::traffic::Rules,
-    model::{Annotations, NodeNetwork, PortConfig, Protocol, PublishMode},
+    model::{AddressRange, Annotations, NodeNetwork, PortConfig, Protocol, PublishMode},
 };
 
 /// A network of a service or a container.
@@ -91,6 +91,8 @@ pub enum Client {
     Local,
     /// One with this address.
     At(IpAddr),
+    /// One with this address, which is banned.
+    Banned(IpAddr),
     /// One whose address is not given.
     Any,
 }
@@ -205,7 +207,9 @@ fn judge(policy: Option<&Policy>, party: Party<'_>, ports: Ports) -> Judged {
 fn incoming(from: &End, to: &End, ports: Ports, network: Option<&Annotations>) -> Judged {
     let labels = from.member().map(|it| digests(&it.service.labels));
     let policy = Policy::incoming(to.member().map(|it| (&it.service).into()), network);
-    let policy = policy.filter(|_| !from.is_node());
+    if policy.is_some() && from.is_node() {
+        return Ok("allowed: policies admit the nodes".into());
+    }
     judge(
         policy.as_ref(),
         from.party(&labels.unwrap_or_default()),
@@ -256,6 +260,7 @@ fn published(from: &End, to: &End, ports: Ports, dialled: Dialled<'_>) -> Judged
         (dialled.allow_list, "the node's --allow-published-from"),
     ] {
         match (list, dialled.client) {
+            (_, Client::Banned(client)) => return Err(format!("denied: {client} is banned")),
             (Some(list), Client::At(client)) if !list.iter().any(|it| it.contains(&client)) => {
                 return Err(format!("denied: {client} is not in {name}"));
             }
@@ -293,6 +298,8 @@ pub struct Swarm {
     pub hosts: Vec<Host>,
     /// The services.
     pub services: Vec<Member>,
+    /// The swarm's bans.
+    pub bans: Vec<AddressRange>,
 }
 
 impl Swarm {
@@ -348,10 +355,12 @@ impl Swarm {
         port: &PortConfig,
         only: Option<IpAddr>,
     ) -> Way {
+        let is_banned = |client: IpAddr| self.bans.iter().any(|it| it.covers(client.into()));
         let at = |host: &Host, address: Option<IpAddr>| {
             let client = match from.party(&[]) {
                 Party::Node(Some(own)) if !host.addresses.contains(&own) => Client::At(own),
                 Party::Node(_) => Client::Local,
+                Party::Outside(Some(own)) if is_banned(own) => Client::Banned(own),
                 Party::Outside(own) => own.map_or(Client::Any, Client::At),
                 Party::Service(_) | Party::Container(_) => address.map_or(Client::Any, Client::At),
             };

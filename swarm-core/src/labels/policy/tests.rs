@@ -50,6 +50,7 @@ fn swarm_with_allow_lists() -> Swarm {
             host("192.0.2.200", Some("192.0.2.64/26")),
         ],
         services: vec![web],
+        bans: vec!["192.0.2.72/31".parse().unwrap()],
     }
 }
 
@@ -75,6 +76,7 @@ fn a_way_through_a_published_port_depends_on_both_ends_and_on_the_allow_lists() 
     let outside = |address| End::Outside(Some(ip(address)));
     for (from, expected) in [
         (outside("192.0.2.70"), open.into()),
+        (outside("192.0.2.73"), "denied: 192.0.2.73 is banned".into()),
         (outside("192.0.2.7"), format!("{open}{some}")),
         (
             outside("192.0.2.130"),

@@ -105,7 +105,8 @@ fn a_swarms_bans_reach_every_port_of_every_node_and_a_workers_only_its_own() {
     // The second host joins later, and from a banned address.
     let lab = &swarm.lab;
     let (manager, worker) = (lab.host(1), lab.host(2));
-    ban_many(lab, &format!("{client}\n{}\n{two}", ipv6_of(client)));
+    let [client6, two6] = [client, two].map(ipv6_of);
+    ban_many(lab, &format!("{client}\n{client6}\n{two}\n{two6}"));
     run(
         worker,
         &format!("swarm join --token {} {one}", swarm.worker_token().unwrap()),
@@ -119,9 +120,11 @@ fn a_swarms_bans_reach_every_port_of_every_node_and_a_workers_only_its_own() {
         until_banned(lab, number, ipv6_of(address), port);
     }
     until_page(worker.netns(), (one, PUBLISHED)).unwrap();
+    until_page(worker.netns(), (ipv6_of(one), PUBLISHED)).unwrap();
+    refusal(manager, &["policy", "check", &client.to_string(), "web:80"]);
     assert!(run(manager, "drops").contains("client is banned"));
-    assert_eq!(run(worker, "ban ls -q").lines().count(), 5_004);
-    assert_eq!(run(manager, "ban ls -q").lines().count(), 5_003);
+    assert_eq!(run(worker, "ban ls -q").lines().count(), 5_005);
+    assert_eq!(run(manager, "ban ls -q").lines().count(), 5_004);
     for (host, node) in [(manager, two), (worker, one)] {
         let refused = refusal(host, &["ban", "add", "203.0.113.8", &node.to_string()]);
         assert!(refused.contains("an address of node host"), "{refused}");

@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use swarm_api::bans::{self, BanList};
 use swarm_api::network::{NetworkResource, local};
 use swarm_api::swarm::{node::Node, service::Service, task::Task};
 use swarm_core::labels::policy::check::{End, Host, Member, Segment, Swarm};
 use swarm_core::labels::policy::{Ports, split_ports};
 use swarm_core::labels::{table::NODE_ALLOW_LIST, traffic};
-use swarm_core::model::{Annotations, PortConfig, Protocol, PublishMode};
+use swarm_core::model::{AddressRange, Annotations, PortConfig, Protocol, PublishMode};
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};
@@ -29,6 +30,7 @@ pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {
         swarm: Swarm {
             hosts: nodes.iter().map(host).collect(),
             services: services.iter().map(|it| member(it, &networks)).collect(),
+            bans: bans(app).await?,
         },
         services,
         networks,
@@ -47,6 +49,16 @@ pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {
     Err(CliError::refused(format!(
         "{source} does not reach {given}: {reason}"
     )))
+}
+
+/// The bans of the whole swarm. An agent of 0.3.0 has none.
+async fn bans(app: &App) -> Result<Vec<AddressRange>, CliError> {
+    let list: BanList = match app.client.get(bans::PATH, &[]).await {
+        Err(error) if error.is_not_found() => return Ok(Vec::new()),
+        other => other?,
+    };
+    let shared = list.bans.iter().filter(|ban| ban.scope == "swarm");
+    Ok(shared.filter_map(|ban| ban.address.parse().ok()).collect())
 }
 
 struct Objects {
