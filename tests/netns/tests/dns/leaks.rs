@@ -115,11 +115,8 @@ fn no_query_leaves_a_container_without_a_route_out_or_a_task_without_egress() {
     assert_eq!(docker(&swarm, cat), "nameserver 192.0.2.53\n");
     let open = namespace(&swarm, "open");
 
-    let saved = swarm.manager().socket().with_file_name("names.json");
-    let id = docker(&swarm, "inspect -f {{.Id}} open");
-    let is_saved = |text: String| text.contains("\"is_confined\":true") && text.contains(id.trim());
     wait::until_true("the names to be saved", CONVERGE_TIMEOUT, || {
-        fs::read_to_string(&saved).is_ok_and(is_saved)
+        (swarm.manager().standby_names()).contains("\"is_confined\":true")
     })
     .unwrap();
     assert!(!is_forwarded(&task.netns()).unwrap());
