@@ -14,7 +14,8 @@ pub use swarm_agent_datapath::OBJECT;
 use swarm_common::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_common::config::{CONFIG_GLOBAL, Config};
 use swarm_common::maps::{
-    Counter, DropCount, Meta, PublishedKey, PublishedValue, VipClient, names, vip_client,
+    Counter, DropCount, Meta, NodePort, NodeValue, PublishedKey, PublishedValue, VipClient, names,
+    vip_client,
 };
 use swarm_common::verdict::{COUNTERS, DropReason, Program, Verdict};
 use swarm_core::bans::BanPlan;
@@ -225,6 +226,15 @@ impl Fixture {
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
         let entry = Key::new(subnet.prefix_len, subnet.client);
         Ok(allowed.insert(&entry, AllowedValue::default(), 0)?)
+    }
+
+    /// Adds an address to the map `nodes`.
+    pub fn add_node_address(&mut self, address: [u8; 4]) -> Result<()> {
+        let map = self.ebpf.map_mut(names::NODES).context("no nodes")?;
+        let mut nodes: LpmTrie<_, [u8; size_of::<NodePort>()], NodeValue> = LpmTrie::try_from(map)?;
+        let mut at = [0; size_of::<NodePort>()];
+        at[..16].copy_from_slice(&std::net::Ipv4Addr::from(address).to_ipv6_mapped().octets());
+        Ok(nodes.insert(&Key::new(NodePort::ADDR_BITS, at), NodeValue::default(), 0)?)
     }
 
     /// Marks the endpoint behind an interface as one that has sent to a VIP.

@@ -28,6 +28,7 @@ pub(crate) fn bans(ranges: &str) -> Vec<Ban> {
 fn a_ban_counts_at_once_on_the_ingress_node_and_the_backend_node() {
     let mut bench = Bench::on_one_cpu(Program::UnderlayIngress);
     publish(&mut bench.fixture, 9, &[3]).unwrap();
+    bench.fixture.add_node_address(NODE_B).unwrap();
     for (ranges, from, is_banned) in [
         ("", CLIENT, false),
         ("192.0.2.3", CLIENT, true),
