@@ -47,7 +47,7 @@ pub(crate) fn measure(rounds: u32) -> Result<Vec<Row>> {
     let mut switch = filter(&mesh.cluster.node_a)?;
     mesh.cluster.node_a.program(XDP)?;
     let (mut with, mut without) = (contenders(&mesh)?, contenders(&mesh)?);
-    let mut numbers = 0..;
+    let (mut numbers, mut senders) = (0.., Vec::new());
     // New flows come last, so that the other rows find the conntrack tables empty.
     for has_new_flows in [false, true] {
         for _ in 0..rounds * TURNS {
@@ -55,7 +55,7 @@ pub(crate) fn measure(rounds: u32) -> Result<Vec<Row>> {
                 let words = [word; PAGE_WORDS];
                 switch.set(SWITCH, BanFilterPage { words }, 0)?;
                 if has_new_flows {
-                    new_flows::measure(all, &mesh.cluster.node_a, 1, &mut numbers)?;
+                    new_flows::measure(all, &mesh.cluster.node_a, 1, &mut numbers, &mut senders)?;
                 } else {
                     let mut all = all.iter_mut();
                     all.try_for_each(|one| one.turn(Contender::measure))?;

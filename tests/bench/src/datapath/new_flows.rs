@@ -38,16 +38,19 @@ pub(super) fn measure(
     node: &Fixture,
     turns: u32,
     numbers: &mut RangeFrom<u32>,
+    senders: &mut Vec<(String, Bursts)>,
 ) -> Result<()> {
     // Beyond their rate limit, flows are forwarded without being tracked, which is cheaper.
     let period = Duration::from_secs(1) * 2 * (FLOWS + BURST) / (REMOTE_FLOWS_PER_SECOND * 3 / 4);
-    let mut senders: Vec<(&str, Bursts)> = Vec::new();
     for _ in 0..turns {
         let end = Instant::now() + period;
         for one in &mut *all {
             let (netns, wire) = one.wire;
             if senders.iter().all(|(known, _)| *known != wire) {
-                senders.push((wire, Bursts::new(netns, wire, &mac_address(NODE_A))?));
+                senders.push((
+                    wire.to_owned(),
+                    Bursts::new(netns, wire, &mac_address(NODE_A))?,
+                ));
             }
             let numbers = numbers.by_ref().take(usize::try_from(FLOWS + BURST)?);
             let frames = numbers.map(syn).collect::<Result<Vec<_>>>()?;

@@ -48,7 +48,13 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
         }
     }
     // Afterwards, so that the rows above find the conntrack tables empty.
-    new_flows::measure(&mut all, &mesh.cluster.node_a, rounds * TURNS, &mut (0..))?;
+    new_flows::measure(
+        &mut all,
+        &mesh.cluster.node_a,
+        rounds * TURNS,
+        &mut (0..),
+        &mut Vec::new(),
+    )?;
     Ok(rows(&all))
 }
 
