@@ -7,7 +7,7 @@
 //! on the packet's payload.
 //!
 //! An entry is valid while its [`Stamp`] is the current one. The stamp has two parts. The agent
-//! raises the generation of the maps ([`crate::maps::Meta::generation`]) after every change. The
+//! raises the generation of the maps ([`crate::maps::Meta::flips`]) after every change. The
 //! second part is a slow clock ([`moment`]): it invalidates all entries every few seconds, in case
 //! the maps were changed by hand, or the agent died before it raised the generation. Programs take
 //! the stamp *before* the lookups. If the maps change in between, the generation is raised
@@ -26,7 +26,7 @@ const _: () = assert!(MASK as usize + 1 == CAPACITY && CAPACITY.is_power_of_two(
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Stamp {
-    /// [`crate::maps::Meta::generation`].
+    /// [`crate::maps::Meta::flips`].
     pub generation: u64,
     /// [`moment`].
     pub moment: u64,

@@ -235,6 +235,18 @@ impl FlowEntry {
 }
 
 impl FlowValue {
+    /// Sets the state and the time. It writes only what differs, because all CPUs that handle the
+    /// flow share the cache line.
+    #[inline(always)]
+    pub const fn touch(&mut self, state: u8, now_s: u32) {
+        if self.state != state {
+            self.state = state;
+        }
+        if self.seen_s != now_s {
+            self.seen_s = now_s;
+        }
+    }
+
     /// Whether the translation results in a reply to a packet with this key. This is true for the
     /// opposite direction of the same flow.
     #[inline(always)]

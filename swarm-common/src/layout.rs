@@ -22,7 +22,8 @@ use crate::maps::{
     VerdictCount, VerdictKey, VipClient,
 };
 use crate::maps::{
-    IPSEC_SELECTORS, IpsecEnds, IpsecKey, IpsecSelector, IpsecValue, NodeKey, NodePort, NodeValue,
+    EjectionKey, Ejections, IPSEC_SELECTORS, IpsecEnds, IpsecKey, IpsecSelector, IpsecValue, MARKS,
+    Mark, NodeKey, NodePort, NodeValue, Watched,
 };
 use crate::verdict;
 
@@ -79,7 +80,7 @@ layout! { LAYOUT:
     ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8 } = 12;
     SocketLbKey { netns: u64 = 0, position: u32 = 8, pad: u32 = 12 } = 16;
     SocketLbValue { vni: u32 = 0, client: Addr = 4 } = 20;
-    SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54, client: Addr = 56, vni: u32 = 72, service: u32 = 76, opened_s: u32 = 80, proto: u8 = 84, is_replied: u8 = 85, pad: u16 = 86, backend_be: u32 = 88 } = 92;
+    SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54, client: Addr = 56, vni: u32 = 72, service: u32 = 76, opened_s: u32 = 80, proto: u8 = 84, is_replied: u8 = 85, has_sent: u8 = 86, is_host: u8 = 87, backend_be: u32 = 88 } = 92;
     SocketLbRecord { state: SocketLbState = 0, seen_s: u32 = 92, port: u16 = 96, tcp_state: u16 = 98 } = 100;
     BackendKey { backend: u32 = 0 } = 4;
     BackendValue { vni: u32 = 0, addr: Addr = 4, flags: u32 = 20 } = 24;
@@ -125,7 +126,7 @@ layout! { LAYOUT:
     MemberKey { vni: u32 = 0, group: Addr = 4, position: u32 = 20 } = 24;
     MemberValue { addr: Addr = 0 } = 16;
     Announcement { ifindex: u32 = 0 } = 4;
-    Meta { layout_hash: u64 = 0, generation: u64 = 8, schema_version: u32 = 16, flags: u32 = 20 } = 24;
+    Meta { layout_hash: u64 = 0, generation: u64 = 8, schema_version: u32 = 16, flips: u32 = 20 } = 24;
     VipClient { used: u32 = 0 } = 4;
     Stamp { generation: u64 = 0, moment: u64 = 8 } = 16;
     PathOut {
@@ -141,8 +142,12 @@ layout! { LAYOUT:
     ServiceStatsKey { service: u32 = 0, backend_be: u32 = 4 } = 8;
     ServiceStats {
         packets: u64 = 0, bytes: u64 = 8, new_flows: u64 = 16, no_backend: u64 = 24, requests: u64 = 32, handshakes: u64 = 40,
-        handshake_ns: u64 = 48,
-    } = 56;
+        handshake_ns: u64 = 48, ejections: u64 = 56,
+    } = 64;
+    EjectionKey { service: u32 = 0, port_be: u16 = 4, is_v6: u8 = 6, pad: u8 = 7 } = 8;
+    Mark { backend_be: u32 = 0, tried_ms: u32 = 4, checked_ms: u32 = 8, state: u8 = 12, unanswered: u8 = 13, pad: u16 = 14 } = 16;
+    Ejections { backend_count: u32 = 0, marked_ms: u32 = 4, closed_ms: u32 = 8, marks: [Mark; MARKS] = 12 } = 268;
+    Watched { drops: u32 = 0 } = 4;
     DropCount { packets: u64 = 0, last: Event = 8 } = 80;
     Counter { packets: u64 = 0, bytes: u64 = 8 } = 16;
     LruCounters { added: u64 = 0, removed: u64 = 8 } = 16;

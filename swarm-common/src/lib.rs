@@ -3,7 +3,7 @@
 //! Everything both sides must agree on is defined here exactly once: the bytes in the maps
 //! ([`maps`], [`allow_list`], [`endpoint_cache`]), the read-only configuration ([`config`]), the
 //! reasons and verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic
-//! over them ([`conntrack`], [`csum`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O
+//! over them ([`conntrack`], [`csum`], [`ejection`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O
 //! and no policy: the planner in `swarm-core` fills the maps, and the programs in `swarm-ebpf` act
 //! on them.
 #![no_std]
@@ -18,6 +18,7 @@ pub mod bans;
 pub mod config;
 pub mod conntrack;
 pub mod csum;
+pub mod ejection;
 pub mod endpoint_cache;
 pub mod flow;
 pub mod hdr;

@@ -100,9 +100,91 @@ impl MeshProbe {
     }
 }
 
+/// What a SYN between two nodes asks or says about its backend.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum HandoffStep {
+    /// Deliver it if the task listens, and return it otherwise.
+    Offer = 0x53,
+    /// Return it in any case.
+    Check,
+    /// Returned: the task has no listener, or is gone.
+    Refused,
+    /// Returned: the task listens.
+    Listening,
+}
+
+/// A step of failover. It replaces the task's MAC address in a SYN between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Handoff {
+    /// What the receiver does or learns.
+    pub step: HandoffStep,
+    /// How many backends the SYN has left, at most [`Self::MAX_HOPS`].
+    pub hops: u8,
+    /// [`DSR`] or 0.
+    pub dsr: u8,
+    /// What the packet itself does not say. On the mesh that is the backend's IPv4 address, network
+    /// byte order, and on an overlay network the number of the service.
+    pub subject: u32,
+}
+
+impl Handoff {
+    /// After so many backends a SYN is delivered without asking.
+    pub const MAX_HOPS: u8 = 15;
+
+    /// The step that a MAC address stands for.
+    #[inline(always)]
+    pub const fn read([flags, kind, subject @ ..]: [u8; 6]) -> Option<Self> {
+        let step = match kind {
+            0x53 => HandoffStep::Offer,
+            0x54 => HandoffStep::Check,
+            0x55 => HandoffStep::Refused,
+            0x56 => HandoffStep::Listening,
+            _ => return None,
+        };
+        if flags & 3 != 0x02 {
+            return None;
+        }
+        Some(Self {
+            step,
+            hops: flags >> 4,
+            dsr: flags & DSR,
+            subject: u32::from_ne_bytes(subject),
+        })
+    }
+
+    /// The MAC address that stands for this step.
+    #[inline(always)]
+    pub const fn mac(self) -> [u8; 6] {
+        let [a, b, c, d] = self.subject.to_ne_bytes();
+        let flags = 0x02 | self.dsr | self.hops << 4;
+        [flags, self.step as u8, a, b, c, d]
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_handoff_survives_and_is_no_other_address() {
+        use HandoffStep::{Check, Listening, Offer, Refused};
+        for step in [Offer, Check, Refused, Listening] {
+            for (hops, dsr) in [(0, 0), (Handoff::MAX_HOPS, DSR)] {
+                let subject = 0x0102_0304;
+                let handoff = Handoff {
+                    step,
+                    hops,
+                    dsr,
+                    subject,
+                };
+                let mac = handoff.mac();
+                assert_eq!(Handoff::read(mac), Some(handoff));
+                assert_eq!((address(mac), MeshProbe::read(mac)), (None, None));
+            }
+        }
+        assert_eq!(Handoff::read(of([10, 0, 1, 200])), None);
+    }
 
     #[test]
     fn address_survives() {

@@ -49,6 +49,10 @@ pub const MERGING: FeatureLevel = FeatureLevel(2);
 /// [`swarm_common::mac::MeshProbe`].
 pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 
+/// The first level whose nodes return a SYN that their task does not take, see
+/// [`swarm_common::mac::Handoff`].
+pub const FAILOVER: FeatureLevel = FeatureLevel(4);
+
 /// The first level whose agents serve [`crate::agent_call`].
 pub const AGENT_CALLS: FeatureLevel = FeatureLevel(3);
 

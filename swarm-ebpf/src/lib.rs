@@ -27,7 +27,7 @@
 //! | `nat`, `socket_lb`, `multicast` | VIPs, the routing mesh and masquerading, per packet and per socket; copies for groups |
 //! | `forward` | delivery, VXLAN encapsulation, path MTU, caches of endpoints and of XDP |
 //! | `policy` | access checks, anti-spoofing, and the rules between services |
-//! | `lb` | backend selection (Maglev) |
+//! | `lb` | backend selection (Maglev), failover and ejection |
 //! | `conntrack` | flows, TCP state, SNAT ports, quotas, rewriting of packets |
 //! | `reply`, `route` | ARP, neighbour discovery, echo and reject replies; FIB lookups and IPsec policies |
 //! | `observe`, `rate_limit` | counters and traces; limits for replies, new flows and probes |

@@ -11,6 +11,8 @@ use aya_ebpf::macros::btf_map;
 /// An element of the map. Each has one type.
 #[derive(Clone, Copy)]
 pub enum Slot {
+    /// Which copy of the agent's tables the packet uses.
+    Flips,
     /// The current packet's headers; translations update them.
     Parsed,
     /// Other headers than those: a quoted packet's, or the packet's after the program.
@@ -27,6 +29,8 @@ pub enum Slot {
     Conntrack,
     /// Where the packet goes to or comes from in VXLAN.
     Tunnel,
+    /// The search for the backend of a new flow.
+    Search,
     /// Until the next FIB lookup.
     FibParams,
     /// Until the next route to the outside is looked up.

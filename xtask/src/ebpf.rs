@@ -1,5 +1,5 @@
 //! `cargo xtask ebpf`: prints the verifier's statistics for each program. The object is built by
-//! `swarm-agent/datapath/build.rs`, as in every build.
+//! `swarm-agent/datapath/build/main.rs`, as in every build.
 
 use std::process::Command;
 

@@ -35,7 +35,7 @@ use crate::maps::store::{MapStore, read_all};
 use crate::programs::links::{self, AttachMode, Hook, Links};
 use crate::programs::loader;
 use crate::reconcile::report::{ApplyReport, VerifyReport};
-use crate::reconcile::{MAX_KEEPALIVES, Reconciler, raise_generation};
+use crate::reconcile::{MAX_KEEPALIVES, Reconciler};
 use crate::upgrade::release_0_1::Migration;
 use crate::upgrade::vip_clients;
 
@@ -280,7 +280,7 @@ impl DataPath {
         let changed = self.bans.apply(plan);
         // Generation 0 means that the maps have had no plan, and then nothing is cached.
         if !matches!(changed, Ok(false)) && self.maps.meta()?.generation > 0 {
-            raise_generation(&mut self.maps)?;
+            self.maps.publish()?;
         }
         Ok(changed.map(drop)?)
     }
@@ -327,6 +327,7 @@ impl DataPath {
         desired: &DesiredMaps,
         repair: bool,
     ) -> Result<VerifyReport, DataPathError> {
+        self.maps.settle()?;
         Ok(self.reconciler.verify(&mut self.maps, desired, repair)?)
     }
 

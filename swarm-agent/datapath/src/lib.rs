@@ -52,6 +52,7 @@ pub use maps::pressure::MapPressure;
 pub use maps::store::MapStore;
 pub use programs::links::AttachMode;
 pub use programs::loader::OBJECT;
+pub use programs::tables::link_tables;
 pub use reconcile::Reconciler;
 pub use reconcile::report::{ApplyReport, Difference, DifferenceKind, VerifyReport};
 pub use swarm_core::datapath::DesiredMaps;

@@ -47,7 +47,7 @@ pub const IPSEC: usize = 1_048_576;
 pub const LOCAL_ADDRESSES: usize = 1_024;
 /// Entries of `nics`.
 pub const NICS: usize = 4_096;
-/// Entries of each map of established flows, two per flow; the loader raises it with the host's
+/// Entries of each map of established flows, two for most flows; the loader raises it with the host's
 /// memory. Memory is used by what exists.
 pub const FLOWS: usize = 262_144;
 /// Entries of each map of other flows. An LRU map evicts before it is full.
@@ -64,6 +64,10 @@ pub const HOST_FLOWS: usize = 16_384;
 pub const UDP_SOCKETS: usize = 8_192;
 /// Entries of `service_stats`.
 pub const SERVICE_STATS: usize = MAGLEV + BACKENDS;
+/// Entries of `fragments`, an LRU map.
+pub const FRAGMENTS: usize = 8_192;
+/// Entries of `ejections`, an LRU map.
+pub const EJECTIONS: usize = 2_048;
 /// Bytes of `events` (a power of two of pages).
 pub const EVENTS_BYTES: usize = 262_144;
 /// Bytes of `steps` (a power of two of pages).

@@ -7,7 +7,8 @@ use crate::maps::{INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI};
 /// Key of a flow: the 5-tuple of a packet as the program meets it, before translation.
 ///
 /// A flow has two entries, one per direction, and each is the reverse of the other
-/// ([`crate::flow::FlowEntry::reversed`]). ICMP echo stores the identifier in both ports.
+/// ([`crate::flow::FlowEntry::reversed`]), except a [forwarded](crate::conntrack::forwarded) one.
+/// ICMP echo stores the identifier in both ports.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct FlowKey {
@@ -62,7 +63,8 @@ pub struct FlowValue {
     /// Published port: MAC address of the backend, if it is on another node or the client is a task
     /// of this one.
     pub mac: [u8; 6],
-    /// `FLOW_REPLIED`, `FLOW_FIN_FORWARD`, `FLOW_FIN_REPLY`, `FLOW_RST`, `FLOW_DSR`.
+    /// `FLOW_REPLIED`, `FLOW_FIN_FORWARD`, `FLOW_FIN_REPLY`, `FLOW_RST`, `FLOW_DSR`,
+    /// `FLOW_CONTINUED`.
     pub state: u8,
     /// Zero.
     pub pad: u8,
@@ -78,6 +80,8 @@ pub const FLOW_RST: u8 = 4;
 pub const FLOW_REPLIED: u8 = 8;
 /// [`FlowValue::state`]: the replies do not pass this node.
 pub const FLOW_DSR: u8 = 16;
+/// [`FlowValue::state`] of a forwarded flow: the client has sent a packet after a reply.
+pub const FLOW_CONTINUED: u8 = 32;
 
 /// `host_flows` key: what a socket of the node itself is really connected to.
 #[repr(C)]

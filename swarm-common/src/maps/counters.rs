@@ -32,6 +32,8 @@ pub struct ServiceStats {
     pub handshakes: u64,
     /// Sum of the times from those SYNs to their SYN+ACK, in nanoseconds.
     pub handshake_ns: u64,
+    /// How often the backend was ejected.
+    pub ejections: u64,
 }
 
 impl ServiceStats {
@@ -44,6 +46,7 @@ impl ServiceStats {
         requests: 0,
         handshakes: 0,
         handshake_ns: 0,
+        ejections: 0,
     };
 
     /// The sum of two counts.
@@ -57,6 +60,7 @@ impl ServiceStats {
             requests: self.requests + other.requests,
             handshakes: self.handshakes + other.handshakes,
             handshake_ns: self.handshake_ns + other.handshake_ns,
+            ejections: self.ejections + other.ejections,
         }
     }
 }

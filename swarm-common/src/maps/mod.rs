@@ -2,7 +2,8 @@
 //!
 //! Rules: `repr(C)`, fixed-width integers, no implicit padding (hash keys compare every byte),
 //! field names that read well in `bpftool map dump`. A field named `*_be` holds network byte order
-//! in a native integer (the bytes as they lie in a packet); every other integer is native. Padding
+//! in a native integer (the bytes as they lie in a packet), and the agent's build makes it an array
+//! of bytes in the BTF, as it does with an address. Every other integer is native. Padding
 //! fields must be zero. Sizes and offsets are asserted in [`crate::layout`].
 //!
 //! Who writes: the agent writes all maps of the first group, programs only read them; programs
@@ -11,6 +12,7 @@
 pub mod capacity;
 mod conntrack;
 mod counters;
+mod ejections;
 mod endpoints;
 mod ipsec;
 mod multicast;
@@ -24,10 +26,13 @@ mod underlay;
 mod vni;
 
 pub use conntrack::{
-    FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, FLOW_RST,
-    FlowKey, FlowValue, HostFlowKey, HostFlowValue, QuotaKey, QuotaUsage,
+    FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED,
+    FLOW_REPLY, FLOW_RST, FlowKey, FlowValue, HostFlowKey, HostFlowValue, QuotaKey, QuotaUsage,
 };
 pub use counters::{Counter, DropCount, Event, LruCounters, ServiceStats, ServiceStatsKey};
+pub use ejections::{
+    EjectionKey, Ejections, MARK_REFUSED, MARK_REFUSING, MARK_SILENT, MARK_SUSPECT, MARKS, Mark,
+};
 pub use endpoints::{
     ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED,
     EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, InterfaceKey, InterfaceValue, NET_ADMIN,
@@ -51,10 +56,10 @@ pub use services::{
 pub use socket_lb::{
     SOCKET_LB_NETWORKS, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
 };
-pub use trace::{FRAME_BYTES, Frame, Step, Traced};
+pub use trace::{FRAME_BYTES, Frame, Step, Traced, Watched};
 pub use underlay::{
-    LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_GRO,
-    PEER_POLICY, PeerKey, PeerValue,
+    LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue,
+    PEER_FAILOVER, PEER_GRO, PEER_POLICY, PeerKey, PeerValue,
 };
 pub use vni::{
     ENCRYPTED, GATEWAY_VNI, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI,
@@ -67,17 +72,21 @@ pub use vni::{
 pub struct Meta {
     /// [`crate::layout::LAYOUT_HASH`] of the build that created the maps.
     pub layout_hash: u64,
-    /// Number of plans that the agent has applied. A change invalidates the programs' caches
-    /// ([`crate::endpoint_cache`]).
+    /// Number of plans that the agent has applied.
     pub generation: u64,
     /// [`crate::layout::SCHEMA_VERSION`].
     pub schema_version: u32,
-    /// [`META_EVENTS`].
-    pub flags: u32,
+    /// Rises by two with each plan, one step at a time. Its lowest bit says which copy of the
+    /// [tables](names::TABLES) the programs read, and a change invalidates their caches.
+    pub flips: u32,
 }
 
-/// [`Meta::flags`]: write an [`Event`] for every drop.
-pub const META_EVENTS: u32 = 1;
+impl Meta {
+    /// Whether the programs read the alternate copy of the tables.
+    pub const fn is_alternate(&self) -> bool {
+        self.flips & 1 != 0
+    }
+}
 
 /// `vip_clients` value.
 ///
@@ -86,9 +95,16 @@ pub const META_EVENTS: u32 = 1;
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct VipClient {
-    /// 1 after the first packet to a VIP. It is never reset, because a reply may arrive at any
-    /// time.
+    /// [`Self::TRANSLATES`], plus [`Self::MOVE`] for each connection of a socket that was moved to
+    /// another backend. It is never reset, because a reply may arrive at any time.
     pub used: u32,
+}
+
+impl VipClient {
+    /// It has sent a packet to a VIP.
+    pub const TRANSLATES: u32 = 1;
+    /// See [`Self::used`].
+    pub const MOVE: u32 = 2;
 }
 
 /// The index in `vip_clients` for an interface. If two interfaces have the same index, some packets

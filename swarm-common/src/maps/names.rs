@@ -84,6 +84,8 @@ pub const TCP_SOCKETS: &str = "tcp_sockets";
 pub const UDP_SOCKETS: &str = "udp_sockets";
 /// `PerCpuHash<ServiceStatsKey, ServiceStats>`. Programs.
 pub const SERVICE_STATS: &str = "service_stats";
+/// `LruHash<EjectionKey, Ejections>`: the backends that refuse SYNs or are silent. Programs.
+pub const EJECTIONS: &str = "ejections";
 /// `LruHash<FlowKey, PolicyFlow>`: the flows of tasks with a policy. Programs.
 pub const POLICY_FLOWS: &str = "policy_flows";
 /// `LruHash<VerdictKey, VerdictCount>`: what the policies have admitted and dropped. Programs.
@@ -96,6 +98,8 @@ pub const DROPS: &str = "drops";
 pub const COUNTERS: &str = "counters";
 /// Ring buffer of [`super::Event`]. Programs.
 pub const EVENTS: &str = "events";
+/// `Array<Watched>`, one entry: whether drops are reported. The command that shows them.
+pub const WATCHED: &str = "watched";
 /// `Array<Traced>`, one entry: whose packets are reported. The tracing command.
 pub const TRACED: &str = "traced";
 /// Ring buffer of [`super::Step`]. Programs.
@@ -104,6 +108,37 @@ pub const STEPS: &str = "steps";
 pub const FRAMES: &str = "frames";
 /// Ring buffer of `aya-log`, which has chosen the name. Programs.
 pub const LOGS: &str = "AYA_LOGS";
+
+/// `LruHash<FlowKey, FlowValue>`: the translations of first fragments. Programs; not pinned.
+pub const FRAGMENTS: &str = "fragments";
+
+/// The tables of a plan. Each exists twice, so that the agent never writes one that programs read.
+pub const TABLES: [&str; 19] = [
+    ENDPOINTS,
+    INTERFACES,
+    SOURCES,
+    SERVICES,
+    SOCKET_LB,
+    BACKENDS,
+    MAGLEV,
+    PUBLISHED,
+    ADDRESS_PORTS,
+    BACKEND_NODES,
+    ALLOWED,
+    POLICY_RULES,
+    POLICY_RANGES,
+    MEMBERS,
+    PEERS,
+    NODES,
+    IPSEC,
+    LOCAL_ADDRESSES,
+    NICS,
+];
+/// Before the name of a table: its alternate copy, which programs read only while a plan is written
+/// into the table itself. The kernel keeps 15 characters of a name, so this is no suffix.
+pub const ALTERNATE: &str = "alt_";
+/// Before the name of a table: the array of its two copies.
+pub const COPIES: &str = "two_";
 
 /// The maps that hold established flows.
 pub const ESTABLISHED: [&str; 3] = [VIP_FLOWS, PORT_FLOWS, NAT_FLOWS];
@@ -122,8 +157,8 @@ pub const FLOWS: [&str; 6] = [
 /// The maps of the sockets that have got a backend.
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
-/// Every map, in the order above: what the loader pins.
-pub const ALL: [&str; 48] = [
+/// Every map, in the order above. The loader pins these and the alternate copies.
+pub const ALL: [&str; 50] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -162,12 +197,14 @@ pub const ALL: [&str; 48] = [
     TCP_SOCKETS,
     UDP_SOCKETS,
     SERVICE_STATS,
+    EJECTIONS,
     POLICY_FLOWS,
     POLICY_VERDICTS,
     ANNOUNCEMENTS,
     DROPS,
     COUNTERS,
     EVENTS,
+    WATCHED,
     TRACED,
     STEPS,
     FRAMES,

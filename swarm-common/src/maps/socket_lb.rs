@@ -41,7 +41,8 @@ pub struct SocketLbState {
     pub former: Addr,
     /// Number of the backend of datagrams.
     pub number: u32,
-    /// A slot in which the service's table had that number.
+    /// A slot in which the service's table had that number. With `is_host`: the published port,
+    /// network byte order.
     pub slot: u16,
     /// The port that the process has named; 0 once the socket is no longer translated.
     pub port_be: u16,
@@ -57,8 +58,11 @@ pub struct SocketLbState {
     pub proto: u8,
     /// 1 once a datagram of the backend was received.
     pub is_replied: u8,
-    /// Zero.
-    pub pad: u16,
+    /// 1 once a TCP socket has sent its SYN.
+    pub has_sent: u8,
+    /// 1 for a socket of a host process that has named a published port. Only its SYNs use this
+    /// value.
+    pub is_host: u8,
     /// The IPv4 address of the backend, network byte order.
     pub backend_be: u32,
 }

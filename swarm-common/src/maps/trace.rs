@@ -21,6 +21,14 @@ pub struct Traced {
     pub netmask: Addr,
 }
 
+/// `watched` value, entry 0.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Watched {
+    /// 1 while the programs write an [`Event`](super::Event) for every drop.
+    pub drops: u32,
+}
+
 /// A record of the `steps` ring buffer: what a program did with a packet.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

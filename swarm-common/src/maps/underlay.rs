@@ -14,7 +14,7 @@ pub struct PeerKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PeerValue {
-    /// [`PEER_GRO`], [`PEER_POLICY`].
+    /// [`PEER_GRO`], [`PEER_POLICY`], [`PEER_FAILOVER`].
     pub flags: u32,
     /// The interface that encrypts what is sent to the node; 0 if there is none yet.
     pub secure_ifindex: u32,
@@ -26,6 +26,9 @@ pub const PEER_GRO: u32 = 1;
 
 /// The node checks what its tasks send to published ports against the policies of those.
 pub const PEER_POLICY: u32 = 2;
+
+/// The node returns a SYN for which its task has no listener ([`crate::mac::Handoff`]).
+pub const PEER_FAILOVER: u32 = 4;
 
 /// `local_addresses` key.
 #[repr(C)]

@@ -9,7 +9,7 @@ use swarm_common::{
     Addr,
     maps::{
         LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue,
-        PEER_GRO, PEER_POLICY, PeerKey, PeerValue,
+        PEER_FAILOVER, PEER_GRO, PEER_POLICY, PeerKey, PeerValue,
     },
 };
 
@@ -50,7 +50,8 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
         let secure = view.facts.secure.get(&peer.node);
         let value = PeerValue {
             flags: flag(merges, PEER_GRO)
-                | flag(peer.feature_level >= feature_level::POLICY, PEER_POLICY),
+                | flag(peer.feature_level >= feature_level::POLICY, PEER_POLICY)
+                | flag(peer.feature_level >= feature_level::FAILOVER, PEER_FAILOVER),
             secure_ifindex: secure.copied().unwrap_or_default(),
         };
         maps.peers.insert(PeerKey { node }, value);

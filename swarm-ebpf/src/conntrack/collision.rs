@@ -3,7 +3,6 @@
 use swarm_common::conntrack::timeout;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::INGRESS_RETURN_VNI;
 
 use super::ct_scratch::{Scratch, scratch};
 use super::table::{Kind, read_established, read_unconfirmed};
@@ -20,6 +19,9 @@ const LOCK: u8 = 2;
 /// backend.
 #[inline(always)]
 pub fn remove_previous<K: Kind>(scratch: &mut Scratch) {
+    if !scratch.was_found {
+        return;
+    }
     if scratch.may_move && tcp::is_syn(scratch.segment.flags) {
         // The reply entry of the flow that this SYN leaves. The client would acknowledge a late
         // reply of that backend to the new one.
@@ -27,15 +29,40 @@ pub fn remove_previous<K: Kind>(scratch: &mut Scratch) {
     }
     scratch.former.key = scratch.this.key;
     if read_established(K::established(), &mut scratch.former).is_some() {
-        scratch.former.reverse_into(&mut scratch.other);
-        if scratch.this.key.proto == ipproto::UDP || scratch.former.value.vni == INGRESS_RETURN_VNI
-        {
-            // For the replies that the former backend still owes.
-            unconfirmed::insert::<K>(&scratch.other);
+        if !scratch.former.value.is_forwarded() {
+            scratch.former.reverse_into(&mut scratch.other);
+            if scratch.this.key.proto == ipproto::UDP {
+                // For the replies that the former backend still owes.
+                unconfirmed::insert::<K>(&scratch.other);
+            }
+            let _gone = K::established().remove(&scratch.other.key);
         }
-        let _gone = K::established().remove(&scratch.other.key);
         let _gone = K::established().remove(&scratch.this.key);
     }
+}
+
+/// Removes both entries of the flow with the key in `scratch.this`, wherever they are.
+#[inline(always)]
+pub fn forget<K: Kind>(scratch: &mut Scratch) {
+    scratch.was_found = false;
+    scratch.former.key = scratch.this.key;
+    let is_established = read_established(K::established(), &mut scratch.former).is_some();
+    if !is_established && read_unconfirmed(K::unconfirmed(), &mut scratch.former).is_none() {
+        return;
+    }
+    scratch.former.reverse_into(&mut scratch.other);
+    if is_established {
+        let _gone = K::established().remove(&scratch.other.key);
+        let _gone = K::established().remove(&scratch.this.key);
+        return;
+    }
+    // The reply direction may have been given to another flow.
+    if read_unconfirmed(K::unconfirmed(), &mut scratch.other).is_some()
+        && scratch.other.value.is_reply_to(&scratch.this.key)
+    {
+        unconfirmed::remove::<K>(&scratch.other.key);
+    }
+    unconfirmed::remove::<K>(&scratch.this.key);
 }
 
 /// Writes the flow in `scratch.this` over its entries, in the map that has them.

@@ -4,15 +4,15 @@ use swarm_common::hdr::ipproto;
 
 use super::ct_scratch::Scratch;
 use super::table::Kind;
-use super::{lookup, quota, unconfirmed};
+use super::{quota, unconfirmed};
 use crate::observe::explain::Reason;
 
 /// Moves both directions to the map of established flows. If that map is full, or the client has
 /// reached its quota, they remain in the unconfirmed map.
 #[inline(always)]
 pub fn confirm<K: Kind>(scratch: &mut Scratch, state: u8, now_s: u32) {
-    lookup::set(&mut scratch.this.value, state, now_s);
-    lookup::set(&mut scratch.other.value, state, now_s);
+    scratch.this.value.touch(state, now_s);
+    scratch.other.value.touch(state, now_s);
     if !K::KEEPS_PORT && scratch.this.key.proto == ipproto::TCP {
         quota::release_half_open(scratch);
     }
@@ -37,8 +37,8 @@ pub fn confirm<K: Kind>(scratch: &mut Scratch, state: u8, now_s: u32) {
 /// Moves both directions back to the unconfirmed map, where retransmitted packets still find them.
 #[inline(never)]
 pub fn close<K: Kind>(scratch: &mut Scratch, state: u8, now_s: u32) {
-    lookup::set(&mut scratch.this.value, state, now_s);
-    lookup::set(&mut scratch.other.value, state, now_s);
+    scratch.this.value.touch(state, now_s);
+    scratch.other.value.touch(state, now_s);
     let (this, other) = (&scratch.this, &scratch.other);
     let established = K::established();
     unconfirmed::insert::<K>(other);

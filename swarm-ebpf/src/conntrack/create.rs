@@ -29,7 +29,7 @@ pub fn create<K: Kind>(
     scratch: &mut Scratch,
     parsed: &Parsed,
 ) -> Result<(), DropReason> {
-    note_first_segment(scratch, parsed);
+    scratch.note_first_segment(parsed);
     if !K::KEEPS_PORT {
         scratch.has_port = snat_preferred::prepare(packet);
     }
@@ -43,28 +43,6 @@ pub fn create<K: Kind>(
     Ok(())
 }
 
-/// The same for the XDP program: a flow to a published port, from a packet that is no fragment.
-#[cfg(target_arch = "bpf")]
-#[inline(always)]
-pub fn create_early(scratch: &mut Scratch, parsed: &Parsed) -> Result<(), DropReason> {
-    note_first_segment(scratch, parsed);
-    if !super::table::port_create_early(parsed.tcp_flags) {
-        return Err(DropReason::PortsExhausted);
-    }
-    Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
-    Ok(())
-}
-
-#[inline(always)]
-fn note_first_segment(scratch: &mut Scratch, parsed: &Parsed) {
-    scratch.this.value.acked = if scratch.this.value.state & FLOW_DSR == 0 {
-        parsed.acked
-    } else {
-        parsed.seq
-    };
-    scratch.note_segment(parsed);
-}
-
 /// Returns `false` if no port is free. Only flows that get the node's address need `packet`.
 #[inline(always)]
 pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> bool {
@@ -73,7 +51,7 @@ pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> 
         collision::remove_previous::<K>(scratch); // `snat_preferred::prepare` does it for the others
     }
     let state = tcp_state::initial(tcp_flags) | scratch.this.value.state & FLOW_DSR;
-    lookup::set(&mut scratch.this.value, state, now_s);
+    scratch.this.value.touch(state, now_s);
     let has_port = K::KEEPS_PORT || scratch.has_port;
     for attempt in 0..ATTEMPTS {
         let is_chosen = attempt > 0 || !has_port;

@@ -3,7 +3,7 @@
 use swarm_common::Addr;
 use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::QuotaKey;
+use swarm_common::maps::{FLOW_DSR, QuotaKey};
 use swarm_common::verdict::DropReason;
 
 use super::snat_ports::Pool;
@@ -37,6 +37,15 @@ pub struct Scratch {
     /// Whether the packet could go to another backend without harm: it is a datagram, or a SYN that
     /// its backend has not accepted. Written by every forward lookup.
     pub may_move: bool,
+    /// Whether the packet is a retransmitted SYN to which no reply was seen. Written by every
+    /// forward lookup.
+    pub is_unanswered: bool,
+    /// Whether it is a SYN that may begin a connection although its flow is not closed. The same.
+    pub may_be_new: bool,
+    /// `false` if the last lookup has shown that no map has the key in `this`.
+    pub was_found: bool,
+    /// The service of a flow whose decision was followed.
+    pub service: u32,
 }
 
 impl Scratch {
@@ -46,6 +55,24 @@ impl Scratch {
         self.segment.is_request = parsed.is_request;
         self.segment.seq = parsed.seq;
         self.segment.acked = parsed.acked;
+    }
+
+    /// The same for the packet that begins the flow in `this`.
+    #[inline(always)]
+    pub(super) fn note_first_segment(&mut self, parsed: &Parsed) {
+        self.this.value.acked = if self.this.value.state & FLOW_DSR == 0 {
+            parsed.acked
+        } else {
+            parsed.seq
+        };
+        self.note_segment(parsed);
+    }
+
+    /// Replaces `this` by its opposite direction.
+    #[inline(always)]
+    pub(super) fn turn_around(&mut self) {
+        self.this.reverse_into(&mut self.other);
+        scratch::copy(&mut self.this, &self.other);
     }
 
     /// Gives the new flow this source port, or an echo this identifier.

@@ -5,7 +5,7 @@ use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::macros::btf_map;
 
 use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
+use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI, capacity};
 
 use super::ct_scratch::{Scratch, scratch};
 use super::{now_s, table};
@@ -15,7 +15,7 @@ use crate::packet::Parsed;
 /// The agent does not use this map.
 #[btf_map(name = "fragments")]
 static FRAGMENTS: Fragments = Fragments::new();
-pub type Fragments = LruHashMap<FlowKey, FlowValue, 8_192>;
+pub type Fragments = LruHashMap<FlowKey, FlowValue, { capacity::FRAGMENTS }>;
 
 /// Stores the translation of a packet's first fragment. `kind` is that of the flow
 /// (`Kind::NUMBER`).

@@ -8,7 +8,7 @@ use swarm_common::maps::{
 
 use super::ct_scratch::Scratch;
 use super::table::{Kind, Port, read_established, read_unconfirmed};
-use super::{confirm, fragments, now_s, tcp_seq, unconfirmed};
+use super::{confirm, forwarded, fragments, now_s, tcp_seq, unconfirmed};
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
 use crate::packet::Parsed;
@@ -55,13 +55,33 @@ pub fn lookup_reply<K: Kind>(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -
 
 #[inline(always)]
 pub fn track_forward<K: Kind>(scratch: &mut Scratch) -> bool {
+    let is_known = track_initiator::<K>(scratch);
+    if is_known && is_forwarded::<K>(scratch) {
+        scratch.this.unpack_forwarded();
+    }
+    is_known
+}
+
+/// Whether the entry that was read last is the only one of its flow.
+#[inline(always)]
+fn is_forwarded<K: Kind>(scratch: &Scratch) -> bool {
+    K::NUMBER == Port::NUMBER && scratch.this.value.is_forwarded()
+}
+
+#[inline(always)]
+fn track_initiator<K: Kind>(scratch: &mut Scratch) -> bool {
     let now_s = now_s();
     let tcp_flags = scratch.segment.flags;
-    scratch.is_reopened = false;
+    (scratch.is_reopened, scratch.is_unanswered) = (false, false);
+    (scratch.may_be_new, scratch.was_found) = (false, true);
     scratch.may_move = scratch.this.key.proto == ipproto::UDP;
     // Tasks cannot spoof their addresses.
     let is_outside = K::NUMBER == Port::NUMBER;
     if let Some(entry) = read_established(K::established(), &mut scratch.this) {
+        if is_forwarded::<K>(scratch) {
+            forwarded::update(scratch, entry, false, now_s);
+            return true;
+        }
         if is_outside && tcp_seq::is_forged::<K>(scratch) {
             Reason::Forged.note_with(scratch.segment.seq, scratch.segment.acked);
             return true;
@@ -81,8 +101,11 @@ pub fn track_forward<K: Kind>(scratch: &mut Scratch) -> bool {
     }
     // Another CPU may establish the connection between the lookups in the two maps.
     let is_mid_connection = scratch.this.key.proto == ipproto::TCP && !tcp::is_syn(tcp_flags);
-    track_unconfirmed::<K>(scratch, is_outside, now_s)
-        || (is_mid_connection && read_established(K::established(), &mut scratch.this).is_some())
+    if track_unconfirmed::<K>(scratch, is_outside, now_s) {
+        return true;
+    }
+    scratch.was_found |= is_mid_connection;
+    is_mid_connection && read_established(K::established(), &mut scratch.this).is_some()
 }
 
 /// The part of [`track_forward`] for a flow that is not established.
@@ -90,8 +113,12 @@ pub fn track_forward<K: Kind>(scratch: &mut Scratch) -> bool {
 fn track_unconfirmed<K: Kind>(scratch: &mut Scratch, is_outside: bool, now_s: u32) -> bool {
     let tcp_flags = scratch.segment.flags;
     let Some(entry) = read_unconfirmed(K::unconfirmed(), &mut scratch.this) else {
+        scratch.was_found = false;
         return false;
     };
+    if is_forwarded::<K>(scratch) {
+        return forwarded::track_unconfirmed(scratch, entry, now_s);
+    }
     scratch.this.reverse_into(&mut scratch.other);
     let Some(reply) = read_unconfirmed(K::unconfirmed(), &mut scratch.other) else {
         return false;
@@ -108,16 +135,17 @@ fn track_unconfirmed<K: Kind>(scratch: &mut Scratch, is_outside: bool, now_s: u3
     }
     let before = if scratch.is_reopened { 0 } else { before };
     if tcp::is_syn(tcp_flags) {
-        tcp_seq::note_syn(scratch, entry, reply, before);
+        tcp_seq::note_syn(scratch, entry, reply, before, now_s);
     }
-    if !tcp_seq::follows_reply(scratch, before) {
+    // The XDP program leaves an unanswered SYN to tc, which has to find the same.
+    if (is_outside && scratch.is_unanswered) || !tcp_seq::follows_reply(scratch, before) {
         return true;
     }
     let state =
         tcp_state::after_forward(before, tcp_flags) | tcp_state::implied_by_ack(before, tcp_flags);
-    set(entry, state, now_s);
+    entry.touch(state, now_s);
     tcp_seq::acknowledge(entry, &scratch.segment);
-    set(reply, state, now_s);
+    reply.touch(state, now_s);
     // The programs see one side only of a connection that the node's own stack has, and an off-path
     // sender could invent any number of them.
     let is_of_host = K::NUMBER == Port::NUMBER && scratch.this.value.vni == MASQUERADE_VNI;
@@ -170,7 +198,7 @@ pub fn track_reply<K: Kind>(scratch: &mut Scratch) -> bool {
             unsafe { (*forward).acked = scratch.segment.seq };
         }
     }
-    set(entry, tcp_state::after_reply(state, tcp_flags), now_s);
+    entry.touch(tcp_state::after_reply(state, tcp_flags), now_s);
     tcp_seq::acknowledge(entry, &scratch.segment);
     true
 }
@@ -178,8 +206,43 @@ pub fn track_reply<K: Kind>(scratch: &mut Scratch) -> bool {
 /// Looks up the flow with the key in `scratch.this` without changing its state.
 #[inline(always)]
 pub fn find<K: Kind>(scratch: &mut Scratch) -> bool {
-    read_established(K::established(), &mut scratch.this).is_some()
-        || read_unconfirmed(K::unconfirmed(), &mut scratch.this).is_some()
+    scratch.was_found = true;
+    let is_found = read_established(K::established(), &mut scratch.this).is_some()
+        || read_unconfirmed(K::unconfirmed(), &mut scratch.this).is_some();
+    if is_found && is_forwarded::<K>(scratch) {
+        scratch.this.unpack_forwarded();
+    }
+    is_found
+}
+
+/// Looks up the flow that a reply belongs to by the key of the opposite direction, unless it is
+/// established.
+#[inline(always)]
+pub fn find_unconfirmed_of_reply<K: Kind>(
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    vni: u32,
+) -> bool {
+    (parsed.tuple).write_reversed_key(&mut scratch.this.key, vni, FLOW_FORWARD);
+    let is_found = read_unconfirmed(K::unconfirmed(), &mut scratch.this).is_some();
+    if is_found && is_forwarded::<K>(scratch) {
+        scratch.this.unpack_forwarded();
+    }
+    is_found
+}
+
+/// Looks up the flow that has translated this SYN, if it has had no reply. Its forward entry is in
+/// `scratch.this` afterwards.
+#[inline(never)]
+pub fn find_opening<K: Kind>(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> bool {
+    (parsed.tuple).write_reversed_key(&mut scratch.this.key, vni, FLOW_REPLY);
+    let is_found = read_unconfirmed(K::unconfirmed(), &mut scratch.this).is_some()
+        && scratch.this.value.acked == parsed.seq
+        && scratch.this.value.state & FLOW_REPLIED == 0;
+    if is_found {
+        scratch.turn_around();
+    }
+    is_found
 }
 
 /// Whether the flow that [`find`] has found has seen a reply. Until the client's next packet only
@@ -195,17 +258,6 @@ pub fn is_replied<K: Kind>(scratch: &mut Scratch) -> bool {
         && scratch.other.value.state & FLOW_REPLIED != 0
 }
 
-/// Writes only fields that differ, because all CPUs that handle the flow share the cache line.
-#[inline(always)]
-pub fn set(entry: &mut FlowValue, state: u8, now_s: u32) {
-    if entry.state != state {
-        entry.state = state;
-    }
-    if entry.seen_s != now_s {
-        entry.seen_s = now_s;
-    }
-}
-
 /// Updates an established flow after a packet. FIN and RST are recorded in both directions. After
 /// the second FIN, or a RST that is certain, the flow moves to the unconfirmed map. Off-path
 /// senders can spoof both, but not their sequence numbers.
@@ -217,18 +269,18 @@ fn update_established<K: Kind>(
     now_s: u32,
 ) {
     if state == scratch.this.value.state {
-        set(entry, state, now_s);
+        entry.touch(state, now_s);
         tcp_seq::acknowledge(entry, &scratch.segment);
         return;
     }
     scratch.this.reverse_into(&mut scratch.other);
     let Some(reply) = read_established(K::established(), &mut scratch.other) else {
-        set(entry, state, now_s);
+        entry.touch(state, now_s);
         return;
     };
     if tcp::is_syn(scratch.segment.flags) {
-        set(entry, state, now_s);
-        set(reply, state, now_s);
+        entry.touch(state, now_s);
+        reply.touch(state, now_s);
         return;
     }
     let expected = if state & FLOW_DSR == 0 {
@@ -248,7 +300,7 @@ fn update_established<K: Kind>(
     if tcp_state::is_closed(state) && !is_doubtful {
         confirm::close::<K>(scratch, state, now_s);
     } else {
-        set(entry, state, now_s);
-        set(reply, state, now_s);
+        entry.touch(state, now_s);
+        reply.touch(state, now_s);
     }
 }

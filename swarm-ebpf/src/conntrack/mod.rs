@@ -1,7 +1,7 @@
 //! Connection tracking (conntrack) for translated flows.
 //!
 //! A flow has two entries, one for each direction. Each entry is the reverse of the other
-//! (`FlowEntry::reversed`). Each kind of flow has two maps:
+//! (`FlowEntry::reversed`). A flow that only passes the ingress node has one (`forwarded`). Each kind of flow has two maps:
 //!
 //! - The *established* map contains flows that both sides have confirmed. It never evicts an entry.
 //!   A program removes a flow when it closes; the agent removes flows that have been idle for a
@@ -24,6 +24,7 @@ mod collision;
 mod confirm;
 mod create;
 mod ct_scratch;
+pub mod forwarded;
 pub mod fragments;
 mod lookup;
 mod quota;
@@ -36,13 +37,12 @@ mod tcp_seq;
 pub mod unconfirmed;
 
 pub use self::collision::has_host_socket;
-#[cfg(target_arch = "bpf")]
-pub use self::create::create_early;
 pub use self::create::{create, set_ingress_node};
 pub use self::ct_scratch::{Scratch, scratch};
-pub use self::lookup::{find, is_replied, lookup_forward, lookup_reply};
+pub use self::lookup::{
+    find, find_opening, find_unconfirmed_of_reply, is_replied, lookup_forward, lookup_reply,
+};
 pub use self::table::{Kind, Nat, Port, Vip};
-pub use self::tcp_seq::acknowledge;
 
 use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 

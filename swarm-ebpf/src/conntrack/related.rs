@@ -10,11 +10,11 @@
 //!   fragments.
 
 use swarm_common::hdr::{icmp, ipproto, ipv4};
-use swarm_common::maps::FlowValue;
+use swarm_common::maps::{FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
 use swarm_common::verdict::DropReason;
 
 use super::ct_scratch::scratch;
-use super::table::Kind;
+use super::table::{Kind, Port};
 use super::{fragments, lookup, rewrite};
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
@@ -59,6 +59,11 @@ pub fn find_and_rewrite<K: Kind>(
     let Some(quoted) = ip::parse_quoted(packet, parsed) else {
         return Ok(false);
     };
+    if K::NUMBER == Port::NUMBER && vni == INGRESS_RETURN_VNI {
+        // A forwarded flow has the client's direction only, and translates nothing.
+        (quoted.tuple).write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
+        return Ok(lookup::find::<K>(scratch) && scratch.this.value.is_forwarded());
+    }
     quoted
         .tuple
         .write_reversed_key(&mut scratch.this.key, vni, direction);

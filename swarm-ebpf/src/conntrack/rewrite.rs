@@ -19,7 +19,7 @@ use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
 pub fn translate(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason> {
     let flow = &scratch()?.this;
     let to = &flow.value;
-    if flow.changes_family() {
+    if parsed.is_v6 == to.dst.is_v4() {
         change_family(packet, parsed, to, hops(flow))?;
     } else {
         addresses(packet, parsed, &to.src, &to.dst, hops(flow))?;

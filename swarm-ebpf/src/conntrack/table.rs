@@ -31,6 +31,7 @@ pub trait Kind {
     fn reply() -> bool;
     fn create(packet: Packet, tcp_flags: u8) -> bool;
     fn claim(now_s: u32) -> bool;
+    fn forget();
     fn related(
         packet: Packet,
         parsed: &mut Parsed,
@@ -42,7 +43,7 @@ pub trait Kind {
 macro_rules! kind {
     (
         $(#[$meta:meta])* $name:ident, $number:literal, $established:ident, $unconfirmed:ident, $keeps_port:literal,
-        $forward:ident, $reply:ident, $create:ident, $claim:ident, $related:ident
+        $forward:ident, $reply:ident, $create:ident, $claim:ident, $forget:ident, $related:ident
     ) => {
         $(#[$meta])*
         pub struct $name;
@@ -80,6 +81,13 @@ macro_rules! kind {
                 scratch().is_ok_and(|scratch| collision::claim::<$name>(scratch, now_s))
             }
 
+            #[global($forget)]
+            fn forget() {
+                if let Ok(scratch) = scratch() {
+                    collision::forget::<$name>(scratch);
+                }
+            }
+
             #[global($related)]
             fn related(packet: Packet, parsed: &mut Parsed, vni: u32, direction: u8) -> Result<bool, DropReason> {
                 related::find_and_rewrite::<$name>(packet, parsed, vni, direction)
@@ -91,27 +99,18 @@ macro_rules! kind {
 kind!(
     /// Flows to VIPs, and everything that the node itself sends on the ingress network.
     Vip, 0, VIP_FLOWS, VIP_UNCONFIRMED, true, vip_forward, vip_reply, vip_create,
-    vip_claim, vip_related
+    vip_claim, vip_forget, vip_related
 );
 kind!(
     /// Flows to published ports.
     Port, 1, PORT_FLOWS, PORT_UNCONFIRMED, true, port_forward, port_reply, port_create,
-    port_claim, port_related
+    port_claim, port_forget, port_related
 );
 kind!(
     /// Masqueraded flows: from tasks to the outside, with the node's address as source.
     Nat, 2, NAT_FLOWS, NAT_UNCONFIRMED, false, nat_forward, nat_reply, nat_create,
-    nat_claim, nat_related
+    nat_claim, nat_forget, nat_related
 );
-
-/// `port_create` for the XDP program, whose context is of another type. A flow to a published port
-/// needs none.
-#[cfg(target_arch = "bpf")]
-#[global]
-pub(super) fn port_create_early(tcp_flags: u8) -> bool {
-    let none = Packet::new(ptr::null_mut());
-    scratch().is_ok_and(|scratch| create::insert::<Port>(none, scratch, tcp_flags))
-}
 
 macro_rules! reader {
     ($visibility:vis $name:ident, $map:ty) => {

@@ -33,8 +33,15 @@ pub fn follows_reply(scratch: &Scratch, before: u8) -> bool {
 /// Records the number of a SYN in the two entries of a flow that is not established, and whether
 /// the SYN may go to another backend. Not inlined: the callers' stacks have no room.
 #[inline(never)]
-pub fn note_syn(scratch: &mut Scratch, forward: &mut FlowValue, reply: &mut FlowValue, state: u8) {
-    let seq = scratch.segment.seq;
+pub fn note_syn(
+    scratch: &mut Scratch,
+    forward: &mut FlowValue,
+    reply: &mut FlowValue,
+    state: u8,
+    now_s: u32,
+) {
+    let (seq, other) = (scratch.segment.seq, &scratch.other.value);
+    scratch.is_unanswered = tcp_window::is_syn_unanswered(other, other.acked, seq, now_s);
     scratch.may_move =
         tcp_window::is_syn_unaccepted(&scratch.this.value, &scratch.other.value, seq);
     if reply.acked != seq {

@@ -11,6 +11,7 @@ use crate::forward::encap::Headers;
 use crate::forward::flow_notes::Egress;
 use crate::forward::packet_key::PacketKey;
 use crate::ip::{self, Family};
+use crate::maps;
 use crate::route::Route;
 use crate::scratch::{self, Slot};
 
@@ -29,6 +30,10 @@ pub enum Tracking {
     None,
     PortForward,
     PortReply,
+    /// A client's packets that the ingress node forwards, and the replies that return through it.
+    /// Both have the same entry.
+    Forwarded,
+    Returned,
     NatForward,
     NatReply,
 }
@@ -46,7 +51,7 @@ impl Translation {
     #[inline(always)]
     pub fn set(&mut self, value: &FlowValue) {
         (self.vni, self.ports_be, self.backend_be) =
-            (value.vni, ports_be(value), backend_be(value));
+            (value.vni, ports_be(value), value.backend_be());
         self.addrs[0] = value.src;
         self.addrs[1] = value.dst;
         self.node = value.node;
@@ -59,8 +64,17 @@ impl Translation {
             && F::is_same(&self.addrs[0], &value.src)
             && F::is_same(&self.addrs[1], &value.dst)
             && self.ports_be == ports_be(value)
-            && self.backend_be == backend_be(value)
+            && self.backend_be == value.backend_be()
             && ip::is_same_node(&self.node, &value.node)
+    }
+
+    /// The same for the entry of a forwarded flow, as it is in its map.
+    #[inline(always)]
+    pub fn is_of_forwarded<F: Family>(&self, value: &FlowValue) -> bool {
+        value.is_forwarded()
+            && F::is_same(&self.addrs[0], &value.src)
+            && self.ports_be == ports_be(value)
+            && self.backend_be == value.backend_be()
     }
 }
 
@@ -68,12 +82,6 @@ impl Translation {
 fn ports_be(value: &FlowValue) -> u32 {
     let ([a, b], [c, d]) = (value.sport_be.to_ne_bytes(), value.dport_be.to_ne_bytes());
     u32::from_ne_bytes([a, b, c, d])
-}
-
-#[inline(always)]
-fn backend_be(value: &FlowValue) -> u32 {
-    let [_, _, backend @ ..] = value.mac;
-    u32::from_ne_bytes(backend)
 }
 
 /// One direction of a flow. What packets from task to task need comes first.
@@ -98,6 +106,8 @@ pub struct Entry {
     pub node: Addr,
     /// With [`Egress::Task`]: the host's end of the veth.
     pub ifindex: u32,
+    /// With [`Tracking::None`]: [`Self::vip_use`] when the entry was made.
+    pub known_vip_use: u32,
     /// The backend that the packets are counted for; service 0 if none.
     pub backend: ServiceStatsKey,
     /// The beginning of the last packet as it left: its Ethernet header, and with
@@ -110,6 +120,17 @@ pub struct Entry {
     pub csum_diffs: [u16; 2],
     /// With [`Egress::Outside`].
     pub route: Route,
+}
+
+impl Entry {
+    /// A number that changes when a flow may have been made for the packets of an entry without one:
+    /// their receiver has begun to use a VIP, or a socket of either end was moved.
+    #[inline(always)]
+    pub fn vip_use(&self, egress: Egress) -> u32 {
+        let of = |is_local, ifindex| if is_local { maps::vip_use(ifindex) } else { 0 };
+        of(!self.key.is_encapsulated, self.key.ifindex)
+            .wrapping_add(of(egress == Egress::Task, self.ifindex))
+    }
 }
 
 #[btf_map(name = "flow_cache")]

@@ -5,14 +5,14 @@ use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::verdict::Program;
 
 use super::entry::{self, Arrived, Entry, Tracking};
-use crate::conntrack::{self, Kind, Nat, Port};
+use crate::conntrack::{self, Kind, Nat, Port, forwarded};
 use crate::forward::flow_notes::{self, Egress};
 use crate::forward::{endpoint_cache, path_mtu};
 use crate::global::global;
 use crate::ip::{self, Family, IpPeek, V4, V6, by_family};
 use crate::observe::trace;
 use crate::packet::{Bytes, Inner, Packet, Segment};
-use crate::{config, maps, policy, route, scratch};
+use crate::{config, policy, route, scratch};
 
 /// Added to the index of an entry if the packet may change the state of its flow, which is then in
 /// the scratch memory of conntrack.
@@ -40,7 +40,8 @@ fn track_change(index: u32) -> bool {
         return false;
     };
     let is_known = match entry.tracking {
-        Tracking::PortForward => Port::forward(),
+        Tracking::PortForward | Tracking::Forwarded => Port::forward(),
+        Tracking::Returned => forwarded::track_reply(),
         Tracking::PortReply => Port::reply(),
         Tracking::NatForward => Nat::forward(),
         Tracking::NatReply => Nat::reply(),
@@ -113,13 +114,17 @@ fn look_up<F: Family, const FROM_TASK: bool>(
     let header = F::peek(Inner(packet, start))?;
     let key = &mut arrived.key;
     let segment = key.read::<F>(Inner(packet, start), header, packet.ifindex())?;
+    // A SYN may get another backend than the last connection had, and may ask for one.
+    if segment.flags & tcp::SYN != 0 {
+        return None;
+    }
     (arrived.ip_len, arrived.is_request) = (header.len, segment.is_request);
     arrived.stamp = endpoint_cache::flow_stamp();
     let index = entry::index::<F>(key);
     let entry = entry::at(index)?;
     let (is_current, is_theirs) = (entry.stamp.is(arrived.stamp), entry.key.is::<F>(key));
-    let is_hit = is_current && is_theirs && segment.flags & tcp::SYN == 0;
-    if is_hit
+    if is_current
+        && is_theirs
         && (entry.hops == 0 || header.ttl > 1)
         && may_leave::<F>(packet, start, entry, header)
         && (!FROM_TASK || policy::check_csum_offload_of(packet, header.proto, F::L4 as u8).is_ok())
@@ -142,8 +147,7 @@ fn may_leave<F: Family>(packet: Packet, start: usize, entry: &Entry, header: IpP
             .is_ok_and(|len| len <= mtu)
     };
     match entry.egress {
-        // A task's packet may be the reply of a flow to a VIP.
-        Egress::Task => entry.tracking != Tracking::None || !maps::is_vip_client(entry.ifindex),
+        Egress::Task => true,
         Egress::Node => route::cached_to_node(&entry.node).is_some_and(|route| {
             (1..=path_mtu::ALWAYS_FITS).contains(&header.len)
                 || fits(path_mtu::inner_mtu_by_route(&entry.node, route))
@@ -162,23 +166,30 @@ fn track<F: Family>(entry: &mut Entry, segment: &Segment) -> Option<u32> {
     let is_last = segment.flags & (tcp::FIN | tcp::RST) != 0;
     entry.is_closing |= is_last;
     let found = match entry.tracking {
-        Tracking::None => return Some(0),
+        Tracking::None => return (entry.vip_use(entry.egress) == entry.known_vip_use).then_some(0),
         _ if is_last => None,
-        Tracking::PortForward | Tracking::PortReply => Port::established().get_ptr_mut(&entry.flow),
         Tracking::NatForward | Tracking::NatReply => Nat::established().get_ptr_mut(&entry.flow),
+        Tracking::PortForward | Tracking::PortReply | Tracking::Forwarded | Tracking::Returned => {
+            Port::established().get_ptr_mut(&entry.flow)
+        }
     };
     if let Some(value) = found {
         // SAFETY: plain data. An element that is given to another key meanwhile has another
         // translation.
         let value = unsafe { &mut *value };
-        let is_plausible = entry.tracking != Tracking::PortForward
+        let is_plausible = !matches!(entry.tracking, Tracking::PortForward | Tracking::Forwarded)
             || tcp_window::continues(value, segment.flags, segment.seq, segment.acked);
-        if !is_plausible || !entry.translation.is_of::<F>(value) {
+        let is_same = if entry.is_translated {
+            entry.translation.is_of::<F>(value)
+        } else {
+            entry.translation.is_of_forwarded::<F>(value)
+        };
+        if !is_plausible || !is_same {
             return None;
         }
         // An established flow has had a reply, so this holds for both directions.
         if tcp_state::after_reply(value.state, segment.flags) == value.state {
-            conntrack::acknowledge(value, segment);
+            forwarded::acknowledge(value, segment, entry.tracking == Tracking::Returned);
             return Some(0);
         }
     }

@@ -3,7 +3,7 @@
 use swarm_common::csum;
 use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::INGRESS_RETURN_VNI;
+use swarm_common::maps::VipClient;
 use swarm_common::verdict::Verdict;
 
 use super::entry::{self, Entry, Tracking};
@@ -46,7 +46,9 @@ fn insert(packet: Packet, verdict: Verdict) -> Option<()> {
     (entry.verdict, entry.tracking) = (verdict, tracking);
     (entry.ifindex, entry.backend) = (notes.ifindex, notes.backend);
     (entry.is_translated, entry.hops) = (false, 0);
-    if tracking != Tracking::None {
+    if tracking == Tracking::None {
+        entry.known_vip_use = entry.vip_use(notes.egress);
+    } else {
         set_flow(entry, flow);
     }
     set_egress(packet, entry, notes.egress)
@@ -60,10 +62,12 @@ fn tracking(verdict: Verdict, key: &PacketKey, notes: &Notes) -> Option<Tracking
     let (is_cached, tracking) = match verdict {
         Verdict::Encapsulate => (notes.is_untracked, Tracking::None),
         Verdict::DeliverLocal => (
-            notes.is_untracked && !maps::is_vip_client(notes.ifindex),
+            notes.is_untracked && maps::vip_use(notes.ifindex) & VipClient::TRANSLATES == 0,
             Tracking::None,
         ),
-        Verdict::PublishedLocal | Verdict::PublishedForward => (true, Tracking::PortForward),
+        Verdict::PublishedLocal => (true, Tracking::PortForward),
+        Verdict::PublishedForward => (true, Tracking::Forwarded),
+        Verdict::PublishedReply if key.is_encapsulated => (true, Tracking::Returned),
         // Another task than the one that the ingress node names is a matter of the flow's state.
         Verdict::PublishedDeliver => (notes.is_untracked, Tracking::PortForward),
         Verdict::PublishedReply | Verdict::PublishedReturn => (true, Tracking::PortReply),
@@ -80,12 +84,12 @@ fn set_flow(entry: &mut Entry, flow: &FlowEntry) {
     let FlowEntry { key, value } = flow;
     scratch::copy(&mut entry.flow, key);
     entry.translation.set(value);
-    entry.may_have_moved = entry.tracking == Tracking::PortForward
+    entry.may_have_moved = matches!(entry.tracking, Tracking::PortForward | Tracking::Forwarded)
         && !entry.key.is_encapsulated
         && key.dst != config::node_addr();
     // The ingress node forwards packets of a remote backend as they are.
-    entry.is_translated = key.vni != INGRESS_RETURN_VNI && value.vni != INGRESS_RETURN_VNI;
-    entry.hops = rewrite::hops(flow);
+    entry.is_translated = !matches!(entry.tracking, Tracking::Forwarded | Tracking::Returned);
+    entry.hops = u8::from(entry.is_translated) * rewrite::hops(flow);
     entry.csum_diffs = [
         ip::csum_gain(&key.src, &key.dst, &value.src, &value.dst),
         csum::diff(entry.key.ports_be, entry.translation.ports_be),

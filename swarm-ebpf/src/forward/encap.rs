@@ -3,7 +3,7 @@
 use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_common::Addr;
 use swarm_common::flow::{self, FiveTuple};
-use swarm_common::hdr::{EthHdr, TunnelHdr, UdpHdr, VxlanHdr, ipv4};
+use swarm_common::hdr::{EthHdr, TunnelHdr, UdpHdr, VxlanHdr, ipv4, tcp};
 use swarm_common::maps::{INGRESS_RETURN_VNI, PEER_GRO, is_encrypted};
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -11,6 +11,7 @@ use super::flow_notes::{self, Egress};
 use super::path_mtu;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
+use crate::lb::failover;
 use crate::packet::{Bytes, Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::scratch::{self, Slot};
@@ -64,10 +65,12 @@ pub fn to_node(
     let is_ipsec = route::to_node(packet, node)?.is_ipsec != 0;
     let header: &mut TunnelHdr = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
     write_tunnel_header(header, parsed, vni, inner_dst);
+    if tcp::is_syn(parsed.tcp_flags) {
+        failover::ask(parsed, vni, &mut header.inner.dst);
+    }
     // The ingress node forwards a reply to the client. After GRO there, it would leave marked as a
     // tunnel packet, and a NIC would segment it wrongly.
-    let is_ethernet =
-        vni != INGRESS_RETURN_VNI || is_ipsec || maps::peer(node).flags & PEER_GRO == 0;
+    let is_ethernet = vni != INGRESS_RETURN_VNI || is_ipsec || !maps::peer_has(node, PEER_GRO);
     if !is_ethernet {
         header.inner.ether_type_be = by_family!(parsed.is_v6, F => F::NO_GRO_ETHER_TYPE_BE);
     }
@@ -94,7 +97,8 @@ fn send_encrypted(
     node: &Addr,
     header: &TunnelHdr,
 ) -> Result<(), DropReason> {
-    let (ifindex, is_v6) = (maps::peer(node).secure_ifindex, config::is_underlay_v6());
+    let ifindex = maps::peer(node).map_or(0, |peer| peer.secure_ifindex);
+    let is_v6 = config::is_underlay_v6();
     if ifindex == 0 || packet.grow_for_encapsulation(is_v6, true).is_err() {
         return Err(DropReason::NoTunnel);
     }

@@ -8,7 +8,7 @@ use swarm_common::flow::FiveTuple;
 use swarm_common::maps::{EndpointValue, InterfaceValue};
 
 use crate::global::global;
-use crate::maps::{META, PATHS_IN, PATHS_OUT};
+use crate::maps::{self, PATHS_IN, PATHS_OUT};
 use crate::packet::Parsed;
 use crate::scratch;
 
@@ -16,7 +16,7 @@ use crate::scratch;
 #[inline(always)]
 pub fn stamp() -> Stamp {
     Stamp {
-        generation: META.get(0).map_or(0, |meta| meta.generation),
+        generation: maps::flips().into(),
         // SAFETY: no arguments.
         moment: moment(unsafe { bpf_jiffies64() }),
     }
@@ -27,7 +27,7 @@ pub fn stamp() -> Stamp {
 #[inline(always)]
 pub fn flow_stamp() -> Stamp {
     Stamp {
-        generation: META.get(0).map_or(0, |meta| meta.generation),
+        generation: maps::flips().into(),
         // SAFETY: no arguments.
         moment: (unsafe { bpf_jiffies64() }) >> 5,
     }

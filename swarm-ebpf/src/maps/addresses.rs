@@ -1,13 +1,13 @@
 //! Which addresses belong to this node, to other nodes and to the ingress network.
 
 use swarm_common::maps::{
-    ENDPOINT_HOST, EndpointKey, GATEWAY_VNI, INGRESS_VNI, InterfaceValue, LocalAddressKey,
+    ENDPOINT_HOST, EndpointKey, GATEWAY_VNI, INGRESS_VNI, InterfaceKey, InterfaceValue,
+    LocalAddressKey,
 };
 use swarm_common::{Addr, config};
 
-use super::LOCAL_ADDRESSES;
+use super::Side;
 use super::endpoints::{Endpoint, endpoint, interface};
-use super::lookup::copy_endpoint;
 use crate::global::global;
 
 /// The address at which every task reaches its own host.
@@ -25,9 +25,7 @@ pub fn host_interface(is_v6: bool) -> Option<&'static InterfaceValue> {
 /// Whether an address is this node's own, outside of the overlay.
 #[global]
 pub fn is_local_address(addr: &Addr) -> bool {
-    LOCAL_ADDRESSES
-        .get_ptr(&LocalAddressKey { addr: *addr })
-        .is_some()
+    (Side::PACKET.local_address(&LocalAddressKey { addr: *addr })).is_some()
 }
 
 /// Whether an address is a neighbour of a task's or the node's interface.
@@ -39,17 +37,18 @@ pub fn is_on_link(addr: &Addr, interface: &InterfaceValue) -> bool {
 /// Whether an address belongs to the ingress network, whether or not it is in use.
 #[global]
 pub fn is_on_ingress_network(addr: &Addr) -> bool {
-    host_interface(!addr.is_v4()).is_some_and(|own| is_on_link(addr, own))
+    let own = Side::PACKET.interface(&InterfaceKey::new(0, !addr.is_v4()));
+    own.is_some_and(|own| is_on_link(addr, own))
 }
 
 /// Whether an address of the ingress network is a node's.
 #[global]
 pub fn is_node(addr: &Addr) -> bool {
-    copy_endpoint(&EndpointKey {
+    let key = EndpointKey {
         vni: INGRESS_VNI,
         addr: *addr,
-    })
-    .is_some_and(|found| found.flags & ENDPOINT_HOST != 0)
+    };
+    (Side::PACKET.endpoint(&key)).is_some_and(|found| found.flags & ENDPOINT_HOST != 0)
 }
 
 /// Whether a task reaches its own node at this address.

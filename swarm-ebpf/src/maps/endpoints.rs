@@ -2,14 +2,12 @@
 //! map, each until the next lookup of its kind.
 
 use core::ops::Deref;
-use core::ptr;
 use swarm_common::maps::{
     ENDPOINT_IPV6_ONLY, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue,
 };
 use swarm_common::{Addr, mac};
 
-use super::lookup::read;
-use super::{ENDPOINTS, INTERFACES};
+use super::Side;
 use crate::global::global;
 use crate::scratch::{self, Slot};
 
@@ -50,6 +48,13 @@ impl Endpoint {
         }
     }
 
+    /// The IPv4 address by which backends name it, network byte order.
+    #[inline(always)]
+    pub fn name_be(&self) -> u32 {
+        let [_, _, name @ ..] = self.mac;
+        u32::from_ne_bytes(name)
+    }
+
     /// Whether it is on this node.
     #[inline(always)]
     pub fn is_local(&self) -> bool {
@@ -79,9 +84,8 @@ fn find_endpoint(vni: u32, addr: &Addr) -> bool {
         Some(name) => key.addr = Addr::v4(name),
         None => key.addr = *addr,
     }
-    // SAFETY: plain data in two maps; the element lives as long as its map.
-    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, value, 1) };
-    read(|| ENDPOINTS.get_ptr(&*key), copy).is_some()
+    let found = Side::PACKET.endpoint(key);
+    found.map(|found| scratch::copy(value, found)).is_some()
 }
 
 /// The endpoint that a MAC address names.
@@ -93,9 +97,21 @@ pub fn endpoint_named(vni: u32, mac: [u8; 6]) -> Option<&'static Endpoint> {
 /// Whether there is such an endpoint. The last result of [`endpoint`] stays.
 #[global]
 pub fn has_endpoint(vni: u32, addr: &Addr) -> bool {
-    ENDPOINTS
-        .get_ptr(&EndpointKey { vni, addr: *addr })
-        .is_some()
+    (Side::PACKET.endpoint(&EndpointKey { vni, addr: *addr })).is_some()
+}
+
+/// The host's end of the veth of the endpoint with this IPv4 address. The last result of
+/// [`endpoint`] stays.
+#[global]
+pub fn endpoint_interface(vni: u32, name_be: u32) -> Option<u32> {
+    let addr = Addr::from_be32(name_be);
+    Some(Side::PACKET.endpoint(&EndpointKey { vni, addr })?.ifindex)
+}
+
+/// The result of the last call of [`sender`], which must have succeeded.
+#[inline(always)]
+pub fn last_sender() -> Option<&'static InterfaceValue> {
+    Some(scratch::get(Slot::Sender)?)
 }
 
 /// The interface through which the current packet has come.
@@ -118,8 +134,6 @@ fn interface_in(slot: Slot, ifindex: u32, is_v6: bool) -> Option<&'static Interf
 
 #[global]
 fn find_interface(ifindex: u32, is_v6: bool, place: &mut InterfaceValue) -> bool {
-    let key = InterfaceKey::new(ifindex, is_v6);
-    // SAFETY: as in `find_endpoint`.
-    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
-    read(|| INTERFACES.get_ptr(&key), copy).is_some()
+    let found = Side::PACKET.interface(&InterfaceKey::new(ifindex, is_v6));
+    found.map(|found| scratch::copy(place, found)).is_some()
 }

@@ -1,10 +1,14 @@
-//! The BPF maps. `swarm_common::maps` explains their entries and who writes them.
+//! The BPF maps. `swarm_common::maps` explains their entries and who writes them. The agent's are in
+//! `tables`, and those that the programs write are here.
 
 mod addresses;
 mod endpoints;
+mod hash;
 mod lookup;
 mod nodes;
 mod ports;
+pub mod tables;
+mod vip_clients;
 
 pub(crate) use self::addresses::{
     HOST_GATEWAY, PORTS_GATEWAY, gateway_endpoint, host_endpoint, host_endpoint_for,
@@ -12,89 +16,37 @@ pub(crate) use self::addresses::{
     is_own_node,
 };
 pub(crate) use self::endpoints::{
-    Endpoint, endpoint, endpoint_named, has_endpoint, interface, last_endpoint, sender,
+    Endpoint, endpoint, endpoint_interface, endpoint_named, has_endpoint, interface, last_endpoint,
+    last_sender, sender,
 };
+pub(crate) use self::hash::{insert_lru, read};
 pub(crate) use self::lookup::{
-    backend, backend_node, copy_interface, host_flow, insert_lru, is_on_list, is_peer,
-    is_vip_client, is_wireguard, maglev, member, nic, note_vip_client, peer, read, service,
-    service_at, socket_lb, source,
+    is_on_list, is_peer, is_wireguard, member, nic, peer, peer_has, service_at, source,
 };
 pub(crate) use self::nodes::{node, node_port};
-pub(crate) use self::ports::{copy_published_at, is_published, published_at, published_port};
+pub(crate) use self::ports::{
+    copy_published_at, is_published, port_on, published_at, published_port,
+};
+pub(crate) use self::tables::{Side, begin_packet, flips};
+pub(crate) use self::vip_clients::{
+    has_moved_sockets, note_moved_socket, note_vip_client, vip_use,
+};
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
-use aya_ebpf::btf_maps::lpm_trie::LpmTrie;
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya_ebpf::macros::btf_map;
-use swarm_common::allow_list::{AllowedClient, AllowedValue};
 use swarm_common::endpoint_cache::{self, PathIn, PathOut};
 use swarm_common::maps::{
-    Announcement, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount,
-    EndpointKey, EndpointValue, Event, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue,
-    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey,
-    MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow,
-    PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleValue, ServiceKey,
-    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbValue,
-    SourceKey, SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient, capacity,
+    Announcement, Counter, DropCount, EjectionKey, Ejections, Event, FlowKey, FlowValue, Frame,
+    HostFlowKey, HostFlowValue, LruCounters, PolicyFlow, QuotaKey, QuotaUsage, ServiceStats,
+    ServiceStatsKey, SocketLbRecord, Step, Traced, VerdictCount, VerdictKey, VipClient, Watched,
+    capacity,
 };
-use swarm_common::maps::{IpsecEnds, IpsecValue, NodePort, NodeValue};
 use swarm_common::verdict;
 
 /// Flags of maps that allocate memory for an entry when it is written. Their capacity is for large
 /// clusters.
 const SPARSE: usize = BPF_F_NO_PREALLOC as usize;
-
-#[btf_map(name = "endpoints")]
-pub static ENDPOINTS: HashMap<EndpointKey, EndpointValue, { capacity::ENDPOINTS }, SPARSE> =
-    HashMap::new();
-
-#[btf_map(name = "interfaces")]
-pub static INTERFACES: HashMap<InterfaceKey, InterfaceValue, { capacity::INTERFACES }, SPARSE> =
-    HashMap::new();
-
-#[btf_map(name = "sources")]
-pub static SOURCES: HashMap<SourceKey, SourceValue, { capacity::SOURCES }, SPARSE> = HashMap::new();
-
-#[btf_map(name = "services")]
-pub static SERVICES: HashMap<ServiceKey, ServiceValue, { capacity::SERVICES }, SPARSE> =
-    HashMap::new();
-
-#[btf_map(name = "shortcuts")]
-pub static SOCKET_LB: HashMap<SocketLbKey, SocketLbValue, { capacity::SOCKET_LB }, SPARSE> =
-    HashMap::new();
-
-#[btf_map(name = "backends")]
-pub static BACKENDS: HashMap<BackendKey, BackendValue, { capacity::BACKENDS }, SPARSE> =
-    HashMap::new();
-
-#[btf_map(name = "maglev")]
-pub static MAGLEV: HashMap<MaglevKey, MaglevTable, { capacity::MAGLEV }, SPARSE> = HashMap::new();
-
-#[btf_map(name = "published")]
-pub static PUBLISHED: HashMap<PublishedKey, PublishedValue, { capacity::PUBLISHED }, SPARSE> =
-    HashMap::new();
-
-#[btf_map(name = "address_ports")]
-pub static ADDRESS_PORTS: HashMap<ServiceKey, PublishedValue, { capacity::ADDRESS_PORTS }, SPARSE> =
-    HashMap::new();
-
-#[btf_map(name = "sites")]
-pub static BACKEND_NODES: HashMap<
-    BackendNodeKey,
-    BackendNodeValue,
-    { capacity::BACKEND_NODES },
-    SPARSE,
-> = HashMap::new();
-
-#[btf_map(name = "allowed")]
-pub static ALLOWED: LpmTrie<AllowedClient, AllowedValue, { capacity::ALLOWED }> = LpmTrie::new();
-
-#[btf_map(name = "policy_rules")]
-pub static POLICY_RULES: LpmTrie<Traffic, RuleValue, { capacity::POLICY_RULES }> = LpmTrie::new();
-
-#[btf_map(name = "policy_ranges")]
-pub static POLICY_RANGES: LpmTrie<AllowedClient, RangeValue, { capacity::POLICY_RULES }> =
-    LpmTrie::new();
 
 #[btf_map(name = "policy_flows")]
 pub static POLICY_FLOWS: LruHashMap<FlowKey, PolicyFlow, { capacity::POLICY_FLOWS }> =
@@ -104,34 +56,8 @@ pub static POLICY_FLOWS: LruHashMap<FlowKey, PolicyFlow, { capacity::POLICY_FLOW
 pub static POLICY_VERDICTS: LruHashMap<VerdictKey, VerdictCount, { capacity::POLICY_VERDICTS }> =
     LruHashMap::new();
 
-#[btf_map(name = "members")]
-pub static MEMBERS: HashMap<MemberKey, MemberValue, { capacity::MEMBERS }, SPARSE> = HashMap::new();
-
 #[btf_map(name = "announcements")]
 pub static ANNOUNCEMENTS: RingBuf<Announcement, { capacity::ANNOUNCEMENTS_BYTES }> = RingBuf::new();
-
-#[btf_map(name = "peers")]
-pub static PEERS: HashMap<PeerKey, PeerValue, { capacity::PEERS }, SPARSE> = HashMap::new();
-
-#[btf_map(name = "nodes")]
-pub static NODES: LpmTrie<NodePort, NodeValue, { capacity::NODES }> = LpmTrie::new();
-
-#[btf_map(name = "ipsec")]
-pub static IPSEC: LpmTrie<IpsecEnds, IpsecValue, { capacity::IPSEC }> = LpmTrie::new();
-
-#[btf_map(name = "local_addresses")]
-pub static LOCAL_ADDRESSES: HashMap<
-    LocalAddressKey,
-    LocalAddressValue,
-    { capacity::LOCAL_ADDRESSES },
-    SPARSE,
-> = HashMap::new();
-
-#[btf_map(name = "nics")]
-pub static NICS: HashMap<NicKey, NicValue, { capacity::NICS }, SPARSE> = HashMap::new();
-
-#[btf_map(name = "meta")]
-pub static META: Array<Meta, 1> = Array::new();
 
 /// A map of flows that both sides have confirmed.
 pub type Established = HashMap<FlowKey, FlowValue, { capacity::FLOWS }, SPARSE>;
@@ -194,6 +120,10 @@ pub static SERVICE_STATS: PerCpuHashMap<
     SPARSE,
 > = PerCpuHashMap::new();
 
+#[btf_map(name = "ejections")]
+pub static EJECTIONS: LruHashMap<EjectionKey, Ejections, { capacity::EJECTIONS }> =
+    LruHashMap::new();
+
 #[btf_map(name = "drops")]
 pub static DROPS: PerCpuArray<DropCount, { verdict::DROPS as usize }> = PerCpuArray::new();
 
@@ -202,6 +132,9 @@ pub static COUNTERS: PerCpuArray<Counter, { verdict::COUNTERS as usize }> = PerC
 
 #[btf_map(name = "events")]
 pub static EVENTS: RingBuf<Event, { capacity::EVENTS_BYTES }> = RingBuf::new();
+
+#[btf_map(name = "watched")]
+pub static WATCHED: Array<Watched, 1> = Array::new();
 
 #[btf_map(name = "traced")]
 pub static TRACED: Array<Traced, 1> = Array::new();

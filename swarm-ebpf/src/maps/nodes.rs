@@ -4,7 +4,7 @@ use aya_ebpf::btf_maps::lpm_trie::Key;
 use swarm_common::Addr;
 use swarm_common::maps::{NodeKey, NodePort, NodeValue};
 
-use super::NODES;
+use super::Side;
 use crate::global::global;
 use crate::scratch::{self, Slot};
 
@@ -15,7 +15,7 @@ fn find(addr: &Addr, proto: u8, port_be: u16) -> Option<&'static NodeValue> {
     (key.prefix_len, key.at.pad) = (NodePort::BITS, 0);
     (key.at.proto, key.at.port_be) = (proto, port_be);
     // SAFETY: both types are a prefix length and a `NodePort`.
-    NODES.get(unsafe { &*core::ptr::from_ref(key).cast::<Key<NodePort>>() })
+    Side::PACKET.node(unsafe { &*core::ptr::from_ref(key).cast::<Key<NodePort>>() })
 }
 
 /// The flags of the node with an address; `None` if it is no node's.

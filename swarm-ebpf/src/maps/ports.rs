@@ -1,14 +1,22 @@
 //! Lookups of published ports. For the packet programs the result is in the scratch map, until the
 //! next lookup.
 
-use core::ptr;
 use swarm_common::Addr;
 use swarm_common::maps::{NO_IPV4, NO_IPV6, PublishedKey, PublishedValue, ServiceKey};
 
-use super::lookup::read;
-use super::{ADDRESS_PORTS, PUBLISHED};
+use super::Side;
 use crate::global::global;
 use crate::scratch::{self, Slot};
+
+/// The entry of a port in `published`.
+#[inline(always)]
+pub fn port_on(side: Side, proto: u8, port_be: u16) -> Option<&'static PublishedValue> {
+    side.published(&PublishedKey {
+        port_be,
+        proto,
+        pad: 0,
+    })
+}
 
 /// What a port of this cluster leads to.
 #[inline(always)]
@@ -19,26 +27,26 @@ pub fn published_port(proto: u8, port_be: u16) -> Option<&'static PublishedValue
 
 #[global]
 fn copy_published(proto: u8, port_be: u16, place: &mut PublishedValue) -> bool {
-    let key = PublishedKey {
-        port_be,
-        proto,
-        pad: 0,
-    };
-    // SAFETY: plain data; the element lives as long as its map.
-    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
-    read(|| PUBLISHED.get_ptr(&key), copy).is_some()
+    let found = port_on(Side::PACKET, proto, port_be);
+    found.map(|found| scratch::copy(place, found)).is_some()
 }
 
 /// What a port leads to at one of the node's addresses.
 #[inline(always)]
 pub fn published_at(addr: &Addr, proto: u8, port_be: u16) -> Option<&'static PublishedValue> {
     let place = scratch::get(Slot::Port)?;
-    copy_published_at(addr, proto, port_be, place).then_some(place)
+    copy_published_at(Side::PACKET, addr, proto, port_be, place).then_some(place)
 }
 
 /// The same into a place of the caller's. Returns whether the port is published there.
 #[global]
-pub fn copy_published_at(addr: &Addr, proto: u8, port_be: u16, place: &mut PublishedValue) -> bool {
+pub fn copy_published_at(
+    side: Side,
+    addr: &Addr,
+    proto: u8,
+    port_be: u16,
+    place: &mut PublishedValue,
+) -> bool {
     let key = ServiceKey {
         vni: 0,
         addr: *addr,
@@ -46,22 +54,16 @@ pub fn copy_published_at(addr: &Addr, proto: u8, port_be: u16, place: &mut Publi
         proto,
         pad: 0,
     };
-    // SAFETY: as in `copy_published`.
-    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
-    read(|| ADDRESS_PORTS.get_ptr(&key), copy).is_some()
-        || (copy_published(proto, port_be, place)
-            && place.service != 0
-            && place.flags & if addr.is_v4() { NO_IPV4 } else { NO_IPV6 } == 0)
+    let other_family = if addr.is_v4() { NO_IPV4 } else { NO_IPV6 };
+    let found = side.address_port(&key).or_else(|| {
+        let port = port_on(side, proto, port_be);
+        port.filter(|port| port.service != 0 && port.flags & other_family == 0)
+    });
+    found.map(|found| scratch::copy(place, found)).is_some()
 }
 
 /// Whether a port is published, at any address. The last result of a lookup stays.
 #[global]
 pub fn is_published(proto: u8, port_be: u16) -> bool {
-    PUBLISHED
-        .get_ptr(&PublishedKey {
-            port_be,
-            proto,
-            pad: 0,
-        })
-        .is_some()
+    port_on(Side::PACKET, proto, port_be).is_some()
 }

@@ -28,13 +28,14 @@ use swarm_common::maps::{
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::conntrack::{self, Scratch};
+use crate::conntrack::{self, Kind, Nat, Scratch, rewrite};
 use crate::forward::{deliver, encap};
 use crate::global::{Outcome, global};
+use crate::lb::{self, Search, failover};
 use crate::maps::{Endpoint, HOST_GATEWAY};
 use crate::observe::service_stats;
 use crate::packet::{Packet, Parsed};
-use crate::{config, lb, maps, policy};
+use crate::{config, maps, policy};
 
 /// [`FlowValue::mac`] of a flow to the node's own network stack. A flow to a backend has the
 /// backend's.
@@ -88,7 +89,7 @@ fn prepare(packet: Packet) -> Result<(), DropReason> {
             .query
             .set([&key.src, &value.dst], (key.sport_be, key.dport_be));
         if is_process || !query.is_received(packet.context(), key.proto) {
-            return select_backend(port);
+            return select_backend(packet, port);
         }
     }
     let own =
@@ -97,14 +98,44 @@ fn prepare(packet: Packet) -> Result<(), DropReason> {
     Ok(())
 }
 
+/// What chooses the backend for a client on this node. It is as other nodes see the client, so that
+/// it keeps its backend whichever node it connects to.
+#[global]
+pub(super) fn hash_of_host(port: &PublishedValue) -> u32 {
+    let src = config::announced_addr();
+    conntrack::scratch().map_or(0, |scratch| {
+        let tuple = scratch.this.key.tuple();
+        lb::hash_published(port, &FiveTuple { src, ..tuple })
+    })
+}
+
+/// Sends a SYN that a backend has refused to the next one. Its flow is in the scratch memory.
+#[global(own_syn_refused)]
+pub(super) fn after_refusal(packet: Packet, parsed: &mut Parsed) -> Outcome {
+    let scratch = conntrack::scratch()?;
+    let key = &scratch.this.key;
+    let port = maps::published_at(&key.dst, key.proto, key.dport_be);
+    let port = port.ok_or(DropReason::NotPublished)?;
+    Nat::forget();
+    scratch.begin(INGRESS_VNI);
+    scratch.note_segment(parsed);
+    select_backend(packet, port)?;
+    if !admit(packet.len(), true) {
+        return Err(DropReason::NotAllowed);
+    }
+    conntrack::create::<Nat>(packet, scratch, parsed)?;
+    rewrite::translate(packet, parsed)?;
+    let value = &scratch.this.value;
+    deliver(packet, parsed, value.vni, destination(value)?)
+}
+
 /// Leads the flow in the scratch memory to a backend of a published port.
 #[global(select_own_backend)]
-fn select_backend(port: &PublishedValue) -> Result<(), DropReason> {
-    let FlowEntry { key, value } = &mut conntrack::scratch()?.this;
-    // As other nodes see this client, so that it keeps its backend whichever node it connects to.
-    let src = config::announced_addr();
-    let hash = lb::hash_published(port, &FiveTuple { src, ..key.tuple() });
-    let task = lb::choose(port.service, port.backend_count, hash)?;
+fn select_backend(packet: Packet, port: &PublishedValue) -> Result<(), DropReason> {
+    let scratch = conntrack::scratch()?;
+    Search::current()?.for_port(port, hash_of_host(port), false);
+    let task = failover::choose(packet, scratch.segment.flags)?;
+    let value = &mut scratch.this.value;
     let is_v6 = !task.has(false);
     (value.vni, value.dport_be) = (task.key.vni, port.target_port_be);
     value.dst = *task.addr(is_v6);
@@ -134,8 +165,11 @@ pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
         let Some(task) = maps::endpoint(value.vni, &value.dst) else {
             return true;
         };
-        let should_leave = lb::should_leave(task, scratch)
-            && maps::published_port(key.proto, key.dport_be).is_some_and(lb::has_choice);
+        let should_leave = (scratch.may_move || scratch.is_unanswered)
+            && maps::published_port(key.proto, key.dport_be).is_some_and(|port| {
+                (lb::should_leave(task, scratch) && lb::has_choice(port))
+                    || failover::reconsiders(task, scratch, port.backend_count)
+            });
         return has_moved || scratch.is_reopened || should_leave;
     }
     if !opens || !(maps::is_local_address(&value.dst) || maps::is_node(&value.dst)) {

@@ -4,10 +4,13 @@
 //! - `mesh`: the routing mesh for published ports;
 //! - `masquerade`: SNAT to the outside;
 //! - `host_access`: from a task to its own node;
+//! - `handoff`, `moved`: SYNs that a backend does not take, and their flows to the next one;
 //! - `related_dispatch`: ICMP errors and later fragments of any of these.
 
+pub mod handoff;
 mod host_access;
 pub mod masquerade;
 pub mod mesh;
+pub mod moved;
 pub mod related_dispatch;
 pub mod vip;

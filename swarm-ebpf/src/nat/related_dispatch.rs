@@ -2,9 +2,9 @@
 //! forwards it like a packet of that flow.
 
 use swarm_common::maps::{
-    FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI,
+    FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI,
 };
-use swarm_common::verdict::Verdict;
+use swarm_common::verdict::{DropReason, Verdict};
 
 use super::{host_access, masquerade, mesh};
 use crate::conntrack::{self, Nat, Port, related};
@@ -47,8 +47,9 @@ pub fn from_outside(packet: Packet, parsed: &mut Parsed) -> Outcome {
     if value.vni == MASQUERADE_VNI {
         return Ok(Verdict::Pass); // of a connection that the node's own stack has
     }
-    if value.vni == INGRESS_RETURN_VNI {
-        let (node, mac) = (&value.node, &value.mac);
+    if value.is_forwarded() {
+        let task = mesh::backend_of(value).ok_or(DropReason::NoBackend)?;
+        let (node, mac) = (&task.node, &task.mac);
         if parsed.fragment && path_mtu::is_too_long(packet, parsed, INGRESS_VNI, node)? {
             fragment::send_first(packet, parsed, node)?;
         }

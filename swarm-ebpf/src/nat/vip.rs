@@ -11,11 +11,10 @@
 //! itself: behind the node's address is the whole host with every listener on 0.0.0.0, past the
 //! host's firewall, so nothing comes in but replies, and the notifications of other agents.
 
-use swarm_common::flow::{self, FiveTuple};
+use swarm_common::flow;
 use swarm_common::hdr::tcp;
 use swarm_common::maps::{
-    CLIENT_AFFINITY, ENDPOINT_HOST, EndpointValue, FLOW_FORWARD, FLOW_REPLY, InterfaceValue,
-    ServiceValue,
+    ENDPOINT_HOST, EndpointValue, FLOW_FORWARD, FLOW_REPLY, InterfaceValue, ServiceValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -23,13 +22,14 @@ use super::masquerade;
 use crate::conntrack::{self, Scratch, Vip, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
+use crate::lb::{self, Search, failover};
 use crate::maps::Endpoint;
 use crate::observe::service_stats;
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::reply::reject;
 use crate::socket::state as socket_state;
-use crate::{lb, maps, policy};
+use crate::{maps, policy};
 
 /// A packet from a client to a VIP.
 #[global(vip_to_backend)]
@@ -47,7 +47,8 @@ pub fn to_backend(
     }
     let scratch = conntrack::scratch()?;
     let known = known_backend(scratch, parsed, interface.vni)
-        .filter(|task| service.backend_count == 0 || !lb::should_leave(task, scratch));
+        .filter(|task| service.backend_count == 0 || !lb::should_leave(task, scratch))
+        .filter(|task| !failover::reconsiders(task, scratch, service.backend_count));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
         None => match create_flow(packet, scratch, parsed, interface, service) {
@@ -63,13 +64,19 @@ pub fn to_backend(
     };
     let backend = service_stats::key(service.service, endpoint.mac);
     service_stats::segment(backend, packet.len(), is_new, &scratch.segment);
-    if !endpoint.is_local() && path_mtu::is_too_long(packet, parsed, interface.vni, &endpoint.node)?
-    {
-        return path_mtu::reject(packet, parsed, interface.vni, &endpoint.node, Sender::Task);
-    }
     maps::note_vip_client(packet.ifindex());
+    send_translated(packet, parsed, endpoint)
+}
+
+/// Translates a client's packet as the flow in the scratch memory says, and sends it.
+#[inline(always)]
+pub(super) fn send_translated(packet: Packet, parsed: &mut Parsed, backend: &Endpoint) -> Outcome {
+    let (vni, node) = (backend.key.vni, &backend.node);
+    if !backend.is_local() && path_mtu::is_too_long(packet, parsed, vni, node)? {
+        return path_mtu::reject(packet, parsed, vni, node, Sender::Task);
+    }
     rewrite::translate(packet, parsed)?;
-    send(packet, parsed, endpoint)
+    send(packet, parsed, backend)
 }
 
 #[inline(always)]
@@ -101,40 +108,43 @@ fn create_flow(
     interface: &InterfaceValue,
     service: &ServiceValue,
 ) -> Result<&'static Endpoint, DropReason> {
-    let backend = if service.backend_count != 0 && socket_state::has_chosen_itself(packet, parsed) {
-        maps::endpoint(interface.vni, &interface.addr).ok_or(DropReason::NoBackend)?
-    } else {
-        lb::choose(
-            service.service,
-            service.backend_count,
-            hash_of(&parsed.tuple, service.flags),
-        )?
-    };
+    let (search, hash) = (
+        Search::current()?,
+        lb::hash_vip(&parsed.tuple, service.flags),
+    );
+    search.for_vip(service, hash, parsed.tuple.dport_be, parsed.is_v6);
+    if service.backend_count != 0 && socket_state::has_chosen_itself(packet, parsed) {
+        search.prefer(interface.vni, interface.name_be);
+    }
+    let backend = failover::choose(packet, parsed.tcp_flags)?;
     policy::check_vip_backend(backend)?;
-    if !backend.has(parsed.is_v6) {
-        return Err(DropReason::NoBackend);
-    }
-    scratch.begin(backend.key.vni);
-    let value = &mut scratch.this.value;
-    value.dst = *backend.addr(parsed.is_v6);
-    // A client that is the backend itself would drop a packet from its own address.
-    if value.dst == interface.addr {
-        value.src = interface.gateway;
-    }
-    if !parsed.is_echo() {
-        value.sport_be = flow::vip_client_port(parsed.tuple.sport_be);
-    }
+    lead_to(parsed, interface, backend)?;
     conntrack::create::<Vip>(packet, scratch, parsed)?;
     Ok(backend)
 }
 
-#[global(vip_hash)]
-fn hash_of(tuple: &FiveTuple, flags: u32) -> u32 {
-    if flags & CLIENT_AFFINITY == 0 {
-        tuple.hash()
-    } else {
-        tuple.hash_client()
+/// Begins a flow to a backend, with the key in the scratch memory.
+#[global(vip_lead_to)]
+pub(super) fn lead_to(
+    parsed: &Parsed,
+    client: &InterfaceValue,
+    backend: &Endpoint,
+) -> Result<(), DropReason> {
+    if !backend.has(parsed.is_v6) {
+        return Err(DropReason::NoBackend);
     }
+    let scratch = conntrack::scratch()?;
+    scratch.begin(backend.key.vni);
+    let value = &mut scratch.this.value;
+    value.dst = *backend.addr(parsed.is_v6);
+    // A client that is the backend itself would drop a packet from its own address.
+    if value.dst == client.addr {
+        value.src = client.gateway;
+    }
+    if !parsed.is_echo() {
+        value.sport_be = flow::vip_client_port(value.sport_be);
+    }
+    Ok(())
 }
 
 /// Tracks a packet that the node itself sends to an endpoint.
@@ -163,8 +173,11 @@ pub fn deliver(packet: Packet, parsed: &mut Parsed, vni: u32, endpoint: &Endpoin
         if !translate_reply(packet, parsed, vni)? {
             policy::check_unsolicited_to_node(parsed)?;
         }
-    } else if maps::is_vip_client(endpoint.ifindex) {
+    } else if maps::vip_use(endpoint.ifindex) != 0 {
         is_reply = translate_reply(packet, parsed, vni)?;
+        if !is_reply && tcp::is_syn_or_rst(parsed.tcp_flags) && is_from_left_backend(parsed, vni) {
+            return Err(DropReason::NoFlow);
+        }
     }
     if tcp::is_syn_ack(parsed.tcp_flags) {
         service_stats::accepted(parsed.acked);
@@ -179,6 +192,16 @@ pub fn deliver(packet: Packet, parsed: &mut Parsed, vni: u32, endpoint: &Endpoin
             Verdict::DeliverLocal
         },
     )
+}
+
+/// Whether a late reply comes from the backend that a socket's connection has left. The socket
+/// would take it, and acknowledge it to the new backend.
+#[global]
+fn is_from_left_backend(parsed: &Parsed, vni: u32) -> bool {
+    conntrack::scratch().is_ok_and(|scratch| {
+        conntrack::find_unconfirmed_of_reply::<Vip>(scratch, parsed, vni)
+            && scratch.this.value.dst != parsed.tuple.src
+    })
 }
 
 /// Restores the VIP as the source of a reply. `false`: the packet is not a reply in any flow.

@@ -2,12 +2,12 @@
 
 use aya_ebpf::bindings::tcx_action_base::{TCX_DROP, TCX_NEXT, TCX_REDIRECT};
 use aya_ebpf::helpers::bpf_ktime_get_ns;
-use swarm_common::maps::{FlowKey, META_EVENTS};
+use swarm_common::maps::FlowKey;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use super::trace;
 use crate::global::Outcome;
-use crate::maps::{COUNTERS, DROPS, EVENTS, META};
+use crate::maps::{COUNTERS, DROPS, EVENTS, WATCHED};
 use crate::packet::Packet;
 use crate::scratch;
 
@@ -81,9 +81,7 @@ fn dropped(packet: Packet, program: Program, reason: DropReason) {
     count.last.reason = reason.index();
     count.last.ifindex = packet.ifindex();
     count.last.length = packet.len();
-    let is_watched = META
-        .get(0)
-        .is_some_and(|meta| meta.flags & META_EVENTS != 0);
+    let is_watched = WATCHED.get(0).is_some_and(|watched| watched.drops != 0);
     if is_watched && let Some(mut slot) = EVENTS.reserve(0) {
         // SAFETY: memory of the kernel's, in which any content is a valid event.
         scratch::copy(unsafe { slot.assume_init_mut() }, &count.last);

@@ -33,6 +33,8 @@ reasons! {
     Forged = "neither sequence number # nor acknowledgement # fits the flow",
     OwnSocket = "a socket of the node has this port",
     NoBackend = "no task of the service takes new connections",
+    Unanswered = "the backend has not replied to this SYN before",
+    NoListener = "a backend has no listener on port #",
     Selected = "slot # of the service's table selects backend #",
     Opened = "a new flow begins, and goes on from port #",
     Flood = "new flows exceed their rate limit: this one gets no entry",

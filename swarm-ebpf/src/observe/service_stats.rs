@@ -71,6 +71,16 @@ pub fn connected(service: u32, backend_be: u32) {
     );
 }
 
+/// Counts an ejection of a backend.
+#[global(count_ejection)]
+pub fn ejected(service: u32, backend_be: u32) {
+    let key = ServiceStatsKey {
+        service,
+        backend_be,
+    };
+    count(key, |stats| stats.ejections += 1);
+}
+
 /// Counts a packet of a client. `is_new`: its flow has just got the backend.
 #[inline(always)]
 pub fn packet(key: ServiceStatsKey, length: u32, is_new: bool, is_request: bool) {

@@ -147,6 +147,6 @@ pub fn client_peer(parsed: &Parsed, is_host_mode: bool) -> u32 {
 /// addresses, and only the ports of the mesh.
 #[inline(always)]
 fn is_between_data_paths(src: &Addr, dst: &Addr) -> bool {
-    (*src == config::announced_addr() || maps::peer(src).flags & PEER_POLICY != 0)
+    (*src == config::announced_addr() || maps::peer_has(src, PEER_POLICY))
         && (config::is_data_path_addr(0, dst) || maps::is_peer(dst))
 }

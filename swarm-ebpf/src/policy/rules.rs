@@ -15,7 +15,7 @@ use swarm_common::verdict::DropReason;
 use super::flows;
 use crate::conntrack;
 use crate::global::global;
-use crate::maps::{self, POLICY_RANGES, POLICY_RULES, POLICY_VERDICTS};
+use crate::maps::{self, POLICY_VERDICTS, Side};
 use crate::observe::explain::Reason;
 use crate::packet::{Packet, Parsed};
 
@@ -39,7 +39,7 @@ pub(super) fn traffic(policy: u32, peer: u32, parsed: &Parsed, port_be: u16) -> 
 #[global]
 pub(super) fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
     let for_peer = |peer| {
-        let rule = POLICY_RULES.get(&Key::new(Traffic::BITS, Traffic { peer, ..*traffic }));
+        let rule = Side::PACKET.policy_rule(&Key::new(Traffic::BITS, Traffic { peer, ..*traffic }));
         rule.map(|found| found.rule)
     };
     let for_range = || {
@@ -50,7 +50,11 @@ pub(super) fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
             list: AllowedClient::list_of(traffic.policy, *addr),
             addr: *addr,
         };
-        for_peer(POLICY_RANGES.get(&Key::new(CLIENT_BITS, client))?.peer)
+        for_peer(
+            Side::PACKET
+                .policy_range(&Key::new(CLIENT_BITS, client))?
+                .peer,
+        )
     };
     for_peer(traffic.peer)
         .or_else(for_range)

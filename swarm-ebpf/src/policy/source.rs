@@ -2,7 +2,7 @@
 
 use swarm_common::hdr::{icmp, ipproto};
 use swarm_common::mac;
-use swarm_common::maps::{ENDPOINT_HOST, HOST_MODE, InterfaceValue, PublishedKey, ROUTER};
+use swarm_common::maps::{ENDPOINT_HOST, HOST_MODE, InterfaceValue, ROUTER};
 use swarm_common::verdict::DropReason;
 
 use crate::conntrack::snat_ports;
@@ -117,13 +117,7 @@ pub fn check_client_source(parsed: &Parsed) -> Result<(), DropReason> {
 /// every datagram would loop for ever.
 #[inline(always)]
 fn is_service(port_be: u16) -> bool {
-    let port = maps::PUBLISHED.get_ptr(&PublishedKey {
-        port_be,
-        proto: ipproto::UDP,
-        pad: 0,
-    });
-    // SAFETY: plain data. An element that is given to another key meanwhile costs one packet.
-    let flags = port.map(|port| unsafe { (*port).flags });
+    let port = maps::port_on(maps::Side::PACKET, ipproto::UDP, port_be);
     // Another node may have given a port of this node alone to a masqueraded flow.
-    flags.is_some_and(|flags| flags & HOST_MODE == 0 || !snat_ports::is_in_range(port_be))
+    port.is_some_and(|port| port.flags & HOST_MODE == 0 || !snat_ports::is_in_range(port_be))
 }

@@ -4,7 +4,7 @@
 
 use swarm_common::Addr;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::{ROUTER, is_encrypted};
+use swarm_common::maps::{PeerKey, ROUTER, is_encrypted};
 use swarm_common::verdict::DropReason;
 
 use crate::global::global;
@@ -89,8 +89,8 @@ pub fn check_egress(parsed: &Parsed) -> Result<(), DropReason> {
 /// That node trusts everything that this one sends there, so a process could send into any network.
 /// What the data path itself sends comes from no socket.
 #[inline(always)]
-pub fn is_socket_to_data_path(sock: SockAddr) -> bool {
+pub fn is_socket_to_data_path(side: maps::Side, sock: SockAddr) -> bool {
     sock.proto() == ipproto::UDP
         && sock.port_be() == config::data_path_port_be()
-        && maps::is_peer(&sock.addr())
+        && side.peer(&PeerKey { node: sock.addr() }).is_some()
 }

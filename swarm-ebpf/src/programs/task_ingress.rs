@@ -10,6 +10,7 @@
 //! - multicast and broadcast: copied to the network's members (`multicast`);
 //! - to the gateway: ping is answered, hairpinned replies go back, so do the node's replies to a
 //!   task of its own, and the node's own connections continue to published ports;
+//! - a socket's SYN may get another backend, and its connection then has a flow (`moved`);
 //! - to a VIP: a backend is selected, and the flow is tracked and translated;
 //! - to an endpoint: delivered here or encapsulated to its node; a reply is translated back first;
 //! - in a frame for a task that is a router: delivered to that one, if the egress policy allows;
@@ -30,8 +31,9 @@ use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use crate::forward::{encap, endpoint_cache, flow_notes, host_route};
 use crate::global::{Outcome, global};
+use crate::lb::Search;
 use crate::maps::Endpoint;
-use crate::nat::{masquerade, mesh, related_dispatch, vip};
+use crate::nat::{masquerade, mesh, moved, related_dispatch, vip};
 use crate::observe::{counters, trace};
 use crate::packet::{Bytes, L3, Packet, Parsed};
 use crate::rate_limit::Sender;
@@ -42,6 +44,7 @@ use crate::{flow_cache, ip, maps, multicast, policy, socket_lb};
 #[inline(always)]
 pub fn tc_task_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
+    maps::begin_packet();
     if let Some(action) = flow_cache::forward(packet, Program::TaskIngress) {
         return action;
     }
@@ -59,6 +62,7 @@ fn handle(packet: Packet) -> Outcome {
         // The tag would go with the packet, and choose the VLAN in which it leaves the node.
         return Err(DropReason::Protocol);
     }
+    Search::reset();
     let parsed = Parsed::current()?;
     if let Err(reason) = ip::parse(packet, parsed) {
         return without_headers(packet, reason);
@@ -70,7 +74,9 @@ fn handle(packet: Packet) -> Outcome {
     policy::check_icmp_error(packet, parsed)?;
     socket_lb::count_packet(packet, parsed);
     let stamp = endpoint_cache::stamp();
-    if let Some(outcome) = follow_cached_path(packet, parsed, &stamp) {
+    if !moved::concerns(packet, parsed)
+        && let Some(outcome) = follow_cached_path(packet, parsed, &stamp)
+    {
         return outcome;
     }
     let interface = sender(packet, parsed.is_v6)?;
@@ -147,6 +153,12 @@ fn route(
     let vni = interface.vni;
     let is_inside = maps::is_on_link(&parsed.tuple.dst, interface);
     policy::check_source_network(is_inside, source_vni, vni)?;
+    if is_inside
+        && moved::concerns(packet, parsed)
+        && let Some(outcome) = moved::from_task(packet, parsed, interface)
+    {
+        return outcome;
+    }
     if let Some(endpoint) = maps::endpoint(vni, &parsed.tuple.dst) {
         return to_endpoint(packet, parsed, stamp, interface, endpoint);
     }

@@ -15,6 +15,7 @@ use crate::{config, maps, policy};
 #[inline(always)]
 pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
+    maps::begin_packet();
     // What is for others stays as the programs of others expect it.
     if is_for_next_program(packet) {
         // Without memory the next program leaves the packet to the kernel, which sends it again if

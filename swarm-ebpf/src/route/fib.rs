@@ -14,7 +14,7 @@ use core::ffi::c_void;
 use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{EthHdr, ipproto};
-use swarm_common::maps::{LocalAddressKey, NicKey};
+use swarm_common::maps::LocalAddressKey;
 use swarm_common::verdict::DropReason;
 
 use super::ipsec;
@@ -200,11 +200,7 @@ pub fn resolve(
 /// them. An interface without an address lends the node's.
 #[global]
 fn use_interface(route: &mut Route, is_v6: bool) {
-    let nic = maps::NICS.get_ptr(&NicKey {
-        ifindex: route.ifindex,
-    });
-    // SAFETY: plain data. An element that is given to another key meanwhile costs one flow.
-    if let Some(nic) = nic.map(|nic| unsafe { &*nic }) {
+    if let Some(nic) = maps::nic(route.ifindex) {
         route.mtu = nic.mtu;
         scratch::copy(&mut route.src, if is_v6 { &nic.addr6 } else { &nic.addr });
     } else {
@@ -218,16 +214,15 @@ fn use_interface(route: &mut Route, is_v6: bool) {
 /// The MTU of an interface.
 #[global]
 pub fn mtu_of(ifindex: u32) -> u32 {
-    maps::nic(&NicKey { ifindex }).map_or(USUAL_MTU, |nic| nic.mtu)
+    maps::nic(ifindex).map_or(USUAL_MTU, |nic| nic.mtu)
 }
 
 #[inline(always)]
 fn through_own_interface(route: &mut Route, is_v6: bool) {
-    let own = maps::LOCAL_ADDRESSES.get_ptr(&LocalAddressKey {
+    let own = maps::Side::PACKET.local_address(&LocalAddressKey {
         addr: config::node_addr(),
     });
-    // SAFETY: plain data. An element that is given to another key meanwhile costs one packet.
-    route.ifindex = own.map_or(0, |own| unsafe { (*own).ifindex });
+    route.ifindex = own.map_or(0, |own| own.ifindex);
     (route.has_macs, route.family) = (0, 0);
     use_interface(route, is_v6);
     if is_v6 == config::is_underlay_v6() {

@@ -19,7 +19,7 @@ use swarm_common::maps::{
 
 use crate::config;
 use crate::global::global;
-use crate::maps::IPSEC;
+use crate::maps::Side;
 use crate::packet::Packet;
 use crate::scratch::{self, Slot};
 
@@ -40,7 +40,8 @@ fn find(
     scratch::copy(&mut key.ends.local, local);
     scratch::copy(&mut key.ends.remote, remote);
     // SAFETY: both types are a prefix length and `IpsecEnds`.
-    let found = IPSEC.get(unsafe { &*core::ptr::from_ref(key).cast::<Key<IpsecEnds>>() })?;
+    let found =
+        Side::PACKET.ipsec(unsafe { &*core::ptr::from_ref(key).cast::<Key<IpsecEnds>>() })?;
     let mut selectors = found.selectors.iter();
     selectors
         .find(|it| it.selects(proto, ports_be))

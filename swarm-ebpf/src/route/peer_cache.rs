@@ -7,7 +7,7 @@ use aya_ebpf::macros::btf_map;
 use core::ffi::c_void;
 
 use swarm_common::Addr;
-use swarm_common::maps::{NIC_UNTRUSTED, NicKey};
+use swarm_common::maps::NIC_UNTRUSTED;
 use swarm_common::verdict::DropReason;
 
 use super::fib::{self, Route};
@@ -141,5 +141,5 @@ pub fn leads_to(packet: Packet, node: &Addr) -> Result<bool, DropReason> {
     if to_node(packet, node)?.ifindex == ifindex {
         return Ok(true);
     }
-    Ok(maps::nic(&NicKey { ifindex }).is_none_or(|nic| nic.flags & NIC_UNTRUSTED == 0))
+    Ok(maps::nic(ifindex).is_none_or(|nic| nic.flags & NIC_UNTRUSTED == 0))
 }

@@ -1,6 +1,6 @@
 //! Lookups of sockets: of the node's own processes, whose packets are not translated, and of tasks.
 
-use aya_ebpf::bindings::{BPF_TCP_LISTEN, bpf_sock, bpf_sock_tuple};
+use aya_ebpf::bindings::{BPF_TCP_LISTEN, BPF_TCP_SYN_SENT, bpf_sock, bpf_sock_tuple};
 use aya_ebpf::helpers::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp};
 use core::ffi::c_void;
 use swarm_common::Addr;
@@ -52,6 +52,36 @@ impl Query {
             && look_up(context, self, ipproto::TCP, netns_id.into()) == FOUND
     }
 
+    /// Calls a function with the TCP socket in the state SYN_SENT that receives them, in a task's
+    /// namespace or else in the node's.
+    #[inline(always)]
+    pub fn with_connecting(
+        &mut self,
+        context: *mut c_void,
+        netns_id: Option<u32>,
+        visit: impl FnOnce(*mut c_void) -> bool,
+    ) -> bool {
+        let (len, netns) = (self.len(), netns_id.map_or(HERE, u64::from));
+        // SAFETY: a valid context; the tuple is initialised as far as said.
+        let socket = unsafe { bpf_skc_lookup_tcp(context, &raw mut self.tuple, len, netns, 0) };
+        // SAFETY: null, or valid until it is released.
+        let state = unsafe { socket.as_ref() }.map(|it| it.state);
+        let result = state == Some(BPF_TCP_SYN_SENT) && visit(socket.cast());
+        release(socket, result.into()) != 0
+    }
+
+    /// The verifier has to know the length.
+    #[inline(always)]
+    fn len(&self) -> u32 {
+        /// Of the two members of `bpf_sock_tuple`.
+        const LENGTHS: (u32, u32) = (12, 36);
+        if self.len == LENGTHS.0 {
+            LENGTHS.0
+        } else {
+            LENGTHS.1
+        }
+    }
+
     /// Whether the node's UDP socket that receives them is bound to their IPv4 destination, not to
     /// 0.0.0.0.
     #[inline(always)]
@@ -67,13 +97,7 @@ const LISTENER: u32 = 3;
 
 #[inline(never)]
 fn look_up(context: *mut c_void, query: &mut Query, proto: u8, netns: u64) -> u32 {
-    /// Of the two members of `bpf_sock_tuple`. The verifier has to know the length.
-    const LENGTHS: (u32, u32) = (12, 36);
-    let len = if query.len == LENGTHS.0 {
-        LENGTHS.0
-    } else {
-        LENGTHS.1
-    };
+    let len = query.len();
     let tuple = &raw mut query.tuple;
     if proto == ipproto::TCP {
         // SAFETY: a valid context; the tuple is initialised as far as said.

@@ -3,8 +3,11 @@
 use core::ffi::c_void;
 use swarm_common::maps::SocketLbState;
 
+use super::SockAddr;
+use super::sk_lookup::Query;
 use crate::global::global;
 use crate::packet::{Packet, Parsed};
+use crate::scratch;
 
 #[cfg(target_arch = "bpf")]
 mod storage {
@@ -37,7 +40,16 @@ mod storage {
     }
 }
 
-pub use self::storage::get;
+use self::storage::get;
+
+/// What is kept with the socket of a call. `create`: zeros if nothing is yet.
+#[inline(always)]
+pub fn of_call(sock: SockAddr, create: bool) -> Option<&'static mut SocketLbState> {
+    get(
+        core::ptr::from_ref(sock.socket()?).cast_mut().cast(),
+        create,
+    )
+}
 
 /// The state of the socket that has sent a packet, if it has got a backend.
 #[inline(always)]
@@ -51,7 +63,30 @@ pub fn of_socket(socket: *mut c_void) -> Option<&'static mut SocketLbState> {
     if socket.is_null() {
         return None;
     }
-    get(socket, false).filter(|state| state.port_be != 0)
+    get(socket, false).filter(|state| state.port_be != 0 && state.is_host == 0)
+}
+
+/// The state of a task's or a host process's socket that sends this SYN to the backend it has got.
+#[inline(always)]
+pub fn of_syn(packet: Packet, parsed: &Parsed) -> Option<&'static mut SocketLbState> {
+    let socket = Some(packet.socket()).filter(|socket| !socket.is_null())?;
+    get(socket, false)
+        .filter(|state| parsed.tuple.dst == state.backend && parsed.tuple.dport_be == state.port_be)
+}
+
+/// Copies the state of the socket that waits for the reply of a query, in a task's namespace or
+/// else in the node's. Returns `false` unless it is connecting to a backend that it has got.
+#[inline(always)]
+pub fn copy_of_connecting(
+    packet: Packet,
+    query: &mut Query,
+    netns_id: Option<u32>,
+    place: &mut SocketLbState,
+) -> bool {
+    query.with_connecting(packet.context(), netns_id, |socket| {
+        let state = get(socket, false).filter(|state| state.port_be != 0);
+        state.map(|state| scratch::copy(place, state)).is_some()
+    })
 }
 
 /// Whether the sender of a packet to a VIP has got its own task as the backend.

@@ -16,22 +16,25 @@ use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
     CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI, InterfaceKey,
-    PublishedValue, STANDALONE,
+    LocalAddressKey, PublishedValue, STANDALONE,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::maps::{self, HOST_FLOWS};
+use crate::global::global;
+use crate::lb::{self, Search, ejections, failover};
+use crate::maps::{self, HOST_FLOWS, Side};
 use crate::observe::explain::Reason;
 use crate::observe::{counters, service_stats, trace};
-use crate::socket::SockAddr;
 use crate::socket::sk_lookup::Query;
-use crate::{config, ip, lb, policy};
+use crate::socket::{SockAddr, state};
+use crate::{config, conntrack, policy};
 
 /// Redirects a connection or a datagram for a published port of this node to a backend.
 #[inline(always)]
 pub fn to_backend(sock: SockAddr, program: Program) -> Verdict {
     let original = (sock.addr(), sock.port_be());
-    let verdict = if policy::is_socket_to_data_path(sock) {
+    let side = Side::of_socket_call();
+    let verdict = if policy::is_socket_to_data_path(side, sock) {
         let to = FlowKey {
             dst: sock.addr(),
             dport_be: sock.port_be(),
@@ -40,7 +43,7 @@ pub fn to_backend(sock: SockAddr, program: Program) -> Verdict {
         };
         counters::socket_dropped(program, DropReason::DataPathPort, &to);
         Verdict::Drop
-    } else if program != Program::Sendmsg6 && rewrite(sock) {
+    } else if program != Program::Sendmsg6 && rewrite(side, sock) {
         Verdict::HostRewrite
     } else {
         Verdict::Pass
@@ -54,7 +57,7 @@ const LOCALHOST: Addr = Addr::v4([127, 0, 0, 1]);
 
 /// The address of the node that a socket names.
 #[inline(always)]
-fn own_address(sock: SockAddr) -> Option<Addr> {
+fn own_address(side: Side, sock: SockAddr) -> Option<Addr> {
     let addr = sock.addr();
     if !addr.is_v4() && sock.has_source() {
         return None;
@@ -66,7 +69,7 @@ fn own_address(sock: SockAddr) -> Option<Addr> {
     if addr == Addr::v4([0; 4]) {
         return Some(LOCALHOST);
     }
-    (addr.is_loopback() || maps::is_local_address(&{ addr })).then_some(addr)
+    (addr.is_loopback() || side.local_address(&LocalAddressKey { addr }).is_some()).then_some(addr)
 }
 
 /// Whether a process of the node has the port at this address. Not inlined, to spare the stack.
@@ -82,22 +85,24 @@ fn is_taken(context: *mut c_void, addr: &Addr, proto: u8, port_be: u16) -> bool 
 }
 
 #[inline(always)]
-fn rewrite(sock: SockAddr) -> bool {
+fn rewrite(side: Side, sock: SockAddr) -> bool {
     let (port_be, proto) = (sock.port_be(), sock.proto());
-    let Some(mut addr) = own_address(sock) else {
+    let Some(mut addr) = own_address(side, sock) else {
         return false;
     };
     let mut published = PublishedValue::default();
-    let mut is_published = maps::copy_published_at(&addr, proto, port_be, &mut published);
+    let mut is_published = maps::copy_published_at(side, &addr, proto, port_be, &mut published);
     // `localhost` may be either address. A socket for IPv6 takes both, unless its process has said
     // otherwise.
     if addr == Addr::LOOPBACK {
-        if !maps::is_published(proto, port_be) || is_taken(sock.context(), &addr, proto, port_be) {
+        if maps::port_on(side, proto, port_be).is_none()
+            || is_taken(sock.context(), &addr, proto, port_be)
+        {
             return false;
         }
         addr = LOCALHOST;
         is_published =
-            is_published || maps::copy_published_at(&addr, proto, port_be, &mut published);
+            is_published || maps::copy_published_at(side, &addr, proto, port_be, &mut published);
     }
     if !is_published || is_taken(sock.context(), &addr, proto, port_be) {
         return false;
@@ -115,17 +120,19 @@ fn rewrite(sock: SockAddr) -> bool {
     } else {
         tuple.hash_client()
     };
-    let Ok(backend) = lb::select(published.service, published.backend_count, hash) else {
+    let mut backend_be = 0;
+    let is_direct = proto == ipproto::TCP && !sock.has_source();
+    let Ok(vni) = select(side, &published, hash, is_direct, &mut backend_be) else {
         service_stats::no_backend(published.service);
         return false;
     };
-    let is_direct = backend.vni == INGRESS_VNI && proto == ipproto::TCP && !sock.has_source();
-    let (to, to_port_be) = if is_direct {
-        service_stats::connected(published.service, ip::name(&backend.addr));
-        (backend.addr, published.target_port_be)
+    let (to, to_port_be) = if is_direct && vni == INGRESS_VNI {
+        service_stats::connected(published.service, backend_be);
+        remember(sock, &published, backend_be);
+        (Addr::from_be32(backend_be), published.target_port_be)
     } else if published.flags & STANDALONE != 0 {
         (maps::PORTS_GATEWAY, published.alias_port_be)
-    } else if let Some(own) = maps::copy_interface(&InterfaceKey::v4(0)) {
+    } else if let Some(own) = side.interface(&InterfaceKey::v4(0)) {
         (own.gateway, port_be)
     } else {
         return false; // this node is not on the ingress network
@@ -148,6 +155,38 @@ fn rewrite(sock: SockAddr) -> bool {
     true
 }
 
+/// Selects a backend, and returns its network. `skips_ejected`: the socket is connected to it.
+#[global(select_host_backend)]
+fn select(
+    side: Side,
+    port: &PublishedValue,
+    hash: u32,
+    skips_ejected: bool,
+    backend_be: &mut u32,
+) -> Result<u32, DropReason> {
+    let mut search = Search::on(side);
+    search.for_port(port, hash, false);
+    if skips_ejected {
+        ejections::begin(&mut search);
+    }
+    failover::pick(&mut search)?;
+    *backend_be = search.backend_be;
+    Ok(search.vni)
+}
+
+/// Keeps with the socket what its SYN needs to find another backend.
+#[inline(always)]
+fn remember(sock: SockAddr, port: &PublishedValue, backend_be: u32) {
+    if lb::has_choice(port)
+        && let Some(state) = state::of_call(sock, true)
+    {
+        (state.backend, state.backend_be) = (Addr::from_be32(backend_be), backend_be);
+        (state.port_be, state.slot) = (port.target_port_be, sock.port_be());
+        (state.service, state.opened_s) = (port.service, conntrack::now_s());
+        (state.has_sent, state.is_host) = (0, 1);
+    }
+}
+
 /// Restores the address that the process has passed, in place of the backend's.
 #[inline(always)]
 pub fn from_backend(sock: SockAddr, program: Program) {
@@ -158,8 +197,10 @@ pub fn from_backend(sock: SockAddr, program: Program) {
         proto: sock.proto(),
         pad: [0; 5],
     };
-    let verdict = match maps::host_flow(&key) {
-        Some(original) => {
+    // SAFETY: plain data; the element lives as long as the map.
+    let copy = |entry: *const HostFlowValue| unsafe { *entry };
+    let verdict = match maps::read(|| HOST_FLOWS.get_ptr(&key), copy) {
+        Some((_, original)) => {
             sock.set(original.addr, original.port_be);
             Verdict::HostRewrite
         }

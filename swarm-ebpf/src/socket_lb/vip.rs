@@ -7,27 +7,21 @@
 //! task that is its own backend, because no program would see them on the loopback interface.
 
 use aya_ebpf::helpers::bpf_get_prandom_u32;
-use core::hint::black_box;
-use core::ptr;
 use swarm_common::Addr;
 use swarm_common::hdr::ipproto;
 use swarm_common::lb::maglev_slot;
 use swarm_common::maps::{
-    BackendKey, CLIENT_AFFINITY, EndpointKey, FlowKey, MAGLEV_SIZE, MaglevKey, PER_PACKET,
-    SOCKET_LB_NETWORKS, ServiceKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
+    CLIENT_AFFINITY, EndpointKey, FlowKey, MAGLEV_SIZE, MaglevKey, PER_PACKET, SOCKET_LB_NETWORKS,
+    ServiceKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
 };
 use swarm_common::verdict::{Program, Verdict};
 
 use crate::global::global;
+use crate::lb::{self, Search, ejections, failover};
+use crate::maps::Side;
 use crate::observe::{counters, service_stats, trace};
 use crate::socket::{SockAddr, state};
-use crate::{conntrack, ip, lb, maps};
-
-/// What is kept with a socket. `create`: zeros if nothing is yet.
-#[inline(always)]
-fn storage(sock: SockAddr, create: bool) -> Option<&'static mut SocketLbState> {
-    state::get(ptr::from_ref(sock.socket()?).cast_mut().cast(), create)
-}
+use crate::{conntrack, ip};
 
 /// Whether the socket's address is one that stands for a VIP.
 #[inline(always)]
@@ -38,7 +32,10 @@ fn is_backend(sock: SockAddr, state: &SocketLbState) -> bool {
 
 /// The service whose VIP a socket names, and the task's place on its network.
 #[inline(always)]
-fn find_service(sock: SockAddr) -> Option<(ServiceValue, SocketLbValue)> {
+fn find_service(
+    side: Side,
+    sock: SockAddr,
+) -> Option<(&'static ServiceValue, &'static SocketLbValue)> {
     let mut task = SocketLbKey {
         netns: sock.netns(),
         ..SocketLbKey::default()
@@ -50,9 +47,9 @@ fn find_service(sock: SockAddr) -> Option<(ServiceValue, SocketLbValue)> {
     // Linux 6.1 follows a counter on the stack only if it has 64 bits.
     for position in 0..u64::from(SOCKET_LB_NETWORKS) {
         task.position = position as u32;
-        let network = maps::socket_lb(&task)?;
+        let network = side.socket_lb(&task)?;
         vip.vni = network.vni;
-        if let Some(service) = maps::service(&vip) {
+        if let Some(service) = side.service(&vip) {
             return Some((service, network));
         }
     }
@@ -65,7 +62,7 @@ pub fn to_backend(sock: SockAddr, program: Program) {
     let is_datagram = matches!(program, Program::Sendmsg4 | Program::Sendmsg6);
     // A process that names the backend itself has to see the replies come from there. One that
     // connects its socket has no more use for the last backend.
-    if let Some(state) = storage(sock, false)
+    if let Some(state) = state::of_call(sock, false)
         && (sock.proto() == ipproto::TCP || is_backend(sock, state))
     {
         state.port_be = 0;
@@ -78,31 +75,42 @@ pub fn to_backend(sock: SockAddr, program: Program) {
     if !is_translated {
         return;
     }
-    let Some((service, network)) = find_service(sock) else {
+    let side = Side::of_socket_call();
+    let Some((service, network)) = find_service(side, sock) else {
         return;
     };
     if service.backend_count == 0 || service.flags & PER_PACKET != 0 {
         return;
     }
-    let Some(state) = storage(sock, true) else {
+    let Some(state) = state::of_call(sock, true) else {
         return;
     };
-    let original = (sock.addr(), sock.port_be());
-    let backend = if is_datagram {
-        for_datagram(state, original, &service, network.client)
+    if !is_datagram || state.vip.is_none() {
+        (state.vip, state.port_be) = (sock.addr(), sock.port_be());
+    } else if state.vip != sock.addr() || state.port_be != sock.port_be() {
+        return;
+    }
+    let backend_be = if is_datagram {
+        for_datagram(side, state, service.service, hash(service, network))
     } else {
-        for_connection(state, original, &service, network.client)
+        for_connection(side, state, service, hash(service, network))
     };
-    let Some(backend) = backend else {
+    if backend_be == 0 {
+        if !is_datagram {
+            state.port_be = 0;
+        }
         return;
-    };
-    let (is_itself, backend_be) = (backend == network.client, ip::name(&backend));
+    }
+    let (backend, is_itself) = (
+        Addr::from_be32(backend_be),
+        backend_be == ip::name(&network.client),
+    );
     if !is_datagram || backend_be != state.backend_be {
         (state.former, state.backend, state.backend_be) = (state.backend, backend, backend_be);
         (state.vni, state.client) = (network.vni, network.client);
         (state.service, state.proto) = (service.service, sock.proto());
-        (state.opened_s, state.is_replied) = (conntrack::now_s(), 0);
-        if !state.vip.is_v4() && !use_ipv6(state) {
+        (state.opened_s, state.is_replied, state.has_sent) = (conntrack::now_s(), 0, 0);
+        if !state.vip.is_v4() && !use_ipv6(side, state) {
             (state.port_be, state.backend_be) = (0, 0);
             return;
         }
@@ -126,101 +134,70 @@ pub fn to_backend(sock: SockAddr, program: Program) {
 /// Replaces the IPv4 addresses of backend and client by their others. Returns `false` if one has
 /// none.
 #[inline(always)]
-fn use_ipv6(state: &mut SocketLbState) -> bool {
-    other_address(state.vni, &mut state.backend) && other_address(state.vni, &mut state.client)
+fn use_ipv6(side: Side, state: &mut SocketLbState) -> bool {
+    other_address(side, state.vni, &mut state.backend)
+        && other_address(side, state.vni, &mut state.client)
 }
 
 #[global]
-fn other_address(vni: u32, addr: &mut Addr) -> bool {
-    let endpoint = maps::ENDPOINTS.get_ptr(&EndpointKey { vni, addr: *addr });
+fn other_address(side: Side, vni: u32, addr: &mut Addr) -> bool {
+    let endpoint = side.endpoint(&EndpointKey { vni, addr: *addr });
     endpoint.is_some_and(|endpoint| {
-        // SAFETY: plain data. An element that is given to another key meanwhile costs one
-        // connection.
-        *addr = unsafe { (*endpoint).other };
+        *addr = endpoint.other;
         !addr.is_none()
     })
 }
 
-#[inline(always)]
-fn hash(service: &ServiceValue, src: Addr) -> u32 {
+#[global(socket_hash)]
+fn hash(service: &ServiceValue, client: &SocketLbValue) -> u32 {
     if service.flags & CLIENT_AFFINITY == 0 {
         // SAFETY: no arguments.
         return unsafe { bpf_get_prandom_u32() };
     }
     FlowKey {
-        src,
+        src: client.client,
         ..FlowKey::default()
     }
     .tuple()
     .hash_client()
 }
 
-#[inline(always)]
-fn for_connection(
-    state: &mut SocketLbState,
-    original: (Addr, u16),
-    service: &ServiceValue,
-    client: Addr,
-) -> Option<Addr> {
-    let hash = hash(service, client);
-    let backend = lb::select(service.service, service.backend_count, hash).ok()?;
-    (state.vip, state.port_be) = original;
-    Some(backend.addr)
+/// Returns the IPv4 address of a backend that is not ejected, network byte order, or 0.
+#[global(backend_for_connection)]
+fn for_connection(side: Side, state: &SocketLbState, service: &ServiceValue, hash: u32) -> u32 {
+    let mut search = Search::on(side);
+    search.for_vip(service, hash, state.port_be, !state.vip.is_v4());
+    ejections::begin(&mut search);
+    failover::pick(&mut search).map_or(0, |()| search.backend_be)
 }
 
-/// A socket keeps its backend as long as that one is in the service's table.
-#[inline(always)]
-fn for_datagram(
-    state: &mut SocketLbState,
-    original: (Addr, u16),
-    value: &ServiceValue,
-    client: Addr,
-) -> Option<Addr> {
-    if state.vip.is_none() {
-        (state.vip, state.port_be) = original;
-    } else if state.vip != original.0 || state.port_be != original.1 {
-        return None;
+/// The same for a datagram. A socket keeps its backend as long as that one is in the service's
+/// table.
+#[global(backend_for_datagram)]
+fn for_datagram(side: Side, state: &mut SocketLbState, service: u32, hash: u32) -> u32 {
+    let in_slot = |slot: u16| lb::backend_in(side, service, slot.into());
+    if in_slot(state.slot).is_none_or(|(number, _)| number != state.number) {
+        let found = slot_of(side, service, state.number);
+        state.slot = found.unwrap_or(maglev_slot(hash) as u16);
     }
-    let service = value.service;
-    let in_slot = |slot: u16| {
-        let slot = black_box(usize::from(slot));
-        (slot < MAGLEV_SIZE).then(|| maps::maglev(&MaglevKey { service }, slot))?
-    };
-    if in_slot(state.slot)? != state.number {
-        let found = slot_of(service, state.number);
-        state.slot = if found == NOWHERE {
-            maglev_slot(hash(value, client)) as u16
-        } else {
-            found as u16
-        };
-        state.number = in_slot(state.slot)?;
-    }
-    let backend = state.number;
-    Some(maps::backend(&BackendKey { backend })?.addr)
+    in_slot(state.slot).map_or(0, |(number, backend)| {
+        state.number = number;
+        ip::name(&backend.addr)
+    })
 }
-
-const NOWHERE: u32 = u32::MAX;
 
 /// The first slot of a service's table with this backend.
 #[global]
-fn slot_of(service: u32, backend: u32) -> u32 {
-    let Some(table) = maps::MAGLEV
-        .get_ptr(&MaglevKey { service })
-        .filter(|_| backend != 0)
-    else {
-        return NOWHERE;
-    };
-    // SAFETY: plain data that lives as long as the map. The caller reads the slot again, because
-    // the table may be replaced meanwhile.
-    let backends = unsafe { &(*table).backends };
-    let slot = (0..MAGLEV_SIZE).find(|slot| backends[*slot] == backend);
-    slot.map_or(NOWHERE, |slot| slot as u32)
+fn slot_of(side: Side, service: u32, backend: u32) -> Option<u16> {
+    let table = (side.maglev(&MaglevKey { service })).filter(|_| backend != 0)?;
+    let slot = (0..MAGLEV_SIZE).find(|slot| table.backends[*slot] == backend);
+    slot.map(|slot| slot as u16)
 }
 
 /// Shows the process the VIP as the peer of its socket, or as the sender of a datagram.
 #[inline(always)]
 pub fn restore_vip(sock: SockAddr) {
-    if let Some(state) = storage(sock, false)
+    if let Some(state) = state::of_call(sock, false)
         && is_backend(sock, state)
     {
         state.is_replied = 1;

@@ -9,8 +9,8 @@ use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
 use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
-use swarm_agent_datapath::BanMaps;
 pub use swarm_agent_datapath::OBJECT;
+use swarm_agent_datapath::{BanMaps, link_tables};
 use swarm_common::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_common::config::{CONFIG_GLOBAL, Config};
 use swarm_common::maps::{
@@ -85,6 +85,7 @@ impl Fixture {
         let ebpf = EbpfLoader::new()
             .override_global(CONFIG_GLOBAL, config, true)
             .load(OBJECT)?;
+        link_tables(&ebpf)?;
         Ok(Self { ebpf })
     }
 
@@ -122,8 +123,9 @@ impl Fixture {
         let map = self.ebpf.map_mut(names::META).context("no meta")?;
         let mut array: Array<_, Meta> = Array::try_from(map)?;
         let meta = array.get(&0, 0)?;
-        let generation = meta.generation + 1;
-        Ok(array.set(0, Meta { generation, ..meta }, 0)?)
+        // The programs stay with the tables themselves.
+        let flips = meta.flips + 2;
+        Ok(array.set(0, Meta { flips, ..meta }, 0)?)
     }
 
     /// A hash map of the object; raises the generation, because the caller is about to change it.
@@ -344,6 +346,7 @@ pub(crate) fn map_data<'a>(ebpf: &'a Ebpf, name: &str) -> Result<&'a MapData> {
         | Map::PerCpuArray(data)
         | Map::LpmTrie(data)
         | Map::SkStorage(data)
+        | Map::ArrayOfMaps(data)
         | Map::RingBuf(data) => Ok(data),
         other => Err(anyhow!("unexpected kind of map {name}: {other:?}")),
     }

@@ -18,7 +18,9 @@ use swarm_common::maps::{
     ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
     SourceKey, SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
 };
-use swarm_common::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
+use swarm_common::maps::{
+    EjectionKey, Ejections, IpsecKey, IpsecValue, NodeKey, NodeValue, Watched,
+};
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
 use swarm_tests_bpf::verifier::{self, INSTRUCTION_LIMIT, Stats};
@@ -80,12 +82,14 @@ fn every_program_loads_and_every_map_has_its_sizes() {
             names::SERVICE_STATS,
             sizes::<ServiceStatsKey, ServiceStats>(),
         ),
+        (names::EJECTIONS, sizes::<EjectionKey, Ejections>()),
         (names::POLICY_FLOWS, sizes::<FlowKey, PolicyFlow>()),
         (names::POLICY_VERDICTS, sizes::<VerdictKey, VerdictCount>()),
         (names::ANNOUNCEMENTS, (0, 0)),
         (names::DROPS, sizes::<u32, DropCount>()),
         (names::COUNTERS, sizes::<u32, Counter>()),
         (names::EVENTS, (0, 0)),
+        (names::WATCHED, sizes::<u32, Watched>()),
         (names::TRACED, sizes::<u32, Traced>()),
         (names::STEPS, (0, 0)),
         (names::FRAMES, (0, 0)),
@@ -148,7 +152,6 @@ fn map_entries_are_structs_with_named_fields() {
         "DropCount",
         "LruCounters",
         "Counter",
-        "Addr",
     ] {
         assert!(
             btf.id_by_type_name_kind(name, BtfKind::Struct).is_ok(),
@@ -164,7 +167,6 @@ fn map_entries_are_structs_with_named_fields() {
         "dport_be",
         "seen_s",
         "backend_count",
-        "words_be",
     ] {
         let wanted = format!("\0{field}\0");
         assert!(

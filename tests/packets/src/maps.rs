@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use aya::Pod;
 use swarm_common::allow_list::AllowedKey;
 use swarm_common::maps::{NodeKey, RuleKey, names};
-use swarm_ebpf::maps;
+use swarm_ebpf::maps::tables;
 use swarm_fake_kernel::btf_maps::{AnyMap, lpm_trie::Key};
 
 /// The maps that the agent writes.
@@ -33,19 +33,19 @@ pub fn put<K: Pod, V: Pod>(name: &str, key: K, value: V) -> Result<()> {
 
 fn by_name(name: &str) -> Result<&'static dyn AnyMap> {
     let map: &'static dyn AnyMap = match name {
-        names::ENDPOINTS => &maps::ENDPOINTS,
-        names::INTERFACES => &maps::INTERFACES,
-        names::SOURCES => &maps::SOURCES,
-        names::SERVICES => &maps::SERVICES,
-        names::BACKENDS => &maps::BACKENDS,
-        names::MAGLEV => &maps::MAGLEV,
-        names::PUBLISHED => &maps::PUBLISHED,
-        names::PEERS => &maps::PEERS,
-        names::NODES => &maps::NODES,
-        names::NICS => &maps::NICS,
-        names::POLICY_RULES => &maps::POLICY_RULES,
-        names::POLICY_RANGES => &maps::POLICY_RANGES,
-        names::LOCAL_ADDRESSES => &maps::LOCAL_ADDRESSES,
+        names::ENDPOINTS => &tables::ENDPOINTS,
+        names::INTERFACES => &tables::INTERFACES,
+        names::SOURCES => &tables::SOURCES,
+        names::SERVICES => &tables::SERVICES,
+        names::BACKENDS => &tables::BACKENDS,
+        names::MAGLEV => &tables::MAGLEV,
+        names::PUBLISHED => &tables::PUBLISHED,
+        names::PEERS => &tables::PEERS,
+        names::NODES => &tables::NODES,
+        names::NICS => &tables::NICS,
+        names::POLICY_RULES => &tables::POLICY_RULES,
+        names::POLICY_RANGES => &tables::POLICY_RANGES,
+        names::LOCAL_ADDRESSES => &tables::LOCAL_ADDRESSES,
         other => bail!(
             "no test on the host has filled {other} before: name it in tests/packets/src/maps.rs"
         ),

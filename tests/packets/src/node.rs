@@ -112,9 +112,9 @@ fn packets<T>(elements: &[T], number: impl Fn(&T) -> u64) -> Vec<u64> {
 impl Maps for Node {
     fn put<K: Pod, V: Pod>(&mut self, name: &str, key: K, value: V) -> Result<()> {
         self.enter(|| {
-            let meta = maps::META.get(0).copied().unwrap_or_default();
-            let generation = meta.generation + 1;
-            let raised = maps::META.set(0, Meta { generation, ..meta }, 0);
+            let meta = maps::tables::META.get(0).copied().unwrap_or_default();
+            let flips = meta.flips + 2;
+            let raised = maps::tables::META.set(0, Meta { flips, ..meta }, 0);
             raised.map_err(|code| anyhow!("map meta: error {code}"))?;
             put(name, key, value)
         })

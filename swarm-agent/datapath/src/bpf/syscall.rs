@@ -1,6 +1,6 @@
 //! What aya does not offer: for links, opening a pinned one, replacing the program behind it in
-//! place, and detaching it at once; for maps, reading or removing thousands of entries with one
-//! call. And the programs' clock.
+//! place, and detaching it at once; for maps, access by descriptor, reading or removing thousands of
+//! entries with one call, and waiting for their readers. And the programs' clock.
 
 use std::ffi::CString;
 use std::io;
@@ -13,11 +13,37 @@ use std::time::Duration;
 use aya::Pod;
 use nix::libc;
 
+const BPF_MAP_CREATE: libc::c_long = 0;
+const BPF_MAP_LOOKUP_ELEM: libc::c_long = 1;
+const BPF_MAP_UPDATE_ELEM: libc::c_long = 2;
+const BPF_MAP_DELETE_ELEM: libc::c_long = 3;
+const BPF_MAP_GET_NEXT_KEY: libc::c_long = 4;
 const BPF_OBJ_GET: libc::c_long = 7;
 const BPF_MAP_LOOKUP_BATCH: libc::c_long = 24;
 const BPF_MAP_DELETE_BATCH: libc::c_long = 27;
 const BPF_LINK_UPDATE: libc::c_long = 29;
 const BPF_LINK_DETACH: libc::c_long = 34;
+
+/// The head of `union bpf_attr` for `BPF_MAP_CREATE` (linux/bpf.h).
+#[repr(C)]
+struct MapCreate {
+    map_type: u32,
+    key_size: u32,
+    value_size: u32,
+    max_entries: u32,
+    map_flags: u32,
+    inner_map_fd: u32,
+}
+
+/// `union bpf_attr` for the commands on one entry (linux/bpf.h).
+#[repr(C)]
+struct Entry {
+    map_fd: u64,
+    key: u64,
+    /// Or the next key.
+    value: u64,
+    flags: u64,
+}
 
 /// The head of `union bpf_attr` for `BPF_OBJ_GET` (linux/bpf.h).
 #[repr(C)]
@@ -53,6 +79,81 @@ struct Entries {
     map_fd: u32,
     elem_flags: u64,
     flags: u64,
+}
+
+/// Returns `false` if there is no such entry. `key` and `value` must have the map's sizes.
+fn on_entry<K, V>(
+    command: libc::c_long,
+    map: BorrowedFd<'_>,
+    key: *const K,
+    value: *const V,
+) -> io::Result<bool> {
+    let attributes = Entry {
+        map_fd: as_u32(map).into(),
+        key: key as u64,
+        value: value as u64,
+        flags: 0,
+    };
+    match bpf(command, &attributes) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        result => result.map(|_| true),
+    }
+}
+
+/// A command that returns a key or a value.
+fn read<K: Pod, V: Pod>(
+    command: libc::c_long,
+    map: BorrowedFd<'_>,
+    key: Option<&K>,
+) -> io::Result<Option<V>> {
+    #[expect(unsafe_code, reason = "`Pod` has no constructor")]
+    // SAFETY: `Pod` accepts every content.
+    let mut place: V = unsafe { std::mem::zeroed() };
+    let key = key.map_or(ptr::null(), ptr::from_ref);
+    let is_found = on_entry(command, map, key, (&raw mut place).cast_const())?;
+    Ok(is_found.then_some(place))
+}
+
+/// The value of a key.
+pub(crate) fn lookup<K: Pod, V: Pod>(map: BorrowedFd<'_>, key: &K) -> io::Result<Option<V>> {
+    read(BPF_MAP_LOOKUP_ELEM, map, Some(key))
+}
+
+/// Writes an entry, new or not.
+pub(crate) fn update<K: Pod, V: Pod>(map: BorrowedFd<'_>, key: &K, value: &V) -> io::Result<()> {
+    on_entry(BPF_MAP_UPDATE_ELEM, map, key, value).map(drop)
+}
+
+/// Removes an entry; a missing one is fine.
+pub(crate) fn delete<K: Pod>(map: BorrowedFd<'_>, key: &K) -> io::Result<()> {
+    on_entry(BPF_MAP_DELETE_ELEM, map, key, ptr::null::<()>()).map(drop)
+}
+
+/// All entries of a hash map or a trie, one by one.
+pub(crate) fn entries<K: Pod, V: Pod>(map: BorrowedFd<'_>) -> io::Result<Vec<(K, V)>> {
+    let (mut all, mut last) = (Vec::new(), None);
+    while let Some(key) = read::<K, K>(BPF_MAP_GET_NEXT_KEY, map, last.as_ref())? {
+        all.extend(lookup(map, &key)?.map(|value| (key, value)));
+        last = Some(key);
+    }
+    Ok(all)
+}
+
+/// Waits until every program has returned that runs now: an RCU grace period. The kernel does that
+/// after each update of a map of maps (`maybe_wait_bpf_programs`, kernel/bpf/syscall.c). `any` is a
+/// map that can be put into one.
+pub(crate) fn wait_for_programs(any: BorrowedFd<'_>) -> io::Result<()> {
+    const ARRAY_OF_MAPS: u32 = 12;
+    let attributes = MapCreate {
+        map_type: ARRAY_OF_MAPS,
+        key_size: 4,
+        value_size: 4,
+        max_entries: 1,
+        map_flags: 0,
+        inner_map_fd: as_u32(any),
+    };
+    let outer = owned(bpf(BPF_MAP_CREATE, &attributes)?)?;
+    update(outer.as_fd(), &0_u32, &as_u32(any))
 }
 
 /// Visits every entry of a hash map, thousands with each call. Kernel 5.6.
@@ -144,6 +245,11 @@ pub(crate) fn monotonic_s() -> u32 {
     u32::try_from(monotonic().as_secs()).unwrap_or_default()
 }
 
+/// Its milliseconds, modulo 2³².
+pub(crate) fn monotonic_ms() -> u32 {
+    u32::try_from(monotonic().as_millis() & u128::from(u32::MAX)).unwrap_or_default()
+}
+
 /// The time of that clock.
 pub(crate) fn monotonic() -> Duration {
     let mut now = libc::timespec {
@@ -184,14 +290,18 @@ pub(crate) fn detach_link(path: &Path) -> io::Result<()> {
 }
 
 /// Opens the object pinned at `path`.
-fn open_pinned(path: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn open_pinned(path: &Path) -> io::Result<OwnedFd> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     let attributes = ObjGet {
         pathname: path.as_ptr() as u64,
         bpf_fd: 0,
         file_flags: 0,
     };
-    let descriptor = bpf(BPF_OBJ_GET, &attributes)?;
+    owned(bpf(BPF_OBJ_GET, &attributes)?)
+}
+
+/// Takes over a descriptor that bpf(2) has just returned.
+fn owned(descriptor: libc::c_long) -> io::Result<OwnedFd> {
     let descriptor = i32::try_from(descriptor).map_err(io::Error::other)?;
     #[expect(unsafe_code, reason = "bpf(2) returns a bare descriptor")]
     // SAFETY: the kernel has just returned this descriptor to us, so it is open and has no other
@@ -204,7 +314,7 @@ fn bpf<T>(command: libc::c_long, attributes: &T) -> io::Result<libc::c_long> {
     #[expect(unsafe_code, reason = "neither nix nor aya offers these commands")]
     // SAFETY: `attributes` is one of the structs above: repr(C) without padding, as large as
     // the size passed along, alive during the call; the kernel only reads it. A path inside is a
-    // NUL-terminated string that outlives the call.
+    // NUL-terminated string, and a key or value has the map's size; they outlive the call.
     let result = unsafe {
         libc::syscall(
             libc::SYS_bpf,

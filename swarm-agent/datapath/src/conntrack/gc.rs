@@ -34,7 +34,8 @@ impl<'a> Collector<'a> {
     /// Takes one entry into account.
     pub(crate) fn visit_entry(&mut self, half: &FlowEntry) {
         let is_idle = |expiry: Expiry| expiry.is_expired(&half.value, half.key.proto);
-        if touches(self.gone, half) {
+        // Release 0.3.0 gave a forwarded flow a second entry, which nothing reads any more.
+        if touches(self.gone, half) || half.key.vni == INGRESS_RETURN_VNI {
             self.ended.push(half.key);
         } else if self.expiry.is_some_and(is_idle) {
             self.idle.insert(half.key, half.reversed().key);
@@ -71,13 +72,18 @@ pub(crate) fn backend(map: &str, FlowEntry { key, value }: &FlowEntry) -> Option
 }
 
 /// Whether one of the removed endpoints is the client or the backend of a flow. The result is the
-/// same for both directions.
+/// same for both directions. The address that the client has named does not count: a connection that
+/// was moved outlives its first backend.
 fn touches(gone: &BTreeSet<EndpointKey>, FlowEntry { key, value }: &FlowEntry) -> bool {
     let is_gone = |vni: u32, addr: Addr| gone.contains(&EndpointKey { vni, addr });
     let elsewhere = mac::address(value.mac).map(Addr::v4);
+    let (vni, translated_client) = if key.direction == FLOW_FORWARD {
+        (value.vni, value.src)
+    } else {
+        (key.vni, key.dst)
+    };
     is_gone(key.vni, key.src)
-        || is_gone(key.vni, key.dst)
-        || is_gone(value.vni, value.src)
+        || is_gone(vni, translated_client)
         || is_gone(value.vni, value.dst)
         || elsewhere.is_some_and(|backend| is_gone(INGRESS_VNI, backend))
 }
@@ -158,6 +164,11 @@ mod tests {
                 true,
             ),
             ("forwarded to the backend's node", forwarded, true),
+            (
+                "moved away from the backend",
+                flow(4097, CLIENT, BACKEND, (4097, CLIENT, OTHER)),
+                false,
+            ),
             (
                 "to another backend",
                 flow(4097, CLIENT, VIP, (4097, CLIENT, OTHER)),

@@ -37,7 +37,7 @@ fn veth(maps: &DesiredMaps, vni: u32, addr: Addr) -> Option<Veth> {
 /// The keepalive for a socket that is connected to a backend that was removed.
 pub(crate) fn for_socket(socket: &SocketLbRecord, maps: &DesiredMaps) -> Option<Keepalive> {
     let state = &socket.state;
-    has_lost_backend(socket, maps);
+    has_lost_backend(socket, maps)?;
     Some(Keepalive {
         veth: Some(veth(maps, state.vni, state.client)?),
         client: end(state.client, socket.port.to_be()),
@@ -208,6 +208,24 @@ mod tests {
             let ifindex = found.map(|keepalive| keepalive.veth.map(|it| it.ifindex));
             assert_eq!(ifindex, expected, "{name}");
         }
+    }
+
+    #[test]
+    fn only_a_socket_whose_backend_is_gone_gets_a_keepalive() {
+        let mut socket = SocketLbRecord {
+            tcp_state: 1,
+            ..SocketLbRecord::default()
+        };
+        (socket.state.vni, socket.state.proto) = (VNI, swarm_common::hdr::ipproto::TCP);
+        (socket.state.client, socket.state.backend) = (Addr::v4(CLIENT), Addr::v4(BACKEND));
+        let mut maps = DesiredMaps::default();
+        let mut has_keepalive_with = |addr| {
+            let addr = Addr::v4(addr);
+            (maps.endpoints).insert(EndpointKey { vni: VNI, addr }, EndpointValue::default());
+            for_socket(&socket, &maps).is_some()
+        };
+        assert!(has_keepalive_with(CLIENT));
+        assert!(!has_keepalive_with(BACKEND));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use swarm_common::flow::FlowEntry;
+use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
     FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_RST, INGRESS_RETURN_VNI,
     INGRESS_VNI, LocalAddressKey, LocalAddressValue, SocketLbRecord, names,
@@ -155,11 +156,22 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
         let sockets = maps.sockets(map)?.into_iter();
         found.extend(sockets.filter_map(|(_, socket)| Connection::of_socket(&socket, now_s)));
     }
+    let ends = |(index, socket): (usize, &Connection)| ((socket.client, socket.translated), index);
+    let tcp = (found.iter().enumerate()).filter(|(_, socket)| socket.proto == ipproto::TCP);
+    let sockets: BTreeMap<_, _> = tcp.map(ends).collect();
     for (kind, of_kind) in MAPS {
         for map in of_kind {
             maps.for_each_flow(map, &mut |half| {
-                if half.key.direction == FLOW_FORWARD {
-                    found.push(Connection::of(kind, &half, &own, now_s));
+                if half.key.direction != FLOW_FORWARD {
+                    return;
+                }
+                let flow = Connection::of(kind, &half, &own, now_s);
+                match sockets.get(&(flow.client, flow.original)) {
+                    // The socket's connection was moved to another backend.
+                    Some(index) if flow.proto == ipproto::TCP => {
+                        found[*index].translated = flow.translated;
+                    }
+                    _ => found.push(flow),
                 }
             })?;
         }

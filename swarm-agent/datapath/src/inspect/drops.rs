@@ -5,14 +5,13 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
-use aya::maps::{MapData, RingBuf};
-use swarm_common::maps::{Event, META_EVENTS, Meta, names};
+use aya::maps::{Array, MapData, RingBuf};
+use swarm_common::maps::{Event, Watched, names};
 use swarm_common::verdict::{DropReason, Program};
 
 use crate::error::{DataPathError, StoreError, failed};
 use crate::inspect::observer::Observer;
 use crate::maps::kernel::KernelMaps;
-use crate::maps::store::MapStore as _;
 
 /// The packets that the programs drop while this exists. Its file descriptor is readable when there
 /// are new ones.
@@ -70,16 +69,11 @@ impl Drop for Drops {
     }
 }
 
-/// Should the agent raise the generation at the same moment, then one of the two changes is lost.
-/// The programs' caches expire soon anyway.
 fn report(maps: &mut KernelMaps, wanted: bool) -> Result<(), StoreError> {
-    let meta = maps.meta()?;
-    let flags = if wanted {
-        meta.flags | META_EVENTS
-    } else {
-        meta.flags & !META_EVENTS
-    };
-    maps.set_meta(Meta { flags, ..meta })
+    let name = names::WATCHED;
+    let mut map = Array::try_from(maps.map_mut(name)?).map_err(failed(name, "open"))?;
+    let drops = wanted.into();
+    (map.set(0, Watched { drops }, 0)).map_err(failed(name, "write"))
 }
 
 /// One dropped packet, as a line of text.

@@ -13,7 +13,7 @@ use crate::maps::tables::{ForEachTable, Table};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MapUsage {
     pub map: &'static str,
-    /// A flow has two: one for each direction.
+    /// A flow has two, one for each direction, unless it is forwarded to another node.
     pub entries: usize,
     pub capacity: usize,
     /// Entries that the LRU has evicted so far. `None` for a map that never evicts.
@@ -70,7 +70,7 @@ impl ForEachTable for Count<'_> {
 pub(crate) fn read(maps: &KernelMaps) -> Result<UsageTable, StoreError> {
     let usage = Vec::new();
     let mut count = Count { maps, usage };
-    count.referred_first()?;
+    count.visit_all()?;
     let mut usage = count.usage;
     for map in names::FLOWS {
         let mut entries = 0;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use swarm_common::layout::PIN_DIRECTORY;
-use swarm_common::maps::VerdictKey;
+use swarm_common::maps::{EjectionKey, Mark, VerdictKey};
 use swarm_core::datapath::DesiredMaps;
 
 use crate::error::DataPathError;
@@ -14,8 +14,6 @@ use crate::maps::counters::Counters;
 use crate::maps::kernel::KernelMaps;
 use crate::maps::store::{MapStore as _, read_all};
 use crate::maps::tables::Table;
-use crate::reconcile::Reconciler;
-use crate::reconcile::report::VerifyReport;
 
 /// The maps of a running data path, for a process that did not load it.
 #[derive(Debug)]
@@ -32,15 +30,6 @@ impl Observer {
         Ok(Self {
             maps: KernelMaps::open(bpffs)?,
         })
-    }
-
-    /// Compares the maps with a plan, and repairs them if `repair` is set.
-    pub fn verify(
-        &mut self,
-        desired: &DesiredMaps,
-        repair: bool,
-    ) -> Result<VerifyReport, DataPathError> {
-        Ok(Reconciler::default().verify(&mut self.maps, desired, repair)?)
     }
 
     /// What the programs have counted.
@@ -66,6 +55,11 @@ impl Observer {
     /// The packets that policies have judged.
     pub fn policy_verdicts(&self) -> Result<Vec<(VerdictKey, u64)>, DataPathError> {
         Ok(self.maps.policy_verdicts()?)
+    }
+
+    /// The backends that this node has ejected.
+    pub fn ejections(&self) -> Result<Vec<(EjectionKey, Mark)>, DataPathError> {
+        Ok(self.maps.ejections()?)
     }
 
     /// How full the maps are.

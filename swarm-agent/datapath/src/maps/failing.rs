@@ -62,9 +62,9 @@ impl MapStore for FailingStore {
         self.inner.meta()
     }
 
-    fn set_meta(&mut self, meta: Meta) -> Result<(), StoreError> {
+    fn publish(&mut self) -> Result<u64, StoreError> {
         self.spend(names::META, "write")?;
-        self.inner.set_meta(meta)
+        self.inner.publish()
     }
 
     fn capacity<T: Table>(&self) -> Result<usize, StoreError> {

@@ -19,6 +19,7 @@ use super::{Counters, MapStore, StoreError, Table};
 pub(crate) enum Change {
     Put(&'static str),
     Remove(&'static str),
+    Publish,
 }
 
 /// Maps in memory.
@@ -67,9 +68,10 @@ impl MapStore for MemoryStore {
         Ok(self.meta)
     }
 
-    fn set_meta(&mut self, meta: Meta) -> Result<(), StoreError> {
-        self.meta = meta;
-        Ok(())
+    fn publish(&mut self) -> Result<u64, StoreError> {
+        self.changes.push(Change::Publish);
+        self.meta.generation += 1;
+        Ok(self.meta.generation)
     }
 
     fn capacity<T: Table>(&self) -> Result<usize, StoreError> {

@@ -5,16 +5,17 @@ use std::os::fd::AsFd as _;
 use std::path::Path;
 
 use aya::Pod;
-use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap};
+use aya::maps::{HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap};
 use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
-    Counter, DropCount, FlowKey, FlowValue, Meta, QuotaKey, QuotaUsage, ServiceStats,
-    ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
+    Counter, DropCount, EjectionKey, Ejections, FlowKey, FlowValue, Mark, Meta, QuotaKey,
+    QuotaUsage, ServiceStats, ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
 
 use crate::bpf::{bpffs, syscall};
 use crate::error::{StoreError, failed};
+use crate::maps::copies::Copies;
 use crate::maps::counters::Counters;
 use crate::maps::lru_counters;
 use crate::maps::store::MapStore;
@@ -24,6 +25,7 @@ use crate::maps::tables::Table;
 #[derive(Debug)]
 pub struct KernelMaps {
     maps: BTreeMap<&'static str, Map>,
+    tables: Copies,
 }
 
 impl KernelMaps {
@@ -31,7 +33,13 @@ impl KernelMaps {
     pub fn open(bpffs: &Path) -> Result<Self, StoreError> {
         let open = |name| Ok((name, as_hash(Self::open_one(bpffs, name)?)));
         let maps = names::ALL.into_iter().map(open).collect::<Result<_, _>>()?;
-        Ok(Self { maps })
+        let tables = Copies::open(bpffs)?;
+        Ok(Self { maps, tables })
+    }
+
+    /// Waits until the pinned tables have the last plan that was published.
+    pub fn settle(&mut self) -> Result<(), StoreError> {
+        self.tables.settle()
     }
 
     /// Opens a single map.
@@ -87,6 +95,18 @@ impl KernelMaps {
     pub(crate) fn policy_verdicts(&self) -> Result<Vec<(VerdictKey, u64)>, StoreError> {
         let (name, mut all) = (names::POLICY_VERDICTS, Vec::new());
         let add = |key, count: VerdictCount| all.push((key, count.packets));
+        let read = syscall::for_each_entry(self.hash_data(name)?.fd().as_fd(), add);
+        read.map_err(|error| failed(name, "read")(MapError::IoError(error)))?;
+        Ok(all)
+    }
+
+    /// The backends that this node has ejected.
+    pub(crate) fn ejections(&self) -> Result<Vec<(EjectionKey, Mark)>, StoreError> {
+        let (name, mut all) = (names::EJECTIONS, Vec::new());
+        let add = |key, marks: Ejections| {
+            let ejected = marks.ejected(syscall::monotonic_ms());
+            all.extend(ejected.map(|mark| (key, *mark)));
+        };
         let read = syscall::for_each_entry(self.hash_data(name)?.fd().as_fd(), add);
         read.map_err(|error| failed(name, "read")(MapError::IoError(error)))?;
         Ok(all)
@@ -177,35 +197,23 @@ impl KernelMaps {
 
 impl MapStore for KernelMaps {
     fn entries<T: Table>(&self) -> Result<BTreeMap<T::Key, T::Value>, StoreError> {
-        let map = self.hash::<T::KernelKey, T::KernelValue>(T::NAME)?;
-        let decode = |(key, value)| (T::key(key), T::value(value));
-        map.iter()
-            .map(|entry| entry.map(decode))
-            .collect::<Result<_, _>>()
-            .map_err(failed(T::NAME, "read"))
+        self.tables.entries::<T>()
     }
 
     fn put<T: Table>(&mut self, key: &T::Key, value: &T::Value) -> Result<(), StoreError> {
-        let mut map = self.hash_mut::<T::KernelKey, T::KernelValue>(T::NAME)?;
-        map.insert(T::kernel_key(key), T::kernel_value(value), 0)
-            .map_err(failed(T::NAME, "write"))
+        self.tables.write::<T>(key, Some(value))
     }
 
     fn remove<T: Table>(&mut self, key: &T::Key) -> Result<(), StoreError> {
-        let mut map = self.hash_mut::<T::KernelKey, T::KernelValue>(T::NAME)?;
-        absent_is_fine(map.remove(&T::kernel_key(key))).map_err(failed(T::NAME, "remove from"))
+        self.tables.write::<T>(key, None)
     }
 
     fn meta(&self) -> Result<Meta, StoreError> {
-        let map: Array<_, Meta> =
-            Array::try_from(self.map(names::META)?).map_err(failed(names::META, "open"))?;
-        map.get(&0, 0).map_err(failed(names::META, "read"))
+        self.tables.meta()
     }
 
-    fn set_meta(&mut self, meta: Meta) -> Result<(), StoreError> {
-        let mut map: Array<_, Meta> =
-            Array::try_from(self.map_mut(names::META)?).map_err(failed(names::META, "open"))?;
-        map.set(0, meta, 0).map_err(failed(names::META, "write"))
+    fn publish(&mut self) -> Result<u64, StoreError> {
+        self.tables.publish()
     }
 
     fn capacity<T: Table>(&self) -> Result<usize, StoreError> {

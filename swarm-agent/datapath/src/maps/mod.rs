@@ -3,6 +3,7 @@
 
 pub(crate) mod announcements;
 pub(crate) mod bans;
+mod copies;
 pub(crate) mod counters;
 #[cfg(test)]
 pub(crate) mod failing;

@@ -68,6 +68,6 @@ pub(crate) fn of_plan(
         desired,
         found: Vec::new(),
     };
-    check.referred_first()?;
+    check.visit_all()?;
     Ok(check.found)
 }

@@ -14,7 +14,7 @@ use crate::maps::tables::{ForEachTable, Table};
 
 /// Everything the agent does to map contents.
 pub trait MapStore {
-    /// All entries of a table.
+    /// All entries of a table, published or not.
     fn entries<T: Table>(&self) -> Result<BTreeMap<T::Key, T::Value>, StoreError>;
 
     /// Writes one entry, new or not.
@@ -25,7 +25,9 @@ pub trait MapStore {
 
     fn meta(&self) -> Result<Meta, StoreError>;
 
-    fn set_meta(&mut self, meta: Meta) -> Result<(), StoreError>;
+    /// Has the programs see all writes to tables since the last call at once, and invalidates their
+    /// caches. Returns the new [`Meta::generation`].
+    fn publish(&mut self) -> Result<u64, StoreError>;
 
     /// The capacity of a table.
     fn capacity<T: Table>(&self) -> Result<usize, StoreError>;
@@ -77,6 +79,6 @@ pub fn read_all(store: &impl MapStore) -> Result<DesiredMaps, StoreError> {
         store,
         maps: DesiredMaps::default(),
     };
-    reader.referred_first()?;
+    reader.visit_all()?;
     Ok(reader.maps)
 }

@@ -18,7 +18,7 @@ use swarm_common::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
 use swarm_core::datapath::DesiredMaps;
 
 /// One map written by the agent.
-pub trait Table {
+pub trait Table: 'static {
     /// Name of the map and of its pin.
     const NAME: &'static str;
     /// Key in the planner's form.
@@ -26,9 +26,9 @@ pub trait Table {
     /// Value in the planner's form.
     type Value: PartialEq + Clone + Debug;
     /// Key as the kernel stores it.
-    type KernelKey: Pod;
+    type KernelKey: Pod + Send;
     /// Value as the kernel stores it.
-    type KernelValue: Pod;
+    type KernelValue: Pod + Send;
 
     /// This map in a plan.
     fn of(maps: &DesiredMaps) -> &BTreeMap<Self::Key, Self::Value>;
@@ -156,14 +156,13 @@ impl Table for Maglev {
     }
 }
 
-/// An action for each table, in the order in which tables may be changed.
+/// An action for each table.
 pub(crate) trait ForEachTable {
     type Error;
 
     fn visit<T: Table>(&mut self) -> Result<(), Self::Error>;
 
-    /// Tables that others refer to come first. This is the order for additions.
-    fn referred_first(&mut self) -> Result<(), Self::Error> {
+    fn visit_all(&mut self) -> Result<(), Self::Error> {
         self.visit::<Nics>()?;
         self.visit::<Ipsec>()?;
         self.visit::<Peers>()?;
@@ -184,29 +183,6 @@ pub(crate) trait ForEachTable {
         self.visit::<Published>()?;
         self.visit::<LocalAddresses>()
     }
-
-    /// The opposite order, for removals.
-    fn referring_first(&mut self) -> Result<(), Self::Error> {
-        self.visit::<LocalAddresses>()?;
-        self.visit::<Published>()?;
-        self.visit::<AddressPorts>()?;
-        self.visit::<Allowed>()?;
-        self.visit::<BackendNodes>()?;
-        self.visit::<SocketLb>()?;
-        self.visit::<Services>()?;
-        self.visit::<Maglev>()?;
-        self.visit::<Backends>()?;
-        self.visit::<Members>()?;
-        self.visit::<Endpoints>()?;
-        self.visit::<Sources>()?;
-        self.visit::<Interfaces>()?;
-        self.visit::<Nodes>()?;
-        self.visit::<PolicyRanges>()?;
-        self.visit::<PolicyRules>()?;
-        self.visit::<Peers>()?;
-        self.visit::<Ipsec>()?;
-        self.visit::<Nics>()
-    }
 }
 
 #[cfg(test)]
@@ -225,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn additions_and_removals_visit_the_same_tables_in_opposite_order() {
+    fn every_table_is_visited() {
         struct Names(Vec<&'static str>);
         impl ForEachTable for Names {
             type Error = ();
@@ -234,12 +210,10 @@ mod tests {
                 Ok(())
             }
         }
-        let mut additions = Names(Vec::new());
-        additions.referred_first().unwrap();
-        let mut removals = Names(Vec::new());
-        removals.referring_first().unwrap();
-        removals.0.reverse();
-        assert_eq!(additions.0, removals.0);
-        assert_eq!(additions.0.len(), 19);
+        let (mut visited, mut all) = (Names(Vec::new()), names::TABLES);
+        visited.visit_all().unwrap();
+        visited.0.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(visited.0, all);
     }
 }

@@ -14,6 +14,7 @@ use swarm_common::maps::names;
 use crate::bpf::bpffs;
 use crate::error::DataPathError;
 use crate::programs::sizes::Sizes;
+use crate::programs::tables::link_tables;
 
 /// The eBPF object, made by the build script.
 pub static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));
@@ -46,14 +47,19 @@ pub(crate) fn load(bpffs: &Path, config: &Config) -> Result<Ebpf, DataPathError>
     let sizes = Sizes::of_host();
     let config = sizes.configure(config);
     loader.override_global(CONFIG_GLOBAL, &config, true);
-    for (name, entries) in sizes.maps() {
-        loader.map_max_entries(name, entries);
+    let sized = sizes.maps();
+    let sized = sized.flat_map(|(name, entries)| copies(name).map(move |name| (name, entries)));
+    let sized: Vec<_> = sized.collect();
+    for (name, entries) in &sized {
+        loader.map_max_entries(name, *entries);
     }
-    let pins = names::ALL.map(|name| (name, bpffs::pin_of(bpffs, name)));
-    for (name, pin) in &pins {
+    let pinned = names::ALL.into_iter().flat_map(copies);
+    let pins: Vec<_> = (pinned.map(|name| (bpffs::pin_of(bpffs, &name), name))).collect();
+    for (pin, name) in &pins {
         loader.map_pin_path(name, pin.as_path());
     }
     let mut ebpf = loader.load(OBJECT)?;
+    link_tables(&ebpf)?;
     for name in [TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS] {
         classifier(&mut ebpf, name)?
             .load()
@@ -68,6 +74,12 @@ pub(crate) fn load(bpffs: &Path, config: &Config) -> Result<Ebpf, DataPathError>
         .load()
         .map_err(load_failed(TRACK_SOCKETS))?;
     Ok(ebpf)
+}
+
+/// The name of a map, and that of its alternate copy if it is a table.
+fn copies(name: &str) -> impl Iterator<Item = String> + use<> {
+    let alternate = (names::TABLES.contains(&name)).then(|| format!("{}{name}", names::ALTERNATE));
+    std::iter::once(name.to_owned()).chain(alternate)
 }
 
 pub(crate) fn socket_tracker(ebpf: &mut Ebpf) -> Result<&mut SockOps, DataPathError> {
@@ -142,8 +154,8 @@ fn discard_if_foreign(
     }
     let Some(name) = foreign else { return Ok(()) };
     tracing::warn!(map = name, "replacing pinned maps of another build");
-    for name in maps {
-        let pin = bpffs::pin_of(bpffs, name);
+    for name in maps.iter().flat_map(|name| copies(name)) {
+        let pin = bpffs::pin_of(bpffs, &name);
         if pin.exists() {
             fs::remove_file(&pin).map_err(|source| bpffs::failed("unpin", &pin, source))?;
         }

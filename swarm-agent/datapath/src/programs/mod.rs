@@ -3,3 +3,4 @@
 pub(crate) mod links;
 pub(crate) mod loader;
 mod sizes;
+pub(crate) mod tables;

@@ -8,7 +8,7 @@ use swarm_common::maps::{capacity, names};
 
 /// The maps that are smaller on a small host, with their full capacities. None of them limits the
 /// size of the swarm.
-const SCALED: [(&str, usize); 12] = [
+const SCALED: [(&str, usize); 14] = [
     (names::VIP_UNCONFIRMED, capacity::UNCONFIRMED),
     (names::PORT_UNCONFIRMED, capacity::UNCONFIRMED),
     (names::NAT_UNCONFIRMED, capacity::UNCONFIRMED),
@@ -19,8 +19,18 @@ const SCALED: [(&str, usize); 12] = [
     (names::SERVICE_STATS, capacity::SERVICE_STATS),
     (names::POLICY_FLOWS, capacity::POLICY_FLOWS),
     (names::POLICY_VERDICTS, capacity::POLICY_VERDICTS),
+    (names::EJECTIONS, capacity::EJECTIONS),
+    (names::FRAGMENTS, capacity::FRAGMENTS),
     (names::STEPS, capacity::STEPS_BYTES),
     (names::FRAMES, capacity::FRAMES_BYTES),
+];
+
+/// The largest tables, of which a host with less than 2 GiB has half. Each exists twice.
+const HALVED: [(&str, usize); 4] = [
+    (names::ENDPOINTS, capacity::ENDPOINTS),
+    (names::BACKENDS, capacity::BACKENDS),
+    (names::BACKEND_NODES, capacity::BACKEND_NODES),
+    (names::MEMBERS, capacity::MEMBERS),
 ];
 
 /// The capacities for one host.
@@ -62,10 +72,11 @@ impl Sizes {
 
     /// Those maps with their capacities.
     pub(super) fn maps(self) -> impl Iterator<Item = (&'static str, u32)> {
-        let scaled = SCALED.map(|(name, full)| {
-            let full = u32::try_from(full).unwrap_or(u32::MAX);
-            (name, full / self.divisor)
-        });
+        let divided = |divisor: u32| {
+            move |(name, full)| (name, u32::try_from(full).unwrap_or(u32::MAX) / divisor)
+        };
+        let halved = HALVED.map(divided(self.divisor.div_ceil(2)));
+        let scaled = SCALED.map(divided(self.divisor)).into_iter().chain(halved);
         let established = names::ESTABLISHED.map(|name| (name, self.established));
         let sockets = (names::TCP_SOCKETS, self.established);
         established.into_iter().chain([sockets]).chain(scaled)

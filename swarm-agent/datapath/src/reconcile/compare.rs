@@ -12,7 +12,7 @@ pub(super) fn compare(actual: &DesiredMaps, desired: &DesiredMaps) -> VerifyRepo
         desired,
         report: VerifyReport::default(),
     };
-    let Ok(()) = comparer.referred_first();
+    let Ok(()) = comparer.visit_all();
     comparer.report
 }
 

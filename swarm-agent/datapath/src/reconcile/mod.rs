@@ -1,11 +1,8 @@
 //! Changes the contents of the maps to those of a plan.
 //!
-//! The order of the changes ensures that the programs never find a reference to a missing entry.
-//! Additions start with the maps that others refer to; removals follow in the opposite order.
-//!
-//! A full map refuses new entries. Entries that did not fit are written again after the removals.
-//! If there is still no room for some entries, they remain missing, and the rest of the plan is
-//! complete.
+//! The programs see all changes at once ([`MapStore::publish`]), so their order does not matter.
+//! Removals come first, to make room. Entries that a full map refuses remain missing, and the rest of
+//! the plan is complete.
 
 mod compare;
 pub mod report;
@@ -13,8 +10,7 @@ pub mod report;
 use std::collections::BTreeSet;
 
 use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
-use swarm_common::maps::{EndpointKey, Meta, names};
+use swarm_common::maps::{EndpointKey, names};
 use swarm_core::datapath::{DesiredMaps, diff};
 
 use crate::conntrack::gc::{self, Collector};
@@ -223,7 +219,7 @@ impl Reconciler {
             mut report,
             ..
         } = change;
-        report.generation = raise_generation(store)?;
+        report.generation = store.publish()?;
         self.known = Some(reached);
         Ok(report)
     }
@@ -246,19 +242,6 @@ impl Reconciler {
     }
 }
 
-/// Raises the generation of the maps, which invalidates the programs' caches.
-pub(crate) fn raise_generation(store: &mut impl MapStore) -> Result<u64, StoreError> {
-    let meta = store.meta()?;
-    let generation = meta.generation + 1;
-    store.set_meta(Meta {
-        layout_hash: LAYOUT_HASH,
-        generation,
-        schema_version: SCHEMA_VERSION,
-        flags: meta.flags,
-    })?;
-    Ok(generation)
-}
-
 struct Change<'a, S> {
     store: &'a mut S,
     desired: &'a DesiredMaps,
@@ -269,12 +252,8 @@ struct Change<'a, S> {
 
 impl<S: MapStore> Change<'_, S> {
     fn apply(&mut self) -> Result<(), StoreError> {
-        Additions(self).referred_first()?;
-        Removals(self).referring_first()?;
-        if self.reached != *self.desired {
-            // Some entries did not fit before the removals.
-            Additions(self).referred_first()?;
-        }
+        Removals(self).visit_all()?;
+        Additions(self).visit_all()?;
         self.report.pressure = pressure::of_plan(self.store, self.desired)?;
         Ok(())
     }

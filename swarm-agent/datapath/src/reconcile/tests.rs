@@ -77,70 +77,14 @@ fn plan(backends: &[u8]) -> DesiredMaps {
 }
 
 #[test]
-fn references_never_dangle_while_a_plan_is_applied() {
-    let mut store = MemoryStore::default();
-    let mut reconciler = Reconciler::default();
-    reconciler.apply(&mut store, &plan(&[3])).unwrap();
-    let put = |name| {
-        store
-            .changes
-            .iter()
-            .position(|change| *change == Change::Put(name))
-            .unwrap()
-    };
-    let additions = [
-        names::PEERS,
-        names::INTERFACES,
-        names::ENDPOINTS,
-        names::BACKENDS,
-        names::MAGLEV,
-        names::SERVICES,
-    ];
-    assert!(additions.map(put).is_sorted());
-
-    store.changes.clear();
-    reconciler
-        .apply(&mut store, &DesiredMaps::default())
-        .unwrap();
-    let removals: Vec<_> = store
-        .changes
-        .iter()
-        .map(|change| match change {
-            Change::Remove(name) | Change::Put(name) => *name,
-        })
-        .collect();
-    assert_eq!(
-        removals,
-        [
-            names::SERVICES,
-            names::MAGLEV,
-            names::BACKENDS,
-            names::ENDPOINTS,
-            names::INTERFACES,
-            names::PEERS
-        ]
-    );
-    assert_eq!(store.maps, DesiredMaps::default());
-}
-
-#[test]
-fn the_new_table_is_in_place_before_its_old_backend_goes() {
+fn a_plan_is_published_once_after_all_of_its_changes() {
     let mut store = MemoryStore::default();
     let mut reconciler = Reconciler::default();
     reconciler.apply(&mut store, &plan(&[3])).unwrap();
     store.changes.clear();
     let report = reconciler.apply(&mut store, &plan(&[4])).unwrap();
-    let table = store
-        .changes
-        .iter()
-        .position(|c| *c == Change::Put(names::MAGLEV))
-        .unwrap();
-    let gone = store
-        .changes
-        .iter()
-        .position(|c| *c == Change::Remove(names::BACKENDS))
-        .unwrap();
-    assert!(table < gone);
+    let published = store.changes.iter().position(|it| *it == Change::Publish);
+    assert_eq!(published, Some(store.changes.len() - 1));
     // Written: interface, endpoint, backend, table. Removed: interface, endpoint, backend.
     assert_eq!(
         (report.generation, report.written, report.removed),

@@ -13,7 +13,6 @@ use swarm_agent_datapath::reconcile::report::DifferenceKind;
 use swarm_agent_datapath::{Counters, DataPath, DesiredMaps, MapStore, Reconciler, StoreError};
 use swarm_common::Addr;
 use swarm_common::allow_list::{AllowedKey, AllowedValue};
-use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
 use swarm_common::maps::{
     BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, PeerKey,
     PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue, SourceKey,
@@ -97,11 +96,7 @@ fn contract(store: &mut impl MapStore) {
         (1, 14, 0)
     );
     assert_eq!(read_all(store).unwrap(), plan);
-    let meta = store.meta().unwrap();
-    assert_eq!(
-        (meta.layout_hash, meta.schema_version),
-        (LAYOUT_HASH, SCHEMA_VERSION)
-    );
+    assert_eq!(store.meta().unwrap().generation, 1);
 
     // Overwriting is one entry, removing what is not there is fine.
     let node = Addr::v4([192, 0, 2, 3]);
@@ -150,27 +145,21 @@ fn damage_in_the_kernel_is_found_and_repaired() {
         let desired = full_plan();
         let mut datapath = DataPath::open(host.config.clone()).unwrap();
         datapath.apply(&desired).unwrap();
-        let mut other = DataPath::attach_existing(&host.config.bpffs).unwrap();
+        let other = DataPath::attach_existing(&host.config.bpffs).unwrap();
         assert_eq!(other.generation().unwrap(), 1);
-        assert!(
-            other
-                .verify(&desired, false)
-                .unwrap()
-                .differences
-                .is_empty()
-        );
+        assert_eq!(datapath.verify(&desired, false).unwrap().differences, []);
 
-        let mut maps = KernelMaps::open(&host.config.bpffs).unwrap();
         let endpoint = *desired.endpoints.keys().next().unwrap();
-        maps.remove::<Endpoints>(&endpoint).unwrap();
-        maps.put::<Maglev>(&9, &vec![6; MAGLEV_SIZE]).unwrap();
+        table::<Endpoints>(host, "").remove(&endpoint).unwrap();
+        let other_slots = Maglev::kernel_value(&vec![6; MAGLEV_SIZE]);
+        let slots = table::<Maglev>(host, "").insert(Maglev::kernel_key(&9), other_slots, 0);
+        slots.unwrap();
         let unknown_peer = PeerKey {
             node: Addr::v4([203, 0, 113, 9]),
         };
-        maps.put::<Peers>(&unknown_peer, &PeerValue::default())
-            .unwrap();
+        (table::<Peers>(host, "").insert(unknown_peer, PeerValue::default(), 0)).unwrap();
 
-        let found = other.verify(&desired, false).unwrap();
+        let found = datapath.verify(&desired, false).unwrap();
         let kinds: Vec<_> = found.differences.iter().map(|d| (d.map, d.kind)).collect();
         let expected = [
             (names::PEERS, DifferenceKind::Unexpected),
@@ -187,6 +176,56 @@ fn damage_in_the_kernel_is_found_and_repaired() {
             Some((2, 1))
         );
         assert_eq!(datapath.contents().unwrap(), desired);
+        datapath.destroy().unwrap();
+    });
+}
+
+/// One copy of a table, by its pin.
+fn table<T: Table>(host: &Host, prefix: &str) -> HashMap<MapData, T::KernelKey, T::KernelValue> {
+    let pin = pinned(host, &format!("{prefix}{}", T::NAME));
+    HashMap::try_from(pin).unwrap()
+}
+
+/// The first peer in each copy of `peers`, and whether the programs read the alternate one.
+fn copies(host: &Host) -> ([Option<u32>; 2], bool) {
+    let first = |prefix| {
+        let found = table::<Peers>(host, prefix).iter().next();
+        found.map(|entry| entry.unwrap().1.flags)
+    };
+    let meta: Array<_, Meta> = Array::try_from(pinned(host, names::META)).unwrap();
+    let is_alternate = meta.get(&0, 0).unwrap().is_alternate();
+    (["", names::ALTERNATE].map(first), is_alternate)
+}
+
+#[test]
+fn a_plan_counts_once_it_is_published_wherever_its_writer_dies() {
+    on_a_fresh_host("copies", |host| {
+        let datapath = DataPath::open(host.config.clone()).unwrap();
+        let open = || KernelMaps::open(&host.config.bpffs).unwrap();
+        let peer = PeerKey { node: Addr::NONE };
+        let mut maps = open();
+        maps.put::<Peers>(&peer, &peer_with(1)).unwrap();
+        assert_eq!(copies(host), ([None, Some(1)], false));
+        maps.publish().unwrap();
+        maps.settle().unwrap();
+        assert_eq!(copies(host), ([Some(1); 2], false));
+
+        // Before the flip.
+        maps.put::<Peers>(&peer, &peer_with(2)).unwrap();
+        drop(maps);
+        assert_eq!(open().entries::<Peers>().unwrap()[&peer], peer_with(1));
+        open().settle().unwrap();
+        assert_eq!(copies(host), ([Some(1); 2], false));
+
+        // After it.
+        open().put::<Peers>(&peer, &peer_with(3)).unwrap();
+        let mut meta: Array<_, Meta> = Array::try_from(pinned(host, names::META)).unwrap();
+        let before = meta.get(&0, 0).unwrap();
+        let flips = before.flips + 1;
+        meta.set(0, Meta { flips, ..before }, 0).unwrap();
+        assert_eq!(open().entries::<Peers>().unwrap()[&peer], peer_with(3));
+        open().settle().unwrap();
+        assert_eq!(copies(host), ([Some(3); 2], false));
         datapath.destroy().unwrap();
     });
 }

@@ -3,24 +3,25 @@
 
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::maps::{
-    DSR, EndpointValue, FLOW_DSR, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, IPSEC_OUT,
-    MASQUERADE_VNI, PublishedValue,
+    DSR, EndpointValue, FLOW_DSR, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI,
+    INGRESS_VNI, IPSEC_OUT, MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
 use super::{accepts_reopen, backend_of, prepare_local_flow, probe, to_task};
-use crate::conntrack::{self, Kind, Port, Scratch, fragments, unconfirmed};
-use crate::forward::{encap, flow_notes, fragment, path_mtu};
+use crate::conntrack::{self, Kind, Port, Scratch, forwarded, fragments, unconfirmed};
+use crate::forward::encap::{self, Tunnel};
+use crate::forward::{flow_notes, fragment, path_mtu};
 use crate::global::{Outcome, global};
-use crate::maps::Endpoint;
+use crate::lb::{self, Search, failover};
+use crate::maps::{self, Endpoint};
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::{self, Sender};
 use crate::reply::reject;
-
-use crate::{lb, policy, route};
+use crate::{policy, route};
 
 /// A client's packet to a published port of this node. A process of the node that has the port
 /// keeps it; flows that the mesh has already are not touched.
@@ -39,7 +40,7 @@ pub fn from_client(packet: Packet, parsed: &mut Parsed, published: &PublishedVal
         // to keep it from the port.
         is_known = false;
     }
-    if !is_known && tcp::is_syn(parsed.tcp_flags) {
+    if !is_known && scratch.was_found && tcp::is_syn(parsed.tcp_flags) {
         // The new connection may get no entry, and its next packets must not follow that of an
         // earlier one.
         unconfirmed::remove::<Port>(&scratch.this.key);
@@ -78,7 +79,9 @@ fn serve(
     } else {
         None
     };
-    let known = known.filter(|task| keeps_backend(scratch, parsed, published, task));
+    let known = known
+        .filter(|task| keeps_backend(scratch, parsed, published, task))
+        .filter(|task| !failover::reconsiders(task, scratch, published.backend_count));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
         None => match create_flow(packet, scratch, parsed, published) {
@@ -108,35 +111,71 @@ fn serve(
             Verdict::PublishedLocal,
         );
     }
-    forward(packet, scratch, parsed, published, endpoint)
+    if !is_new {
+        record_decision(scratch, parsed, published, endpoint);
+    }
+    let is_dsr = published.flags & DSR != 0;
+    forward(packet, parsed, is_dsr, &endpoint.node, endpoint.mac)
+}
+
+/// Lets the next packets of the known flow in the scratch memory go where this one goes, without
+/// checks, until the tables change.
+#[inline(always)]
+pub fn record_decision(
+    scratch: &Scratch,
+    parsed: &Parsed,
+    port: &PublishedValue,
+    task: &EndpointValue,
+) {
+    let flow = &scratch.this.value;
+    if forwarded::is_mid_flow(parsed)
+        && flow.node == task.node
+        && (flow.state & FLOW_DSR == 0) == (port.flags & DSR == 0)
+    {
+        forwarded::decide(port.service);
+    }
+}
+
+/// Forwards a client's packet by the decision in its conntrack entry. `None` if there is none.
+#[global(forward_by_decision)]
+pub fn follow_decision(packet: Packet, parsed: &mut Parsed) -> Option<Outcome> {
+    let is_decided = forwarded::is_mid_flow(parsed)
+        && maps::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
+        && forwarded::follow(parsed);
+    let scratch = conntrack::scratch().ok().filter(|_| is_decided)?;
+    let flow = &scratch.this.value;
+    let backend = service_stats::key(scratch.service, flow.mac);
+    service_stats::packet(backend, packet.len(), false, parsed.is_request);
+    flow_notes::counted(backend);
+    let is_dsr = flow.state & FLOW_DSR != 0;
+    Some(forward(packet, parsed, is_dsr, &flow.node, flow.mac))
 }
 
 /// Sends a client's packet unchanged to the node of its task.
 #[inline(always)]
 fn forward(
     packet: Packet,
-    scratch: &mut Scratch,
     parsed: &mut Parsed,
-    published: &PublishedValue,
-    endpoint: &EndpointValue,
+    is_dsr: bool,
+    node: &Addr,
+    mut mac: [u8; 6],
 ) -> Outcome {
-    if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, &endpoint.node)? {
+    if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, node)? {
         if parsed.dont_fragment || parsed.tuple.proto == ipproto::TCP {
-            return path_mtu::reject(packet, parsed, INGRESS_VNI, &endpoint.node, Sender::Client);
+            return path_mtu::reject(packet, parsed, INGRESS_VNI, node, Sender::Client);
         }
-        fragment::send_first(packet, parsed, &endpoint.node)?;
-        fragments::store_first(scratch, parsed, Port::NUMBER);
+        fragment::send_first(packet, parsed, node)?;
+        fragments::store_first(conntrack::scratch()?, parsed, Port::NUMBER);
     }
-    let mut mac = endpoint.mac;
     // Other nodes may not reach a client that came through another interface, such as a container
     // behind a bridge of this node. Nor do they have this node's IPsec policies.
-    if published.flags & DSR != 0
+    if is_dsr
         && !route::ipsec::selects_received(&parsed.tuple, IPSEC_OUT)
-        && route::to_node(packet, &endpoint.node)?.ifindex == packet.ifindex()
+        && route::to_node(packet, node)?.ifindex == packet.ifindex()
     {
         mac[0] |= mac::DSR;
     }
-    encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, &endpoint.node, &mac)?;
+    encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, node, &mac)?;
     Ok(Verdict::PublishedForward)
 }
 
@@ -175,48 +214,78 @@ fn create_flow(
     parsed: &Parsed,
     published: &PublishedValue,
 ) -> Result<&'static Endpoint, DropReason> {
-    let endpoint = lb::select_published(parsed, published)?;
+    let hash = lb::hash_published(published, &parsed.tuple);
+    Search::current()?.for_port(published, hash, parsed.is_v6);
+    let endpoint = failover::choose(packet, parsed.tcp_flags)?;
     if endpoint.is_local() {
         prepare_local_flow(packet, parsed, endpoint, published)?;
         conntrack::create::<Port>(packet, scratch, parsed)?;
     } else {
-        create_remote_flow(packet, scratch, parsed, published, endpoint)?;
+        create_remote_flow(parsed, published, endpoint);
     }
     Ok(endpoint)
 }
 
-/// Creates a flow to a task of another node, unless new flows exceed their rate limit.
-#[inline(always)]
-pub fn create_remote_flow(
-    packet: Packet,
-    scratch: &mut Scratch,
-    parsed: &Parsed,
-    published: &PublishedValue,
-    task: &EndpointValue,
-) -> Result<(), DropReason> {
-    if !prepare_remote_flow(scratch, parsed, published, task) {
-        return Ok(());
-    }
-    conntrack::create::<Port>(packet, scratch, parsed)
-}
-
-/// Writes such a flow into the scratch memory. Returns whether it gets an entry.
-#[inline(always)]
-pub fn prepare_remote_flow(
-    scratch: &mut Scratch,
-    parsed: &Parsed,
-    published: &PublishedValue,
-    task: &EndpointValue,
-) -> bool {
+/// Creates a flow with the key in the scratch memory to a task of another node, unless new flows
+/// exceed their rate limit.
+#[global]
+pub fn create_remote_flow(parsed: &Parsed, published: &PublishedValue, task: &EndpointValue) {
+    let Ok(scratch) = conntrack::scratch() else {
+        return;
+    };
     scratch.begin(INGRESS_RETURN_VNI);
     scratch.this.value.node = task.node;
     scratch.this.value.mac = task.mac;
     if published.flags & DSR != 0 {
         scratch.this.value.state = FLOW_DSR;
     }
-    if !parsed.fragment && !rate_limit::admits_remote_flow() {
-        Reason::Flood.note();
-        return false;
+    if parsed.fragment || rate_limit::admits_remote_flow() {
+        return forwarded::create(parsed);
     }
-    true
+    Reason::Flood.note();
+    if scratch.was_found && tcp::is_syn(parsed.tcp_flags) {
+        // Its next packets must not follow the entry of an earlier connection or attempt.
+        unconfirmed::remove::<Port>(&scratch.this.key);
+    }
+}
+
+/// Sends a client's SYN that a backend has refused to the next one. `None` if that is a task of this
+/// node, which `next` then names.
+#[global(mesh_syn_refused)]
+pub fn after_refusal(packet: Packet, parsed: &mut Parsed, next: &mut Tunnel) -> Option<Outcome> {
+    let (port, task) = match next_backend(packet, parsed) {
+        Ok(found) => found,
+        Err(reason) => return Some(Err(reason)),
+    };
+    let backend = service_stats::key(port.service, task.mac);
+    service_stats::segment(backend, packet.len(), true, &parsed.segment());
+    if task.is_local() {
+        (next.node, next.mac) = (Addr::NONE, task.mac);
+        return None;
+    }
+    create_remote_flow(parsed, port, task);
+    // Without DSR: it is no longer known through which interface the client has come.
+    let sent = encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, &task.node, &task.mac);
+    Some(sent.map(|()| Verdict::SynResent))
+}
+
+#[inline(always)]
+fn next_backend(
+    packet: Packet,
+    parsed: &Parsed,
+) -> Result<(&'static PublishedValue, &'static Endpoint), DropReason> {
+    policy::check_probe_result(packet, parsed)?;
+    let port = maps::published_port(ipproto::TCP, parsed.tuple.dport_be);
+    let (scratch, refused_be) = (conntrack::scratch()?, Search::current()?.backend_be);
+    // During a flood the SYN has no flow. One with another backend has gone on meanwhile.
+    if probe::find(scratch, parsed) {
+        let flow = &scratch.this.value;
+        if !flow.is_forwarded() || flow.backend_be() != refused_be || flow.state & FLOW_REPLIED != 0
+        {
+            return Err(DropReason::NoFlow);
+        }
+    }
+    scratch.may_move = false;
+    let port = port.ok_or(DropReason::NotPublished)?;
+    Ok((port, failover::choose(packet, parsed.tcp_flags)?))
 }

@@ -22,16 +22,18 @@ pub mod probe;
 mod replies;
 
 pub use self::backend_node::from_ingress_node;
-pub use self::ingress_node::from_client;
+pub use self::ingress_node::{after_refusal, follow_decision, from_client};
 #[cfg(target_arch = "bpf")]
-pub use self::ingress_node::{keeps_backend, prepare_remote_flow};
+pub use self::ingress_node::{create_remote_flow, keeps_backend, record_decision};
+#[cfg(target_arch = "bpf")]
+pub use self::replies::is_from_former_backend;
 pub use self::replies::{from_backend_node, from_task, to_client};
 
 use swarm_common::allow_list::TASK_SUBNETS;
 use swarm_common::conntrack::tcp_state;
 use swarm_common::maps::{
-    ENDPOINT_DRAINING, ENDPOINT_PROTECTED, EndpointValue, FlowValue, HOST_MODE, INGRESS_RETURN_VNI,
-    INGRESS_VNI, MASQUERADED, PublishedValue,
+    ENDPOINT_DRAINING, ENDPOINT_PROTECTED, EndpointValue, FlowValue, HOST_MODE, INGRESS_VNI,
+    MASQUERADED, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -53,7 +55,7 @@ pub fn accepts_reopen(task: &EndpointValue, flow: &FlowValue, parsed: &Parsed) -
 /// Where the backend of a known flow is; `None` when it is gone.
 #[inline(always)]
 pub fn backend_of(value: &FlowValue) -> Option<&'static Endpoint> {
-    if value.vni == INGRESS_RETURN_VNI {
+    if value.is_forwarded() {
         maps::endpoint_named(INGRESS_VNI, value.mac).filter(|task| !task.is_local())
     } else {
         maps::endpoint(value.vni, &value.dst).filter(|task| task.is_local())

@@ -22,7 +22,7 @@ use crate::conntrack::{self, Port, Scratch};
 use crate::forward::encap::{self, Tunnel};
 use crate::forward::path_mtu;
 use crate::global::{Outcome, global};
-use crate::maps::Endpoint;
+use crate::maps::{Endpoint, Side};
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::{self, Sender};
 use crate::{config, ip, lb, maps, policy};
@@ -43,16 +43,17 @@ pub fn is_flow_doubtful(scratch: &mut Scratch, parsed: &Parsed, service: u32) ->
         && parsed.tuple.dst != config::node_addr()
         && find(scratch, parsed)
         && !is_certain(scratch, parsed)
-        && maps::BACKEND_NODES
-            .get_ptr(&BackendNodeKey {
+        && Side::PACKET
+            .backend_node(&BackendNodeKey {
                 service,
                 position: 0,
             })
             .is_some()
 }
 
+/// Looks up the flow of a client's packet without changing it.
 #[inline(always)]
-fn find(scratch: &mut Scratch, parsed: &Parsed) -> bool {
+pub(super) fn find(scratch: &mut Scratch, parsed: &Parsed) -> bool {
     parsed
         .tuple
         .write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
@@ -123,11 +124,12 @@ pub fn advance(packet: Packet, parsed: &Parsed, next: &mut Tunnel) -> Result<(),
 
 #[inline(always)]
 fn next_request(port: &PublishedValue, position: u32, next: &mut Tunnel) -> Option<()> {
-    next.node = maps::backend_node(&BackendNodeKey {
-        service: port.service,
-        position,
-    })?
-    .node;
+    next.node = Side::PACKET
+        .backend_node(&BackendNodeKey {
+            service: port.service,
+            position,
+        })?
+        .node;
     next.mac = MeshProbe::Request(position + 1).mac();
     Some(())
 }
@@ -172,7 +174,9 @@ fn finish(
     parsed
         .tuple
         .write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
-    ingress_node::create_remote_flow(packet, scratch, parsed, port, task)
+    (scratch.was_found, scratch.may_move) = (true, false);
+    ingress_node::create_remote_flow(parsed, port, task);
+    Ok(())
 }
 
 /// Sends the packet to another node.

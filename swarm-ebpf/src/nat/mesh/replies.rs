@@ -1,11 +1,15 @@
 //! Replies of published ports: from the task through the ingress node to the client, or straight to
 //! the client with direct server return (DSR).
 
-use swarm_common::maps::{FLOW_REPLY, FlowValue, INGRESS_RETURN_VNI, INGRESS_VNI};
+use swarm_common::hdr::tcp;
+use swarm_common::maps::{
+    FLOW_REPLIED, FLOW_REPLY, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
+};
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
-use crate::conntrack::{self, Port, related, rewrite};
+use super::backend_of;
+use crate::conntrack::{self, Port, forwarded, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
 use crate::packet::{Packet, Parsed};
@@ -66,7 +70,10 @@ pub fn to_client(packet: Packet, parsed: &Parsed, value: &FlowValue) -> Outcome 
 /// reply: of a flow that this node has forwarded, even if the address has moved to another node
 /// since, or at least from a published port of this node.
 #[global]
-pub fn from_backend_node(packet: Packet, parsed: &mut Parsed) -> Outcome {
+pub fn from_backend_node(packet: Packet, parsed: &mut Parsed, node: &Addr) -> Outcome {
+    if tcp::is_syn_or_rst(parsed.tcp_flags) && is_from_former_backend(parsed, node) {
+        return Err(DropReason::NoFlow);
+    }
     if !is_of_forwarded(packet, parsed)? {
         policy::check_untracked_reply(packet, parsed)?;
     }
@@ -78,10 +85,20 @@ fn is_of_forwarded(packet: Packet, parsed: &mut Parsed) -> Result<bool, DropReas
     if parsed.is_related() {
         return is_related_to_forwarded(packet, parsed);
     }
-    let scratch = conntrack::scratch()?;
-    Ok(conntrack::lookup_reply::<Port>(
-        scratch,
-        parsed,
-        INGRESS_RETURN_VNI,
-    ))
+    Ok(forwarded::lookup_reply(conntrack::scratch()?, parsed))
+}
+
+/// Whether a reply to a SYN comes late from a node that the SYN has left. The client would
+/// acknowledge it to the new backend.
+#[global]
+pub fn is_from_former_backend(parsed: &Parsed, node: &Addr) -> bool {
+    conntrack::scratch().is_ok_and(|scratch| {
+        let is_found =
+            conntrack::find_unconfirmed_of_reply::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
+        let flow = &scratch.this.value;
+        is_found
+            && !(flow.is_forwarded() && flow.node == *node)
+            && (parsed.tcp_flags & tcp::SYN != 0 || flow.state & FLOW_REPLIED == 0)
+            && backend_of(flow).is_some_and(|task| task.node != *node)
+    })
 }

@@ -5,17 +5,17 @@ use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_common::Addr;
 use swarm_common::endpoint_cache::Stamp;
 use swarm_common::hdr::{TunnelHdr, VxlanHdr, udp};
-use swarm_common::mac::MeshProbe;
+use swarm_common::mac::{Handoff, HandoffStep, MeshProbe};
 use swarm_common::maps::{
     ENDPOINT_HOST, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, ROUTER,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::forward::encap::Tunnel;
+use crate::forward::encap::{self, Tunnel};
 use crate::forward::{endpoint_cache, flow_notes};
 use crate::global::{Outcome, global};
 use crate::nat::mesh::probe;
-use crate::nat::{mesh, vip};
+use crate::nat::{handoff, mesh, vip};
 use crate::packet::{Bytes, L3, Packet, Parsed};
 use crate::scratch::{self, Slot};
 use crate::{config, ip, maps, multicast, policy};
@@ -31,7 +31,8 @@ pub(super) fn decapsulate(packet: Packet, parsed: &mut Parsed) -> Outcome {
         from.node = parsed.tuple.src;
         parse_tunnel(packet, parsed, from)
     };
-    if let Ok(vni) = inner
+    let step = Handoff::read(from.mac).map(|handoff| handoff.step);
+    if let (Ok(vni), None) = (inner, step)
         && let Some(path) = endpoint_cache::slot_in(vni, &parsed.tuple)
         && path.is_of(
             stamp,
@@ -50,13 +51,23 @@ pub(super) fn decapsulate(packet: Packet, parsed: &mut Parsed) -> Outcome {
     policy::check_peer_interface(packet, &from.node)?;
     let vni = inner?;
     policy::check_encryption(vni, packet.ifindex())?;
+    if matches!(step, Some(HandoffStep::Refused | HandoffStep::Listening)) {
+        shrink(packet, parsed)?;
+        return handoff::resend(packet, parsed, from, vni)
+            .unwrap_or_else(|| mesh::from_ingress_node(packet, parsed, from));
+    }
+    if step.is_some() && !handoff::accept(packet, parsed, from, vni)? {
+        shrink(packet, parsed)?;
+        encap::to_node(packet, parsed, vni, &from.node, &from.mac)?;
+        return Ok(Verdict::SynReturned);
+    }
     if vni == INGRESS_FORWARD_VNI {
         shrink(packet, parsed)?;
         return from_mesh(packet, parsed, from);
     }
     if vni == INGRESS_RETURN_VNI {
         shrink(packet, parsed)?;
-        return mesh::from_backend_node(packet, parsed);
+        return mesh::from_backend_node(packet, parsed, &from.node);
     }
     // The lowest bit of the first byte marks a group (IEEE 802).
     if from.mac[0] & 1 != 0 {

@@ -24,6 +24,7 @@ use self::decap::decapsulate;
 use crate::conntrack::fragments;
 use crate::forward::fragment;
 use crate::global::Outcome;
+use crate::lb::Search;
 use crate::nat::{masquerade, mesh, related_dispatch};
 use crate::observe::{counters, trace};
 use crate::packet::{Packet, Parsed};
@@ -34,6 +35,7 @@ use crate::{config, flow_cache, ip, maps, policy, route};
 #[inline(always)]
 pub fn tc_underlay_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
+    maps::begin_packet();
     if let Some(action) = flow_cache::forward(packet, Program::UnderlayIngress) {
         return action;
     }
@@ -47,6 +49,7 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
 
 #[inline(always)]
 fn handle(packet: Packet) -> Outcome {
+    Search::reset();
     let parsed = Parsed::current()?;
     if !packet.is_from_vxlan_device()
         && let Some(outcome) = unless_vxlan(packet, parsed).transpose()
@@ -89,6 +92,9 @@ fn unless_vxlan(packet: Packet, parsed: &mut Parsed) -> Result<Option<Verdict>, 
 /// Handles a packet that is not VXLAN.
 #[inline(always)]
 fn to_address(packet: Packet, parsed: &mut Parsed) -> Outcome {
+    if let Some(outcome) = mesh::follow_decision(packet, parsed) {
+        return outcome;
+    }
     if maps::is_local_address(&parsed.tuple.dst) {
         if parsed.is_related() {
             return related_dispatch::from_outside(packet, parsed);

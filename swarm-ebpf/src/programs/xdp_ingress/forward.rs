@@ -2,32 +2,31 @@
 
 use swarm_common::hdr::{TunnelHdr, ipproto, tcp};
 use swarm_common::maps::{
-    DSR, EndpointValue, FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI,
-    IPSEC_IN, IPSEC_OUT, MASQUERADE_VNI, PublishedValue,
+    DSR, FLOW_DSR, FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, IPSEC_IN, IPSEC_OUT,
+    MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
 use super::frame::{self, Frame, NotSent, only_if};
 use super::is_mid_flow;
-use crate::conntrack::{self, Nat, Port, Scratch, snat_ports, unconfirmed};
-use crate::forward::packet_key::PacketKey;
+use crate::conntrack::{self, Nat, Port, Scratch, forwarded, snat_ports};
 use crate::forward::xdp_cache::{self, FastPath};
 use crate::forward::{encap, endpoint_cache, path_mtu};
 use crate::global::global;
 use crate::ip::{Family, IpPeek, by_family};
+use crate::lb::{self, Search, failover};
 use crate::maps::Endpoint;
 use crate::nat::mesh::{self, probe};
 use crate::observe::service_stats;
 use crate::packet::{Bytes, Parsed};
-use crate::route::ipsec;
+use crate::route::{Route, ipsec};
 use crate::scratch::{self, Slot};
-use crate::{config, lb, maps, policy, route};
+use crate::{config, maps, policy, route};
 
 #[inline(always)]
 pub(super) fn forward<F: Family>(frame: Frame, header: IpPeek) -> Result<Verdict, NotSent> {
-    let mut on_stack = PacketKey::default();
-    let key = super::key_for::<F>(&mut on_stack)?;
+    let key = super::key()?;
     key.is_encapsulated = false;
     let segment = key
         .read::<F>(frame, header, frame.ifindex())
@@ -61,46 +60,81 @@ fn open_path(frame: Frame, path: &mut FastPath) -> bool {
 
 #[inline(always)]
 fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
-    let parsed = Parsed::current()?;
+    Search::reset();
+    let (parsed, scratch) = (Parsed::current()?, conntrack::scratch()?);
     frame::parse(frame, false, parsed)?;
     let tuple = &parsed.tuple;
-    only_if(!snat_ports::is_in_range(tuple.dport_be) && maps::is_local_address(&tuple.dst))?;
-    let port = maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be);
-    let port = port.ok_or(NotSent::ToKernel)?;
-    only_if(policy::is_allowed(port, &tuple.src) && !tcp::is_syn_ack(parsed.tcp_flags))?;
+    only_if(!snat_ports::is_in_range(tuple.dport_be))?;
+    only_if(maps::is_published(tuple.proto, tuple.dport_be))?;
     only_if(
         !ipsec::selects_received(tuple, IPSEC_IN) && !ipsec::selects_received(tuple, IPSEC_OUT),
     )?;
-    policy::check_bans(parsed)?;
-    let scratch = conntrack::scratch()?;
-    only_if(!probe::is_flow_doubtful(scratch, parsed, port.service))?;
-    let is_known = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
-    let task = if is_known {
-        task_of_flow(scratch, parsed, port)?
-    } else {
-        task_of_hash(frame, scratch, parsed, port)?
-    };
-    let route = route::to_node_with_macs(frame.context.cast(), &task.node)?;
-    let mtu = path_mtu::inner_mtu_by_route(&task.node, route);
-    only_if(route.is_ipsec == 0)?;
-    only_if(route.ifindex == frame.ifindex() && u32::from(parsed.ip_len) <= mtu)?;
-    if !is_known {
-        open(scratch, parsed, port, task)?;
-    }
-    let mut mac = task.mac;
-    if port.flags & DSR != 0 {
+    let is_known = (forwarded::is_mid_flow(parsed) && forwarded::follow(parsed))
+        || decide(frame, parsed).ok_or(NotSent::ToKernel)?;
+    let flow = &scratch.this.value;
+    let route = route_to(frame, parsed, &flow.node)?;
+    let mut mac = flow.mac;
+    if flow.state & FLOW_DSR != 0 {
         mac[0] |= mac::DSR;
     }
     path.uses = 0;
     path.frame().store(0, &route.ethernet)?;
-    write_headers(path, parsed, &task.node, &mac)?;
-    (path.mtu, path.backend) = (mtu, service_stats::key(port.service, task.mac));
+    write_headers(path, parsed, &flow.node, &mac)?;
+    path.mtu = path_mtu::inner_mtu_by_route(&flow.node, route);
+    path.backend = service_stats::key(scratch.service, flow.mac);
     // The packet that establishes a flow has to reach conntrack.
     if is_known && is_mid_flow(parsed.tcp_flags) {
         path.uses = xdp_cache::USES;
     }
     service_stats::segment(path.backend, frame.len(), !is_known, &scratch.segment);
     Ok(())
+}
+
+/// The route to a node, if it leads back through the packet's interface and takes the packet.
+#[inline(always)]
+fn route_to(frame: Frame, parsed: &Parsed, node: &Addr) -> Result<&'static Route, NotSent> {
+    let route = route::to_node_with_macs(frame.context.cast(), node)?;
+    only_if(route.is_ipsec == 0 && route.ifindex == frame.ifindex())?;
+    only_if(
+        parsed.ip_len <= path_mtu::ALWAYS_FITS
+            || u32::from(parsed.ip_len) <= path_mtu::inner_mtu_by_route(node, route),
+    )?;
+    Ok(route)
+}
+
+/// Checks a packet without a current decision, and leaves its service, its backend and that one's
+/// node in the scratch memory. Returns whether its flow was known, and `None` if it is left to the
+/// kernel.
+#[global(xdp_decide)]
+fn decide(frame: Frame, parsed: &Parsed) -> Option<bool> {
+    decide_or_leave(frame, parsed).ok()
+}
+
+#[inline(always)]
+fn decide_or_leave(frame: Frame, parsed: &Parsed) -> Result<bool, NotSent> {
+    let tuple = &parsed.tuple;
+    only_if(maps::is_local_address(&tuple.dst))?;
+    let port = maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be);
+    let port = port.ok_or(NotSent::ToKernel)?;
+    only_if(policy::is_allowed(port, &tuple.src) && !tcp::is_syn_ack(parsed.tcp_flags))?;
+    policy::check_bans(parsed)?;
+    policy::check_client_source(parsed)?;
+    let scratch = conntrack::scratch()?;
+    only_if(!probe::is_flow_doubtful(scratch, parsed, port.service))?;
+    let is_known = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
+    if is_known {
+        let task = task_of_flow(scratch, parsed, port)?;
+        mesh::record_decision(scratch, parsed, port, task);
+        let flow = &mut scratch.this.value;
+        flow.node = task.node;
+        flow.state = if port.flags & DSR == 0 { 0 } else { FLOW_DSR };
+    } else {
+        let task = task_of_hash(frame, scratch, parsed, port)?;
+        route_to(frame, parsed, &task.node)?;
+        mesh::create_remote_flow(parsed, port, task);
+    }
+    scratch.service = port.service;
+    Ok(is_known)
 }
 
 #[global(xdp_write_headers)]
@@ -112,6 +146,9 @@ fn write_headers(
 ) -> Result<(), DropReason> {
     let header: &mut TunnelHdr = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
     encap::write_tunnel_header(header, parsed, INGRESS_FORWARD_VNI, mac);
+    if tcp::is_syn(parsed.tcp_flags) {
+        failover::ask(parsed, INGRESS_FORWARD_VNI, &mut header.inner.dst);
+    }
     encap::write_headers(
         path.frame(),
         [&config::node_addr(), node],
@@ -127,9 +164,10 @@ fn task_of_flow(
     parsed: &Parsed,
     port: &PublishedValue,
 ) -> Result<&'static Endpoint, NotSent> {
-    only_if(scratch.this.value.vni == INGRESS_RETURN_VNI)?;
+    only_if(scratch.this.value.is_forwarded())?;
     let task = mesh::backend_of(&scratch.this.value).ok_or(NotSent::ToKernel)?;
     only_if(mesh::keeps_backend(scratch, parsed, port, task))?;
+    only_if(!failover::reconsiders(task, scratch, port.backend_count))?;
     Ok(task)
 }
 
@@ -144,7 +182,11 @@ fn task_of_hash(
     only_if(!probe::is_mid_connection(parsed))?;
     let task = lb::select_published(parsed, port)?;
     only_if(!task.is_local())?;
-    policy::check_client_source(parsed)?;
+    if failover::applies(parsed.tcp_flags, port.backend_count) {
+        let search = Search::current()?;
+        search.for_port(port, 0, parsed.is_v6);
+        only_if(failover::offer_unmarked(search, task))?;
+    }
     let tuple = &parsed.tuple;
     if tuple.proto == ipproto::UDP {
         // The host may forward for others, and its reply would be VXLAN of this node.
@@ -159,21 +201,4 @@ fn task_of_hash(
         .set([&tuple.src, &tuple.dst], (tuple.sport_be, tuple.dport_be));
     only_if(!query.is_received(frame.context.cast(), tuple.proto))?;
     Ok(task)
-}
-
-/// Creates the flow, unless new flows exceed their rate limit.
-#[inline(always)]
-fn open(
-    scratch: &mut Scratch,
-    parsed: &Parsed,
-    port: &PublishedValue,
-    task: &EndpointValue,
-) -> Result<(), NotSent> {
-    if mesh::prepare_remote_flow(scratch, parsed, port, task) {
-        conntrack::create_early(scratch, parsed)?;
-    } else if tcp::is_syn(parsed.tcp_flags) {
-        // Its next packets must not follow the entry of an earlier connection.
-        unconfirmed::remove::<Port>(&scratch.this.key);
-    }
-    Ok(())
 }

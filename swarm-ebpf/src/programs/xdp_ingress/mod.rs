@@ -16,13 +16,13 @@ use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use self::frame::{Frame, NotSent, only_if};
-use crate::config;
 use crate::forward::packet_key::PacketKey;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
 use crate::observe::{counters, trace};
 use crate::packet::Bytes;
 use crate::scratch::{self, Slot};
+use crate::{config, maps};
 
 const PROGRAM: Program = Program::XdpUnderlayIngress;
 
@@ -32,6 +32,7 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
     let frame = Frame {
         context: context.ctx,
     };
+    maps::begin_packet();
     let length = frame.len();
     let traced = trace::wanted();
     if let Some(traced) = traced {
@@ -82,14 +83,10 @@ fn handle(frame: Frame) -> Result<Verdict, NotSent> {
     })
 }
 
-/// The place for the key of the current packet. The stack is quicker, but has no room for IPv6.
+/// The place for the key of the current packet.
 #[inline(always)]
-fn key_for<F: Family>(on_stack: &mut PacketKey) -> Result<&mut PacketKey, NotSent> {
-    if F::IS_V6 {
-        scratch::get(Slot::XdpKey).ok_or(NotSent::ToKernel)
-    } else {
-        Ok(on_stack)
-    }
+fn key() -> Result<&'static mut PacketKey, NotSent> {
+    scratch::get(Slot::XdpKey).ok_or(NotSent::ToKernel)
 }
 
 /// Whether a packet with these TCP flags is in the middle of its flow, as far as one can see.

@@ -1,17 +1,18 @@
 //! A reply from a backend node: without its encapsulation on to the client.
 
-use swarm_common::hdr::EthHdr;
+use swarm_common::hdr::{EthHdr, tcp};
 use swarm_common::maps::{INGRESS_RETURN_VNI, IPSEC_IN};
 use swarm_common::verdict::Verdict;
 
 use super::frame::{self, Frame, NotSent, only_if};
 use super::is_mid_flow;
-use crate::conntrack::{self, Port};
+use crate::conntrack::{self, forwarded};
+use crate::forward::encap::Tunnel;
 use crate::forward::endpoint_cache;
-use crate::forward::packet_key::PacketKey;
 use crate::forward::xdp_cache::{self, FastPath};
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
+use crate::nat::mesh;
 use crate::packet::{Bytes, Inner, Parsed};
 use crate::{config, policy, route};
 
@@ -29,12 +30,7 @@ pub(super) fn returned<U: Family>(frame: Frame) -> Result<Verdict, NotSent> {
 /// The way of a packet of the family `F`.
 #[inline(always)]
 fn find<U: Family, F: Family>(frame: Frame) -> Result<&'static mut FastPath, NotSent> {
-    let (inner, mut on_stack) = (Inner(frame, U::ENCAP_LEN), PacketKey::default());
-    let key = if U::IS_V6 {
-        super::key_for::<U>(&mut on_stack)?
-    } else {
-        super::key_for::<F>(&mut on_stack)?
-    };
+    let (inner, key) = (Inner(frame, U::ENCAP_LEN), super::key()?);
     key.is_encapsulated = true;
     U::read_addr(frame, U::DST_OFFSET, &mut key.node)?;
     only_if(config::is_data_path_addr(U::FIRST_WORD, &key.node))?;
@@ -73,13 +69,12 @@ fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
     only_if(!route::ipsec::selects_received(&parsed.tuple, IPSEC_IN))?;
     let to_node = route::to_node_with_macs(frame.context.cast(), &parsed.tuple.src)?;
     only_if(to_node.ifindex == frame.ifindex())?;
+    let node = &mut Tunnel::current()?.node;
+    *node = parsed.tuple.src;
     frame::parse(frame, true, parsed)?;
     policy::check_egress(parsed)?;
-    only_if(conntrack::lookup_reply::<Port>(
-        conntrack::scratch()?,
-        parsed,
-        INGRESS_RETURN_VNI,
-    ))?;
+    only_if(!(tcp::is_syn_or_rst(parsed.tcp_flags) && mesh::is_from_former_backend(parsed, node)))?;
+    only_if(forwarded::lookup_reply(conntrack::scratch()?, parsed))?;
     let route = route::with_macs(frame.context.cast(), &parsed.tuple)?;
     only_if(route.ifindex == frame.ifindex())?;
     path.frame().store(0, &route.ethernet)?;

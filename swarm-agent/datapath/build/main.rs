@@ -1,6 +1,8 @@
 //! Builds the eBPF object that the library embeds, whenever its sources have changed, and names it
 //! in `SWARM_EBPF_OBJECT_PATH`. `SWARM_EBPF_OBJECT` names a file to embed instead.
 
+mod network_order;
+
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -81,8 +83,10 @@ fn build(workspace: &Path) -> Result<PathBuf, String> {
     }
     // The build of another profile or release may replace the original.
     let copy = variable("OUT_DIR")?.join("swarm-ebpf");
-    fs::copy(directory.join(OBJECT), &copy)
-        .map_err(|error| format!("cannot copy the eBPF object: {error}"))?;
+    let cannot_copy = |error| format!("cannot copy the eBPF object: {error}");
+    let mut object = fs::read(directory.join(OBJECT)).map_err(cannot_copy)?;
+    network_order::show_as_bytes(&mut object).ok_or("cannot change the BTF of the eBPF object")?;
+    fs::write(&copy, object).map_err(cannot_copy)?;
     Ok(copy)
 }
 

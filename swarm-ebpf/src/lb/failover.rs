@@ -1,0 +1,250 @@
+//! Finds a backend that takes a SYN.
+//!
+//! A task of this node is asked at once, by a lookup of its listener. For a task of another node
+//! the SYN itself asks, in its inner MAC address, and comes back if there is no listener
+//! (`nat::handoff`). A SYN that its client retransmits leaves its backend, too. The next backend is
+//! the best one in the following slots of the Maglev table.
+//!
+//! If no backend takes the SYN, the hash's own gets it anyway, and its kernel refuses it.
+
+use swarm_common::Addr;
+use swarm_common::ejection::Rank;
+use swarm_common::hdr::{ipproto, tcp};
+use swarm_common::lb::maglev_slot;
+use swarm_common::mac::{self, Handoff, HandoffStep};
+use swarm_common::maps::{INGRESS_FORWARD_VNI, MAGLEV_SIZE, PEER_FAILOVER};
+use swarm_common::verdict::DropReason;
+
+use super::search::{Ask, Origin, Search};
+use super::{ejections, maglev};
+use crate::conntrack::Scratch;
+use crate::global::global;
+use crate::maps::{self, Endpoint};
+use crate::observe::explain::Reason;
+use crate::packet::{Packet, Parsed};
+use crate::scratch::{self, Slot};
+use crate::socket::sk_lookup::Query;
+
+/// How many slots are searched. With nine of ten backends down, one SYN in 850 finds none.
+const SLOTS: u64 = 64;
+
+/// The longest SYN that serves as a check. It fits every path, so its length cannot make it lost.
+const LONGEST_CHECK: u16 = 512;
+
+/// Whether a packet gets another backend if its own does not take it.
+#[inline(always)]
+pub fn applies(tcp_flags: u8, backend_count: u32) -> bool {
+    tcp::is_syn(tcp_flags) && backend_count > 1
+}
+
+/// Whether the SYN of the known flow in the scratch memory is placed anew. Notes why.
+#[inline(always)]
+pub fn reconsiders(task: &Endpoint, flow: &Scratch, backend_count: u32) -> bool {
+    let is_reconsidered = (flow.is_unanswered || flow.may_be_new) && backend_count > 1;
+    if is_reconsidered && let Ok(search) = Search::current() {
+        if flow.is_unanswered {
+            search.after_silence(task.key.vni, task.name_be());
+        } else {
+            search.prefer(task.key.vni, task.name_be());
+        }
+    }
+    is_reconsidered
+}
+
+/// The backend for the current packet, whose [`Search`] was prepared.
+#[inline(always)]
+pub fn choose(packet: Packet, tcp_flags: u8) -> Result<&'static Endpoint, DropReason> {
+    place(packet, tcp_flags)?;
+    maps::last_endpoint().ok_or(DropReason::NoBackend)
+}
+
+#[global(place_flow)]
+fn place(packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
+    let search = Search::current()?;
+    if !applies(tcp_flags, search.backend_count) {
+        (search.is_last, search.has_marks) = (true, false);
+    } else if search.origin == Origin::Unanswered {
+        leave(search);
+    } else {
+        ejections::begin(search);
+    }
+    if search.origin == Origin::Chosen && offer(packet) {
+        return Ok(());
+    }
+    for _ in 0..=u64::from(Handoff::MAX_HOPS) {
+        pick(search)?;
+        if offer(packet) {
+            return Ok(());
+        }
+        if search.is_last {
+            break;
+        }
+    }
+    Err(DropReason::NoBackend)
+}
+
+/// Marks the backend that has not replied, and decides whether it gets the SYN once more.
+#[inline(always)]
+fn leave(search: &mut Search) {
+    Reason::Unanswered.note();
+    ejections::mark(search, false);
+    if search.is_sticky && !ejections::is_ejected(search) {
+        search.origin = Origin::Chosen;
+    } else {
+        (search.left_be, search.hops) = (search.backend_be, 1);
+    }
+}
+
+/// Writes the backend to ask next into a search, which [`ejections::begin`] has prepared.
+#[global(pick_backend)]
+pub fn pick(search: &mut Search) -> Result<(), DropReason> {
+    if search.backend_count == 0 {
+        Reason::NoBackend.note();
+        return Err(DropReason::NoBackend);
+    }
+    if search.hops >= Handoff::MAX_HOPS {
+        ejections::close(search, true);
+        (search.is_last, search.has_marks) = (true, false);
+    }
+    search.rank = u32::MAX;
+    // Linux 6.1 follows a counter on the stack only if it has 64 bits.
+    for step in 0..SLOTS {
+        if consider(search, step as u32)? {
+            break;
+        }
+    }
+    if search.hops != 0 && search.rank >= Rank::Refused as u32 {
+        ejections::close(search, false);
+        search.is_last = true;
+    }
+    Ok(())
+}
+
+/// Takes the backend so many slots after the hash's, if it is the best so far. Returns whether none
+/// can be better.
+#[global(consider_backend)]
+fn consider(search: &mut Search, step: u32) -> Result<bool, DropReason> {
+    let slot = (maglev_slot(search.hash) as usize + step as usize) % MAGLEV_SIZE;
+    let found = maglev::backend_in(search.side, search.key.service, slot);
+    let backend = found.ok_or(DropReason::NoBackend)?.1;
+    let rank = if search.has_marks {
+        ejections::rank(search, backend.addr.to_be32())
+    } else {
+        Rank::Free as u32
+    };
+    if rank < search.rank {
+        (search.rank, search.vni, search.backend_be) = (rank, backend.vni, backend.addr.to_be32());
+    }
+    Ok(rank == Rank::Free as u32)
+}
+
+/// Looks up the backend of the current search. Returns whether the packet goes there.
+#[global(offer_to_backend)]
+fn offer(packet: Packet) -> bool {
+    let Ok(search) = Search::current() else {
+        return false;
+    };
+    match maps::endpoint(search.vni, &Addr::from_be32(search.backend_be)) {
+        found if search.is_last => return found.is_some(),
+        Some(task) if !task.is_local() => {
+            if maps::peer_has(&task.node, PEER_FAILOVER) {
+                // A listener there also shows that the port is not closed everywhere.
+                let is_check = search.hops != 0 || search.has_marks && ejections::is_marked(search);
+                search.ask = if is_check { Ask::Check } else { Ask::Offer };
+            }
+            return true;
+        }
+        Some(task) => {
+            let (port_be, is_v6) = (search.key.port_be, search.key.is_v6 != 0);
+            if listens(packet, task, port_be, is_v6, search.may_translate) {
+                if search.has_marks {
+                    ejections::listens(search);
+                }
+                return true;
+            }
+        }
+        None => {}
+    }
+    Reason::NoListener.note_with(u16::from_be(search.key.port_be).into(), 0);
+    ejections::mark(search, true);
+    search.hops += 1;
+    false
+}
+
+/// Whether a task of this node would accept a SYN of this family, or of the other one that a
+/// published port translates it to.
+#[inline(always)]
+pub fn listens(
+    packet: Packet,
+    task: &Endpoint,
+    port_be: u16,
+    is_v6: bool,
+    may_translate: bool,
+) -> bool {
+    let (tries_v4, tries_v6) = if may_translate {
+        (true, is_v6 || !task.has(false))
+    } else {
+        (!is_v6, is_v6)
+    };
+    (tries_v4 && has_listener(packet, task, port_be, false))
+        || (tries_v6 && has_listener(packet, task, port_be, true))
+}
+
+/// A task whose sockets cannot be looked up counts as listening.
+#[global]
+fn has_listener(packet: Packet, task: &Endpoint, port_be: u16, is_v6: bool) -> bool {
+    if !task.has(is_v6) {
+        return false;
+    }
+    let own = maps::interface(task.ifindex, is_v6).filter(|own| own.netns_id.cast_signed() >= 0);
+    let (Some(own), Some(query)) = (own, scratch::get::<Query>(Slot::Temporary)) else {
+        return true;
+    };
+    // Without a source port only a listener is found.
+    let query = query.set([&own.addr, &own.addr], (0, port_be));
+    query.is_received_in(packet.context(), ipproto::TCP, own.netns_id)
+}
+
+/// Writes what the current SYN asks of the backend's node into its inner MAC address. It is about to
+/// leave, so whatever its client has put into it has passed this node's checks.
+#[global(ask_backend_node)]
+pub fn ask(parsed: &Parsed, vni: u32, inner_dst: &mut [u8; 6]) {
+    let Ok(search) = Search::current() else {
+        return;
+    };
+    if search.ask == Ask::Nothing || parsed.fragment {
+        return;
+    }
+    let is_check = search.ask == Ask::Check && (1..=LONGEST_CHECK).contains(&parsed.ip_len);
+    let handoff = Handoff {
+        step: if is_check {
+            HandoffStep::Check
+        } else {
+            HandoffStep::Offer
+        },
+        hops: search.hops,
+        dsr: inner_dst[0] & mac::DSR,
+        subject: if vni == INGRESS_FORWARD_VNI {
+            search.backend_be
+        } else {
+            search.key.service
+        },
+    };
+    *inner_dst = handoff.mac();
+    if is_check {
+        ejections::checked(search);
+    }
+}
+
+/// Prepares the current SYN for [`ask`] where its backend was selected without a search. Returns
+/// `false` if the service has marks, which only a search respects.
+#[cfg(target_arch = "bpf")]
+#[inline(always)]
+pub fn offer_unmarked(search: &mut Search, task: &Endpoint) -> bool {
+    ejections::begin(search);
+    search.backend_be = task.name_be();
+    if maps::peer_has(&task.node, PEER_FAILOVER) {
+        search.ask = Ask::Offer;
+    }
+    !search.has_marks
+}

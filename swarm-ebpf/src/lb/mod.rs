@@ -1,0 +1,76 @@
+//! Load balancing: selects the backend of a new flow by the service's Maglev table. A SYN gets
+//! another one if that does not take it (`failover`), and skips those that have not taken others
+//! (`ejections`).
+
+pub mod ejections;
+pub mod failover;
+mod maglev;
+mod search;
+
+pub use self::maglev::backend_in;
+pub use self::search::Search;
+
+use swarm_common::flow::FiveTuple;
+use swarm_common::maps::{
+    CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointValue, HOST_MODE, PublishedValue,
+};
+use swarm_common::verdict::DropReason;
+
+use crate::conntrack::Scratch;
+use crate::global::global;
+use crate::maps::{self, Endpoint};
+use crate::packet::Parsed;
+
+/// Whether the flow in the scratch memory should get another backend because its own is draining.
+/// Datagrams have no connection that the task could close, so their client would keep sending until
+/// it is refused. A SYN would be refused at once if the task has closed its listener.
+#[inline(always)]
+pub fn should_leave(backend: &EndpointValue, scratch: &Scratch) -> bool {
+    scratch.may_move && backend.flags & ENDPOINT_DRAINING != 0
+}
+
+/// Whether a port can lead to another task. A port that was withdrawn cannot, and neither can that
+/// of a single task.
+#[inline(always)]
+pub fn has_choice(port: &PublishedValue) -> bool {
+    port.backend_count != 0 && port.flags & HOST_MODE == 0
+}
+
+/// What chooses the backend of a new connection to a published port.
+#[global]
+pub fn hash_published(published: &PublishedValue, tuple: &FiveTuple) -> u32 {
+    if published.flags & CLIENT_AFFINITY == 0 {
+        tuple.hash_published()
+    } else {
+        tuple.hash_client()
+    }
+}
+
+/// The same for a VIP with these flags.
+#[global(vip_hash)]
+pub fn hash_vip(tuple: &FiveTuple, flags: u32) -> u32 {
+    if flags & CLIENT_AFFINITY == 0 {
+        tuple.hash()
+    } else {
+        tuple.hash_client()
+    }
+}
+
+/// The backend that the hash of a packet names, whether or not it is ejected.
+#[inline(always)]
+pub fn select_published(
+    parsed: &Parsed,
+    published: &PublishedValue,
+) -> Result<&'static Endpoint, DropReason> {
+    let hash = hash_published(published, &parsed.tuple);
+    find_backend(published.service, published.backend_count, hash)?;
+    maps::last_endpoint().ok_or(DropReason::NoBackend)
+}
+
+#[global]
+fn find_backend(service: u32, backends: u32, hash: u32) -> Result<(), DropReason> {
+    let backend = maglev::select(service, backends, hash)?;
+    maps::endpoint(backend.vni, &backend.addr)
+        .map(drop)
+        .ok_or(DropReason::NoBackend)
+}

@@ -1,0 +1,125 @@
+//! The state of the search for a backend that takes a new flow.
+
+use swarm_common::maps::{CLIENT_AFFINITY, DSR, EjectionKey, PublishedValue, ServiceValue};
+use swarm_common::verdict::DropReason;
+
+use crate::maps::Side;
+use crate::scratch::{self, Slot};
+
+/// What has happened to a SYN before.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// Nothing.
+    New,
+    /// It has a backend already, which is asked first.
+    Chosen,
+    /// It is a retransmission, and its backend has not replied.
+    Unanswered,
+}
+
+/// What the backend's node is asked, see [`swarm_common::mac::HandoffStep`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Ask {
+    Nothing,
+    Offer,
+    Check,
+}
+
+/// A search. A packet's is in the scratch memory, and a socket program has its own on the stack.
+#[repr(C)]
+pub struct Search {
+    pub(super) origin: Origin,
+    pub(super) ask: Ask,
+    /// How many backends the SYN has left.
+    pub(super) hops: u8,
+    /// Whether the backend gets the SYN without being asked, because no other would take it.
+    pub(super) is_last: bool,
+    /// The backend that has not replied to this SYN, or 0.
+    pub(super) left_be: u32,
+    pub key: EjectionKey,
+    pub(super) backend_count: u32,
+    pub(super) hash: u32,
+    pub(super) side: Side,
+    /// The network and the IPv4 address of the backend that is asked next.
+    pub vni: u32,
+    pub backend_be: u32,
+    /// Its [`Rank`](swarm_common::ejection::Rank).
+    pub(super) rank: u32,
+    /// Whether a retransmission stays with its backend until that is ejected. Affinity should
+    /// outlive a lost packet. With DSR the backend's reply may have been lost instead, and the
+    /// client would acknowledge its next one to another backend.
+    pub(super) is_sticky: bool,
+    /// Whether the task gets the SYN in another IP family if it listens only there.
+    pub(super) may_translate: bool,
+    /// Whether `ejections` may have marks for the key.
+    pub(super) has_marks: bool,
+}
+
+impl Search {
+    /// That of the current packet.
+    #[inline(always)]
+    pub fn current() -> Result<&'static mut Self, DropReason> {
+        scratch::get(Slot::Search).ok_or(DropReason::NoBackend)
+    }
+
+    /// Forgets the last packet's.
+    #[inline(always)]
+    pub fn reset() {
+        if let Ok(this) = Self::current() {
+            (this.origin, this.ask, this.hops) = (Origin::New, Ask::Nothing, 0);
+            (this.is_last, this.left_be, this.side) = (false, 0, Side::PACKET);
+        }
+    }
+
+    /// A new one for a socket call.
+    #[inline(always)]
+    pub fn on(side: Side) -> Self {
+        // SAFETY: zero is valid for every field.
+        let zero: Self = unsafe { core::mem::zeroed() };
+        Self { side, ..zero }
+    }
+
+    /// Searches the backends of a published port.
+    #[inline(always)]
+    pub fn for_port(&mut self, port: &PublishedValue, hash: u32, is_v6: bool) {
+        self.set_key(port.service, port.target_port_be, is_v6);
+        (self.backend_count, self.hash) = (port.backend_count, hash);
+        self.is_sticky = port.flags & (CLIENT_AFFINITY | DSR) != 0;
+        self.may_translate = true;
+    }
+
+    /// Searches those of a VIP.
+    #[inline(always)]
+    pub fn for_vip(&mut self, service: &ServiceValue, hash: u32, port_be: u16, is_v6: bool) {
+        self.set_key(service.service, port_be, is_v6);
+        (self.backend_count, self.hash) = (service.backend_count, hash);
+        self.is_sticky = service.flags & CLIENT_AFFINITY != 0;
+        self.may_translate = false;
+    }
+
+    #[inline(always)]
+    pub fn set_key(&mut self, service: u32, port_be: u16, is_v6: bool) {
+        (self.key.service, self.key.port_be) = (service, port_be);
+        (self.key.is_v6, self.key.pad) = (is_v6.into(), 0);
+    }
+
+    /// Asks this backend first, unless the SYN has a history.
+    #[inline(always)]
+    pub fn prefer(&mut self, vni: u32, backend_be: u32) {
+        if self.origin == Origin::New && self.hops == 0 {
+            (self.origin, self.vni, self.backend_be) = (Origin::Chosen, vni, backend_be);
+        }
+    }
+
+    /// The SYN is a retransmission, which this backend has not replied to.
+    #[inline(always)]
+    pub fn after_silence(&mut self, vni: u32, backend_be: u32) {
+        (self.origin, self.vni, self.backend_be) = (Origin::Unanswered, vni, backend_be);
+    }
+
+    /// The SYN has come back from a backend without a listener, after so many before.
+    #[inline(always)]
+    pub fn after_refusal(&mut self, hops: u8) {
+        self.hops = hops.saturating_add(1);
+    }
+}

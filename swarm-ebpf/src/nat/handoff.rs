@@ -1,0 +1,138 @@
+//! SYNs that ask another node whether their task listens, and come back with the reply
+//! ([`Handoff`]).
+//!
+//! ```text
+//! balancing node                   node of task A          node of task B
+//!       │ ── Offer ──────────────────► no listener
+//!       │ ◄────────────────── Refused ──┘
+//!       │ ── Check ──────────────────────────────────────────► listener
+//!       │ ◄───────────────────────────────────────── Listening ──┘      A is ejected
+//!       │ ── the plain SYN ──────────────────────────────────► task B
+//! ```
+//!
+//! A node replies before it checks anything about the client, and the balancing node notes the
+//! reply before it looks for the client's flow. Otherwise a client could make a backend seem silent.
+
+use swarm_common::Addr;
+use swarm_common::hdr::{ipproto, tcp};
+use swarm_common::mac::{self, Handoff, HandoffStep};
+use swarm_common::maps::{INGRESS_FORWARD_VNI, INGRESS_VNI};
+use swarm_common::verdict::{DropReason, Verdict};
+
+use super::{mesh, moved};
+use crate::forward::encap::{self, Tunnel};
+use crate::global::{Outcome, global};
+use crate::lb::{self, Search, ejections, failover};
+use crate::maps::{self, Endpoint};
+use crate::packet::{Packet, Parsed};
+
+/// The step in a packet from another node, which must be a SYN.
+#[inline(always)]
+fn step_of(parsed: &Parsed, from: &Tunnel) -> Result<Handoff, DropReason> {
+    let handoff = Handoff::read(from.mac);
+    (handoff.filter(|_| tcp::is_syn(parsed.tcp_flags) && !parsed.fragment))
+        .ok_or(DropReason::Protocol)
+}
+
+/// The task that a step is about.
+#[inline(always)]
+fn task_of(parsed: &Parsed, handoff: Handoff, vni: u32) -> Option<&'static Endpoint> {
+    if vni == INGRESS_FORWARD_VNI {
+        maps::endpoint(INGRESS_VNI, &Addr::from_be32(handoff.subject))
+    } else {
+        maps::endpoint(vni, &parsed.tuple.dst)
+    }
+}
+
+/// Names the task in the tunnel, as a plain SYN does.
+#[inline(always)]
+fn name(tunnel: &mut Tunnel, task: &Endpoint, handoff: Handoff) {
+    tunnel.mac = mac::of(task.name_be().to_ne_bytes());
+    tunnel.mac[0] |= handoff.dsr;
+}
+
+/// Handles an offer or a check. Returns `true` if the SYN goes on to its task. Otherwise the tunnel
+/// has the reply with which it returns.
+#[global(accept_handoff)]
+pub fn accept(
+    packet: Packet,
+    parsed: &Parsed,
+    from: &mut Tunnel,
+    vni: u32,
+) -> Result<bool, DropReason> {
+    let handoff = step_of(parsed, from)?;
+    let is_mesh = vni == INGRESS_FORWARD_VNI;
+    let port_be = if is_mesh {
+        let port = maps::published_port(ipproto::TCP, parsed.tuple.dport_be);
+        port.map_or(0, |port| port.target_port_be)
+    } else {
+        parsed.tuple.dport_be
+    };
+    let task = task_of(parsed, handoff, vni).filter(|task| {
+        task.is_local() && failover::listens(packet, task, port_be, parsed.is_v6, is_mesh)
+    });
+    let step = match task {
+        Some(task) if handoff.step == HandoffStep::Offer => {
+            name(from, task, handoff);
+            return Ok(true);
+        }
+        Some(_) => HandoffStep::Listening,
+        None => HandoffStep::Refused,
+    };
+    from.mac = Handoff { step, ..handoff }.mac();
+    Ok(false)
+}
+
+/// A result of [`note`] that is no number of backends.
+const SAME_BACKEND: u32 = u32::MAX >> 4;
+
+/// Notes what a returned SYN says about its backend. Returns [`SAME_BACKEND`] if the tunnel now leads
+/// there, and otherwise how many backends it had left before.
+#[global(note_handoff)]
+fn note(parsed: &Parsed, from: &mut Tunnel, vni: u32) -> Result<u32, DropReason> {
+    let (handoff, search) = (step_of(parsed, from)?, Search::current()?);
+    if vni == INGRESS_FORWARD_VNI {
+        let port = maps::published_port(ipproto::TCP, parsed.tuple.dport_be);
+        let port = port.ok_or(DropReason::NotPublished)?;
+        search.for_port(port, lb::hash_published(port, &parsed.tuple), parsed.is_v6);
+        search.backend_be = handoff.subject;
+    } else {
+        search.set_key(handoff.subject, parsed.tuple.dport_be, parsed.is_v6);
+    }
+    // A backend that is gone by now needs no mark.
+    let Some(task) = task_of(parsed, handoff, vni) else {
+        return Ok(handoff.hops.into());
+    };
+    if task.node != from.node {
+        return Err(DropReason::ForeignSource);
+    }
+    search.backend_be = task.name_be();
+    if handoff.step == HandoffStep::Refused {
+        ejections::mark(search, true);
+        return Ok(handoff.hops.into());
+    }
+    ejections::listens(search);
+    name(from, task, handoff);
+    Ok(SAME_BACKEND)
+}
+
+/// Sends a SYN that has come back to its backend once more, or to the next one. `None` if that is a
+/// task of this node behind a published port, which the tunnel then names.
+#[inline(always)]
+pub fn resend(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel, vni: u32) -> Option<Outcome> {
+    let resent = |()| Verdict::SynResent;
+    let hops = match note(parsed, from, vni) {
+        Err(reason) => return Some(Err(reason)),
+        Ok(SAME_BACKEND) => {
+            return Some(encap::to_node(packet, parsed, vni, &from.node, &from.mac).map(resent));
+        }
+        Ok(hops) => hops as u8,
+    };
+    if let Ok(search) = Search::current() {
+        search.after_refusal(hops);
+    }
+    if vni == INGRESS_FORWARD_VNI {
+        return mesh::after_refusal(packet, parsed, from);
+    }
+    Some(moved::after_refusal(packet, parsed, vni))
+}
