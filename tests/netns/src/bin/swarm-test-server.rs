@@ -1,6 +1,7 @@
 //! A web server as it should be, for tests that count lost requests. It needs `DELAY_MS` before it
 //! listens on port 80. After SIGTERM it refuses new connections, answers what is asked on the
-//! others and closes them, and ends with the last one.
+//! others and closes them, and ends with the last one. After a request for `/stop-listening` it
+//! refuses new connections too, but goes on.
 
 use std::{
     io::{Read as _, Write as _},
@@ -26,6 +27,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 #[derive(Debug, Default)]
 struct State {
     stopping: AtomicBool,
+    is_deaf: AtomicBool,
     connections: AtomicUsize,
 }
 
@@ -42,12 +44,16 @@ fn main() -> anyhow::Result<()> {
     });
     stop.wait()?;
     state.stopping.store(true, Ordering::SeqCst);
-    // Wakes the listener, which then closes.
-    drop(TcpStream::connect((Ipv4Addr::LOCALHOST, PORT)));
+    wake_listener();
     while state.connections.load(Ordering::SeqCst) > 0 {
         thread::park_timeout(PAUSE);
     }
     Ok(())
+}
+
+/// The listener looks at the state after each connection.
+fn wake_listener() {
+    drop(TcpStream::connect((Ipv4Addr::LOCALHOST, PORT)));
 }
 
 fn serve(state: &Arc<State>) -> anyhow::Result<()> {
@@ -55,22 +61,29 @@ fn serve(state: &Arc<State>) -> anyhow::Result<()> {
     // The listener counts as well. Otherwise the process could end between `accept` and the
     // counting of that connection.
     state.connections.fetch_add(1, Ordering::SeqCst);
-    while !state.stopping.load(Ordering::SeqCst) {
-        let (stream, _) = listener.accept()?;
+    let start = |stream| {
         state.connections.fetch_add(1, Ordering::SeqCst);
         let state = Arc::clone(state);
         thread::spawn(move || {
             // The client notices, and counts, what goes wrong.
-            drop(serve_connection(stream, &state.stopping));
+            drop(serve_connection(stream, &state));
             state.connections.fetch_sub(1, Ordering::SeqCst);
         });
+    };
+    while !state.stopping.load(Ordering::SeqCst) && !state.is_deaf.load(Ordering::SeqCst) {
+        start(listener.accept()?.0);
+    }
+    if state.is_deaf.load(Ordering::SeqCst) {
+        // Closing resets the connections in the queue. Before SIGTERM, the agent waits for them.
+        listener.set_nonblocking(true)?;
+        listener.incoming().map_while(Result::ok).for_each(start);
     }
     state.connections.fetch_sub(1, Ordering::SeqCst);
     Ok(())
 }
 
 /// Serves the requests of a connection until one side wants to close it.
-fn serve_connection(mut stream: TcpStream, stopping: &AtomicBool) -> std::io::Result<()> {
+fn serve_connection(mut stream: TcpStream, state: &State) -> std::io::Result<()> {
     stream.set_read_timeout(Some(IDLE))?;
     stream.set_nodelay(true)?;
     let mut request = Vec::new();
@@ -83,11 +96,15 @@ fn serve_connection(mut stream: TcpStream, stopping: &AtomicBool) -> std::io::Re
                 size => request.extend_from_slice(&part[..size]),
             }
         }
+        if request.starts_with(b"GET /stop-listening ") {
+            state.is_deaf.store(true, Ordering::SeqCst);
+            wake_listener();
+        }
         let requested = String::from_utf8_lossy(&request).contains("Connection: close");
         let is_long = request.starts_with(b"GET /long ");
         let body = "ok".repeat(if is_long { LONG / 2 } else { 1 });
         let length = body.len();
-        let last = requested || stopping.load(Ordering::SeqCst);
+        let last = requested || state.stopping.load(Ordering::SeqCst);
         let connection = if last { "close" } else { "keep-alive" };
         write!(
             stream,
