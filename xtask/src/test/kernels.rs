@@ -5,6 +5,7 @@
 use std::{fs, path::PathBuf, process::Command};
 
 use anyhow::{Context as _, ensure};
+use clap::ValueEnum;
 
 use super::nextest::Tests;
 use crate::{
@@ -15,11 +16,6 @@ use crate::{
     workspace,
 };
 
-/// Debian's suites, each with a kernel: 6.1, the oldest that is supported, 6.12, and the newest
-/// that Debian has for a release.
-const SUITES: [&str; 3] = ["bookworm", "bookworm-backports", "trixie-backports"];
-/// A suite whose kernel, 5.10, is not supported.
-const TOO_OLD: &str = "bullseye";
 /// A package that depends on the suite's newest kernel.
 const NEWEST: &str = "linux-image-cloud-amd64";
 /// Newer suites have the kernel and its modules in packages of their own.
@@ -30,7 +26,7 @@ const TOOLS: [(&str, &str); 3] = [
     ("cpio", "cpio"),
     ("kmod", "modprobe"),
 ];
-/// The modules of `tests/bpf` that run.
+/// The modules of `tests/bpf` that run without a filter.
 const MODULES: [&str; 8] = [
     "load::",
     "task_ingress::",
@@ -45,25 +41,107 @@ const MODULES: [&str; 8] = [
 /// which takes the emulated verifier up to a minute.
 const TIMEOUT_S: &str = "7200";
 
-pub(super) fn run(tests: &Tests) -> anyhow::Result<()> {
-    let programs = tests.executable("swarm-tests-bpf::programs")?;
-    let tunnels = tests.executable("swarm-agent-encryption::tunnels")?;
-    let listed = process::output(process::command(&programs).arg("--list"))?;
-    for module in MODULES {
+/// The kernels of Debian's suites.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Kernel {
+    /// Not supported: the agent must refuse it, and no other test runs
+    #[value(name = "5.10")]
+    TooOld,
+    /// The oldest that is supported
+    #[value(name = "6.1")]
+    Oldest,
+    /// That of Debian 13
+    #[value(name = "6.12")]
+    Stable,
+    /// The newest that Debian has for a release
+    Newest,
+}
+
+impl Kernel {
+    const fn suite(self) -> &'static str {
+        match self {
+            Self::TooOld => "bullseye",
+            Self::Oldest => "bookworm",
+            Self::Stable => "bookworm-backports",
+            Self::Newest => "trixie-backports",
+        }
+    }
+}
+
+/// The kernels to boot, oldest first. Without a choice that is all on which a test would run.
+pub(super) fn chosen(named: &[Kernel], filters: &[String]) -> anyhow::Result<Vec<Kernel>> {
+    let mut kernels = Kernel::value_variants().to_vec();
+    if named.is_empty() {
+        kernels.retain(|kernel| filters.is_empty() || *kernel != Kernel::TooOld);
+    } else {
+        kernels.retain(|kernel| named.contains(kernel));
+    }
+    ensure!(
+        filters.is_empty() || kernels != [Kernel::TooOld],
+        "no test runs under Linux 5.10: name another kernel, or no test"
+    );
+    Ok(kernels)
+}
+
+/// The command for each test binary that has something to run. `binaries` are those of `tests/bpf`
+/// and of encryption, each with its output of `--list`. `filters` are parts of tests' names.
+fn commands(binaries: &[(String, String); 2], filters: &[String]) -> anyhow::Result<Vec<String>> {
+    let has = |listed: &str, filter: &str| {
+        let mut names = listed
+            .lines()
+            .filter_map(|line| line.strip_suffix(": test"));
+        names.any(|name| name.contains(filter))
+    };
+    let command = |binary: &str, filters: &[&str]| {
+        [&[binary, "--test-threads=1"], filters].concat().join(" ")
+    };
+    let [(programs, listed), (tunnels, _)] = binaries;
+    if filters.is_empty() {
+        for module in MODULES {
+            ensure!(has(listed, module), "tests/bpf has no tests in {module}");
+        }
+        return Ok(vec![command(programs, &MODULES), command(tunnels, &[])]);
+    }
+    let filters: Vec<&str> = filters.iter().map(String::as_str).collect();
+    for filter in &filters {
         ensure!(
-            listed.contains(module),
-            "tests/bpf has no tests in {module}"
+            binaries.iter().any(|(_, listed)| has(listed, filter)),
+            "no test of tests/bpf or of encryption has `{filter}` in its name"
         );
     }
-    refusal()?;
+    let with_tests = binaries
+        .iter()
+        .filter(|(_, listed)| filters.iter().any(|it| has(listed, it)));
+    Ok(with_tests
+        .map(|(binary, _)| command(binary, &filters))
+        .collect())
+}
+
+pub(super) fn run(tests: &Tests, kernels: &[Kernel], filters: &[String]) -> anyhow::Result<()> {
+    let list = |id| -> anyhow::Result<_> {
+        let binary = tests.executable(id)?;
+        let listed = process::output(process::command(&binary).arg("--list"))?;
+        Ok((binary.display().to_string(), listed))
+    };
+    let binaries = [
+        list("swarm-tests-bpf::programs")?,
+        list("swarm-agent-encryption::tunnels")?,
+    ];
+    let commands = commands(&binaries, filters)?;
     let client = workspace::target().join("debug/swarm-bpf-client");
-    let [programs, tunnels, client] = [&programs, &tunnels, &client].map(|path| path.display());
-    let modules = MODULES.join(" ");
-    let script = format!("{programs} --test-threads=1 {modules}; {tunnels} --test-threads=1");
-    for suite in SUITES {
-        let text = console(suite, &format!("{programs} {tunnels} {client}"), &script)?;
+    let helpers = format!("{} {} {}", binaries[0].0, binaries[1].0, client.display());
+    for kernel in kernels {
+        if *kernel == Kernel::TooOld {
+            refusal()?;
+            continue;
+        }
+        let suite = kernel.suite();
+        let text = console(suite, &helpers, &commands.join("; "))?;
         let passed = text.matches("test result: ok.").count();
-        ensure!(passed == 2, "tests have failed under the kernel of {suite}");
+        ensure!(
+            passed == commands.len(),
+            "tests have failed under the kernel of {suite}"
+        );
     }
     Ok(())
 }
@@ -79,7 +157,7 @@ fn refusal() -> anyhow::Result<()> {
             .iter()
             .all(|word| line.contains(word))
     };
-    let text = console(TOO_OLD, &agent, &agent)?;
+    let text = console(Kernel::TooOld.suite(), &agent, &agent)?;
     ensure!(
         text.lines().any(is_reason),
         "the agent does not refuse Linux 5.10"
@@ -138,4 +216,59 @@ fn kernel(suite: &str) -> anyhow::Result<PathBuf> {
     }
     fs::rename(&unfinished, &directory)?;
     Ok(directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        Kernel::{Newest, Oldest, Stable, TooOld},
+        *,
+    };
+
+    fn words(line: &str) -> Vec<String> {
+        line.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn only_the_kernels_that_are_named_or_have_a_test_are_booted() {
+        let booted = |named: &str, filters| {
+            let parse = |name| Kernel::from_str(name, false).unwrap();
+            let named: Vec<_> = named.split_whitespace().map(parse).collect();
+            chosen(&named, &words(filters)).ok()
+        };
+        assert_eq!(booted("", ""), Some(vec![TooOld, Oldest, Stable, Newest]));
+        assert_eq!(booted("", "load::"), Some(vec![Oldest, Stable, Newest]));
+        assert_eq!(booted("6.12 6.1 6.12", ""), Some(vec![Oldest, Stable]));
+        assert_eq!(booted("newest 5.10", "load::"), Some(vec![TooOld, Newest]));
+        assert_eq!(booted("5.10", "load::"), None);
+    }
+
+    #[test]
+    fn a_filter_selects_tests_of_both_binaries_and_must_match_one() {
+        let modules = MODULES
+            .map(|module| module.to_owned() + "one: test\n")
+            .concat();
+        let binaries = [
+            ("bpf".to_owned(), modules + "xdp::two: test\n\n9 tests"),
+            ("wg".to_owned(), "keys: test\n".to_owned()),
+        ];
+        let script = |filters| match commands(&binaries, &words(filters)) {
+            Ok(commands) => commands.join("; "),
+            Err(error) => error.to_string(),
+        };
+        let all = MODULES.join(" ");
+        assert_eq!(
+            script(""),
+            format!("bpf --test-threads=1 {all}; wg --test-threads=1")
+        );
+        assert_eq!(script("xdp::"), "bpf --test-threads=1 xdp::");
+        assert_eq!(
+            script("load:: keys"),
+            "bpf --test-threads=1 load:: keys; wg --test-threads=1 load:: keys"
+        );
+        assert_eq!(
+            script("xdp:: test"),
+            "no test of tests/bpf or of encryption has `test` in its name"
+        );
+    }
 }

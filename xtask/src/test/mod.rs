@@ -12,7 +12,7 @@ use std::{env, process::Command, thread, time::Instant};
 use anyhow::ensure;
 use clap::Args;
 
-use self::{kind::Kind, nextest::Tests};
+use self::{kernels::Kernel, kind::Kind, nextest::Tests};
 use crate::{
     build::{self, Compiler, release},
     dist,
@@ -30,19 +30,27 @@ pub(crate) struct Options {
     /// Kinds to run
     #[arg(value_enum, default_value = "main")]
     kinds: Vec<Kind>,
-    /// For `cargo nextest run`, such as a part of a test's name
+    /// Boot only these kernels (kernels)
+    #[arg(long, value_enum, value_delimiter = ',')]
+    kernel: Vec<Kernel>,
+    /// For `cargo nextest run`, such as a part of a test's name; `kernels` takes only such parts
     #[arg(last = true)]
     arguments: Vec<String>,
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let start = Instant::now();
+    let booted = kernels::chosen(&options.kernel, &options.arguments)?;
     prepare(options)?;
     for kind in &options.kinds {
         match kind {
             Kind::Lint => verify::run(),
             Kind::Machines => machines::run(),
-            Kind::Kernels => kernels::run(&Tests::build(|name| kind.builds(name))?),
+            Kind::Kernels => kernels::run(
+                &Tests::build(|name| kind.builds(name))?,
+                &booted,
+                &options.arguments,
+            ),
             Kind::Containerd => containerd::run(&mut command(*kind, options)?),
             Kind::Full if options.arguments.is_empty() => beside_lints(command(*kind, options)?),
             Kind::Main | Kind::Full | Kind::Unit | Kind::Netns | Kind::Bpf | Kind::Sim => {
@@ -58,11 +66,21 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 /// First what fails within seconds, then the set-up.
-fn prepare(Options { kinds, arguments }: &Options) -> anyhow::Result<()> {
-    let is_own = |kind: &Kind| matches!(kind, Kind::Lint | Kind::Machines | Kind::Kernels);
+fn prepare(
+    Options {
+        kinds,
+        kernel,
+        arguments,
+    }: &Options,
+) -> anyhow::Result<()> {
+    let is_own = |kind: &Kind| matches!(kind, Kind::Lint | Kind::Machines);
     ensure!(
         arguments.is_empty() || !kinds.iter().any(is_own),
-        "lint, kernels and machines take no arguments for nextest"
+        "lint and machines take no arguments for nextest"
+    );
+    ensure!(
+        kernel.is_empty() || kinds.contains(&Kind::Kernels),
+        "only the kind `kernels` takes --kernel"
     );
     let needs: Vec<Need> = kinds
         .iter()
