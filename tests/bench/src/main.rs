@@ -23,8 +23,11 @@ use swarm_testkit::supervise;
 use crate::{
     control_plane::{failover, raft, scale},
     datapath::{
-        bans, baseline, docker, encrypted, families, flowtable, ipvs, load_balancing, netkit,
-        overlay, programs, xdp,
+        baseline, docker, encrypted, families,
+        forwarding::{bans, xdp},
+        ipvs, load_balancing, memory, netkit,
+        objects::Object,
+        overlay, programs,
     },
     services::{convergence, import, no_loss, volume_move},
 };
@@ -45,6 +48,10 @@ struct Options {
     /// The manager that belongs to it
     #[arg(long, requires = "baseline_agent")]
     baseline_manager: Option<PathBuf>,
+    /// An eBPF object with the same maps to compare with, instead of the usual peers; may be
+    /// repeated (programs, xdp)
+    #[arg(long, value_name = "FILE", conflicts_with = "baseline_agent")]
+    baseline_object: Vec<PathBuf>,
     /// dockerd's binary (datapath, docker, control, no-loss, import)
     #[arg(long)]
     dockerd: Option<PathBuf>,
@@ -52,7 +59,7 @@ struct Options {
     #[arg(long, value_name = "PATH")]
     other: Option<PathBuf>,
     /// Interleaved rounds to take the median of
-    #[arg(long, default_value_t = 7)]
+    #[arg(long, default_value_t = 7, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Trials per fault
     #[arg(long, default_value_t = 50)]
@@ -75,7 +82,7 @@ struct Options {
 enum Name {
     /// Task to task, across two hosts and on one
     Overlay,
-    /// All of overlay, families, addresses, programs, xdp and docker
+    /// All of overlay, families, addresses, programs, xdp, memory and docker
     Datapath,
     /// IPv6, and a policy with 1,000 rules, beside IPv4 without one
     Families,
@@ -83,7 +90,7 @@ enum Name {
     Addresses,
     /// A packet in each program, with many services, and with the log
     Programs,
-    /// One forwarded packet on one core, beside nftables
+    /// A forwarded packet among 1 to 100,000 flows, and a SYN, on one core, beside nftables
     Xdp,
     /// The same with 100,000 bans of other clients, beside none
     Bans,
@@ -91,8 +98,8 @@ enum Name {
     Docker,
     /// A VIP beside one of IPVS
     Ipvs,
-    /// One forwarded packet beside an nftables flowtable
-    Flowtable,
+    /// The idle maps of a host with 1.5 GB
+    Memory,
     /// Tasks on veth pairs beside tasks on netkit pairs
     Netkit,
     /// An encrypted network beside plain WireGuard
@@ -129,7 +136,6 @@ fn main() -> anyhow::Result<ExitCode> {
             | Name::Xdp
             | Name::Bans
             | Name::Ipvs
-            | Name::Flowtable
             | Name::Netkit
     ) {
         stay_on_one_core()?;
@@ -160,6 +166,9 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         let rows = baseline::measure(&[(agent, manager), baseline], rounds)?;
         return Ok(report("overlay-against", &rows));
     }
+    if !options.baseline_object.is_empty() {
+        return against_objects(options);
+    }
     let dockerd = options.dockerd.as_ref().context("--dockerd is missing");
     Ok(match options.name {
         Name::Overlay => report("overlay", &overlay::measure(agent, manager, rounds)?),
@@ -177,7 +186,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             &docker::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
-        Name::Flowtable => report("flowtable", &flowtable::measure(rounds)?),
+        Name::Memory => report("memory", &memory::measure(agent, manager)?),
         Name::Netkit => report("netkit", &netkit::measure(rounds)?),
         Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
         Name::Raft => report("raft", &raft::measure(&manager, rounds)?),
@@ -196,7 +205,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             (failover::text(&all), failover::json(&all), met)
         }
         Name::NoLoss => {
-            let rows = no_loss::measure(agent, manager, dockerd?)?;
+            let rows = no_loss::measure(agent, manager, dockerd?, rounds)?;
             let met = rows.iter().all(no_loss::Row::is_met);
             (no_loss::text(&rows), no_loss::json(&rows), met)
         }
@@ -207,6 +216,27 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             (scale::text(&all), scale::json(&all), met)
         }
     })
+}
+
+fn against_objects(options: &Options) -> anyhow::Result<(String, String, bool)> {
+    let objects = options
+        .baseline_object
+        .iter()
+        .map(|file| Object::read(file));
+    let objects = objects.collect::<anyhow::Result<Vec<_>>>()?;
+    let (other, rounds) = (options.other.as_deref(), options.rounds);
+    if matches!(options.name, Name::Xdp) {
+        return Ok(report(
+            "xdp-against",
+            &xdp::compare(&objects, other, rounds)?,
+        ));
+    }
+    let is_programs = matches!(options.name, Name::Programs);
+    anyhow::ensure!(is_programs, "only programs and xdp take --baseline-object");
+    Ok(report(
+        "programs-against",
+        &programs::compare(&objects, rounds)?,
+    ))
 }
 
 fn whole_data_path(options: &Options, dockerd: &Path) -> anyhow::Result<Vec<table::Row>> {
@@ -220,6 +250,7 @@ fn whole_data_path(options: &Options, dockerd: &Path) -> anyhow::Result<Vec<tabl
     rows.extend(families::measure(agent.clone(), manager.clone(), rounds)?);
     rows.extend(programs::measure(rounds)?);
     rows.extend(xdp::measure(options.other.as_deref(), rounds)?);
+    rows.extend(memory::measure(agent.clone(), manager.clone())?);
     rows.extend(docker::measure(
         agent.clone(),
         manager.clone(),

@@ -1,4 +1,6 @@
-//! The rows of a benchmark with their targets, printed as a table and as JSON.
+//! The rows of a benchmark with their targets, printed as a table and as JSON. Every printed ratio
+//! says how many times as good ours is: ours by the peer's for a rate, and the peer's by ours for a
+//! cost.
 
 use std::{fmt::Write as _, iter};
 
@@ -37,12 +39,11 @@ impl Median {
         }
     }
 
-    /// The difference of the medians, and of the samples turn by turn.
+    /// The median of the differences within the turns. A machine that changes between two speeds
+    /// can put the two medians themselves into different ones.
     pub(crate) fn minus(&self, other: &Self) -> Self {
-        Self {
-            value: self.value - other.value,
-            samples: self.turns(other).map(|(own, other)| own - other).collect(),
-        }
+        let differences = self.turns(other).map(|(own, other)| own - other);
+        Self::of(&differences.collect::<Vec<_>>())
     }
 
     /// The same in another unit.
@@ -66,7 +67,7 @@ impl Median {
 pub(crate) struct Peer {
     pub(crate) name: &'static str,
     pub(crate) value: Median,
-    /// The ratio ours/peer to reach, if one is set.
+    /// The ratio ours/peer to reach, if one is set. That of a cost is printed as its reciprocal.
     pub(crate) target: Option<(Wanted, f64)>,
 }
 
@@ -79,32 +80,28 @@ pub(crate) struct Row {
     pub(crate) peers: Vec<Peer>,
 }
 
+impl Wanted {
+    /// How many times as good `ours` is.
+    fn ratio(self, ours: f64, peer: f64) -> f64 {
+        match self {
+            Self::AtLeast => ours / peer,
+            Self::AtMost => peer / ours,
+        }
+    }
+}
+
 impl Peer {
-    fn ratio(&self, ours: &Median) -> f64 {
-        ours.value / self.value.value
-    }
-
-    /// The first and the third quartile of the ratios of the single turns.
-    fn spread(&self, ours: &Median) -> [f64; 2] {
-        let turns = ours.turns(&self.value);
-        let ratios: Vec<f64> = turns.map(|(ours, peer)| ours / peer).collect();
-        [1, 3].map(|quarters| quantile(&ratios, quarters))
-    }
-
     fn is_met(&self, ours: &Median) -> bool {
-        self.target.is_none_or(|(wanted, ratio)| match wanted {
-            Wanted::AtLeast => self.ratio(ours) >= ratio,
-            Wanted::AtMost => self.ratio(ours) <= ratio,
+        let ratio = ours.value / self.value.value;
+        self.target.is_none_or(|(wanted, target)| match wanted {
+            Wanted::AtLeast => ratio >= target,
+            Wanted::AtMost => ratio <= target,
         })
     }
 
     fn target_text(&self) -> String {
-        self.target.map_or_else(String::new, |(wanted, ratio)| {
-            let sign = match wanted {
-                Wanted::AtLeast => ">=",
-                Wanted::AtMost => "<=",
-            };
-            format!("{sign} {ratio:.2}x")
+        self.target.map_or_else(String::new, |(wanted, target)| {
+            format!(">= {:.2}x", wanted.ratio(target, 1.0))
         })
     }
 }
@@ -113,34 +110,60 @@ impl Row {
     pub(crate) fn is_met(&self) -> bool {
         self.peers.iter().all(|peer| peer.is_met(&self.ours))
     }
+
+    /// Without a target, the unit decides: more is better only of something per second, other than
+    /// CPU time.
+    fn wanted(&self) -> Wanted {
+        match self.peers.iter().find_map(|peer| peer.target) {
+            Some((wanted, _)) => wanted,
+            None if self.unit.ends_with("/s") && self.unit != "ms/s" => Wanted::AtLeast,
+            None => Wanted::AtMost,
+        }
+    }
+
+    fn ratio(&self, peer: &Peer) -> f64 {
+        self.wanted().ratio(self.ours.value, peer.value.value)
+    }
+
+    /// The first and the third quartile of the ratios of the single turns.
+    fn spread(&self, peer: &Peer) -> [f64; 2] {
+        let ratio = |(ours, peer)| self.wanted().ratio(ours, peer);
+        let ratios: Vec<f64> = self.ours.turns(&peer.value).map(ratio).collect();
+        [1, 3].map(|quarters| quantile(&ratios, quarters))
+    }
+
+    /// The columns about one peer.
+    fn comparison(&self, peer: &Peer) -> String {
+        let verdict = match peer.target {
+            None => "",
+            Some(_) if peer.is_met(&self.ours) => "ok",
+            Some(_) => "MISSED",
+        };
+        let [low, high] = self.spread(peer);
+        format!(
+            "{:<20} {:>9.2} {:>7.3}x {low:>6.3}-{high:<6.3}   {:<9} {verdict}",
+            peer.name,
+            peer.value.value,
+            self.ratio(peer),
+            peer.target_text()
+        )
+    }
 }
 
 /// A line per row and peer.
 pub(crate) fn text(rows: &[Row]) -> String {
+    let width = rows.iter().map(|row| row.name.len()).fold(3, usize::max);
     let mut text = format!(
-        "{:<24} {:>6} {:>9}   {:<20} {:>9} {:>8} {:^13}   {:<9} verdict\n",
+        "A ratio above 1 means that ours is better.\n\
+         {:<width$} {:>6} {:>9}   {:<20} {:>9} {:>8} {:^13}   {:<9} verdict\n",
         "row", "unit", "ours", "peer", "peer's", "ratio", "quartiles", "target"
     );
     for row in rows {
-        for peer in &row.peers {
-            let verdict = match peer.target {
-                None => "",
-                Some(_) if peer.is_met(&row.ours) => "ok",
-                Some(_) => "MISSED",
-            };
-            let [low, high] = peer.spread(&row.ours);
-            writeln!(
-                text,
-                "{:<24} {:>6} {:>9.2}   {:<20} {:>9.2} {:>7.3}x {low:>6.3}-{high:<6.3}   {:<9} {verdict}",
-                row.name,
-                row.unit,
-                row.ours.value,
-                peer.name,
-                peer.value.value,
-                peer.ratio(&row.ours),
-                peer.target_text()
-            )
-            .expect("writing to a string cannot fail");
+        let (name, unit, ours) = (row.name, row.unit, row.ours.value);
+        let comparisons = row.peers.iter().map(|peer| row.comparison(peer));
+        for comparison in comparisons.chain(row.peers.is_empty().then(String::new)) {
+            let line = format!("{name:<width$} {unit:>6} {ours:>9.2}   {comparison}");
+            writeln!(text, "{}", line.trim_end()).expect("writing to a string cannot fail");
         }
     }
     text
@@ -161,10 +184,11 @@ pub(crate) fn json(bench: &str, rows: &[Row]) -> String {
             "bench": bench,
             "row": row.name,
             "unit": row.unit,
+            "better": if row.wanted() == Wanted::AtLeast { "more" } else { "less" },
             "ours": row.ours.value,
             "peers": by_name(&|peer| json!(peer.value.value)),
-            "ratios": by_name(&|peer| json!(peer.ratio(&row.ours))),
-            "quartiles": by_name(&|peer| json!(peer.spread(&row.ours))),
+            "ratios": by_name(&|peer| json!(row.ratio(peer))),
+            "quartiles": by_name(&|peer| json!(row.spread(peer))),
             "target": by_name(&|peer| json!(peer.target_text())),
             "ok": row.is_met(),
         });
@@ -217,11 +241,34 @@ mod tests {
 
     #[test]
     fn a_row_is_one_json_object() {
-        let text = json("overlay", &[row(11.0)]);
+        let text = json("overlay", &[row(8.0)]);
         let value: serde_json::Value = serde_json::from_str(text.trim()).unwrap();
-        assert_eq!(value["ratios"]["veth"], json!(1.1));
-        assert_eq!(value["target"]["veth"], json!("<= 1.12x"));
+        assert_eq!(value["ratios"]["veth"], json!(1.25));
+        assert_eq!(value["target"]["veth"], json!(">= 0.89x"));
         assert_eq!(value["ok"], json!(true));
+    }
+
+    #[test]
+    fn a_ratio_above_one_is_better_for_rates_and_for_costs() {
+        for (unit, better, ratio) in [
+            ("us", "less", 2.0),
+            ("ms/Gb", "less", 2.0),
+            ("ms/s", "less", 2.0),
+            ("Gb/s", "more", 0.5),
+            ("/s", "more", 0.5),
+        ] {
+            let mut row = Row { unit, ..row(10.0) };
+            row.peers.remove(0);
+            let value: serde_json::Value = serde_json::from_str(&json("", &[row])).unwrap();
+            let shown = json!([value["better"], value["ratios"]["vxlan"]]);
+            assert_eq!(shown, json!([better, ratio]), "{unit}");
+        }
+    }
+
+    #[test]
+    fn a_row_without_peers_has_its_own_figure() {
+        let peers = Vec::new();
+        assert!(text(&[Row { peers, ..row(8.0) }]).ends_with("\np50     us      8.00\n"));
     }
 
     #[test]
@@ -232,17 +279,17 @@ mod tests {
         let rows = [row];
         let value: serde_json::Value = serde_json::from_str(&json("overlay", &rows)).unwrap();
         assert_eq!(value["ratios"]["veth"], json!(1.0));
-        assert_eq!(value["quartiles"]["veth"], json!([2.0, 4.0]));
-        assert_eq!(value["quartiles"]["vxlan"], json!([0.4, 2.0]));
-        assert!(text(&rows).contains("1.000x  2.000-4.000"));
+        assert_eq!(value["quartiles"]["veth"], json!([0.25, 0.5]));
+        assert_eq!(value["quartiles"]["vxlan"], json!([0.5, 2.5]));
+        assert!(text(&rows).contains("1.000x  0.250-0.500"));
     }
 
     #[test]
-    fn a_floor_is_taken_off_the_median_and_off_each_turn() {
+    fn a_floor_is_taken_off_each_turn() {
         let net = Median::of(&[5.0, 9.0, 7.0]).minus(&Median::of(&[1.0, 2.0, 4.0]));
         assert_eq!(
             json!([net.value, net.samples]),
-            json!([5.0, [4.0, 7.0, 3.0]])
+            json!([4.0, [4.0, 7.0, 3.0]])
         );
     }
 

@@ -1,10 +1,11 @@
 //! `cargo xtask bench NAME`: builds ours optimised, then executes the benchmark of that name in
-//! `tests/bench`.
+//! `tests/bench`. `cargo xtask bench chart` builds nothing.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use super::chart;
 use crate::{
     build::{self, Compiler},
     process,
@@ -14,13 +15,31 @@ use crate::{
 
 /// The parts of `datapath` that run under an emulated kernel, because not every machine's own has
 /// what they compare with.
-const EMULATED: [&str; 3] = ["ipvs", "flowtable", "netkit"];
+const EMULATED: [&str; 2] = ["ipvs", "netkit"];
+/// The benchmarks that load the eBPF object themselves, and so can compare it with other files.
+const WITH_OBJECTS: [&str; 2] = ["programs", "xdp"];
+
+/// The options that mean nothing to `chart`.
+const MEASURING: [&str; 8] = [
+    "json",
+    "rounds",
+    "trials",
+    "nodes",
+    "heartbeat",
+    "other",
+    "against",
+    "debug",
+];
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, docker, ipvs,
-    /// flowtable, netkit, bans, encrypted, failover, raft, control, no-loss, import, scale
+    /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
+    /// netkit, bans, encrypted, failover, raft, control, no-loss, import, volume, scale; or chart, which
+    /// draws docs/performance.svg
     name: String,
+    /// The files of earlier runs with --json (chart)
+    #[arg(value_name = "FILE", required_if_eq("name", "chart"), conflicts_with_all = MEASURING)]
+    rows: Vec<PathBuf>,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -39,9 +58,10 @@ pub(crate) struct Options {
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
     #[arg(long, value_name = "PATH")]
     other: Option<PathBuf>,
-    /// Compare with this git revision, or with the two binaries in this directory (overlay)
-    #[arg(long, value_name = "COMMIT|DIRECTORY")]
-    against: Option<String>,
+    /// Compare with this git revision, or with the two binaries in this directory (overlay); or
+    /// with this eBPF object, which may be repeated (programs, xdp)
+    #[arg(long, value_name = "COMMIT|DIRECTORY|FILE")]
+    against: Vec<String>,
     /// Measure binaries built without optimisation, to try the benchmark itself
     #[arg(long)]
     debug: bool,
@@ -58,7 +78,14 @@ impl Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    refuse_against(&options.name, options.against.as_deref())?;
+    if options.name == "chart" {
+        return chart::run(&options.rows);
+    }
+    anyhow::ensure!(
+        options.rows.is_empty(),
+        "only chart reads files: write one with --json FILE"
+    );
+    check_against(&options.name, &options.against)?;
     setup::machine::check(build::SIZE_GIB)?;
     setup::run(&[Need::Lab, Need::Test])?;
     // The clients and simulated agents share the CPUs with what they measure, so they are compiled
@@ -103,12 +130,11 @@ fn ensure_load_generators() -> anyhow::Result<()> {
 fn emulate(program: &Path, parts: &[&str], options: &Options, earlier: &str) -> anyhow::Result<()> {
     const START: &str = "under an emulated kernel";
     let ipvsadm = apt::ensure("ipvsadm", "ipvsadm")?;
-    let nft = apt::ensure("nftables", "nft")?;
-    let tools = format!("{} {}", ipvsadm.display(), nft.display());
+    let tool = ipvsadm.display();
     let (program, names, rounds) = (program.display(), parts.join(" "), options.rounds);
     let script = format!(
-        "modprobe -a vxlan ip_vs_rr nft_chain_nat nft_nat nft_flow_offload nf_flow_table_inet
-        ln -s {tools} /bin/; echo {START}
+        "modprobe -a vxlan ip_vs_rr
+        ln -s {tool} /bin/; echo {START}
         for part in {names}; do
             {program} $part --supervised --agent - --manager - --rounds {rounds} --json /dev/console
         done"
@@ -116,7 +142,7 @@ fn emulate(program: &Path, parts: &[&str], options: &Options, earlier: &str) -> 
     let mut machine = kernels::machine("bookworm-backports")?;
     let text = process::output(
         machine
-            .env("HELPERS", format!("{program} {tools}"))
+            .env("HELPERS", format!("{program} {tool}"))
             .env("COMMAND", script),
     )?;
     let (json, rest): (Vec<&str>, Vec<&str>) = text.lines().partition(|line| line.starts_with('{'));
@@ -153,7 +179,13 @@ fn command(
     if let Some(path) = &options.other {
         bench.arg("--other").arg(std::path::absolute(path)?);
     }
-    if let Some(against) = &options.against {
+    if WITH_OBJECTS.contains(&options.name.as_str()) {
+        for file in &options.against {
+            bench
+                .arg("--baseline-object")
+                .arg(std::path::absolute(file)?);
+        }
+    } else if let Some(against) = options.against.first() {
         let baseline = baseline(against, options.compiler())?;
         bench.arg("--baseline-agent").arg(baseline.agent);
         bench.arg("--baseline-manager").arg(baseline.manager);
@@ -169,11 +201,22 @@ fn command(
     Ok(bench)
 }
 
-fn refuse_against(name: &str, against: Option<&str>) -> anyhow::Result<()> {
+fn check_against(name: &str, against: &[String]) -> anyhow::Result<()> {
+    if WITH_OBJECTS.contains(&name) {
+        for file in against {
+            let is_file = Path::new(file).is_file();
+            anyhow::ensure!(
+                is_file,
+                "--against: {name} takes an eBPF object, and {file} is not a file"
+            );
+        }
+        return Ok(());
+    }
     anyhow::ensure!(
-        against.is_none() || name == "overlay",
-        "the benchmark {name} does not take --against: only overlay does"
+        against.is_empty() || name == "overlay",
+        "the benchmark {name} does not take --against: only overlay, programs and xdp do"
     );
+    anyhow::ensure!(against.len() <= 1, "overlay takes --against only once");
     Ok(())
 }
 
@@ -195,15 +238,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_overlay_benchmark_takes_a_baseline() {
-        assert!(refuse_against("overlay", Some("main")).is_ok());
-        assert!(refuse_against("raft", None).is_ok());
-        assert_eq!(
-            refuse_against("datapath", Some("main"))
-                .unwrap_err()
-                .to_string(),
-            "the benchmark datapath does not take --against: only overlay does"
-        );
+    fn a_benchmark_takes_only_the_baselines_that_it_can_compare_with() {
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        for (name, against, refusal) in [
+            ("overlay", &["main"][..], ""),
+            ("raft", &[], ""),
+            ("xdp", &[file, file], ""),
+            (
+                "overlay",
+                &["main", "main"],
+                "overlay takes --against only once",
+            ),
+            (
+                "programs",
+                &["main"],
+                "--against: programs takes an eBPF object, and main is not a file",
+            ),
+            (
+                "datapath",
+                &["main"],
+                "the benchmark datapath does not take --against: only overlay, programs and xdp do",
+            ),
+        ] {
+            let against: Vec<_> = against.iter().copied().map(str::to_owned).collect();
+            let error = check_against(name, &against).err();
+            assert_eq!(error.map(|it| it.to_string()).unwrap_or_default(), refusal);
+        }
     }
 
     #[test]

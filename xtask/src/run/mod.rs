@@ -1,6 +1,7 @@
 //! The subcommands that build a tool of `tests/` or `swarm-testkit` and then run it.
 
 pub(crate) mod bench;
+mod chart;
 pub(crate) mod compat;
 pub(crate) mod demo;
 pub(crate) mod fuzz;

@@ -55,5 +55,5 @@ pub(crate) fn measure(rounds: u32) -> anyhow::Result<Vec<Row>> {
         Measured::new("IPVS, VXLAN", theirs),
     ];
     repeat(&mut all, rounds)?;
-    rows(&all, &[("VIP", "IPVS, VXLAN", Some((1.0, 1.0)))])
+    rows(&all, &[("VIP", "IPVS, VXLAN", [Some(1.0); 2])])
 }

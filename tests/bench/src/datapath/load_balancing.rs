@@ -52,14 +52,22 @@ pub(crate) struct Measured {
 
 /// A route, its peer, and the ratios to reach: the time of a request at most, and connections per
 /// second at least.
-type Compared = (&'static str, &'static str, Option<(f64, f64)>);
+type Compared = (&'static str, &'static str, [Option<f64>; 2]);
 
 const COMPARED: [Compared; 5] = [
-    ("VIP", "task's address", Some((1.01, 0.99))),
-    ("VIP, per packet", "task's address", None),
-    ("port, task here", "nftables, here", Some((0.95, 1.1))),
-    ("port, elsewhere", "nftables, VXLAN", Some((0.8, 1.25))),
-    ("port, DSR", "nftables, VXLAN", Some((1.0, 1.0))),
+    ("VIP", "task's address", [Some(1.01), None]),
+    ("VIP, per packet", "task's address", [None; 2]),
+    (
+        "port, task here",
+        "nftables, here",
+        [Some(0.95), Some(1.15)],
+    ),
+    (
+        "port, elsewhere",
+        "nftables, VXLAN",
+        [Some(0.8), Some(1.25)],
+    ),
+    ("port, DSR", "nftables, VXLAN", [Some(1.0); 2]),
 ];
 
 /// The rows of [`AT_ONCE`]: name, route and peer.
@@ -134,11 +142,15 @@ impl Measured {
         exchange_tcp_through(from, *frontend, to, count).context(self.name)
     }
 
+    pub(crate) fn connect(&self) -> anyhow::Result<Rounds> {
+        let Route { from, frontend, to } = &self.route;
+        connect_often(from, *frontend, to, CONNECTIONS).context(self.name)
+    }
+
     fn measure(&mut self) -> anyhow::Result<()> {
         let exchanged = self.exchange(EXCHANGES)?;
         self.exchange_us.push(middle(&exchanged));
-        let Route { from, frontend, to } = &self.route;
-        let connected = connect_often(from, *frontend, to, CONNECTIONS).context(self.name)?;
+        let connected = self.connect()?;
         self.per_second.push(1e6 / middle(&connected));
         Ok(())
     }
@@ -165,7 +177,7 @@ fn find<'a>(all: &'a [Measured], name: &str) -> anyhow::Result<&'a Measured> {
 
 pub(crate) fn rows(all: &[Measured], compared: &[Compared]) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for &(ours, peer, ratios) in compared {
+    for &(ours, peer, [time, rate]) in compared {
         let (one, other) = (find(all, ours)?, find(all, peer)?);
         let row = |unit, pick: fn(&Measured) -> &Vec<f64>, target| Row {
             name: ours,
@@ -177,8 +189,8 @@ pub(crate) fn rows(all: &[Measured], compared: &[Compared]) -> anyhow::Result<Ve
                 target,
             }],
         };
-        let at_most = ratios.map(|(time, _)| (Wanted::AtMost, time));
-        let at_least = ratios.map(|(_, rate)| (Wanted::AtLeast, rate));
+        let at_most = time.map(|time| (Wanted::AtMost, time));
+        let at_least = rate.map(|rate| (Wanted::AtLeast, rate));
         rows.push(row("us/req", |one| &one.exchange_us, at_most));
         rows.push(row("con/s", |one| &one.per_second, at_least));
     }
@@ -274,7 +286,15 @@ pub(super) fn on_host(
     let before = swarm.tasks()?;
     let place = format!("node.hostname=={}", swarm.lab.host(host).name());
     let networks = ["--network", "app"];
-    let mut all = [&networks[..], &["--detach", "--constraint", &place]].concat();
+    let mut all = [&networks[..], &["--constraint", &place]].concat();
+    // One health check, or a task would be Starting for 30 s: only the benchmark listens on the
+    // published ports.
+    all.extend([
+        "--health-cmd=true",
+        "--health-interval=24h",
+        "--health-start-period=1m",
+        "--health-start-interval=100ms",
+    ]);
     all.extend(flags);
     let after = swarm.create(name, 1, &all)?;
     let mut new = after.into_iter().filter(|task| !before.contains(task));

@@ -111,7 +111,12 @@ pub(crate) fn bridge(lab: &Lab) -> anyhow::Result<Path> {
 /// Two hosts on a cable, each with bridge and VXLAN device, each with a container, MTU 1450.
 pub(crate) fn vxlan_on_bridge(lab: &impl Namespaces) -> anyhow::Result<Path> {
     let underlay = [Ipv4Addr::new(10, 78, 2, 1), Ipv4Addr::new(10, 78, 2, 2)];
-    let hosts = joined(lab, ["vxlan-a", "vxlan-b"], underlay)?;
+    overlay_between(lab, joined(lab, ["vxlan-a", "vxlan-b"], underlay)?)
+}
+
+/// Gives two hosts, each with its name, such an overlay.
+fn overlay_between(lab: &impl Namespaces, hosts: [(String, Endpoint); 2]) -> anyhow::Result<Path> {
+    let underlay = hosts.each_ref().map(|(_, host)| host.address);
     let mut places = Vec::new();
     for (index, (host, _)) in hosts.iter().enumerate() {
         let (own, other) = (underlay[index], underlay[1 - index]);
@@ -138,12 +143,29 @@ pub(crate) fn vxlan_on_bridge(lab: &impl Namespaces) -> anyhow::Result<Path> {
     Ok(Path { from, to, cable })
 }
 
-/// A client of a host that translates two of its ports with nftables: one to a container of its
-/// own, one to a container of another host, as Docker's routing mesh does with IPVS.
+/// Another host on the lab's switch, whose address ends with `last`.
+fn on_switch(lab: &Lab, last: u8) -> anyhow::Result<(String, Endpoint)> {
+    let (name, netns) = lab.namespace(&format!("peer-{last}"))?;
+    let [a, b, c, _] = lab.client_ip().octets();
+    let address = Ipv4Addr::new(a, b, c, last);
+    let pair = format!("type veth peer name eth0 netns {name}");
+    execute(
+        &lab.switch(),
+        &format!("ip link add peer{last} up master switch {pair}"),
+    )?;
+    ip(&name, &format!("addr add {address}/24 dev eth0"))?;
+    ip(&name, "link set eth0 up")?;
+    Ok((name, Endpoint { netns, address }))
+}
+
+/// A host that translates two of its ports with nftables: one to a container of its own, one to a
+/// container of another host, as Docker's routing mesh does with IPVS. Both hosts are on the switch
+/// of the swarm's nodes, and have the same client.
 pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Route; 2]> {
     const PORTS: [u16; 2] = [9001, 9002];
-    let inside = vxlan_on_bridge(lab)?;
-    let (outside, client) = lab.namespace("vxlan-client")?;
+    let hosts = [on_switch(lab, 101)?, on_switch(lab, 102)?];
+    let address = hosts[0].1.address;
+    let inside = overlay_between(lab, hosts)?;
     let places = [inside.from, inside.to];
     let [here, elsewhere] = places.each_ref().map(|place| place.address);
     let rules = format!(
@@ -154,27 +176,18 @@ pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Route; 2]> {
         PORTS[0], PORTS[1]
     );
     let [host, _] = &inside.cable;
-    for words in [
-        &format!("ip link add eth1 type veth peer name eth0 netns {outside}"),
-        "ip addr add 10.78.4.1/24 dev eth1",
-        "ip link set eth1 up",
-        "ip addr add 10.78.3.254/24 dev br0",
-        "sysctl -qw net.ipv4.ip_forward=1",
-    ] {
-        execute(host, words)?;
-    }
+    execute(host, "ip addr add 10.78.3.254/24 dev br0")?;
+    execute(host, "sysctl -qw net.ipv4.ip_forward=1")?;
     run(host.command("nft").arg(rules))?;
-    ip(&outside, "addr add 10.78.4.2/24 dev eth0")?;
-    ip(&outside, "link set eth0 up")?;
     for place in &places {
         execute(&place.netns, "ip route add default via 10.78.3.254")?;
     }
     let [here, elsewhere] = places;
     let route = |port, to| Route {
-        from: client.clone(),
+        from: lab.client(),
         frontend: Frontend {
             port,
-            address: (Ipv4Addr::new(10, 78, 4, 1), port).into(),
+            address: (address, port).into(),
         },
         to,
     };

@@ -1,10 +1,14 @@
 //! What each program costs a packet, and whether that depends on the number of services or on the
 //! programs' log. Every variant is a pair of nodes of its own, so that all are measured in turn.
+//! The same goes for the programs of other eBPF objects: `--against`.
 
 use anyhow::{Context as _, Result};
-use aya::sys::{Stats, enable_stats};
+use aya::{
+    programs::ProgramInfo,
+    sys::{Stats, enable_stats},
+};
 use swarm_common::{config::Config, verdict::Program};
-use swarm_testkit::traffic::{Endpoint, Frontend};
+use swarm_testkit::traffic::{Endpoint, Frontend, Rounds};
 use swarm_tests_bpf::{
     cluster::Cluster,
     world::{self, FAR, VIP, VNI},
@@ -13,6 +17,7 @@ use swarm_tests_bpf::{
 use crate::{
     datapath::{
         load_balancing::{Measured, middle},
+        objects::Object,
         peers::Route,
     },
     table::{Median, Peer, Row, Wanted},
@@ -35,6 +40,29 @@ const VARIANTS: [(&str, u16, bool); 4] = [
     ("100 services", 100, false),
     ("10,000 services", 10_000, false),
     ("with log", 1, true),
+];
+
+type Traffic = fn(&Measured) -> Result<Rounds>;
+
+/// What objects are compared by: the index of a route, its traffic, and the names of the rows for
+/// the whole time and for the time of a packet in [`PROGRAMS`].
+const CASES: [(usize, Traffic, [&str; 2]); 4] = [
+    (
+        0,
+        requests,
+        ["address: request", "address: request, a packet"],
+    ),
+    (
+        0,
+        Measured::connect,
+        ["address: connection", "address: connection, a packet"],
+    ),
+    (1, requests, ["VIP: request", "VIP: request, a packet"]),
+    (
+        1,
+        Measured::connect,
+        ["VIP: connection", "VIP: connection, a packet"],
+    ),
 ];
 
 struct Variant {
@@ -78,6 +106,67 @@ pub(crate) fn measure(rounds: u32) -> Result<Vec<Row>> {
     Ok(requests.into_iter().chain(packets).collect())
 }
 
+/// Our programs beside those of other objects.
+pub(crate) fn compare(objects: &[Object], rounds: u32) -> Result<Vec<Row>> {
+    let mut all = Vec::new();
+    let builds = [None].into_iter().chain(objects.iter().map(Some));
+    for (index, object) in builds.enumerate() {
+        let mut cluster = Cluster::new(&format!("g{index}"))?;
+        let routes = [to_address(&cluster), to_vip(&mut cluster)?];
+        if let Some(object) = object {
+            object.install(&mut cluster, &Config::UNSET)?;
+        }
+        let name = object.map_or("ours", |object| object.name);
+        all.push((cluster, routes.map(|route| Measured::new(name, route))));
+    }
+    let mut rows = Vec::new();
+    for (route, traffic, names) in CASES {
+        let mut samples = vec![[Vec::new(), Vec::new()]; all.len()];
+        for turn in 0..usize::try_from(rounds * TURNS)? {
+            for build in (0..all.len()).map(|place| (place + turn) % all.len()) {
+                let (cluster, routes) = &all[build];
+                samples[build][0].push(middle(&traffic(&routes[route])?));
+                let times = in_programs(cluster, || traffic(&routes[route]))?;
+                samples[build][1].push(times.iter().sum::<f64>() / 2.0);
+            }
+        }
+        for (part, (name, unit)) in names.into_iter().zip(["us", "ns"]).enumerate() {
+            let peer = |(object, samples): (&Object, &[Vec<f64>; 2])| Peer {
+                name: object.name,
+                value: Median::of(&samples[part]),
+                target: None,
+            };
+            rows.push(Row {
+                name,
+                unit,
+                ours: Median::of(&samples[0][part]),
+                peers: objects.iter().zip(&samples[1..]).map(peer).collect(),
+            });
+        }
+    }
+    Ok(rows)
+}
+
+fn requests(route: &Measured) -> Result<Rounds> {
+    route.exchange(EXCHANGES)
+}
+
+/// The route to the address of the task on the other node. Its client uses no VIP, so its packets
+/// need no conntrack.
+fn to_address(cluster: &Cluster) -> Route {
+    Route {
+        from: cluster.two.clone(),
+        frontend: Frontend {
+            port: PORT,
+            address: (FAR, PORT).into(),
+        },
+        to: Endpoint {
+            netns: cluster.far.clone(),
+            address: FAR.into(),
+        },
+    }
+}
+
 /// The route from a task to the VIP of a service whose only task is on the other node.
 pub(crate) fn to_vip(cluster: &mut Cluster) -> Result<Route> {
     world::backend(&mut cluster.node_a, NUMBER, VNI, FAR)?;
@@ -118,27 +207,37 @@ impl Variant {
     }
 
     fn measure(&mut self) -> Result<()> {
-        self.exchange_us
-            .push(middle(&self.route.exchange(EXCHANGES)?));
-        // Apart, because reading the clock costs something as well. The figures contain one such
-        // read.
-        let _clock = enable_stats(Stats::RunTime)?;
-        let before = self.totals()?;
-        self.route.exchange(EXCHANGES)?;
-        for (index, (seconds, runs)) in self.totals()?.into_iter().enumerate() {
-            let runs = u32::try_from(runs - before[index].1)?;
-            self.packet_ns[index].push((seconds - before[index].0) * 1e9 / f64::from(runs));
+        self.exchange_us.push(middle(&requests(&self.route)?));
+        let times = in_programs(&self.cluster, || requests(&self.route))?;
+        for (samples, time) in self.packet_ns.iter_mut().zip(times) {
+            samples.push(time);
         }
         Ok(())
     }
+}
 
-    /// For how many seconds and how often each of [`PROGRAMS`] has run.
-    fn totals(&self) -> Result<Vec<(f64, u64)>> {
-        let totals = PROGRAMS.iter().map(|program| {
-            let loaded = self.cluster.node_a.ebpf.program(program.text());
-            let info = loaded.context("no such program")?.info()?;
-            Ok((info.run_time().as_secs_f64(), info.run_count()))
+/// Nanoseconds of a packet of the traffic in each of [`PROGRAMS`] on the client's node. They contain
+/// one read of the clock, which is why the traffic's own time is measured apart.
+fn in_programs(cluster: &Cluster, traffic: impl FnOnce() -> Result<Rounds>) -> Result<Vec<f64>> {
+    let infos = || {
+        let infos = PROGRAMS.iter().map(|program| {
+            let loaded = cluster.node_a.ebpf.program(program.text());
+            Ok(loaded.context("no such program")?.info()?)
         });
-        totals.collect()
-    }
+        infos.collect::<Result<Vec<_>>>()
+    };
+    let _clock = enable_stats(Stats::RunTime)?;
+    let before = infos()?;
+    traffic()?;
+    let after = infos()?;
+    let both = before.iter().zip(&after);
+    both.map(|(before, after)| ns_per_run(before, after))
+        .collect()
+}
+
+/// The mean time of a program's runs between two readings of its statistics.
+pub(super) fn ns_per_run(before: &ProgramInfo, after: &ProgramInfo) -> Result<f64> {
+    let runs = u32::try_from(after.run_count() - before.run_count())?;
+    let time = after.run_time().saturating_sub(before.run_time());
+    Ok(time.as_secs_f64() * 1e9 / f64::from(runs))
 }
