@@ -189,17 +189,18 @@ impl Ejections {
     /// and among them those that were tried lately.
     #[inline(always)]
     pub fn is_ejected(&self, index: usize, now_ms: u32) -> bool {
+        // No `Option`: the compiler compares its undefined content, which the verifier refuses.
+        const UNPROVEN: usize = 2 * MARKS;
         let order = |index: usize| {
             let mark = &self.marks[index % MARKS];
-            let is_stale = !is_within(mark.tried_ms, now_ms, STALE_MS);
-            (mark.is_proven(now_ms)).then_some(index + MARKS * usize::from(is_stale))
+            if !mark.is_proven(now_ms) {
+                return UNPROVEN;
+            }
+            index + MARKS * usize::from(!is_within(mark.tried_ms, now_ms, STALE_MS))
         };
-        let Some(own) = order(index) else {
-            return false;
-        };
-        let is_before = |other| order(other).is_some_and(|other| other < own);
-        let before = (0..MARKS).fold(0, |sum, other| sum + u32::from(is_before(other)));
-        before < self.backend_count / 2
+        let own = order(index);
+        let before = (0..MARKS).fold(0, |sum, other| sum + u32::from(order(other) < own));
+        own < UNPROVEN && before < self.backend_count / 2
     }
 
     /// The marks of the ejected backends.

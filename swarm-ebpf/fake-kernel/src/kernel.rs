@@ -88,6 +88,11 @@ pub fn open(socket: Socket) {
     with(|state| state.sockets.insert(socket));
 }
 
+/// Closes a socket.
+pub fn close(socket: Socket) {
+    with(|state| state.sockets.remove(&socket));
+}
+
 /// Says which socket the next calls of a process are about: cookies of its network namespace and of
 /// the socket.
 pub fn set_cookies(netns: u64, socket: u64) {

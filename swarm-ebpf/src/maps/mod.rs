@@ -59,6 +59,12 @@ pub static POLICY_VERDICTS: LruHashMap<VerdictKey, VerdictCount, { capacity::POL
 #[btf_map(name = "announcements")]
 pub static ANNOUNCEMENTS: RingBuf<Announcement, { capacity::ANNOUNCEMENTS_BYTES }> = RingBuf::new();
 
+/// The types that addresses and other words in network order get in the BTF, which has only those
+/// that the object uses.
+#[cfg(target_arch = "bpf")]
+#[unsafe(no_mangle)]
+static BYTE_ARRAYS: ([u8; 2], [u8; 4], [u8; 16]) = ([1; 2], [1; 4], [1; 16]);
+
 /// A map of flows that both sides have confirmed.
 pub type Established = HashMap<FlowKey, FlowValue, { capacity::FLOWS }, SPARSE>;
 /// A map of flows that are not confirmed yet, or closed.

@@ -6,16 +6,19 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
+use std::path::Path;
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use aya::Pod;
-use aya::maps::{HashMap, MapData};
 use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use swarm_agent_datapath::MapStore as _;
+use swarm_agent_datapath::maps::kernel::KernelMaps;
+use swarm_agent_datapath::maps::tables::{Backends, Endpoints, Maglev, Published};
 use swarm_common::flow::vip_client_port;
-use swarm_common::maps::{
-    BackendKey, BackendValue, EndpointKey, EndpointValue, FlowKey, FlowValue, MAGLEV_SIZE,
-    MaglevKey, MaglevTable, PublishedKey, PublishedValue, names,
-};
+use swarm_common::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
+use swarm_common::maps::{BackendKey, EndpointValue, FlowKey, FlowValue, MAGLEV_SIZE, names};
 use swarm_common::verdict::{Program, Verdict};
 use swarm_common::{Addr, mac};
 use swarm_tests_bpf::golden::Bench;
@@ -24,51 +27,77 @@ use swarm_tests_bpf::world::{
     CLIENT, NODE_A, NODE_B, ONE, PUBLISHED, TWO, VIP, VNI, endpoint, table,
 };
 
-const UPDATES: u32 = 1_000_000;
-const REDIRECTED: i32 = 7;
+/// How many plans a test publishes, and how often each of them makes its change.
+const PLANS: u32 = 40;
+const CHANGES_PER_PLAN: u32 = 2_000;
 
-#[test]
-fn no_packet_acts_on_the_value_of_another_key() {
-    let mut bench = Bench::new(Program::TaskIngress);
-    table(&mut bench.fixture, 7, &[1]).unwrap();
-    let endpoints = bench.fixture.shared_map(names::ENDPOINTS).unwrap();
-    let done = AtomicBool::new(false);
-    let (mut sent, mut delivered) = (0_u32, 0_u32);
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            take_turns(endpoints);
-            done.store(true, Ordering::Relaxed);
-        });
-        let ports = (0..60_000).cycle();
-        for sport in ports.take_while(|_| !done.load(Ordering::Relaxed)) {
-            let packet = ip(ONE, VIP, Body::Udp(sport, 80)).sent();
-            let passed = bench.fixture.pass(Program::TaskIngress.text(), &packet);
-            sent += 1;
-            delivered += u32::from(passed.unwrap().0 == REDIRECTED);
+/// The fixture's maps as the agent has them.
+fn as_the_agent(bench: &Bench) -> KernelMaps {
+    let open = || {
+        // The mount ends with this thread.
+        unshare(CloneFlags::CLONE_NEWNS).unwrap();
+        let (none, bpffs) = (None::<&str>, Path::new("/sys/fs/bpf"));
+        mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();
+        mount(none, bpffs, Some("bpf"), MsFlags::empty(), none).unwrap();
+        for directory in [PIN_DIRECTORY, FLOW_PIN_DIRECTORY].map(|it| bpffs.join(it)) {
+            std::fs::create_dir(&directory).unwrap();
+            let maps = bench.fixture.ebpf.maps();
+            for (name, map) in maps.filter(|(name, _)| !name.contains('.')) {
+                map.pin(directory.join(name)).unwrap();
+            }
         }
-    });
-    assert!(0 < delivered && delivered < sent, "{delivered} of {sent}");
-    let to_another_node = counted(&bench, Verdict::VipRemote);
-    assert_eq!(to_another_node, 0, "of {delivered} packets to a local task");
+        KernelMaps::open(bpffs).unwrap()
+    };
+    std::thread::scope(|scope| scope.spawn(open).join().unwrap())
 }
 
-/// Lets a task of this node and one of another node be there in turn, so that they share their
-/// memory.
-fn take_turns(mut endpoints: HashMap<MapData, EndpointKey, EndpointValue>) {
-    let near = endpoint(VNI, TWO);
-    let far = endpoint(VNI, [10, 0, 1, 99]);
-    let near_value = endpoints.get(&near, 0).unwrap();
+/// Sends packets without a pause while the agent publishes plans. Returns how many were sent.
+fn send_while_planning(
+    bench: &mut Bench,
+    packet: impl Fn(u16) -> Vec<u8>,
+    mut change: impl FnMut(&mut KernelMaps) + Send,
+) -> u64 {
+    let mut maps = as_the_agent(bench);
+    let plan = move || {
+        for _ in 0..PLANS {
+            (0..CHANGES_PER_PLAN).for_each(|_| change(&mut maps));
+            maps.publish().unwrap();
+        }
+    };
+    std::thread::scope(|scope| {
+        let agent = scope.spawn(plan);
+        let ports = (0..60_000).cycle().take_while(|_| !agent.is_finished());
+        let send = |port| {
+            bench
+                .fixture
+                .pass(bench.program.text(), &packet(port))
+                .unwrap()
+        };
+        ports.map(send).count() as u64
+    })
+}
+
+/// A task of this node and one of another node take turns in the same memory.
+#[test]
+fn no_packet_acts_on_the_value_of_another_key_or_on_half_a_plan() {
+    let mut bench = Bench::new(Program::TaskIngress);
+    table(&mut bench.fixture, 7, &[1]).unwrap();
+    let (near, far) = (endpoint(VNI, TWO), endpoint(VNI, [10, 0, 1, 99]));
+    let near_value = as_the_agent(&bench).entries::<Endpoints>().unwrap()[&near];
     let far_value = EndpointValue {
         node: Addr::v4(NODE_B),
         mac: mac::of([10, 0, 1, 99]),
         ..EndpointValue::default()
     };
-    for _ in 0..UPDATES / 4 {
-        endpoints.remove(&near).unwrap();
-        endpoints.insert(far, far_value, 0).unwrap();
-        endpoints.remove(&far).unwrap();
-        endpoints.insert(near, near_value, 0).unwrap();
-    }
+    let take_turns = |maps: &mut KernelMaps| {
+        maps.remove::<Endpoints>(&near).unwrap();
+        maps.put::<Endpoints>(&far, &far_value).unwrap();
+        maps.remove::<Endpoints>(&far).unwrap();
+        maps.put::<Endpoints>(&near, &near_value).unwrap();
+    };
+    let datagram = |port| ip(ONE, VIP, Body::Udp(port, 80)).sent();
+    let sent = send_while_planning(&mut bench, datagram, take_turns);
+    assert_eq!(counted(&bench, Verdict::VipLocal), sent);
 }
 
 fn counted(bench: &Bench, wanted: Verdict) -> u64 {
@@ -124,43 +153,35 @@ fn send_while_replacing<K: Pod + Send, V: Pod + Send>(
 fn a_port_stays_published_while_its_entry_is_replaced() {
     let mut bench = Bench::new(Program::UnderlayIngress);
     table(&mut bench.fixture, 9, &[3]).unwrap();
-    let key = PublishedKey {
-        port_be: PUBLISHED.to_be(),
-        proto: 6,
-        pad: 0,
+    let ports = as_the_agent(&bench).entries::<Published>().unwrap();
+    let replace = |maps: &mut KernelMaps| {
+        (ports.iter()).for_each(|(key, value)| maps.put::<Published>(key, value).unwrap());
     };
-    let packet = ip(CLIENT, NODE_A, Body::Tcp(5000, PUBLISHED, SYN)).sent();
-    let entry = (names::PUBLISHED, key);
-    let sent = send_while_replacing::<_, PublishedValue>(&mut bench, &packet, entry);
+    let syn = |_| ip(CLIENT, NODE_A, Body::Tcp(5000, PUBLISHED, SYN)).sent();
+    let sent = send_while_planning(&mut bench, syn, replace);
     assert_eq!(counted(&bench, Verdict::PublishedLocal), sent);
 }
 
-/// The agent replaces the table and removes the backend right after. A program may read the old
-/// table before both, and the backend after.
+/// Each plan gives the backend another number. A packet that read the table of one plan and the
+/// backends of the next would find none.
 #[test]
 fn a_new_flow_finds_a_backend_while_one_is_replaced_by_another() {
     let mut bench = Bench::new(Program::TaskIngress);
     table(&mut bench.fixture, 7, &[1]).unwrap();
-    let mut tables = bench.fixture.shared_map(names::MAGLEV).unwrap();
-    let mut backends = bench
-        .fixture
-        .shared_map::<_, BackendValue>(names::BACKENDS)
-        .unwrap();
-    let task = backends.get(&BackendKey { backend: 1 }, 0).unwrap();
-    let (mut old, mut new) = (1, 99);
-    let exchange = move || {
-        backends
-            .insert(BackendKey { backend: new }, task, 0)
-            .unwrap();
-        let table = MaglevTable {
-            backends: [new; MAGLEV_SIZE],
-        };
-        tables.insert(MaglevKey { service: 7 }, table, 0).unwrap();
-        backends.remove(&BackendKey { backend: old }).unwrap();
-        (old, new) = (new, old);
+    let key = |backend| BackendKey { backend };
+    let task = as_the_agent(&bench).entries::<Backends>().unwrap()[&key(1)];
+    let (mut old, mut numbers) = (1, 100..);
+    let exchange = move |maps: &mut KernelMaps| {
+        let new = numbers.next().unwrap();
+        if new % 100 == 0 {
+            maps.remove::<Backends>(&key(old)).unwrap();
+            maps.put::<Maglev>(&7, &vec![new; MAGLEV_SIZE]).unwrap();
+            maps.put::<Backends>(&key(new), &task).unwrap();
+            old = new;
+        }
     };
     // A SYN with FIN closes its own flow, so each one selects a backend.
-    let sent = send_while(&mut bench, &segment(5000, SYN | FIN), exchange);
+    let sent = send_while_planning(&mut bench, |_| segment(5000, SYN | FIN), exchange);
     assert_eq!(counted(&bench, Verdict::VipLocal), sent);
 }
 
@@ -192,8 +213,10 @@ fn segment(port: u16, flags: u8) -> Vec<u8> {
 #[test]
 fn a_connection_keeps_its_task_while_the_endpoint_is_replaced() {
     let mut bench = accepted(5000..5001);
-    let entry = (names::ENDPOINTS, endpoint(VNI, TWO));
-    let sent = send_while_replacing::<_, EndpointValue>(&mut bench, &segment(5000, ACK), entry);
+    let key = endpoint(VNI, TWO);
+    let value = as_the_agent(&bench).entries::<Endpoints>().unwrap()[&key];
+    let replace = |maps: &mut KernelMaps| maps.put::<Endpoints>(&key, &value).unwrap();
+    let sent = send_while_planning(&mut bench, |_| segment(5000, ACK), replace);
     assert_eq!(counted(&bench, Verdict::VipLocal), 1 + sent);
 }
 

@@ -84,6 +84,8 @@ pub enum Fate {
 pub struct Cluster {
     pub nodes: [Node; 2],
     pub handled: u64,
+    /// A node that the underlay does not reach.
+    pub lost: Option<usize>,
     /// What has happened on the first node, if it is being recorded.
     pub events: Option<Vec<Event>>,
 }
@@ -129,6 +131,7 @@ impl Cluster {
         Self {
             nodes: [node(0), node(1)],
             handled: 0,
+            lost: None,
             events: None,
         }
     }
@@ -207,6 +210,7 @@ impl Cluster {
     fn cross(&mut self, frame: Vec<u8>) -> Fate {
         let dst = ipv6::destination(&frame[14..], frame[12..14] == [0x86, 0xdd]);
         match NODES.iter().position(|node| *node == dst) {
+            Some(node) if self.lost == Some(node) => Fate::Dropped,
             Some(node) => self.enter(node, Program::UnderlayIngress, Frame::new(frame, UNDERLAY)),
             None => Fate::Arrived(Party::Outside(dst), frame),
         }

@@ -85,6 +85,7 @@ impl Conversations {
         let ports = if has_few_ports { 16 } else { 4_000 };
         let mut random = Rng::with_seed(seed);
         let setup = DualStack {
+            has_failover: false,
             is_underlay_v6: seed % 3 == 1,
             policies: if seed % 5 < 2 {
                 Policies::random(&mut random)

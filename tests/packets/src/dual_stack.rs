@@ -4,8 +4,8 @@ use anyhow::Result;
 use swarm_common::maps::{
     ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointKey, EndpointValue, INGRESS_VNI, InterfaceKey,
     InterfaceValue, LocalAddressKey, LocalAddressValue, NODE_JUDGES, NicKey, NicValue, NodeKey,
-    NodePort, NodeValue, PEER_NODES, PEER_POLICY, PeerKey, PeerValue, PublishedKey, PublishedValue,
-    ServiceKey, ServiceValue, names,
+    NodePort, NodeValue, PEER_FAILOVER, PEER_NODES, PEER_POLICY, PeerKey, PeerValue, PublishedKey,
+    PublishedValue, ServiceKey, ServiceValue, names,
 };
 use swarm_common::{Addr, mac};
 
@@ -21,6 +21,8 @@ pub struct DualStack {
     /// Whether VXLAN is carried by IPv6.
     pub is_underlay_v6: bool,
     pub policies: Policies,
+    /// Whether the nodes look for listeners. The namespace behind an interface has its number then.
+    pub has_failover: bool,
 }
 
 impl DualStack {
@@ -134,7 +136,7 @@ impl DualStack {
 
     fn underlay(&self, node: usize, maps: &mut impl Maps) -> Result<()> {
         let peer = PeerValue {
-            flags: PEER_POLICY,
+            flags: PEER_POLICY | if self.has_failover { PEER_FAILOVER } else { 0 },
             ..PeerValue::default()
         };
         maps.put(
@@ -222,7 +224,7 @@ impl DualStack {
                 identity,
                 policy,
                 egress_policy,
-                netns_id: u32::MAX,
+                netns_id: if self.has_failover { ifindex } else { u32::MAX },
                 ..InterfaceValue::default()
             };
             let indexes = [ifindex]

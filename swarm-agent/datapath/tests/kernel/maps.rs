@@ -5,7 +5,8 @@
 mod fake;
 
 use self::fake::MemoryStore;
-use crate::host::{VNI, flows, on_a_fresh_host, plan};
+use crate::host::{Host, VNI, flows, on_a_fresh_host, plan};
+use aya::maps::{Array, HashMap, Map, MapData};
 use swarm_agent_datapath::maps::kernel::KernelMaps;
 use swarm_agent_datapath::maps::store::read_all;
 use swarm_agent_datapath::maps::tables::{Endpoints, Maglev, Peers, Table};
@@ -13,10 +14,11 @@ use swarm_agent_datapath::reconcile::report::DifferenceKind;
 use swarm_agent_datapath::{Counters, DataPath, DesiredMaps, MapStore, Reconciler, StoreError};
 use swarm_common::Addr;
 use swarm_common::allow_list::{AllowedKey, AllowedValue};
+use swarm_common::layout::PIN_DIRECTORY;
 use swarm_common::maps::{
-    BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, PeerKey,
-    PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue, SourceKey,
-    SourceValue, names,
+    BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, Meta,
+    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue,
+    SourceKey, SourceValue, names,
 };
 
 /// Every map has something in it.
@@ -178,6 +180,11 @@ fn damage_in_the_kernel_is_found_and_repaired() {
         assert_eq!(datapath.contents().unwrap(), desired);
         datapath.destroy().unwrap();
     });
+}
+
+fn pinned(host: &Host, name: &str) -> Map {
+    let pin = host.config.bpffs.join(PIN_DIRECTORY).join(name);
+    Map::from_map_data(MapData::from_pin(pin).unwrap()).unwrap()
 }
 
 /// One copy of a table, by its pin.

@@ -18,7 +18,7 @@ use swarm_common::{
 use swarm_tests_bpf::{
     cluster::{Cluster, attach},
     cookie,
-    fixture::{Fixture, OBJECT},
+    fixture::{Fixture, OBJECT, link_tables},
     verifier::full_config,
     world::{NODE_A, NODE_B},
 };
@@ -87,7 +87,9 @@ impl Object {
             former.map(name).context(name)?.pin(&pin)?;
             loader.map_pin_path(name, pin);
         }
-        Ok(loader.load(&self.bytes)?)
+        let ebpf = loader.load(&self.bytes)?;
+        link_tables(&ebpf)?;
+        Ok(ebpf)
     }
 }
 
