@@ -29,7 +29,7 @@ const ELSEWHERE: [(&str, &str); 11] = [
     ),
     (
         "swarm_core::dispatch",
-        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer ProtectedPort FileInfo VolumeInfo AttachRequest WantedNetwork",
+        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer ProtectedPort FileInfo VolumeInfo AttachRequest WantedNetwork Resume HeldItem",
     ),
     (
         "crate::client::session",

@@ -95,6 +95,7 @@ async fn each_failure_of_a_call_has_its_type() {
     let hello = Hello {
         description,
         data_path_addr: None,
+        resume: None,
     };
     let dispatcher = DispatcherClient::new(connection.clone());
     let _session = within("a session", dispatcher.open(hello)).await.unwrap();
@@ -177,6 +178,7 @@ async fn register(connection: &Channel) -> impl Sized + use<> {
     let hello = Hello {
         description,
         data_path_addr: None,
+        resume: None,
     };
     let dispatcher = DispatcherClient::new(connection.clone());
     within("a session", dispatcher.open(hello)).await.unwrap()

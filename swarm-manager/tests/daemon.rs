@@ -40,6 +40,7 @@ impl Agent {
                 ..NodeDescription::default()
             },
             data_path_addr: None,
+            resume: None,
         };
         let opened = within("session", DispatcherClient::new(channel).open(hello)).await;
         let (welcome, sender, receiver) = opened.unwrap();
@@ -70,6 +71,7 @@ impl Agent {
                         ManagerEvent::NodeChanged { .. }
                         | ManagerEvent::HeartbeatChanged(_)
                         | ManagerEvent::DataPathPort(_)
+                        | ManagerEvent::ReconnectWindow(_)
                         | ManagerEvent::Trust(_)
                         | ManagerEvent::HeartbeatAcked,
                     ) => {}
@@ -282,6 +284,7 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
     let hello = Hello {
         description: NodeDescription::default(),
         data_path_addr: None,
+        resume: None,
     };
     let refused = DispatcherClient::new(channel)
         .open(hello)

@@ -162,6 +162,7 @@ async fn many_reports_of_an_agent_need_few_writes() {
     let hello = Hello {
         description: NodeDescription::default(),
         data_path_addr: None,
+        resume: None,
     };
     let opened = within("session", DispatcherClient::new(channel).open(hello)).await;
     let (_welcome, sender, mut receiver) = opened.unwrap();

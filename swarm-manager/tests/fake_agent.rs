@@ -109,29 +109,31 @@ impl Life {
         let hello = Hello {
             description: self.description(),
             data_path_addr: None,
+            resume: None,
         };
         let (welcome, sender, mut receiver) = DispatcherClient::new(channel).open(hello).await?;
         self.sessions.send_modify(|sessions| *sessions += 1);
         let mut heartbeat = tokio::time::interval(welcome.heartbeat_interval);
         loop {
             tokio::select! {
-                           _ = heartbeat.tick() => sender.send(&AgentEvent::Heartbeat).await?,
-                           event = receiver.next() => match event? {
-                               None => return Ok(()),
-                               Some(ManagerEvent::Trust(trust)) => {
-                                   self.obey(manager, trust).await?;
-                                   sender.send(&AgentEvent::Description(self.description())).await?;
-                               }
-                               Some(
-                                   ManagerEvent::Assignments(_)
-                                   | ManagerEvent::Managers(_)
-                                   | ManagerEvent::NodeChanged { .. }
-                                   | ManagerEvent::HeartbeatChanged(_)
-            | ManagerEvent::DataPathPort(_)
-                                   | ManagerEvent::HeartbeatAcked,
-                               ) => {}
-                           },
-                       }
+                _ = heartbeat.tick() => sender.send(&AgentEvent::Heartbeat).await?,
+                event = receiver.next() => match event? {
+                    None => return Ok(()),
+                    Some(ManagerEvent::Trust(trust)) => {
+                        self.obey(manager, trust).await?;
+                        sender.send(&AgentEvent::Description(self.description())).await?;
+                    }
+                    Some(
+                        ManagerEvent::Assignments(_)
+                        | ManagerEvent::Managers(_)
+                        | ManagerEvent::NodeChanged { .. }
+                        | ManagerEvent::HeartbeatChanged(_)
+                        | ManagerEvent::DataPathPort(_)
+                        | ManagerEvent::ReconnectWindow(_)
+                        | ManagerEvent::HeartbeatAcked,
+                    ) => {}
+                },
+            }
         }
     }
 

@@ -358,6 +358,7 @@ async fn changed_settings_take_effect_without_a_restart() {
     let hello = Hello {
         description: NodeDescription::default(),
         data_path_addr: None,
+        resume: None,
     };
     let opened = DispatcherClient::new(channel).open(hello).await;
     let (welcome, _sender, mut receiver) = opened.unwrap();

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use swarm_core::{
     control::{Code, ControlError},
-    dispatch::{Assignment, AttachRequest, Delta},
+    dispatch::{Assignment, AttachRequest, Delta, Resume},
     feature_level,
     id::{NodeId, TaskId},
     limits::shorten,
@@ -49,6 +49,8 @@ pub struct Hello {
     /// Address of the node on the underlay network. `None` means the address that the session comes
     /// from.
     pub data_path_addr: Option<IpAddr>,
+    /// What the agent has from earlier sessions; `None` asks for a snapshot.
+    pub resume: Option<Resume>,
 }
 
 /// The first message of a manager.
@@ -101,6 +103,9 @@ pub enum ManagerEvent {
     HeartbeatAcked,
     /// The cluster's port, at the start of a session and after a change.
     DataPathPort(u16),
+    /// The time over which agents spread their reconnects, at the start of a session and after a
+    /// change.
+    ReconnectWindow(Duration),
 }
 
 /// The roots that a node must trust, and the issuer that its certificate must have.
@@ -154,7 +159,16 @@ impl DispatcherClient {
         managers: &[SocketAddr],
         identity: &Arc<Identity>,
     ) -> Result<(SocketAddr, Self), ControlError> {
-        let (manager, channel) = first_manager(managers, identity).await?;
+        Self::connect_busy(managers, identity, Duration::ZERO).await
+    }
+
+    /// Like [`connect`](Self::connect), for managers that may be silent for `tolerance`.
+    pub async fn connect_busy(
+        managers: &[SocketAddr],
+        identity: &Arc<Identity>,
+        tolerance: Duration,
+    ) -> Result<(SocketAddr, Self), ControlError> {
+        let (manager, channel) = first_manager(managers, identity, tolerance).await?;
         Ok((manager, Self::new(channel)))
     }
 
@@ -203,6 +217,8 @@ impl DispatcherClient {
         let receiver = SessionReceiver {
             incoming,
             parts: Delta::default(),
+            digest: None,
+            filter: None,
         };
         Ok((read(welcome)?, sender, receiver))
     }
@@ -235,15 +251,32 @@ impl SessionSender {
     }
 }
 
+/// Takes assignments out of a message before they are decoded.
+pub type AssignmentFilter = fn(&mut wire::AssignmentsPart);
+
 /// Receives the manager's messages.
 #[derive(Debug)]
 pub struct SessionReceiver {
     incoming: Streaming<wire::ManagerMessage>,
     /// The parts of a delta that is not complete yet.
     parts: Delta,
+    digest: Option<u64>,
+    filter: Option<AssignmentFilter>,
 }
 
 impl SessionReceiver {
+    /// The same receiver, which decodes only the assignments that a filter leaves.
+    #[must_use]
+    pub fn filtered(self, filter: Option<AssignmentFilter>) -> Self {
+        Self { filter, ..self }
+    }
+
+    /// The digest of the delta that [`next`](Self::next) has just returned, see
+    /// [`swarm_core::dispatch::Held`].
+    pub const fn digest(&self) -> Option<u64> {
+        self.digest
+    }
+
     /// The next event. `None` when the manager has closed the session. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<ManagerEvent>, ControlError> {
         loop {
@@ -271,7 +304,13 @@ impl SessionReceiver {
         };
         Ok(match kind {
             Kind::Welcome(_) => None, // only the first welcome matters
-            Kind::Assignments(part) => collect_part(&mut self.parts, part)?,
+            Kind::Assignments(mut part) => {
+                self.digest = part.digest;
+                if let Some(filter) = self.filter {
+                    filter(&mut part);
+                }
+                collect_part(&mut self.parts, part)?
+            }
             Kind::Managers(managers) => Some(ManagerEvent::Managers(from_list(managers.managers)?)),
             Kind::NodeChanged(change) => Some(ManagerEvent::NodeChanged {
                 role: Wire::from_wire(change.role)?,
@@ -282,6 +321,9 @@ impl SessionReceiver {
             )),
             Kind::Trust(trust) => Some(ManagerEvent::Trust(Wire::from_wire(trust)?)),
             Kind::DataPathPort(port) => Some(ManagerEvent::DataPathPort(Wire::from_wire(port)?)),
+            Kind::ReconnectWindowNs(window) => {
+                Some(ManagerEvent::ReconnectWindow(Wire::from_wire(window)?))
+            }
             Kind::HeartbeatAck(_) => Some(ManagerEvent::HeartbeatAcked),
         })
     }
@@ -328,7 +370,7 @@ fn split_statuses(reports: &[(TaskId, TaskStatus)]) -> impl Iterator<Item = Agen
 }
 
 /// Splits a delta into messages of limited size.
-pub fn split_delta(delta: Delta<Bytes>) -> Vec<wire::ManagerMessage> {
+pub fn split_delta(delta: Delta<Bytes>, digest: Option<u64>) -> Vec<wire::ManagerMessage> {
     let removals = delta.removals.chunks(MAX_ASSIGNMENTS_PER_MESSAGE);
     let mut parts: Vec<wire::AssignmentsPart> = chunks_by_size(delta.upserts)
         .into_iter()
@@ -350,6 +392,7 @@ pub fn split_delta(delta: Delta<Bytes>) -> Vec<wire::ManagerMessage> {
     }
     if let Some(last) = parts.last_mut() {
         last.last = true;
+        last.digest = digest;
     }
     parts
         .into_iter()
@@ -416,12 +459,15 @@ mod tests {
         };
         let mut parts = Delta::default();
         let mut seen = Vec::new();
-        let messages = split_delta(Delta {
-            index: delta.index,
-            snapshot: delta.snapshot,
-            upserts: vec![encode(&network)],
-            removals: delta.removals.clone(),
-        });
+        let messages = split_delta(
+            Delta {
+                index: delta.index,
+                snapshot: delta.snapshot,
+                upserts: vec![encode(&network)],
+                removals: delta.removals.clone(),
+            },
+            None,
+        );
         assert_eq!(messages.len(), 5);
         for message in messages {
             let Some(wire::manager_message::Kind::Assignments(part)) = message.kind else {
@@ -472,6 +518,6 @@ mod tests {
             snapshot: true,
             ..Delta::default()
         };
-        assert_eq!(split_delta(delta).len(), 1);
+        assert_eq!(split_delta(delta, None).len(), 1);
     }
 }

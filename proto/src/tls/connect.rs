@@ -42,18 +42,23 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// Connects to the first of these managers that accepts the connection. One whose host is gone does
-/// not delay the others for long.
+/// not delay the others for long. A manager that is silent for up to `tolerance` counts as busy.
 pub(crate) async fn first_manager(
     managers: &[SocketAddr],
     identity: &Arc<Identity>,
+    tolerance: Duration,
 ) -> Result<(SocketAddr, Channel), ControlError> {
+    let (head_start, keep_alive) = (HEAD_START.max(tolerance / 10), KEEP_ALIVE.max(tolerance));
     let unusable = |error: TlsError| ControlError::new(Code::FailedPrecondition, error.to_string());
     let config = identity.client_config().map_err(unusable)?;
     let attempts = managers.iter().zip(0..).map(|(manager, rank)| {
         let connector = connector(manager.to_string(), MANAGER_NAME.to_owned(), config.clone());
         Box::pin(async move {
-            tokio::time::sleep(HEAD_START * rank).await;
-            let channel = endpoint().connect_with_connector(connector).await;
+            tokio::time::sleep(head_start * rank).await;
+            let endpoint = endpoint()
+                .http2_keep_alive_interval(keep_alive)
+                .keep_alive_timeout(keep_alive);
+            let channel = endpoint.connect_with_connector(connector).await;
             let failed = |error| status::from_status(&Status::from_error(Box::new(error)));
             Ok::<_, ControlError>((*manager, channel.map_err(failed)?))
         })

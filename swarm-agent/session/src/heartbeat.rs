@@ -12,6 +12,9 @@ const MIN_PERIOD: Duration = Duration::from_millis(10);
 /// Half periods without an acknowledgement after which a heartbeat times out. The leader waits for
 /// five heartbeats, so there is time for a session with another manager.
 const TIMEOUT_HALF_PERIODS: u32 = 3;
+/// Periods after the last acknowledgement within which the next session has to be requested. The
+/// last of the five is for opening it.
+const SPARE_PERIODS: u32 = 4;
 
 /// When heartbeats were sent and acknowledged.
 #[derive(Debug)]
@@ -26,6 +29,8 @@ struct State {
     sent: Option<Instant>,
     /// When the first heartbeat without an acknowledgement was sent.
     unacked: Option<Instant>,
+    /// When the last acknowledgement arrived, or the session began.
+    acked: Instant,
 }
 
 impl State {
@@ -57,6 +62,7 @@ impl Heartbeats {
             period: period.max(MIN_PERIOD),
             sent: None,
             unacked: None,
+            acked: Instant::now(),
         }))
     }
 
@@ -73,7 +79,14 @@ impl Heartbeats {
 
     /// The manager has acknowledged a heartbeat.
     pub(super) fn acked(&self) {
-        self.0.send_modify(|state| state.unacked = None);
+        self.0
+            .send_modify(|state| (state.unacked, state.acked) = (None, Instant::now()));
+    }
+
+    /// For how long the next session can wait without the node being taken for dead.
+    pub(super) fn spare(&self) -> Duration {
+        let state = *self.0.borrow();
+        (state.period * SPARE_PERIODS).saturating_sub(state.acked.elapsed())
     }
 
     /// Returns when a heartbeat has timed out.
@@ -123,6 +136,7 @@ mod tests {
             period: PERIOD,
             sent: None,
             unacked: None,
+            acked: Instant::now(),
         };
         (state, Instant::now())
     }

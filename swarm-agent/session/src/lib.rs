@@ -4,7 +4,9 @@
 
 mod backoff;
 mod heartbeat;
+mod inbox;
 mod outbox;
+mod reconnect;
 mod startup;
 
 use std::{future::pending, io, net::SocketAddr, sync::Arc, thread, time::Duration};
@@ -20,7 +22,7 @@ use swarm_core::{
 use swarm_proto::{
     client::{
         AgentEvent, DispatcherClient, Hello, ManagerEvent, SessionReceiver, SessionSender, Trust,
-        Welcome,
+        Welcome, session::AssignmentFilter,
     },
     tls::Identity,
 };
@@ -32,16 +34,7 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 pub use self::{backoff::Backoff, startup::announce_start};
-use self::{heartbeat::Heartbeats, outbox::Outbox};
-
-/// Pauses between attempts. SwarmKit waits up to 8 s. A manager that restarts is back in less than
-/// one, and its nodes count as unknown until their agents are connected again.
-const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-
-/// How long a manager may take to open a session, before another one is tried. A manager waits for
-/// the election of a leader, and for a commit. The limit grows, because many nodes may return at
-/// the same time.
-const WELCOME_TIMEOUT: Backoff = Backoff::new(Duration::from_millis(1500), Duration::from_secs(10));
+use self::{heartbeat::Heartbeats, inbox::Inbox, outbox::Outbox, reconnect::Attempts};
 
 /// How long a manager may take to receive the goodbye of a node that leaves.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,6 +78,8 @@ pub struct SessionStatus {
     pub last_error: String,
     /// The cluster's port, once a manager has named it.
     pub data_path_port: Option<u16>,
+    /// The time over which agents spread their reconnects, as the last leader has named it.
+    pub reconnect_window: Duration,
 }
 
 /// What the session reports to the membership.
@@ -107,6 +102,8 @@ pub struct Session {
     pub managers: watch::Sender<Vec<KnownManager>>,
     /// Where assignments go.
     pub worker: mpsc::UnboundedSender<WorkerCommand>,
+    /// For a worker that needs only some of them, such as thousands of simulated ones in a process.
+    pub filter: Option<AssignmentFilter>,
     /// Our certificate's issuer and root, for the managers.
     pub facts: watch::Receiver<NodeTls>,
     /// The ports that the host's processes have bound, for the managers to detect port conflicts.
@@ -163,22 +160,23 @@ impl Session {
 
     /// The work of [`Self::run`], on the thread of the caller.
     pub async fn keep_open(&self) {
-        let (mut pauses, mut timeouts) = (RECONNECT, WELCOME_TIMEOUT);
+        let inbox = Inbox::new(self.worker.clone());
+        let mut attempts = self.attempts();
         let mut opened = None;
         let mut last = None;
         loop {
             let next = match opened.take() {
                 Some(next) => Some(next),
-                None => self.open(last, timeouts.pause()).await,
+                None => self.open(last, &mut attempts, &inbox).await,
             };
             let Some(next) = next else {
-                sleep(pauses.pause()).await;
+                sleep(attempts.pause(fastrand::f64())).await;
                 continue;
             };
-            (pauses, timeouts) = (RECONNECT, WELCOME_TIMEOUT);
-            let manager = next.manager;
+            let (manager, welcome) = (next.manager, &next.welcome);
             last = Some(manager);
-            match self.serve(next).await {
+            let heartbeats = Heartbeats::new(welcome.heartbeat_interval, welcome.acks_heartbeats);
+            match self.serve(next, &heartbeats, &inbox).await {
                 End::Moved(other) => opened = Some(*other),
                 // A manager closes the session when it has received the goodbye. After any other
                 // end the goodbye is repeated.
@@ -186,15 +184,27 @@ impl Session {
                 End::Over(error) => {
                     self.sessions.send_modify(|sessions| sessions.open = false);
                     self.record_failure(manager, &error);
-                    sleep(pauses.pause()).await;
+                    attempts = self.attempts();
+                    let delay = attempts.delay(heartbeats.spare(), fastrand::f64());
+                    sleep(attempts.pause(0.0) + delay).await;
                 }
             }
         }
     }
 
+    fn attempts(&self) -> Attempts {
+        Attempts::new(self.sessions.borrow().reconnect_window)
+    }
+
     /// Opens a session with the first manager that responds. The one of the `last` session is tried
     /// last, because it may be gone.
-    async fn open(&self, last: Option<SocketAddr>, limit: Duration) -> Option<Opened> {
+    async fn open(
+        &self,
+        last: Option<SocketAddr>,
+        attempts: &mut Attempts,
+        inbox: &Inbox,
+    ) -> Option<Opened> {
+        let (limit, tolerance) = (attempts.timeout(), attempts.tolerance());
         let known = self.managers.borrow().clone();
         let mut managers: Vec<SocketAddr> = known.iter().map(|manager| manager.addr).collect();
         managers.sort_by_key(|manager| Some(*manager) == last);
@@ -202,7 +212,8 @@ impl Session {
             warn!("no manager is known: `swarm leave` and join again");
         }
         while !managers.is_empty() {
-            let connected = DispatcherClient::connect(&managers, &self.identity).await;
+            let connected =
+                DispatcherClient::connect_busy(&managers, &self.identity, tolerance).await;
             let (manager, client) = match connected {
                 Ok(connected) => connected,
                 Err(error) => {
@@ -210,13 +221,17 @@ impl Session {
                     break;
                 }
             };
-            match timeout(limit, client.open(self.hello())).await {
+            let hello = Hello {
+                resume: inbox.resume(),
+                ..self.hello()
+            };
+            match timeout(limit, client.open(hello)).await {
                 Ok(Ok((welcome, sender, receiver))) => {
                     return Some(Opened {
                         manager,
                         welcome,
                         sender,
-                        receiver,
+                        receiver: receiver.filtered(self.filter),
                     });
                 }
                 Ok(Err(error)) => self.record_failure(manager, &error),
@@ -279,7 +294,7 @@ impl Session {
 
     /// Serves a session until it ends, or until another one is open because the heartbeats have
     /// timed out.
-    async fn serve(&self, opened: Opened) -> End {
+    async fn serve(&self, opened: Opened, heartbeats: &Heartbeats, inbox: &Inbox) -> End {
         let Opened {
             manager,
             welcome,
@@ -293,41 +308,60 @@ impl Session {
             sessions.open = true;
             sessions.last_error.clear();
         });
-        let heartbeats = Heartbeats::new(welcome.heartbeat_interval, welcome.acks_heartbeats);
+        // Before the first delta, or the worker would acknowledge that to the last session.
+        let (reports, outbox) = Outbox::new();
+        if self.worker.send(WorkerCommand::Connected(reports)).is_err() {
+            return End::Over(closed());
+        }
         tokio::select! {
-            error = self.send(&sender, &heartbeats) => End::Over(error),
-            error = self.receive(receiver, &heartbeats) => End::Over(error),
-            other = self.fail_over(manager, &heartbeats) => End::Moved(Box::new(other)),
+            error = self.send(&sender, outbox, heartbeats) => End::Over(error),
+            error = self.receive(receiver, heartbeats, inbox) => End::Over(error),
+            other = self.fail_over(manager, heartbeats, inbox) => End::Moved(Box::new(other)),
         }
     }
 
     /// Opens another session once the manager stops acknowledging heartbeats. The present one
     /// continues meanwhile, and stays if the manager responds after all.
-    async fn fail_over(&self, manager: SocketAddr, heartbeats: &Heartbeats) -> Opened {
-        let (mut pauses, mut timeouts) = (RECONNECT, WELCOME_TIMEOUT);
+    async fn fail_over(
+        &self,
+        manager: SocketAddr,
+        heartbeats: &Heartbeats,
+        inbox: &Inbox,
+    ) -> Opened {
         loop {
             heartbeats.until_timed_out().await;
             warn!(%manager, "heartbeat timeout; trying other managers");
             tokio::select! {
-                other = self.open(Some(manager), timeouts.pause()) => match other {
-                    Some(other) => return other,
-                    None => sleep(pauses.pause()).await,
-                },
+                other = self.replace(manager, heartbeats.spare(), inbox) => return other,
                 () = heartbeats.until_acked() => {
                     info!(%manager, "the manager acknowledges heartbeats again");
-                    (pauses, timeouts) = (RECONNECT, WELCOME_TIMEOUT);
                 }
             }
         }
     }
 
-    /// Sends heartbeats, the worker's reports and facts about the host until the session ends.
-    async fn send(&self, sender: &SessionSender, heartbeats: &Heartbeats) -> ControlError {
-        let (reports, mut outbox) = Outbox::new();
-        let connected = WorkerCommand::Connected(reports);
-        if self.worker.send(connected).is_err() {
-            return closed();
+    /// Tries until there is another session than the one with `manager`, which is still open.
+    async fn replace(&self, manager: SocketAddr, spare: Duration, inbox: &Inbox) -> Opened {
+        let mut attempts = self.attempts();
+        sleep(attempts.delay(spare, fastrand::f64())).await;
+        loop {
+            let pause = inbox.pause();
+            if let Some(other) = self.open(Some(manager), &mut attempts, inbox).await {
+                pause.discard();
+                return other;
+            }
+            drop(pause);
+            sleep(attempts.pause(fastrand::f64())).await;
         }
+    }
+
+    /// Sends heartbeats, the worker's reports and facts about the host until the session ends.
+    async fn send(
+        &self,
+        sender: &SessionSender,
+        mut outbox: Outbox,
+        heartbeats: &Heartbeats,
+    ) -> ControlError {
         let (mut facts, mut warnings) = (self.facts.clone(), self.warnings.clone());
         let mut held_ports = self.held_ports.clone();
         held_ports.mark_unchanged();
@@ -366,11 +400,24 @@ impl Session {
         &self,
         mut receiver: SessionReceiver,
         heartbeats: &Heartbeats,
+        inbox: &Inbox,
     ) -> ControlError {
+        let mut is_first = true;
         loop {
             match receiver.next().await {
                 Ok(Some(ManagerEvent::HeartbeatChanged(period))) => heartbeats.set_period(period),
                 Ok(Some(ManagerEvent::HeartbeatAcked)) => heartbeats.acked(),
+                Ok(Some(ManagerEvent::Assignments(delta))) => {
+                    let (index, changes) =
+                        (delta.index, delta.upserts.len() + delta.removals.len());
+                    if delta.snapshot {
+                        info!(index, count = changes, "got all assignments");
+                    } else if is_first {
+                        info!(index, changes, "resumed the assignments");
+                    }
+                    is_first = false;
+                    inbox.deliver(delta, receiver.digest());
+                }
                 Ok(Some(event)) => self.deliver(event),
                 Ok(None) => return closed(),
                 Err(error) => return error,
@@ -380,11 +427,6 @@ impl Session {
 
     fn deliver(&self, event: ManagerEvent) {
         match event {
-            ManagerEvent::Assignments(delta) => {
-                if self.worker.send(WorkerCommand::Assignments(delta)).is_err() {
-                    warn!("assignments arrived after the worker ended");
-                }
-            }
             ManagerEvent::Managers(managers) => {
                 let (leaders, others): (Vec<_>, Vec<_>) =
                     managers.into_iter().partition(|manager| manager.leader);
@@ -401,7 +443,12 @@ impl Session {
                 }
             }
             // `receive` handles them.
-            ManagerEvent::HeartbeatChanged(_) | ManagerEvent::HeartbeatAcked => {}
+            ManagerEvent::Assignments(_)
+            | ManagerEvent::HeartbeatChanged(_)
+            | ManagerEvent::HeartbeatAcked => {}
+            ManagerEvent::ReconnectWindow(window) => {
+                self.sessions.send_modify(|it| it.reconnect_window = window);
+            }
             ManagerEvent::DataPathPort(port) => {
                 self.sessions
                     .send_modify(|it| it.data_path_port = Some(port));

@@ -5,6 +5,9 @@
 mod assignment;
 mod attach;
 mod feed;
+mod fingerprint;
+mod heartbeat;
+mod held;
 mod pace;
 mod progress;
 mod view;
@@ -16,6 +19,9 @@ pub use assignment::{
 pub use attach::{AttachRequest, WantedNetwork, corrections};
 pub use delta::{apply, key_of, snapshot};
 pub use feed::{Cursor, Feed, assignments_for};
+pub use fingerprint::{digest, digest_json};
+pub use heartbeat::HeartbeatTimes;
+pub use held::{Held, HeldItem, Resume};
 pub use notifications::{Notification, PeerNotifications, withdraw};
 pub use pace::RoundPace;
 pub use progress::Progress;

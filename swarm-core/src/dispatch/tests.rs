@@ -22,6 +22,8 @@ use crate::{
     testing::{Cluster, SeededRandom, attach, id, port, publish, service_spec},
 };
 
+mod resume;
+
 /// The set as text, without tasks.
 fn lines(set: &Assignments) -> Vec<String> {
     let line = |item: &Assignment| match item {

@@ -23,10 +23,11 @@ use alloc::{
 use core::time::Duration;
 
 pub use reports::{Decided, Pace, Report};
-pub use session::{HeartbeatTimes, Left, Lost, Opening, SessionId};
+pub use session::{Left, Lost, Opening, SessionId};
 
 use crate::{
     ca::{finish_rotation, forget_ended},
+    dispatch::HeartbeatTimes,
     id::{NodeId, Random, ServiceId, TaskId},
     orchestrator::{Programmed, SlotTracker, Wait},
     scheduler::Placements,
@@ -137,7 +138,8 @@ impl Leader {
         self.expire_timers(uptime);
         self.mark_drained();
         let mut draft = Draft::with_capacity(store, now, self.capacity);
-        let late = self.sessions.detect(&mut draft, uptime);
+        let times = HeartbeatTimes::of(store);
+        let late = self.sessions.detect(&mut draft, times, uptime);
         for node in draft.touched_nodes() {
             self.note_node(store, &node.id);
         }

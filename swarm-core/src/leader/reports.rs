@@ -140,7 +140,7 @@ impl Leader {
         uptime: Duration,
     ) {
         for (node, opening) in sessions {
-            self.open_session(store.cluster(), &node, opening, uptime);
+            self.open_session(store, &node, opening, uptime);
         }
     }
 

@@ -3,7 +3,7 @@
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often
 //! than every 500 ms. A node is down after five missed heartbeats: 2.5 s with Docker's default
-//! period of 5 s. There are five exceptions:
+//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are five exceptions:
 //!
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and
 //!   its agent probably restarts. Such a node keeps its tasks for three whole periods. They begin
@@ -30,22 +30,14 @@ use serde::{Deserialize, Serialize};
 use super::{Leader, report_limits};
 use crate::{
     control::{Code, ControlError, REJOIN_GRACE},
+    dispatch::HeartbeatTimes,
     id::{NodeId, TaskId},
-    model::{
-        Cluster, ClusterSpec, Node, NodeState, Started, Task, TaskState, TaskStatus, transition,
-    },
+    model::{Node, NodeState, Started, Task, TaskState, TaskStatus, transition},
     orchestrator::{ENFORCED, NOT_ACKNOWLEDGED},
     store::{Draft, Store},
     time::Timestamp,
 };
 
-/// Shortest time between heartbeats of one agent.
-const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// Missed heartbeats after which a silent node is down.
-const MISSED_HEARTBEATS: u32 = 5;
-/// Heartbeat periods within which a node must reconnect after its session was closed or the leader
-/// changed.
-const GRACE_PERIODS: u32 = 3;
 /// Longest interval between two checks of the sessions.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The most time that counts between two checks. Longer than [`CHECK_INTERVAL`], so that a busy CPU
@@ -62,38 +54,6 @@ const LEADERSHIP_CHANGED: &str =
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct SessionId(pub String);
-
-/// The intervals that are derived from the cluster's heartbeat period.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct HeartbeatTimes {
-    /// Between two heartbeats of an agent.
-    pub interval: Duration,
-    /// Silence after which a node is down.
-    pub silence: Duration,
-    /// Time to reconnect after a closed session or a change of leader.
-    pub grace: Duration,
-}
-
-impl HeartbeatTimes {
-    /// The intervals for a cluster.
-    pub fn new(spec: &ClusterSpec) -> Self {
-        let interval = (spec.heartbeat_period / 10).max(MIN_HEARTBEAT_INTERVAL);
-        let silence = interval.saturating_mul(MISSED_HEARTBEATS);
-        let grace = spec.heartbeat_period.saturating_mul(GRACE_PERIODS);
-        Self {
-            interval,
-            silence,
-            grace: grace.max(silence),
-        }
-    }
-
-    fn of(cluster: Option<&Cluster>) -> Self {
-        match cluster {
-            Some(cluster) => Self::new(&cluster.spec),
-            None => Self::new(&ClusterSpec::default()),
-        }
-    }
-}
 
 /// A session that begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -212,13 +172,18 @@ impl Sessions {
     }
 
     /// Marks late nodes as down. Returns the time until the next check.
-    pub(super) fn detect(&mut self, draft: &mut Draft<'_>, uptime: Duration) -> Option<Duration> {
+    pub(super) fn detect(
+        &mut self,
+        draft: &mut Draft<'_>,
+        times: HeartbeatTimes,
+        uptime: Duration,
+    ) -> Option<Duration> {
         let at = self.clock.tick(uptime);
-        self.follow_period(HeartbeatTimes::of(draft.cluster()), at);
+        self.follow_period(times, at);
         if at < self.next_check {
             return Some(self.next_check.saturating_sub(at));
         }
-        let (changed, next) = self.check_all(draft, at);
+        let (changed, next) = self.check_all(draft, times, at);
         // Only a step with nothing to write proves that the earlier transaction was applied.
         if changed.is_empty() {
             self.took_over = true;
@@ -234,19 +199,17 @@ impl Sessions {
         next
     }
 
-    /// Fits the deadlines to a changed heartbeat period. Agents adopt a longer interval at once,
-    /// so they would miss the old deadlines; after a shorter one, a lost host would keep its tasks
-    /// for the old time.
+    /// Fits the deadlines to a changed heartbeat period or number of nodes. Agents adopt a longer
+    /// interval at once, so they would miss the old deadlines; after a shorter one, a lost host
+    /// would keep its tasks for the old time. A deadline moves only by the difference, or a swarm
+    /// that keeps growing would never notice a lost host.
     fn follow_period(&mut self, times: HeartbeatTimes, at: Duration) {
-        if self
-            .times
-            .replace(times)
-            .is_none_or(|before| before == times)
-        {
+        let Some(before) = self.times.replace(times).filter(|before| *before != times) else {
             return;
-        }
+        };
+        let longer = times.silence.saturating_sub(before.silence);
         for session in self.nodes.values_mut() {
-            session.deadline = session.deadline.max(at.saturating_add(times.silence));
+            session.deadline = session.deadline.saturating_add(longer);
             if session.id.is_some() {
                 session.deadline = session.deadline.min(at.saturating_add(times.grace));
             }
@@ -254,8 +217,13 @@ impl Sessions {
     }
 
     /// The nodes whose state has to change, and the time until the next one may be late.
-    fn check_all(&mut self, draft: &Draft<'_>, at: Duration) -> (Vec<Node>, Option<Duration>) {
-        let (now, times) = (draft.now(), HeartbeatTimes::of(draft.cluster()));
+    fn check_all(
+        &mut self,
+        draft: &Draft<'_>,
+        times: HeartbeatTimes,
+        at: Duration,
+    ) -> (Vec<Node>, Option<Duration>) {
+        let now = draft.now();
         let mut next: Option<Duration> = None;
         let mut changed: Vec<Node> = Vec::new();
         for node in draft.nodes() {
@@ -373,12 +341,12 @@ impl Leader {
     /// Makes this the node's session.
     pub(super) fn open_session(
         &mut self,
-        cluster: Option<&Cluster>,
+        store: &Store,
         node: &NodeId,
         opening: Opening,
         uptime: Duration,
     ) {
-        let times = HeartbeatTimes::of(cluster);
+        let times = HeartbeatTimes::of(store);
         let at = self.sessions.clock.tick(uptime);
         self.sessions.last_opened = at;
         self.sessions.refused.remove(node);
@@ -409,7 +377,7 @@ impl Leader {
         session: &SessionId,
         uptime: Duration,
     ) -> bool {
-        let times = HeartbeatTimes::of(store.cluster());
+        let times = HeartbeatTimes::of(store);
         let at = self.sessions.clock.tick(uptime);
         let stored = store.node(node);
         if stored.is_none_or(|node| node.status.state != NodeState::Ready) {
@@ -434,7 +402,7 @@ impl Leader {
             let counted = at.min(since.saturating_add(MAX_STARTUP));
             entry.deadline = entry
                 .deadline
-                .max(counted.saturating_add(HeartbeatTimes::of(store.cluster()).grace));
+                .max(counted.saturating_add(HeartbeatTimes::of(store).grace));
         }
     }
 
@@ -447,7 +415,7 @@ impl Leader {
         session: &SessionId,
         uptime: Duration,
     ) -> bool {
-        let times = HeartbeatTimes::of(store.cluster());
+        let times = HeartbeatTimes::of(store);
         let at = self.sessions.clock.tick(uptime);
         let lost = self.sessions.has_lost_relay(node);
         let current = self.sessions.current(node, session);

@@ -4,16 +4,17 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{HeartbeatTimes, Leader, Left, Lost, Report, SessionId};
+use super::{Leader, Left, Lost, Report, SessionId};
 use crate::{
     control::{self, Code},
     id::NodeId,
-    model::{ClusterSpec, NodeDescription, NodeState, TaskState, TaskStatus},
+    model::{NodeDescription, NodeState, TaskState, TaskStatus},
     store::{Draft, Transaction},
     testing::{Cluster, id, port, publish, service_spec},
 };
 
 mod heartbeat_period;
+mod large_swarm;
 mod progress;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -28,23 +29,6 @@ fn close(cluster: &mut Cluster, node: &str, ended: &str) -> bool {
     cluster
         .leader
         .close_session(store, &id(node), &session(ended), uptime)
-}
-
-#[test]
-fn intervals_follow_from_the_heartbeat_period() {
-    let times = |seconds| {
-        HeartbeatTimes::new(&ClusterSpec {
-            heartbeat_period: Duration::from_secs(seconds),
-            ..ClusterSpec::default()
-        })
-    };
-    let docker = times(5);
-    assert_eq!(docker.interval, Duration::from_millis(500));
-    assert_eq!(docker.silence, Duration::from_millis(2500));
-    assert_eq!(docker.grace, 15 * SECOND);
-    assert_eq!(times(60).interval, 6 * SECOND);
-    assert_eq!(times(1).interval, Duration::from_millis(500));
-    assert_eq!(times(1).grace, 3 * SECOND);
 }
 
 #[test]

@@ -157,6 +157,7 @@ impl<C: Types, S: Snapshots> RaftStateMachine<C> for StateMachine<S> {
             if let Some(responder) = responder {
                 responder.send(reply);
             }
+            self.shared.show_observer();
         }
         Ok(())
     }
@@ -182,6 +183,7 @@ impl<C: Types, S: Snapshots> RaftStateMachine<C> for StateMachine<S> {
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.shared.notify(index);
+        self.shared.show_observer();
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard},
 };
 
 use swarm_core::{
@@ -29,6 +29,15 @@ pub struct Applied {
     pub events: Arc<[Event]>,
 }
 
+/// See [`SharedStore::observe`].
+struct Observer(Box<dyn Fn(&Store) + Send + Sync>);
+
+impl std::fmt::Debug for Observer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Observer")
+    }
+}
+
 /// The store and notifications of its changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct SharedStore {
@@ -48,6 +57,7 @@ pub struct SharedStore {
     /// Members whose hosts refused the last connection.
     refusing: Arc<Mutex<BTreeSet<RaftId>>>,
     log_sizes: Arc<Mutex<LogSizes>>,
+    observer: Arc<OnceLock<Observer>>,
 }
 
 impl SharedStore {
@@ -62,6 +72,7 @@ impl SharedStore {
             levels: Arc::default(),
             refusing: Arc::default(),
             log_sizes: Arc::default(),
+            observer: Arc::default(),
         }
     }
 
@@ -187,6 +198,19 @@ impl SharedStore {
     /// Notifies the receiver with the index of every applied change.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
+    }
+
+    /// Calls `observer` with the present state, and then with every later one before the next entry
+    /// is applied. A [watcher](Self::watch) may skip states. A store has only one observer.
+    pub fn observe(&self, observer: impl Fn(&Store) + Send + Sync + 'static) {
+        self.observer.get_or_init(|| Observer(Box::new(observer)));
+        self.show_observer();
+    }
+
+    pub(crate) fn show_observer(&self) {
+        if let Some(Observer(observer)) = self.observer.get() {
+            observer(&self.read());
+        }
     }
 
     /// The changes that are applied from now on. What a snapshot of another manager brings is not

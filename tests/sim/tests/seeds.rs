@@ -98,6 +98,10 @@ fn the_same_seed_gives_the_same_events() {
         assert_eq!(difference, None, "seed {seed}");
         assert_eq!(first, second, "seed {seed}");
         assert!(first.events > 100, "seed {seed}: {} events", first.events);
+        assert!(
+            first.resumed_sessions > 0,
+            "seed {seed}: no session resumes"
+        );
     }
 }
 

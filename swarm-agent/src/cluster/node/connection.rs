@@ -91,6 +91,7 @@ impl Connection {
             hello: Hello {
                 description: self.facts.description(identity.facts()),
                 data_path_addr: Some(self.state.data_path_addr),
+                resume: None,
             },
             facts: certificates.facts(),
             held_ports: port_conflicts::follow().await,
@@ -102,6 +103,7 @@ impl Connection {
             trust,
             managers: self.managers,
             worker: self.worker,
+            filter: None,
             roles: self.roles,
             sessions: self.sessions,
             stop,

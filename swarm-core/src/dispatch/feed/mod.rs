@@ -9,6 +9,7 @@
 //!                                        the node's own tasks and files, and its cursor
 //! ```
 
+mod resume;
 mod sync;
 mod topic;
 
@@ -21,12 +22,11 @@ use alloc::{
 use core::net::{Ipv4Addr, SocketAddr};
 
 use super::{
-    Assignment, AssignmentKey, Assignments, Delta, Peer, ServiceInfo, delta::key_of,
-    feed::topic::Topic, view,
+    Assignment, AssignmentKey, Assignments, Delta, HeartbeatTimes, Resume, ServiceInfo,
+    delta::key_of, feed::topic::Topic, fingerprint::Fingerprint, view,
 };
 use crate::{
     id::{NetworkId, NodeId, ServiceId},
-    model::{AttachedContainer, Attachment, TaskState, Volume},
     store::{ObjectId, Store},
 };
 
@@ -34,6 +34,8 @@ use crate::{
 #[derive(Debug)]
 pub struct Feed<T> {
     encode: fn(&Assignment) -> T,
+    /// `None` if no session resumes with this feed.
+    digest: Option<fn(&T) -> u64>,
     /// Index of the store that the logs reflect; `None` before the first sync.
     seen: Option<u64>,
     peers: Topic<AssignmentKey, T>,
@@ -52,7 +54,8 @@ pub struct Feed<T> {
     /// The epoch of each volume, and the nodes that have a part in it.
     volumes: BTreeMap<String, (u64, Vec<NodeId>)>,
     managers: BTreeMap<NodeId, SocketAddr>,
-    /// When the cluster object or a manager's address last changed.
+    times: Option<HeartbeatTimes>,
+    /// When the cluster object, a manager's address or the heartbeat times last changed.
     cluster_changed: u64,
 }
 
@@ -81,12 +84,15 @@ pub struct Cursor<T> {
     /// Index of the store that the last delta reflects; `None` before the first.
     index: Option<u64>,
     own: NodeView<T>,
+    /// What the agent has from earlier sessions, until the first delta.
+    resume: Option<Resume>,
 }
 
 impl<T> Default for Cursor<T> {
     fn default() -> Self {
         Self {
             index: None,
+            resume: None,
             own: NodeView {
                 items: BTreeMap::new(),
                 networks: BTreeSet::new(),
@@ -114,25 +120,6 @@ struct Item<T> {
     sent: T,
 }
 
-/// Assignments with the same fingerprint are equal for their node.
-#[derive(Clone, Debug, PartialEq)]
-enum Fingerprint {
-    /// The specification of a task never changes, and its node has itself reported its states. All
-    /// that the node has to know of them is that the managers have seen the task run: a task that
-    /// its node forgets must not run twice.
-    Task {
-        desired: TaskState,
-        has_run: bool,
-        attachments: Vec<Attachment>,
-    },
-    /// The content of secrets and configs never changes.
-    File,
-    Address(Attachment),
-    Container(AttachedContainer),
-    Volume(Box<Volume>),
-    ThisNode(Box<Peer>),
-}
-
 /// Changes of a node's assignments; `None` is a removal.
 type Changes<T> = BTreeMap<AssignmentKey, Option<T>>;
 
@@ -141,6 +128,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     pub fn new(encode: fn(&Assignment) -> T) -> Self {
         Self {
             encode,
+            digest: None,
             seen: None,
             peers: Topic::new(0),
             bans: Topic::new(0),
@@ -152,6 +140,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             all_touched: 0,
             volumes: BTreeMap::new(),
             managers: BTreeMap::new(),
+            times: None,
             cluster_changed: 0,
         }
     }
@@ -164,6 +153,9 @@ impl<T: Clone + PartialEq> Feed<T> {
         cursor: &mut Cursor<T>,
     ) -> Option<Delta<T>> {
         self.sync(store);
+        if let Some(delta) = self.resume(store, node, cursor) {
+            return Some(delta);
+        }
         let since = cursor.index.replace(store.index());
         let is_same = since.is_some_and(|since| !self.concerns(node, since));
         let fresh = (!is_same).then(|| self.own(store, node, &cursor.own));
@@ -206,7 +198,8 @@ impl<T: Clone + PartialEq> Feed<T> {
         touched.max(self.all_touched) > index
     }
 
-    /// Whether the cluster object or a manager's address has changed after `index`.
+    /// Whether the cluster object, a manager's address or the heartbeat times have changed after
+    /// `index`.
     pub fn has_new_settings(&self, index: u64) -> bool {
         self.cluster_changed > index
     }
@@ -232,11 +225,7 @@ impl<T: Clone + PartialEq> Feed<T> {
                 items.insert(key, item);
             };
         for task in view::tasks(store, node) {
-            let fingerprint = Fingerprint::Task {
-                desired: task.desired_state,
-                has_run: task.status.state >= TaskState::Running,
-                attachments: task.attachments.clone(),
-            };
+            let fingerprint = Fingerprint::of_task(task);
             let key = AssignmentKey::Task(task.id.clone());
             add(key, fingerprint, &|| Assignment::Task(task.clone()));
         }

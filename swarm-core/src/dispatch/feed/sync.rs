@@ -4,7 +4,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::Ipv4Addr;
 
 use super::{OnNetwork, ServiceEntry, topic::Topic};
-use crate::dispatch::{Assignment, AssignmentKey, Feed, view};
+use crate::dispatch::{Assignment, AssignmentKey, Feed, HeartbeatTimes, view};
 use crate::{
     id::{NetworkId, NodeId, ServiceId},
     model::{Attachment, Node, Service, Task},
@@ -27,12 +27,21 @@ impl<T: Clone + PartialEq> Feed<T> {
             }
             None => self.start(store),
         }
+        let times = HeartbeatTimes::of(store);
+        if self.times.replace(times) != Some(times) {
+            self.cluster_changed = store.index();
+        }
+    }
+
+    fn hasher(&self) -> fn(&T) -> u64 {
+        self.digest.unwrap_or(|_| 0)
     }
 
     /// Begins again with the whole store. Every session then gets a snapshot.
     fn start(&mut self, store: &Store) {
         let index = store.index();
         *self = Self {
+            digest: self.digest,
             seen: Some(index),
             peers: Topic::new(index),
             bans: Topic::new(index),
@@ -93,8 +102,12 @@ impl<T: Clone + PartialEq> Feed<T> {
     fn note_bans(&mut self, store: &Store, number: u8) {
         let shard = store.ban_shard(number).cloned().map(Assignment::Bans);
         let item = shard.map(|shard| (self.encode)(&shard));
-        self.bans
-            .set(store.index(), AssignmentKey::Bans(number), item);
+        self.bans.set(
+            store.index(),
+            AssignmentKey::Bans(number),
+            item,
+            self.hasher(),
+        );
     }
 
     fn note_volume(&mut self, store: &Store, name: &str) {
@@ -126,11 +139,11 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     fn note_service(&mut self, store: &Store, id: &ServiceId) {
-        let index = store.index();
+        let (index, digest) = (store.index(), self.hasher());
         let now = store.service(id).map(|service| self.known(service));
         let published = now.as_ref().filter(|now| now.is_published);
         let published = published.map(|now| now.encoded.clone());
-        self.published.set(index, id.clone(), published);
+        self.published.set(index, id.clone(), published, digest);
         let before = self.services.get(id);
         let networks = before.iter().copied().chain(&now);
         let networks: BTreeSet<&NetworkId> = networks.flat_map(|known| &known.networks).collect();
@@ -138,13 +151,14 @@ impl<T: Clone + PartialEq> Feed<T> {
             if let Some(on) = self.networks.get_mut(network) {
                 let here = now.as_ref().filter(|now| now.networks.contains(network));
                 let here = here.map(|now| now.encoded.clone());
-                on.services.set(index, id.clone(), here);
+                on.services.set(index, id.clone(), here, digest);
             }
         }
         let is_protected =
             |it: Option<&ServiceEntry<T>>| it.is_some_and(|it| it.has_protected_ports);
         let is_changed = is_protected(before) != is_protected(now.as_ref());
-        self.services.set(index, id.clone(), now);
+        self.services
+            .set(index, id.clone(), now, |it| digest(&it.encoded));
         if is_changed {
             // The tasks may have left the store in the same change.
             for node in store.nodes() {
@@ -157,7 +171,8 @@ impl<T: Clone + PartialEq> Feed<T> {
     fn note_peer(&mut self, store: &Store, id: &NodeId) {
         let peer = store.node(id).and_then(|node| view::peer(store, node));
         let peer = peer.map(|peer| (self.encode)(&Assignment::Peer(peer)));
-        (self.peers).set(store.index(), AssignmentKey::Peer(id.clone()), peer);
+        let key = AssignmentKey::Peer(id.clone());
+        self.peers.set(store.index(), key, peer, self.hasher());
     }
 
     fn note_node(&mut self, store: &Store, id: &NodeId) {
@@ -187,7 +202,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     fn note_network(&mut self, store: &Store, id: &NetworkId) {
-        let index = store.index();
+        let (index, digest) = (store.index(), self.hasher());
         let found = store.network(id).filter(|found| view::is_allocated(found));
         let Some(network) = found else {
             if self.networks.remove(id).is_some() {
@@ -203,7 +218,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             services: Topic::new(index),
         });
         let key = AssignmentKey::Network(id.clone());
-        on.items.set(index, key, Some(item));
+        on.items.set(index, key, Some(item), digest);
         if is_new {
             for service in store.services_of_network(id) {
                 self.note_service(store, &service.id);
@@ -238,6 +253,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     fn note_address(&mut self, store: &Store, network: &NetworkId, address: Ipv4Addr) {
+        let digest = self.hasher();
         let Some(on) = self.networks.get_mut(network) else {
             return;
         };
@@ -247,7 +263,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         });
         let item = item.map(|item| (self.encode)(&Assignment::Endpoint(item)));
         let key = AssignmentKey::Endpoint(network.clone(), address);
-        on.items.set(store.index(), key, item);
+        on.items.set(store.index(), key, item, digest);
     }
 }
 

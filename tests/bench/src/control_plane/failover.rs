@@ -136,6 +136,7 @@ async fn opened(addr: &str, node: &std::sync::Arc<Identity>) -> anyhow::Result<(
         let hello = Hello {
             description: NodeDescription::default(),
             data_path_addr: None,
+            resume: None,
         };
         let channel = tls::any_manager(addr, node)?;
         match DispatcherClient::new(channel).open(hello).await {

@@ -7,6 +7,7 @@ pub(crate) mod ca_rotation;
 pub(crate) mod init_join_leave;
 pub(crate) mod leader_failures;
 pub(crate) mod node_failures;
+pub(crate) mod resumed_sessions;
 pub(crate) mod roles;
 pub(crate) mod stale_state;
 pub(crate) mod upgrade;

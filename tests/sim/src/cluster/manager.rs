@@ -9,7 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use swarm_core::{
     ca::RemovedNodes,
     control::{Code, ControlError},
-    dispatch::{Assignment, Feed},
+    dispatch::{Assignment, Feed, digest_json},
     feature_level::CURRENT,
     id::{NodeId, Random},
     store::{Capacity, Store, Transaction},
@@ -66,7 +66,7 @@ pub(crate) struct Process {
     pub(crate) raft: RaftNode,
     pub(crate) drive: DriveHandle,
     pub(crate) sessions: Arc<Mutex<BTreeMap<NodeId, Session>>>,
-    pub(crate) feed: Mutex<Feed<Assignment>>,
+    pub(crate) feed: Arc<Mutex<Feed<Assignment>>>,
     db: StateDb,
 }
 
@@ -106,6 +106,11 @@ impl Process {
         let raft = RaftNode::new(platform, raft, store, raft_id, at.as_member()).await;
         let raft = raft.map_err(|error| error.to_string())?;
         let (drive, leading) = drive::new(raft.clone());
+        let feed = Feed::new(Assignment::clone).with_digests(digest_json);
+        let feed = Arc::new(Mutex::new(feed));
+        let observed = Arc::clone(&feed);
+        raft.store()
+            .observe(move |store| lock(&observed).sync(store));
         let process = Arc::new(Self {
             cluster: Arc::clone(cluster),
             host,
@@ -113,7 +118,7 @@ impl Process {
             raft: raft.clone(),
             drive,
             sessions: Arc::default(),
-            feed: Mutex::new(Feed::new(Assignment::clone)),
+            feed,
             db,
         });
         cluster.env.trace(format_args!("start {process:?}"));

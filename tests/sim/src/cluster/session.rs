@@ -1,14 +1,17 @@
 //! Sessions between agents and the leader, as in `swarm-manager`'s `api/dispatcher/`: the leader
-//! sends a snapshot of the assignments, then differences; the agent sends reports. One exchange
-//! stands for all messages of the real streams in that time. As with the real agent, a session goes
-//! through whichever manager responds first, and an agent without responses opens another one.
+//! sends a snapshot of the assignments unless the session resumes, then differences; the agent
+//! sends reports. One exchange stands for all messages of the real streams in that time. As with
+//! the real agent, a session goes through whichever manager responds first, and an agent without
+//! responses opens another one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use swarm_core::{
-    dispatch::{self, Assignment, Cursor, Delta, Progress},
+    dispatch::{
+        self, Assignment, Assignments, Cursor, Delta, HeartbeatTimes, Held, Progress, Resume,
+    },
     id::{NodeId, TaskId},
-    leader::{HeartbeatTimes, Left, SessionId},
+    leader::{Left, SessionId},
     model::{NodeDescription, Platform, Resources, TaskStatus},
     volumes::VolumeReport,
 };
@@ -17,7 +20,7 @@ use swarm_manager_replica::drive::{Event, Registration};
 use crate::{
     cluster::{Cluster, DesiredRole, Host, manager::Process},
     env::{Sabotage, elapsed, lock, sleep, spawn, within},
-    invariants::{assignments_are_monotonic, secrets_do_not_leak},
+    invariants::{assignments_are_monotonic, resumed_equals_snapshot, secrets_do_not_leak},
     network::HostId,
 };
 
@@ -55,6 +58,9 @@ struct Update {
     /// The store index that this reflects.
     index: u64,
     delta: Option<Delta>,
+    digest: Option<u64>,
+    /// With the first delta of a resumed session: what a snapshot would have been.
+    snapshot: Option<Assignments>,
     desired_role: DesiredRole,
     heartbeat_interval: Duration,
 }
@@ -67,7 +73,13 @@ struct Heartbeats {
 }
 
 impl Process {
-    async fn open_session(&self, host: &Host, relay: Option<NodeId>, id: &SessionId) -> Option<()> {
+    async fn open_session(
+        &self,
+        host: &Host,
+        relay: Option<NodeId>,
+        id: &SessionId,
+        resume: Option<Resume>,
+    ) -> Option<()> {
         self.leads()?;
         self.linearize().await.ok()?;
         let registered = self.drive.register(|reply| Registration {
@@ -82,7 +94,7 @@ impl Process {
         registered.await.ok()?;
         let session = Session {
             id: id.clone(),
-            cursor: Cursor::default(),
+            cursor: Cursor::new(resume),
             progress: Progress::default(),
             index: None,
         };
@@ -164,19 +176,25 @@ impl Process {
             session.progress.acknowledged(index);
         }
         let awaited = *self.drive.awaited().borrow();
-        let heartbeat_interval = HeartbeatTimes::new(&store.cluster()?.spec).interval;
-        let update = |delta| Update {
+        let heartbeat_interval = HeartbeatTimes::of(&store).interval;
+        let mut update = Update {
             index,
-            delta,
+            delta: None,
+            digest: None,
+            snapshot: None,
             desired_role,
             heartbeat_interval,
         };
         if session.index == Some(index) {
-            return Some((update(None), session.progress.take_update(awaited)));
+            return Some((update, session.progress.take_update(awaited)));
         }
-        session.index = Some(index);
-        let delta = lock(&self.feed).next(&store, node_id, &mut session.cursor);
-        if let Some(delta) = &delta {
+        let is_first = session.index.replace(index).is_none();
+        update.delta = lock(&self.feed).next(&store, node_id, &mut session.cursor);
+        if let Some(delta) = &update.delta {
+            update.digest = lock(&self.feed).digest(&session.cursor);
+            if is_first && !delta.snapshot {
+                update.snapshot = Some(dispatch::assignments_for(&store, node_id));
+            }
             let received = delta.upserts.iter();
             let received = received
                 .map(|item| (dispatch::key_of(item), item.clone()))
@@ -187,7 +205,7 @@ impl Process {
         } else {
             session.progress.unchanged(index);
         }
-        Some((update(delta), session.progress.take_update(awaited)))
+        Some((update, session.progress.take_update(awaited)))
     }
 }
 
@@ -222,12 +240,16 @@ pub(crate) async fn work(cluster: Arc<Cluster>, host: HostId) {
 pub(crate) async fn run_sessions(cluster: Arc<Cluster>, host: HostId) {
     let mut remembered: BTreeSet<HostId> = BTreeSet::new();
     let mut last = None;
+    let mut held = Held::default();
     loop {
         remembered.extend(cluster.managers());
+        if !cluster.host(host).has_agent() {
+            held = Held::default();
+        }
         if cluster.host(host).has_agent()
             && let Some(route) = connect(&cluster, host, &remembered, &mut last).await
         {
-            serve(route).await;
+            serve(route, &mut held).await;
         }
         sleep(cluster.env.millis(RECONNECT_MS.0, RECONNECT_MS.1)).await;
     }
@@ -299,7 +321,7 @@ async fn connect(
 }
 
 /// A session from its beginning to its end.
-async fn serve(route: Route) -> Option<()> {
+async fn serve(route: Route, held: &mut Held) -> Option<()> {
     let (cluster, host) = (Arc::clone(&route.cluster), route.host);
     let (this, env) = (cluster.host(host), &cluster.env);
     let manager = cluster.process(route.leader)?;
@@ -310,7 +332,9 @@ async fn serve(route: Route) -> Option<()> {
     let relay = is_named.then(|| cluster.host(route.relay).node_id.clone());
     let opened = async {
         route.there().await?;
-        manager.open_session(this, relay, &id).await?;
+        manager
+            .open_session(this, relay, &id, held.resume())
+            .await?;
         route.back().await
     };
     if within(OPEN_TIMEOUT, opened).await.flatten().is_some() {
@@ -320,7 +344,7 @@ async fn serve(route: Route) -> Option<()> {
         ));
         lock(&this.worker).connected();
         let mut heartbeats = Heartbeats::default();
-        while exchange(&route, &manager, &id, &mut heartbeats)
+        while exchange(&route, &manager, &id, &mut heartbeats, held)
             .await
             .is_some()
         {
@@ -338,6 +362,7 @@ async fn exchange(
     manager: &Process,
     id: &SessionId,
     heartbeats: &mut Heartbeats,
+    held: &mut Held,
 ) -> Option<()> {
     let (cluster, this) = (&route.cluster, route.cluster.host(route.host));
     let (statuses, programmed) = lock(&this.worker).report();
@@ -371,8 +396,15 @@ async fn exchange(
     lock(&cluster.history.inner).record_verdict(verdict);
     if let Some(delta) = received.delta {
         lock(&this.worker).take(delta.clone());
-        let programmed = &mut lock(&cluster.history.inner).programmed;
-        dispatch::apply(programmed.entry(this.node_id.clone()).or_default(), delta);
+        held.note(&delta, received.digest);
+        let mut history = lock(&cluster.history.inner);
+        let programmed = history.programmed.entry(this.node_id.clone()).or_default();
+        dispatch::apply(programmed, delta);
+        if let Some(snapshot) = received.snapshot {
+            let verdict = resumed_equals_snapshot::check(&this.node_id, programmed, &snapshot);
+            history.record_verdict(verdict);
+            history.resumed_sessions += 1;
+        }
     }
     Some(())
 }

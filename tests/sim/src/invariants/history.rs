@@ -50,6 +50,8 @@ pub(crate) struct History {
     reach: Arc<Mutex<reachable_nodes_stay_up::Reach>>,
     /// What each node has in its data path.
     pub(crate) programmed: BTreeMap<NodeId, Assignments>,
+    /// Sessions that began without a snapshot.
+    pub(crate) resumed_sessions: u64,
     pub(crate) volume_writes: volume_writes_stay::Acknowledged,
     pub(crate) moves: moves_end::Moves,
     violation: Option<String>,
@@ -72,6 +74,7 @@ impl SharedHistory {
                 removals: removed_nodes_rejected::Removals::default(),
                 reach,
                 programmed: BTreeMap::new(),
+                resumed_sessions: 0,
                 volume_writes: BTreeMap::new(),
                 moves: moves_end::Moves::default(),
                 violation: None,

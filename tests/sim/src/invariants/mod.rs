@@ -12,6 +12,7 @@ pub(crate) mod one_leader;
 pub(crate) mod one_writable_copy;
 pub(crate) mod reachable_nodes_stay_up;
 pub(crate) mod removed_nodes_rejected;
+pub(crate) mod resumed_equals_snapshot;
 pub(crate) mod same_state;
 pub(crate) mod secrets_do_not_leak;
 pub(crate) mod services_run;

@@ -88,6 +88,8 @@ pub struct Outcome {
     pub confirmed: (u64, u64),
     /// Leaders there have been.
     pub leaders: usize,
+    /// Sessions that began without a snapshot.
+    pub resumed_sessions: u64,
     /// How the moves of volumes have ended.
     pub moves: Moves,
     /// Writes to volumes that were acknowledged.
@@ -119,6 +121,7 @@ pub fn run(options: Options) -> Outcome {
         committed: history.entries.len() as u64,
         confirmed: (history.order.writes, history.order.reads),
         leaders: history.leaders.count(),
+        resumed_sessions: history.resumed_sessions,
         moves: history.moves.clone(),
         volume_writes: history.volume_writes.values().map(BTreeSet::len).sum(),
         lasted,

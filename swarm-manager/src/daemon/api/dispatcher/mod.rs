@@ -1,6 +1,6 @@
-//! The dispatcher service: sessions of agents with the leader. A session sends assignments as a
-//! snapshot and deltas, and receives reports. It ends when the node is removed, the leader changes
-//! or a new session of the node replaces it.
+//! The dispatcher service: sessions of agents with the leader. A session sends assignments as
+//! deltas, after a snapshot unless it resumes, and receives reports. It ends when the node is
+//! removed, the leader changes or a new session of the node replaces it.
 
 mod rounds;
 mod session;
@@ -8,7 +8,12 @@ mod session;
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::Stream;
-use swarm_core::{dispatch::AttachRequest, feature_level, id::Random as _, leader::SessionId};
+use swarm_core::{
+    dispatch::{AttachRequest, Resume},
+    feature_level,
+    id::Random as _,
+    leader::SessionId,
+};
 use swarm_manager_replica::drive::{Event, Registration};
 use swarm_proto::{
     Wire,
@@ -20,7 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::rounds::Rounds;
-use self::session::{Session, heartbeat_interval};
+use self::session::{Session, heartbeat_times};
 use super::{caller, malformed, refuse};
 use crate::{clock::SystemRandom, daemon::Manager};
 
@@ -100,6 +105,7 @@ impl Dispatcher for DispatcherApi {
         let node = caller.node().map_err(refuse)?.clone();
         let mut incoming = request.into_inner();
         let hello = first_message(&mut incoming).await?;
+        let admission = running.rounds.admit().await;
         // A partitioned manager may believe that it still leads. Its state is older than what the
         // agent has already.
         running.raft.linearize().await.map_err(refuse)?;
@@ -125,20 +131,25 @@ impl Dispatcher for DispatcherApi {
         let welcome = Welcome {
             node_id: node,
             session_id: session.0,
-            heartbeat_interval: heartbeat_interval(&running),
+            heartbeat_interval: heartbeat_times(&running).interval,
             acks_heartbeats,
         };
-        let session = Session::new(running, &welcome, sender);
-        tokio::spawn(session.run(welcome, incoming));
+        let session = Session::new(running, &welcome, hello.resume, sender);
+        tokio::spawn(session.run(welcome, incoming, admission));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }
 
 async fn first_message(incoming: &mut Streaming<wire::AgentMessage>) -> Result<Hello, Status> {
-    let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
+    let mut first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
         .await
         .map_err(|_| Status::deadline_exceeded("the agent sent no hello in time"))??
         .ok_or_else(|| Status::invalid_argument("the agent sent nothing"))?;
+    if let Some(wire::agent_message::Kind::Hello(hello)) = &mut first.kind {
+        // An agent of a later release may name unknown kinds of assignments. It gets a snapshot.
+        let is_unknown = |resume: &mut wire::Resume| Resume::from_wire(resume.clone()).is_err();
+        hello.resume.take_if(is_unknown);
+    }
     match AgentEvent::from_wire(first).map_err(malformed)? {
         AgentEvent::Hello(hello) => Ok(hello),
         AgentEvent::Heartbeat

@@ -11,15 +11,15 @@ use std::{
 
 use bytes::Bytes;
 use swarm_core::{
-    dispatch::{Feed, RoundPace},
+    dispatch::{Feed, RoundPace, digest},
     id::NodeId,
     leader::SessionId,
 };
 use swarm_manager_replica::SharedStore;
 use swarm_proto::client::session::encode;
 use tokio::{
-    sync::{mpsc, watch},
-    time::{Instant, timeout, timeout_at},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
+    time::{Instant, sleep, timeout},
 };
 
 /// Sessions that have their turn together.
@@ -27,6 +27,10 @@ const BATCH: usize = 64;
 /// How long a round waits for a batch. A session may be blocked by its agent; it takes its turn
 /// later.
 const BATCH_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// Sessions that are opened at the same time. Each costs a round of Raft messages, a registration
+/// and perhaps a snapshot. Registrations are committed every 100 ms, so 1,280 can begin in a second.
+const MAX_OPENING: usize = 128;
 
 /// The turn of a session, which drops it when it has read the store.
 #[derive(Clone, Debug)]
@@ -40,7 +44,8 @@ type SessionKey = (NodeId, SessionId);
 #[derive(Debug)]
 pub(crate) struct Rounds {
     store: SharedStore,
-    feed: Mutex<Feed<Bytes>>,
+    feed: Arc<Mutex<Feed<Bytes>>>,
+    opening: Arc<Semaphore>,
     sessions: Mutex<BTreeMap<SessionKey, mpsc::Sender<Turn>>>,
 }
 
@@ -66,10 +71,20 @@ impl Drop for Turns {
 }
 
 impl Rounds {
+    /// The feed follows every entry, also on a follower: as the next leader, it can then resume
+    /// sessions from any index.
     pub(crate) fn new(store: SharedStore) -> Self {
+        let feed = Feed::new(encode).with_digests(|item: &Bytes| digest(item));
+        let feed = Arc::new(Mutex::new(feed));
+        let observed = Arc::clone(&feed);
+        store.observe(move |store| {
+            let mut feed = observed.lock().unwrap_or_else(PoisonError::into_inner);
+            feed.sync(store);
+        });
         Self {
             store,
-            feed: Mutex::new(Feed::new(encode)),
+            feed,
+            opening: Arc::new(Semaphore::new(MAX_OPENING)),
             sessions: Mutex::default(),
         }
     }
@@ -81,6 +96,11 @@ impl Rounds {
 
     fn sessions(&self) -> MutexGuard<'_, BTreeMap<SessionKey, mpsc::Sender<Turn>>> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits until another session may be opened. Those whose agents give up meanwhile cost nothing.
+    pub(super) async fn admit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.opening).acquire_owned().await.ok() // it is never closed
     }
 
     /// Adds a session. It has to read the store once by itself afterwards.
@@ -117,41 +137,24 @@ impl Rounds {
             for batch in due.chunks(BATCH) {
                 give_turns(batch).await;
             }
-            self.pause(pace.pause_after(began, start.elapsed(), due.len()))
-                .await;
+            let pause = pace.pause_after(began, start.elapsed(), due.len());
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
         }
     }
 
     /// The sessions that the changes after the index `since` may concern. Advances that index.
     fn due(&self, since: &mut u64, is_for_all: bool) -> Vec<mpsc::Sender<Turn>> {
-        let Some(index) = self.sync() else {
-            return Vec::new();
-        };
-        let (feed, sessions) = (self.feed(), self.sessions());
-        let is_concerned = feed.audience(std::mem::replace(since, index));
+        let store = self.store.read();
+        let mut feed = self.feed();
+        feed.sync(&store);
+        let is_concerned = feed.audience(std::mem::replace(since, store.index()));
+        drop(store);
+        let sessions = self.sessions();
         let due = sessions.iter();
         let due = due.filter(|((node, _), _)| is_for_all || is_concerned(node));
         due.map(|(_, turns)| turns.clone()).collect()
-    }
-
-    /// Lets the feed read the store, and returns its index. A manager without sessions needs no
-    /// feed.
-    fn sync(&self) -> Option<u64> {
-        if self.sessions().is_empty() {
-            return None;
-        }
-        let store = self.store.read();
-        self.feed().sync(&store);
-        Some(store.index())
-    }
-
-    /// The feed keeps up meanwhile. If it missed changes, every node would get a snapshot.
-    async fn pause(&self, pause: Duration) {
-        let (end, mut applied) = (Instant::now() + pause, self.store.watch());
-        while Instant::now() < end {
-            self.sync();
-            drop(timeout_at(end, applied.changed()).await);
-        }
     }
 }
 

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use swarm_core::{
     ca::{issuer, trust_bundle},
     control::{Code, ControlError, Reason},
-    dispatch::{Cursor, Delta, Progress},
+    dispatch::{Cursor, Delta, HeartbeatTimes, Progress, Resume},
     id::NodeId,
-    leader::{HeartbeatTimes, Left, SessionId},
+    leader::{Left, SessionId},
     model::{Availability, CertificateIssuer, Role},
 };
 use swarm_manager_replica::drive::{DriveHandle, Event};
@@ -19,7 +19,10 @@ use swarm_proto::{
     tls, wire,
 };
 use tokio::{
-    sync::mpsc::{self, error::SendTimeoutError},
+    sync::{
+        OwnedSemaphorePermit,
+        mpsc::{self, error::SendTimeoutError},
+    },
     task::JoinHandle,
 };
 use tonic::{Status, Streaming};
@@ -29,13 +32,11 @@ use crate::{daemon::Running, daemon::api::refuse};
 /// How long a full queue may take to accept the reason why the session ends.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(15);
 /// How long a full queue may take to accept another message. After that the session is closed, and
-/// the agent reconnects for a snapshot.
+/// the agent reconnects.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn heartbeat_interval(running: &Running) -> Duration {
-    let store = running.raft.store().read();
-    let spec = store.cluster().map(|cluster| cluster.spec.clone());
-    HeartbeatTimes::new(&spec.unwrap_or_default()).interval
+pub(super) fn heartbeat_times(running: &Running) -> HeartbeatTimes {
+    HeartbeatTimes::of(&running.raft.store().read())
 }
 
 /// The messages that the agent got last.
@@ -49,6 +50,7 @@ struct Sent {
     /// Role, availability, and the node's number as a member of Raft.
     desired: Option<(Role, Availability, Option<u64>)>,
     heartbeat: Duration,
+    reconnect_window: Option<Duration>,
     trust: Option<Trust>,
     data_path_port: Option<u16>,
 }
@@ -60,7 +62,8 @@ struct Update {
     settings: Option<Settings>,
     /// See [`Sent::desired`].
     desired: (Role, Availability, Option<u64>),
-    delta: Option<Delta<Bytes>>,
+    /// With its digest.
+    delta: Option<(Delta<Bytes>, Option<u64>)>,
 }
 
 /// What is the same for all agents.
@@ -94,6 +97,7 @@ impl Session {
     pub(super) fn new(
         running: Arc<Running>,
         welcome: &Welcome,
+        resume: Option<Resume>,
         sender: mpsc::Sender<Result<wire::ManagerMessage, Status>>,
     ) -> Self {
         Self {
@@ -104,6 +108,7 @@ impl Session {
             heartbeat: None,
             acks_heartbeats: welcome.acks_heartbeats,
             sent: Sent {
+                cursor: Cursor::new(resume),
                 heartbeat: welcome.heartbeat_interval,
                 ..Sent::default()
             },
@@ -114,8 +119,9 @@ impl Session {
         mut self,
         welcome: Welcome,
         mut incoming: Streaming<wire::AgentMessage>,
+        admission: Option<OwnedSemaphorePermit>,
     ) {
-        let end = match self.serve(welcome, &mut incoming).await {
+        let end = match self.serve(welcome, &mut incoming, admission).await {
             Ok(never) => match never {},
             Err(end) => end,
         };
@@ -147,6 +153,7 @@ impl Session {
         &mut self,
         welcome: Welcome,
         incoming: &mut Streaming<wire::AgentMessage>,
+        admission: Option<OwnedSemaphorePermit>,
     ) -> Result<std::convert::Infallible, End> {
         let welcome = wire::manager_message::Kind::Welcome(welcome.to_wire());
         self.send(welcome).await?;
@@ -154,6 +161,7 @@ impl Session {
         let awaited = self.running.drive.awaited();
         let mut turns = self.running.rounds.join(self.node.clone(), self.id.clone());
         let first = self.collect()?;
+        drop(admission); // an agent that does not read must not keep others out
         self.send_update(first).await?;
         loop {
             let wanted = *awaited.borrow();
@@ -190,8 +198,8 @@ impl Session {
                 .await?;
             self.sent.desired = Some(update.desired);
         }
-        if let Some(delta) = update.delta {
-            for part in split_delta(delta) {
+        if let Some((delta, digest)) = update.delta {
+            for part in split_delta(delta, digest) {
                 self.send_message(part).await?;
             }
             self.sent.progress.sent(update.index);
@@ -216,6 +224,7 @@ impl Session {
         let desired = (node.role_now(), node.spec.availability, member);
         let mut feed = self.running.rounds.feed();
         let delta = feed.next(&store, &self.node, &mut self.sent.cursor);
+        let delta = delta.map(|delta| (delta, feed.digest(&self.sent.cursor)));
         let is_known = |since| !feed.has_new_settings(since);
         let settings = (!self.sent.index.is_some_and(is_known)).then(|| Settings {
             managers: self.running.managers(feed.managers()),
@@ -256,7 +265,8 @@ impl Session {
                 .await?;
             self.sent.managers = managers;
         }
-        let heartbeat = heartbeat_interval(&self.running);
+        let times = heartbeat_times(&self.running);
+        let (heartbeat, window) = (times.interval, times.reconnect_window);
         if self.sent.heartbeat != heartbeat {
             let message = wire::HeartbeatChanged {
                 heartbeat_interval_ns: heartbeat.to_wire(),
@@ -264,6 +274,11 @@ impl Session {
             self.send(wire::manager_message::Kind::HeartbeatChanged(message))
                 .await?;
             self.sent.heartbeat = heartbeat;
+        }
+        if self.acks_heartbeats && self.sent.reconnect_window != Some(window) {
+            let message = wire::manager_message::Kind::ReconnectWindowNs(window.to_wire());
+            self.send(message).await?;
+            self.sent.reconnect_window = Some(window);
         }
         if let Some(port) = data_path_port.filter(|port| self.sent.data_path_port != Some(*port)) {
             self.send(wire::manager_message::Kind::DataPathPort(port.to_wire()))

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
-use swarm_agent_session::{KnownManager, Session, WorkerCommand};
+use swarm_agent_session::{KnownManager, Session, SessionStatus, WorkerCommand};
 use swarm_core::{
     dispatch::{Assignment, AssignmentKey, Delta},
     id::{NodeId, TaskId},
@@ -19,11 +19,15 @@ use swarm_proto::{
     client::{AgentEvent, Hello},
     now,
     tls::Identity,
+    wire::AssignmentsPart,
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
 };
+
+/// How the hostnames of the simulated nodes begin.
+pub(super) const HOSTNAME: &str = "node-";
 
 /// What all agents together have seen.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,6 +42,12 @@ pub(super) struct Counts {
     pub(super) stopped: usize,
     /// Agents that have acknowledged the change that is [watched](Board::watch).
     pub(super) acknowledged: usize,
+    /// Elections that have begun.
+    elections: usize,
+    /// Agents that got assignments in a new session since the last one began.
+    pub(super) returned: usize,
+    /// Those of them that got no snapshot.
+    pub(super) resumed: usize,
 }
 
 /// Where the agents note what the benchmark waits for.
@@ -54,6 +64,14 @@ impl Board {
         let mut watched = self.watched.write().unwrap_or_else(PoisonError::into_inner);
         self.counts.send_modify(|counts| counts.acknowledged = 0);
         *watched = Some((task, draining));
+    }
+
+    /// Counts the agents that return from now on.
+    pub(super) fn begin_election(&self) {
+        self.counts.send_modify(|counts| {
+            counts.elections += 1;
+            (counts.returned, counts.resumed) = (0, 0);
+        });
     }
 
     fn is_watched(&self, delta: &Delta) -> bool {
@@ -93,6 +111,7 @@ enum Instruction {
 #[derive(Debug)]
 pub(super) struct Agent {
     instructions: mpsc::UnboundedSender<Instruction>,
+    sessions: watch::Receiver<SessionStatus>,
     life: JoinHandle<()>,
 }
 
@@ -115,6 +134,8 @@ impl Agent {
         let session = session(identity, manager, number, worker);
         let life = Worker {
             reports: None,
+            is_new_session: false,
+            elections: 0,
             number,
             board,
             instructions: inbox,
@@ -122,8 +143,15 @@ impl Agent {
         };
         Self {
             instructions,
+            sessions: session.sessions.subscribe(),
             life: tokio::spawn(life.live(session, commands)),
         }
+    }
+
+    /// Waits for its first session.
+    pub(super) async fn until_connected(&mut self) -> anyhow::Result<()> {
+        self.sessions.wait_for(|status| status.opened > 0).await?;
+        Ok(())
     }
 
     pub(super) fn report_health(&self, unhealthy: bool) -> anyhow::Result<()> {
@@ -142,6 +170,10 @@ impl Agent {
 struct Worker {
     /// Leads to the last session.
     reports: Option<mpsc::UnboundedSender<AgentEvent>>,
+    /// Whether that has brought no delta yet.
+    is_new_session: bool,
+    /// The last election that it has returned from.
+    elections: usize,
     number: usize,
     board: Arc<Board>,
     instructions: mpsc::UnboundedReceiver<Instruction>,
@@ -160,7 +192,7 @@ fn hello(identity: &Identity, number: usize) -> Hello {
     let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(172, 20, 0, 0)).saturating_add(host));
     Hello {
         description: NodeDescription {
-            hostname: format!("node-{number}"),
+            hostname: format!("{HOSTNAME}{number}"),
             resources: Resources {
                 nano_cpus: 64_000_000_000,
                 memory_bytes: 256 << 30,
@@ -171,6 +203,20 @@ fn hello(identity: &Identity, number: usize) -> Hello {
             ..NodeDescription::default()
         },
         data_path_addr: Some(IpAddr::V4(address)),
+        resume: None,
+    }
+}
+
+/// Leaves the peers and endpoints of a long message undecoded. While 5,000 nodes join, their agents
+/// get 75 million of them, which real ones decode on 5,000 hosts. A watched endpoint comes alone.
+fn skip_bulk(part: &mut AssignmentsPart) {
+    const LONG: usize = 16;
+    // The first byte of an encoded assignment: the number of its field, and the type "message".
+    const ENDPOINT: u8 = (3 << 3) | 2;
+    const PEER: u8 = (5 << 3) | 2;
+    if part.upserts.len() >= LONG {
+        part.upserts
+            .retain(|item| !matches!(item.first(), Some(&(ENDPOINT | PEER))));
     }
 }
 
@@ -188,6 +234,7 @@ fn session(
         identity,
         managers: watch::Sender::new(vec![KnownManager { node_id, addr }]),
         worker,
+        filter: Some(skip_bulk),
         held_ports: watch::channel(Vec::new()).1,
         warnings: watch::channel(Vec::new()).1,
         tunnel_keys: watch::channel(Vec::new()).1,
@@ -232,6 +279,7 @@ impl Worker {
 
     fn connect(&mut self, reports: mpsc::UnboundedSender<AgentEvent>) {
         self.reports = Some(reports);
+        self.is_new_session = true;
         self.count(|counts| counts.sessions += 1);
         let known = self.tasks.iter();
         let known = known.map(|(id, task)| (id.clone(), task.status.clone()));
@@ -249,6 +297,14 @@ impl Worker {
     }
 
     fn follow(&mut self, delta: Delta) {
+        if std::mem::take(&mut self.is_new_session) {
+            self.board.counts.send_modify(|counts| {
+                if std::mem::replace(&mut self.elections, counts.elections) < counts.elections {
+                    counts.returned += 1;
+                    counts.resumed += usize::from(!delta.snapshot);
+                }
+            });
+        }
         let is_watched = self.board.is_watched(&delta);
         self.report(AgentEvent::Programmed(delta.index));
         if is_watched {
@@ -322,4 +378,29 @@ impl Worker {
 #[expect(clippy::print_stderr, reason = "explains a benchmark that fails")]
 fn note(number: usize, what: &dyn std::fmt::Display) {
     eprintln!("node {number}: {what}");
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_core::dispatch::{EndpointInfo, Peer};
+    use swarm_proto::client::session::encode;
+
+    use super::*;
+
+    #[test]
+    fn only_the_peers_and_endpoints_of_long_messages_are_skipped() {
+        let items = [
+            Assignment::Task(Task::default()),
+            Assignment::Peer(Peer::default()),
+            Assignment::Endpoint(EndpointInfo::default()),
+        ];
+        for (sent, left) in [(3, 3), (30, 10)] {
+            let mut part = AssignmentsPart {
+                upserts: items.iter().cycle().take(sent).map(encode).collect(),
+                ..AssignmentsPart::default()
+            };
+            skip_bulk(&mut part);
+            assert_eq!(part.upserts.len(), left);
+        }
+    }
 }

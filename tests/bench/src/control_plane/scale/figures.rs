@@ -3,17 +3,22 @@
 use std::{fmt::Write as _, time::Duration};
 
 use serde_json::json;
+use swarm_core::{dispatch::HeartbeatTimes, model::ClusterSpec};
 
 pub(super) const PLACEMENTS: &str = "tasks that are placed";
 pub(super) const ENDPOINT_P99: &str = "endpoint change, p99";
 pub(super) const NODE_LOST: &str = "node lost until its tasks run elsewhere";
+pub(super) const MARKED_DOWN: &str = "nodes marked down after the election";
 /// Placements per second, at every size.
 const MIN_PLACEMENTS: f64 = 4000.0;
 /// Milliseconds until all nodes have acknowledged a changed endpoint, at every size.
 const MAX_ENDPOINT_MS: f64 = 1000.0;
 
-/// Milliseconds until the tasks of a lost node run on others.
-const MAX_NODE_LOST_MS: f64 = 3000.0;
+/// Until the tasks of a lost node run on others: its silence with the default heartbeat period, and
+/// a fifth of that.
+fn max_node_lost(nodes: usize) -> Duration {
+    HeartbeatTimes::new(&ClusterSpec::default(), nodes).silence * 6 / 5
+}
 
 const NO_ERROR: &str = "writing to a string cannot fail";
 
@@ -47,7 +52,8 @@ impl Figure {
         match self.name {
             PLACEMENTS => Some((format!(">= {MIN_PLACEMENTS}"), self.value >= MIN_PLACEMENTS)),
             ENDPOINT_P99 => at_most(MAX_ENDPOINT_MS),
-            NODE_LOST => at_most(MAX_NODE_LOST_MS),
+            NODE_LOST => at_most(super::ms(max_node_lost(self.nodes)).round()),
+            MARKED_DOWN => at_most(0.0),
             _ => None,
         }
     }

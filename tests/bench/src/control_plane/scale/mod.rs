@@ -3,6 +3,7 @@
 //! shows whatever else the machine does.
 
 mod agent;
+mod election;
 mod figures;
 
 use std::{
@@ -22,20 +23,22 @@ use tokio::{task::JoinSet, time::timeout};
 
 use self::agent::{Agent, Board, Counts};
 pub(crate) use self::figures::{Figure, json, text};
-use crate::control_plane::managers::Managers;
+use crate::control_plane::managers::{Manager, Managers, certificate};
 
 /// Tasks per node: one that every node can reach, and others without a network.
 const TASKS_PER_NODE: usize = 20;
-/// Changes of an endpoint whose acknowledgement is waited for.
-const CHANGES: usize = 50;
+/// Changes of an endpoint whose acknowledgement is waited for: up to 1,000 nodes, and above.
+const CHANGES: [usize; 2] = [50, 20];
 /// Tasks of the service that is removed.
 const LEAVING: usize = 100;
 /// How long the managers are watched at rest.
 const REST: Duration = Duration::from_secs(10);
 /// Longest wait for anything.
 const TIMEOUT: Duration = Duration::from_mins(3);
-/// Nodes that join at the same time.
-const JOINING: usize = 16;
+/// Nodes that join at the same time. A round of the dispatcher costs a message for every node,
+/// however many joins it carries, so with few the benchmark would measure the length of a round. A
+/// manager takes 128 calls without a certificate.
+const JOINING: usize = 96;
 /// Largest number of open files of this process and the managers: each session is one.
 const OPEN_FILES: u64 = 65_536;
 
@@ -48,19 +51,19 @@ pub(crate) fn measure(
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, OPEN_FILES.min(hard), hard)?;
-    let managers = Managers::start(binary)?;
+    let mut managers = Managers::start(binary)?;
     // The runtime's threads begin here, and so in the namespace outside of the managers.
     managers.outside().run(|| {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
             .build()?;
-        runtime.block_on(all_sizes(&managers, sizes, heartbeat))
+        runtime.block_on(all_sizes(&mut managers, sizes, heartbeat))
     })
 }
 
 async fn all_sizes(
-    managers: &Managers,
+    managers: &mut Managers,
     sizes: &[usize],
     heartbeat: Option<Duration>,
 ) -> anyhow::Result<Vec<Figure>> {
@@ -70,13 +73,14 @@ async fn all_sizes(
     }
     let mut swarm = Swarm {
         managers,
+        leader: 0,
         board: Arc::default(),
         agents: Vec::new(),
     };
     let mut mesh = ServiceSpec::replicated("mesh", "none", 0);
     mesh.mode = ServiceMode::Global;
     mesh.endpoint = Some(publishing(8080));
-    Box::pin(managers.all[0].control().create_service(&mesh)).await?;
+    Box::pin(swarm.leader().control().create_service(&mesh)).await?;
     let mut figures = Vec::new();
     for size in sizes {
         figures.extend(Box::pin(swarm.measure(*size)).await?);
@@ -114,12 +118,18 @@ fn publishing(published_port: u16) -> EndpointSpec {
 
 /// The managers and their nodes.
 struct Swarm<'a> {
-    managers: &'a Managers,
+    managers: &'a mut Managers,
+    /// The position of the manager that leads.
+    leader: usize,
     board: Arc<Board>,
     agents: Vec<Agent>,
 }
 
 impl Swarm<'_> {
+    fn leader(&self) -> &Manager {
+        &self.managers.all[self.leader]
+    }
+
     async fn measure(&mut self, nodes: usize) -> anyhow::Result<Vec<Figure>> {
         let mut figures = Vec::new();
         let mut add = |name, unit, value: f64| {
@@ -153,6 +163,15 @@ impl Swarm<'_> {
         add("100 published tasks are stopped", "ms", ms(removed));
         let reopened = self.board.counts.borrow().sessions - sessions;
         add("sessions that were opened again", "", count(reopened));
+        let election = Box::pin(self.elect()).await?;
+        add(
+            "leader lost until all nodes have sessions",
+            "ms",
+            ms(election.took),
+        );
+        let resumed = 100.0 * count(election.resumed) / count(self.agents.len());
+        add("sessions that resume without a snapshot", "%", resumed);
+        add(figures::MARKED_DOWN, "", count(election.down));
         Ok(figures)
     }
 
@@ -162,27 +181,26 @@ impl Swarm<'_> {
         let before = *self.board.counts.borrow();
         let new = size - self.agents.len();
         let mut numbers = self.agents.len()..size;
-        let mut joining: JoinSet<anyhow::Result<(usize, Arc<Identity>)>> = JoinSet::new();
+        let mut joining: JoinSet<anyhow::Result<Agent>> = JoinSet::new();
         let token = self.managers.token(Role::Worker).await?;
-        let manager = self.managers.all[0].addr;
+        let manager = self.leader().addr;
         loop {
             while joining.len() < JOINING
                 && let Some(number) = numbers.next()
             {
-                let token = token.clone();
+                let (token, board) = (token.clone(), Arc::clone(&self.board));
                 joining.spawn(async move {
-                    let credentials =
-                        crate::control_plane::managers::certificate(manager, &token).await?;
-                    Ok((number, Identity::new(&credentials)?))
+                    let identity = Identity::new(&certificate(manager, &token).await?)?;
+                    let mut agent = Agent::start(identity, manager, number, board);
+                    let connected = timeout(TIMEOUT, agent.until_connected()).await;
+                    connected.context("a node gets no session")??;
+                    Ok(agent)
                 });
             }
             let Some(joined) = joining.join_next().await else {
                 break;
             };
-            let (number, identity) = joined??;
-            let board = Arc::clone(&self.board);
-            self.agents
-                .push(Agent::start(identity, manager, number, board));
+            self.agents.push(joined??);
         }
         let all = before.started + new;
         self.wait("the tasks of the mesh", |seen| seen.started >= all)
@@ -200,7 +218,7 @@ impl Swarm<'_> {
             let replicas = u64::try_from(new - first)?.min(MAX_REPLICAS);
             let name = format!("filling-{nodes}-{first}");
             let spec = ServiceSpec::replicated(&name, "none", replicas);
-            Box::pin(self.managers.all[0].control().create_service(&spec)).await?;
+            Box::pin(self.leader().control().create_service(&spec)).await?;
         }
         let all = before.assigned + new;
         self.wait("all placements", |seen| seen.assigned >= all)
@@ -213,7 +231,7 @@ impl Swarm<'_> {
 
     /// What the leader needs when nothing happens.
     async fn rest(&self) -> anyhow::Result<Usage> {
-        let leader = &self.managers.all[0];
+        let leader = self.leader();
         tokio::time::sleep(REST / 2).await; // the last reports are written
         let before = leader.cpu_time()?;
         tokio::time::sleep(REST).await;
@@ -229,7 +247,7 @@ impl Swarm<'_> {
     async fn change_endpoints(&self) -> anyhow::Result<Vec<Duration>> {
         let all = self.agents.len();
         let mut times = Vec::new();
-        for change in 0..CHANGES {
+        for change in 0..CHANGES[usize::from(all > 1000)] {
             let agent = &self.agents[(change / 2 * 7) % all];
             let began = Instant::now();
             self.board.counts.send_modify(|seen| seen.acknowledged = 0);
@@ -256,7 +274,7 @@ impl Swarm<'_> {
     /// Removes a published service, whose tasks are stopped once all nodes have taken them out of
     /// traffic. Returns how long that takes.
     async fn remove_service(&self) -> anyhow::Result<Duration> {
-        let control = self.managers.all[0].control();
+        let control = self.leader().control();
         let before = *self.board.counts.borrow();
         let mut spec = ServiceSpec::replicated("leaving", "none", u64::try_from(LEAVING)?);
         spec.endpoint = Some(publishing(8081));
