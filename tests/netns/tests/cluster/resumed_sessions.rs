@@ -45,6 +45,7 @@ fn an_election_resumes_every_session_and_only_a_restarted_agent_gets_a_snapshot(
     let flags = [
         "--publish=8080:80",
         "--secret=key",
+        "--stop-grace-period=1s",
         "--constraint=node.role==worker",
         "--label=swarm.traffic.drain-timeout=10m",
     ];

@@ -3,9 +3,9 @@
 //! and acknowledges what a real agent does.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::{Arc, PoisonError, RwLock},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
 };
 
 use swarm_agent_session::{KnownManager, Session, SessionStatus, WorkerCommand};
@@ -56,6 +56,7 @@ pub(super) struct Board {
     pub(super) counts: watch::Sender<Counts>,
     /// A task and whether it is to be seen as draining.
     watched: RwLock<Option<(TaskId, bool)>>,
+    removed_peers: Mutex<BTreeSet<NodeId>>,
 }
 
 impl Board {
@@ -66,8 +67,16 @@ impl Board {
         *watched = Some((task, draining));
     }
 
+    /// The nodes that some agent has seen go down since the last election began.
+    pub(super) fn removed_peers(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.removed_peers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Counts the agents that return from now on.
     pub(super) fn begin_election(&self) {
+        self.removed_peers().clear();
         self.counts.send_modify(|counts| {
             counts.elections += 1;
             (counts.returned, counts.resumed) = (0, 0);
@@ -313,6 +322,8 @@ impl Worker {
         for key in delta.removals {
             if let AssignmentKey::Task(id) = key {
                 self.tasks.remove(&id);
+            } else if let AssignmentKey::Peer(node) = key {
+                self.board.removed_peers().insert(node);
             }
         }
         for item in delta.upserts {
@@ -376,7 +387,7 @@ impl Worker {
 }
 
 #[expect(clippy::print_stderr, reason = "explains a benchmark that fails")]
-fn note(number: usize, what: &dyn std::fmt::Display) {
+pub(super) fn note(number: usize, what: &dyn std::fmt::Display) {
     eprintln!("node {number}: {what}");
 }
 

@@ -1,7 +1,10 @@
 //! The loss of the leader: all agents have to open a session with the next one, and none of their
 //! nodes may be marked down meanwhile.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use futures::StreamExt as _;
 use swarm_core::dispatch::HeartbeatTimes;
@@ -17,12 +20,12 @@ pub(super) struct Election {
     pub(super) took: Duration,
     /// Agents that got no snapshot.
     pub(super) resumed: usize,
-    /// How often the node of an agent was marked down.
+    /// Agents whose nodes were marked down.
     pub(super) down: usize,
 }
 
 impl Swarm<'_> {
-    /// Kills the leader, and starts it again afterwards.
+    /// Kills the leader, and waits for all sessions with the next one.
     pub(super) async fn elect(&mut self) -> anyhow::Result<Election> {
         let all = self.agents.len();
         let killed = self.managers.leader().await?;
@@ -31,26 +34,35 @@ impl Swarm<'_> {
         let (stop, stopped) = oneshot::channel::<()>();
         let events = survivor.watch(false).await?.take_until(stopped);
         let down = events.filter(|event| std::future::ready(is_down(event)));
-        let down = tokio::spawn(down.count());
+        let down = tokio::spawn(down.map(|event| event.id).collect::<BTreeSet<_>>());
 
         self.board.begin_election();
         let began = Instant::now();
         self.managers.inject(killed, Fault::Killed)?;
+        self.killed = Some(killed);
         self.wait("all sessions", |seen| seen.returned >= all)
             .await?;
         let took = began.elapsed();
         // The new leader has to keep the sessions, too.
         tokio::time::sleep(silence).await;
-        anyhow::ensure!(!down.is_finished(), "the events of the nodes have ended");
         drop(stop);
-        let election = Election {
+        // The events end if their manager stalls, and agents miss a node that returns at once.
+        let mut down = down.await?;
+        down.extend(self.board.removed_peers().iter().map(ToString::to_string));
+        Ok(Election {
             took,
             resumed: self.board.counts.borrow().resumed,
-            down: down.await?,
-        };
-        self.managers.heal(killed, Fault::Killed)?;
+            down: down.len(),
+        })
+    }
+
+    /// Starts the manager again that the last election has killed, and finds the leader.
+    pub(super) async fn recover(&mut self) -> anyhow::Result<()> {
+        if let Some(killed) = self.killed.take() {
+            self.managers.heal(killed, Fault::Killed)?;
+        }
         self.leader = self.managers.leader().await?;
-        Ok(election)
+        Ok(())
     }
 }
 

@@ -7,6 +7,7 @@ mod election;
 mod figures;
 
 use std::{
+    net::SocketAddr,
     path::Path,
     sync::Arc,
     time::{Duration, Instant},
@@ -21,7 +22,7 @@ use swarm_core::{
 use swarm_proto::tls::Identity;
 use tokio::{task::JoinSet, time::timeout};
 
-use self::agent::{Agent, Board, Counts};
+use self::agent::{Agent, Board, Counts, note};
 pub(crate) use self::figures::{Figure, json, text};
 use crate::control_plane::managers::{Manager, Managers, certificate};
 
@@ -39,6 +40,8 @@ const TIMEOUT: Duration = Duration::from_mins(3);
 /// however many joins it carries, so with few the benchmark would measure the length of a round. A
 /// manager takes 128 calls without a certificate.
 const JOINING: usize = 96;
+/// How often a node tries to join. A busy leader lets a join time out, which an operator repeats.
+const JOIN_ATTEMPTS: usize = 10;
 /// Largest number of open files of this process and the managers: each session is one.
 const OPEN_FILES: u64 = 65_536;
 
@@ -74,6 +77,7 @@ async fn all_sizes(
     let mut swarm = Swarm {
         managers,
         leader: 0,
+        killed: None,
         board: Arc::default(),
         agents: Vec::new(),
     };
@@ -105,6 +109,18 @@ async fn set_heartbeat(managers: &Managers, period: Duration) -> anyhow::Result<
     }
 }
 
+/// The identity of a new node.
+async fn join(manager: SocketAddr, token: &str, number: usize) -> anyhow::Result<Arc<Identity>> {
+    for _ in 1..JOIN_ATTEMPTS {
+        match certificate(manager, token).await {
+            Ok(credentials) => return Ok(Identity::new(&credentials)?),
+            Err(error) => note(number, &format_args!("joins again: {error}")),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Ok(Identity::new(&certificate(manager, token).await?)?)
+}
+
 fn publishing(published_port: u16) -> EndpointSpec {
     EndpointSpec {
         ports: vec![PortConfig {
@@ -121,6 +137,8 @@ struct Swarm<'a> {
     managers: &'a mut Managers,
     /// The position of the manager that leads.
     leader: usize,
+    /// That of the manager that the last election has killed.
+    killed: Option<usize>,
     board: Arc<Board>,
     agents: Vec<Agent>,
 }
@@ -136,6 +154,7 @@ impl Swarm<'_> {
             progress(nodes, name, unit, value);
             figures.push(Figure::new(name, unit, nodes, value));
         };
+        self.recover().await?;
         let joined = self.grow(nodes).await?;
         add("nodes that join", "/s", joined);
         let sessions = self.board.counts.borrow().sessions;
@@ -190,7 +209,7 @@ impl Swarm<'_> {
             {
                 let (token, board) = (token.clone(), Arc::clone(&self.board));
                 joining.spawn(async move {
-                    let identity = Identity::new(&certificate(manager, &token).await?)?;
+                    let identity = join(manager, &token, number).await?;
                     let mut agent = Agent::start(identity, manager, number, board);
                     let connected = timeout(TIMEOUT, agent.until_connected()).await;
                     connected.context("a node gets no session")??;
