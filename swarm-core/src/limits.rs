@@ -31,7 +31,7 @@ pub const MAX_ATTACHED_BYTES: usize = MIB;
 pub const MAX_PREFERENCES: usize = 64;
 /// Ended tasks that a slot keeps.
 pub const MAX_TASK_HISTORY: u64 = 10_000;
-/// Bans of a swarm, and of a host. Every session begins with all of the swarm's.
+/// Bans of a swarm, and of a host. Every snapshot has all of the swarm's.
 pub const MAX_BANS: usize = 200_000;
 
 /// Nesting of blocks and parentheses in a template, including the branches of an `{{else if}}`

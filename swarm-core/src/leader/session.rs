@@ -3,7 +3,8 @@
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often
 //! than every 500 ms. A node is down after five missed heartbeats: 2.5 s with Docker's default
-//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are five exceptions:
+//! period of 5 s. A large swarm has a longer period ([`HeartbeatTimes`]). There are five
+//! exceptions:
 //!
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and
 //!   its agent probably restarts. Such a node keeps its tasks for three whole periods. They begin

@@ -29,7 +29,7 @@ const BATCH: usize = 64;
 const BATCH_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Sessions that are opened at the same time. Each costs a round of Raft messages, a registration
-/// and perhaps a snapshot. Registrations are committed every 100 ms, so 1,280 can begin in a second.
+/// and perhaps a snapshot. Registrations are committed every 100 ms, so 1,280 begin each second.
 const MAX_OPENING: usize = 128;
 
 /// The turn of a session, which drops it when it has read the store.
@@ -98,7 +98,7 @@ impl Rounds {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until another session may be opened. Those whose agents give up meanwhile cost nothing.
+    /// Waits until another session may be opened. An agent that gives up meanwhile costs nothing.
     pub(super) async fn admit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.opening).acquire_owned().await.ok() // it is never closed
     }

@@ -250,8 +250,8 @@ impl Swarm<'_> {
 
     /// What the leader needs when nothing happens.
     async fn rest(&self) -> anyhow::Result<Usage> {
-        let leader = self.leader();
         tokio::time::sleep(REST / 2).await; // the last reports are written
+        let leader = &self.managers.all[self.managers.leader().await?]; // load may have changed it
         let before = leader.cpu_time()?;
         tokio::time::sleep(REST).await;
         let used = leader.cpu_time()?.saturating_sub(before);
