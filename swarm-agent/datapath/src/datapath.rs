@@ -14,7 +14,7 @@ use std::time::Duration;
 use aya::Ebpf;
 use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::maps::{ENDPOINT_DRAINING, EndpointKey, EndpointValue, SocketLbRecord, names};
+use swarm_common::maps::{EndpointKey, SocketLbRecord, names};
 use swarm_core::bans::BanPlan;
 use swarm_core::datapath::{DesiredMaps, Nic, delays_drain};
 
@@ -256,19 +256,37 @@ impl DataPath {
 
     /// Changes the maps to the contents of the plan.
     pub fn apply(&mut self, desired: &DesiredMaps) -> Result<ApplyReport, DataPathError> {
-        let is_lost = |key| !desired.endpoints.contains_key(key);
-        let known = self.reconciler.known();
-        let has_lost_endpoints = known.is_none_or(|maps| maps.endpoints.keys().any(is_lost));
+        self.update(desired, None)
+    }
+
+    /// The same for a plan that differs from the last one at most at the keys of `touched`.
+    pub fn update(
+        &mut self,
+        desired: &DesiredMaps,
+        touched: Option<&DesiredMaps>,
+    ) -> Result<ApplyReport, DataPathError> {
+        let (known, touched) = (self.reconciler.known(), self.reconciler.scope(touched));
+        let has_lost_endpoints = known.is_none_or(|known| {
+            let is_lost =
+                |key| known.endpoints.contains_key(key) && !desired.endpoints.contains_key(key);
+            touched.unwrap_or(known).endpoints.keys().any(is_lost)
+        });
+        let has_other_ports = known.zip(touched).is_none_or(|(known, touched)| {
+            let mut keys = touched.published.keys();
+            keys.any(|key| known.published.contains_key(key) != desired.published.contains_key(key))
+        });
         if !desired.ipsec.is_empty() {
             fib_lookup::forward_from_loopback();
         }
-        let report = self.reconciler.apply(&mut self.maps, desired)?;
+        let report = self.reconciler.update(&mut self.maps, desired, touched)?;
         if !self.active {
             self.activate()?;
         }
-        let published = desired.published.keys();
-        let published = published.map(|key| u16::from_be(key.port_be)).collect();
-        self.reserved.follow(published);
+        if has_other_ports {
+            let published = desired.published.keys();
+            let published = published.map(|key| u16::from_be(key.port_be)).collect();
+            self.reserved.follow(published);
+        }
         if has_lost_endpoints {
             self.sweep_sockets()?;
         }
@@ -307,9 +325,8 @@ impl DataPath {
 
     /// Whether a task's socket is still connecting to a backend that is draining.
     pub fn delays_drain(&self) -> Result<bool, DataPathError> {
-        let is_draining = |task: &EndpointValue| task.flags & ENDPOINT_DRAINING != 0;
         let maps = self.reconciler.known();
-        let Some(maps) = maps.filter(|maps| maps.endpoints.values().any(is_draining)) else {
+        let Some(maps) = maps.filter(|_| self.reconciler.has_draining()) else {
             return Ok(false);
         };
         let (all, now_s) = (

@@ -56,8 +56,8 @@ impl LocalHost {
         let mut tasks = BTreeMap::new();
         let mut networks = BTreeMap::new();
         let assigned = self.member.parts().state.assignments();
-        for assignment in assigned.ok().flatten().unwrap_or_default().into_values() {
-            match assignment {
+        for assignment in assigned.ok().flatten().unwrap_or_default().values() {
+            match assignment.clone() {
                 Assignment::Task(mut task) => {
                     let (network, owner) =
                         (&self.member.parts().network, Owner::Task(task.id.clone()));

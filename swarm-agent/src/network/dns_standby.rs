@@ -155,7 +155,7 @@ fn spawn(options: &Options) -> io::Result<Child> {
 async fn persist(saved: Arc<Saved>, mut changed: watch::Receiver<()>) {
     while changed.changed().await.is_ok() {
         let (saved, start) = (Arc::clone(&saved), Instant::now());
-        drop(tokio::task::spawn_blocking(move || saved.write_all()).await); // it warns itself
+        drop(tokio::task::spawn_blocking(move || saved.write_changed()).await); // it warns itself
         sleep((start.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE)).await;
     }
 }
@@ -165,8 +165,11 @@ impl Saved {
         self.served.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write_all(&self) {
-        let namespaces: Vec<String> = self.lock().keys().cloned().collect();
+    fn write_changed(&self) {
+        let served = self.lock();
+        let changed = served.iter().filter(|(_, (names, _))| names.take_changed());
+        let namespaces: Vec<String> = changed.map(|(name, _)| name.clone()).collect();
+        drop(served);
         for namespace in namespaces {
             self.write(&namespace);
         }

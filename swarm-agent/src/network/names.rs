@@ -10,12 +10,12 @@ use std::{
 
 use swarm_agent_executor::ContainerId;
 use swarm_agent_net::dns::{
-    NameTable, NetworkNames,
+    NameTable, NetworkNames, SharedNames,
     etc_files::{self, ResolvConf},
 };
 use swarm_core::{
     allocator::LocalNetwork,
-    datapath::TaskNames,
+    datapath::{NameChanges, TaskNames},
     model::{ContainerSpec, HOST_GATEWAY},
 };
 
@@ -117,6 +117,21 @@ pub(crate) fn name_table(names: TaskNames) -> NameTable {
         networks: networks.collect(),
         is_confined: names.is_confined,
     }
+}
+
+/// Copies the changed records from `part`, which has the same networks as the resolver's table.
+pub(crate) fn update_names(shared: &SharedNames, changes: &NameChanges, part: TaskNames) {
+    let part = name_table(part);
+    shared.update(|table| {
+        let mut differs = table.is_confined != part.is_confined;
+        table.is_confined = part.is_confined;
+        differs |= changes.copy_names(&part.preferred, &mut table.preferred);
+        for (from, to) in part.networks.iter().zip(&mut table.networks) {
+            differs |= changes.copy_names(&from.names, &mut to.names);
+            differs |= changes.copy_reverse(&from.network, &from.reverse, &mut to.reverse);
+        }
+        differs
+    });
 }
 
 fn records(records: BTreeMap<String, BTreeSet<IpAddr>>) -> BTreeMap<String, Vec<IpAddr>> {

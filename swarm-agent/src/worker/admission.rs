@@ -51,6 +51,7 @@ impl Worker {
             Handle {
                 desired_state,
                 names: Arc::clone(&names),
+                named_as_checked: None,
             },
         );
         Some(Runner {

@@ -90,6 +90,9 @@ enum Report {
 struct Handle {
     desired_state: watch::Sender<TaskState>,
     names: Arc<SharedNames>,
+    /// Whether they are those of a task with a health check. `None` until they follow
+    /// [`Worker::named`].
+    named_as_checked: Option<bool>,
 }
 
 impl Handle {
@@ -105,6 +108,8 @@ pub(crate) struct Worker {
     persister: Persister,
     host: Arc<WorkerContext>,
     assignments: Assignments,
+    /// The assignments that the names of the tasks were last made from.
+    named: Assignments,
     /// Whether the assignments are those of some session, now or before a restart. Until then
     /// nothing that runs here is touched: neither its containers nor the kernel's maps.
     assigned: bool,
@@ -155,6 +160,7 @@ impl Worker {
         let mut worker = Self {
             assigned: assignments.is_some(),
             assignments: assignments.unwrap_or_default(),
+            named: Assignments::new(),
             local: readable(state.local_tasks(), "the last states of the tasks")
                 .unwrap_or_default(),
             has_files: false,
@@ -386,18 +392,11 @@ impl Worker {
             self.set_desired_state(task);
         }
         for (id, handle) in &self.running {
-            match self.assignments.get(&AssignmentKey::Task(id.clone())) {
-                Some(Assignment::Task(task)) => {
-                    let is_checked = self.local.get(id).is_some_and(LocalTask::has_health_check);
-                    let table = names::table(&in_service, task, is_checked);
-                    handle.names.replace(table);
-                }
-                Some(_) | None => {
-                    handle.desired_state.send_replace(TaskState::Remove);
-                }
+            if !in_service.contains_key(&AssignmentKey::Task(id.clone())) {
+                handle.desired_state.send_replace(TaskState::Remove);
             }
         }
-        self.host.network.standby().note_changes();
+        self.follow_names(&in_service);
         programmed
     }
 
@@ -405,12 +404,12 @@ impl Worker {
     /// The other nodes are notified of this node's.
     fn in_service(&self) -> Assignments {
         let is_ending = |task: &LocalTask| self.shutdown.is_some() || is_finished(task);
-        let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_ending);
+        let own = self.local.iter().filter(|(_, task)| is_ending(task));
+        let own = own.map(|(id, _)| id);
         self.own_notification
-            .send_replace(Notification::of(&self.assignments, has_ended));
-        dispatch::withdraw(&self.assignments, |task| {
-            has_ended(task) || self.peer_notifications.has_ended(task)
-        })
+            .send_replace(Notification::of(&self.assignments, own.clone()));
+        let ended = own.chain(self.peer_notifications.ended());
+        dispatch::withdraw(&self.assignments, ended)
     }
 
     /// Passes the desired state on to the task's runner. A task without a runner gets one.

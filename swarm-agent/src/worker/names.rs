@@ -8,14 +8,18 @@ use std::{
 use swarm_agent_executor::ContainerId;
 use swarm_agent_net::dns::{NameTable, Servers};
 use swarm_core::{
-    datapath,
-    dispatch::Assignments,
+    datapath::{self, NameChanges},
+    dispatch::{Assignment, AssignmentKey, Assignments},
     id::NetworkId,
     model::{Network, Task, addresses},
     worker::{has_resolver, uses_host_network},
 };
 
-use crate::network::names::{HostNames, NameFiles, Placement, name_table};
+use super::Worker;
+use crate::{
+    network::names::{HostNames, NameFiles, Placement, name_table, update_names},
+    state::LocalTask,
+};
 
 /// The files of a task whose hostname leads to the addresses `own`.
 pub(super) fn files(host: HostNames, task: &Task, id: &ContainerId, own: &[IpAddr]) -> NameFiles {
@@ -57,6 +61,33 @@ pub(super) fn own_addresses(
 /// The names that a task resolves.
 pub(super) fn table(assignments: &Assignments, task: &Task, has_health_check: bool) -> NameTable {
     name_table(datapath::names(assignments, task, has_health_check))
+}
+
+impl Worker {
+    /// Brings the table of every task up to these assignments.
+    pub(super) fn follow_names(&mut self, in_service: &Assignments) {
+        let before = std::mem::replace(&mut self.named, in_service.clone());
+        if self.running.is_empty() {
+            return;
+        }
+        let changes = NameChanges::between(&before, in_service);
+        for (id, handle) in &mut self.running {
+            let key = AssignmentKey::Task(id.clone());
+            let Some(Assignment::Task(task)) = in_service.get(&key) else {
+                continue; // should it come back, it is a new task to the changes
+            };
+            let is_checked = self.local.get(id).is_some_and(LocalTask::has_health_check);
+            if handle.named_as_checked.replace(is_checked) == Some(is_checked)
+                && let Some(changes) = &changes
+                && let Some(part) = changes.of_task(task, is_checked)
+            {
+                update_names(&handle.names, changes, part);
+            } else {
+                handle.names.replace(table(in_service, task, is_checked));
+            }
+        }
+        self.host.network.standby().note_changes();
+    }
 }
 
 #[cfg(test)]

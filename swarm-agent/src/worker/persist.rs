@@ -43,16 +43,15 @@ impl Persister {
         if self.writing.is_some() || !(self.assignments || self.tasks) {
             return;
         }
-        let mut files = Vec::new();
-        if std::mem::take(&mut self.assignments) {
-            files.push(self.state.assignments_file(assignments));
-        }
-        if std::mem::take(&mut self.tasks) {
-            files.push(self.state.local_tasks_file(tasks));
-        }
-        self.writing = Some(tokio::task::spawn_blocking(|| {
+        // A copy costs nothing, so the worker does not wait until a large set is encoded.
+        let assignments = std::mem::take(&mut self.assignments).then(|| assignments.clone());
+        let tasks = std::mem::take(&mut self.tasks).then(|| self.state.local_tasks_file(tasks));
+        let state = self.state.clone();
+        self.writing = Some(tokio::task::spawn_blocking(move || {
+            let files = assignments.map(|it| state.assignments_file(&it));
             let written = files
                 .into_iter()
+                .chain(tasks)
                 .map(|file| file.and_then(PendingWrite::write));
             // One file that cannot be written does not keep the other one from being written.
             written.fold(Ok(()), Result::and)

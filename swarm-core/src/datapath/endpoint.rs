@@ -255,10 +255,9 @@ pub fn host_interface(
     has_local_ipv6: bool,
 ) -> Option<LocalInterface> {
     let is_needed = has_containers || dispatch::tasks(assignments).next().is_some();
-    let has_ipv6 =
-        |it: &Assignment| matches!(it, Assignment::Network(it) if it.spec.ipv6.is_some());
+    let has_ipv6 = || assignments.networks().any(|it| it.spec.ipv6.is_some());
     let link_local = || LocalInterface {
-        ipv6: (has_local_ipv6 || assignments.values().any(has_ipv6)).then_some(host_link(0)),
+        ipv6: (has_local_ipv6 || has_ipv6()).then_some(host_link(0)),
         ..LINK_LOCAL
     };
     on_ingress_network(assignments).or_else(|| is_needed.then(link_local))

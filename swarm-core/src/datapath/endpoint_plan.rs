@@ -1,5 +1,5 @@
 //! The part of a node's plan that says where each endpoint is, and who sends through each veth.
-//! The entries are those for IPv4, from which `ipv6` makes the others.
+//! The entries are those for IPv4, from which the others are copied.
 
 use core::net::Ipv4Addr;
 
@@ -20,7 +20,11 @@ use super::{
     policy::Scope,
     view::View,
 };
-use crate::{feature_level, model::is_placeholder};
+use crate::{
+    dispatch::{EndpointInfo, Peer},
+    feature_level,
+    model::{NetworkAllocation, is_placeholder},
+};
 
 pub(super) fn local_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
     let interfaces = view.facts.interfaces.iter();
@@ -146,34 +150,27 @@ fn sources(view: &View<'_>, interface: &LocalInterface, maps: &mut DesiredMaps) 
     }
 }
 
-pub(super) fn remote_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
-    for endpoint in view
-        .endpoints
-        .iter()
-        .filter(|it| it.node != view.facts.node)
-    {
-        let network = view.allocations.get(&endpoint.network);
-        let (Some(network), Some(node)) = (network, view.peers.get(&endpoint.node)) else {
-            continue;
-        };
-        let (vni, address, is_host) = (network.vni, endpoint.address, endpoint.task.is_none());
-        let is_router =
-            endpoint.has_net_admin && node.feature_level >= feature_level::ANNOUNCEMENTS;
-        let ipv6 = network.ipv6_link(address, endpoint.ipv6);
-        let value = EndpointValue {
-            node: Addr::from(node.data_path_addr),
-            flags: flag(is_host, ENDPOINT_HOST) | router(is_router, vni) | family(address),
-            mac: mac::of(address.octets()),
-            // A node sends for its tasks, too. An older one has not checked the policy for them.
-            identity: match is_host {
-                true if node.feature_level >= feature_level::POLICY => PEER_NODES,
-                true => PEER_UNKNOWN,
-                false => view.policies.identity(endpoint.service.as_ref()),
-            },
-            other: ipv6.map_or(Addr::NONE, |it| it.address.into()),
-            ..EndpointValue::default()
-        };
-        let addr = address.into();
-        maps.endpoints.insert(EndpointKey { vni, addr }, value);
+/// The entry of an endpoint on another node. `identity` is that of its service.
+pub(super) fn remote_endpoint(
+    endpoint: &EndpointInfo,
+    network: &NetworkAllocation,
+    node: &Peer,
+    identity: u32,
+) -> EndpointValue {
+    let (vni, address, is_host) = (network.vni, endpoint.address, endpoint.task.is_none());
+    let is_router = endpoint.has_net_admin && node.feature_level >= feature_level::ANNOUNCEMENTS;
+    let ipv6 = network.ipv6_link(address, endpoint.ipv6);
+    EndpointValue {
+        node: Addr::from(node.data_path_addr),
+        flags: flag(is_host, ENDPOINT_HOST) | router(is_router, vni) | family(address),
+        mac: mac::of(address.octets()),
+        // A node sends for its tasks, too. An older one has not checked the policy for them.
+        identity: match is_host {
+            true if node.feature_level >= feature_level::POLICY => PEER_NODES,
+            true => PEER_UNKNOWN,
+            false => identity,
+        },
+        other: ipv6.map_or(Addr::NONE, |it| it.address.into()),
+        ..EndpointValue::default()
     }
 }

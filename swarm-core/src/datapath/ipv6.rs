@@ -1,11 +1,9 @@
-//! The entries of endpoints and interfaces for IPv6. They are copies of the finished ones for IPv4,
-//! so that every flag holds for both families.
-
-use alloc::vec::Vec;
+//! The entries of `interfaces` for IPv6. They are copies of the finished ones for IPv4, so that
+//! every flag holds for both families.
 
 use swarm_common::{
     Addr,
-    maps::{EndpointKey, EndpointValue, InterfaceKey, InterfaceValue},
+    maps::{InterfaceKey, InterfaceValue},
 };
 
 use super::{desired::DesiredMaps, facts::Owner, view::View};
@@ -13,24 +11,6 @@ use crate::model::is_placeholder;
 
 /// Adds them, and removes the entries of interfaces without IPv4.
 pub(super) fn add_entries(view: &View<'_>, maps: &mut DesiredMaps) {
-    let dual = maps
-        .endpoints
-        .iter()
-        .filter(|(key, it)| key.addr.is_v4() && !it.other.is_none());
-    let dual: Vec<_> = dual.map(|(key, value)| (*key, *value)).collect();
-    for (key, value) in dual {
-        let twin = EndpointValue {
-            other: key.addr,
-            ..value
-        };
-        maps.endpoints.insert(
-            EndpointKey {
-                addr: value.other,
-                ..key
-            },
-            twin,
-        );
-    }
     for interface in &view.facts.interfaces {
         let key = InterfaceKey::v4(interface.ifindex);
         let value = maps.interfaces.get(&key).copied();

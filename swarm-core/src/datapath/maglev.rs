@@ -8,9 +8,10 @@ use core::cmp::Reverse;
 use crate::hash::mix;
 
 /// How weights become slots. With equal weights, both give the same table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Weighting {
     /// Each backend takes one slot a round, until it has its quota.
+    #[default]
     Quotas,
     /// Each backend takes as many slots a round as it weighs, so the table may be full before the
     /// last ones have any. Agents up to 0.3.0 do this, and all nodes must have the same tables.

@@ -6,6 +6,7 @@ mod balancing;
 mod bypassed;
 mod desired;
 mod diff;
+mod draft;
 mod endpoint;
 mod endpoint_plan;
 mod facts;
@@ -33,8 +34,7 @@ pub use endpoint::{
 pub use facts::{HostNetwork, LocalFacts, LocalInterface, Nic, Owner, StandaloneSettings};
 pub use maglev::{Weighting, maglev};
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
-pub use names::{NetworkNames, TaskNames, names, standalone_names};
-pub use numbers::numbers;
-pub use plan::plan;
+pub use names::{NameChanges, NetworkNames, TaskNames, names, standalone_names};
+pub use plan::{Planner, plan};
 pub use policy::Policies;
 pub use socket_lb::{SocketPhase, delays_drain, has_lost_backend};

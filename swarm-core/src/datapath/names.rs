@@ -1,6 +1,7 @@
 //! The names that a container can resolve: the services, aliases, tasks and standalone containers
 //! on each of its networks. As in Docker, the ingress network has none: it only routes.
 
+mod changes;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,7 @@ use alloc::{
 };
 use core::net::{IpAddr, Ipv4Addr};
 
+pub use self::changes::NameChanges;
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, ServiceInfo},
     id::{NetworkId, ServiceId},

@@ -2,10 +2,7 @@
 //!
 //! A range has tens of thousands of ports, so whatever its ports share is worked out once for all.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::Ipv4Addr;
 
 use ipnet::IpNet;
@@ -13,8 +10,8 @@ use swarm_common::{
     Addr,
     allow_list::{AllowedKey, AllowedValue},
     maps::{
-        BackendNodeKey, BackendNodeValue, DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE,
-        INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, MASQUERADED, NO_IPV6, PublishedValue,
+        DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE, INGRESS_VNI, InterfaceKey,
+        InterfaceValue, LOCAL_VNI, MASQUERADED, PublishedValue,
     },
 };
 
@@ -29,19 +26,24 @@ use super::{
 };
 use crate::{
     dispatch::ServiceInfo,
-    feature_level, hash,
-    id::{NodeId, ServiceId},
+    hash,
+    id::ServiceId,
     labels::traffic::{Rules, intersection},
     model::{Labels, PortConfig, PublishMode, Task},
 };
 
-/// Plans the published ports and their allow-lists.
-pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps) {
+/// The numbers of the tables with ports in the mesh, and whether one of those is restricted.
+pub(super) type Meshed = BTreeMap<u32, bool>;
+
+/// Plans the published ports and their allow-lists. A port of the mesh has one backend so far, or
+/// none if it takes no new connections.
+pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps) -> Meshed {
     let mut planner = Planner {
         view,
         tables,
         maps,
         lists: BTreeMap::new(),
+        meshed: Meshed::new(),
     };
     for service in &view.services {
         planner.mesh_ports(service, &service.ports, &service.labels, service.removed);
@@ -60,7 +62,9 @@ pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut Desired
     let allow_list = |own: Option<&[IpNet]>| list_number(view, &mut planner.lists, own);
     standalone_plan::plan_ports(view, tables, allow_list, planner.maps);
     planner.allow_lists();
+    let meshed = planner.meshed;
     mark_interfaces(view, tables, maps);
+    meshed
 }
 
 struct Planner<'a, 'v> {
@@ -69,6 +73,7 @@ struct Planner<'a, 'v> {
     maps: &'a mut DesiredMaps,
     /// The distinct allow-lists, each with a provisional number from 1.
     lists: BTreeMap<Vec<IpNet>, u32>,
+    meshed: Meshed,
 }
 
 impl Planner<'_, '_> {
@@ -86,59 +91,37 @@ impl Planner<'_, '_> {
             .iter()
             .filter(|port| port.publish_mode == PublishMode::Ingress)
             .peekable();
-        let (Some((number, backends)), Some(_)) =
-            (mesh_table(view, self.tables, &service.id), ports.peek())
+        let (Some(number), Some(_)) = (mesh_table(view, self.tables, &service.id), ports.peek())
         else {
             return;
         };
         let rules = Rules::read(labels).ok();
         let is_direct = rules.as_ref().is_some_and(|rules| rules.direct);
-        let tasks = view.endpoints.iter().filter(|endpoint| {
-            endpoint.service.as_ref() == Some(&service.id)
-                && Some(&endpoint.network) == view.ingress
-        });
-        let mut nodes = tasks.clone().filter_map(|task| view.peers.get(&task.node));
-        let has_older_node = nodes.any(|node| node.feature_level < feature_level::IPV6);
         let shared = PublishedValue {
             service: number,
-            backend_count: if is_former { 0 } else { backends },
-            flags: by_client(labels) | flag(is_direct, DSR) | flag(has_older_node, NO_IPV6),
+            backend_count: u32::from(!is_former),
+            flags: by_client(labels) | flag(is_direct, DSR),
             policy: view
                 .policies
                 .number(Scope::Incoming(Some(&service.id), view.ingress)),
             ..PublishedValue::default()
         };
         let is_restricted = self.publish(ports, rules.as_ref(), shared, is_former);
-
-        if is_restricted {
-            for task in tasks.clone() {
-                restrict(INGRESS_VNI, task.address, self.maps);
-            }
-        }
-        backend_nodes(
-            view,
-            number,
-            tasks.map(|task| &task.node).collect(),
-            self.maps,
-        );
+        *self.meshed.entry(number).or_default() |= is_restricted;
     }
 
     /// The ports that a task of this node publishes here alone.
     fn host_ports(&mut self, task: &Task) {
         let view = self.view;
-        let Some(&(number, backend_count)) = self.tables.get(&Balanced::Task(&task.id)) else {
+        let Some(table) = self.tables.get(&Balanced::Task(&task.id)) else {
             return; // it has none, or its interfaces are not there yet
         };
-        let Some(service) = view
-            .services
-            .iter()
-            .find(|service| service.id == task.service)
-        else {
+        let Some(service) = view.service(&task.service) else {
             return; // the service was removed
         };
         let shared = PublishedValue {
-            service: number,
-            backend_count,
+            service: table.number,
+            backend_count: 1,
             flags: HOST_MODE,
             policy: (view.policies).number(Scope::Incoming(Some(&task.service), None)),
             ..PublishedValue::default()
@@ -199,7 +182,7 @@ impl Planner<'_, '_> {
 
     /// Writes the lists that ports refer to. A list's number is a hash of its content, so a port
     /// changes from one complete list to another by a single update.
-    fn allow_lists(self) {
+    fn allow_lists(&mut self) {
         let numbered = numbers_in(LISTS, self.lists.keys().map(|list| (list, hash_of(list))));
         let lists = self.lists.iter();
         let lists: BTreeMap<u32, (u32, &Vec<IpNet>)> = lists
@@ -248,54 +231,24 @@ fn hash_of(list: &[IpNet]) -> u64 {
     hash::of_bytes(&[&list.iter().flat_map(bytes).collect::<Vec<u8>>()])
 }
 
-/// Number and backend count of a service's table on the ingress network.
-fn mesh_table<'t>(
-    view: &View<'t>,
-    tables: &Tables<'t>,
-    service: &'t ServiceId,
-) -> Option<(u32, u32)> {
-    tables
-        .get(&Balanced::Service(service, view.ingress?))
-        .copied()
+/// The number of a service's table on the ingress network.
+fn mesh_table<'t>(view: &View<'t>, tables: &Tables<'t>, service: &'t ServiceId) -> Option<u32> {
+    let table = tables.get(&Balanced::Service(service, view.ingress?))?;
+    Some(table.number)
 }
 
 /// Notes in each task's interfaces which ports lead to it: its outbound UDP keeps those.
 fn mark_interfaces(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps) {
-    let number = |table: Option<(u32, u32)>| table.map_or(0, |(number, _)| number);
     for interface in &view.facts.interfaces {
         let key = InterfaceKey::v4(interface.ifindex);
         if let Owner::Task(id) = &interface.owner
             && let (Some(task), Some(value)) = (view.tasks.get(id), maps.interfaces.get_mut(&key))
         {
             *value = InterfaceValue {
-                ingress_ports: number(mesh_table(view, tables, &task.service)),
-                host_ports: number(tables.get(&Balanced::Task(id)).copied()),
+                ingress_ports: mesh_table(view, tables, &task.service).unwrap_or(0),
+                host_ports: tables.get(&Balanced::Task(id)).map_or(0, |it| it.number),
                 ..*value
             };
-        }
-    }
-}
-
-/// Lists the other backend nodes of a service, which are probed for its connections. The list is
-/// empty while one of them is too old to reply to a probe.
-fn backend_nodes(
-    view: &View<'_>,
-    service: u32,
-    mut nodes: BTreeSet<&NodeId>,
-    maps: &mut DesiredMaps,
-) {
-    nodes.remove(&view.facts.node);
-    let peers = nodes.iter().filter_map(|node| view.peers.get(node));
-    if peers
-        .clone()
-        .all(|peer| peer.feature_level >= feature_level::SEARCHING)
-    {
-        for (position, peer) in (0..).zip(peers) {
-            let node = Addr::from(peer.data_path_addr);
-            maps.sites.insert(
-                BackendNodeKey { service, position },
-                BackendNodeValue { node },
-            );
         }
     }
 }

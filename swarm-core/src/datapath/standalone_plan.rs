@@ -159,7 +159,7 @@ pub(super) fn plan_ports(
     let mut at_addresses = Vec::new();
     for interface in &view.facts.interfaces {
         let table = tables.get(&Balanced::Container(interface.owner.name()));
-        let (Some(settings), Some(&(service, backend_count))) = (&interface.standalone, table)
+        let (Some(settings), Some(service)) = (&interface.standalone, table.map(|it| it.number))
         else {
             continue;
         };
@@ -173,7 +173,7 @@ pub(super) fn plan_ports(
                 service,
                 target_port_be: port.target.to_be(),
                 alias_port_be: key.port_be,
-                backend_count,
+                backend_count: 1,
                 flags: HOST_MODE
                     | STANDALONE
                     | match port.host_address {

@@ -12,20 +12,20 @@ use super::{
     policy::Policies,
 };
 use crate::{
-    dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, Peer, ServiceInfo},
-    id::{NetworkId, NodeId, TaskId},
+    dispatch::{Assignment, AssignmentKey, Assignments, Peer, ServiceInfo},
+    id::{NetworkId, NodeId, ServiceId, TaskId},
     model::{NetworkAllocation, Task},
 };
 
-/// The assignments sorted by kind.
+/// The assignments sorted by kind, without the endpoints.
 pub(super) struct View<'a> {
+    assignments: &'a Assignments,
     pub(super) facts: &'a LocalFacts,
     pub(super) vnis: BTreeMap<&'a NetworkId, u32>,
     pub(super) allocations: BTreeMap<&'a NetworkId, NetworkAllocation>,
     pub(super) policies: Policies<'a>,
     pub(super) ingress: Option<&'a NetworkId>,
     internal: BTreeSet<&'a NetworkId>,
-    pub(super) endpoints: Vec<&'a EndpointInfo>,
     pub(super) services: Vec<&'a ServiceInfo>,
     pub(super) tasks: BTreeMap<&'a TaskId, &'a Task>,
     pub(super) peers: BTreeMap<&'a NodeId, &'a Peer>,
@@ -35,13 +35,13 @@ pub(super) struct View<'a> {
 impl<'a> View<'a> {
     pub(super) fn new(assignments: &'a Assignments, facts: &'a LocalFacts) -> Self {
         let mut view = Self {
+            assignments,
             facts,
             vnis: BTreeMap::new(),
             allocations: BTreeMap::new(),
             policies: Policies::of(assignments),
             ingress: None,
             internal: BTreeSet::new(),
-            endpoints: Vec::new(),
             services: Vec::new(),
             tasks: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -69,7 +69,6 @@ impl<'a> View<'a> {
                     self.internal.insert(id);
                 }
             }
-            (_, Assignment::Endpoint(endpoint)) => self.endpoints.push(endpoint),
             (_, Assignment::Service(service)) => self.services.push(service),
             (AssignmentKey::Task(id), Assignment::Task(task)) => {
                 self.tasks.insert(id, task);
@@ -81,6 +80,7 @@ impl<'a> View<'a> {
             (
                 _,
                 Assignment::Network(_)
+                | Assignment::Endpoint(_)
                 | Assignment::Task(_)
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
@@ -90,6 +90,10 @@ impl<'a> View<'a> {
                 | Assignment::Bans(_),
             ) => {}
         }
+    }
+
+    pub(super) fn service(&self, id: &ServiceId) -> Option<&'a ServiceInfo> {
+        self.assignments.service(id)
     }
 
     pub(super) fn vni(&self, network: Option<&NetworkId>) -> Option<u32> {
@@ -111,4 +115,15 @@ impl<'a> View<'a> {
             (None, settings) => settings.as_ref().is_some_and(|own| own.is_internal),
         }
     }
+}
+
+/// Whether these are two versions of a task that agree in all that plans and names depend on.
+pub(super) fn is_same_task(old: Option<&Assignment>, new: Option<&Assignment>) -> bool {
+    let (Some(Assignment::Task(old)), Some(Assignment::Task(new))) = (old, new) else {
+        return false;
+    };
+    old.service == new.service
+        && old.service_annotations == new.service_annotations
+        && old.attachments == new.attachments
+        && old.endpoint == new.endpoint
 }

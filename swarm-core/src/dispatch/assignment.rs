@@ -1,7 +1,7 @@
 //! The assignment set of one node: what its agent needs to run its tasks and to program its data
 //! path. A delta between two sets holds the changed items and the keys of the removed ones.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
@@ -71,6 +71,30 @@ pub enum Assignment {
     ThisNode(Peer),
     /// See [`AssignmentKey::Bans`].
     Bans(BanShard),
+}
+
+impl Assignment {
+    /// The endpoint, if it is one.
+    pub const fn endpoint(&self) -> Option<&EndpointInfo> {
+        let Self::Endpoint(endpoint) = self else {
+            return None;
+        };
+        Some(endpoint)
+    }
+
+    /// The service, if it is one.
+    pub const fn service(&self) -> Option<&ServiceInfo> {
+        let Self::Service(service) = self else {
+            return None;
+        };
+        Some(service)
+    }
+
+    /// The DNS names of an endpoint or a service.
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        let of_endpoint = self.endpoint().into_iter().flat_map(|it| &it.names);
+        of_endpoint.chain(self.service().into_iter().flat_map(ServiceInfo::names))
+    }
 }
 
 /// A volume as a node sees it.
@@ -209,6 +233,15 @@ pub struct ServiceInfo {
     pub former: Vec<Former>,
 }
 
+impl ServiceInfo {
+    /// Its name, and its aliases on all networks.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        let of_vips = self.virtual_ips.iter().flat_map(|it| &it.aliases);
+        let of_dnsrr = self.dnsrr_networks.iter().flat_map(|it| &it.aliases);
+        core::iter::once(&self.name).chain(of_vips).chain(of_dnsrr)
+    }
+}
+
 /// Where a service is not reached any more.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -283,37 +316,6 @@ pub struct FileInfo {
     pub is_template: bool,
 }
 
-/// The assignment set of one node.
-pub type Assignments = BTreeMap<AssignmentKey, Assignment>;
-
-/// The tasks of a set.
-pub fn tasks(assignments: &Assignments) -> impl Iterator<Item = &Task> {
-    assignments.values().filter_map(|item| match item {
-        Assignment::Task(task) => Some(task),
-        Assignment::Network(_)
-        | Assignment::Endpoint(_)
-        | Assignment::Service(_)
-        | Assignment::Peer(_)
-        | Assignment::ThisNode(_)
-        | Assignment::IngressAddress(_)
-        | Assignment::File(_)
-        | Assignment::Container(_)
-        | Assignment::Volume(_)
-        | Assignment::Bans(_) => None,
-    })
-}
-
-/// The volumes of a set.
-pub fn volumes(assignments: &Assignments) -> impl Iterator<Item = &VolumeInfo> {
-    let from = assignments.range(AssignmentKey::Volume(String::new())..);
-    from.filter_map(|(_, item)| {
-        let Assignment::Volume(volume) = item else {
-            return None;
-        };
-        Some(volume)
-    })
-}
-
 /// The difference between two assignment sets. `T` is the form of the assignments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delta<T = Assignment> {
@@ -329,7 +331,7 @@ pub struct Delta<T = Assignment> {
 }
 
 impl Delta {
-    /// Takes the shards of the bans out. An assignment set is copied, planned and saved at every
+    /// Takes the shards of the bans out. An assignment set is saved at every
     /// change, which long lists would slow down. Shards are emptied, and never removed.
     pub fn take_bans(&mut self) -> Vec<BanShard> {
         let mut shards = Vec::new();

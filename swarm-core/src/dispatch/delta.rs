@@ -1,9 +1,6 @@
 //! Applies deltas to an agent's assignment set.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
+use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{Assignment, AssignmentKey, Assignments, Delta, Former, ServiceInfo};
 use crate::{
@@ -44,12 +41,7 @@ pub fn snapshot(set: &Assignments, index: u64) -> Delta {
 /// [`ServiceInfo::removed`], and a port or virtual IP that an update took away as long as there are
 /// tasks of before: connections go on, and the rules for them.
 pub fn apply(set: &mut Assignments, delta: Delta) {
-    let former = changed_services(set, &delta);
-    let before = if former.is_empty() {
-        BTreeMap::new()
-    } else {
-        tasks(set)
-    };
+    let before = set.clone();
     if delta.snapshot {
         set.clear();
     }
@@ -59,70 +51,46 @@ pub fn apply(set: &mut Assignments, delta: Delta) {
     for item in delta.upserts {
         set.insert(key_of(&item), item);
     }
-    if former.is_empty()
-        && !set
-            .values()
-            .any(|item| service(item).is_some_and(is_ending))
-    {
-        return;
-    }
-    for service in former {
-        keep(set, service, &before);
-    }
-    let tasks = tasks(set);
-    let of = |service: &ServiceInfo| tasks.get(&service.id).map_or(&[][..], Vec::as_slice);
-    set.retain(|_, item| {
-        let Assignment::Service(service) = item else {
-            return true;
-        };
-        let left = of(service);
-        let serves = |former: &Former| former.tasks.iter().any(|task| left.contains(task));
-        service.former.retain(serves);
-        !(service.removed && left.is_empty())
-    });
-}
-
-pub(super) fn service(item: &Assignment) -> Option<&ServiceInfo> {
-    let Assignment::Service(service) = item else {
-        return None;
-    };
-    Some(service)
-}
-
-/// Whether something of a service is only there until tasks have ended.
-fn is_ending(service: &ServiceInfo) -> bool {
-    service.removed || !service.former.is_empty()
-}
-
-/// The services that a delta changes or removes, as they are before it.
-fn changed_services(set: &Assignments, delta: &Delta) -> Vec<ServiceInfo> {
-    let upserts = delta.upserts.iter().filter(|item| service(item).is_some());
-    let keys = delta.removals.iter().cloned().chain(upserts.map(key_of));
-    let found: Vec<&Assignment> = if delta.snapshot {
-        set.values().collect()
-    } else {
-        keys.filter_map(|key| set.get(&key)).collect()
-    };
-    found.into_iter().filter_map(service).cloned().collect()
-}
-
-/// The tasks of each service that have an address.
-fn tasks(set: &Assignments) -> BTreeMap<ServiceId, Vec<TaskId>> {
-    let mut tasks: BTreeMap<ServiceId, Vec<TaskId>> = BTreeMap::new();
-    for item in set.values() {
-        if let Assignment::Endpoint(endpoint) = item
-            && let (Some(service), Some(task)) = (&endpoint.service, &endpoint.task)
-        {
-            tasks.entry(service.clone()).or_default().push(task.clone());
+    let after = set.clone();
+    let mut affected = BTreeSet::new();
+    for (old, new) in before.changes(&after) {
+        if let Some(former) = old.and_then(Assignment::service) {
+            keep(set, former.clone(), &before);
         }
+        affected.extend(old.or(new).and_then(Assignment::service).map(|it| &it.id));
+        affected.extend(old.and_then(|it| it.endpoint()?.service.as_ref()));
     }
-    tasks
+    for service in affected {
+        release(set, service);
+    }
+}
+
+/// The tasks of a service that have an address.
+fn tasks(set: &Assignments, service: &ServiceId) -> Vec<TaskId> {
+    let endpoints = set.endpoints_of(service);
+    endpoints.filter_map(|it| it.task.clone()).collect()
+}
+
+/// Drops what was kept of a service for tasks that have ended since.
+fn release(set: &mut Assignments, id: &ServiceId) {
+    let is_ending = |service: &&ServiceInfo| service.removed || !service.former.is_empty();
+    let Some(mut service) = set.service(id).filter(is_ending).cloned() else {
+        return;
+    };
+    let (key, left) = (AssignmentKey::Service(id.clone()), tasks(set, id));
+    let serves = |former: &Former| former.tasks.iter().any(|task| left.contains(task));
+    service.former.retain(serves);
+    if service.removed && left.is_empty() {
+        set.remove(&key);
+    } else {
+        set.insert(key, Assignment::Service(service));
+    }
 }
 
 /// Keeps what a service had and has no more.
-fn keep(set: &mut Assignments, mut former: ServiceInfo, tasks: &BTreeMap<ServiceId, Vec<TaskId>>) {
+fn keep(set: &mut Assignments, mut former: ServiceInfo, before: &Assignments) {
     let key = AssignmentKey::Service(former.id.clone());
-    let Some(Assignment::Service(service)) = set.get_mut(&key) else {
+    let Some(mut service) = set.service(&former.id).cloned() else {
         former.removed = true;
         set.insert(key, Assignment::Service(former));
         return;
@@ -144,7 +112,8 @@ fn keep(set: &mut Assignments, mut former: ServiceInfo, tasks: &BTreeMap<Service
             ports: former.ports,
             virtual_ips: former.virtual_ips,
             labels: former.labels,
-            tasks: tasks.get(&former.id).cloned().unwrap_or_default(),
+            tasks: tasks(before, &former.id),
         });
     }
+    set.insert(key, Assignment::Service(service));
 }

@@ -10,11 +10,13 @@ mod heartbeat;
 mod held;
 mod pace;
 mod progress;
+mod set;
+mod shared_map;
 mod view;
 
 pub use assignment::{
-    Assignment, AssignmentKey, Assignments, Delta, EndpointInfo, FileInfo, Former, Peer, Phase,
-    ProtectedPort, ServiceInfo, VolumeInfo, tasks, volumes,
+    Assignment, AssignmentKey, Delta, EndpointInfo, FileInfo, Former, Peer, Phase, ProtectedPort,
+    ServiceInfo, VolumeInfo,
 };
 pub use attach::{AttachRequest, WantedNetwork, corrections};
 pub use delta::{apply, key_of, snapshot};
@@ -25,6 +27,7 @@ pub use held::{Held, HeldItem, Resume};
 pub use notifications::{Notification, PeerNotifications, withdraw};
 pub use pace::RoundPace;
 pub use progress::Progress;
+pub use set::{Assignments, tasks, volumes};
 
 mod delta;
 mod notifications;

@@ -8,7 +8,7 @@ use alloc::{
 };
 use core::{net::Ipv4Addr, time::Duration};
 
-use super::{Assignment, AssignmentKey, Assignments, EndpointInfo, Phase};
+use super::{Assignment, AssignmentKey, Assignments, EndpointInfo, Phase, delta::key_of};
 use crate::id::{NodeId, TaskId};
 
 /// Lifetime of a notification. Its sender repeats it, and may restart within this time. A forged
@@ -27,11 +27,14 @@ pub struct Notification {
 impl Notification {
     /// The notification of the node with these assignments. It is empty once the managers know of
     /// every ended task.
-    pub fn of(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Self {
-        let ended = serving(set).filter(|(task, _)| has_ended(task));
-        let tasks: BTreeSet<TaskId> = ended.map(|(task, _)| task.clone()).collect();
+    pub fn of<'t>(set: &Assignments, ended: impl Iterator<Item = &'t TaskId>) -> Self {
+        let ended = ended.filter(|task| serving(set, task).next().is_some());
+        let tasks: BTreeSet<TaskId> = ended.cloned().collect();
+        if tasks.is_empty() {
+            return Self::default();
+        }
         let is_peer = |node: &NodeId| set.contains_key(&AssignmentKey::Peer(node.clone()));
-        let peers = nodes(set).filter(|endpoint| !tasks.is_empty() && is_peer(&endpoint.node));
+        let peers = nodes(set).filter(|endpoint| is_peer(&endpoint.node));
         let receivers = peers.map(|endpoint| endpoint.address).collect();
         Self { tasks, receivers }
     }
@@ -55,9 +58,9 @@ impl PeerNotifications {
             return false;
         };
         let before = self.0.len();
-        let ended =
-            serving(set).filter(|(task, node)| **node == sender.node && tasks.contains(task));
-        self.0.extend(ended.map(|(task, _)| (task.clone(), uptime)));
+        let is_senders = |task: &&TaskId| serving(set, task).any(|it| it.node == sender.node);
+        let ended = tasks.iter().filter(is_senders);
+        self.0.extend(ended.map(|task| (task.clone(), uptime)));
         self.0.len() > before
     }
 
@@ -69,52 +72,42 @@ impl PeerNotifications {
         self.0.len() < before
     }
 
-    /// Whether the task's node has said that it has ended.
-    pub fn has_ended(&self, task: &TaskId) -> bool {
-        self.0.contains_key(task)
+    /// The tasks of which their nodes have said that they have ended.
+    pub fn ended(&self) -> impl Iterator<Item = &TaskId> {
+        self.0.keys()
     }
 }
 
 /// The assignments in which ended tasks get no connections and are in no DNS reply for a service's
 /// name.
-pub fn withdraw(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Assignments {
-    let mut set = set.clone();
-    for item in set.values_mut() {
-        if let Assignment::Endpoint(endpoint) = item
-            && endpoint.task.as_ref().is_some_and(&has_ended)
-        {
-            endpoint.serving = false;
-            endpoint.discoverable = false;
+pub fn withdraw<'t>(set: &Assignments, ended: impl Iterator<Item = &'t TaskId>) -> Assignments {
+    let mut in_service = set.clone();
+    for task in ended {
+        for endpoint in set.endpoints_of_task(Some(task)) {
+            let withdrawn = Assignment::Endpoint(EndpointInfo {
+                serving: false,
+                discoverable: false,
+                ..endpoint.clone()
+            });
+            in_service.insert(key_of(&withdrawn), withdrawn);
         }
     }
-    set
-}
-
-fn endpoints(set: &Assignments) -> impl Iterator<Item = &EndpointInfo> {
-    set.values().filter_map(|item| {
-        let Assignment::Endpoint(endpoint) = item else {
-            return None;
-        };
-        Some(endpoint)
-    })
+    in_service
 }
 
 fn nodes(set: &Assignments) -> impl Iterator<Item = &EndpointInfo> {
-    endpoints(set).filter(|endpoint| endpoint.task.is_none())
+    set.endpoints_of_task(None)
 }
 
-fn serving(set: &Assignments) -> impl Iterator<Item = (&TaskId, &NodeId)> {
-    let serving = endpoints(set).filter(|endpoint| endpoint.phase() == Phase::Serving);
-    serving.filter_map(|endpoint| Some((endpoint.task.as_ref()?, &endpoint.node)))
+fn serving<'a>(set: &'a Assignments, task: &TaskId) -> impl Iterator<Item = &'a EndpointInfo> {
+    let endpoints = set.endpoints_of_task(Some(task));
+    endpoints.filter(|endpoint| endpoint.phase() == Phase::Serving)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        dispatch::{Peer, key_of},
-        testing::id,
-    };
+    use crate::{dispatch::Peer, testing::id};
 
     fn address(last: u8) -> Ipv4Addr {
         Ipv4Addr::new(10, 255, 0, last)
@@ -147,15 +140,18 @@ mod tests {
 
     #[test]
     fn a_node_notifies_its_peers_of_an_end_until_the_assignments_have_it() {
-        let has_ended = |task: &TaskId| *task == id("t1");
+        let ended: [TaskId; 1] = [id("t1")];
         let expected = Notification {
             tasks: [id("t1")].into(),
             receivers: [address(2)].into(),
         };
-        assert_eq!(Notification::of(&assignments(), has_ended), expected);
-        let known = withdraw(&assignments(), has_ended);
-        assert_eq!(serving(&known).count(), 1);
-        assert_eq!(Notification::of(&known, has_ended), Notification::default());
+        assert_eq!(Notification::of(&assignments(), ended.iter()), expected);
+        let known = withdraw(&assignments(), ended.iter());
+        assert_eq!(assignments().changes(&known).count(), 1);
+        assert_eq!(
+            Notification::of(&known, ended.iter()),
+            Notification::default()
+        );
     }
 
     #[test]
@@ -171,7 +167,7 @@ mod tests {
             let is_new =
                 notifications.receive(&assignments(), address(sender), &[id(task)], Duration::ZERO);
             assert_eq!(
-                (is_new, notifications.has_ended(&id(task))),
+                (is_new, notifications.ended().eq([&id::<TaskId>(task)])),
                 (counts, counts),
                 "{sender} {task}"
             );
@@ -185,6 +181,6 @@ mod tests {
         assert!(!notifications.receive(&assignments(), address(2), &tasks, VALID_FOR / 2));
         assert!(!notifications.expire(VALID_FOR));
         assert!(notifications.expire(VALID_FOR * 2));
-        assert!(!notifications.has_ended(&tasks[0]));
+        assert_eq!(notifications.ended().count(), 0);
     }
 }

@@ -8,7 +8,7 @@ use core::net::Ipv4Addr;
 
 use super::{
     Assignment, AssignmentKey, Assignments, Cursor, Delta, Feed, ServiceInfo, apply,
-    assignments_for, delta::service, key_of, snapshot,
+    assignments_for, key_of, snapshot,
 };
 use crate::{
     control,
@@ -127,7 +127,9 @@ fn a_node_keeps_a_removed_service_until_its_last_endpoint_is_gone() {
     let is_endpoint = |key: &AssignmentKey| matches!(key, AssignmentKey::Endpoint(..));
     let without = |is_gone: &dyn Fn(&AssignmentKey) -> bool| {
         let mut left = all.clone();
-        left.retain(|key, _| !is_gone(key));
+        for key in all.keys().filter(|key| is_gone(key)) {
+            left.remove(key);
+        }
         left
     };
     let removals = |is_gone: &dyn Fn(&AssignmentKey) -> bool| Delta {
@@ -135,7 +137,7 @@ fn a_node_keeps_a_removed_service_until_its_last_endpoint_is_gone() {
         ..Delta::default()
     };
     let services = |set: &Assignments| {
-        let services = set.values().filter_map(service);
+        let services = set.values().filter_map(Assignment::service);
         services.map(|service| service.removed).collect::<Vec<_>>()
     };
     // By a change, and by the first message of a session.
@@ -156,7 +158,7 @@ fn a_node_keeps_a_removed_service_until_its_last_endpoint_is_gone() {
 fn a_node_keeps_ports_and_virtual_ips_until_the_tasks_that_served_them_are_gone() {
     let cluster = published_and_private();
     let mut set = assignments_for(&cluster.store, &id("n3"));
-    let web = |set: &Assignments| set.values().find_map(service).unwrap().clone();
+    let web = |set: &Assignments| set.values().find_map(Assignment::service).unwrap().clone();
     let mut updated = web(&set);
     let port = updated.ports.remove(0);
     let virtual_ip = updated.virtual_ips.remove(0);

@@ -10,8 +10,8 @@ pub mod report;
 use std::collections::BTreeSet;
 
 use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::maps::{EndpointKey, names};
-use swarm_core::datapath::{DesiredMaps, diff};
+use swarm_common::maps::{ENDPOINT_DRAINING, EndpointKey, names};
+use swarm_core::datapath::{DesiredMaps, MapDelta, diff};
 
 use crate::conntrack::gc::{self, Collector};
 use crate::conntrack::half_open;
@@ -20,7 +20,7 @@ use crate::conntrack::usage::Usage;
 use crate::error::StoreError;
 use crate::maps::pressure::{self, MapPressure};
 use crate::maps::store::{MapStore, read_all};
-use crate::maps::tables::{ForEachTable, Table};
+use crate::maps::tables::{Endpoints, ForEachTable, Table};
 use crate::reconcile::compare::compare;
 use crate::reconcile::report::{ApplyReport, DifferenceKind, VerifyReport};
 
@@ -34,6 +34,10 @@ pub(crate) const MAX_KEEPALIVES: usize = 10_000;
 pub struct Reconciler {
     /// The contents of the store; `None` before the first plan and after a failure.
     known: Option<DesiredMaps>,
+    /// Whether they are exactly the plan that was applied last.
+    is_complete: bool,
+    /// The endpoints among them that get no new connections.
+    draining: BTreeSet<EndpointKey>,
     /// Endpoints that were removed since the last call of [`Self::sweep_flows`]. Their flows still
     /// exist, but the programs look up the endpoint for each packet and select another backend if
     /// it does not exist.
@@ -53,12 +57,29 @@ impl Reconciler {
         store: &mut impl MapStore,
         desired: &DesiredMaps,
     ) -> Result<ApplyReport, StoreError> {
+        self.update(store, desired, None)
+    }
+
+    /// The same for a plan that differs from the last one at most at the keys of `touched`. It looks
+    /// at no other entries, unless the store lacks a part of the last plan.
+    pub fn update(
+        &mut self,
+        store: &mut impl MapStore,
+        desired: &DesiredMaps,
+        touched: Option<&DesiredMaps>,
+    ) -> Result<ApplyReport, StoreError> {
+        let touched = self.scope(touched);
         // `take` leaves `None` if this plan fails. The next plan then reads the maps first.
-        let current = match self.known.take() {
-            Some(known) => known,
-            None => self.adopt(store, desired)?,
+        let (current, is_published) = match self.known.take() {
+            Some(known) => (known, true),
+            None => (self.adopt(store, desired)?, false),
         };
-        self.transform(store, current, desired)
+        self.transform(store, current, Goal { desired, touched }, is_published)
+    }
+
+    /// The keys that [`Self::update`] will look at; `None` for all.
+    pub(crate) fn scope<'a>(&self, touched: Option<&'a DesiredMaps>) -> Option<&'a DesiredMaps> {
+        touched.filter(|_| self.known.is_some() && self.is_complete)
     }
 
     /// Reads the store, and finds the backends that an earlier agent has removed without their
@@ -99,7 +120,10 @@ impl Reconciler {
         }
         if repair && !report.differences.is_empty() {
             self.known = None;
-            report.repair = Some(self.transform(store, actual, desired)?);
+            let touched = None;
+            report.repair =
+                Some(self.transform(store, actual, Goal { desired, touched }, false)?);
+            self.is_complete = false; // this plan may be newer than the one that was applied last
         }
         Ok(report)
     }
@@ -159,6 +183,11 @@ impl Reconciler {
         self.known.as_ref()
     }
 
+    /// Whether an endpoint in the store gets no new connections.
+    pub(crate) fn has_draining(&self) -> bool {
+        !self.draining.is_empty()
+    }
+
     /// The keepalives that are due since the last call. Those of the last call are returned once
     /// more, because a packet may be lost.
     pub(crate) fn take_keepalives(&mut self) -> Vec<Keepalive> {
@@ -195,33 +224,53 @@ impl Reconciler {
         Ok(keys.len())
     }
 
-    /// Changes the contents of the store from `current` to `desired`.
+    /// Changes the contents of the store from `current` to the goal. `is_published`: the programs
+    /// see `current`, which is not known of contents that were read.
     fn transform(
         &mut self,
         store: &mut impl MapStore,
         current: DesiredMaps,
-        desired: &DesiredMaps,
+        goal: Goal<'_>,
+        is_published: bool,
     ) -> Result<ApplyReport, StoreError> {
-        self.flush_reused_addresses(store, desired)?;
-        let endpoints = current.endpoints.keys();
-        let absent = endpoints.filter(|key| !desired.endpoints.contains_key(key));
-        self.gone.extend(absent.copied());
+        self.flush_reused_addresses(store, goal)?;
+        self.gone.extend(goal.delta::<Endpoints>(&current).removals);
         let mut change = Change {
             store,
-            desired,
+            goal,
             reached: current,
+            is_complete: true,
             report: ApplyReport::default(),
         };
         change.apply()?;
         let Change {
             store,
             reached,
+            is_complete,
             mut report,
             ..
         } = change;
-        report.generation = store.publish()?;
-        self.known = Some(reached);
+        report.generation = if is_published && report.written + report.removed == 0 {
+            store.meta()?.generation
+        } else {
+            store.publish()?
+        };
+        self.note_draining(&reached, goal.touched);
+        (self.known, self.is_complete) = (Some(reached), is_complete);
         Ok(report)
+    }
+
+    fn note_draining(&mut self, maps: &DesiredMaps, touched: Option<&DesiredMaps>) {
+        if touched.is_none() {
+            self.draining.clear();
+        }
+        for key in touched.unwrap_or(maps).endpoints.keys() {
+            if (maps.endpoints.get(key)).is_some_and(|it| it.flags & ENDPOINT_DRAINING != 0) {
+                self.draining.insert(*key);
+            } else {
+                self.draining.remove(key);
+            }
+        }
     }
 
     /// Removes the flows of removed endpoints if a new endpoint has one of their addresses. The new
@@ -229,10 +278,10 @@ impl Reconciler {
     fn flush_reused_addresses(
         &mut self,
         store: &mut impl MapStore,
-        desired: &DesiredMaps,
+        Goal { desired, touched }: Goal<'_>,
     ) -> Result<(), StoreError> {
-        let mut gone = self.gone.iter();
-        if gone.any(|key| desired.endpoints.contains_key(key)) {
+        let mut keys = touched.unwrap_or(desired).endpoints.keys();
+        if keys.any(|key| self.gone.contains(key) && desired.endpoints.contains_key(key)) {
             for map in names::FLOWS {
                 self.end_flows(store, map, None, &mut Usage::default())?;
             }
@@ -242,11 +291,39 @@ impl Reconciler {
     }
 }
 
+/// A plan, and the only keys at which the store may differ from it, if they are known.
+#[derive(Clone, Copy)]
+struct Goal<'a> {
+    desired: &'a DesiredMaps,
+    touched: Option<&'a DesiredMaps>,
+}
+
+impl Goal<'_> {
+    /// What is left to do in one table.
+    fn delta<T: Table>(self, reached: &DesiredMaps) -> MapDelta<T::Key, T::Value> {
+        let (desired, reached) = (T::of(self.desired), T::of(reached));
+        let Some(touched) = self.touched else {
+            return diff(desired, reached);
+        };
+        let (mut puts, mut removals) = (Vec::new(), Vec::new());
+        for key in T::of(touched).keys() {
+            match desired.get(key) {
+                wanted if wanted == reached.get(key) => {}
+                Some(value) => puts.push((key.clone(), value.clone())),
+                None => removals.push(key.clone()),
+            }
+        }
+        MapDelta { puts, removals }
+    }
+}
+
 struct Change<'a, S> {
     store: &'a mut S,
-    desired: &'a DesiredMaps,
+    goal: Goal<'a>,
     /// The contents of the store after the changes so far.
     reached: DesiredMaps,
+    /// Whether every entry has fitted.
+    is_complete: bool,
     report: ApplyReport,
 }
 
@@ -254,7 +331,7 @@ impl<S: MapStore> Change<'_, S> {
     fn apply(&mut self) -> Result<(), StoreError> {
         Removals(self).visit_all()?;
         Additions(self).visit_all()?;
-        self.report.pressure = pressure::of_plan(self.store, self.desired)?;
+        self.report.pressure = pressure::of_plan(self.store, self.goal.desired)?;
         Ok(())
     }
 }
@@ -265,7 +342,7 @@ struct Removals<'a, 'b, S>(&'a mut Change<'b, S>);
 impl<S: MapStore> ForEachTable for Additions<'_, '_, S> {
     type Error = StoreError;
     fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
-        for (key, value) in diff(T::of(self.0.desired), T::of(&self.0.reached)).puts {
+        for (key, value) in self.0.goal.delta::<T>(&self.0.reached).puts {
             match self.0.store.put::<T>(&key, &value) {
                 Ok(()) => {
                     T::of_mut(&mut self.0.reached).insert(key, value);
@@ -273,7 +350,7 @@ impl<S: MapStore> ForEachTable for Additions<'_, '_, S> {
                 }
                 // The map is full. Changes of existing entries still succeed, so the loop
                 // continues.
-                Err(error) if error.is_full() => {}
+                Err(error) if error.is_full() => self.0.is_complete = false,
                 Err(error) => return Err(error),
             }
         }
@@ -284,7 +361,7 @@ impl<S: MapStore> ForEachTable for Additions<'_, '_, S> {
 impl<S: MapStore> ForEachTable for Removals<'_, '_, S> {
     type Error = StoreError;
     fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
-        for key in diff(T::of(self.0.desired), T::of(&self.0.reached)).removals {
+        for key in self.0.goal.delta::<T>(&self.0.reached).removals {
             self.0.store.remove::<T>(&key)?;
             T::of_mut(&mut self.0.reached).remove(&key);
             self.0.report.removed += 1;

@@ -7,7 +7,7 @@ use crate::maps::pressure::MapPressure;
 /// The outcome of applying a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ApplyReport {
-    /// Number of this plan: how many have been applied to these maps.
+    /// The generation of the maps. A plan that changes nothing leaves it as it is.
     pub generation: u64,
     /// Entries written because they were missing or different.
     pub written: usize,

@@ -92,6 +92,58 @@ fn a_plan_is_published_once_after_all_of_its_changes() {
     );
 }
 
+#[test]
+fn an_update_looks_only_at_touched_keys_and_raises_the_generation_only_for_a_change() {
+    let mut store = MemoryStore::default();
+    let mut reconciler = Reconciler::default();
+    reconciler.apply(&mut store, &plan(&[3])).unwrap();
+    let mut draining = plan(&[3, 4]);
+    for endpoint in draining.endpoints.values_mut() {
+        endpoint.flags = ENDPOINT_DRAINING;
+    }
+    let touched = DesiredMaps {
+        endpoints: draining.endpoints.clone(),
+        ..DesiredMaps::default()
+    };
+    for (desired, expected) in [
+        (&draining, (2, 2, 0, true)),
+        (&draining, (2, 0, 0, true)),
+        (&plan(&[3]), (3, 1, 1, false)),
+    ] {
+        let done = reconciler.update(&mut store, desired, Some(&touched));
+        let (done, has_draining) = (done.unwrap(), reconciler.has_draining());
+        let found = (done.generation, done.written, done.removed, has_draining);
+        assert_eq!(found, expected);
+    }
+    assert_eq!(store.maps, plan(&[3]));
+}
+
+#[test]
+fn an_update_looks_at_everything_after_a_full_map_a_repair_or_a_failure() {
+    let (wanted, nothing) = (plan(&[3, 4]), DesiredMaps::default());
+    let mut store = MemoryStore {
+        capacity: Some(1),
+        ..MemoryStore::default()
+    };
+    let mut reconciler = Reconciler::default();
+    let completes = |reconciler: &mut Reconciler, store: &mut MemoryStore| {
+        assert_ne!(store.maps, wanted);
+        reconciler.update(store, &wanted, Some(&nothing)).unwrap();
+        assert_eq!(store.maps, wanted);
+    };
+    reconciler.apply(&mut store, &wanted).unwrap();
+    store.capacity = None;
+    completes(&mut reconciler, &mut store);
+
+    reconciler.verify(&mut store, &plan(&[5]), true).unwrap();
+    completes(&mut reconciler, &mut store);
+
+    reconciler.apply(&mut store, &plan(&[3])).unwrap();
+    let mut failing = FailingStore::after(store, 1);
+    reconciler.apply(&mut failing, &wanted).unwrap_err();
+    completes(&mut reconciler, &mut failing.inner);
+}
+
 const NO_EXPIRY: Expiry = Expiry {
     now_s: 0,
     connection_s: 86_400,

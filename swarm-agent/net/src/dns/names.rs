@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use serde::{Deserialize, Serialize};
 
@@ -45,10 +46,11 @@ pub struct NameTable {
     pub is_confined: bool,
 }
 
-/// A table of names that can be replaced while resolvers read it.
+/// A table of names that can be changed while resolvers read it.
 #[derive(Debug, Default)]
 pub struct SharedNames {
     table: RwLock<Arc<NameTable>>,
+    has_changed: AtomicBool,
 }
 
 impl NetworkNames {
@@ -97,32 +99,50 @@ impl SharedNames {
     pub fn new(table: NameTable) -> Self {
         Self {
             table: RwLock::new(Arc::new(table)),
+            has_changed: AtomicBool::default(),
         }
     }
 
-    /// Replaces the table. Lookups in progress continue with the old one.
+    /// Replaces the table.
     pub fn replace(&self, table: NameTable) {
         // A panic cannot leave a partly written `Arc`, so a poisoned lock can still be used.
         *self.table.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(table);
+        self.has_changed.store(true, Ordering::Release);
+    }
+
+    /// Changes the table in place; lookups see all of the change or none. `change` returns whether
+    /// it has made a difference. The table is copied only while [`Self::current`] is held.
+    pub fn update(&self, change: impl FnOnce(&mut NameTable) -> bool) {
+        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        (self.has_changed).fetch_or(change(Arc::make_mut(&mut table)), Ordering::Release);
+    }
+
+    /// Whether the table has changed since the last call.
+    pub fn take_changed(&self) -> bool {
+        self.has_changed.swap(false, Ordering::Acquire)
     }
 
     /// The present table.
     pub fn current(&self) -> Arc<NameTable> {
-        Arc::clone(&self.table.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.read())
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Arc<NameTable>> {
+        self.table.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Names for SharedNames {
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
-        self.current().addresses(name)
+        self.read().addresses(name)
     }
 
     fn name_of(&self, address: IpAddr) -> Option<String> {
-        self.current().name_of(address)
+        self.read().name_of(address)
     }
 
     fn is_confined(&self) -> bool {
-        self.current().is_confined
+        self.read().is_confined
     }
 }
 
@@ -194,5 +214,17 @@ mod tests {
         shared.replace(NameTable::default());
         assert_eq!(shared.addresses("web"), None);
         assert_eq!(shared.name_of(ip("10.0.1.3")), None);
+    }
+
+    #[test]
+    fn an_update_is_noted_once_and_leaves_a_table_alone_that_is_being_saved() {
+        let shared = SharedNames::new(table());
+        let saved = shared.current();
+        for is_different in [true, false] {
+            shared.update(|table| table.preferred.remove("cache").is_some());
+            assert_eq!(shared.take_changed(), is_different);
+        }
+        assert_eq!(shared.addresses("cache"), Some(vec![ip("10.0.1.9")]));
+        assert_eq!(*saved, table());
     }
 }

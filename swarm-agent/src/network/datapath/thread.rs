@@ -13,9 +13,10 @@ use std::{
 use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure, VerifyReport};
 use swarm_core::{
     datapath::{
-        DesiredMaps, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule, Owner, plan,
+        DesiredMaps, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule, Owner,
+        Planner, plan,
     },
-    dispatch::Assignments,
+    dispatch::{Assignment, Assignments},
     model::NodeDescription,
     network_encryption::Needs,
     network_test::Fixture,
@@ -68,6 +69,7 @@ struct Plane {
     /// `None` until the first ones arrive. Nothing is planned before that, because an empty plan
     /// would remove what an earlier agent programmed.
     assignments: Option<Arc<Assignments>>,
+    planner: Planner,
     /// Entries that were not as planned since the agent has started.
     repaired: usize,
     /// Maps that are almost full, or too small for the last plan.
@@ -91,6 +93,7 @@ impl Plane {
             interfaces: BTreeMap::new(),
             tests: BTreeMap::new(),
             assignments: None,
+            planner: Planner::default(),
             repaired: 0,
             crowded: Vec::new(),
             is_sweep_due: false,
@@ -117,6 +120,7 @@ impl Plane {
         self.datapath.sweep_flows()?;
         self.datapath = DataPath::open(config)?;
         self.facts = facts;
+        self.planner = Planner::default();
         self.keep_bans();
         Ok(())
     }
@@ -196,8 +200,10 @@ impl Plane {
             Change::Attach(owner, interfaces) => self.attach(owner, interfaces)?,
             Change::Detach(owner) => self.detach(&owner),
             Change::Assign(assignments) => {
-                self.assignments = Some(assignments);
-                self.publish_needs();
+                let before = self.assignments.replace(Arc::clone(&assignments));
+                if before.is_none_or(|before| has_other_needs(&before, &assignments)) {
+                    self.publish_needs();
+                }
             }
             Change::BeginTest(fixture) => self.begin_test(fixture)?,
             Change::EndTest(number) => self.end_test(number)?,
@@ -244,6 +250,7 @@ impl Plane {
         let Some(fixture) = self.tests.remove(&number) else {
             return Ok(());
         };
+        self.planner = Planner::default(); // the maps have more than its last plan
         self.detach_programs(&fixture.endpoints().collect());
         // Only the probes through the mesh have conntrack entries.
         self.is_sweep_due |= fixture.nic().is_some();
@@ -256,25 +263,38 @@ impl Plane {
         let reported = &self.facts.network.reported;
         (self.outputs.addresses)
             .send_if_modified(|known| std::mem::replace(known, reported.clone()) != *reported);
-        let applied = match self.desired() {
-            Some(desired) => self.datapath.apply(&desired).map(|report| {
-                self.crowded = report.pressure;
-                self.warn();
-                (self.outputs.tunnels).send_replace(self.facts.secure.keys().cloned().collect());
-                let gro = Some(desired.may_use_gro());
-                self.outputs
-                    .gro
-                    .send_if_modified(|known| std::mem::replace(known, gro) != gro);
-            }),
-            None => Ok(()),
-        };
-        let applied = applied.map_err(|error| kernel(&error));
+        let applied = self.program().map_err(|error| kernel(&error));
         if let Err(problem) = &applied {
             error!(error = %problem, "cannot program the data path");
         }
         for reply in waiting {
             respond(reply, applied.clone());
         }
+    }
+
+    /// Brings the plan up to date, and writes what has changed in it.
+    fn program(&mut self) -> Result<(), DataPathError> {
+        self.list_interfaces();
+        let Some(assignments) = &self.assignments else {
+            return Ok(());
+        };
+        let touched = self.planner.update(assignments, &self.facts);
+        let maps = self.planner.maps();
+        let report = if self.tests.is_empty() {
+            self.datapath.update(maps, touched.as_ref())
+        } else {
+            self.datapath.apply(&self.with_tests(maps.clone()))
+        };
+        // After a failure the outputs below are behind, so the next plan has to be a whole one.
+        let report = report.inspect_err(|_| self.planner = Planner::default())?;
+        self.crowded = report.pressure;
+        self.warn();
+        if touched.is_none() {
+            (self.outputs.tunnels).send_replace(self.facts.secure.keys().cloned().collect());
+            let gro = Some(self.planner.maps().may_use_gro());
+            (self.outputs.gro).send_if_modified(|known| std::mem::replace(known, gro) != gro);
+        }
+        Ok(())
     }
 
     fn apply_bans(&mut self) -> Result<(), DataPlaneError> {
@@ -324,11 +344,17 @@ impl Plane {
         });
     }
 
-    /// Compares the kernel's maps with the plan and repairs them.
+    /// Compares the kernel's maps with a plan that is made from nothing, and repairs them.
     fn compare(&mut self) -> Result<VerifyReport, DataPlaneError> {
-        let desired = self.desired().ok_or(DataPlaneError::NothingAssigned)?;
+        self.list_interfaces();
+        let assignments = self.assignments.as_ref();
+        let assignments = assignments.ok_or(DataPlaneError::NothingAssigned)?;
+        let desired = self.with_tests(plan(assignments, &self.facts));
         let report = self.datapath.verify(&desired, true);
         let report = report.map_err(|error| kernel(&error))?;
+        if report.foreign().next().is_some() {
+            self.planner = Planner::default(); // in case it was the plan that was wrong
+        }
         self.repaired += report.foreign().count();
         Ok(report)
     }
@@ -337,13 +363,15 @@ impl Plane {
         Ok((self.compare()?, self.repaired))
     }
 
-    fn desired(&mut self) -> Option<DesiredMaps> {
+    fn list_interfaces(&mut self) {
         self.facts.interfaces = self.interfaces.values().flatten().cloned().collect();
-        let mut maps = plan(self.assignments.as_ref()?, &self.facts);
+    }
+
+    fn with_tests(&self, mut maps: DesiredMaps) -> DesiredMaps {
         for test in self.tests.values() {
             test.plan(&mut maps);
         }
-        Some(maps)
+        maps
     }
 
     fn attach(
@@ -376,6 +404,12 @@ impl Plane {
             }
         }
     }
+}
+
+/// Whether an item has changed that [`Needs`] reads.
+fn has_other_needs(before: &Assignments, after: &Assignments) -> bool {
+    let mut changed = before.changes(after).filter_map(|(old, new)| old.or(new));
+    changed.any(|item| matches!(item, Assignment::Network(_) | Assignment::Peer(_)))
 }
 
 fn indexes(interfaces: &[LocalInterface]) -> BTreeSet<u32> {

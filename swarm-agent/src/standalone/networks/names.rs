@@ -1,16 +1,21 @@
 //! The names that a container resolves. As in Docker, the default network has none: a container
 //! that is only there queries the host's servers itself, and finds its links in `/etc/hosts`.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::{
+    cell::LazyCell,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+};
 
 use swarm_agent_net::dns::etc_files::ResolvConf;
 use swarm_api::HttpError;
 use swarm_core::{
     allocator::local_networks::{BRIDGE_DRIVER, HOST_DRIVER},
     datapath::{
-        InterfaceSpec, NetworkNames, TaskNames,
+        InterfaceSpec, NameChanges, NetworkNames, TaskNames,
         standalone::{Lease, Named, local_names, swarm_names},
     },
+    dispatch::Assignments,
     standalone::networking::Link,
 };
 use tracing::debug;
@@ -18,7 +23,7 @@ use tracing::debug;
 use super::{Connection, Networks, State, connect::is_on};
 use crate::{
     inspect::containers::{self, ContainerName},
-    network::names::{HostNames, Placement, name_table},
+    network::names::{HostNames, Placement, name_table, update_names},
 };
 
 /// Whether containers find each other by name on the network of this lease.
@@ -104,12 +109,35 @@ impl Networks {
 
     /// Gives one container a new table.
     pub(super) fn refresh_names_of(&self, state: &State, connection: &Connection) {
-        let leases = connection.leases.iter().filter(|lease| has_names(lease));
-        connection.names.replace(name_table(TaskNames {
-            networks: leases.map(|lease| names_on(state, lease)).collect(),
-            ..TaskNames::default()
-        }));
+        let names = names_of(state, &state.assignments, connection);
+        connection.names.replace(name_table(names));
         self.network.standby().note_changes();
+    }
+
+    /// Brings the tables of the containers on the swarm's networks up to these assignments.
+    pub(super) fn update_swarm_names(&self, state: &mut State, latest: Arc<Assignments>) {
+        let before = std::mem::replace(&mut state.assignments, latest);
+        let changes = LazyCell::new(|| NameChanges::between(&before, &state.assignments));
+        let is_on_swarm = |it: &&Connection| it.leases.iter().any(|it| it.swarm_network.is_some());
+        for connection in state.containers.values().filter(is_on_swarm) {
+            // A link gives records a further name, which the changes do not know.
+            let has_links = (connection.leases.iter()).any(|it| !it.config.links.is_empty());
+            if let Some(changes) = changes.as_ref().filter(|_| !has_links) {
+                let part = names_of(state, changes.holders(), connection);
+                update_names(&connection.names, changes, part);
+                self.network.standby().note_changes();
+            } else {
+                self.refresh_names_of(state, connection);
+            }
+        }
+    }
+}
+
+fn names_of(state: &State, assignments: &Assignments, connection: &Connection) -> TaskNames {
+    let leases = connection.leases.iter().filter(|lease| has_names(lease));
+    TaskNames {
+        networks: leases.map(|it| names_on(state, assignments, it)).collect(),
+        ..TaskNames::default()
     }
 }
 
@@ -133,7 +161,7 @@ fn reported_names(state: &State) -> Vec<ContainerName> {
 }
 
 /// The names that the holder of a lease resolves on its network.
-fn names_on(state: &State, own: &Lease) -> NetworkNames {
+fn names_on(state: &State, assignments: &Assignments, own: &Lease) -> NetworkNames {
     let members = state.containers.values().filter_map(|other| {
         let mut leases = other.leases.iter();
         Some(Named {
@@ -143,7 +171,7 @@ fn names_on(state: &State, own: &Lease) -> NetworkNames {
             lease: leases.find(|lease| lease.network_id == own.network_id)?,
         })
     });
-    swarm_names(own, &state.assignments).unwrap_or_else(|| local_names(own, members))
+    swarm_names(own, assignments).unwrap_or_else(|| local_names(own, members))
 }
 
 fn hostname(Connection { client, .. }: &Connection) -> &str {

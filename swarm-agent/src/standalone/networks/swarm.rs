@@ -237,17 +237,7 @@ impl Networks {
         }
         while assignments.changed().await.is_ok() {
             let latest = Arc::clone(&assignments.borrow_and_update());
-            let mut state = self.state();
-            state.assignments = latest;
-            for connection in state.containers.values() {
-                if connection
-                    .leases
-                    .iter()
-                    .any(|it| it.swarm_network.is_some())
-                {
-                    self.refresh_names_of(&state, connection);
-                }
-            }
+            self.update_swarm_names(&mut self.state(), latest);
         }
     }
 }

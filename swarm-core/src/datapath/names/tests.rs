@@ -150,7 +150,11 @@ fn a_task_that_has_died_is_withdrawn_from_its_peers() {
         service("shop_db", "shop", 0),
         task("shop_db", "shop", 11, "started", "a"),
     ]);
-    let found = names(&withdraw(&set, |_| true), &client("shop_db", "t9"), false);
+    let found = names(
+        &withdraw(&set, [id("t11")].iter()),
+        &client("shop_db", "t9"),
+        false,
+    );
     assert_eq!(resolve(&found, "db").unwrap(), [0; 0]);
 }
 

@@ -1,5 +1,6 @@
 //! Complete plans of small nodes, and properties of every plan.
 
+mod incremental;
 mod ports;
 mod weights;
 
@@ -157,7 +158,7 @@ fn a_former_port_is_as_restricted_as_before_and_gets_no_new_connections() {
     };
     let label = ("swarm.traffic.allow.8080", "192.0.2.7");
     info.former = alloc::vec![Former {
-        ports: core::mem::take(&mut info.ports),
+        ports: take(&mut info.ports),
         labels: [(label.0.into(), label.1.into())].into(),
         ..Former::default()
     }];
@@ -346,10 +347,8 @@ fn draining_tasks_get_no_new_flows_unless_no_other_is_left() {
         pad: 0,
     }];
     assert_eq!(port.backend_count, 1);
-    let only_draining: Assignments = assignments(true)
-        .into_iter()
-        .filter(|(key, _)| *key != AssignmentKey::Endpoint(id('i'), Ipv4Addr::new(10, 0, 0, 5)))
-        .collect();
+    let mut only_draining = assignments(true);
+    only_draining.remove(&endpoint('i', [10, 0, 0, 5], 'a', false).0);
     let maps = plan(&only_draining, &facts());
     let port = maps.published[&PublishedKey {
         port_be: 8080_u16.to_be(),
@@ -409,14 +408,14 @@ fn the_plan_of_two_nodes_agrees_on_tables() {
 /// 32767 of this node.
 fn labelled(labels: &[(&str, &str)]) -> Assignments {
     let mut assignments = assignments(false);
-    let (key, _) = service();
-    let Some(Assignment::Service(info)) = assignments.get_mut(&key) else {
-        panic!("the service is assigned");
+    let (key, Assignment::Service(mut info)) = service() else {
+        panic!("a service");
     };
     let labels = labels.iter();
     info.labels = labels
         .map(|(name, value)| ((*name).to_string(), (*value).to_string()))
         .collect();
+    assignments.insert(key, Assignment::Service(info));
     let task = Task {
         id: id('t'),
         service: id('s'),

@@ -16,12 +16,13 @@ use super::{Policies, RANGES, rule_number};
 use crate::{
     datapath::{desired::DesiredMaps, numbers::numbers_in},
     hash,
-    labels::policy::{Party, Policy, Ports, Selector},
+    labels::policy::{Policy, Ports, Selector},
     model::Protocol,
 };
 
 /// Adds the rules of all policies.
 pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut DesiredMaps) {
+    let services = selected_services(policies);
     for (number, policy) in policies.numbered.values() {
         let ranges = ranges(policy);
         for (range, peer) in &ranges {
@@ -34,7 +35,7 @@ pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut Des
             }
         };
         for rule in &policy.rules {
-            for peer in peers(policies, &ranges, &rule.selector) {
+            for peer in peers(&services, &ranges, &rule.selector) {
                 admit(peer, rule.ports, rule_number(&rule.name));
             }
         }
@@ -42,6 +43,31 @@ pub(in crate::datapath) fn plan_policies(policies: &Policies<'_>, maps: &mut Des
             admit(PEER_AUDIT, Ports::All, RULE_AUDITED);
         }
     }
+}
+
+/// The numbers of the services that each rule's selector names.
+type Selected<'p> = BTreeMap<&'p Selector, Vec<u32>>;
+
+/// One pass over the services serves all rules.
+fn selected_services<'p>(policies: &'p Policies<'_>) -> Selected<'p> {
+    let rules = policies.numbered.values().flat_map(|(_, it)| &it.rules);
+    let mut selected: Selected<'p> = rules.map(|rule| (&rule.selector, Vec::new())).collect();
+    for (id, peer) in &policies.identities {
+        let Some(service) = policies.selectable(id) else {
+            continue;
+        };
+        let named = [
+            Selector::Service(service.name.into()),
+            Selector::Stack(service.stack.into()),
+        ];
+        let labels = service.labels.iter().copied().map(Selector::Label);
+        for selector in named.into_iter().chain(labels) {
+            if let Some(peers) = selected.get_mut(&selector) {
+                peers.push(*peer);
+            }
+        }
+    }
+    selected
 }
 
 /// The address ranges of a policy, each with its number as a peer.
@@ -57,7 +83,7 @@ fn ranges(policy: &Policy) -> BTreeMap<IpNet, u32> {
 
 /// The programs find only the smallest range around an address, so that one gets the rules of the
 /// larger ones as well.
-fn peers(policies: &Policies<'_>, ranges: &BTreeMap<IpNet, u32>, selector: &Selector) -> Vec<u32> {
+fn peers(services: &Selected<'_>, ranges: &BTreeMap<IpNet, u32>, selector: &Selector) -> Vec<u32> {
     match selector {
         Selector::Any => vec![PEER_ANY],
         Selector::Outside => vec![PEER_OUTSIDE],
@@ -69,11 +95,7 @@ fn peers(policies: &Policies<'_>, ranges: &BTreeMap<IpNet, u32>, selector: &Sele
             inside.map(|(_, peer)| *peer).collect()
         }
         Selector::Service(_) | Selector::Stack(_) | Selector::Label(_) => {
-            let is_selected = |id| {
-                (policies.selectable(id)).is_some_and(|it| selector.selects(Party::Service(it)))
-            };
-            let selected = policies.identities.iter().filter(|(id, _)| is_selected(id));
-            selected.map(|(_, peer)| *peer).collect()
+            services.get(selector).cloned().unwrap_or_default()
         }
     }
 }

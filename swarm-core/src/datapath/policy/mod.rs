@@ -152,6 +152,12 @@ impl<'a> Policies<'a> {
         number.copied().unwrap_or(PEER_UNKNOWN)
     }
 
+    /// The numbers of all services.
+    pub(super) fn identities(&self) -> BTreeMap<ServiceId, u32> {
+        let all = self.identities.iter();
+        all.map(|(id, number)| ((*id).clone(), *number)).collect()
+    }
+
     /// A service as rules see it.
     fn selectable(&self, service: &ServiceId) -> Option<Identity<'a>> {
         let Protected { name, stack, .. } = *self.owners.get(service)?;

@@ -8,7 +8,7 @@ use ipnet::IpNet;
 use crate::{labels::traffic, model::Protocol};
 
 /// Whom a rule names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Selector {
     /// `any`
     Any,

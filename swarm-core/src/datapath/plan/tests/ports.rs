@@ -33,11 +33,12 @@ fn a_host_mode_port_leads_to_its_task_alone() {
 #[test]
 fn an_internal_network_has_no_egress() {
     let mut assignments = labelled(&[]);
-    let Some(Assignment::Network(network)) = assignments.get_mut(&AssignmentKey::Network(id('n')))
-    else {
-        panic!("the network is assigned");
-    };
+    let mut network = assignments.network(&id('n')).unwrap().clone();
     network.spec.internal = true;
+    assignments.insert(
+        AssignmentKey::Network(id('n')),
+        Assignment::Network(network),
+    );
     let maps = plan(&assignments, &facts());
     let flags = |ifindex| maps.interfaces[&InterfaceKey::v4(ifindex)].flags;
     assert_eq!((flags(11), flags(12)), (0, INTERNAL));
@@ -114,11 +115,10 @@ fn a_port_is_restricted_by_the_service_and_by_the_node() {
 fn the_ports_of_a_range_share_one_table_and_one_allow_list() {
     let mut assignments = labelled(&[("swarm.traffic.allow", "10.0.0.0/8,192.0.2.7")]);
     let with_one_port = plan(&assignments, &facts());
-    let Some(Assignment::Service(info)) = assignments.get_mut(&service().0) else {
-        panic!("the service is assigned");
-    };
+    let mut info = assignments.service(&id('s')).unwrap().clone();
     let range = (49_152..=65_535).map(|number| crate::testing::port(number, number));
     info.ports.extend(range);
+    assignments.insert(service().0, Assignment::Service(info));
     let maps = plan(&assignments, &facts());
     assert_eq!(maps.published.len(), with_one_port.published.len() + 16_384);
     let published = with_one_port.published.clone();
