@@ -23,8 +23,8 @@ use swarm_common::{
     Addr,
     maps::{
         ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, EndpointKey, LocalAddressKey, LocalAddressValue,
-        NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO, PEER_POLICY, PEER_UNKNOWN,
-        PeerKey, PeerValue,
+        NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO, PEER_POLICY,
+        PEER_UNKNOWN, PeerKey, PeerValue,
     },
 };
 

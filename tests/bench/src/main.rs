@@ -29,7 +29,7 @@ use crate::{
         objects::Object,
         overlay, programs,
     },
-    services::{convergence, import, no_loss, volume_move},
+    services::{convergence, import, no_loss, plan, volume_move},
 };
 
 #[derive(Debug, Parser)]
@@ -116,6 +116,8 @@ enum Name {
     Import,
     /// The time without service of a move of a volume, and its memory
     Volume,
+    /// One endpoint's change on an agent with 10,000 services, beside one with 10
+    Plan,
     /// What swarms of different sizes cost their managers
     Scale,
 }
@@ -199,6 +201,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             &import::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
+        Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
         Name::Failover => {
             let all = failover::measure(&manager, options.trials)?;
             let met = all.iter().all(failover::Series::is_met);

@@ -16,7 +16,6 @@ use nix::sys::socket::{setsockopt, sockopt};
 use swarm_testkit::netns::{ip, run};
 
 use crate::netns::Netns;
-use crate::packet::Ip;
 use crate::raw::{self, VirtioHeader, packet_socket};
 
 /// What a program does with every packet: values of `enum xdp_action` (linux/bpf.h).
@@ -55,21 +54,6 @@ pub fn per_frame(
 /// Frames that a driver takes from a busy NIC at once (`NAPI_POLL_WEIGHT`).
 /// `BPF_F_TEST_XDP_LIVE_FRAMES` makes batches of the same size.
 pub const BURST: u32 = 64;
-
-/// The same for one TCP packet that is repeated, when the receiver finds a [`BURST`] of frames each
-/// time it is woken. For that, the kernel segments a longer packet (GSO). The interface must not
-/// pass that on whole, and the receiver must not apply GRO.
-pub fn per_frame_in_bursts(
-    netns: &Netns,
-    interface: &str,
-    packet: Ip,
-    count: u32,
-) -> Result<Duration> {
-    let header = raw::gso_header(u16::try_from(packet.payload)?);
-    let payload = packet.payload * usize::try_from(BURST)?;
-    let whole = [Ip { payload, ..packet }.unfinished()];
-    Ok(per_message(netns, interface, header, &whole, count / BURST)? / BURST)
-}
 
 /// Sends frames that differ, such as SYNs, so that the receiver finds a [`BURST`] each time it is
 /// woken. The kernel segments one UDP datagram (GSO) into VXLAN packets, decapsulates all of them,

@@ -25,9 +25,6 @@ const CHECKSUM_START_AT: usize = 6;
 /// In its first byte: the checksum is to be finished (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
 const NEEDS_CHECKSUM: u8 = 1;
 /// Offsets of its `gso_type` and `gso_size`, and `VIRTIO_NET_HDR_GSO_TCPV4`.
-const SEGMENT_KIND_AT: usize = 1;
-const SEGMENT_SIZE_AT: usize = 4;
-const TCP_SEGMENTS: u8 = 1;
 /// A shorter frame is always linear.
 const PAGE: usize = 4096;
 
@@ -57,15 +54,6 @@ pub fn send_with_checksum_at(
     (start, offset): (u16, u16),
 ) -> Result<()> {
     send(netns, interface, unfinished(start, offset), frame)
-}
-
-/// The header of a TCP packet without IP options that the kernel is to segment (GSO) into `size`
-/// bytes of data.
-pub(crate) fn gso_header(size: u16) -> VirtioHeader {
-    let mut header = unfinished(14 + 20, 16);
-    header[SEGMENT_KIND_AT] = TCP_SEGMENTS;
-    header[SEGMENT_SIZE_AT..SEGMENT_SIZE_AT + 2].copy_from_slice(&size.to_ne_bytes());
-    header
 }
 
 fn unfinished(start: u16, offset: u16) -> VirtioHeader {

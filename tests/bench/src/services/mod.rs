@@ -5,4 +5,5 @@ mod downtime;
 mod floor;
 pub(crate) mod import;
 pub(crate) mod no_loss;
+pub(crate) mod plan;
 pub(crate) mod volume_move;
