@@ -78,7 +78,7 @@ impl<K: Ord + Clone, V: Clone + PartialEq> SharedMap<K, V> {
         &'a self,
         later: &'a Self,
     ) -> impl Iterator<Item = (Option<&'a V>, Option<&'a V>)> {
-        let (mut old, mut new) = (Walk::of(&self.root), Walk::of(&later.root));
+        let (mut old, mut new) = (Walk::of(self), Walk::of(later));
         let unshared = iter::from_fn(move || next_unshared(&mut old, &mut new));
         unshared.filter(|(old, new)| match (old, new) {
             (Some(old), Some(new)) => !ptr::eq(*old, *new) && old != new,
@@ -192,9 +192,9 @@ struct Walk<'a, K, V> {
 }
 
 impl<'a, K, V> Walk<'a, K, V> {
-    fn of(root: &'a Link<K, V>) -> Self {
+    fn of(map: &'a SharedMap<K, V>) -> Self {
         Self {
-            tree: root.as_deref(),
+            tree: map.root.as_deref(),
             path: Vec::new(),
         }
     }
@@ -284,7 +284,7 @@ mod tests {
         after.insert(10_001, 0);
         after.insert(20_000, 0);
         after.remove(&30_000);
-        let (mut old, mut new) = (Walk::of(&before.root), Walk::of(&after.root));
+        let (mut old, mut new) = (Walk::of(&before), Walk::of(&after));
         let visited = iter::from_fn(|| next_unshared(&mut old, &mut new)).count();
         assert!(visited < 150, "{visited}");
         assert_eq!(before.changes(&after).count(), 3);

@@ -60,7 +60,7 @@ impl Reconciler {
         self.update(store, desired, None)
     }
 
-    /// The same for a plan that differs from the last one at most at the keys of `touched`. It looks
+    /// The same for a plan that differs from the last one only at the keys of `touched`. It looks
     /// at no other entries, unless the store lacks a part of the last plan.
     pub fn update(
         &mut self,

@@ -148,7 +148,7 @@ fn hold(holders: &mut Assignments, item: &Assignment) {
     }
 }
 
-/// The records of a service depend on all of its endpoints, and those of an endpoint on its service.
+/// The records of a service depend on all its endpoints, and those of an endpoint on its service.
 fn hold_with_relatives(holders: &mut Assignments, item: &Assignment, set: &Assignments) {
     hold(holders, item);
     if let Some(service) = item.service() {

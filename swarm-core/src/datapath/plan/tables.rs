@@ -1,4 +1,4 @@
-//! The Maglev tables and the numbers of their backends. They are kept from plan to plan, and a table
+//! The Maglev tables and the numbers of their backends. They stay from plan to plan, and a table
 //! is filled again only if its backends or their numbers have changed.
 
 use alloc::{

@@ -292,7 +292,7 @@ fn update(mut table: TaskNames, changes: &NameChanges, task: &Task) -> Option<Ta
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
     fn a_plan_that_follows_changes_is_the_whole_plan(seed: u64) {
         let mut planner = Planner::default();

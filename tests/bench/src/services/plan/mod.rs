@@ -181,7 +181,7 @@ impl Node {
         })
     }
 
-    /// One delta for each of [`ROWS`]. As in a swarm, the address is not one that was just given up.
+    /// One delta for each of [`ROWS`]. As in a swarm, no address is used again at once.
     fn changes(&self, turn: u32) -> anyhow::Result<[Delta; ROWS.len()]> {
         let new = self.endpoint(turn * 997 % self.services, 3 * self.services + turn)?;
         let upsert = |draining| Delta {
