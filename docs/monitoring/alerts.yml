@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: 'Service {{ $labels.service }} has no backend available'
           description: Clients are refused. `swarm-manager service ps {{ $labels.service }}` shows its tasks.
+      - alert: SwarmTaskIsEjected
+        expr: max by (service, task) (swarm_service_ejected) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Task {{ $labels.task }} refuses connections or cannot be reached'
+          description: The other tasks get its connections. `swarm-manager service ps --no-trunc {{ $labels.service }}` says why.
       - alert: SwarmDataPathMapIsFull
         expr: swarm_datapath_map_entries{map!~".*_opening"} / swarm_datapath_map_capacity > 0.9
         for: 1m

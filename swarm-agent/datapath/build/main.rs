@@ -12,6 +12,13 @@ use std::{
 const TARGET: &str = "bpfel-unknown-none";
 /// Below a target directory.
 const OBJECT: &str = "bpfel-unknown-none/ebpf/swarm-ebpf";
+/// In place of the flags for the host.
+const FLAGS: [&str; 2] = [
+    // BTF is made from the debug information.
+    "-Cdebuginfo=2",
+    // Otherwise every copy and every zeroing of an address calls a loop over its bytes.
+    "-Clink-arg=--disable-expand-memcpy-in-order",
+];
 
 fn main() -> ExitCode {
     match object() {
@@ -73,8 +80,7 @@ fn build(workspace: &Path) -> Result<PathBuf, String> {
         .env("CARGO_BUILD_BUILD_DIR", &directory)
         // Lets a stable compiler build `core` for the BPF target.
         .env("RUSTC_BOOTSTRAP", "1")
-        // In place of the flags for the host. BTF is made from the debug information.
-        .env("CARGO_ENCODED_RUSTFLAGS", "-Cdebuginfo=2")
+        .env("CARGO_ENCODED_RUSTFLAGS", FLAGS.join("\x1f"))
         .env_remove("RUSTC_WORKSPACE_WRAPPER")
         .status()
         .map_err(|error| format!("cannot start cargo for the eBPF object: {error}"))?;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use aya::Ebpf;
 use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::maps::{EndpointKey, SocketLbRecord, names};
+use swarm_common::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
 use swarm_core::bans::BanPlan;
 use swarm_core::datapath::{DesiredMaps, Nic, delays_drain};
 
@@ -381,6 +381,11 @@ impl DataPath {
     /// What the programs have counted since the maps were made.
     pub fn counters(&self) -> Result<Counters, DataPathError> {
         Ok(self.maps.counters()?)
+    }
+
+    /// The backends that the programs have ejected.
+    pub fn ejections(&self) -> Result<Vec<(EjectionKey, Mark)>, DataPathError> {
+        Ok(self.maps.ejections()?)
     }
 
     /// Everything the maps hold.

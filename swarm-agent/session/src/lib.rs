@@ -110,6 +110,8 @@ pub struct Session {
     pub held_ports: watch::Receiver<Vec<HeldPort>>,
     /// Warnings about this host for operators.
     pub warnings: watch::Receiver<Vec<String>>,
+    /// The tasks to which this node sends no new connections.
+    pub ejections: watch::Receiver<Vec<swarm_core::model::Ejection>>,
     pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     /// The multicast groups and floating addresses of the containers, for the other nodes.
     pub announcements: watch::Receiver<Announcements>,
@@ -271,6 +273,7 @@ impl Session {
         let description = &mut hello.description;
         description.tls = self.facts.borrow().clone();
         description.warnings.clone_from(&self.warnings.borrow());
+        description.ejections.clone_from(&self.ejections.borrow());
         description.held_ports.clone_from(&self.held_ports.borrow());
         description
             .tunnel_keys
@@ -365,7 +368,7 @@ impl Session {
         let (mut facts, mut warnings) = (self.facts.clone(), self.warnings.clone());
         let mut held_ports = self.held_ports.clone();
         held_ports.mark_unchanged();
-        let mut tunnel_keys = self.tunnel_keys.clone();
+        let (mut tunnel_keys, mut ejections) = (self.tunnel_keys.clone(), self.ejections.clone());
         let (mut announcements, mut addresses) =
             (self.announcements.clone(), self.addresses.clone());
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
@@ -377,6 +380,7 @@ impl Session {
                 Ok(()) = facts.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = held_ports.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = warnings.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = ejections.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = announcements.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = addresses.changed() => AgentEvent::Description(self.hello().description),

@@ -13,13 +13,18 @@ use crate::{
     inspect::names::Names,
 };
 
-/// The labels of each backend, and what was counted for it.
-type Backends = Vec<([(&'static str, String); 4], ServiceStats)>;
+/// The labels of each backend, what was counted for it, and whether it is ejected.
+type Backends = Vec<([(&'static str, String); 4], ServiceStats, bool)>;
 
 /// Name, description and value of a counter.
 type BackendCounter = (&'static str, &'static str, fn(&ServiceStats) -> u64);
 
-const BACKEND_COUNTERS: [BackendCounter; 6] = [
+const BACKEND_COUNTERS: [BackendCounter; 7] = [
+    (
+        "swarm_service_ejections_total",
+        "How often this node has ejected the task",
+        |stats| stats.ejections,
+    ),
     (
         "swarm_service_packets_total",
         "Packets of clients that this node has balanced",
@@ -81,7 +86,9 @@ fn read(
 ) -> Result<(Counters, UsageTable, Backends, Vec<PolicyTraffic>), DataPathError> {
     let observer = DataPath::attach_existing(bpffs)?;
     let counted = directory.counted(&observer)?.into_iter();
-    let backends = counted.map(|((on, backend_be), stats)| {
+    let ejected = directory.ejected(&observer)?;
+    let backends = counted.map(|(key, stats)| {
+        let (is_ejected, (on, backend_be)) = (ejected.contains(&key), key);
         let [task, address] = directory.backend(&on, backend_be);
         let labels = [
             ("service", on.service),
@@ -89,7 +96,7 @@ fn read(
             ("task", task),
             ("address", address),
         ];
-        (labels, stats)
+        (labels, stats, is_ejected)
     });
     Ok((
         observer.counters()?,
@@ -145,7 +152,7 @@ fn add_services(backends: &Backends, metrics: &mut Metrics) {
             Kind::Counter,
             name,
             help,
-            all().map(|(labels, stats)| (labels, value(&stats))),
+            all().map(|(labels, stats, _)| (labels, value(&stats))),
         );
     }
     let seconds = |stats: ServiceStats| Duration::from_nanos(stats.handshake_ns).as_secs_f64();
@@ -153,7 +160,13 @@ fn add_services(backends: &Backends, metrics: &mut Metrics) {
         Kind::Counter,
         "swarm_service_handshake_seconds_total",
         "Sum of the times from SYN to SYN+ACK of those connections",
-        all().map(|(labels, stats)| (labels, seconds(stats))),
+        all().map(|(labels, stats, _)| (labels, seconds(stats))),
+    );
+    metrics.add(
+        Kind::Gauge,
+        "swarm_service_ejected",
+        "1 while this node sends the task no new connections, because it refuses them or is silent",
+        all().map(|(labels, _, is_ejected)| (labels, u64::from(is_ejected))),
     );
 }
 

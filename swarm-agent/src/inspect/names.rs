@@ -181,6 +181,22 @@ impl Names {
         Ok(idle.chain(named).collect())
     }
 
+    /// The backends that are ejected now, on any port.
+    pub(crate) fn ejected(
+        &self,
+        observer: &Observer,
+    ) -> Result<BTreeSet<(ServiceOn, u32)>, DataPathError> {
+        let (numbers, marks) = (self.numbers(observer)?, observer.ejections()?.into_iter());
+        let named = marks
+            .filter_map(|(key, mark)| Some((numbers.get(&key.service)?.clone(), mark.backend_be)));
+        // A mark outlives its backend by some seconds.
+        let exists = |(on, backend_be): &(ServiceOn, u32)| {
+            self.endpoints
+                .contains_key(&(on.vni, Addr::from_be32(*backend_be)))
+        };
+        Ok(named.filter(exists).collect())
+    }
+
     /// The services by their number in the maps, which is a hash.
     pub(crate) fn numbers(
         &self,

@@ -25,13 +25,15 @@ impl Inspector {
                     .or_default() += 1;
             }
         }
-        for key in open.keys() {
+        let ejected = self.names.ejected(&self.observer)?;
+        for key in open.keys().chain(&ejected) {
             counted.entry(key.clone()).or_insert(ServiceStats::ZERO);
         }
         let reading = counted.into_iter().map(|(key, stats)| {
             let [task, address] = self.names.backend(&key.0, key.1);
             ServiceTraffic {
                 open: open.get(&key).copied().unwrap_or_default(),
+                ejected: ejected.contains(&key).into(),
                 service: key.0.service,
                 network: key.0.network,
                 task,

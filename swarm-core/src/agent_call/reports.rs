@@ -1,7 +1,13 @@
 //! What a node reports about its data path. The serde names are the JSON of the Engine API's
 //! `/traffic` routes and of `swarm-agent datapath ... --format json`.
 
-use alloc::{borrow::ToOwned as _, collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::{
+    borrow::ToOwned as _,
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 use core::{cmp::Reverse, fmt};
 
 use serde::{Deserialize, Serialize};
@@ -82,6 +88,8 @@ pub struct ServiceTraffic {
     /// Sum of their times from SYN to SYN+ACK, in nanoseconds.
     #[serde(rename = "HandshakeNs")]
     pub handshake_nanos: u64,
+    /// 1 if the backend is ejected now; in the row of a service, how many of its backends are.
+    pub ejected: u64,
 }
 
 impl ServiceTraffic {
@@ -111,7 +119,7 @@ impl ServiceTraffic {
         }
     }
 
-    /// What was added since an earlier reading. `open` is a gauge, and stays as it is.
+    /// What was added since an earlier reading. `open` and `ejected` are gauges, and stay as they are.
     #[must_use]
     pub fn since(&self, earlier: Option<&Self>) -> Self {
         earlier.map_or_else(
@@ -124,7 +132,10 @@ impl ServiceTraffic {
     /// tasks follow each.
     pub fn table(rows: impl Iterator<Item = Self>, with_tasks: bool) -> Vec<Self> {
         let mut services: BTreeMap<_, BTreeMap<_, Self>> = BTreeMap::new();
+        let mut ejected = BTreeSet::new();
         for one in rows {
+            // Several nodes may have ejected the same backend.
+            let is_new = one.ejected != 0 && ejected.insert(one.key().map(str::to_owned));
             let sums = services
                 .entry((one.service.clone(), one.network.clone()))
                 .or_default();
@@ -137,6 +148,7 @@ impl ServiceTraffic {
                     task,
                     address,
                     open,
+                    ejected: sum.ejected + u64::from(is_new),
                     ..one.combined(sum, u64::saturating_add)
                 };
             }

@@ -31,6 +31,7 @@ pub use node::restore::{REJOIN_GRACE, restore};
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
+pub use status::ejections::Ejections;
 pub use status::port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 pub use status::volumes::with_volume_moves;

@@ -7,6 +7,9 @@ const SWEEP_PERIOD: Duration = Duration::from_secs(30);
 /// The least time between two sweeps. Each walks all buckets of the maps, for milliseconds.
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How often the ejected backends are read.
+const EJECTIONS_PERIOD: Duration = Duration::from_secs(2);
+
 /// Work that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MaintenanceJob {
@@ -14,6 +17,8 @@ pub enum MaintenanceJob {
     SweepFlows,
     /// Compare the maps with the plan and repair them: an operator may have changed them by hand.
     Verify,
+    /// Report the backends that the programs have ejected.
+    ReportEjections,
 }
 
 /// When each job is due next. Moments are given as the time since the agent has started.
@@ -23,6 +28,7 @@ pub struct MaintenanceSchedule {
     swept_at: Duration,
     sweep_at: Duration,
     verify_at: Duration,
+    ejections_at: Duration,
 }
 
 impl MaintenanceSchedule {
@@ -33,6 +39,7 @@ impl MaintenanceSchedule {
             swept_at: now,
             sweep_at: now + SWEEP_PERIOD,
             verify_at: now + verify_period,
+            ejections_at: now + EJECTIONS_PERIOD,
         }
     }
 
@@ -43,7 +50,8 @@ impl MaintenanceSchedule {
 
     /// How long there is nothing to do.
     pub fn until_due(&self, now: Duration) -> Duration {
-        self.sweep_at.min(self.verify_at).saturating_sub(now)
+        let next = self.sweep_at.min(self.verify_at).min(self.ejections_at);
+        next.saturating_sub(now)
     }
 
     /// A job that is due. It counts as done, and is due again after its period, however late it
@@ -55,6 +63,9 @@ impl MaintenanceSchedule {
         } else if self.verify_at <= now {
             self.verify_at = now + self.verify_period;
             Some(MaintenanceJob::Verify)
+        } else if self.ejections_at <= now {
+            self.ejections_at = now + EJECTIONS_PERIOD;
+            Some(MaintenanceJob::ReportEjections)
         } else {
             None
         }
@@ -71,7 +82,8 @@ mod tests {
         let now = Duration::from_secs(5);
         schedule.hasten_sweep();
         assert_eq!(schedule.due(now), Some(MaintenanceJob::SweepFlows));
-        assert_eq!(schedule.until_due(now), SWEEP_PERIOD);
+        assert_eq!(schedule.due(now), Some(MaintenanceJob::ReportEjections));
+        assert_eq!(schedule.until_due(now), EJECTIONS_PERIOD);
         schedule.hasten_sweep();
         schedule.hasten_sweep();
         assert_eq!(schedule.until_due(now), MIN_SWEEP_INTERVAL);
@@ -89,6 +101,9 @@ mod tests {
                 done.push((now.as_secs(), job));
             }
         }
+        let all = done.len();
+        done.retain(|(_, job)| *job != MaintenanceJob::ReportEjections);
+        assert_eq!(all - done.len(), 60);
         let expected = [
             (30, MaintenanceJob::SweepFlows),
             (60, MaintenanceJob::SweepFlows),

@@ -7,6 +7,7 @@ mod bypassed;
 mod desired;
 mod diff;
 mod draft;
+mod ejections;
 mod endpoint;
 mod endpoint_plan;
 mod facts;
@@ -28,6 +29,7 @@ mod view;
 pub use bypassed::{HostRules, RoutingRule, RuleInput};
 pub use desired::DesiredMaps;
 pub use diff::{MapDelta, diff};
+pub use ejections::ejected_tasks;
 pub use endpoint::{
     EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface, link_local,
 };

@@ -43,6 +43,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     }
     stored.held_ports.truncate(HELD_PORTS);
     stored.tunnel_keys.truncate(TUNNEL_KEYS);
+    stored.ejections.truncate(crate::model::Ejection::MAX);
     stored.announcements.truncate();
     stored.addresses.truncate(NodeDescription::MAX_ADDRESSES);
     let rest = NodeDescription {

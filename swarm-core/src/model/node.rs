@@ -210,6 +210,8 @@ pub struct NodeDescription {
     pub announcements: super::Announcements,
     /// The addresses at which other machines reach the host.
     pub addresses: Vec<IpAddr>,
+    /// The tasks to which this node sends no new connections.
+    pub ejections: Vec<Ejection>,
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,
 }
@@ -217,6 +219,23 @@ pub struct NodeDescription {
 impl NodeDescription {
     /// Most addresses of one node. Every node gets them.
     pub const MAX_ADDRESSES: usize = 256;
+}
+
+/// A task that a node's programs have ejected.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ejection {
+    /// The task.
+    pub task: crate::id::TaskId,
+    /// Its port.
+    pub port: u16,
+    /// Whether its node does not reply. Otherwise it has no listener.
+    pub is_silent: bool,
+}
+
+impl Ejection {
+    /// Most ejections that one node reports.
+    pub const MAX: usize = 128;
 }
 
 /// A public key of a node.

@@ -7,7 +7,7 @@ use swarm_common::maps::FLOW_DSR;
 use swarm_common::verdict::DropReason;
 
 use super::ct_scratch::Scratch;
-use super::table::Kind;
+use super::table::{Kind, Port};
 use super::{collision, fragments, lookup, now_s, snat_ports, snat_preferred, unconfirmed};
 use crate::global::global;
 use crate::observe::explain::Reason;
@@ -38,7 +38,7 @@ pub fn create<K: Kind>(
     }
     Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
     if parsed.fragment {
-        fragments::store_first(scratch, parsed, K::NUMBER);
+        fragments::store_first(parsed, K::NUMBER);
     }
     Ok(())
 }
@@ -92,9 +92,18 @@ fn choose_port(attempt: u32, is_snat: bool) -> bool {
 /// Records that the client of a known flow now sends through another node. The replies must return
 /// through the same node.
 #[inline(always)]
-pub fn set_ingress_node<K: Kind>(scratch: &mut Scratch, node: &Addr) {
-    if lookup::find::<K>(scratch) {
-        scratch.this.value.node = *node;
-        collision::replace::<K>(scratch);
+pub fn set_ingress_node(scratch: &mut Scratch, node: &Addr) {
+    scratch.other.value.node = *node;
+    replace_ingress_node();
+}
+
+/// The same with the node in `scratch.other`.
+#[global]
+fn replace_ingress_node() {
+    if let Ok(scratch) = super::scratch()
+        && lookup::find::<Port>(scratch)
+    {
+        scratch.this.value.node = scratch.other.value.node;
+        collision::replace::<Port>(scratch);
     }
 }

@@ -32,7 +32,7 @@ pub fn create(parsed: &Parsed) {
     scratch.this.unpack_forwarded();
     Reason::Opened.note_with(u16::from_be(parsed.tuple.sport_be).into(), 0);
     if parsed.fragment {
-        fragments::store_first(scratch, parsed, Port::NUMBER);
+        fragments::store_first(parsed, Port::NUMBER);
     }
 }
 
@@ -205,7 +205,7 @@ pub fn lookup_reply(scratch: &mut Scratch, parsed: &Parsed) -> bool {
     let is_known = track_reply();
     if is_known && parsed.fragment {
         scratch.turn_around();
-        fragments::store_first(scratch, parsed, Port::NUMBER);
+        fragments::store_first(parsed, Port::NUMBER);
     }
     is_known
 }

@@ -9,6 +9,7 @@ use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI, capacity};
 
 use super::ct_scratch::{Scratch, scratch};
 use super::{now_s, table};
+use crate::global::global;
 use crate::maps;
 use crate::packet::Parsed;
 
@@ -19,8 +20,11 @@ pub type Fragments = LruHashMap<FlowKey, FlowValue, { capacity::FRAGMENTS }>;
 
 /// Stores the translation of a packet's first fragment. `kind` is that of the flow
 /// (`Kind::NUMBER`).
-#[inline(never)]
-pub fn store_first(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
+#[global(store_first_fragment)]
+pub fn store_first(parsed: &Parsed, kind: u32) {
+    let Ok(scratch) = scratch() else {
+        return;
+    };
     let FlowEntry { key, value } = &scratch.this;
     parsed.write_fragment_key(&mut scratch.other.key, key.vni);
     crate::scratch::copy(&mut scratch.other.value, value);

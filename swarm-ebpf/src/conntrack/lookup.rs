@@ -29,7 +29,7 @@ pub fn lookup_forward<K: Kind>(scratch: &mut Scratch, parsed: &Parsed, vni: u32)
     scratch.note_segment(parsed);
     let is_known = K::forward();
     if is_known && parsed.fragment {
-        fragments::store_first(scratch, parsed, K::NUMBER);
+        fragments::store_first(parsed, K::NUMBER);
     }
     is_known
 }
@@ -48,7 +48,7 @@ pub fn lookup_reply<K: Kind>(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -
     scratch.note_segment(parsed);
     let is_known = K::reply();
     if is_known && parsed.fragment {
-        fragments::store_first(scratch, parsed, K::NUMBER);
+        fragments::store_first(parsed, K::NUMBER);
     }
     is_known
 }

@@ -7,6 +7,7 @@ use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use super::trace;
 use crate::global::Outcome;
+use crate::global::global;
 use crate::maps::{COUNTERS, DROPS, EVENTS, WATCHED};
 use crate::packet::Packet;
 use crate::scratch;
@@ -29,7 +30,7 @@ pub fn finish(packet: Packet, program: Program, length: u32, outcome: Outcome) -
         }
         Err(reason) => {
             verdict(program, Verdict::Drop, length);
-            dropped(packet, program, reason);
+            dropped(packet, program.index(), reason);
             TCX_DROP
         }
     }
@@ -66,8 +67,8 @@ pub fn socket_dropped(program: Program, reason: DropReason, to: &FlowKey) {
 }
 
 /// A function of its own, because the programs that drop packets have no stack left.
-#[inline(never)]
-fn dropped(packet: Packet, program: Program, reason: DropReason) {
+#[global(count_drop)]
+fn dropped(packet: Packet, program: u32, reason: DropReason) {
     let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
         return;
     };
@@ -77,7 +78,7 @@ fn dropped(packet: Packet, program: Program, reason: DropReason) {
     trace::write_tuple(packet, &mut count.last.flow);
     // SAFETY: no arguments.
     count.last.time_ns = unsafe { bpf_ktime_get_ns() };
-    count.last.program = program.index();
+    count.last.program = program;
     count.last.reason = reason.index();
     count.last.ifindex = packet.ifindex();
     count.last.length = packet.len();

@@ -24,7 +24,6 @@ const HEADER_LENGTH_AT: usize = 2;
 const CHECKSUM_START_AT: usize = 6;
 /// In its first byte: the checksum is to be finished (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
 const NEEDS_CHECKSUM: u8 = 1;
-/// Offsets of its `gso_type` and `gso_size`, and `VIRTIO_NET_HDR_GSO_TCPV4`.
 /// A shorter frame is always linear.
 const PAGE: usize = 4096;
 

@@ -23,6 +23,7 @@ use swarm_tests_packets::world::{CLIENT, NODE_A, ONE, PUBLISHED, TARGET, VIP};
 /// The backends, by their index in [`TASKS`]. The clients use the node of the first.
 const NEAR: usize = 1;
 const FAR: usize = 2;
+const NONE: [usize; 0] = [];
 
 /// A client and what it connects to.
 #[derive(Clone, Copy, Debug)]
@@ -221,7 +222,7 @@ fn a_task_without_a_listener_costs_no_connection_and_is_ejected_until_it_has_one
             );
             world.wait(1_000);
             assert_eq!(world.connect_all(4120..4140), both, "{route:?}");
-            assert_eq!(world.ejected(), [], "{route:?}");
+            assert_eq!(world.ejected(), NONE, "{route:?}");
         }
     }
 }
@@ -235,7 +236,7 @@ fn without_any_listener_a_syn_reaches_the_task_of_its_hash_and_ejects_none() {
         closed.listen(FAR, false);
         for port in 4000..4040 {
             assert_eq!(closed.connect(port), healthy.connect(port), "{route:?}");
-            assert_eq!(closed.ejected(), [], "{route:?}");
+            assert_eq!(closed.ejected(), NONE, "{route:?}");
             closed.wait(100);
         }
         assert!(closed.returned() < 20, "{route:?}");
@@ -321,7 +322,7 @@ fn no_packets_of_a_client_get_a_backend_ejected() {
                     _ => world.segment(*port, SYN | RST),
                 };
                 world.request(Ip { seq, ..odd });
-                assert_eq!(world.ejected(), [], "{route:?}");
+                assert_eq!(world.ejected(), NONE, "{route:?}");
             }
             world.wait(700);
         }

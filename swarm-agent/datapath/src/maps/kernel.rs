@@ -103,12 +103,10 @@ impl KernelMaps {
     /// The backends that this node has ejected.
     pub(crate) fn ejections(&self) -> Result<Vec<(EjectionKey, Mark)>, StoreError> {
         let (name, mut all) = (names::EJECTIONS, Vec::new());
-        let add = |key, marks: Ejections| {
-            let ejected = marks.ejected(syscall::monotonic_ms());
-            all.extend(ejected.map(|mark| (key, *mark)));
-        };
-        let read = syscall::for_each_entry(self.hash_data(name)?.fd().as_fd(), add);
-        read.map_err(|error| failed(name, "read")(MapError::IoError(error)))?;
+        let read = syscall::entries::<EjectionKey, Ejections>(self.hash_data(name)?.fd().as_fd());
+        for (key, marks) in read.map_err(|error| failed(name, "read")(MapError::IoError(error)))? {
+            all.extend((marks.ejected(syscall::monotonic_ms())).map(|mark| (key, *mark)));
+        }
         Ok(all)
     }
 

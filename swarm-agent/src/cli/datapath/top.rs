@@ -63,6 +63,15 @@ fn table(rows: &[ServiceTraffic]) -> String {
         "REFUSED/S",
     ];
     let mut text = row("SERVICE", "NETWORK", headers, "HANDSHAKE");
+    let has_ejected = rows.iter().any(|one| one.ejected != 0);
+    let end = |last: &dyn Display| {
+        if has_ejected {
+            format!(" {last:>10}\n")
+        } else {
+            "\n".to_owned()
+        }
+    };
+    text.push_str(&end(&"EJECTED"));
     for one in rows {
         let numbers = [
             one.open,
@@ -73,13 +82,14 @@ fn table(rows: &[ServiceTraffic]) -> String {
             one.refused,
         ];
         text.push_str(&row(&one.name(), &one.network, numbers, &one.handshake()));
+        text.push_str(&end(&one.ejected));
     }
     text
 }
 
 fn row(name: &str, network: &str, numbers: [impl Display; 6], handshake: &str) -> String {
     let numbers = numbers.map(|number| format!("{number:>10}")).join(" ");
-    format!("{name:<28} {network:<12} {numbers} {handshake:>10}\n")
+    format!("{name:<28} {network:<12} {numbers} {handshake:>10}")
 }
 
 #[cfg(test)]

@@ -165,6 +165,7 @@ impl Node {
             opened,
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
+            ejections: plane.ejections(),
             addresses: plane.addresses(),
             calls: CallHandler::new(parts, plane.clone(), leader.clone()),
             tunnel_keys,

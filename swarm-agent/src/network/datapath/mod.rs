@@ -21,6 +21,7 @@ use swarm_core::{
     datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
     dispatch::Assignments,
     id::NodeId,
+    model::Ejection,
     model::FloatingAddress,
     network_encryption::Needs,
     network_test::Fixture,
@@ -88,6 +89,7 @@ pub(crate) struct DataPlane {
 #[derive(Clone, Debug, Default)]
 struct Outputs {
     warnings: watch::Sender<Vec<String>>,
+    ejections: watch::Sender<Vec<Ejection>>,
     addresses: watch::Sender<Vec<IpAddr>>,
     gro: watch::Sender<Option<bool>>,
     needs: watch::Sender<Needs>,
@@ -121,6 +123,11 @@ impl DataPlane {
     /// What operators should know about the data plane, a sentence each.
     pub(crate) fn warnings(&self) -> watch::Receiver<Vec<String>> {
         self.outputs.warnings.subscribe()
+    }
+
+    /// The tasks that the programs have ejected.
+    pub(crate) fn ejections(&self) -> watch::Receiver<Vec<Ejection>> {
+        self.outputs.ejections.subscribe()
     }
 
     /// The host's addresses that other nodes have to know.

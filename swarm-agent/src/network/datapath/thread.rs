@@ -14,7 +14,7 @@ use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure,
 use swarm_core::{
     datapath::{
         DesiredMaps, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule, Owner,
-        Planner, plan,
+        Planner, ejected_tasks, plan,
     },
     dispatch::{Assignment, Assignments},
     model::NodeDescription,
@@ -127,6 +127,7 @@ impl Plane {
 
     fn unload(self) -> Result<(), DataPlaneError> {
         self.outputs.warnings.send_replace(Vec::new());
+        self.outputs.ejections.send_replace(Vec::new());
         self.outputs.gro.send_replace(None);
         self.outputs.needs.send_replace(Needs::default());
         self.datapath.destroy().map_err(|error| kernel(&error))
@@ -187,12 +188,27 @@ impl Plane {
                 }
                 self.keep_bans(); // and the warnings
             }
+            MaintenanceJob::ReportEjections => self.report_ejections(),
             MaintenanceJob::Verify => match self.compare() {
                 Ok(report) => report_repairs(&report),
                 Err(DataPlaneError::NothingAssigned) => {}
                 Err(error) => warn!(%error, "cannot verify the data path's maps"),
             },
         }
+    }
+
+    fn report_ejections(&self) {
+        let (Ok(marks), Some(assignments)) = (self.datapath.ejections(), &self.assignments) else {
+            return;
+        };
+        let ejected = ejected_tasks(&marks, self.planner.maps(), assignments);
+        self.outputs.ejections.send_if_modified(|known| {
+            for new in ejected.iter().filter(|it| !known.contains(it)) {
+                let cause = if new.is_silent { "its node does not reply" } else { "it has no listener" };
+                warn!(task = %new.task, port = new.port, "task ejected, and gets no new connections: {cause}");
+            }
+            std::mem::replace(known, ejected) != *known
+        });
     }
 
     fn record(&mut self, change: Change) -> Result<(), DataPathError> {

@@ -1,5 +1,6 @@
 //! Status that is computed for each response and never stored.
 
+pub(crate) mod ejections;
 pub(crate) mod port_conflicts;
 pub(crate) mod task_counts;
 pub(crate) mod volumes;

@@ -159,7 +159,7 @@ fn key(port: &PortConfig) -> HeldPort {
     }
 }
 
-fn is_up(node: &Node) -> bool {
+pub(super) fn is_up(node: &Node) -> bool {
     node.status.state != NodeState::Down
 }
 
@@ -168,13 +168,13 @@ fn of_node(node: &Node) -> &[HeldPort] {
     description.map_or(&[], |found| found.held_ports.as_slice())
 }
 
-fn name(node: &Node) -> &str {
+pub(super) fn name(node: &Node) -> &str {
     let description = node.description.as_ref();
     description.map_or(node.id.as_str(), |found| &found.hostname)
 }
 
 /// `node a`, or `node a and 2 others`.
-fn some(nodes: &[String]) -> String {
+pub(super) fn some(nodes: &[String]) -> String {
     let first = nodes.first().map_or("", String::as_str);
     match nodes.len() {
         0 | 1 => format!("node {first}"),

@@ -57,7 +57,7 @@ pub fn from_ingress_node(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel)
         scratch.this.value.node = from.node;
         conntrack::create::<Port>(packet, scratch, parsed)?;
     } else if scratch.this.value.node != from.node {
-        conntrack::set_ingress_node::<Port>(scratch, &from.node);
+        conntrack::set_ingress_node(scratch, &from.node);
     }
     to_task(packet, parsed, task, None, Verdict::PublishedDeliver)
 }

@@ -101,7 +101,7 @@ fn serve(
     flow_notes::counted(backend);
     if endpoint.is_local() {
         if !scratch.this.value.node.is_none() {
-            conntrack::set_ingress_node::<Port>(scratch, &Addr::NONE);
+            conntrack::set_ingress_node(scratch, &Addr::NONE);
         }
         return to_task(
             packet,
@@ -165,7 +165,7 @@ fn forward(
             return path_mtu::reject(packet, parsed, INGRESS_VNI, node, Sender::Client);
         }
         fragment::send_first(packet, parsed, node)?;
-        fragments::store_first(conntrack::scratch()?, parsed, Port::NUMBER);
+        fragments::store_first(parsed, Port::NUMBER);
     }
     // Other nodes may not reach a client that came through another interface, such as a container
     // behind a bridge of this node. Nor do they have this node's IPsec policies.

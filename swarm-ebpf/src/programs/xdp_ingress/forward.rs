@@ -70,7 +70,7 @@ fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
         !ipsec::selects_received(tuple, IPSEC_IN) && !ipsec::selects_received(tuple, IPSEC_OUT),
     )?;
     let is_known = (forwarded::is_mid_flow(parsed) && forwarded::follow(parsed))
-        || decide(frame, parsed).ok_or(NotSent::ToKernel)?;
+        || decide(frame, scratch, parsed)?;
     let flow = &scratch.this.value;
     let route = route_to(frame, parsed, &flow.node)?;
     let mut mac = flow.mac;
@@ -103,38 +103,55 @@ fn route_to(frame: Frame, parsed: &Parsed, node: &Addr) -> Result<&'static Route
 }
 
 /// Checks a packet without a current decision, and leaves its service, its backend and that one's
-/// node in the scratch memory. Returns whether its flow was known, and `None` if it is left to the
-/// kernel.
-#[global(xdp_decide)]
-fn decide(frame: Frame, parsed: &Parsed) -> Option<bool> {
-    decide_or_leave(frame, parsed).ok()
-}
-
+/// node in the scratch memory. Returns whether its flow was known.
 #[inline(always)]
-fn decide_or_leave(frame: Frame, parsed: &Parsed) -> Result<bool, NotSent> {
+fn decide(frame: Frame, scratch: &mut Scratch, parsed: &Parsed) -> Result<bool, NotSent> {
     let tuple = &parsed.tuple;
-    only_if(maps::is_local_address(&tuple.dst))?;
     let port = maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be);
     let port = port.ok_or(NotSent::ToKernel)?;
-    only_if(policy::is_allowed(port, &tuple.src) && !tcp::is_syn_ack(parsed.tcp_flags))?;
-    policy::check_bans(parsed)?;
-    policy::check_client_source(parsed)?;
-    let scratch = conntrack::scratch()?;
-    only_if(!probe::is_flow_doubtful(scratch, parsed, port.service))?;
+    only_if(admits(parsed, port))?;
     let is_known = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
-    if is_known {
-        let task = task_of_flow(scratch, parsed, port)?;
-        mesh::record_decision(scratch, parsed, port, task);
-        let flow = &mut scratch.this.value;
-        flow.node = task.node;
-        flow.state = if port.flags & DSR == 0 { 0 } else { FLOW_DSR };
+    only_if(if is_known {
+        continues_flow(parsed, port)
     } else {
-        let task = task_of_hash(frame, scratch, parsed, port)?;
-        route_to(frame, parsed, &task.node)?;
-        mesh::create_remote_flow(parsed, port, task);
-    }
+        opens_flow(frame, parsed, port)
+    })?;
     scratch.service = port.service;
     Ok(is_known)
+}
+
+#[global(xdp_admits)]
+fn admits(parsed: &Parsed, port: &PublishedValue) -> bool {
+    maps::is_local_address(&parsed.tuple.dst)
+        && policy::is_allowed(port, &parsed.tuple.src)
+        && !tcp::is_syn_ack(parsed.tcp_flags)
+        && policy::check_bans(parsed).is_ok()
+        && policy::check_client_source(parsed).is_ok()
+        && conntrack::scratch().is_ok_and(|it| !probe::is_flow_doubtful(it, parsed, port.service))
+}
+
+#[global(xdp_continues_flow)]
+fn continues_flow(parsed: &Parsed, port: &PublishedValue) -> bool {
+    let Ok(scratch) = conntrack::scratch() else {
+        return false;
+    };
+    let Ok(task) = task_of_flow(scratch, parsed, port) else {
+        return false;
+    };
+    mesh::record_decision(scratch, parsed, port, task);
+    let flow = &mut scratch.this.value;
+    flow.node = task.node;
+    flow.state = if port.flags & DSR == 0 { 0 } else { FLOW_DSR };
+    true
+}
+
+#[global(xdp_opens_flow)]
+fn opens_flow(frame: Frame, parsed: &Parsed, port: &PublishedValue) -> bool {
+    let Ok(task) = task_of_hash(frame, parsed, port) else {
+        return false;
+    };
+    mesh::create_remote_flow(parsed, port, task);
+    true
 }
 
 #[global(xdp_write_headers)]
@@ -175,10 +192,10 @@ fn task_of_flow(
 #[inline(always)]
 fn task_of_hash(
     frame: Frame,
-    scratch: &mut Scratch,
     parsed: &Parsed,
     port: &PublishedValue,
 ) -> Result<&'static Endpoint, NotSent> {
+    let scratch = conntrack::scratch()?;
     only_if(!probe::is_mid_connection(parsed))?;
     let task = lb::select_published(parsed, port)?;
     only_if(!task.is_local())?;
@@ -200,5 +217,6 @@ fn task_of_hash(
         .query
         .set([&tuple.src, &tuple.dst], (tuple.sport_be, tuple.dport_be));
     only_if(!query.is_received(frame.context.cast(), tuple.proto))?;
+    route_to(frame, parsed, &task.node)?;
     Ok(task)
 }

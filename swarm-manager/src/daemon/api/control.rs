@@ -507,8 +507,8 @@ impl Control for ControlApi {
                 tasks.filter(matching).cloned().collect()
             };
             let held = control::PortConflicts::find(store);
-            let now = now();
-            let tasks = tasks.into_iter();
+            let (ejections, now) = (control::Ejections::find(store), now());
+            let tasks = tasks.into_iter().map(|task| ejections.shown_in(task));
             let tasks = tasks.map(|task| control::shown_task(store, task, now));
             tasks.map(|task| held.shown_in(store, task)).collect()
         })
@@ -523,6 +523,7 @@ impl Control for ControlApi {
         let task: Task = self
             .read(|store, _| {
                 let task = control::find_task(store, &reference)?.clone();
+                let task = control::Ejections::find(store).shown_in(task);
                 let task = control::shown_task(store, task, now());
                 Ok(control::PortConflicts::find(store).shown_in(store, task))
             })

@@ -1,11 +1,11 @@
 //! A web server as it should be, for tests that count lost requests. It needs `DELAY_MS` before it
-//! listens on port 80. After SIGTERM it refuses new connections, answers what is asked on the
+//! listens on port 80, with `DUAL_STACK` in both families. After SIGTERM it refuses new connections, answers what is asked on the
 //! others and closes them, and ends with the last one. After a request for `/stop-listening` it
 //! refuses new connections too, but goes on.
 
 use std::{
     io::{Read as _, Write as _},
-    net::{Ipv4Addr, TcpListener, TcpStream},
+    net::{Ipv4Addr, Ipv6Addr, TcpListener, TcpStream},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -57,7 +57,11 @@ fn wake_listener() {
 }
 
 fn serve(state: &Arc<State>) -> anyhow::Result<()> {
-    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
+    let listener = if std::env::var_os("DUAL_STACK").is_some() {
+        TcpListener::bind((Ipv6Addr::UNSPECIFIED, PORT))?
+    } else {
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?
+    };
     // The listener counts as well. Otherwise the process could end between `accept` and the
     // counting of that connection.
     state.connections.fetch_add(1, Ordering::SeqCst);

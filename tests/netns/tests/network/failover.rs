@@ -12,7 +12,8 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{
-    lab::{Lab, Plan},
+    http,
+    lab::{Lab, Plan, ipv6_of},
     netns::{Netns, offload},
     wait,
 };
@@ -23,6 +24,7 @@ use swarm_tests_netns::{
 
 /// New connections per second on each route.
 const RATE: u32 = 20;
+const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9323);
 const SERVICES: [&str; 2] = ["web", "packets"];
 
 type Route = (&'static str, Netns, SocketAddr);
@@ -40,39 +42,72 @@ fn world() -> Result<World> {
     let mut lab = Lab::start(&Plan::from_environment(3)?)?;
     lab.add_ipv6()?;
     lab.host_mut(2).add_option("--ingress-hook=xdp");
-    let swarm = Swarm::on(lab)?;
-    for port in ["host1", "host2", "host3", "client"] {
-        offload(&swarm.lab.switch(), port, "gro on tx off")?;
+    // As a real wire does, the switch gives the driver short frames with complete checksums.
+    lab.shorten_frames()?;
+    for end in [&lab.client(), lab.host(1).netns(), lab.host(3).netns()] {
+        offload(end, "eth0", "tx off")?;
     }
+    lab.host_mut(1)
+        .add_option(&format!("--metrics-addr={METRICS}"));
+    let swarm = Swarm::on(lab)?;
     let server = Path::new(env!("CARGO_BIN_EXE_swarm-test-server"));
     push_server(&swarm.lab, server)?;
     swarm.run("network create --driver overlay --ipv6 app")?;
     let client = swarm.start("client", 1, "--network app")?;
     let create = "service create --quiet --network app --mode global --update-monitor 100ms";
     let create = format!("{create} --env DUAL_STACK=1");
-    swarm.run(&format!("{create} --name web --publish {PUBLISHED}:80 {SERVER}"))?;
-    swarm.run(&format!("{create} --name packets --label swarm.traffic.translate=packet {SERVER}"))?;
+    swarm.run(&format!(
+        "{create} --name web --publish {PUBLISHED}:80 {SERVER}"
+    ))?;
+    swarm.run(&format!(
+        "{create} --name packets --label swarm.traffic.translate=packet {SERVER}"
+    ))?;
     let (mut near, mut far) = (Vec::new(), Vec::new());
     for name in SERVICES {
         swarm.until_serving(name, 3)?;
         near.push(task_on(&swarm, 1, name)?);
         far.push(task_on(&swarm, 3, name)?);
     }
-    let vip = |name| anyhow::Ok(IpAddr::from(*client.resolve(name)?.first().context("no VIP")?));
-    let (outside, task, [one, two]) = (swarm.lab.client(), client.netns(), [1, 2].map(|it| swarm.lab.host(it)));
+    let vip = |name| {
+        anyhow::Ok(IpAddr::from(
+            *client.resolve(name)?.first().context("no VIP")?,
+        ))
+    };
+    let (outside, task, [one, two]) = (
+        swarm.lab.client(),
+        client.netns(),
+        [1, 2].map(|it| swarm.lab.host(it)),
+    );
     let port = |addr: IpAddr| SocketAddr::new(addr, PUBLISHED);
     let routes = vec![
         ("mesh", outside.clone(), port(one.ip().into())),
-        ("mesh, IPv6", outside.clone(), port(one.ipv6().into())),
+        (
+            "mesh, IPv6",
+            outside.clone(),
+            port(ipv6_of(one.ip()).into()),
+        ),
         ("XDP", outside.clone(), port(two.ip().into())),
-        ("XDP, IPv6", outside, port(two.ipv6().into())),
-        ("host process", one.netns(), port(Ipv4Addr::LOCALHOST.into())),
+        ("XDP, IPv6", outside, port(ipv6_of(two.ip()).into())),
+        (
+            "host process",
+            one.netns().clone(),
+            port(Ipv4Addr::LOCALHOST.into()),
+        ),
         ("task to its node", task.clone(), port(one.ip().into())),
         ("VIP", task.clone(), (vip("web")?, 80).into()),
-        ("VIP, IPv6", task.clone(), (client.resolve_ipv6("web")?, 80).into()),
+        (
+            "VIP, IPv6",
+            task.clone(),
+            (client.resolve_ipv6("web")?, 80).into(),
+        ),
         ("VIP, per packet", task, (vip("packets")?, 80).into()),
     ];
-    Ok(World { swarm, routes, near, far })
+    Ok(World {
+        swarm,
+        routes,
+        near,
+        far,
+    })
 }
 
 fn task_on(swarm: &Swarm, host: usize, service: &str) -> Result<Task> {
@@ -113,10 +148,16 @@ impl World {
     fn retransmitted(&self) -> Result<u64> {
         let mut total = 0;
         for (_, netns, _) in &self.routes {
-            let text = netns.run(|| Ok(std::fs::read_to_string("/proc/thread-self/net/netstat")?))?;
+            let text =
+                netns.run(|| Ok(std::fs::read_to_string("/proc/thread-self/net/netstat")?))?;
             let mut lines = text.lines().map(|line| line.split(' '));
-            let mut pairs = lines.next().zip(lines.next()).map(|(names, values)| names.zip(values));
-            let found = pairs.as_mut().and_then(|it| it.find(|it| it.0 == "TCPSynRetrans"));
+            let mut pairs = lines
+                .next()
+                .zip(lines.next())
+                .map(|(names, values)| names.zip(values));
+            let found = pairs
+                .as_mut()
+                .and_then(|it| it.find(|it| it.0 == "TCPSynRetrans"));
             total += found.context("no counter")?.1.parse::<u64>()?;
         }
         Ok(total)
@@ -129,15 +170,25 @@ fn a_task_that_refuses_or_whose_host_is_lost_costs_no_new_connection() -> Result
     world.connect(5)?;
 
     // A port that no task listens on refuses, and ejects nothing.
-    let (_, task, vip) = world.routes.iter().find(|it| it.0 == "VIP").context("no route")?;
+    let (_, task, vip) = world
+        .routes
+        .iter()
+        .find(|it| it.0 == "VIP")
+        .context("no route")?;
     for _ in 0..10 {
         let refused = task.run(|| Ok(TcpStream::connect((vip.ip(), 81)).map(drop)))?;
-        assert_eq!(refused.unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            refused.unwrap_err().kind(),
+            std::io::ErrorKind::ConnectionRefused
+        );
     }
     let before = world.retransmitted()?;
-    assert!(!world.swarm.run("service top web")?.contains("ejected"));
+    assert!(!world.swarm.run("top --readings 1")?.contains("EJECTED"));
 
-    world.far.iter().try_for_each(|task| stop_listening(&task.netns()))?;
+    world
+        .far
+        .iter()
+        .try_for_each(|task| stop_listening(&task.netns()))?;
     shows_the_ejection(&world)?;
     world.kill_agents_and_the_manager()?;
     // Two of three refuse, so one of them is not ejected.
@@ -159,12 +210,15 @@ fn shows_the_ejection(world: &World) -> Result<()> {
     let swarm = &world.swarm;
     wait::until("the ejection to show", CONVERGE_TIMEOUT, || {
         world.connect(15).expect("no connection fails");
-        for command in ["service ps --no-trunc web", "service top web"] {
-            let text = swarm.run(command)?;
-            let ejected: Vec<&str> = text.lines().filter(|it| it.contains("ejected")).collect();
-            ensure!(!ejected.is_empty() && ejected.iter().all(|it| it.contains("host3")), "{text}");
-        }
-        let metrics = swarm.manager().swarm(&["node", "metrics"])?;
+        let tasks = swarm.run("service ps --no-trunc web")?;
+        let ejected: Vec<&str> = tasks.lines().filter(|it| it.contains("ejected")).collect();
+        let is_named =
+            |line: &str| line.contains("host3") && line.contains("ejected: port 80 refuses");
+        ensure!(matches!(ejected[..], [line] if is_named(line)), "{tasks}");
+        let top = swarm.run("top --readings 1 --format {{.Name}}/{{.Network}}={{.Ejected}}")?;
+        let expected = ["packets/app=1", "web/app=1", "web/ingress=1"];
+        ensure!(expected.iter().all(|row| top.contains(row)), "{top}");
+        let metrics = (swarm.manager().netns()).run(|| http::get(METRICS, "/metrics"))?;
         for name in ["swarm_service_ejected{", "swarm_service_ejections_total{"] {
             let is_raised = |line: &str| line.starts_with(name) && !line.ends_with(" 0");
             ensure!(metrics.lines().any(is_raised), "{metrics}");

@@ -3,7 +3,8 @@
 pub(crate) mod bans;
 pub(crate) mod egress;
 pub(crate) mod encryption;
-pub(crate) mod gateways;
+pub(crate) mod failover;
+mod gateways;
 pub(crate) mod host_clients;
 pub(crate) mod host_coexistence;
 pub(crate) mod host_interfaces;

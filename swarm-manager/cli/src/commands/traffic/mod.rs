@@ -76,6 +76,7 @@ const CONNECTIONS: Columns = Columns {
 const SERVICES: Columns = Columns {
     headers: &[
         ("Bytes", "BYTES/S"),
+        ("Ejected", "EJECTED"),
         ("Handshake", "HANDSHAKE"),
         ("Name", "SERVICE"),
         ("Network", "NETWORK"),
@@ -238,11 +239,15 @@ async fn top(app: &mut App, matches: &Matches) -> Outcome {
         if app.terminal.interactive {
             app.put(CLEAR)?;
         }
-        let rows: Vec<Row> = sum_over_nodes(&before.rows, &now.rows, matches.on("tasks"))
-            .iter()
-            .map(service)
-            .collect();
-        app.put(&render(&SERVICES, matches.text("format"), false, &rows)?)?;
+        let sums = sum_over_nodes(&before.rows, &now.rows, matches.on("tasks"));
+        let format = match matches.text("format") {
+            "" if sums.iter().any(|one| one.ejected != 0) => {
+                format!("{}\\t{{{{.Ejected}}}}", SERVICES.table)
+            }
+            given => given.to_owned(),
+        };
+        let rows: Vec<Row> = sums.iter().map(service).collect();
+        app.put(&render(&SERVICES, &format, false, &rows)?)?;
         warn(app, now.warning.clone())?;
         before = now;
     }
@@ -273,6 +278,7 @@ fn sum_over_nodes(
 fn service(one: &ServiceTraffic) -> Row {
     table::row([
         ("Bytes", one.bytes.to_string()),
+        ("Ejected", one.ejected.to_string()),
         ("Handshake", one.handshake()),
         ("Name", one.name()),
         ("Network", one.network.clone()),

@@ -246,6 +246,7 @@ fn session(
         filter: Some(skip_bulk),
         held_ports: watch::channel(Vec::new()).1,
         warnings: watch::channel(Vec::new()).1,
+        ejections: watch::channel(Vec::new()).1,
         tunnel_keys: watch::channel(Vec::new()).1,
         announcements: watch::Sender::default().subscribe(),
         addresses: watch::channel(Vec::new()).1,

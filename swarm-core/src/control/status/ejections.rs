@@ -1,0 +1,64 @@
+//! Ejections: tasks that get no new connections from some nodes, because they refuse them or do not
+//! reply. They are shown in the tasks' errors, and computed on request from the agents' reports.
+
+use alloc::{
+    borrow::ToOwned as _,
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+
+use super::port_conflicts::{is_up, name, some};
+use crate::{
+    id::TaskId,
+    model::{Task, TaskState},
+    store::Store,
+};
+
+/// For each ejected task its causes, and the names of the nodes that have found each.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Ejections {
+    tasks: BTreeMap<TaskId, BTreeMap<String, BTreeSet<String>>>,
+}
+
+impl Ejections {
+    /// Finds them.
+    pub fn find(store: &Store) -> Self {
+        let mut found = Self::default();
+        for node in store.nodes().filter(|node| is_up(node)) {
+            for ejection in node.description.iter().flat_map(|it| &it.ejections) {
+                let cause = if ejection.is_silent {
+                    "its node does not reply".to_owned()
+                } else {
+                    format!("port {} refuses", ejection.port)
+                };
+                let causes = found.tasks.entry(ejection.task.clone()).or_default();
+                causes
+                    .entry(cause)
+                    .or_default()
+                    .insert(name(node).to_owned());
+            }
+        }
+        found
+    }
+
+    /// The task with an error if it runs and is ejected.
+    pub fn shown_in(&self, mut task: Task) -> Task {
+        let runs = task.status.state == TaskState::Running && task.is_wanted();
+        if let Some(causes) = self.tasks.get(&task.id).filter(|_| runs) {
+            let text = |(cause, nodes): (&String, &BTreeSet<String>)| {
+                let nodes: Vec<String> = nodes.iter().cloned().collect();
+                format!("ejected: {cause} (by {})", some(&nodes))
+            };
+            let own = Some(task.status.err).filter(|text| !text.is_empty());
+            task.status.err = causes
+                .iter()
+                .map(text)
+                .chain(own)
+                .collect::<Vec<_>>()
+                .join("; ");
+        }
+        task
+    }
+}
