@@ -58,9 +58,10 @@ pub const fn is_syn_unaccepted(forward: &FlowValue, reply: &FlowValue, seq: u32)
     !is_alive && !is_accepted
 }
 
-/// Whether a SYN is the retransmission of one to which no reply was seen. `first` is the number of
-/// that one. A client waits for a second, so a copy within the same second is none.
+/// Whether a SYN is the retransmission of one to which no reply was seen. Each is given as its
+/// sequence number and its time in seconds. A client waits for a second, so a copy within the same
+/// second is none.
 #[inline(always)]
-pub const fn is_syn_unanswered(flow: &FlowValue, first: u32, seq: u32, now_s: u32) -> bool {
-    flow.state & FLOW_REPLIED == 0 && first == seq && flow.seen_s != now_s
+pub const fn is_syn_unanswered(state: u8, first: (u32, u32), this: (u32, u32)) -> bool {
+    state & FLOW_REPLIED == 0 && first.0 == this.0 && first.1 != this.1
 }

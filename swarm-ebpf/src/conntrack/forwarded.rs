@@ -101,8 +101,11 @@ pub fn acknowledge(flow: &mut FlowValue, segment: &Segment, is_reply: bool) {
 }
 
 /// Updates an established flow after a packet of either side.
-#[inline(never)]
-pub(super) fn update(scratch: &mut Scratch, entry: &mut FlowValue, is_reply: bool, now_s: u32) {
+#[global(update_forwarded)]
+pub(super) fn update(entry: &mut FlowValue, is_reply: bool, now_s: u32) {
+    let Ok(scratch) = scratch() else {
+        return;
+    };
     let (flow, segment) = (&mut scratch.this.value, &scratch.segment);
     let state = if is_reply {
         tcp_state::after_reply(flow.state, segment.flags)
@@ -171,7 +174,8 @@ fn note_syn(scratch: &mut Scratch, entry: &mut FlowValue, now_s: u32) {
     let is_accepted =
         flow.state & (FLOW_REPLIED | FLOW_DSR) != 0 && flow.reply_acked().wrapping_sub(seq) <= 1;
     scratch.may_move = flow.state & FLOW_CONTINUED == 0 && !is_accepted;
-    scratch.is_unanswered = tcp_window::is_syn_unanswered(flow, flow.reply_acked(), seq, now_s);
+    let first = (flow.reply_acked(), flow.seen_s);
+    scratch.is_unanswered = tcp_window::is_syn_unanswered(flow.state, first, (seq, now_s));
     // With DSR this node cannot tell whether the flow's last connection has ended.
     scratch.may_be_new = is_dsr;
     // No reply entry has to go if the SYN leaves the flow.
@@ -220,7 +224,7 @@ pub fn track_reply() -> bool {
         if !scratch.this.value.is_forwarded() {
             return false;
         }
-        update(scratch, entry, true, now_s);
+        update(entry, true, now_s);
     } else if !read_unconfirmed(Port::unconfirmed(), &mut scratch.this)
         .is_some_and(|entry| track_first_replies(scratch, entry, now_s))
     {

@@ -79,7 +79,7 @@ fn track_initiator<K: Kind>(scratch: &mut Scratch) -> bool {
     let is_outside = K::NUMBER == Port::NUMBER;
     if let Some(entry) = read_established(K::established(), &mut scratch.this) {
         if is_forwarded::<K>(scratch) {
-            forwarded::update(scratch, entry, false, now_s);
+            forwarded::update(entry, false, now_s);
             return true;
         }
         if is_outside && tcp_seq::is_forged::<K>(scratch) {

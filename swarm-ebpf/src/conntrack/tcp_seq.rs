@@ -41,7 +41,10 @@ pub fn note_syn(
     now_s: u32,
 ) {
     let (seq, other) = (scratch.segment.seq, &scratch.other.value);
-    scratch.is_unanswered = tcp_window::is_syn_unanswered(other, other.acked, seq, now_s);
+    let first = (other.acked, scratch.this.value.seen_s);
+    scratch.is_unanswered = tcp_window::is_syn_unanswered(other.state, first, (seq, now_s));
+    // The flow keeps its source port, also where the caller leaves the forward entry as it is.
+    reply.seen_s = now_s;
     scratch.may_move =
         tcp_window::is_syn_unaccepted(&scratch.this.value, &scratch.other.value, seq);
     if reply.acked != seq {

@@ -18,9 +18,9 @@ use swarm_tests_bpf::world::{CLIENT, FAR, NODE_A, NODE_B, ONE, TWO, VNI, endpoin
 /// A node that is in no map: a packet sent to it proves that the cache was used.
 const FORGED: [u8; 4] = [192, 0, 2, 99];
 
-/// A SYN, so that the flow cache does not take it first.
+/// With SYN, so that the flow cache does not take it first.
 fn to_far() -> Ip {
-    ip(ONE, FAR, Body::Tcp(1000, 80, SYN))
+    ip(ONE, FAR, Body::Tcp(1000, 80, SYN | ACK))
 }
 
 fn from_far() -> Ip {

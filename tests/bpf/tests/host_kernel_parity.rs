@@ -110,10 +110,13 @@ fn flows(kernel: &mut Fixture, map: &str) -> Vec<FlowEntry> {
     timeless(halves.collect())
 }
 
-/// In order, without the time of their last packet.
+/// In order, without the time of their last packet and of their decision.
 fn timeless(mut flows: Vec<FlowEntry>) -> Vec<FlowEntry> {
     for half in &mut flows {
         half.value.seen_s = 0;
+        if half.value.is_forwarded() {
+            half.value.decide(0, half.value.service());
+        }
     }
     flows.sort_unstable();
     flows

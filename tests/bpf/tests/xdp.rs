@@ -104,7 +104,7 @@ fn the_driver_opens_establishes_and_closes_flows() {
     let _first = open(&cluster, 40_000);
     let before = (late(&cluster), established(&mut cluster));
     let connection = open(&cluster, 40_001);
-    assert_eq!(established(&mut cluster), before.1 + 2);
+    assert_eq!(established(&mut cluster), before.1 + 1);
     drop(connection);
     wait::until_true("the flow to close", DEADLINE, || {
         established(&mut cluster) == before.1

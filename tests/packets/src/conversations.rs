@@ -371,7 +371,10 @@ impl Conversations {
         assert!(has_right_checksums(&frame), "checksums: {conv:?}");
         let tuple = Tuple::seen(&frame).expect("what arrives is whole");
         let reached = (party, tuple);
-        if let Some(former) = conv.reached {
+        let is_retransmitted = flags == SYN
+            && conv.sent_as.proto == 6
+            && conv.last_ns / SECOND != self.now_ns / SECOND;
+        if let Some(former) = conv.reached.filter(|_| !is_retransmitted) {
             assert_eq!(reached, former, "{conv:?} has gone elsewhere");
         }
         let alike =

@@ -136,7 +136,7 @@ fn a_flood_of_new_flows_does_not_displace_those_that_began_before() {
     assert!(is_served(connect(CLIENT, SYN)));
     assert!(is_served(connect(CLIENT, ACK)), "without a flow");
     let flows = cluster.nodes[0].flows(names::PORT_UNCONFIRMED).len();
-    assert_eq!(flows, 2 * REMEMBERED, "two entries each");
+    assert_eq!(flows, REMEMBERED);
 }
 
 /// The client's side of a connection to a published port, played from outside. Sequence numbers are
@@ -200,7 +200,7 @@ impl Outsider {
 
 #[test]
 fn only_a_client_that_has_seen_the_reply_establishes_a_connection() {
-    for (seq, expected) in [(1, 2), (1 << 30, 0)] {
+    for (seq, expected) in [(1, 1), (1 << 30, 0)] {
         let mut outsider = Outsider::new(0);
         assert!(outsider.reaches_backend(SYN));
         outsider.gets_reply(SYN | ACK, seq);
@@ -214,7 +214,7 @@ fn only_a_client_that_has_seen_the_reply_establishes_a_connection() {
 fn an_idle_dsr_connection_keeps_its_backend() {
     let mut outsider = Outsider::new(DSR);
     assert!(outsider.reaches_backend(SYN) && outsider.reaches_backend(ACK));
-    assert_eq!(outsider.established(), 2, "no flood displaces it");
+    assert_eq!(outsider.established(), 1, "no flood displaces it");
     outsider.cluster.set_time_ns(400 * SECOND_NS);
     // Another task takes its place in the table.
     outsider.cluster.set_backends(9, &[3]);

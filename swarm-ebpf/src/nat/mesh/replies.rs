@@ -74,10 +74,23 @@ pub fn from_backend_node(packet: Packet, parsed: &mut Parsed, node: &Addr) -> Ou
     if tcp::is_syn_or_rst(parsed.tcp_flags) && is_from_former_backend(parsed, node) {
         return Err(DropReason::NoFlow);
     }
-    if !is_of_forwarded(packet, parsed)? {
-        policy::check_untracked_reply(packet, parsed)?;
+    if !is_of_forwarded(packet, parsed)?
+        && let Err(reason) = policy::check_untracked_reply(packet, parsed)
+        && (parsed.is_related() || !is_replaced())
+    {
+        return Err(reason);
     }
     deliver::to_outside(packet, parsed, Verdict::PublishedReply)
+}
+
+/// Whether the flow with the key in the scratch memory leads to a task of this node by now. The node
+/// that has taken over its address may have chosen that for a spoofed packet, while the connection
+/// goes on with its own task.
+#[global(is_flow_replaced)]
+fn is_replaced() -> bool {
+    conntrack::scratch().is_ok_and(|scratch| {
+        conntrack::find::<Port>(scratch) && scratch.this.value.vni == INGRESS_VNI
+    })
 }
 
 #[inline(always)]
