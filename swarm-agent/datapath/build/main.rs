@@ -1,5 +1,6 @@
 //! Builds the eBPF object that the library embeds, whenever its sources have changed, and names it
 //! in `SWARM_EBPF_OBJECT_PATH`. `SWARM_EBPF_OBJECT` names a file to embed instead.
+#![expect(clippy::print_stdout, reason = "cargo reads a build script's output")]
 
 mod network_order;
 

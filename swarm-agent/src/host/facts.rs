@@ -114,6 +114,7 @@ impl HostFacts {
             tunnel_keys: Vec::new(),
             announcements: Announcements::default(),
             addresses: Vec::new(),
+            ejections: Vec::new(),
             shutting_down: false,
         }
     }

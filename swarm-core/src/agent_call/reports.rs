@@ -312,4 +312,18 @@ mod tests {
         assert_eq!(lines(true), expected);
         assert_eq!(lines(false), expected[..1]);
     }
+
+    #[test]
+    fn a_backend_that_several_nodes_have_ejected_counts_once() {
+        let rows = [("a", 1), ("a", 1), ("b", 0), ("b", 1), ("c", 0)];
+        let rows = rows.map(|(task, ejected)| ServiceTraffic {
+            task: task.to_owned(),
+            address: task.to_owned(),
+            ejected,
+            ..ServiceTraffic::default()
+        });
+        let table = ServiceTraffic::table(rows.into_iter(), true);
+        let ejected: Vec<u64> = table.iter().map(|row| row.ejected).collect();
+        assert_eq!(ejected, [2, 1, 1, 0]);
+    }
 }

@@ -44,7 +44,7 @@ fn is_ejected_at(all: &Ejections, index: u32, now_ms: u32) -> bool {
 /// Makes a mark for a backend. If all are in use, one is given up.
 #[global(add_mark)]
 fn add(all: &mut Ejections, backend_be: u32, now_ms: u32) -> u32 {
-    let index = (all.find_free(now_ms)).map_or(u32::from_be(backend_be), |index| index as u32);
+    let index = (all.find_free(now_ms)).map_or_else(|| u32::from_be(backend_be), |it| it as u32);
     mark_at(all, index).begin(backend_be);
     index % MARKS as u32
 }

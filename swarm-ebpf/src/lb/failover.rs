@@ -19,6 +19,7 @@ use super::search::{Ask, Origin, Search};
 use super::{ejections, maglev};
 use crate::conntrack::Scratch;
 use crate::global::global;
+use crate::ip;
 use crate::maps::{self, Endpoint};
 use crate::observe::explain::Reason;
 use crate::packet::{Packet, Parsed};
@@ -128,12 +129,12 @@ fn consider(search: &mut Search, step: u32) -> Result<bool, DropReason> {
     let found = maglev::backend_in(search.side, search.key.service, slot);
     let backend = found.ok_or(DropReason::NoBackend)?.1;
     let rank = if search.has_marks {
-        ejections::rank(search, backend.addr.to_be32())
+        ejections::rank(search, ip::name(&backend.addr))
     } else {
         Rank::Free as u32
     };
     if rank < search.rank {
-        (search.rank, search.vni, search.backend_be) = (rank, backend.vni, backend.addr.to_be32());
+        (search.rank, search.vni, search.backend_be) = (rank, backend.vni, ip::name(&backend.addr));
     }
     Ok(rank == Rank::Free as u32)
 }

@@ -178,7 +178,7 @@ fn for_datagram(side: Side, state: &mut SocketLbState, service: u32, hash: u32) 
     let in_slot = |slot: u16| lb::backend_in(side, service, slot.into());
     if in_slot(state.slot).is_none_or(|(number, _)| number != state.number) {
         let found = slot_of(side, service, state.number);
-        state.slot = found.unwrap_or(maglev_slot(hash) as u16);
+        state.slot = found.unwrap_or_else(|| maglev_slot(hash) as u16);
     }
     in_slot(state.slot).map_or(0, |(number, backend)| {
         state.number = number;

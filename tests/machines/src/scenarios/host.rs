@@ -115,7 +115,7 @@ fn memory(machine: &Machine) -> anyhow::Result<String> {
         awk '/^Pss:/ {print $2}' /proc/$pid/smaps_rollup; done | sort -n | xargs | grep .";
     let maps = machine.sh(MAPS)?.parse::<f64>()? / 1024.0;
     Ok(format!(
-        "{}: the BPF maps lock {maps:.1} MiB (target: 24); the log processes have {} KiB of PSS",
+        "{}: the BPF maps lock {maps:.1} MiB (target: 32); the log processes have {} KiB of PSS",
         machine.name,
         machine.sh(LOGS)?
     ))

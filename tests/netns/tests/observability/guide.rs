@@ -64,3 +64,23 @@ fn every_command_of_the_debugging_guide_works() {
         .unwrap();
     }
 }
+
+#[test]
+fn bpftool_prints_addresses_and_ports_as_bytes() {
+    let swarm = Swarm::up(1).unwrap();
+    let (_, vip) = web(&swarm);
+    let dump = |map: &str| {
+        let line = format!("bpftool map dump pinned /sys/fs/bpf/swarm/v*/{map}");
+        let output = command(&swarm, &line).unwrap().output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        std::fs::write(format!("/tmp/w/dump.{map}"), &text).unwrap(); // TEMP
+        text.split_whitespace().collect::<String>()
+    };
+    let (services, published) = (dump("services"), dump("published"));
+    let vip = vip.ip().to_string().replace('.', ",");
+    assert!(services.contains(&format!(",255,255,{vip}]")), "{services}");
+    assert!(
+        published.contains(r#""target_port_be":[0,80]"#),
+        "{published}"
+    );
+}

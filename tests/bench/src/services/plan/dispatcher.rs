@@ -35,12 +35,13 @@ impl Session {
     /// Sends a delta, and returns how long the agent has taken to acknowledge it.
     pub(super) async fn assign(&mut self, delta: Delta) -> anyhow::Result<Duration> {
         self.index += 1;
-        let parts = split_delta(Delta {
+        let delta = Delta {
             index: self.index,
             snapshot: delta.snapshot,
             upserts: delta.upserts.iter().map(encode).collect(),
             removals: delta.removals,
-        });
+        };
+        let parts = split_delta(delta, None);
         let start = Instant::now();
         for part in parts {
             self.outgoing.unbounded_send(Ok(part))?;
