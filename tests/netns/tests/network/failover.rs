@@ -53,7 +53,7 @@ fn world() -> Result<World> {
     let server = Path::new(env!("CARGO_BIN_EXE_swarm-test-server"));
     push_server(&swarm.lab, server)?;
     swarm.run("network create --driver overlay --ipv6 app")?;
-    let client = swarm.start("client", 1, "--network app")?;
+    let client = swarm.start("client", 1, "--network=app")?;
     let create = "service create --quiet --network app --mode global --update-monitor 100ms";
     let create = format!("{create} --env DUAL_STACK=1");
     swarm.run(&format!(

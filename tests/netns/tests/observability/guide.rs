@@ -73,7 +73,6 @@ fn bpftool_prints_addresses_and_ports_as_bytes() {
         let line = format!("bpftool map dump pinned /sys/fs/bpf/swarm/v*/{map}");
         let output = command(&swarm, &line).unwrap().output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
-        std::fs::write(format!("/tmp/w/dump.{map}"), &text).unwrap(); // TEMP
         text.split_whitespace().collect::<String>()
     };
     let (services, published) = (dump("services"), dump("published"));
