@@ -63,7 +63,7 @@ impl Mark {
 
     /// Whether its backend is ejected, if the limit allows.
     #[inline(always)]
-    const fn is_proven(&self, now_ms: u32) -> bool {
+    pub const fn is_proven(&self, now_ms: u32) -> bool {
         self.state >= MARK_SILENT && self.is_live(now_ms)
     }
 

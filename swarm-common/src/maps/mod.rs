@@ -49,9 +49,9 @@ pub use policy::{
     RULE_AUDITED, RULE_DENIED, RangeValue, RuleKey, RuleValue, Traffic, VerdictCount, VerdictKey,
 };
 pub use services::{
-    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HOST_MODE,
-    MAGLEV_SIZE, MASQUERADED, MaglevKey, MaglevTable, NO_IPV4, NO_IPV6, PER_PACKET, PublishedKey,
-    PublishedValue, STANDALONE, ServiceKey, ServiceValue,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HAS_FALLBACK,
+    HOST_MODE, MAGLEV_SIZE, MASQUERADED, MaglevKey, MaglevTable, NO_IPV4, NO_IPV6, PER_PACKET,
+    PublishedKey, PublishedValue, STANDALONE, ServiceKey, ServiceValue, fallback_table,
 };
 pub use socket_lb::{
     SOCKET_LB_NETWORKS, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,

@@ -39,6 +39,15 @@ pub struct ServiceValue {
 pub const CLIENT_AFFINITY: u32 = 1;
 /// [`ServiceValue::flags`]: the VIP is translated in each packet, and never in a socket.
 pub const PER_PACKET: u32 = 2;
+/// [`ServiceValue::flags`], [`PublishedValue::flags`]: the table has only this node's backends. The
+/// others are in the [`fallback_table`], for a SYN that none of them takes.
+pub const HAS_FALLBACK: u32 = 256;
+
+/// The number of a service's second Maglev table.
+#[inline(always)]
+pub const fn fallback_table(service: u32) -> u32 {
+    !service
+}
 
 /// `backends` key; 0 is never used, it marks an empty Maglev slot.
 #[repr(C)]

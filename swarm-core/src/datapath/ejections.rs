@@ -2,7 +2,7 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use swarm_common::maps::{BackendKey, EjectionKey, MARK_SILENT, Mark};
+use swarm_common::maps::{BackendKey, EjectionKey, MARK_SILENT, Mark, fallback_table};
 
 use super::DesiredMaps;
 use crate::{
@@ -19,7 +19,8 @@ pub fn ejected_tasks(
 ) -> Vec<Ejection> {
     let mut found = BTreeSet::new();
     for (key, mark) in marks {
-        let slots = maps.maglev.get(&key.service).into_iter().flatten();
+        let tables = [key.service, fallback_table(key.service)].map(|it| maps.maglev.get(&it));
+        let slots = tables.into_iter().flatten().flatten();
         let mut backends = slots.filter_map(|it| maps.backends.get(&BackendKey { backend: *it }));
         let Some(backend) = backends.find(|it| it.addr.to_be32() == mark.backend_be) else {
             continue;

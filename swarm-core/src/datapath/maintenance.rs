@@ -117,6 +117,7 @@ mod tests {
         now += MINUTE * 60;
         assert_eq!(schedule.due(now), Some(MaintenanceJob::SweepFlows));
         assert_eq!(schedule.due(now), Some(MaintenanceJob::Verify));
+        assert_eq!(schedule.due(now), Some(MaintenanceJob::ReportEjections));
         assert_eq!(schedule.due(now), None);
     }
 }

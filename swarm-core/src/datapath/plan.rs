@@ -142,7 +142,9 @@ impl Planner {
         host_network(&view.facts.network, maps);
         plan_ipsec(&view.facts.network.ipsec, maps);
 
-        let numbers = tables.values().map(|table| table.number).collect();
+        self.frontends = frontends(view, &tables, &meshed, maps);
+        let fallbacks = self.frontends.values().filter_map(|it| it.fallback);
+        let numbers = (tables.values().map(|it| it.number).chain(fallbacks)).collect();
         self.tables.keep_only(&numbers, weighting(view));
         for table in tables.values() {
             if let Some(only) = table.backend {
@@ -150,7 +152,6 @@ impl Planner {
             }
         }
         self.identities = view.policies.identities();
-        self.frontends = frontends(view, &tables, &meshed, maps);
         self.members = Members::new(view, &mut self.draft);
         self.endpoints = EndpointEntries::new(&mut self.draft);
         self.floating = Floating::new(view);
@@ -203,8 +204,12 @@ impl Planner {
             let backends = allocation.map(|it| frontends.backends(it.vni, &active, node));
             let backends = backends.unwrap_or_default();
             let peers = services::peers(assignments, &all, node);
-            frontends.write(backends.len(), &peers, &mut self.draft);
-            self.tables.set(frontends.table, backends);
+            frontends.write(&backends, &peers, &mut self.draft);
+            let [chosen, others] = backends;
+            self.tables.set(frontends.table, chosen);
+            if let Some(fallback) = frontends.fallback {
+                self.tables.set(fallback, others);
+            }
             // Tasks share the ingress network without having been put there.
             flags = flag(frontends.is_restricted, ENDPOINT_RESTRICTED);
         }

@@ -143,12 +143,12 @@ fn judge(search: &Search, backend_be: u32, now_ms: u32) -> Option<(&'static mut 
     Some((all, index))
 }
 
-/// Whether the backend of a search is ejected.
-#[global(is_backend_ejected)]
-pub(super) fn is_ejected(search: &Search) -> bool {
+/// Whether the backend of a search is ejected, or would be without the limit.
+#[global(has_backend_failed)]
+pub(super) fn has_failed(search: &Search) -> bool {
     let now_ms = now_ms();
     let found = judge(search, search.backend_be, now_ms);
-    found.is_some_and(|(all, index)| is_ejected_at(all, index, now_ms))
+    found.is_some_and(|(all, index)| mark_at(all, index).is_proven(now_ms))
 }
 
 /// The [`Rank`] of a backend for a search.

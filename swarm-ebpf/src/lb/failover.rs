@@ -12,7 +12,9 @@ use swarm_common::ejection::Rank;
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::lb::maglev_slot;
 use swarm_common::mac::{self, Handoff, HandoffStep};
-use swarm_common::maps::{INGRESS_FORWARD_VNI, MAGLEV_SIZE, PEER_FAILOVER};
+use swarm_common::maps::{
+    INGRESS_FORWARD_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
+};
 use swarm_common::verdict::DropReason;
 
 use super::search::{Ask, Origin, Search};
@@ -89,7 +91,7 @@ fn place(packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
 fn leave(search: &mut Search) {
     Reason::Unanswered.note();
     ejections::mark(search, false);
-    if search.is_sticky && !ejections::is_ejected(search) {
+    if search.is_sticky && !ejections::has_failed(search) {
         search.origin = Origin::Chosen;
     } else {
         (search.left_be, search.hops) = (search.backend_be, 1);
@@ -126,7 +128,12 @@ pub fn pick(search: &mut Search) -> Result<(), DropReason> {
 #[global(consider_backend)]
 fn consider(search: &mut Search, step: u32) -> Result<bool, DropReason> {
     let slot = (maglev_slot(search.hash) as usize + step as usize) % MAGLEV_SIZE;
-    let found = maglev::backend_in(search.side, search.key.service, slot);
+    let table = if search.has_fallback && u64::from(step) >= SLOTS / 2 {
+        fallback_table(search.key.service)
+    } else {
+        search.key.service
+    };
+    let found = maglev::backend_in(search.side, table, slot);
     let backend = found.ok_or(DropReason::NoBackend)?.1;
     let rank = if search.has_marks {
         ejections::rank(search, ip::name(&backend.addr))
@@ -191,13 +198,15 @@ pub fn listens(
         || (tries_v6 && has_listener(packet, task, port_be, true))
 }
 
-/// A task whose sockets cannot be looked up counts as listening.
+/// A task whose sockets cannot be looked up counts as listening. So does one that may have NAT of its
+/// own, and needs no listener on the port.
 #[global]
 fn has_listener(packet: Packet, task: &Endpoint, port_be: u16, is_v6: bool) -> bool {
     if !task.has(is_v6) {
         return false;
     }
-    let own = maps::interface(task.ifindex, is_v6).filter(|own| own.netns_id.cast_signed() >= 0);
+    let own = maps::interface(task.ifindex, is_v6)
+        .filter(|own| own.netns_id.cast_signed() >= 0 && own.flags & NET_ADMIN == 0);
     let (Some(own), Some(query)) = (own, scratch::get::<Query>(Slot::Temporary)) else {
         return true;
     };

@@ -1,6 +1,8 @@
 //! The state of the search for a backend that takes a new flow.
 
-use swarm_common::maps::{CLIENT_AFFINITY, DSR, EjectionKey, PublishedValue, ServiceValue};
+use swarm_common::maps::{
+    CLIENT_AFFINITY, DSR, EjectionKey, HAS_FALLBACK, PublishedValue, ServiceValue,
+};
 use swarm_common::verdict::DropReason;
 
 use crate::maps::Side;
@@ -51,6 +53,8 @@ pub struct Search {
     pub(super) is_sticky: bool,
     /// Whether the task gets the SYN in another IP family if it listens only there.
     pub(super) may_translate: bool,
+    /// See [`HAS_FALLBACK`].
+    pub(super) has_fallback: bool,
     /// Whether `ejections` may have marks for the key.
     pub(super) has_marks: bool,
 }
@@ -85,7 +89,7 @@ impl Search {
         self.set_key(port.service, port.target_port_be, is_v6);
         (self.backend_count, self.hash) = (port.backend_count, hash);
         self.is_sticky = port.flags & (CLIENT_AFFINITY | DSR) != 0;
-        self.may_translate = true;
+        (self.may_translate, self.has_fallback) = (true, port.flags & HAS_FALLBACK != 0);
     }
 
     /// Searches those of a VIP.
@@ -94,7 +98,7 @@ impl Search {
         self.set_key(service.service, port_be, is_v6);
         (self.backend_count, self.hash) = (service.backend_count, hash);
         self.is_sticky = service.flags & CLIENT_AFFINITY != 0;
-        self.may_translate = false;
+        (self.may_translate, self.has_fallback) = (false, service.flags & HAS_FALLBACK != 0);
     }
 
     #[inline(always)]

@@ -9,13 +9,18 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
-use swarm_common::maps::names;
+use swarm_common::Addr;
+use swarm_common::maps::{
+    BackendKey, BackendValue, DSR, INGRESS_VNI, InterfaceValue, NET_ADMIN, PublishedValue, names,
+};
 use swarm_common::verdict::{Program, Verdict, counter_index};
 use swarm_ebpf::maps::EJECTIONS;
+use swarm_ebpf::maps::tables::{self, INTERFACES};
 use swarm_fake_kernel::kernel::{self, Socket};
 use swarm_tests_packets::cluster::{Cluster, Fate, Party, TASKS};
 use swarm_tests_packets::dual_stack::DualStack;
 use swarm_tests_packets::ipv6;
+use swarm_tests_packets::maps::Maps as _;
 use swarm_tests_packets::packet::{ACK, Body, Ip, RST, SYN, ip};
 use swarm_tests_packets::received::{Tuple, has_right_checksums};
 use swarm_tests_packets::world::{CLIENT, NODE_A, ONE, PUBLISHED, TARGET, VIP};
@@ -227,6 +232,22 @@ fn a_task_without_a_listener_costs_no_connection_and_is_ejected_until_it_has_one
     }
 }
 
+#[test]
+fn a_task_that_may_have_nat_of_its_own_needs_no_listener() {
+    for route in routes() {
+        let mut world = World::new(route);
+        let node = &mut world.cluster.nodes[1];
+        for (key, value) in node.enter(|| INTERFACES.entries()) {
+            let flags = value.flags | NET_ADMIN;
+            (node.put(names::INTERFACES, key, InterfaceValue { flags, ..value })).unwrap();
+        }
+        world.listen(FAR, false);
+        let both = BTreeSet::from([Some(NEAR), Some(FAR)]);
+        assert_eq!(world.connect_all(4000..4040), both, "{route:?}");
+        assert_eq!(world.ejected(), NONE, "{route:?}");
+    }
+}
+
 /// The task's kernel then refuses it, or passes it on by NAT of its own.
 #[test]
 fn without_any_listener_a_syn_reaches_a_task_and_ejects_none() {
@@ -285,6 +306,38 @@ fn a_lost_host_costs_a_retransmission_until_its_task_is_ejected() {
             "{route:?}"
         );
     }
+}
+
+/// A backend without an endpoint is ejected first, and one of three is the limit.
+#[test]
+fn with_dsr_a_syn_leaves_a_silent_backend_that_the_limit_keeps_from_being_ejected() {
+    let mut world = World::new(routes().next().unwrap());
+    let gone = BackendValue {
+        vni: INGRESS_VNI,
+        addr: Addr::v4([10, 0, 0, 99]),
+        flags: 0,
+    };
+    let node = &mut world.cluster.nodes[0];
+    (node.put(names::BACKENDS, BackendKey { backend: 99 }, gone)).unwrap();
+    for (key, port) in node.enter(|| tables::PUBLISHED.entries()) {
+        let value = PublishedValue {
+            backend_count: 3,
+            flags: DSR,
+            ..port
+        };
+        node.put(names::PUBLISHED, key, value).unwrap();
+    }
+    world.cluster.set_backends(9, &[3, 4, 99]);
+    world.cluster.lost = Some(1);
+    let mut waiting = Vec::new();
+    for second in 0..4 {
+        waiting.extend(4000 + 40 * second..4040 + 40 * second);
+        waiting.retain(|port| world.syn(*port).is_none());
+        assert!(!waiting.is_empty());
+        world.wait(1_000);
+    }
+    waiting.retain(|port| world.syn(*port).is_none());
+    assert_eq!(waiting, [0; 0]);
 }
 
 #[test]

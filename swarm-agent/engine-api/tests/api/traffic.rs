@@ -48,6 +48,7 @@ async fn rows_keep_the_json_of_release_0_2_0() {
     let expected = json!([{
         "Node": node, "Service": "", "Network": "", "Task": "", "Address": "", "Open": 0, "New": 0,
         "Packets": 0, "Bytes": 0, "Refused": 0, "Requests": 0, "Handshakes": 0, "HandshakeNs": 0,
+        "Ejected": 0,
     }]);
     assert_eq!(
         engine.get("/traffic/services").await.json()["Rows"],

@@ -7,8 +7,8 @@ use alloc::{
 };
 
 use swarm_common::maps::{
-    BackendNodeKey, BackendNodeValue, NO_IPV6, PublishedKey, PublishedValue, ServiceKey,
-    ServiceValue,
+    BackendNodeKey, BackendNodeValue, HAS_FALLBACK, NO_IPV6, PublishedKey, PublishedValue,
+    ServiceKey, ServiceValue, fallback_table,
 };
 
 use super::tables::Backends;
@@ -34,6 +34,8 @@ pub(super) type ServiceOn = (ServiceId, NetworkId);
 pub(super) struct Frontends {
     pub(super) table: u32,
     prefers_local: bool,
+    /// The table of the backends that it does not prefer, unless another table has that number.
+    pub(super) fallback: Option<u32>,
     is_meshed: bool,
     /// Whether a port of the mesh has an allow list.
     pub(super) is_restricted: bool,
@@ -49,12 +51,16 @@ pub(super) fn frontends(
     maps: &DesiredMaps,
 ) -> BTreeMap<ServiceOn, Frontends> {
     let mut by_number = BTreeMap::new();
+    let numbers: BTreeSet<u32> = tables.values().map(|table| table.number).collect();
     for (balanced, table) in tables {
         if let Balanced::Service(service, network) = *balanced {
             let rules = view.service(service).map(|it| Rules::read(&it.labels));
+            let prefers_local = rules.is_some_and(|it| it.is_ok_and(|rules| rules.prefer_local));
+            let fallback = fallback_table(table.number);
             let frontends = Frontends {
                 table: table.number,
-                prefers_local: rules.is_some_and(|it| it.is_ok_and(|rules| rules.prefer_local)),
+                prefers_local,
+                fallback: (prefers_local && !numbers.contains(&fallback)).then_some(fallback),
                 is_meshed: meshed.contains_key(&table.number),
                 is_restricted: meshed.get(&table.number) == Some(&true),
                 ..Frontends::default()
@@ -77,22 +83,40 @@ pub(super) fn frontends(
 }
 
 impl Frontends {
-    /// Chooses among the endpoints that get new connections: only those of this node, if it has
-    /// some and the service prefers them.
-    pub(super) fn backends(&self, vni: u32, active: &[&EndpointInfo], node: &NodeId) -> Backends {
+    /// Divides the endpoints that get new connections among the table and the fallback table. The
+    /// first has only those of this node, if it has some and the service prefers them.
+    pub(super) fn backends(
+        &self,
+        vni: u32,
+        active: &[&EndpointInfo],
+        node: &NodeId,
+    ) -> [Backends; 2] {
         let is_local_only = self.prefers_local && active.iter().any(|it| it.node == *node);
-        let chosen = active
-            .iter()
-            .filter(|it| !is_local_only || it.node == *node);
-        chosen.map(|it| ((vni, it.address), it.weight)).collect()
+        let (mut chosen, mut others) = (Backends::new(), Backends::new());
+        for endpoint in active {
+            let backend = (vni, endpoint.address);
+            if !is_local_only || endpoint.node == *node {
+                chosen.insert(backend, endpoint.weight);
+            } else if self.fallback.is_some() {
+                others.insert(backend, endpoint.weight);
+            }
+        }
+        [chosen, others]
     }
 
-    /// Completes the entries, for a table with so many backends.
-    pub(super) fn write(&self, backends: usize, peers: &[&Peer], draft: &mut Draft) {
-        let backend_count = u32::try_from(backends).unwrap_or(u32::MAX);
+    /// Completes the entries, for tables with these backends.
+    pub(super) fn write(
+        &self,
+        [chosen, others]: &[Backends; 2],
+        peers: &[&Peer],
+        draft: &mut Draft,
+    ) {
+        let backend_count = u32::try_from(chosen.len() + others.len()).unwrap_or(u32::MAX);
+        let fallback = flag(!others.is_empty(), HAS_FALLBACK);
         for &(key, value) in &self.vips {
             let value = ServiceValue {
                 backend_count,
+                flags: value.flags | fallback,
                 ..value
             };
             draft.set(|maps| &mut maps.services, key, Some(value));
@@ -101,7 +125,7 @@ impl Frontends {
             return;
         }
         let all_know = |level| peers.iter().all(|peer| peer.feature_level >= level);
-        let flags = flag(!all_know(feature_level::IPV6), NO_IPV6);
+        let flags = fallback | flag(!all_know(feature_level::IPV6), NO_IPV6);
         for &(key, value) in &self.ports {
             let is_former = value.backend_count == 0;
             let value = PublishedValue {

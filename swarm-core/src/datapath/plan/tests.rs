@@ -12,8 +12,8 @@ use alloc::{
 use core::net::{IpAddr, Ipv4Addr};
 
 use swarm_common::maps::{
-    BackendKey, ENDPOINT_HOST, EndpointKey, INTERNAL, InterfaceKey, LOCAL_VNI, PublishedKey,
-    PublishedValue, ServiceKey, SourceKey, SourceValue,
+    BackendKey, ENDPOINT_HOST, EndpointKey, HAS_FALLBACK, INTERNAL, InterfaceKey, LOCAL_VNI,
+    PublishedKey, PublishedValue, ServiceKey, SourceKey, SourceValue, fallback_table,
 };
 use swarm_common::maps::{
     CLIENT_AFFINITY, DSR, ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, INGRESS_VNI, MAGLEV_SIZE,
@@ -480,14 +480,20 @@ fn a_node_gives_connections_to_its_own_tasks_if_the_service_prefers_them() {
         let mut here = facts();
         here.node = id(node);
         let maps = plan(&labelled(labels), &here);
-        let table = &maps.maglev[&maps.published[&port(8080)].service];
-        table.iter().collect::<BTreeSet<_>>().len()
+        let port = maps.published[&port(8080)];
+        let [chosen, others] = [port.service, fallback_table(port.service)].map(|table| {
+            let slots = maps.maglev.get(&table).into_iter().flatten();
+            slots.collect::<BTreeSet<_>>().len()
+        });
+        assert_eq!(port.flags & HAS_FALLBACK != 0, others != 0);
+        assert_eq!(port.backend_count as usize, chosen + others);
+        (chosen, others)
     };
     let prefer = [("swarm.traffic.prefer", "local")];
-    let all = backends(&[], 'a');
-    assert!(all > 1);
-    assert_eq!(backends(&prefer, 'a'), 1, "of its own");
-    assert_eq!(backends(&prefer, 'z'), all, "it has none");
+    let (all, others) = backends(&[], 'a');
+    assert!(all > 1 && others == 0);
+    assert_eq!(backends(&prefer, 'a'), (1, all - 1), "of its own");
+    assert_eq!(backends(&prefer, 'z'), (all, 0), "it has none");
 }
 
 #[test]

@@ -25,14 +25,14 @@ use swarm_tests_netns::{
 /// New connections per second on each route.
 const RATE: u32 = 20;
 const METRICS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9323);
-const SERVICES: [&str; 2] = ["web", "packets"];
+const SERVICES: [&str; 3] = ["web", "packets", "local"];
 
 type Route = (&'static str, Netns, SocketAddr);
 
 struct World {
     swarm: Swarm,
     routes: Vec<Route>,
-    /// Of both services, on the client's host and on the last one.
+    /// Of each service, on the client's host and on the last one.
     near: Vec<Task>,
     far: Vec<Task>,
 }
@@ -55,12 +55,16 @@ fn world() -> Result<World> {
     swarm.run("network create --driver overlay --ipv6 app")?;
     let client = swarm.start("client", 1, "--network=app")?;
     let create = "service create --quiet --network app --mode global --update-monitor 100ms";
-    let create = format!("{create} --env DUAL_STACK=1");
+    // A client repeats a SYN that meets a socket in TIME_WAIT, whatever the data path does.
+    let create = format!("{create} --env DUAL_STACK=1 --sysctl net.ipv4.tcp_max_tw_buckets=0");
     swarm.run(&format!(
         "{create} --name web --publish {PUBLISHED}:80 {SERVER}"
     ))?;
     swarm.run(&format!(
         "{create} --name packets --label swarm.traffic.translate=packet {SERVER}"
+    ))?;
+    swarm.run(&format!(
+        "{create} --name local --label swarm.traffic.prefer=local --publish 8081:80 {SERVER}"
     ))?;
     let (mut near, mut far) = (Vec::new(), Vec::new());
     for name in SERVICES {
@@ -86,6 +90,12 @@ fn world() -> Result<World> {
             outside.clone(),
             port(ipv6_of(one.ip()).into()),
         ),
+        (
+            "mesh, local first",
+            outside.clone(),
+            (one.ip(), 8081).into(),
+        ),
+        ("VIP, local first", task.clone(), (vip("local")?, 80).into()),
         ("XDP", outside.clone(), port(two.ip().into())),
         ("XDP, IPv6", outside, port(ipv6_of(two.ip()).into())),
         (
