@@ -274,7 +274,7 @@ fn neither_old_flows_nor_forged_ones_capture_the_connections_of_a_moving_address
     let swarm = Swarm::up(2).unwrap();
     let publish = format!("--publish={ECHO}:81");
     let flags = ["--detach", &publish, "--label=swarm.traffic.prefer=local"];
-    serve(&swarm, &swarm.create("echo", 2, &flags).unwrap(), 1);
+    serve(&swarm, &swarm.create("echo", 2, &flags).unwrap(), 2);
     let (client, [a, b, c, d]) = (swarm.lab.client(), swarm.lab.client_ip().octets());
     let moving = [a, b, c, 100];
     let go = |host| move_to(&swarm, host, moving.into());

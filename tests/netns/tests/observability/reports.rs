@@ -130,7 +130,8 @@ fn a_manager_lists_the_flows_of_a_node_whose_table_is_full() {
 fn top_shows_which_task_is_slow_to_accept() {
     let swarm = Swarm::up(2).unwrap();
     let (tasks, vip) = web(&swarm);
-    // The first SYN is lost, and repeated after a second.
+    // The first SYN is lost, and repeated after a second. It would leave a task that is not the only one.
+    let only = swarm.start("slow", 2, "--network=app").unwrap();
     let rules = "add table ip slow; add chain ip slow in { type filter hook input priority 0; }; \
                  add rule ip slow in tcp flags == syn limit rate 1/minute burst 1 packets drop";
     let top = Running::start(
@@ -138,12 +139,12 @@ fn top_shows_which_task_is_slow_to_accept() {
         swarm.manager().swarm_command().args(["top", "--tasks"]),
     );
     top.until(&["HANDSHAKE"]);
-    run(tasks[1].netns().command("nft").arg(rules)).unwrap();
+    run(only.netns().command("nft").arg(rules)).unwrap();
     let slowest = |task: &Task| -> anyhow::Result<f64> {
         let (text, address) = (top.until(&[]), format!(" {} ", task.on_app()?.address));
         let rows = text
             .lines()
-            .filter(|row| row.contains(&address) && row.contains("_ web."));
+            .filter(|row| row.contains(&address) && row.contains("_ "));
         let means = rows.filter_map(|row| {
             let words: Vec<_> = row.split_whitespace().collect();
             words.get(10)?.strip_suffix("ms")?.parse().ok()
@@ -154,8 +155,13 @@ fn top_shows_which_task_is_slow_to_accept() {
     while reached.len() < 2 {
         reached.insert(tasks[0].netns().run(|| page(vip)).unwrap().hostname);
     }
-    let [quick, slow] =
-        [0, 1].map(|one| wait::until("a row", CONVERGE_TIMEOUT, || slowest(&tasks[one])).unwrap());
+    let served = || {
+        let vip = *tasks[0].resolve("slow")?.first().context("no VIP")?;
+        tasks[0].netns().run(|| page((vip, 80).into()))
+    };
+    wait::until("the slow task", CONVERGE_TIMEOUT, served).unwrap();
+    let [quick, slow] = [&tasks[1], &only]
+        .map(|task| wait::until("a row", CONVERGE_TIMEOUT, || slowest(task)).unwrap());
     assert!(quick < 20.0 && slow > 20.0, "{}", top.until(&[]));
 }
 
