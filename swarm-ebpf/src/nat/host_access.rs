@@ -130,7 +130,7 @@ pub(super) fn after_refusal(packet: Packet, parsed: &mut Parsed) -> Outcome {
 }
 
 /// Leads the flow in the scratch memory to a backend of a published port.
-#[global(select_own_backend)]
+#[inline(always)]
 fn select_backend(packet: Packet, port: &PublishedValue) -> Result<(), DropReason> {
     let scratch = conntrack::scratch()?;
     Search::current()?.for_port(port, hash_of_host(port), false);

@@ -34,7 +34,12 @@ pub struct Deepest {
     pub bytes: u32,
     /// Functions with their frames.
     pub chain: Vec<(String, u32)>,
+    /// Functions in the longest chain, which may be another one.
+    pub frames: u32,
 }
+
+/// How many functions a chain may have (`MAX_CALL_FRAMES`). Newer kernels allow more global ones.
+pub const MAX_FRAMES: u32 = 8;
 
 /// The deepest chain of each program.
 pub fn deepest(bytes: &[u8]) -> Result<BTreeMap<String, Deepest>> {
@@ -78,7 +83,15 @@ pub fn deepest(bytes: &[u8]) -> Result<BTreeMap<String, Deepest>> {
                 }
             }
             let (bytes, chain) = deepest;
-            Ok((name.clone(), Deepest { bytes, chain }))
+            let frames = code.frames(0, &mut BTreeMap::new());
+            Ok((
+                name.clone(),
+                Deepest {
+                    bytes,
+                    chain,
+                    frames,
+                },
+            ))
         })
         .collect()
 }
@@ -109,6 +122,20 @@ impl<'a> Code<'a> {
         let is_call = instruction.code == CALL && instruction.src_reg() == OWN_FUNCTION;
         let to = i64::try_from(at).ok()? + 1 + i64::from(instruction.imm);
         is_call.then(|| usize::try_from(to).ok())?
+    }
+
+    /// The length of the longest chain that begins with the function at `start`.
+    fn frames(&self, start: usize, known: &mut BTreeMap<usize, u32>) -> u32 {
+        if let Some(frames) = known.get(&start) {
+            return *frames;
+        }
+        let end = self.starts.range(start + 1..).next().copied();
+        let called =
+            (start..end.unwrap_or(self.instructions.len())).filter_map(|at| self.callee(at));
+        let below = called.map(|callee| self.frames(callee, known)).max();
+        let frames = 1 + below.unwrap_or(0);
+        known.insert(start, frames);
+        frames
     }
 
     /// The deepest chain that begins with the function at `start`.

@@ -108,7 +108,7 @@ fn the_stack_of_old_kernels_suffices() {
     assert_eq!(programs.len(), CLASSIFIERS.len() + CGROUP.len() + 2);
     let too_deep: Vec<_> = programs
         .iter()
-        .filter(|(_, deepest)| deepest.bytes > stack::LIMIT)
+        .filter(|(_, deepest)| deepest.bytes > stack::LIMIT || deepest.frames > stack::MAX_FRAMES)
         .collect();
     assert!(too_deep.is_empty(), "{too_deep:#?}");
 }

@@ -26,11 +26,12 @@ const SCALED: [(&str, usize); 14] = [
 ];
 
 /// The largest tables, of which a host with less than 2 GiB has half. Each exists twice.
-const HALVED: [(&str, usize); 4] = [
+const HALVED: [(&str, usize); 5] = [
     (names::ENDPOINTS, capacity::ENDPOINTS),
     (names::BACKENDS, capacity::BACKENDS),
     (names::BACKEND_NODES, capacity::BACKEND_NODES),
     (names::MEMBERS, capacity::MEMBERS),
+    (names::PEERS, capacity::PEERS),
 ];
 
 /// The capacities for one host.
