@@ -155,7 +155,9 @@ fn a_port_stays_published_while_its_entry_is_replaced() {
     table(&mut bench.fixture, 9, &[3]).unwrap();
     let ports = as_the_agent(&bench).entries::<Published>().unwrap();
     let replace = |maps: &mut KernelMaps| {
-        (ports.iter()).for_each(|(key, value)| maps.put::<Published>(key, value).unwrap());
+        for (key, value) in &ports {
+            maps.put::<Published>(key, value).unwrap();
+        }
     };
     let syn = |_| ip(CLIENT, NODE_A, Body::Tcp(5000, PUBLISHED, SYN)).sent();
     let sent = send_while_planning(&mut bench, syn, replace);

@@ -148,10 +148,10 @@ impl World {
         for host in self.swarm.lab.hosts_mut() {
             host.kill_agent()?;
         }
-        kill(manager, Signal::SIGKILL).or_else(|error| match error {
-            nix::Error::ESRCH => Ok(()),
-            error => Err(error.into()),
-        })
+        match kill(manager, Signal::SIGKILL) {
+            Ok(()) | Err(nix::Error::ESRCH) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// The SYNs that the first host's clients have had to repeat.

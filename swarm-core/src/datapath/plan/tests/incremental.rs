@@ -229,7 +229,7 @@ impl Dice {
                 2 => delta.upserts.push(self.network('n')),
                 3 => delta.upserts.push(self.peer()),
                 4 => delta.upserts.push(self.task()),
-                5 => (delta.removals).push(self.pick(&Vec::from_iter(set.keys().cloned()))),
+                5 => (delta.removals).push(self.pick(&set.keys().cloned().collect::<Vec<_>>())),
                 6 => delta.removals.push(key_of(&self.service())),
                 7..=10 => delta.upserts.push(self.service()),
                 11..=25 => delta.removals.push(key_of(&self.endpoint())),
