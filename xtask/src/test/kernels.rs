@@ -40,6 +40,8 @@ const MODULES: [&str; 8] = [
 /// Seconds after which a virtual machine is ended. Each test loads the eBPF programs that it uses,
 /// which takes the emulated verifier up to a minute.
 const TIMEOUT_S: &str = "7200";
+/// What a machine prints if no test has failed.
+const PASSED: &str = "every test has passed";
 
 /// The kernels of Debian's suites.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -83,38 +85,37 @@ pub(super) fn chosen(named: &[Kernel], filters: &[String]) -> anyhow::Result<Vec
     Ok(kernels)
 }
 
-/// The command for each test binary that has something to run. `binaries` are those of `tests/bpf`
-/// and of encryption, each with its output of `--list`. `filters` are parts of tests' names.
-fn commands(binaries: &[(String, String); 2], filters: &[String]) -> anyhow::Result<Vec<String>> {
-    let has = |listed: &str, filter: &str| {
-        let mut names = listed
-            .lines()
-            .filter_map(|line| line.strip_suffix(": test"));
-        names.any(|name| name.contains(filter))
+/// The tests to run, each as its binary and its name. `binaries` are those of `tests/bpf` and of
+/// encryption, each with its output of `--list`. `filters` are parts of tests' names.
+fn selected(binaries: &[(String, String); 2], filters: &[String]) -> anyhow::Result<Vec<String>> {
+    let [programs, tunnels] = binaries.each_ref().map(|(binary, listed)| {
+        let names = (listed.lines()).filter_map(|line| line.strip_suffix(": test"));
+        names.map(|name| (binary, name)).collect::<Vec<_>>()
+    });
+    let (mut tests, unfiltered, parts) = if filters.is_empty() {
+        (programs, tunnels, MODULES.to_vec())
+    } else {
+        let parts = filters.iter().map(String::as_str).collect();
+        ([programs, tunnels].concat(), Vec::new(), parts)
     };
-    let command = |binary: &str, filters: &[&str]| {
-        [&[binary, "--test-threads=1"], filters].concat().join(" ")
-    };
-    let [(programs, listed), (tunnels, _)] = binaries;
-    if filters.is_empty() {
-        for module in MODULES {
-            ensure!(has(listed, module), "tests/bpf has no tests in {module}");
-        }
-        return Ok(vec![command(programs, &MODULES), command(tunnels, &[])]);
-    }
-    let filters: Vec<&str> = filters.iter().map(String::as_str).collect();
-    for filter in &filters {
+    for part in &parts {
         ensure!(
-            binaries.iter().any(|(_, listed)| has(listed, filter)),
-            "no test of tests/bpf or of encryption has `{filter}` in its name"
+            tests.iter().any(|(_, name)| name.contains(part)),
+            "no test of tests/bpf or of encryption has `{part}` in its name"
         );
     }
-    let with_tests = binaries
-        .iter()
-        .filter(|(_, listed)| filters.iter().any(|it| has(listed, it)));
-    Ok(with_tests
-        .map(|(binary, _)| command(binary, &filters))
+    tests.retain(|(_, name)| parts.iter().any(|part| name.contains(part)));
+    let all = tests.into_iter().chain(unfiltered);
+    Ok(all
+        .map(|(binary, name)| format!("{binary} {name}"))
         .collect())
+}
+
+/// Runs one test on each of the machine's two CPUs, and shows the output of those that fail.
+fn script(tests: &[String]) -> String {
+    let one = r#"said=$("$0" --exact "$1" 2>&1) && echo "ok $1" || { echo "$said"; exit 1; }"#;
+    let tests = tests.join(" ");
+    format!("echo {tests} | xargs -P 2 -n 2 sh -c '{one}' && echo {PASSED}")
 }
 
 pub(super) fn run(tests: &Tests, kernels: &[Kernel], filters: &[String]) -> anyhow::Result<()> {
@@ -127,7 +128,7 @@ pub(super) fn run(tests: &Tests, kernels: &[Kernel], filters: &[String]) -> anyh
         list("swarm-tests-bpf::programs")?,
         list("swarm-agent-encryption::tunnels")?,
     ];
-    let commands = commands(&binaries, filters)?;
+    let script = script(&selected(&binaries, filters)?);
     let client = workspace::target().join("debug/swarm-bpf-client");
     let helpers = format!("{} {} {}", binaries[0].0, binaries[1].0, client.display());
     for kernel in kernels {
@@ -136,10 +137,8 @@ pub(super) fn run(tests: &Tests, kernels: &[Kernel], filters: &[String]) -> anyh
             continue;
         }
         let suite = kernel.suite();
-        let text = console(suite, &helpers, &commands.join("; "))?;
-        let passed = text.matches("test result: ok.").count();
         ensure!(
-            passed == commands.len(),
+            console(suite, &helpers, &script)?.contains(PASSED),
             "tests have failed under the kernel of {suite}"
         );
     }
@@ -252,23 +251,28 @@ mod tests {
             ("bpf".to_owned(), modules + "xdp::two: test\n\n9 tests"),
             ("wg".to_owned(), "keys: test\n".to_owned()),
         ];
-        let script = |filters| match commands(&binaries, &words(filters)) {
-            Ok(commands) => commands.join("; "),
+        let script = |filters| match selected(&binaries, &words(filters)) {
+            Ok(tests) => tests.join("; "),
             Err(error) => error.to_string(),
         };
-        let all = MODULES.join(" ");
-        assert_eq!(
-            script(""),
-            format!("bpf --test-threads=1 {all}; wg --test-threads=1")
-        );
-        assert_eq!(script("xdp::"), "bpf --test-threads=1 xdp::");
-        assert_eq!(
-            script("load:: keys"),
-            "bpf --test-threads=1 load:: keys; wg --test-threads=1 load:: keys"
-        );
+        let all = MODULES.map(|module| format!("bpf {module}one; ")).concat();
+        assert_eq!(script(""), all + "wg keys");
+        assert_eq!(script("xdp::"), "bpf xdp::two");
+        assert_eq!(script("load:: keys"), "bpf load::one; wg keys");
         assert_eq!(
             script("xdp:: test"),
             "no test of tests/bpf or of encryption has `test` in its name"
         );
+    }
+
+    #[test]
+    fn the_script_passes_only_if_every_test_does() {
+        let passes = |tests: [&str; 3]| {
+            let script = script(&tests.map(str::to_owned));
+            let output = Command::new("sh").args(["-c", &script]).output().unwrap();
+            String::from_utf8(output.stdout).unwrap().contains(PASSED)
+        };
+        assert!(passes(["true a", "true b", "true c"]));
+        assert!(!passes(["true a", "false b", "true c"]));
     }
 }
