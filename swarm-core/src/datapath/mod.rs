@@ -1,26 +1,20 @@
 //! Computes the desired content of a node's kernel maps, and the names that its tasks can resolve,
 //! from the node's assignments and its interfaces.
 
-mod announced;
 mod balancing;
 mod bypassed;
 mod desired;
 mod diff;
-mod draft;
 mod ejections;
 mod endpoint;
 mod endpoint_plan;
 mod facts;
-mod ipsec;
-mod ipv6;
 mod maglev;
 mod maintenance;
 mod names;
-mod nodes;
 mod numbers;
 mod plan;
 mod policy;
-mod published;
 mod socket_lb;
 pub mod standalone;
 mod standalone_plan;

@@ -9,7 +9,13 @@
 //! second adds these. When only endpoints have changed, the second stage runs alone, for their
 //! services. The whole plan is the same code with every endpoint as a new one.
 
+mod announced;
+mod draft;
 mod endpoints;
+mod ipsec;
+mod ipv6;
+mod nodes;
+mod published;
 mod services;
 mod tables;
 
@@ -29,22 +35,21 @@ use swarm_common::{
 };
 
 use self::{
+    announced::{Floating, Members},
+    draft::Draft,
     endpoints::EndpointEntries,
+    ipsec::plan_ipsec,
+    nodes::plan_nodes,
+    published::published,
     services::{Frontends, ServiceOn, frontends},
     tables::{Backends, MaglevTables},
 };
 use super::{
-    announced::{Floating, Members},
     balancing::{balancing, weighting},
     desired::{DesiredMaps, flag},
-    draft::Draft,
     endpoint_plan::{local_endpoints, remote_endpoint},
     facts::{HostNetwork, LocalFacts},
-    ipsec::plan_ipsec,
-    ipv6,
-    nodes::plan_nodes,
     policy::plan_policies,
-    published::published,
     socket_lb::socket_lb_entries,
     standalone_plan,
     view::{View, is_same_task},

@@ -10,7 +10,7 @@ use swarm_common::{
     maps::{EndpointKey, EndpointValue},
 };
 
-use crate::datapath::draft::Draft;
+use super::draft::Draft;
 
 #[derive(Debug, Default)]
 pub(super) struct EndpointEntries {

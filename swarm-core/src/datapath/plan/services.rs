@@ -11,13 +11,11 @@ use swarm_common::maps::{
     ServiceKey, ServiceValue, fallback_table,
 };
 
-use super::tables::Backends;
+use super::{draft::Draft, published::Meshed, tables::Backends};
 use crate::{
     datapath::{
         balancing::{Balanced, Tables},
         desired::{DesiredMaps, flag},
-        draft::Draft,
-        published::Meshed,
         view::View,
     },
     dispatch::{Assignments, EndpointInfo, Peer},

@@ -9,10 +9,10 @@ use core::mem::take;
 
 use swarm_common::maps::{BackendKey, BackendValue, MAGLEV_SIZE};
 
+use super::draft::Draft;
 use crate::{
     datapath::{
         balancing::Backend,
-        draft::Draft,
         maglev::{Weighting, maglev},
         numbers::Numbering,
     },

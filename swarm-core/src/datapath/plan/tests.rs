@@ -234,7 +234,7 @@ fn facts() -> LocalFacts {
 }
 
 fn assignments(drain_remote: bool) -> Assignments {
-    [
+    alloc::vec![
         network('i', 4096, 0, true),
         network('n', 4097, 1, false),
         endpoint('i', [10, 0, 0, 5], 'a', false),

@@ -14,7 +14,7 @@ use swarm_common::maps::{
     IpsecSelector, IpsecValue,
 };
 
-use super::desired::DesiredMaps;
+use crate::datapath::desired::DesiredMaps;
 
 /// Adds the entries. `maps` has the addresses of this node and of the others already.
 pub(super) fn plan_ipsec(policies: &[IpsecPolicy], maps: &mut DesiredMaps) {

@@ -6,7 +6,7 @@ use swarm_common::{
     maps::{InterfaceKey, InterfaceValue},
 };
 
-use super::{desired::DesiredMaps, facts::Owner, view::View};
+use crate::datapath::{desired::DesiredMaps, facts::Owner, view::View};
 use crate::model::is_placeholder;
 
 /// Adds them, and removes the entries of interfaces without IPv4.

@@ -2,7 +2,7 @@
 
 use alloc::collections::BTreeMap;
 
-use super::desired::DesiredMaps;
+use crate::datapath::desired::DesiredMaps;
 
 /// Selects one map of a plan.
 type Table<K, V> = fn(&mut DesiredMaps) -> &mut BTreeMap<K, V>;

@@ -9,7 +9,7 @@ use swarm_common::{
     maps::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue},
 };
 
-use super::{
+use crate::datapath::{
     desired::{DesiredMaps, flag, port_key},
     policy::Scope,
     view::View,

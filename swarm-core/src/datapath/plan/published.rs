@@ -15,7 +15,7 @@ use swarm_common::{
     },
 };
 
-use super::{
+use crate::datapath::{
     balancing::{Balanced, Tables, by_client},
     desired::{DesiredMaps, flag, port_key},
     facts::Owner,

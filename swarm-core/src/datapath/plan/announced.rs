@@ -16,7 +16,8 @@ use swarm_common::{
     },
 };
 
-use super::{desired::DesiredMaps, draft::Draft, view::View};
+use super::draft::Draft;
+use crate::datapath::{desired::DesiredMaps, view::View};
 use crate::{
     dispatch::Peer,
     feature_level,
