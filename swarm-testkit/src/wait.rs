@@ -2,6 +2,7 @@
 //! did not hold.
 
 use std::{
+    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::{Duration, Instant},
 };
@@ -12,13 +13,22 @@ use anyhow::{Context as _, bail};
 /// a short wait ends soon, and a long one leaves the CPUs to what it waits for.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
 
+static IS_TIMED: AtomicBool = AtomicBool::new(false);
+
+/// From now on every wait of this process ends at most 2 % or 1 ms late. A benchmark that times its
+/// waits would otherwise get only the sums of the pauses: 155 ms, 315 ms, 515 ms.
+pub fn end_on_time() {
+    IS_TIMED.store(true, Ordering::Relaxed);
+}
+
 /// Waits until `condition` gives a value; an error from it is "not yet".
 pub fn until<T>(
     what: &str,
     timeout: Duration,
     mut condition: impl FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + timeout;
+    let start = Instant::now();
+    let deadline = start + timeout;
     let mut pause = PAUSES.0;
     loop {
         match condition() {
@@ -26,6 +36,9 @@ pub fn until<T>(
             Err(reason) if Instant::now() >= deadline => {
                 return Err(reason)
                     .with_context(|| format!("waited {:.1} s for {what}", timeout.as_secs_f64()));
+            }
+            Err(_) if IS_TIMED.load(Ordering::Relaxed) => {
+                thread::park_timeout((start.elapsed() / 50).max(Duration::from_millis(1)));
             }
             Err(_) => thread::park_timeout(pause),
         }

@@ -50,6 +50,7 @@ pub(crate) fn measure(
     dockerd: &Path,
     rounds: u32,
 ) -> anyhow::Result<Vec<Row>> {
+    wait::end_on_time();
     let mut lab = Lab::start(&Plan {
         hosts: 2,
         underlay: Underlay::Switch,
