@@ -10,7 +10,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{self, Write as _},
-    os::unix::fs::PermissionsExt,
+    os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::SystemTime,
@@ -31,6 +31,8 @@ use crate::{
 };
 
 const TRANSIENT_PREFIX: &str = ".transient-";
+/// The name of the log in releases before 0.4.0.
+const EARLIER_LOG: &str = "json.log";
 
 /// What happened in the latest run of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +44,9 @@ pub(crate) struct History {
     /// A health check has succeeded once.
     #[serde(default)]
     pub(crate) was_healthy: bool,
+    /// The kernel has killed one of its processes for lack of memory.
+    #[serde(default)]
+    pub(crate) oom_killed: bool,
     /// How often the container was started before.
     #[serde(default)]
     pub(crate) earlier_runs: u64,
@@ -229,8 +234,36 @@ impl ContainerDir {
         [self.hostname(), self.hosts(), self.resolv_conf()]
     }
 
+    /// Docker's name of the log, which log shippers look for.
+    pub(crate) fn public_log(&self) -> PathBuf {
+        let id = self.path.file_name().unwrap_or_default();
+        self.path.join(format!("{}-json.log", id.display()))
+    }
+
+    /// The file that is written and rotated. A container that an earlier release has started keeps
+    /// that release's name, because its log shim may still run.
     pub(crate) fn log(&self) -> PathBuf {
-        self.path.join("json.log")
+        let (public, earlier) = (self.public_log(), self.path.join(EARLIER_LOG));
+        // For a moment of each rotation the file itself is missing.
+        let is_earlier = !earlier.is_symlink()
+            && (public.is_symlink()
+                || earlier.exists()
+                || (self.log_shim_config().exists() && !public.exists()));
+        if is_earlier { earlier } else { public }
+    }
+
+    /// Makes the log's other name a link to it. The link is relative, so that it also works in the
+    /// container of a log shipper.
+    pub(crate) fn link_log(&self) {
+        let (log, mut link) = (self.log(), self.public_log());
+        if link == log {
+            link.set_file_name(EARLIER_LOG);
+        }
+        if let Err(error) = symlink(log.file_name().unwrap_or_default(), &link)
+            && error.kind() != io::ErrorKind::AlreadyExists
+        {
+            tracing::warn!(path = %link.display(), %error, "cannot link to a container's log; it has only its other name");
+        }
     }
 
     /// Settings that the container was started without, one on each line.
@@ -397,6 +430,7 @@ mod tests {
             exit: Some(exit),
             closed: false,
             was_healthy: true,
+            oom_killed: true,
             earlier_runs: 2,
         };
         directory.record_history(history.clone());
@@ -409,5 +443,28 @@ mod tests {
         directory.remove().unwrap();
         directory.remove().unwrap();
         assert!(directories.ids().unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_log_keeps_its_name_during_a_rotation_and_has_the_other_as_a_link() {
+        let state = tempfile::tempdir().unwrap();
+        let directories = ContainerDirs::open(state.path()).unwrap();
+        for (id, was_started, file, link) in [
+            ("new", false, "new-json.log", "json.log"),
+            ("old", true, "json.log", "old-json.log"),
+        ] {
+            let directory = directories.create(&ContainerId::new(id).unwrap()).unwrap();
+            let start = || fs::write(directory.log_shim_config(), "").unwrap();
+            if was_started {
+                start();
+            }
+            directory.link_log();
+            start();
+            directory.link_log();
+            assert_eq!(directory.log(), directory.path().join(file));
+            fs::write(directory.log(), id).unwrap();
+            assert_eq!(fs::read_to_string(directory.path().join(link)).unwrap(), id);
+            assert_eq!(directory.log(), directory.path().join(file));
+        }
     }
 }

@@ -85,6 +85,10 @@ pub trait Executor: ImageStore + fmt::Debug {
     /// The health of a started container and every change of it; `None` if it is not checked. The
     /// sender is gone when the container has ended.
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>>;
+    /// The health probes of all containers since this executor was started.
+    fn probe_counts(&self) -> ProbeCounts {
+        ProbeCounts::default()
+    }
     /// Waits for the end of a started container. An earlier agent may have started it, and it may
     /// have ended long ago.
     async fn wait(&self, id: &ContainerId) -> Result<Exit, Error>;
@@ -137,6 +141,14 @@ pub trait Executor: ImageStore + fmt::Debug {
     async fn disk_usage(&self) -> Result<DiskUsage, Error>;
 }
 
+/// Numbers of health probes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProbeCounts {
+    pub all: u64,
+    /// Those whose command could not be run. As in Docker, an exit code or a timeout is no error.
+    pub errors: u64,
+}
+
 /// A file or directory that a container has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
@@ -173,6 +185,8 @@ pub struct Runtime {
     pub apparmor: bool,
     /// New containers get a cgroup namespace.
     pub cgroup_namespace: bool,
+    /// A `--cgroup-parent` that names a slice is left to systemd.
+    pub systemd_cgroups: bool,
     /// Limits that containers run without, because the kernel lacks their controller.
     pub missing_limits: BTreeSet<Limit>,
     /// What containers lack on this host, for the operator.
@@ -256,6 +270,7 @@ pub struct Exit {
     /// 128 plus the signal's number if a signal ended it.
     pub code: u32,
     pub at: Timestamp,
+    /// It has ended with SIGKILL, after its memory had run out.
     pub oom_killed: bool,
     /// Why the container could not be started.
     pub error: Option<String>,
@@ -303,6 +318,8 @@ pub struct Container {
     pub status: Status,
     /// It runs, and its processes are frozen.
     pub paused: bool,
+    /// In its latest run, the kernel has killed one of its processes for lack of memory.
+    pub oom_killed: bool,
     /// How its health is checked; `None` if it is not.
     pub health_plan: Option<HealthPlan>,
     /// What the check has found since the container, or this agent, was started.

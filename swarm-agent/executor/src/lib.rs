@@ -44,9 +44,9 @@ pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
     Attachment, Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream,
-    ExecOutput, ExecStream, Executor, Exit, Isolation, Runtime, Status,
+    ExecOutput, ExecStream, Executor, Exit, Isolation, ProbeCounts, Runtime, Status,
 };
-pub use host::{Limit, apparmor::PROFILE as APPARMOR_PROFILE};
+pub use host::{Limit, apparmor::PROFILE as APPARMOR_PROFILE, cgroup_tree::cgroup_processes};
 pub use image::compose::NewImage;
 pub use image::retention::ImageRetention;
 pub use image::{BlobInfo, Image, ImageBlobs, PullOutcome, PullProgress, PullStep};

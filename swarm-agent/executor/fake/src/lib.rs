@@ -221,6 +221,7 @@ impl Executor for FakeExecutor {
             created_at: state.tick(),
             status: Status::Created,
             paused: false,
+            oom_killed: false,
             health_plan: HealthPlan::of(spec.healthcheck.as_ref(), None, &[]),
             health: None,
             log_driver: setup.log_driver.clone(),

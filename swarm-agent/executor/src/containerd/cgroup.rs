@@ -9,6 +9,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::Error;
+use crate::host::cgroup_tree::{cgroup_processes, directory};
 use crate::spec::ContainerId;
 
 /// Between polls of processes that were killed. They go in at most ten seconds, or hang in the
@@ -16,9 +17,8 @@ use crate::spec::ContainerId;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLLS: u32 = 500;
 
-/// Whether the kernel killed a process of the container for its memory limit. To be asked between
-/// the end of the container and the deletion of its task, which removes the cgroup. False when the
-/// cgroup cannot be read.
+/// Whether the kernel killed a process of the container for its memory limit. To be asked before
+/// the deletion of its task, which removes the cgroup. False when the cgroup cannot be read.
 pub(crate) fn was_oom_killed(cgroups_path: &str) -> bool {
     let [v1, v2] = directories(cgroups_path);
     [v1.join("memory.oom_control"), v2.join("memory.events")]
@@ -61,27 +61,17 @@ pub(crate) fn is_empty(cgroups_path: &str) -> bool {
 fn processes(cgroups_path: &str) -> Vec<Pid> {
     let [memory, v2] = directories(cgroups_path);
     // With version 1 the memory controller is optional; the runtime insists on that of devices.
-    let devices = Path::new("/sys/fs/cgroup/devices").join(cgroups_path.trim_start_matches('/'));
+    let devices = Path::new("/sys/fs/cgroup/devices").join(directory(cgroups_path));
     let v1 = if memory.exists() { memory } else { devices };
-    let files = [v1, v2].map(|directory| directory.join("cgroup.procs"));
-    let texts = files
-        .iter()
-        .filter_map(|file| fs::read_to_string(file).ok());
-    let numbers = texts.flat_map(|text| {
-        let lines = text.lines().map(str::parse);
-        lines.filter_map(Result::ok).collect::<Vec<i32>>()
-    });
-    // 0 stands for a process outside of our own PID namespace; kill(0) would mean ourselves.
-    numbers
-        .filter(|number| *number > 0)
-        .map(Pid::from_raw)
-        .collect()
+    let numbers = [cgroup_processes(&v1), cgroup_processes(&v2)].concat();
+    let numbers = numbers.into_iter().filter_map(|pid| pid.try_into().ok());
+    numbers.map(Pid::from_raw).collect()
 }
 
 /// Where the cgroup is with version 1 and with version 2.
 fn directories(cgroups_path: &str) -> [PathBuf; 2] {
-    let relative = cgroups_path.trim_start_matches('/');
-    ["/sys/fs/cgroup/memory", "/sys/fs/cgroup"].map(|root| Path::new(root).join(relative))
+    let relative = directory(cgroups_path);
+    ["/sys/fs/cgroup/memory", "/sys/fs/cgroup"].map(|root| Path::new(root).join(&relative))
 }
 
 /// Both versions write a line `oom_kill <count>`.

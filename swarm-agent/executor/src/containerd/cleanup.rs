@@ -30,6 +30,7 @@ impl Engine {
             {
                 let directory = self.directories.directory(&id);
                 directory.repair();
+                directory.link_log();
                 // Releases before 0.4.0 did not note them.
                 let noted = directory.note_volumes(&record.setup);
                 tolerate("note a container's volumes", noted)?;

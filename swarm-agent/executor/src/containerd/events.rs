@@ -1,11 +1,11 @@
 //! Subscribes to containerd's events, so that every container's exit is recorded and its task
-//! deleted, even if no caller waits for it. After a gap (the agent or containerd was down) it
-//! resyncs from the lists of both.
+//! deleted, even if no caller waits for it, and so that OOM kills are reported. After a gap (the
+//! agent or containerd was down) it resyncs from the lists of both.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use containerd_client::events::TaskExit;
+use containerd_client::events::{TaskExit, TaskOom};
 use containerd_client::services::v1::{PublishRequest, SubscribeRequest};
 use containerd_client::types::Envelope;
 use containerd_client::types::v1::{Process, Status as TaskStatus};
@@ -14,12 +14,14 @@ use prost_types::Any;
 use tokio::sync::Notify;
 
 use super::container::lifecycle::timestamp;
-use super::{Engine, tolerate};
+use super::container::record::Record;
+use super::{Engine, cgroup, tolerate};
 use crate::executor::Event;
 use crate::spec::ContainerId;
-use crate::{Error, sys::time};
+use crate::{Error, Timestamp, sys::time};
 
 const EXIT_TOPIC: &str = "/tasks/exit";
+const OOM_TOPIC: &str = "/tasks/oom";
 const MARKER_TOPIC: &str = "/swarm/marker";
 const MARKER_TYPE: &str = "swarm.marker";
 /// Until the subscription is known to be live.
@@ -62,7 +64,7 @@ impl Engine {
         delay: &mut Duration,
     ) -> Result<(), Error> {
         let namespace = &engine.config.namespace;
-        let filters = [EXIT_TOPIC, MARKER_TOPIC]
+        let filters = [EXIT_TOPIC, OOM_TOPIC, MARKER_TOPIC]
             .map(|topic| format!("namespace=={namespace},topic==\"{topic}\""))
             .into();
         let request = engine.api.request(SubscribeRequest { filters });
@@ -88,6 +90,8 @@ impl Engine {
                     Self::monitor_running(engine).await?;
                     engine.publish(Event::Resynced);
                 }
+            } else if envelope.topic == OOM_TOPIC {
+                Self::on_oom(engine, &envelope);
             } else {
                 Self::on_exit(engine, &envelope);
             }
@@ -146,16 +150,54 @@ impl Engine {
         });
     }
 
+    fn on_oom(engine: &Arc<Self>, envelope: &Envelope) {
+        let event = envelope.event.as_ref();
+        let oom = event.and_then(|event| TaskOom::decode(event.value.as_slice()).ok());
+        if let Some(id) = oom.and_then(|oom| ContainerId::new(oom.container_id).ok()) {
+            let (engine, at) = (Arc::clone(engine), timestamp(envelope.timestamp));
+            tokio::spawn(async move { engine.record_oom(&id, at).await });
+        }
+    }
+
+    /// Records that the kernel has killed a process of a running container. Once the exit is
+    /// recorded, the cgroup has been asked already.
+    async fn record_oom(&self, id: &ContainerId, at: Timestamp) {
+        let _recording = self.containers.lock(id.as_str()).await;
+        let directory = self.directories.directory(id);
+        let mut history = directory.history();
+        if !history.is_running() || Some(at) < history.started_at {
+            return;
+        }
+        if !history.oom_killed {
+            history.oom_killed = true;
+            directory.record_history(history);
+        }
+        self.publish(Event::OutOfMemory { id: id.clone() });
+    }
+
+    /// Records an OOM kill that has happened while no agent listened.
+    async fn resync_oom(&self, id: &ContainerId, record: &Record) {
+        let at = time::now();
+        if cgroup::was_oom_killed(&record.cgroups_path)
+            && !self.directories.directory(id).history().oom_killed
+        {
+            self.record_oom(id, at).await;
+        }
+    }
+
     /// Compares containerd's tasks with the recorded history of each container, and records what is
     /// missing.
     pub(crate) async fn resync(&self) -> Result<(), Error> {
         let mut tasks = self.tasks_by_id().await?;
         for stored in self.stored_containers().await? {
-            let Ok(id) = ContainerId::new(stored.id) else {
+            let Ok(id) = ContainerId::new(&stored.id) else {
                 continue;
             };
             let resynced = self.resync_one(&id, tasks.remove(id.as_str())).await;
             tolerate(&format!("update the state of container {id}"), resynced)?;
+            if let Some(record) = Record::from_stored(&stored) {
+                self.resync_oom(&id, &record).await;
+            }
         }
         Ok(())
     }

@@ -37,13 +37,13 @@ use tokio_stream::wrappers::BroadcastStream;
 
 use self::client::Api;
 use self::container::attach::Attachments;
-use self::container::health::Monitors;
+use self::container::health::{Monitors, ProbeCounters};
 use self::container::volume_mounts::Claims;
 use self::image::pull::Pulls;
 use crate::container_dir::ContainerDirs;
 use crate::executor::{
     Attachment, Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor,
-    Exit, Runtime,
+    Exit, ProbeCounts, Runtime,
 };
 use crate::host::HostFeatures;
 use crate::host::apparmor::AppArmor;
@@ -73,8 +73,11 @@ pub struct ContainerdConfig {
     pub run_dir: PathBuf,
     /// Of images and new containers. Existing containers keep theirs.
     pub snapshotter: String,
-    /// A binary with runc's command line, or a shim such as `io.containerd.kata.v2`.
+    /// A binary with runc's command line, a shim such as `io.containerd.kata.v2`, or a name in
+    /// `runtimes`.
     pub runtime: String,
+    /// The binaries and shims that containers may choose by name.
+    pub runtimes: BTreeMap<String, String>,
     /// Ulimits of containers that do not set them.
     pub default_ulimits: Vec<Ulimit>,
     /// Whether containers get an AppArmor profile where the host has AppArmor.
@@ -112,6 +115,7 @@ impl ContainerdConfig {
             run_dir: run_dir.into(),
             snapshotter: "overlayfs".to_owned(),
             runtime: runtime::RUNC.to_owned(),
+            runtimes: BTreeMap::new(),
             default_ulimits: Vec::new(),
             apparmor: true,
             cdi_spec_dirs: Vec::new(),
@@ -121,6 +125,11 @@ impl ContainerdConfig {
             log: LogRotation::default(),
             images: ImageRetention::default(),
         }
+    }
+
+    /// The binary or the shim that the name of a runtime stands for.
+    fn runtime_named<'a>(&'a self, name: &'a str) -> &'a str {
+        self.runtimes.get(name).map_or(name, String::as_str)
     }
 }
 
@@ -156,6 +165,7 @@ struct Engine {
     mounting: KeyedLock,
     claims: Claims,
     monitors: Monitors,
+    probes: ProbeCounters,
     attachments: Attachments,
     events: broadcast::Sender<Event>,
     pulling: broadcast::Sender<PullProgress>,
@@ -278,6 +288,10 @@ impl Executor for ContainerdExecutor {
         self.engine.monitors.health(id)
     }
 
+    fn probe_counts(&self) -> ProbeCounts {
+        self.engine.probes.counts()
+    }
+
     async fn wait(&self, id: &ContainerId) -> Result<Exit, Error> {
         self.engine.wait(id).await
     }
@@ -392,6 +406,7 @@ impl Engine {
             mounting: KeyedLock::default(),
             claims: Claims::default(),
             monitors: Monitors::default(),
+            probes: ProbeCounters::default(),
             attachments: Attachments::default(),
             events: broadcast::Sender::new(EVENT_BACKLOG),
             pulling: broadcast::Sender::new(EVENT_BACKLOG),

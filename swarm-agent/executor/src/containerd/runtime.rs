@@ -14,7 +14,7 @@ use tokio::net::UnixStream;
 use super::client::Api;
 use super::{ContainerdConfig, Engine};
 use crate::executor::Runtime;
-use crate::host::HostFeatures;
+use crate::host::{HostFeatures, cgroup_tree};
 use crate::sys::blocking::blocking;
 use crate::{Error, host};
 
@@ -22,28 +22,31 @@ pub(crate) const RUNC: &str = "runc";
 const SHIM_PREFIX: &str = "io.containerd.";
 const RUNC_SHIM: &str = "io.containerd.runc.v2";
 
-/// The one field that is used of containerd's `api/types/runc/options/oci.proto`.
+/// The fields that are used of containerd's `api/types/runc/options/oci.proto`.
 #[derive(Message)]
 struct RuncOptions {
     #[prost(string, tag = "6")]
     binary_name: String,
+    #[prost(bool, tag = "9")]
+    systemd_cgroup: bool,
 }
 
 /// Whether a container may choose this runtime. A path would let it name any binary of the host.
 pub(super) fn is_selectable(runtime: &str, config: &ContainerdConfig) -> bool {
     let is_shim = runtime.starts_with(SHIM_PREFIX) && !runtime.contains('/');
-    is_shim || runtime == RUNC || runtime == config.runtime
+    is_shim || runtime == RUNC || runtime == config.runtime || config.runtimes.contains_key(runtime)
 }
 
 /// A shim such as `io.containerd.kata.v2`, or a binary with runc's command line for runc's shim.
-pub(super) fn stored_runtime(runtime: &str) -> StoredRuntime {
+pub(super) fn stored_runtime(runtime: &str, cgroups_path: &str) -> StoredRuntime {
     let is_shim = runtime.starts_with(SHIM_PREFIX);
     let options = RuncOptions {
         binary_name: runtime.to_owned(),
+        systemd_cgroup: cgroup_tree::scope(cgroups_path).is_some(),
     };
     StoredRuntime {
         name: if is_shim { runtime } else { RUNC_SHIM }.to_owned(),
-        options: (!is_shim && runtime != RUNC).then(|| Any {
+        options: (!is_shim && (runtime != RUNC || options.systemd_cgroup)).then(|| Any {
             type_url: "containerd.runc.v1.Options".to_owned(),
             value: options.encode_to_vec(),
         }),
@@ -119,6 +122,7 @@ impl Engine {
             init_binary: self.init_binary.clone(),
             apparmor: !self.apparmor.profile(false).is_empty(),
             cgroup_namespace: self.host.cgroup_v2,
+            systemd_cgroups: self.host.systemd_cgroups,
             missing_limits: self.host.missing_limits.clone(),
             warnings: self.warnings(),
         })
@@ -151,10 +155,22 @@ mod tests {
             ("crun", RUNC_SHIM, Some("crun")),
             ("io.containerd.kata.v2", "io.containerd.kata.v2", None),
         ] {
-            let stored = stored_runtime(runtime);
+            let stored = stored_runtime(runtime, "/swarm/c1");
             let decode = |any: Any| RuncOptions::decode(&any.value[..]).unwrap().binary_name;
             assert_eq!(stored.name, shim);
             assert_eq!(stored.options.map(decode).as_deref(), binary);
+        }
+    }
+
+    #[test]
+    fn runc_uses_systemd_only_for_a_scope() {
+        for (runtime, cgroups_path, uses_systemd) in [
+            ("runc", "a.slice:swarm:c1", true),
+            ("crun", "/a.slice/c1", false),
+        ] {
+            let options = stored_runtime(runtime, cgroups_path).options.unwrap();
+            let options = RuncOptions::decode(&options.value[..]).unwrap();
+            assert_eq!(options.systemd_cgroup, uses_systemd, "{cgroups_path}");
         }
     }
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod apparmor;
 pub(crate) mod cdi;
+pub(crate) mod cgroup_tree;
 pub(crate) mod cgroups;
 pub(crate) mod devices;
 pub(crate) mod mount_table;
@@ -55,6 +56,10 @@ impl Limit {
 pub(crate) struct HostFeatures {
     /// The host has the unified hierarchy alone.
     pub(crate) cgroup_v2: bool,
+    /// systemd manages that hierarchy.
+    pub(crate) systemd_cgroups: bool,
+    /// SELinux is enabled, whether it enforces or not.
+    pub(crate) selinux: bool,
     /// The runtime fails on these, so they are left out, as Docker does.
     pub(crate) missing_limits: BTreeSet<Limit>,
     /// The kernel's release, as `uname -r` prints it.
@@ -79,6 +84,9 @@ impl HostFeatures {
         });
         Self {
             cgroup_v2: controllers.is_ok(),
+            // The test of sd_booted(3).
+            systemd_cgroups: controllers.is_ok() && root.join("run/systemd/system").is_dir(),
+            selinux: root.join("sys/fs/selinux/enforce").exists(),
             missing_limits: match &controllers {
                 Ok(controllers) => missing_in_v2(&cgroups, controllers),
                 Err(_) => missing_in_v1(&cgroups),
@@ -215,6 +223,22 @@ mod tests {
                 ..HostFeatures::default()
             };
             assert_eq!(host(&files, content), expected, "{files}");
+        }
+    }
+
+    #[test]
+    fn selinux_and_a_systemd_that_manages_cgroup_v2_are_found() {
+        let systemd = "../../../run/systemd/system/a.unit";
+        for (files, expected) in [
+            (format!("cgroup.controllers {systemd}"), (true, false)),
+            (format!("cpu/tasks {systemd}"), (false, false)),
+            (
+                "cgroup.controllers ../selinux/enforce".into(),
+                (false, true),
+            ),
+        ] {
+            let found = host(&files, "");
+            assert_eq!((found.systemd_cgroups, found.selinux), expected, "{files}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Names of a log and its rotated predecessors: `json.log`, `json.log.1` (newest) ... `json.log.N`.
+//! Names of a log and its rotated predecessors: `NAME`, `NAME.1` (newest) ... `NAME.N`.
 //! A compressed predecessor has the suffix `.gz`.
 
 use std::fs::{self, File, OpenOptions};

@@ -1,7 +1,7 @@
 //! Container logs on disk, in Docker's json-file form: one JSON object per line, rotated by size.
 //!
 //! ```text
-//! container -- pipes --> shim::run (own process per container) -- appends --> json.log, json.log.1, ...
+//! container -- pipes --> shim::run (own process per container) -- appends --> ID-json.log, .1, ...
 //!                                                                                 ^
 //!                                            reader (in the agent) -- inotify ----+
 //! ```

@@ -91,9 +91,7 @@ async fn output_goes_to_syslog_or_nowhere_if_so_asked() {
     assert_eq!(refused.to_string(), text);
 
     let server = UnixDatagram::bind(&path).unwrap();
-    server
-        .set_read_timeout(Some(crate::support::DEADLINE))
-        .unwrap();
+    server.set_read_timeout(Some(DEADLINE)).unwrap();
     let (_code, printed) = run_script(&executor, "syslog", &setup, "echo hello").await;
     assert_eq!(printed, "hello\n", "the node keeps a copy");
     let mut buffer = [0; 200];

@@ -105,7 +105,7 @@ fn holds(directory: &std::path::Path, memory: &std::path::Path, bytes: &[u8]) ->
         let Ok(kind) = entry.file_type() else {
             return false;
         };
-        if path == memory || path.ends_with("json.log") {
+        if path == memory || path.to_string_lossy().ends_with("-json.log") {
             return false;
         }
         if kind.is_dir() {

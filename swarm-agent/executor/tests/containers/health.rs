@@ -49,6 +49,8 @@ async fn the_images_health_check_decides_whether_a_container_is_healthy() {
         (HealthStatus::Starting, 0)
     );
     assert_eq!(starting.log[0].exit_code, 1);
+    let counts = executor.probe_counts();
+    assert!(counts.all >= 5 && counts.errors == 0, "{counts:?}");
 
     shell_in(&executor, &id, "touch /tmp/ok").await;
     let healthy = found(&mut health, |found| found.status == HealthStatus::Healthy).await;

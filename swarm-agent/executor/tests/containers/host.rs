@@ -118,6 +118,7 @@ async fn another_runtime_and_snapshotter_apply_to_new_containers_and_old_ones_ke
     let config = |snapshotter: &str| ContainerdConfig {
         snapshotter: snapshotter.to_owned(),
         runtime: runtime.display().to_string(),
+        runtimes: [("named".to_owned(), runtime.display().to_string())].into(),
         ..world.config()
     };
     let refused = ContainerdExecutor::connect(config("nosuch"))
@@ -138,7 +139,10 @@ async fn another_runtime_and_snapshotter_apply_to_new_containers_and_old_ones_ke
         .await
         .unwrap();
     executor.create(&id("new"), &setup).await.unwrap();
-    for name in ["old", "new"] {
+    let mut chooser = standalone(&setup);
+    chooser.standalone.as_mut().unwrap().runtime = "named".to_owned();
+    executor.create(&id("chooser"), &chooser).await.unwrap();
+    for name in ["old", "new", "chooser"] {
         executor.start(&id(name)).await.unwrap();
         assert_eq!(within(executor.wait(&id(name))).await.unwrap().code, 7);
     }
@@ -147,6 +151,10 @@ async fn another_runtime_and_snapshotter_apply_to_new_containers_and_old_ones_ke
         calls.contains("start new") && !calls.contains("start old"),
         "{calls}"
     );
+    assert!(calls.contains("start chooser"), "{calls}");
+    let chosen = executor.inspect(&id("chooser")).await.unwrap().isolation;
+    assert_eq!(chosen.runtime, "named");
+    executor.delete(&id("chooser"), false).await.unwrap();
     let isolation = executor.inspect(&id("new")).await.unwrap().isolation;
     assert_eq!(isolation.runtime, runtime.display().to_string());
     assert_eq!(executor.disk_usage().await.unwrap().containers.len(), 2);

@@ -15,7 +15,9 @@ mod volumes;
 
 use std::os::unix::fs::{MetadataExt, symlink};
 
-use crate::support::{World, id, output, read, run_script, shell, wait_for_line, within};
+use crate::support::{
+    DEADLINE, World, id, output, read, run_script, shell, standalone, wait_for_line, within,
+};
 use futures::StreamExt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
@@ -23,7 +25,8 @@ use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use serde_json::json;
 use swarm_agent_executor::{
-    ContainerSetup, ContainerdConfig, ContainerdExecutor, ExecSpec, Executor, LogQuery, LogRotation,
+    ContainerSetup, ContainerdConfig, ContainerdExecutor, Event, ExecSpec, Executor, LogQuery,
+    LogRotation,
 };
 use swarm_core::model::{
     BindMount, ContainerSpec, Labels, Mount, MountKind, ResourceRequirements, Resources,
@@ -197,6 +200,35 @@ async fn limits_reach_the_cgroup_and_an_oom_kill_is_reported() {
     executor.start(&id("oom")).await.unwrap();
     let exit = within(executor.wait(&id("oom"))).await.unwrap();
     assert_eq!((exit.code, exit.oom_killed), (137, true));
+    assert!(executor.inspect(&id("oom")).await.unwrap().oom_killed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_oom_kill_of_a_child_is_reported_until_the_next_start() {
+    let world = World::new().await;
+    let executor = world.connect().await;
+    let mut setup = standalone(&world.setup(&executor, "app:server").await);
+    setup.resources.limits.memory_bytes = 32 << 20;
+    setup.resources.swap_bytes = Some(0);
+    let (id, mut events) = (id("parent"), executor.events());
+    executor.create(&id, &setup).await.unwrap();
+    executor.start(&id).await.unwrap();
+    wait_for_line(&executor, &id, "ready").await;
+    let is_oom_killed = async || executor.inspect(&id).await.unwrap().oom_killed;
+    assert!(!is_oom_killed().await);
+    let greedy = ExecSpec {
+        command: shell("exec tail /dev/zero"),
+        ..ExecSpec::default()
+    };
+    let killed = within(executor.exec(&id, &greedy)).await.unwrap();
+    assert_eq!(killed.exit_code, 137);
+    while within(events.next()).await.unwrap() != (Event::OutOfMemory { id: id.clone() }) {}
+    assert!(is_oom_killed().await);
+    let exit = executor.stop(&id, Some(DEADLINE)).await.unwrap();
+    assert_eq!((exit.code, exit.oom_killed), (3, false));
+    assert!(is_oom_killed().await);
+    executor.start(&id).await.unwrap();
+    assert!(!is_oom_killed().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -482,13 +514,15 @@ async fn logs_are_complete_rotated_and_followed() {
     let directory = world.config().state_dir.join("containers/rotated");
     let (_, printed) = run_script(&executor, "rotated", &setup, script).await;
     assert!(printed.ends_with("line 19999\ntail"), "the newest are kept");
-    for file in ["json.log", "json.log.1", "json.log.2"] {
-        assert!(
-            std::fs::metadata(directory.join(file)).unwrap().len() <= 20_000,
-            "{file}"
-        );
+    for suffix in ["", ".1", ".2"] {
+        let file = std::fs::symlink_metadata(directory.join(format!("rotated-json.log{suffix}")));
+        let file = file.unwrap();
+        assert!(file.is_file() && file.len() <= 20_000, "{suffix}");
     }
-    assert!(!directory.join("json.log.3").exists());
+    assert!(!directory.join("rotated-json.log.3").exists());
+    let shown = executor.inspect(&id("rotated")).await.unwrap().log_path;
+    assert_eq!(shown, Some(directory.join("rotated-json.log")));
+    assert_eq!(read(directory.join("json.log")), read(shown.unwrap()));
     let mut on_terminal = setup;
     on_terminal.spec.tty = true;
     let (_, printed) = run_script(&executor, "tty", &on_terminal, "tty >&2 && echo $TERM").await;

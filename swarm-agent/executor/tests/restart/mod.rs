@@ -2,14 +2,14 @@
 
 mod power_cut;
 
-use crate::support::{World, id, output, shell, wait_for_line, within};
+use crate::support::{DEADLINE, World, id, output, read, shell, wait_for_line, within};
 use futures::StreamExt;
 use nix::mount::{MsFlags, mount};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use swarm_agent_executor::{
-    ContainerSetup, ContainerdExecutor, Error, Event, Executor, ImageStore, LogQuery, PullRequest,
-    SIGTERM, Status,
+    ContainerSetup, ContainerdExecutor, Error, Event, Executor, ImageStore, LogQuery, LogRotation,
+    PullRequest, SIGKILL, SIGTERM, Status,
 };
 use swarm_core::model::{BindMount, Mount, MountKind};
 
@@ -202,7 +202,20 @@ async fn a_container_whose_shim_was_killed_is_reported_as_ended() {
     executor.create(&id, &setup).await.unwrap();
     let pid = executor.start(&id).await.unwrap();
     wait_for_line(&executor, &id, "ready").await;
-    kill(parent(pid), Signal::SIGKILL).unwrap();
+    // The shim ends while a signal is on its way, as it does when the container is just exiting.
+    let shim = parent(pid);
+    kill(shim, Signal::SIGSTOP).unwrap();
+    let end_of_shim = async {
+        for _ in 0..5 {
+            executor.runtime().await.unwrap();
+        }
+        kill(shim, Signal::SIGKILL).unwrap();
+    };
+    let (signalled, ()) = tokio::join!(within(executor.kill(&id, SIGKILL)), end_of_shim);
+    assert!(
+        matches!(signalled, Ok(()) | Err(Error::NotRunning { .. })),
+        "{signalled:?}"
+    );
     let ended = within(executor.wait(&id)).await;
     match ended {
         Ok(exit) => assert_ne!(exit.code, 0),
@@ -216,6 +229,36 @@ async fn a_container_whose_shim_was_killed_is_reported_as_ended() {
     assert_eq!(lines.len(), 1, "following a lost container ends");
     executor.delete(&id, true).await.unwrap();
     assert_eq!(executor.list().await.unwrap(), []);
+}
+
+/// The log shim of an earlier release writes and rotates `json.log`, and nothing links to that.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_of_an_earlier_release_gets_dockers_name_while_it_is_written() {
+    let world = World::new().await;
+    let executor = world.connect().await;
+    let mut setup = world.setup(&executor, "app:server").await;
+    setup.log = Some(LogRotation {
+        max_size_bytes: Some(100),
+        max_files: 3,
+    });
+    setup.spec.args = shell("trap 'echo last; exit' TERM; echo ready; sleep 1000 & wait");
+    let id = id("old");
+    executor.create(&id, &setup).await.unwrap();
+    let directory = world.config().state_dir.join("containers/old");
+    std::fs::write(directory.join("json.log"), "").unwrap();
+    executor.start(&id).await.unwrap();
+    wait_for_line(&executor, &id, "ready").await;
+    drop(executor);
+    let public = directory.join("old-json.log");
+    std::fs::remove_file(&public).unwrap();
+
+    let executor = world.connect().await;
+    assert!(read(&public).contains("ready"));
+    executor.stop(&id, Some(DEADLINE)).await.unwrap();
+    assert!(read(directory.join("json.log.1")).contains("ready"));
+    assert!(read(&public).contains("last"));
+    assert_eq!(executor.inspect(&id).await.unwrap().log_path, Some(public));
+    assert_eq!(output(&executor, &id).await["stdout"], "ready\nlast\n");
 }
 
 /// containerd loses a task when its own files are lost: the shim and the processes live on.
@@ -259,7 +302,7 @@ fn runs(pid: u32) -> bool {
 
 /// The shim of a container's process.
 fn parent(pid: u32) -> Pid {
-    let stat = crate::support::read(format!("/proc/{pid}/stat"));
+    let stat = read(format!("/proc/{pid}/stat"));
     // Name, state, parent; the name is in brackets and may contain anything.
     let after_name = stat.rsplit(") ").next().unwrap();
     Pid::from_raw(after_name.split(' ').nth(1).unwrap().parse().unwrap())

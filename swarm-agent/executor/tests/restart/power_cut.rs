@@ -11,7 +11,7 @@ use swarm_core::model::{Labels, VolumeMount};
 use tonic::Request;
 
 use super::*;
-use crate::support::{read, run_script, standalone};
+use crate::support::{run_script, standalone};
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -165,7 +165,7 @@ async fn damaged_logs_and_mounted_files_harm_neither_old_nor_new_containers() {
             fs::copy(file(&world, &ended, name), file(&world, &new, name)).unwrap();
             damage.apply(&file(&world, &new, name));
         }
-        for name in WRITTEN.into_iter().chain(["json.log"]) {
+        for name in WRITTEN.into_iter().chain([&*format!("{ended}-json.log")]) {
             damage.apply(&file(&world, &ended, name));
         }
         executor = world.connect().await;

@@ -61,7 +61,7 @@ pub(super) fn container(
         entrypoint_words: found.effective.entrypoint_words,
         exposed_ports: found.effective.exposed_ports,
         image_volumes: found.effective.volumes,
-        oom_killed: matches!(&found.status, Status::Exited { exit, .. } if exit.oom_killed),
+        oom_killed: found.oom_killed,
         paths: paths(found.name_files, found.netns),
         standalone: None,
         spec,

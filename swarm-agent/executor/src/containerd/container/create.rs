@@ -26,7 +26,7 @@ use crate::containerd::image::store::LocalImage;
 use crate::containerd::runtime::stored_runtime;
 use crate::containerd::{Engine, joined};
 use crate::executor::{EffectiveConfig, Event, Isolation};
-use crate::host::{HostFeatures, mount_table};
+use crate::host::{HostFeatures, cgroup_tree::cgroups_path, mount_table};
 use crate::logs::forward::check_logger;
 use crate::oci::mounts::{normalise, of_user, tmpfs, validate};
 use crate::oci::{self, Prepared};
@@ -103,7 +103,7 @@ impl Engine {
             secrets: self.secrets.clone(),
             cgroups_path: match options.cgroup_parent.as_str() {
                 "" => self.cgroups_path(id),
-                parent => normalise(&format!("{parent}/{id}")),
+                parent => cgroups_path(&normalise(parent), id, self.host.systemd_cgroups),
             },
             init_binary: self.init_binary.clone(),
             host: self.host.clone(),
@@ -198,11 +198,12 @@ impl Engine {
         document: &Value,
         record: &Record,
     ) -> Result<(), Error> {
+        let runtime = self.config.runtime_named(&record.isolation.runtime);
         let object = Stored {
             id: id.to_string(),
             labels: visible_labels(&record.setup.spec.labels),
             image: record.setup.spec.image.clone(),
-            runtime: Some(stored_runtime(&record.isolation.runtime)),
+            runtime: Some(stored_runtime(runtime, &record.cgroups_path)),
             spec: Some(Any {
                 type_url: SPEC_TYPE.to_owned(),
                 value: document.to_string().into_bytes(),
@@ -441,15 +442,15 @@ fn volume_subpath(mount: &Mount) -> Option<&str> {
     }
 }
 
-/// The user has to make the source of a bind, or to ask for it: Docker's rule for services.
+/// The user has to make the source of a bind, or to ask for it: Docker's rule for services. It is
+/// made only at the start, so that the user can put a file there until then.
 fn bind_source(bind: &BindMount) -> Result<PathBuf, Error> {
     let source = &bind.source;
     let path = PathBuf::from(source);
-    if !path.exists() && bind.create_source {
-        fs::create_dir_all(&path).map_err(Error::file("create", &path))?;
-    }
-    if path.exists() {
-        return check_propagation(bind, &path).map(|()| path);
+    let nearest = path.ancestors().find(|it| it.exists());
+    if let Some(nearest) = nearest.filter(|it| bind.create_source || **it == *path) {
+        check_propagation(bind, nearest)?;
+        return Ok(path);
     }
     Err(Error::InvalidMount {
         kind: "bind",

@@ -5,6 +5,7 @@
 //! monitors, which continue from "healthy" or "starting" and have no failed probes yet.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use containerd_client::types::v1::Status as TaskStatus;
@@ -20,7 +21,7 @@ use tokio::task::JoinHandle;
 use super::pause::is_paused;
 use super::record::Record;
 use crate::containerd::Engine;
-use crate::executor::{Event, ExecStream};
+use crate::executor::{Event, ExecStream, ProbeCounts};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, Timestamp, sys::time};
 
@@ -64,6 +65,22 @@ impl Monitors {
     pub(crate) fn end(&self) {
         let mut monitors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         monitors.clear();
+    }
+}
+
+/// See [`ProbeCounts`].
+#[derive(Debug, Default)]
+pub(crate) struct ProbeCounters {
+    all: AtomicU64,
+    errors: AtomicU64,
+}
+
+impl ProbeCounters {
+    pub(crate) fn counts(&self) -> ProbeCounts {
+        ProbeCounts {
+            all: self.all.load(Ordering::Relaxed),
+            errors: self.errors.load(Ordering::Relaxed),
+        }
     }
 }
 
@@ -138,8 +155,12 @@ impl Check {
                     tracing::debug!(container = %self.id, %error, "skipping a health check");
                     continue;
                 }
-                Err(error) => (-1, error.to_string()),
+                Err(error) => {
+                    self.engine.probes.errors.fetch_add(1, Ordering::Relaxed);
+                    (-1, error.to_string())
+                }
             };
+            self.engine.probes.all.fetch_add(1, Ordering::Relaxed);
             let probe = Probe {
                 start,
                 end: time::now(),

@@ -153,10 +153,12 @@ impl Engine {
         } else if history.started_at.is_none() {
             return Err(Error::NotRunning { id: id.clone() });
         } else {
-            let oom_killed = code == 128 + SIGKILL
-                && cgroup::was_oom_killed(&self.record(id).await?.cgroups_path);
+            // containerd's own report may come after that of the exit.
+            let is_unreported_oom =
+                !history.oom_killed && cgroup::was_oom_killed(&self.record(id).await?.cgroups_path);
+            history.oom_killed |= is_unreported_oom;
             let exit = Exit {
-                oom_killed,
+                oom_killed: history.oom_killed && code == 128 + SIGKILL,
                 ..exit_of(code, at)
             };
             history.exit = Some(exit.clone());
@@ -167,7 +169,7 @@ impl Engine {
                 Survives::Crash
             };
             directory.record_history_with(history.clone(), survives);
-            if oom_killed {
+            if is_unreported_oom {
                 self.publish(Event::OutOfMemory { id: id.clone() });
             }
             self.publish(Event::Exited {
@@ -240,8 +242,12 @@ impl Engine {
             signal,
             ..KillRequest::default()
         };
-        let killed = unless_missing(self.api.tasks().kill(self.api.request(kill)).await)
-            .map_err(self.api.failed("kill task"))?;
+        let killed = unless_missing(self.api.tasks().kill(self.api.request(kill)).await);
+        let killed = match killed.map_err(self.api.failed("kill task")) {
+            // The shim has ended with its container, or it has died and containerd kills that.
+            Err(error) if is_dead_shim(&error) => None,
+            known => known?,
+        };
         if killed.is_some() {
             self.publish(Event::Signalled {
                 id: id.clone(),
@@ -274,12 +280,10 @@ impl Engine {
         Ok(())
     }
 
-    /// A container that does not run needs no signal, and one whose shim died is being killed by
-    /// containerd.
+    /// A container that does not run needs no signal.
     async fn kill_if_running(&self, id: &ContainerId, signal: u32) -> Result<(), Error> {
         match self.kill(id, signal).await {
             Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => Ok(()),
-            Err(error) if is_dead_shim(&error) => Ok(()),
             known => known,
         }
     }

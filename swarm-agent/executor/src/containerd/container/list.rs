@@ -41,7 +41,8 @@ impl Engine {
 
     fn container(&self, id: &ContainerId, record: Record, task: Option<&Process>) -> Container {
         let directory = self.directories.directory(id);
-        let status = status(&record, &directory.history(), task);
+        let history = directory.history();
+        let status = status(&record, &history, task);
         let names_of = directory.name_files_owner().unwrap_or_else(|| id.clone());
         Container {
             id: id.clone(),
@@ -58,6 +59,8 @@ impl Engine {
             created_at: record.created_at,
             paused: matches!(status, Status::Running { .. }) && task.is_some_and(is_paused),
             status,
+            // Releases before 0.4.0 have recorded it only with the exit.
+            oom_killed: history.oom_killed || history.exit.is_some_and(|exit| exit.oom_killed),
             health: record
                 .health
                 .as_ref()
@@ -65,7 +68,7 @@ impl Engine {
                 .map(|health| health.borrow().clone()),
             health_plan: record.health,
             log_driver: record.setup.log_driver,
-            log_path: Some(directory.log()),
+            log_path: Some(directory.public_log()),
             name_files: self.directories.directory(&names_of).name_files(),
         }
     }

@@ -46,9 +46,10 @@ impl Engine {
         }
         write_file(&directory.warnings(), warnings.join("\n").as_bytes())?;
         if let Some(options) = &setup.standalone {
-            self.apply_host_edits(id, options).await?;
+            self.apply_host_edits(id, record, options).await?;
         }
         self.ensure_profile(&record.isolation.apparmor_profile)?;
+        directory.link_log();
         let config = log_config(id, record, directory, self.config.log)?;
         self.open_stdio(id, &setup.spec, config).await
     }

@@ -12,6 +12,13 @@ use nix::sched::{CloneFlags, unshare};
 const MAX_DATA_BYTES: usize = 4095;
 
 pub(super) fn mount(snapshot: &Mount, target: &Path) -> io::Result<()> {
+    // Such as `format/mkdir/overlay`, which the erofs snapshotter of containerd 2.2 returns.
+    if snapshot.r#type.contains('/') {
+        return Err(io::Error::other(format!(
+            "the mount type {} needs containerd's mount manager, which is not supported: start the agent with another --snapshotter",
+            snapshot.r#type
+        )));
+    }
     let (flags, options) = split_options(&snapshot.options);
     let target = std::path::absolute(target)?;
     let mount = |data: &str| {
@@ -92,4 +99,20 @@ fn relative_layers<'a>(options: &[&'a str]) -> Option<(&'a Path, String)> {
         relative.collect::<Option<Vec<_>>>()?.join(":")
     );
     Some((shared, [&others[..], &[&lower]].concat().join(",")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_for_containerds_mount_manager_is_refused_by_name() {
+        let snapshot = Mount {
+            r#type: "format/mkdir/overlay".to_owned(),
+            ..Mount::default()
+        };
+        let target = tempfile::tempdir().unwrap();
+        let refusal = mount(&snapshot, target.path()).unwrap_err().to_string();
+        assert!(refusal.contains("format/mkdir/overlay needs"), "{refusal}");
+    }
 }

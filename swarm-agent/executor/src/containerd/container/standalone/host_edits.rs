@@ -1,6 +1,6 @@
 //! Looks up what may have changed since a standalone container was created or last started, and
-//! puts it into the runtime specification: devices, and the namespaces and name files of other
-//! containers.
+//! puts it into the runtime specification: its user's groups, devices, and the namespaces and name
+//! files of other containers.
 
 use std::path::PathBuf;
 
@@ -11,11 +11,14 @@ use swarm_core::standalone::runtime::{Namespace, RuntimeOptions, Shm};
 use super::BASE_SPEC;
 use crate::Error;
 use crate::containerd::Engine;
-use crate::containerd::container::record::{parse_spec, runtime_spec};
+use crate::containerd::container::record::{Record, parse_spec, runtime_spec};
+use crate::containerd::container::rootfs::Mounted;
 use crate::host::cdi;
 use crate::host::devices::{self, DeviceNode};
 use crate::oci::host_edits::HostEdits;
+use crate::oci::process::user_value;
 use crate::oci::standalone::shm_bytes;
+use crate::oci::user::{self, ResolvedUser};
 use crate::spec::ContainerId;
 use crate::sys::blocking::blocking;
 
@@ -26,12 +29,17 @@ impl Engine {
     pub(crate) async fn apply_host_edits(
         &self,
         id: &ContainerId,
+        record: &Record,
         options: &RuntimeOptions,
     ) -> Result<(), Error> {
         let mut stored = self.stored(id).await?;
         let mut spec = stored.spec.take().unwrap_or_default();
         let base = stored.extensions.entry(BASE_SPEC.to_owned());
         let mut document = parse_spec(&base.or_insert_with(|| spec.clone()).value)?;
+        let history = self.directories.directory(id).history();
+        if history.started_at.is_some() {
+            document["process"]["user"] = user_value(&self.find_user(id, record).await?);
+        }
         let mut edits = blocking(|| self.find_devices(options, &document))?;
         self.find_namespaces(id, options, &mut edits).await?;
         edits.name_files = self.find_name_files(id).await?;
@@ -45,6 +53,19 @@ impl Engine {
         spec.value = edited;
         stored.spec = Some(spec);
         self.replace_spec(stored).await
+    }
+
+    /// The user by the account files as an earlier run has left them.
+    async fn find_user(&self, id: &ContainerId, record: &Record) -> Result<ResolvedUser, Error> {
+        let mut spec = record.setup.spec.clone();
+        record.effective.apply(&mut spec);
+        let snapshot = self.snapshot_mounts(id).await?;
+        let accounts = blocking(|| {
+            self.secrets.ensure(id)?;
+            let mounted = Mounted::new(&snapshot, &self.secrets.image_mount(id))?;
+            mounted.root()?.accounts()
+        })?;
+        Ok(user::resolve(&accounts, &spec.user, &spec.groups)?)
     }
 
     fn find_devices(&self, options: &RuntimeOptions, document: &Value) -> Result<HostEdits, Error> {
