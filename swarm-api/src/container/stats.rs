@@ -7,7 +7,20 @@ use serde::Serialize;
 use swarm_core::time::Timestamp;
 use swarm_derive::docker;
 
-use crate::{container::Container, json::rfc3339};
+use crate::{
+    container::Container,
+    json::{is_default, rfc3339},
+};
+
+/// The lists of `blkio_stats` that only the I/O scheduler CFQ has filled. Linux 5.0 has removed it.
+const CFQ_LISTS: [&str; 6] = [
+    "io_queue_recursive",
+    "io_service_time_recursive",
+    "io_wait_time_recursive",
+    "io_merged_recursive",
+    "io_time_recursive",
+    "sectors_recursive",
+];
 
 /// The resource usage of one container at one moment. All zero if it does not run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,13 +32,15 @@ pub struct ResourceUsage {
     /// Processes.
     pub pids: PidsStats,
     /// Bytes that were read from and written to disks.
-    pub disks: Vec<DiskBytes>,
+    pub disk_bytes: Vec<DiskCounter>,
+    /// The number of these reads and writes.
+    pub disk_operations: Vec<DiskCounter>,
     /// Traffic by interface.
     pub networks: BTreeMap<String, InterfaceStats>,
 }
 
 /// CPU time of a container, and of the whole host as the measure.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct CpuStats {
     /// Time of the container.
     pub cpu_usage: CpuUsage,
@@ -33,13 +48,33 @@ pub struct CpuStats {
     pub system_cpu_usage: u64,
     /// Number of CPUs.
     pub online_cpus: u32,
+    /// What its CPU limit has held back.
+    pub throttling_data: ThrottlingData,
+}
+
+/// How often a container has used up its CPU quota.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct ThrottlingData {
+    /// The periods in which it has run with a quota.
+    pub periods: u64,
+    /// Those in which it has used that up.
+    pub throttled_periods: u64,
+    /// How long it has waited for that reason, in nanoseconds.
+    pub throttled_time: u64,
 }
 
 /// CPU time of a container in nanoseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct CpuUsage {
     /// All of it.
     pub total_usage: u64,
+    /// The same on each CPU. Only cgroup v1 counts that.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub percpu_usage: Vec<u64>,
+    /// The part in the kernel.
+    pub usage_in_kernelmode: u64,
+    /// The part in user space.
+    pub usage_in_usermode: u64,
 }
 
 /// Memory in bytes.
@@ -47,6 +82,12 @@ pub struct CpuUsage {
 pub struct MemoryStats {
     /// What is used, with the page cache.
     pub usage: u64,
+    /// The most that was ever used.
+    #[serde(skip_serializing_if = "is_default")]
+    pub max_usage: u64,
+    /// How often the limit was reached (cgroup v1), or reached with nothing to reclaim (v2).
+    #[serde(skip_serializing_if = "is_default")]
+    pub failcnt: u64,
     /// The limit, or all memory of the host.
     pub limit: u64,
     /// The kernel's `memory.stat`. Clients subtract the inactive page cache.
@@ -58,18 +99,22 @@ pub struct MemoryStats {
 pub struct PidsStats {
     /// How many there are.
     pub current: u64,
+    /// How many there may be. Without a limit, Docker has none with cgroup v1, and the largest
+    /// number with v2.
+    #[serde(skip_serializing_if = "is_default")]
+    pub limit: u64,
 }
 
-/// Bytes that went to or from one disk.
+/// Bytes or operations that went to or from one disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct DiskBytes {
+pub struct DiskCounter {
     /// Major number of the disk.
     pub major: u64,
     /// Minor number of the disk.
     pub minor: u64,
     /// `read` or `write`.
     pub op: String,
-    /// The number of bytes.
+    /// Their number.
     pub value: u64,
 }
 
@@ -100,13 +145,11 @@ pub struct Stats {
     precpu_stats: CpuStats,
     memory_stats: MemoryStats,
     pids_stats: PidsStats,
-    blkio_stats: BlkioStats,
+    blkio_stats: BTreeMap<&'static str, Vec<DiskCounter>>,
+    /// This and the next have values only on Windows.
+    num_procs: u32,
+    storage_stats: BTreeMap<String, u64>,
     networks: BTreeMap<String, InterfaceStats>,
-}
-
-#[derive(Clone, Debug, Serialize)]
-struct BlkioStats {
-    io_service_bytes_recursive: Vec<DiskBytes>,
 }
 
 impl Stats {
@@ -116,6 +159,9 @@ impl Stats {
         (read, usage): (Timestamp, ResourceUsage),
         (preread, before): (Timestamp, CpuStats),
     ) -> Self {
+        let mut blkio_stats = BTreeMap::from(CFQ_LISTS.map(|name| (name, Vec::new())));
+        blkio_stats.insert("io_service_bytes_recursive", usage.disk_bytes);
+        blkio_stats.insert("io_serviced_recursive", usage.disk_operations);
         Self {
             id: container.id.clone(),
             name: format!("/{}", container.name),
@@ -126,9 +172,9 @@ impl Stats {
             precpu_stats: before,
             memory_stats: usage.memory,
             pids_stats: usage.pids,
-            blkio_stats: BlkioStats {
-                io_service_bytes_recursive: usage.disks,
-            },
+            blkio_stats,
+            num_procs: 0,
+            storage_stats: BTreeMap::new(),
             networks: usage.networks,
         }
     }

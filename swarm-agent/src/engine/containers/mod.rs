@@ -115,12 +115,12 @@ impl Containers for LocalHost {
 
     async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError> {
         let pid = self.init_pid(id).await?;
-        Ok(pid.map_or_else(ResourceUsage::default, stats::read_usage))
+        Ok(pid.map_or_else(ResourceUsage::default, |pid| stats::read_usage(id, pid)))
     }
 
     async fn top(&self, id: &str, arguments: &str) -> Result<Top, HostError> {
         let first = self.init_pid(id).await?;
-        let processes = first.map_or_else(Vec::new, stats::processes);
+        let processes = first.map_or_else(Vec::new, |pid| stats::processes(id, pid));
         let mut ps = tokio::process::Command::new("ps");
         let printed = ps.args(arguments.split_whitespace()).output().await;
         let printed = printed.map_err(|error| failed("running ps", &error))?;

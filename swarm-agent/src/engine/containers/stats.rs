@@ -1,4 +1,4 @@
-//! A container's resource usage, from the cgroup and the network namespace of its init process.
+//! A container's resource usage, from its cgroup and the network namespace of its init process.
 
 use std::{
     collections::BTreeMap,
@@ -6,8 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use swarm_agent_executor::cgroup_processes;
 use swarm_api::container::stats::{
-    CpuStats, CpuUsage, DiskBytes, InterfaceStats, MemoryStats, PidsStats, ResourceUsage,
+    CpuStats, CpuUsage, DiskCounter, InterfaceStats, MemoryStats, PidsStats, ResourceUsage,
+    ThrottlingData,
 };
 
 /// Where control groups are mounted: all controllers with version 2, or a directory for each with
@@ -15,87 +17,143 @@ use swarm_api::container::stats::{
 const ROOT: &str = "/sys/fs/cgroup";
 /// Nanoseconds of a tick of `/proc/stat` (100 per second on all architectures that Linux supports).
 const TICK: u64 = 10_000_000;
+const MICROSECOND: u64 = 1_000;
 
-/// The control groups of a process.
-struct Cgroups(String);
+/// The control groups of a container.
+struct Cgroups<'a> {
+    root: &'a Path,
+    id: &'a str,
+    /// `/proc/PID/cgroup` of its init process. Lines are `number:controllers:path`.
+    of_init: String,
+}
 
-impl Cgroups {
-    fn of(pid: u32) -> Option<Self> {
-        fs::read_to_string(format!("/proc/{pid}/cgroup"))
-            .ok()
-            .map(Self)
+impl<'a> Cgroups<'a> {
+    fn of(id: &'a str, pid: u32) -> Option<Self> {
+        Some(Self {
+            root: Path::new(ROOT),
+            id,
+            of_init: fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?,
+        })
     }
 
-    /// The directory of a controller with version 1, or the only one with version 2. Lines are
-    /// `number:controllers:path`.
+    /// The directory of a controller with version 1, or the only one with version 2. The init
+    /// process may have moved to a child, as systemd does. Whatever the runtime and the driver, the
+    /// container's own cgroup has its identifier in the name.
     fn directory(&self, controller: &str) -> Option<PathBuf> {
-        let mut lines = self.0.lines().filter_map(|line| {
+        let mut lines = self.of_init.lines().filter_map(|line| {
             let (names, path) = line.split_once(':')?.1.split_once(':')?;
             Some((names, path.trim_start_matches('/')))
         });
         let mut own = lines
             .clone()
             .filter(|(names, _)| names.split(',').any(|name| name == controller));
-        if let Some((_, path)) = own.next() {
-            return Some(Path::new(ROOT).join(controller).join(path));
+        let (mut directory, path) = match own.next() {
+            Some((_, path)) => (self.root.join(controller), path),
+            None => (self.root.into(), lines.rfind(|it| it.0.is_empty())?.1),
+        };
+        for name in path.split('/') {
+            directory.push(name);
+            if name.contains(self.id) {
+                break;
+            }
         }
-        let (_, path) = lines.rfind(|(names, _)| names.is_empty())?;
-        Some(Path::new(ROOT).join(path))
+        Some(directory)
     }
 
     /// The content of the first of these files that exists.
     fn read(&self, controller: &str, files: &[&str]) -> String {
-        let directory = self.directory(controller).unwrap_or_default();
-        let mut texts = files
-            .iter()
-            .filter_map(|file| fs::read_to_string(directory.join(file)).ok());
-        texts.next().unwrap_or_default()
+        let directory = self.directory(controller);
+        let read = |file: &&str| fs::read_to_string(directory.as_ref()?.join(file)).ok();
+        files.iter().find_map(read).unwrap_or_default()
+    }
+
+    fn cpu(&self) -> (CpuUsage, ThrottlingData) {
+        let stat = pairs(&self.read("cpu", &["cpu.stat"]));
+        let ticks = pairs(&self.read("cpuacct", &["cpuacct.stat"]));
+        let field = |name: &str| stat.get(name).copied().unwrap_or(0);
+        // Each version has only one of the two terms.
+        let time = |v1: u64, v2: &str| v1 + field(v2) * MICROSECOND;
+        let ticked = |name: &str| ticks.get(name).map_or(0, |count| count * TICK);
+        let total = number(&self.read("cpuacct", &["cpuacct.usage"]));
+        let per_cpu = self.read("cpuacct", &["cpuacct.usage_percpu"]);
+        let usage = CpuUsage {
+            total_usage: time(total, "usage_usec"),
+            percpu_usage: per_cpu.split_whitespace().map(number).collect(),
+            usage_in_kernelmode: time(ticked("system"), "system_usec"),
+            usage_in_usermode: time(ticked("user"), "user_usec"),
+        };
+        let throttling = ThrottlingData {
+            periods: field("nr_periods"),
+            throttled_periods: field("nr_throttled"),
+            throttled_time: time(field("throttled_time"), "throttled_usec"),
+        };
+        (usage, throttling)
+    }
+
+    fn memory(&self, meminfo: &str) -> MemoryStats {
+        let read = |files: &[&str]| self.read("memory", files);
+        let ooms = pairs(&read(&["memory.events"])).remove("oom");
+        let mut stats = pairs(&read(&["memory.stat"]));
+        // Linux 5.9 has split these in two, and Docker still has their names.
+        for name in ["workingset_refault", "workingset_activate"] {
+            let part = |kind| stats.get(&format!("{name}_{kind}")).copied();
+            if let (Some(anon), Some(file)) = (part("anon"), part("file")) {
+                stats.insert(name.to_owned(), anon + file);
+            }
+        }
+        MemoryStats {
+            usage: number(&read(&["memory.usage_in_bytes", "memory.current"])),
+            max_usage: number(&read(&["memory.max_usage_in_bytes", "memory.peak"])),
+            failcnt: ooms.unwrap_or_else(|| number(&read(&["memory.failcnt"]))),
+            limit: memory_limit(&read(&["memory.limit_in_bytes", "memory.max"]), meminfo),
+            stats,
+        }
+    }
+
+    fn pids(&self) -> PidsStats {
+        let is_v2 = self.root.join("cgroup.controllers").exists();
+        let limit = self.read("pids", &["pids.max"]);
+        let is_largest = is_v2 && limit.trim() == "max";
+        PidsStats {
+            current: number(&self.read("pids", &["pids.current"])),
+            limit: if is_largest { u64::MAX } else { number(&limit) },
+        }
+    }
+
+    /// `stat` and `meminfo` are the host's files in `/proc`.
+    fn usage(&self, stat: &str, meminfo: &str) -> ResourceUsage {
+        let (cpu_usage, throttling_data) = self.cpu();
+        let counters = |v1: &str, v2| disks(&self.read("blkio", &[v1, "io.stat"]), v2);
+        ResourceUsage {
+            cpu: CpuStats {
+                cpu_usage,
+                throttling_data,
+                ..host_time(stat)
+            },
+            memory: self.memory(meminfo),
+            pids: self.pids(),
+            disk_bytes: counters("blkio.throttle.io_service_bytes_recursive", "bytes"),
+            disk_operations: counters("blkio.throttle.io_serviced_recursive", "ios"),
+            networks: BTreeMap::new(),
+        }
     }
 }
 
-/// The processes in the control group of a container's first process.
-pub(super) fn processes(pid: u32) -> Vec<u32> {
-    let Some(cgroups) = Cgroups::of(pid) else {
-        return Vec::new();
-    };
-    let numbers = cgroups.read("memory", &["cgroup.procs"]);
-    numbers
-        .lines()
-        .filter_map(|line| line.parse().ok())
-        .collect()
+/// The processes of the container with this init process.
+pub(super) fn processes(id: &str, pid: u32) -> Vec<u32> {
+    let directory = Cgroups::of(id, pid).and_then(|cgroups| cgroups.directory("memory"));
+    directory.map_or_else(Vec::new, |directory| cgroup_processes(&directory))
 }
 
 /// Reads the resource usage of the container with this init process.
-pub(super) fn read_usage(pid: u32) -> ResourceUsage {
-    let Some(cgroups) = Cgroups::of(pid) else {
+pub(super) fn read_usage(id: &str, pid: u32) -> ResourceUsage {
+    let Some(cgroups) = Cgroups::of(id, pid) else {
         return ResourceUsage::default();
     };
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let microseconds = |text: &str| pairs(text).get("usage_usec").map(|time| time * 1_000);
-    let time = cgroups.read("cpuacct", &["cpuacct.usage", "cpu.stat"]);
     ResourceUsage {
-        cpu: CpuStats {
-            cpu_usage: CpuUsage {
-                total_usage: microseconds(&time).unwrap_or_else(|| number(&time)),
-            },
-            ..host_time(&read("/proc/stat"))
-        },
-        memory: MemoryStats {
-            usage: number(&cgroups.read("memory", &["memory.usage_in_bytes", "memory.current"])),
-            limit: memory_limit(
-                &cgroups.read("memory", &["memory.limit_in_bytes", "memory.max"]),
-                &read("/proc/meminfo"),
-            ),
-            stats: pairs(&cgroups.read("memory", &["memory.stat"])),
-        },
-        pids: PidsStats {
-            current: number(&cgroups.read("pids", &["pids.current"])),
-        },
-        disks: disks(&cgroups.read(
-            "blkio",
-            &["blkio.throttle.io_service_bytes_recursive", "io.stat"],
-        )),
         networks: interfaces(&read(&format!("/proc/{pid}/net/dev"))),
+        ..cgroups.usage(&read("/proc/stat"), &read("/proc/meminfo"))
     }
 }
 
@@ -140,8 +198,9 @@ fn memory_limit(limit: &str, meminfo: &str) -> u64 {
         .map_or(all, |limit: u64| limit.min(all))
 }
 
-/// `8:0 Read 4096` with version 1, `8:0 rbytes=4096 wbytes=0 ...` with version 2.
-fn disks(text: &str) -> Vec<DiskBytes> {
+/// `8:0 Read 4096` with version 1, `8:0 rbytes=4096 wbytes=0 rios=1 ...` with version 2, where
+/// `unit` selects `bytes` or `ios`.
+fn disks(text: &str, unit: &str) -> Vec<DiskCounter> {
     let mut found = Vec::new();
     for line in text.lines() {
         let Some((disk, rest)) = line.split_once(' ') else {
@@ -152,12 +211,12 @@ fn disks(text: &str) -> Vec<DiskBytes> {
         };
         let words: Vec<&str> = rest.split([' ', '=']).collect();
         for pair in words.chunks_exact(2) {
-            let op = match pair[0] {
-                "Read" | "rbytes" => "read",
-                "Write" | "wbytes" => "write",
+            let op = match pair[0].strip_suffix(unit).unwrap_or(pair[0]) {
+                "Read" | "r" => "read",
+                "Write" | "w" => "write",
                 _ => continue,
             };
-            found.push(DiskBytes {
+            found.push(DiskCounter {
                 major: number(major),
                 minor: number(minor),
                 op: op.to_owned(),
@@ -212,16 +271,74 @@ fn interfaces(text: &str) -> BTreeMap<String, InterfaceStats> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_controller_has_a_directory_of_its_own_or_shares_one() {
-        let both = Cgroups(String::from("4:memory:/a/b\n3:cpu,cpuacct:/c\n0::/d\n"));
-        for (controller, directory) in [
-            ("memory", "/sys/fs/cgroup/memory/a/b"),
-            ("cpuacct", "/sys/fs/cgroup/cpuacct/c"),
-            ("pids", "/sys/fs/cgroup/d"),
-        ] {
-            assert_eq!(both.directory(controller).unwrap(), Path::new(directory));
+    /// Files as `CONTROLLER NAME TEXT`, with `;` for a line break. Version 2 has no controllers.
+    const V1: &str = "cpuacct cpuacct.usage 90000000
+        cpuacct cpuacct.stat user 5;system 4
+        cpuacct cpuacct.usage_percpu 80000000 10000000
+        cpu cpu.stat nr_periods 3;nr_throttled 2;throttled_time 1000
+        memory memory.usage_in_bytes 10
+        memory memory.max_usage_in_bytes 20
+        memory memory.limit_in_bytes 30
+        memory memory.failcnt 6
+        memory memory.stat workingset_refault_anon 1;workingset_refault_file 2
+        pids pids.current 7
+        pids pids.max max
+        blkio blkio.throttle.io_service_bytes_recursive 8:0 Read 512;8:0 Write 0;Total 512
+        blkio blkio.throttle.io_serviced_recursive 8:0 Read 1;8:0 Write 0;Total 1";
+    const V2: &str = ". cpu.stat usage_usec 90000;user_usec 50000;system_usec 40000;nr_periods 3;\
+          nr_throttled 2;throttled_usec 1
+        . memory.current 10
+        . memory.peak 20
+        . memory.max 30
+        . memory.events max 99;oom 6
+        . memory.stat workingset_refault_anon 1;workingset_refault_file 2
+        . pids.current 7
+        . pids.max max
+        . ../../cgroup.controllers cpu
+        . io.stat 8:0 rbytes=512 wbytes=0 rios=1 wios=0 dbytes=9 dios=9";
+
+    /// The usage of a container with the cgroup `a/swarm-c1.scope` and these files in it.
+    fn usage(of_init: &str, files: &str) -> ResourceUsage {
+        let root = tempfile::tempdir().unwrap();
+        for line in files.lines() {
+            let words: Vec<_> = line.trim().splitn(3, ' ').collect();
+            let directory = root.path().join(words[0]).join("a/swarm-c1.scope");
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join(words[1]), words[2].replace(';', "\n")).unwrap();
         }
+        let cgroups = Cgroups {
+            root: root.path(),
+            id: "c1",
+            of_init: of_init.replace("PATH", "/a/swarm-c1.scope/init.scope"),
+        };
+        cgroups.usage("", "MemTotal: 4 kB")
+    }
+
+    #[test]
+    fn usage_is_that_of_the_containers_cgroup_with_both_versions() {
+        let mut v1 = usage(
+            "4:memory:PATH\n3:cpu,cpuacct:PATH\n2:pids:PATH\n1:blkio:PATH",
+            V1,
+        );
+        let cpu = serde_json::json!({
+            "cpu_usage": {
+                "total_usage": 90_000_000, "percpu_usage": [80_000_000, 10_000_000],
+                "usage_in_kernelmode": 40_000_000, "usage_in_usermode": 50_000_000,
+            },
+            "throttling_data": {"periods": 3, "throttled_periods": 2, "throttled_time": 1000},
+            "system_cpu_usage": 0, "online_cpus": 0,
+        });
+        assert_eq!(serde_json::to_value(&v1.cpu).unwrap(), cpu);
+        let memory = &v1.memory;
+        let numbers = [memory.usage, memory.max_usage, memory.limit, memory.failcnt];
+        assert_eq!(numbers, [10, 20, 30, 6]);
+        assert_eq!(memory.stats["workingset_refault"], 3);
+        assert_eq!([v1.pids.current, v1.pids.limit], [7, 0]);
+        let read = [v1.disk_bytes[0].value, v1.disk_operations[0].value];
+        assert_eq!(read, [512, 1]);
+        v1.cpu.cpu_usage.percpu_usage.clear();
+        v1.pids.limit = u64::MAX;
+        assert_eq!(usage("0::PATH", V2), v1);
     }
 
     #[test]
@@ -238,8 +355,8 @@ mod tests {
             assert_eq!(memory_limit(limit, meminfo), expected);
         }
         let read = |text| {
-            let disks = disks(text);
-            let row = |disk: DiskBytes| (disk.major, disk.minor, disk.op, disk.value);
+            let disks = disks(text, "bytes");
+            let row = |disk: DiskCounter| (disk.major, disk.minor, disk.op, disk.value);
             disks.into_iter().map(row).collect::<Vec<_>>()
         };
         let expected = [(8, 1, "read".to_owned(), 5), (8, 1, "write".to_owned(), 6)];

@@ -41,7 +41,7 @@ impl Watch {
             .container_stats(&self.container.id)
             .await;
         let (time, usage) = (now(), usage.ok()?);
-        let before = std::mem::replace(&mut self.before, (time, usage.cpu));
+        let before = std::mem::replace(&mut self.before, (time, usage.cpu.clone()));
         let stats = Stats::new(&self.container, (time, usage), before);
         Some((stats, self))
     }
