@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{self as executor, ContainerId, Status};
 use swarm_api::HttpError;
-use swarm_core::standalone::restart::Backoff;
+use swarm_core::{standalone::restart::Backoff, time::Timestamp};
 use swarm_proto::now;
 use tokio::time::sleep;
 use tracing::warn;
@@ -115,11 +115,13 @@ impl Containers {
                 None => self.connect(entry, &entry.record()).await?,
             }
             self.set_link_variables(entry).await?;
-            Ok::<_, Failure>(self.start_process(entry.id()).await?)
+            let asked_at = now();
+            let pid = self.start_process(entry.id()).await?;
+            let started_at = self.started_at(entry.id()).await;
+            Ok::<_, Failure>((pid, started_at.unwrap_or(asked_at)))
         };
         match started.await {
-            Ok(pid) => {
-                let started_at = now();
+            Ok((pid, started_at)) => {
                 entry.change(|state| {
                     (state.phase, state.failure) = (Phase::Running { pid, started_at }, None);
                 });
@@ -134,6 +136,15 @@ impl Containers {
                 });
                 Err(failure)
             }
+        }
+    }
+
+    /// The time that the executor has recorded before the process could write its first line.
+    async fn started_at(&self, id: &ContainerId) -> Option<Timestamp> {
+        match self.executor.inspect(id).await.ok()?.status {
+            Status::Running { started_at, .. } | Status::Lost { started_at } => Some(started_at),
+            Status::Exited { started_at, .. } => started_at,
+            Status::Created => None,
         }
     }
 

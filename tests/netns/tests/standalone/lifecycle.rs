@@ -4,6 +4,7 @@
 use std::{fs, thread};
 
 use anyhow::ensure;
+use serde_json::{Value, json};
 use swarm_testkit::{
     http,
     lab::{Host, Lab, Plan},
@@ -192,6 +193,50 @@ fn a_run_that_fails_or_removes_itself_leaves_nothing() {
     docker.ok("rm owner");
     docker.ok(&format!("run --rm -v {volume}:/data IMAGE true"));
     assert_eq!(docker.ok("volume ls -q"), volume);
+}
+
+#[test]
+fn the_state_and_the_usage_of_a_container_are_complete() {
+    let lab = lab();
+    let docker = Client::of(&lab);
+    let get = |path: &str| -> Value {
+        let reply = http::request_unix("GET", &lab.host(1).socket(), path, "").unwrap();
+        serde_json::from_slice(&reply.body).unwrap()
+    };
+    // The first process moves to a child of its cgroups, as systemd does, and leaves one behind.
+    let script = "sleep_999_&_cd_/sys/fs/cgroup;for_c_in_._memory_pids;do_mkdir_$c/own_&&_\
+                  echo_1_>$c/own/cgroup.procs;done_2>/dev/null;echo_ready;exec_sleep_999";
+    docker.ok(&format!(
+        "run -d --name=box --privileged --pids-limit=50 --cpus=0.5 -v data:/data:ro \
+         --entrypoint=sh IMAGE -c {script}"
+    ));
+    let started_at = "inspect --format={{.State.StartedAt}} box";
+    let since = docker.ok(started_at);
+    docker.until(&format!("logs --since={since} box"), "ready");
+    let pid = docker.ok("inspect --format={{.State.Pid}} box");
+    let cgroups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
+    assert!(cgroups.contains("/own\n"), "{cgroups}");
+    let top = get("/containers/box/top");
+    assert_eq!(top["Processes"].as_array().unwrap().len(), 2, "{top}");
+    let stats = get("/containers/box/stats?stream=0&one-shot=1");
+    assert_eq!(stats["pids_stats"], json!({"current": 2, "limit": 50}));
+    for member in [
+        "/cpu_stats/throttling_data/throttled_periods",
+        "/cpu_stats/cpu_usage/usage_in_usermode",
+        "/memory_stats/max_usage",
+        "/blkio_stats/io_serviced_recursive",
+        "/blkio_stats/sectors_recursive",
+        "/num_procs",
+        "/storage_stats",
+    ] {
+        assert!(stats.pointer(member).is_some(), "no {member} in {stats}");
+    }
+    docker.fails("cp /etc/passwd box:/data", 1, "volume is marked read-only");
+    docker.ok("pause box");
+    let counts = "info --format={{.ContainersRunning}},{{.ContainersPaused}},{{.Containers}}";
+    assert_eq!(docker.ok(counts), "0,1,1");
+    docker.ok("kill box");
+    assert_eq!(docker.ok(started_at), since);
 }
 
 /// Names and states of all containers, by name.
