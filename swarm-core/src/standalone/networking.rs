@@ -20,6 +20,16 @@ pub struct Networking {
     pub ports: Vec<PortBinding>,
 }
 
+impl Networking {
+    /// Puts the network `primary` first and the others by name. The order decides the default route,
+    /// which must not depend on how a tool has connected the container before its start.
+    pub fn sort(&mut self, primary: &str) {
+        self.endpoints.sort_by(|a, b| {
+            (a.network != primary, &a.network).cmp(&(b.network != primary, &b.network))
+        });
+    }
+}
+
 /// How a container wants to be connected to one network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -42,6 +52,14 @@ pub struct EndpointConfig {
     pub driver_options: BTreeMap<String, String>,
     /// The network with the highest priority has the default route.
     pub gateway_priority: i64,
+}
+
+impl EndpointConfig {
+    /// The addresses that it asks for.
+    pub fn static_addresses(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        let ipv4 = self.address.map(IpAddr::V4);
+        ipv4.into_iter().chain(self.ipv6.map(IpAddr::V6))
+    }
 }
 
 /// One `--link`.

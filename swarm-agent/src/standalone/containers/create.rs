@@ -12,6 +12,7 @@ use swarm_api::{
     container::create::{ContainerCreate, ContainerCreated},
 };
 use swarm_core::{
+    allocator::local_networks::BRIDGE_DRIVER,
     labels::{review, table::Kind},
     model::{MACVLAN, Mount, MountKind},
     standalone::{Definition, restart::Supervision, runtime::Namespace},
@@ -52,6 +53,7 @@ impl Containers {
             Ok(entry) => {
                 let entry = Arc::new(entry);
                 self.index().entries.insert(id.clone(), Arc::clone(&entry));
+                self.reserve_addresses();
                 self.notify(&entry, Change::Created);
                 warnings.extend(self.executor.warnings(&id));
                 warnings.extend(allow_lists(&entry).err().map(|error| {
@@ -96,6 +98,7 @@ impl Containers {
             self.networks.check(&definition.networking)?;
         }
         record.networking = definition.networking.clone();
+        self.sort_networks(&mut record);
         record
             .domain_name
             .clone_from(&definition.runtime.domain_name);
@@ -110,6 +113,16 @@ impl Containers {
         created.map_err(container_error)?;
         let made = self.executor.inspect(id).await.map_err(container_error)?;
         Ok(Entry::new(record, made))
+    }
+
+    /// Gives the networks of a container that does not run their order for its next start.
+    pub(super) fn sort_networks(&self, record: &mut Record) {
+        let mode = match record.request.host_config.network_mode.as_str() {
+            "" | "default" => BRIDGE_DRIVER,
+            mode => mode,
+        };
+        let name = self.networks.resolve(mode).map(|(_, name)| name);
+        record.networking.sort(name.as_deref().unwrap_or(mode));
     }
 
     /// A container that cannot be deleted now keeps its record, so that the next agent lists it.

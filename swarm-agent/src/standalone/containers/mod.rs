@@ -27,12 +27,12 @@ mod store;
 mod supervisor;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use swarm_agent_executor::{self as executor, ContainerId, Executor};
-use swarm_core::standalone::networking::ConnectedEndpoint;
+use swarm_core::standalone::networking::{ConnectedEndpoint, EndpointConfig};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 
@@ -122,6 +122,21 @@ impl Containers {
 
     fn index(&self) -> MutexGuard<'_, Index> {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Keeps the static addresses of all containers from the others. Follows each change of the
+    /// containers or of their networks.
+    fn reserve_addresses(&self) {
+        // Held to the end, so that an older set cannot replace a newer one.
+        let index = self.index();
+        let mut addresses = BTreeSet::new();
+        for entry in index.entries.values() {
+            entry.read(|state| {
+                let endpoints = state.record.networking.endpoints.iter();
+                addresses.extend(endpoints.flat_map(EndpointConfig::static_addresses));
+            });
+        }
+        self.networks.set_requested(addresses);
     }
 
     fn notify(&self, entry: &Arc<Entry>, change: Change) {

@@ -54,6 +54,7 @@ impl Containers {
                 containers.store.remove(&id)?;
             }
         }
+        containers.reserve_addresses();
         containers.networks.restore(connected).await;
         Ok(containers)
     }

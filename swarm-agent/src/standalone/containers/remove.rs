@@ -64,6 +64,7 @@ impl Containers {
             self.remove_anonymous_volumes(entry).await;
         }
         self.index().entries.remove(id);
+        self.reserve_addresses();
         self.release(&entry.read(|state| state.record.name.clone()));
         entry.change(|state| state.phase = Phase::Removed);
         self.notify(entry, Change::Removed);

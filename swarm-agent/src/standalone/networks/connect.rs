@@ -278,9 +278,11 @@ impl Networks {
         let leases = (state.containers.values()).flat_map(|other| other.leases_on(&record.id));
         let interfaces = leases.filter_map(|lease| lease.interface.as_ref());
         let taken = interfaces.flat_map(|it| it.addresses().chain([it.address.into()]));
-        record
-            .lease((config.address, config.ipv6), &taken.collect())
-            .map_err(refused)
+        let requested = state.requested.iter().copied();
+        let of_others = requested.filter(|it| config.static_addresses().all(|own| own != *it));
+        let taken = taken.chain(of_others).collect();
+        let leased = record.lease((config.address, config.ipv6), &taken);
+        leased.map_err(refused)
     }
 
     /// Completes the container's interfaces, and returns what `network` needs.

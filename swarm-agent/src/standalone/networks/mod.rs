@@ -16,7 +16,8 @@ mod records;
 mod swarm;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
@@ -88,6 +89,8 @@ struct State {
     /// The predefined ones first.
     records: Vec<NetworkRecord>,
     containers: BTreeMap<ContainerId, Connection>,
+    /// See [`Networks::set_requested`].
+    requested: BTreeSet<IpAddr>,
     /// The ephemeral port that was chosen last.
     last_port: u16,
     /// Those from which the names on the swarm's networks were last made.
@@ -148,6 +151,14 @@ impl Networks {
     /// Where a container finds its network namespace while it is connected, also the host's.
     pub(crate) fn namespace_path(&self, id: &ContainerId) -> PathBuf {
         self.options.namespaces_dir().join(id.as_str())
+    }
+
+    /// Takes the static addresses of all containers, running or not. Only a container that asks for
+    /// one of them gets it. Their networks do not matter, because local subnets do not overlap
+    /// unless they are the same segment.
+    pub(crate) fn set_requested(&self, addresses: BTreeSet<IpAddr>) {
+        self.network.pools().set_requested(addresses.clone());
+        self.state().requested = addresses;
     }
 
     /// Refuses what no start of a container could give it. As in Docker, a network that does not

@@ -48,6 +48,9 @@ pub struct EndpointSettings {
     pub driver_opts: BTreeMap<String, String>,
     /// The network with the highest priority has the default route.
     pub gw_priority: i64,
+    /// The address that `inspect` has shown, if the settings come from there. It is no request.
+    #[serde(rename = "IPAddress")]
+    pub ip_address: String,
 }
 
 /// The static addresses of an endpoint.
@@ -71,6 +74,17 @@ impl EndpointSettings {
         self.read(network).map_err(|reason| {
             HttpError::invalid(format!("invalid config for network {network}: {reason}"))
         })
+    }
+
+    /// Whether a MAC address is the one that the node has made of an earlier container's dynamic
+    /// address. It stays with that address, which the next container may get.
+    fn is_generated(&self, mac: [u8; 6]) -> bool {
+        let [0x02, 0x42, octets @ ..] = mac else {
+            return false;
+        };
+        let address = Ipv4Addr::from(octets).to_string();
+        let mut ipam = self.ipam_config.iter();
+        self.ip_address == address && ipam.all(|it| it.ipv4_address != address)
     }
 
     fn read(&self, network: &str) -> Result<EndpointConfig, String> {
@@ -97,7 +111,7 @@ impl EndpointSettings {
             address: address.transpose()?,
             ipv6: ipv6.transpose()?,
             link_local: link_local.collect::<Result<_, _>>()?,
-            mac: mac.transpose()?,
+            mac: mac.transpose()?.filter(|mac| !self.is_generated(*mac)),
             links: self
                 .links
                 .iter()
@@ -259,6 +273,10 @@ fn endpoints(request: &ContainerCreate) -> Result<Vec<EndpointConfig>, HttpError
             first.mac_address.clone_from(&request.mac_address);
         }
         let mac = &request.mac_address;
+        // `inspect` has only a MAC address of the user's in this place.
+        if !mac.is_empty() {
+            first.ip_address.clear();
+        }
         require(
             mac.is_empty() || mac.eq_ignore_ascii_case(&first.mac_address),
             || "the container-wide MAC address must match the endpoint-specific MAC address for the main network, or be left empty",

@@ -1,8 +1,14 @@
 //! Config-only networks: options and a subnet that other networks take with `--config-from`. The
 //! tasks and standalone containers on all of those get their addresses from one pool.
 
-use alloc::{collections::BTreeMap, format, string::String, vec, vec::Vec};
-use core::net::Ipv4Addr;
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec,
+    vec::Vec,
+};
+use core::net::{IpAddr, Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +78,8 @@ impl PoolLease {
 pub struct ConfigPools<Owner> {
     configs: Vec<NetworkRecord>,
     leases: BTreeMap<Owner, Vec<PoolLease>>,
+    /// See [`Self::set_requested`].
+    requested: BTreeSet<IpAddr>,
 }
 
 impl<Owner> Default for ConfigPools<Owner> {
@@ -79,6 +87,7 @@ impl<Owner> Default for ConfigPools<Owner> {
         Self {
             configs: Vec::new(),
             leases: BTreeMap::new(),
+            requested: BTreeSet::new(),
         }
     }
 }
@@ -91,6 +100,12 @@ impl<Owner: Ord + Clone> ConfigPools<Owner> {
             .filter(|it| it.is_config_only())
             .cloned()
             .collect();
+    }
+
+    /// Takes the static addresses of the node's containers, running or not. Only an owner that
+    /// wants one of them gets it.
+    pub fn set_requested(&mut self, addresses: BTreeSet<IpAddr>) {
+        self.requested = addresses;
     }
 
     /// A network of the swarm as it is on this node.
@@ -117,11 +132,9 @@ impl<Owner: Ord + Clone> ConfigPools<Owner> {
         if let Some(present) = self.leases_of(owner).iter().find(fits) {
             return Ok(present.address);
         }
-        let taken = self
-            .leased(&network.spec.config_from)
-            .map(Into::into)
-            .collect();
-        let address = network.lease((wanted, None), &taken)?;
+        let requested = self.requested.iter().copied().filter(|_| wanted.is_none());
+        let leased = self.leased(&network.spec.config_from).map(IpAddr::V4);
+        let address = network.lease((wanted, None), &leased.chain(requested).collect())?;
         self.restore(owner, PoolLease::on(network, address));
         Ok(address)
     }
@@ -269,5 +282,16 @@ mod tests {
         assert_eq!(task.attachments[0].cidrs().next().unwrap(), "192.0.2.9/24");
         pools.retain(|_, _| false);
         assert_eq!(pools.leased("config").count(), 0);
+    }
+
+    #[test]
+    fn a_requested_address_goes_only_to_an_owner_that_wants_it() {
+        let network = create("lan", MACVLAN, "192.0.2.8/31", &[]).unwrap();
+        let [first, second] = [8, 9].map(|last| Ipv4Addr::new(192, 0, 2, last));
+        let mut pools = ConfigPools::default();
+        pools.set_requested([first.into()].into());
+        assert_eq!(pools.allocate(&'a', &network, None), Ok(second));
+        pools.allocate(&'b', &network, None).unwrap_err();
+        assert_eq!(pools.allocate(&'c', &network, Some(first)), Ok(first));
     }
 }

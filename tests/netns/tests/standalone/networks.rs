@@ -7,8 +7,10 @@ use std::{
 };
 
 use anyhow::ensure;
+use serde_json::{Value, json};
 use swarm_testkit::{
     connection::{Connection, DEADLINE, echo, listen},
+    http,
     lab::{Host, Lab, Plan},
     netns::{Netns, run},
     wait,
@@ -416,6 +418,55 @@ fn restart(lab: &mut Lab, client: &Container, check: &mut impl FnMut(&str)) {
     lab.host_mut(1).spawn_agent().unwrap();
     assert!(resolves().unwrap());
     check("with the next agent");
+}
+
+#[test]
+fn a_static_address_is_kept_free_and_a_container_can_be_made_again_from_inspect() {
+    let mut lab = start();
+    for (name, subnet) in [("app", "10.8.0.0/24"), ("main", "10.9.0.0/24")] {
+        docker(&lab, &format!("network create --subnet {subnet} {name}"));
+    }
+    let on_main = |lab: &Lab, name: &str| {
+        let format = "{{.NetworkSettings.Networks.main.IPAddress}},\
+                      {{.NetworkSettings.Networks.main.MacAddress}}";
+        docker(lab, &format!("inspect -f {format} {name}"))
+    };
+    let host = |last: u8| format!("10.9.0.{last},02:42:0a:09:00:{last:02x}");
+    docker(
+        &lab,
+        "create --name fixed --network main --ip 10.9.0.2 IMAGE",
+    );
+    docker(&lab, "run -d --name web --network main --network app IMAGE");
+    assert_eq!(on_main(&lab, "web"), host(3));
+    lab.host_mut(1).kill_agent().unwrap();
+    lab.host_mut(1).spawn_agent().unwrap();
+
+    // As Watchtower does it, while another container takes the old address.
+    let shown: Value = serde_json::from_str(&docker(&lab, "inspect web")).unwrap();
+    let (mut request, networks) = (shown[0]["Config"].clone(), &shown[0]["NetworkSettings"]);
+    request["HostConfig"] = shown[0]["HostConfig"].clone();
+    request["NetworkingConfig"] = json!({"EndpointsConfig": {"app": networks["Networks"]["app"]}});
+    let post = |path: &str, body: &Value| {
+        let reply = http::request_unix("POST", &lab.host(1).socket(), path, &body.to_string());
+        let reply = reply.unwrap();
+        assert!(reply.status < 300, "{path}: {}", reply.text());
+    };
+    docker(&lab, "rm -f web");
+    docker(&lab, "run -d --name other --network main IMAGE");
+    post("/containers/create?name=web", &request);
+    docker(&lab, "network disconnect -f app web");
+    for name in ["app", "main"] {
+        let body = json!({"Container": "web", "EndpointConfig": networks["Networks"][name]});
+        post(&format!("/networks/{name}/connect"), &body);
+    }
+    docker(&lab, "start web fixed");
+    let found = ["fixed", "other", "web"].map(|name| on_main(&lab, name));
+    assert_eq!(found, [2, 3, 4].map(host));
+    let routes = docker(&lab, "exec web ip route");
+    assert!(routes.contains("default via 10.9.0.1 dev eth0"), "{routes}");
+    docker(&lab, "rm -f fixed");
+    docker(&lab, "run -d --name next --network main IMAGE");
+    assert_eq!(on_main(&lab, "next"), host(2));
 }
 
 #[test]
