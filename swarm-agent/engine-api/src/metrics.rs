@@ -56,6 +56,7 @@ async fn scrape(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
 async fn collect(api: &Api) -> String {
     let mut metrics = Metrics::default();
     metrics.add_host(&api.system.facts().await);
+    api.events.add_metrics(&mut metrics);
     let membership = api.swarm.membership().await;
     add_node(api, &membership, &mut metrics).await;
     let mut parts = vec![

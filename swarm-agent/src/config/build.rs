@@ -45,7 +45,9 @@ pub(crate) fn source(options: &Options) -> Source {
 }
 
 pub(crate) fn daemon_config(options: &Options) -> DaemonConfig {
-    let runtime = options.containers.default_runtime.clone();
+    let name = &options.containers.default_runtime;
+    let runtime = options.containers.runtimes().remove(name);
+    let runtime = runtime.unwrap_or_else(|| name.clone());
     let mirrors = options.registry_mirrors.iter();
     // BuildKit knows registries only by name.
     let insecure = options.insecure_registries.iter();
@@ -62,6 +64,7 @@ pub(crate) fn daemon_config(options: &Options) -> DaemonConfig {
         } else {
             Runtime::Binary(runtime)
         },
+        cdi_spec_dirs: options.containers.cdi_spec_dirs.clone(),
         gateway: HOST_GATEWAY.into(),
         mirrors: mirrors.map(ToString::to_string).collect(),
         insecure_registries: insecure.map(ToString::to_string).collect(),

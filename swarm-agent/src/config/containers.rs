@@ -1,6 +1,6 @@
 //! The options that say how containers are made, and the executor that follows from them.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use anyhow::anyhow;
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
@@ -23,8 +23,8 @@ pub(crate) struct ContainerOptions {
         value_name = "NAME"
     )]
     pub(crate) snapshotter: String,
-    /// OCI runtime of new containers: a binary with runc's command line (crun, /opt/bin/runc) or a
-    /// containerd shim (io.containerd.NAME.v2)
+    /// OCI runtime of new containers: a binary with runc's command line (crun, /opt/bin/runc), a
+    /// containerd shim (io.containerd.NAME.v2) or a name from --add-runtime
     #[arg(
         long,
         global = true,
@@ -34,6 +34,17 @@ pub(crate) struct ContainerOptions {
         value_parser = NonEmptyStringValueParser::new()
     )]
     pub(crate) default_runtime: String,
+    /// Name for an OCI runtime's binary or shim, for `docker run --runtime NAME` (repeatable, or
+    /// separated by commas)
+    #[arg(
+        long = "add-runtime",
+        global = true,
+        env = "SWARM_RUNTIMES",
+        value_delimiter = ',',
+        value_name = "NAME=PATH",
+        value_parser = named_runtime
+    )]
+    runtimes: Vec<(String, String)>,
     /// Ulimit of tasks whose service does not set it (repeatable, or separated by commas) [default:
     /// nofile=1048576, at most containerd's hard limit]
     #[arg(
@@ -68,10 +79,28 @@ pub(crate) struct ContainerOptions {
     pub(crate) cdi_spec_dirs: Vec<PathBuf>,
 }
 
+impl ContainerOptions {
+    /// The binaries and shims of `--add-runtime`, by name.
+    pub(crate) fn runtimes(&self) -> BTreeMap<String, String> {
+        self.runtimes.iter().cloned().collect()
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum AppArmor {
     Auto,
     Disabled,
+}
+
+fn named_runtime(text: &str) -> Result<(String, String), &'static str> {
+    let (name, path) = text.split_once('=').unwrap_or_default();
+    if name.is_empty() || path.is_empty() {
+        return Err("expected NAME=PATH");
+    }
+    if name == "runc" || name.starts_with("io.containerd.") {
+        return Err("the name runc and the names of containerd's shims are reserved");
+    }
+    Ok((name.to_owned(), path.to_owned()))
 }
 
 fn ulimit(text: &str) -> Result<Ulimit, String> {
@@ -87,6 +116,7 @@ fn executor_config(options: &Options) -> ContainerdConfig {
     ContainerdConfig {
         snapshotter: containers.snapshotter.clone(),
         runtime: containers.default_runtime.clone(),
+        runtimes: containers.runtimes(),
         default_ulimits: containers.default_ulimits.clone(),
         apparmor: containers.apparmor == AppArmor::Auto,
         cdi_spec_dirs: containers.cdi_spec_dirs.clone(),
@@ -144,13 +174,19 @@ mod tests {
     #[test]
     fn the_options_of_containers_reach_the_executor() {
         let given = "--snapshotter native --default-runtime crun --apparmor disabled \
-                     --default-ulimit nofile=64:128,core=-1 --cdi-spec-dir /a,/b";
+                     --default-ulimit nofile=64:128,core=-1 --cdi-spec-dir /a,/b \
+                     --add-runtime gpu=/bin/gpu";
         let config = executor_config(&options(given).unwrap());
         let limits = config.default_ulimits.iter();
         let limits: Vec<_> = limits.map(|l| (l.name.as_str(), l.soft, l.hard)).collect();
         assert_eq!(limits, [("nofile", 64, 128), ("core", -1, -1)]);
         assert_eq!((&*config.snapshotter, &*config.runtime), ("native", "crun"));
         assert!(!config.apparmor);
+        assert_eq!(config.runtimes["gpu"], "/bin/gpu");
+        for wrong in ["gpu", "gpu=", "=a", "runc=a", "io.containerd.runc.v2=a"] {
+            let refused = options(&format!("--add-runtime {wrong}")).unwrap_err();
+            assert!(refused.to_string().contains("--add-runtime"), "{wrong}");
+        }
         assert_eq!(config.cdi_spec_dirs, ["/a", "/b"].map(PathBuf::from));
         assert!(executor_config(&options("").unwrap()).apparmor);
         for wrong in ["files=1", "nofile=2:1", "nofile"] {

@@ -6,7 +6,7 @@ use swarm_agent_executor::{self as executor, Limit};
 use swarm_api::system::{
     disk_usage::DiskSizes,
     facts::{HostFacts, MissingLimits},
-    metrics::Metrics,
+    metrics::{Kind, Metrics},
 };
 
 use super::{LocalHost, metrics};
@@ -35,6 +35,19 @@ impl System for LocalHost {
     }
 
     async fn collect_metrics(&self, metrics: &mut Metrics) -> Result<(), HostError> {
+        let probes = self.executor().probe_counts();
+        metrics.one(
+            Kind::Counter,
+            "engine_daemon_health_checks_total",
+            "Health probes of containers",
+            probes.all,
+        );
+        metrics.one(
+            Kind::Counter,
+            "engine_daemon_health_checks_failed_total",
+            "Health probes whose command could not be run",
+            probes.errors,
+        );
         metrics::add(&self.member, metrics).await
     }
 }
@@ -52,6 +65,7 @@ fn add_runtime(facts: &mut HostFacts, runtime: executor::Runtime) {
     facts.init_binary = runtime.init_binary.display().to_string();
     facts.apparmor = runtime.apparmor;
     facts.cgroup_namespace = runtime.cgroup_namespace;
+    facts.systemd_cgroups = runtime.systemd_cgroups;
     facts.warnings = runtime.warnings;
 }
 
@@ -70,11 +84,13 @@ mod tests {
 
         let mut facts = HostFacts {
             default_runtime: String::from("crun"),
+            runtimes: [(String::from("gpu"), String::from("/bin/gpu"))].into(),
             ..HostFacts::default()
         };
         let runtime = executor::Runtime {
             apparmor: true,
             cgroup_namespace: true,
+            systemd_cgroups: true,
             missing_limits: [Limit::Swap].into(),
             warnings: vec![String::from("No swap limit support")],
             ..executor::Runtime::default()
@@ -87,5 +103,11 @@ mod tests {
         assert_eq!((info.memory_limit, info.swap_limit), (true, false));
         assert_eq!(info.warnings.unwrap(), ["WARNING: No swap limit support"]);
         assert_eq!(info.default_runtime, "crun");
+        assert_eq!(
+            info.runtimes.keys().collect::<Vec<_>>(),
+            ["crun", "gpu", "runc"]
+        );
+        assert_eq!(info.runtimes["gpu"]["path"], "/bin/gpu");
+        assert_eq!(info.cgroup_driver, "systemd");
     }
 }

@@ -56,6 +56,7 @@ impl HostFacts {
             state_dir,
             storage_driver: options.containers.snapshotter.clone(),
             default_runtime: options.containers.default_runtime.clone(),
+            runtimes: options.containers.runtimes(),
             cdi_spec_dirs: options
                 .containers
                 .cdi_spec_dirs

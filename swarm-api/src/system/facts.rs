@@ -1,6 +1,7 @@
 //! Facts about a host and its membership in a swarm, for `/info` and `/_ping`.
 
 use core::net::{IpAddr, SocketAddr};
+use std::collections::BTreeMap;
 
 use swarm_core::{
     id::NodeId,
@@ -57,6 +58,10 @@ pub struct HostFacts {
     pub labels: Labels,
     /// The OCI runtime of new containers. Empty stands for runc.
     pub default_runtime: String,
+    /// The binaries and shims that the operator has given names.
+    pub runtimes: BTreeMap<String, String>,
+    /// Whether a container's parent cgroup can be a slice of systemd.
+    pub systemd_cgroups: bool,
     /// Where CDI specifications are read from.
     pub cdi_spec_dirs: Vec<String>,
     /// Whether new containers get an AppArmor profile.
@@ -70,6 +75,15 @@ pub struct HostFacts {
 }
 
 impl HostFacts {
+    /// Docker's name for what makes cgroups.
+    pub(crate) const fn cgroup_driver(&self) -> &'static str {
+        if self.systemd_cgroups {
+            "systemd"
+        } else {
+            "cgroupfs"
+        }
+    }
+
     /// What isolates containers, in Docker's order.
     pub(crate) fn security_options(&self) -> Vec<String> {
         let options = [
@@ -248,8 +262,10 @@ pub fn warnings(swarm: &SwarmInfo) -> Vec<String> {
 /// Numbers of containers and images on this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Running containers.
+    /// Containers that run and are not paused.
     pub running: usize,
+    /// Paused containers.
+    pub paused: usize,
     /// Containers that do not run.
     pub stopped: usize,
     /// Images.
@@ -259,13 +275,15 @@ pub struct Counts {
 impl Counts {
     /// Counts containers and images.
     pub fn new(containers: &[Container], images: &[Image]) -> Self {
-        let running = containers
-            .iter()
-            .filter(|container| container.is_running())
-            .count();
+        let count = |state| {
+            let all = containers.iter();
+            all.filter(|it| it.state_name() == state).count()
+        };
+        let (running, paused) = (count("running"), count("paused"));
         Self {
             running,
-            stopped: containers.len() - running,
+            paused,
+            stopped: containers.len() - running - paused,
             images: images.len(),
         }
     }

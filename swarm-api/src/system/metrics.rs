@@ -9,9 +9,9 @@ use swarm_core::{
 };
 
 use crate::{
-    container::{Container, ContainerState},
+    container::Container,
     json::enum_names::EnumName,
-    system::facts::HostFacts,
+    system::facts::{Counts, HostFacts},
 };
 
 /// What happens to a value over time.
@@ -75,6 +75,7 @@ impl Metrics {
             ("graphdriver", &facts.storage_driver),
             ("kernel", &facts.kernel_version),
             ("os", &facts.operating_system),
+            ("os_type", &String::from("linux")),
             ("os_version", &facts.os_version),
             ("version", &facts.agent_version),
         ];
@@ -100,14 +101,11 @@ impl Metrics {
 
     /// Adds the number of containers in each state.
     pub fn add_containers(&mut self, containers: &[Container]) {
-        let running = containers
-            .iter()
-            .filter(|container| matches!(container.state, ContainerState::Running { .. }))
-            .count();
+        let counts = Counts::new(containers, &[]);
         let states = [
-            ("paused", 0),
-            ("running", running),
-            ("stopped", containers.len() - running),
+            ("paused", counts.paused),
+            ("running", counts.running),
+            ("stopped", counts.stopped),
         ];
         self.add(
             Kind::Gauge,

@@ -31,6 +31,8 @@ pub struct DaemonConfig {
     pub snapshotter: String,
     /// What runs the steps.
     pub runtime: Runtime,
+    /// Where the specifications of CDI devices are, for `RUN --device`.
+    pub cdi_spec_dirs: Vec<PathBuf>,
     /// The host's address on the network `bridge`.
     pub gateway: Ipv4Addr,
     /// The URLs of Docker Hub's mirrors.
@@ -90,7 +92,7 @@ impl DaemonConfig {
         let mut lines = vec![
             format!("root = {}", path(&self.root())),
             // The same that dockerd grants.
-            r#"insecure-entitlements = ["network.host"]"#.to_owned(),
+            r#"insecure-entitlements = ["network.host", "device"]"#.to_owned(),
         ];
         let tables = self.own_tables(apparmor_profile.unwrap_or_default());
         for (header, values) in tables.into_iter().chain(self.registry_tables()) {
@@ -120,6 +122,8 @@ impl DaemonConfig {
         let address = format!("unix://{}", self.socket().display());
         set("grpc", "address", json!([address]));
         set("otel", "socketPath", path(&self.run_dir.join("otel.sock")));
+        let cdi_spec_dirs = self.cdi_spec_dirs.iter().map(|it| path(it));
+        set("cdi", "specDirs", cdi_spec_dirs.collect());
         set("worker.oci", "enabled", json!(false));
         let gateway = json!(self.gateway.to_string());
         set("worker.containerd.labels", HOST_GATEWAY_LABEL, gateway);
@@ -197,6 +201,7 @@ mod tests {
             namespace: "swarm".to_owned(),
             snapshotter: "zfs".to_owned(),
             runtime: Runtime::Binary("crun".to_owned()),
+            cdi_spec_dirs: vec!["/cdi".into()],
             gateway: Ipv4Addr::new(172, 17, 0, 1),
             mirrors: vec!["http://m.test:1/hub/".to_owned()],
             insecure_registries: vec!["i.test".to_owned()],
@@ -208,6 +213,8 @@ mod tests {
             r#"root = "/s\"/root""#,
             "[grpc]\n\"address\" = [\"unix:///r/buildkitd.sock\"]",
             "[worker.containerd]\n\"address\" = \"/c.sock\"\n\"apparmor-profile\" = \"profile\"",
+            r#"insecure-entitlements = ["network.host", "device"]"#,
+            "[cdi]\n\"specDirs\" = [\"/cdi\"]",
             r#""namespace" = "swarm""#,
             r#""snapshotter" = "zfs""#,
             "[worker.containerd.runtime.options]\n\"BinaryName\" = \"crun\"",

@@ -2,14 +2,20 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use swarm_api::system::events::Event;
+use swarm_api::system::{
+    events::Event,
+    metrics::{Kind, Metrics},
+};
 use tokio::sync::{Notify, broadcast};
 use tokio_stream::wrappers::BroadcastStream;
 
@@ -24,6 +30,7 @@ const BACKLOG: usize = 1024;
 pub(crate) struct EventBus {
     past: Arc<Mutex<VecDeque<Event>>>,
     sender: broadcast::Sender<Event>,
+    published: Arc<AtomicU64>,
     /// Notified when this node may have got a manager, so that the first changes of the cluster are
     /// not missed.
     pub(crate) new_manager: Arc<Notify>,
@@ -34,6 +41,7 @@ impl Default for EventBus {
         Self {
             past: Arc::default(),
             sender: broadcast::Sender::new(BACKLOG),
+            published: Arc::default(),
             new_manager: Arc::default(),
         }
     }
@@ -47,8 +55,25 @@ impl EventBus {
             past.pop_front();
         }
         past.push_back(event.clone());
+        self.published.fetch_add(1, Ordering::Relaxed);
         // There may be no client.
         drop(self.sender.send(event));
+    }
+
+    /// Adds Docker's metrics of events.
+    pub(crate) fn add_metrics(&self, metrics: &mut Metrics) {
+        metrics.one(
+            Kind::Counter,
+            "engine_daemon_events_total",
+            "Events since the agent's start",
+            self.published.load(Ordering::Relaxed),
+        );
+        metrics.one(
+            Kind::Gauge,
+            "engine_daemon_events_subscribers_total",
+            "Clients that follow the events",
+            self.sender.receiver_count(),
+        );
     }
 
     /// The buffered events, those that follow, or both.

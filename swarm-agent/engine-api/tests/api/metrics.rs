@@ -50,6 +50,7 @@ async fn a_flood_of_scrapes_is_measured_once_and_what_fails_is_named() {
         "swarm_service_tasks_running{service=\"web\"} 2",
         "swarm_manager_nodes{state=\"ready\"} 2",
         "swarm_measured{part=\"containers\"} 1",
+        "engine_daemon_events_subscribers_total 0",
         "fake 7",
     ] {
         assert!(first.contains(line), "{line} is not in {first}");

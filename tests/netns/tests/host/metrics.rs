@@ -124,6 +124,8 @@ fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboar
         ),
         (r#"sum(swarm_task_memory_bytes{service="web"})"#, 1.0),
         ("max(swarm_raft_applied_index)", 1.0),
+        ("max(engine_daemon_events_total)", 1.0),
+        ("count(engine_daemon_health_checks_total)", 2.0),
     ] {
         wait::until(expression, CONVERGE_TIMEOUT, || {
             let value = prometheus.value(expression)?;
