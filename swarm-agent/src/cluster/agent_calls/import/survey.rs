@@ -162,5 +162,32 @@ fn settings(info: &Value, options: &Options) -> Vec<String> {
     {
         found.push("proxies".to_owned());
     }
+    let runtime = text(&info["DefaultRuntime"]);
+    let own = options.containers.default_runtime.as_str();
+    if !["", "runc", "io.containerd.runc.v2", own].contains(&runtime.as_str()) {
+        found.push(format!("default-runtime {runtime}"));
+    }
+    if list(&info["SecurityOptions"]).contains(&"name=selinux".to_owned()) {
+        found.push("selinux-enabled: here SELinux does not confine containers".to_owned());
+    }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::options;
+
+    #[test]
+    fn the_default_runtime_and_selinux_of_dockerd_are_reported() {
+        let reported = |info: &Value, flags| settings(info, &options(Path::new("/d"), flags));
+        let plain = json!({"DefaultRuntime": "runc", "SecurityOptions": ["name=apparmor"]});
+        assert_eq!(reported(&plain, &[]), [""; 0]);
+        let info = json!({"DefaultRuntime": "nvidia", "SecurityOptions": ["name=selinux"]});
+        let selinux = "selinux-enabled: here SELinux does not confine containers";
+        assert_eq!(reported(&info, &[]), ["default-runtime nvidia", selinux]);
+        assert_eq!(reported(&info, &["--default-runtime=nvidia"]), [selinux]);
+    }
 }
