@@ -1,6 +1,9 @@
 //! Nodes: the API's representation, and the specification that operators change.
 
-use swarm_core::model::{self, Labels};
+use swarm_core::{
+    logs,
+    model::{self, Labels},
+};
 use swarm_derive::docker;
 
 use crate::{
@@ -87,15 +90,13 @@ pub struct NodeDescription {
 }
 
 /// Version and labels of an agent.
-#[docker(omitempty, output_only, model::NodeDescription)]
+#[docker(omitempty)]
 pub struct Engine {
     /// Version.
     pub engine_version: String,
     /// Labels.
-    #[core(engine_labels)]
     pub labels: Labels,
-    /// Plugins. Agents do not report any.
-    #[core(none)]
+    /// The built-in drivers, which are the same on every node.
     pub plugins: Vec<Plugin>,
 }
 
@@ -148,6 +149,25 @@ pub struct ManagerStatus {
 impl ToJson<Resources, Struct> for model::NodeDescription {
     fn to_json(&self) -> Resources {
         resources(self.resources, &self.generic_resources)
+    }
+}
+
+impl ToJson<Engine, Struct> for model::NodeDescription {
+    fn to_json(&self) -> Engine {
+        let networks = ["bridge", "host", "macvlan", "null", "overlay"];
+        let mut drivers: Vec<_> = logs::driver::drivers().map(|it| ("Log", it)).collect();
+        drivers.extend(networks.map(|it| ("Network", it)));
+        drivers.push(("Volume", "local"));
+        drivers.sort_unstable();
+        let plugins = drivers.into_iter().map(|(kind, name)| Plugin {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+        });
+        Engine {
+            engine_version: self.engine_version.clone(),
+            labels: self.engine_labels.clone(),
+            plugins: plugins.collect(),
+        }
     }
 }
 

@@ -12,7 +12,10 @@ use swarm_derive::docker;
 use crate::{
     json::convert::to_json,
     swarm::{
-        endpoint::PortConfig, service::Version, task_network::SwarmNetwork, task_spec::TaskSpec,
+        endpoint::PortConfig,
+        service::Version,
+        task_network::SwarmNetwork,
+        task_spec::{GenericResource, TaskSpec},
     },
 };
 
@@ -58,6 +61,9 @@ pub struct Task {
     #[omitempty]
     #[core(none)]
     pub networks_attachments: Vec<NetworkAttachment>,
+    /// The user-defined resources that the scheduler has given to the task.
+    #[omitempty]
+    pub generic_resources: Vec<GenericResource>,
     /// Number of the job's run that the task belongs to.
     #[omitempty]
     pub job_iteration: Option<Version>,
@@ -144,6 +150,18 @@ impl Task {
 mod tests {
     use super::*;
     use crate::json::ZERO_TIME;
+
+    #[test]
+    fn a_task_shows_the_resources_that_it_was_given() {
+        let (kind, name) = (String::from("GPU"), String::from("a"));
+        let task = model::Task {
+            generic_resources: vec![model::GenericResource::Named { kind, name }],
+            ..model::Task::default()
+        };
+        let shown = serde_json::json!(Task::from_core(&task, &BTreeMap::new()));
+        let gpu = serde_json::json!([{"NamedResourceSpec": {"Kind": "GPU", "Value": "a"}}]);
+        assert_eq!(shown["GenericResources"], gpu);
+    }
 
     /// Clients in Go refuse the whole list if a single time is no time.
     #[test]

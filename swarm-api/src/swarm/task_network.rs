@@ -8,7 +8,7 @@ use swarm_derive::docker;
 
 use crate::{
     json::convert::to_json,
-    network::{IpamConfig, VNI_OPTION, ipam},
+    network::{ConfigReference, IpamConfig, VNI_OPTION, ipam},
     swarm::service::Version,
 };
 
@@ -71,6 +71,10 @@ pub struct SwarmNetworkSpec {
     #[omitempty]
     #[core(none)]
     pub ipam_options: Option<SwarmIpam>,
+    /// The config-only network that it takes its settings from.
+    #[omitempty]
+    #[core(none)]
+    pub config_from: ConfigReference,
     /// `swarm`.
     #[always("swarm")]
     pub scope: String,
@@ -121,6 +125,7 @@ impl SwarmNetworkSpec {
     fn set_drivers(&mut self, spec: &model::NetworkSpec) {
         let driver = |name: &str| Driver::plain(if spec.ingress { "" } else { name });
         self.ipv6_enabled = spec.ipv6.is_some();
+        self.config_from.network.clone_from(&spec.config_from);
         self.driver_configuration = Driver {
             options: spec.options.clone(),
             ..driver(&spec.driver)
