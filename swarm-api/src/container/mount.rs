@@ -16,7 +16,7 @@ use crate::{
 #[docker(omitempty)]
 #[derive(Eq)]
 pub struct Mount {
-    /// `bind`, `volume` or `tmpfs`.
+    /// `bind`, `volume` or `tmpfs`. For a service, `bind` is the default.
     #[serde(rename = "Type")]
     pub kind: String,
     /// Path on the host, or name of the volume.
@@ -102,7 +102,9 @@ impl Mount {
     pub(super) fn into_core(self) -> Result<model::Mount, HttpError> {
         let source = self.source;
         let kind = match self.kind.to_ascii_lowercase().as_str() {
-            "bind" => MountKind::Bind(self.bind_options.unwrap_or_default().into_core(source)?),
+            "" | "bind" => {
+                MountKind::Bind(self.bind_options.unwrap_or_default().into_core(source)?)
+            }
             "volume" => {
                 let options = self.volume_options.unwrap_or_default();
                 let driver = options.driver_config.unwrap_or_default();

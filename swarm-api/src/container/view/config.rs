@@ -32,7 +32,7 @@ pub(super) fn shown(container: &Container, version: ApiVersion) -> Value {
         "Image": if request.image.is_empty() { &container.image } else { &request.image },
         "Volumes": set(container.image_volumes.iter().cloned()),
         "WorkingDir": spec.dir,
-        "Entrypoint": list(entrypoint),
+        "Entrypoint": shown_entrypoint(entrypoint, request),
         "Labels": container.labels,
     });
     for (name, value) in optional(container, request) {
@@ -47,6 +47,15 @@ pub(super) fn shown(container: &Container, version: ApiVersion) -> Value {
         }
     }
     config
+}
+
+/// A removed entrypoint is `[]`. With `null`, a container that is made again would get its image's.
+fn shown_entrypoint(words: &[String], request: &ContainerCreate) -> Value {
+    if request.entrypoint.is_some() {
+        json!(words)
+    } else {
+        list(words)
+    }
 }
 
 /// The MAC address that the user has chosen on the primary network.
