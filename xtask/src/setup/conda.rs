@@ -11,13 +11,17 @@ use crate::{process, workspace};
 /// A package, its version, its binary, and the name under which that is on the search path.
 pub(super) type Package = [&'static str; 4];
 
+const NODE: Package = ["nodejs", "22.21.1", "node", "node"];
+
 #[rustfmt::skip]
 const TOOLS: &[(Need, Package)] = &[
     (Need::ThirdParty, ["docker-cli", "28.3.1", "docker", "docker-new"]),
     (Need::ThirdParty, ["docker-buildx", "0.29.1", "docker-buildx", "buildx-new"]),
     (Need::ThirdParty, ["docker-compose", "2.40.1", "docker-compose", "compose-new"]),
     (Need::ThirdParty, plain("traefik", "3.7.1")),
+    (Need::ThirdParty, NODE),
     (Need::Lint, plain("actionlint", "1.7.12")),
+    (Need::Lint, plain("biome", "2.4.10")),
     (Need::Lint, plain("cargo-deny", "0.19.0")),
     (Need::Lint, plain("cargo-machete", "0.9.1")),
     (Need::Lint, plain("taplo", "0.10.0")),
@@ -31,6 +35,11 @@ pub(super) const fn plain(name: &'static str, version: &'static str) -> Package 
 
 fn prefix(name: &str, version: &str) -> PathBuf {
     workspace::tools().join(format!("{name}-{version}"))
+}
+
+/// It comes with Node.js.
+pub(super) fn npm() -> PathBuf {
+    prefix(NODE[0], NODE[1]).join("bin/npm")
 }
 
 fn missing(needs: &[Need]) -> Vec<Package> {

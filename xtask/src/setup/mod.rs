@@ -7,6 +7,7 @@ mod bpftool;
 mod conda;
 pub(crate) mod machine;
 mod nextest;
+mod npm;
 mod packages;
 mod python;
 mod rust_src;
@@ -86,7 +87,11 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
         match need {
             Need::Build => rust_src::ensure()?,
             Need::Lab => bpftool::ensure()?,
-            Need::ThirdParty => third_party::ensure().and_then(|()| python::ensure())?,
+            Need::ThirdParty => {
+                third_party::ensure()?;
+                python::ensure()?;
+                npm::ensure()?;
+            }
             Need::Lint => rust_src::ensure_arm64()?,
             Need::Dist | Need::Nextest | Need::Test => {}
         }

@@ -7,23 +7,32 @@ use crate::{
     workspace,
 };
 
-const REQUIREMENTS: [&str; 2] = ["testcontainers==4.15.0", "docker==7.1.0"];
-/// Runs Python with these packages. It is on the tests' `PATH`.
-const LAUNCHER: &str = "python-with-testcontainers";
-const SCRIPT: &str = "#!/bin/sh\nPYTHONPATH=${0%/*}/../python exec python3 \"$@\"\n";
+/// `python-with-NAME` on the tests' `PATH` runs Python with the packages.
+const ENVIRONMENTS: [(&str, &str); 2] = [
+    ("testcontainers", "testcontainers==4.15.0 docker==7.1.0"),
+    // This release has community.docker 4.8.5.
+    (
+        "ansible",
+        "ansible==12.3.0 ansible-core==2.19.5 docker==7.1.0",
+    ),
+];
 
 pub(super) fn ensure() -> anyhow::Result<()> {
-    let launcher = workspace::tool(LAUNCHER)?;
-    if launcher.exists() {
-        return Ok(());
+    for (name, requirements) in ENVIRONMENTS {
+        let launcher = workspace::tool(&format!("python-with-{name}"))?;
+        if launcher.exists() {
+            continue;
+        }
+        println!("fetching {requirements} into target/tools");
+        let directory = format!("python-{name}");
+        let mut pip = command("python3");
+        pip.args("-m pip install --quiet --upgrade --no-compile --target".split(' '));
+        pip.arg(workspace::tools().join(&directory));
+        process::output(pip.args(requirements.split(' ')))?;
+        let script =
+            format!("#!/bin/sh\nPYTHONPATH=${{0%/*}}/../{directory} exec python3 \"$@\"\n");
+        fs::write(&launcher, script)?;
+        process::output(command("chmod").arg("+x").arg(launcher))?;
     }
-    println!("fetching Testcontainers for Python (for tests; kept under target/tools)");
-    let mut pip = command("python3");
-    pip.args(["-m", "pip", "install", "--quiet", "--upgrade", "--target"]);
-    process::output(
-        pip.arg(workspace::tools().join("python"))
-            .args(REQUIREMENTS),
-    )?;
-    fs::write(&launcher, SCRIPT)?;
-    process::output(command("chmod").arg("+x").arg(launcher)).map(drop)
+    Ok(())
 }

@@ -35,6 +35,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
             "shell scripts",
             passes(process::command("shellcheck").args(shell_scripts()?))?,
         ),
+        ("JavaScript", tool("biome ci --error-on-warnings")?),
         ("shared builds", shared_builds::check()?),
         ("import cycles", import_cycles::check()?),
         ("Markdown pages", markdown::check()?),
