@@ -9,6 +9,7 @@
 
 mod background;
 mod cli;
+mod clients;
 mod cluster;
 mod dns;
 mod examples;
