@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use swarm_api::container::mount::Mount;
 use swarm_api::network::local;
 use swarm_api::swarm::{service::Service, service_spec::ServiceSpec, task::Task};
+use swarm_api::{HttpError, json::parse_request};
 use swarm_core::import::{self, Docker, Own, Stage};
 use swarm_core::labels::table::IMPORT_DATA;
 use swarm_core::model::FileKind;
@@ -171,7 +172,7 @@ impl Candidate {
         if is_job {
             parking::stop_tasks(&mut original);
         }
-        let parsed = ServiceSpec::from_json(original.to_string().as_bytes());
+        let parsed = read_spec(&original);
         let mut it = Self {
             id: service.id.clone(),
             version: service.version.index,
@@ -571,5 +572,15 @@ fn translated(world: &World, text: &str) -> Result<Option<String>, String> {
             node.description.hostname
         )),
         None => Ok(None),
+    }
+}
+
+/// Reads a specification that dockerd has shown. That dockerd knows every member in it, and may act
+/// on one that our version of the API lacks.
+fn read_spec(shown: &Value) -> Result<ServiceSpec, HttpError> {
+    let parsed = parse_request(shown.to_string().as_bytes())?;
+    match parsed.unknown.first() {
+        Some(field) => Err(HttpError::unsupported(field)),
+        None => Ok(parsed.value),
     }
 }

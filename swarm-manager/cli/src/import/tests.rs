@@ -127,6 +127,15 @@ fn parked(world: &mut World, phase: Phase) {
 }
 
 #[test]
+fn a_member_that_only_dockerd_knows_refuses_the_service() {
+    let mut newer = spec("web", &json!([]));
+    assert!(!plan_of(newer.clone(), &["d1"]).is_blocked());
+    newer["TaskTemplate"]["ContainerSpec"]["Sandbox"] = "strict".into();
+    let reason = "ContainerSpec.Sandbox is not supported";
+    assert_refused(&plan_of(newer, &["d1"]), reason);
+}
+
+#[test]
 fn a_service_stays_on_the_nodes_that_have_its_data() {
     assert_eq!(
         constraints(&plan_of(on_volume("db"), &["d2"])),
