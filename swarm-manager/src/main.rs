@@ -53,6 +53,9 @@ fn main() -> ExitCode {
         .skip(1)
         .map(|arg| arg.to_string_lossy().into_owned())
         .collect();
+    if swarm_manager_cli::is_called_as_docker() {
+        return swarm_manager_cli::run(rest);
+    }
     if rest.first().is_some_and(|first| first == "recover") {
         return recover::main(rest);
     }

@@ -8,6 +8,7 @@ use jiff::tz::TimeZone;
 use swarm_api::logs::LogSource;
 
 use crate::client::Client;
+use crate::context::Engines;
 use crate::error::CliError;
 use crate::format::escape;
 
@@ -118,7 +119,9 @@ pub(crate) fn screen_size() -> Option<[u16; 2]> {
 /// What a running command works with.
 #[derive(Debug)]
 pub(crate) struct App {
+    /// Of the chosen engine, for a command that needs one.
     pub(crate) client: Client,
+    pub(crate) engines: Engines,
     pub(crate) terminal: Terminal,
 }
 

@@ -62,6 +62,8 @@ pub(crate) struct Leaf {
     /// The names in the help text, with `{}` for the binary's name and `{name}` for the command's.
     /// When empty, the name and its aliases.
     pub also: &'static str,
+    /// If not, the command runs even when the chosen context is missing or damaged.
+    pub needs_engine: bool,
     pub flags: fn() -> Vec<Flag>,
     pub run: Handler,
 }
@@ -70,7 +72,7 @@ pub(crate) struct Leaf {
 #[derive(Debug)]
 pub(crate) enum Request {
     /// Run a command.
-    Run { run: Handler, matches: Matches },
+    Run { leaf: Leaf, matches: Matches },
     /// Print a help text; `asked` when the user asked for it, else it goes to standard error.
     Help { text: String, asked: bool },
 }
@@ -167,7 +169,7 @@ fn resolve_leaf(
         return Ok(help());
     }
     Ok(Request::Run {
-        run: leaf.run,
+        leaf: *leaf,
         matches,
     })
 }
@@ -311,6 +313,7 @@ fn root_help(commands: &'static [Command], width: usize) -> String {
         &mut text,
         format_args!(
             "\nGlobal Options:\n{globals}\n\
+         '{BINARY} compose' and '{BINARY} buildx' run Docker's plugins, if installed.\n\
          Run '{BINARY} COMMAND --help' for more information on a command.\n"
         ),
     );

@@ -57,15 +57,17 @@ pub(crate) enum CliError {
         host: String,
     },
     /// The address is not one this client can dial.
-    #[error("unable to parse host `{host}`: only unix:// sockets are supported")]
+    #[error("unable to parse host `{host}`: {reason}")]
     Host {
         /// The address as given.
         host: String,
+        /// What is wrong with it.
+        reason: String,
     },
     /// The connection broke or the response was not HTTP.
     #[error("error during connect: {route}: {source}")]
     Transport {
-        /// Method and path of the request.
+        /// Method and path of the request, or the address if there was no connection.
         route: String,
         /// What broke.
         source: Box<dyn std::error::Error + Send + Sync>,

@@ -5,6 +5,7 @@ use jiff::{Timestamp, tz::TimeZone};
 use swarm_core::model::FileKind;
 
 use crate::{
+    client::Address,
     compose::{
         self, Variables,
         read::{dotenv, interpolate},
@@ -75,6 +76,7 @@ pub fn flag_values(bytes: &[u8]) {
         container::device_operations(text),
     ));
     drop(swarm_api::dockerignore::Ignore::parse(text));
+    drop(Address::parse(text));
     drop(swarm_core::byte_size::parse(text));
     drop(since::parse(text, Timestamp::UNIX_EPOCH, &TimeZone::UTC));
     let row = serde_json::json!({"Name": "wé b", "Ports": [80, 443], "Labels": {"a": "b"}});

@@ -19,14 +19,14 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::Value;
 use swarm_api::json::is_empty;
-use swarm_manager_cli::{Clock, Terminal, run_with};
+use swarm_manager_cli::{Clock, Environment, Terminal, run_with};
 use tokio::net::UnixListener;
 
 use server::{Mismatches, Server, captures, exchanges, serve};
 
 /// A writer whose bytes the test can read.
 #[derive(Clone, Default)]
-struct Shared(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct Shared(Arc<Mutex<Vec<u8>>>);
 
 impl Write for Shared {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -40,7 +40,7 @@ impl Write for Shared {
 }
 
 impl Shared {
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
     }
 }
@@ -85,7 +85,7 @@ fn run_at(name: &str, words: &[&str], millis: i64) -> Ran {
     let code = tasks.block_on(&runtime, async {
         let listener = UnixListener::bind(&socket).unwrap();
         tokio::task::spawn_local(serve(listener, server));
-        run_with(&args, Some(host), terminal).await
+        run_with(&args, crate::with_host(&host), terminal).await
     });
     let mismatches = mismatches.lock().unwrap().clone();
     Ran {
@@ -96,7 +96,7 @@ fn run_at(name: &str, words: &[&str], millis: i64) -> Ran {
     }
 }
 
-fn terminal(out: &Shared, err: &Shared, now: Timestamp) -> Terminal {
+pub(crate) fn terminal(out: &Shared, err: &Shared, now: Timestamp) -> Terminal {
     Terminal {
         out: Box::new(out.clone()),
         err: Box::new(err.clone()),
@@ -436,7 +436,8 @@ fn a_missing_socket_is_named() {
         .enable_all()
         .build()
         .unwrap();
-    assert_eq!(runtime.block_on(run_with(&args, None, terminal)), 1);
+    let ran = run_with(&args, Environment::default(), terminal);
+    assert_eq!(runtime.block_on(ran), 1);
     assert_eq!(
         err.text(),
         "Cannot connect to the swarm agent at unix:///nonexistent/swarm.sock. \

@@ -75,7 +75,7 @@ const OURS: &[&str] = &[
     "--memory-swappiness",
     "--volume-policy",
 ];
-/// Flags that we refuse, so that our help texts leave them out.
+/// Flags that have no effect here, so that our help texts leave them out.
 const REFUSED: &[&str] = &[
     "--credential-spec",
     "--disable-content-trust",
@@ -88,7 +88,7 @@ const REFUSED: &[&str] = &[
     "--storage-opt",
     "--use-api-socket",
 ];
-/// The same for flags that only one command refuses.
+/// The same for flags that have none in only one command.
 const REFUSED_BY: &[(&str, &str)] = &[
     (
         "build",
@@ -126,7 +126,7 @@ fn refusals_and_help_texts_are_the_stock_clients() {
         .enable_all()
         .build()
         .unwrap();
-    let no_server = Some("unix:///nonexistent/swarm.sock".to_owned());
+    let no_server = crate::with_host("unix:///nonexistent/swarm.sock");
     for Case { line, shown, code } in cases() {
         let screen = Screen::default();
         let terminal = Terminal {

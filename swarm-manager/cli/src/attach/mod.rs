@@ -10,6 +10,7 @@ pub(crate) use signals::{until_terminated, with_signal_proxy};
 
 use std::future::pending;
 use std::io;
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use nix::sys::signal::Signal;
@@ -21,6 +22,9 @@ use crate::app::{Terminal, screen_size};
 use crate::client::Client;
 use crate::client::stream::Chunks;
 use crate::error::{CliError, Outcome};
+
+/// How long the detach keys may take to reach another machine.
+const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What is attached.
 #[derive(Debug)]
@@ -75,16 +79,23 @@ pub(crate) async fn relay(
     connection: impl AsyncRead + AsyncWrite,
     session: &Session,
 ) -> Result<End, CliError> {
-    let (from_server, to_server) = tokio::io::split(connection);
+    let (mut from_server, to_server) = tokio::io::split(connection);
     let _raw = (session.stdin && session.tty && terminal.interactive).then(InputMode::raw);
     let input = session.stdin.then(|| Chunks::read(terminal.take_input()));
     let keys = session.tty.then(|| session.detach_keys.clone());
     let sized = session.tty && terminal.screen.is_some();
-    tokio::select! {
-        copied = copy_output(from_server, terminal, session.tty) => copied.map(|()| End::Closed),
+    let end = tokio::select! {
+        copied = copy_output(&mut from_server, terminal, session.tty) => copied.map(|()| End::Closed),
         detached = copy_input(input, to_server, keys) => detached,
         failed = follow_size(client, &session.resize), if sized => failed,
+    }?;
+    if end == End::Detached && !client.is_local() {
+        // ssh ends with this process, and may not have sent the keys. The server closes at them.
+        let mut nowhere = tokio::io::sink();
+        let closed = tokio::io::copy(&mut from_server, &mut nowhere);
+        drop(tokio::time::timeout(DETACH_TIMEOUT, closed).await);
     }
+    Ok(end)
 }
 
 async fn copy_output(
@@ -132,12 +143,13 @@ async fn copy_input(
             None => (chunk.into(), false),
         };
         // The process may end without reading all its input.
-        if server.write_all(&data).await.is_err() {
+        if server.write_all(&data).await.is_err() || server.flush().await.is_err() {
             break;
         }
         if let Some(keys) = keys.as_ref().filter(|_| detached) {
             // The server watches for them too, and thus tells this from a client that has died.
             drop(server.write_all(keys.sequence()).await);
+            drop(server.flush().await);
             return Ok(End::Detached);
         }
     }

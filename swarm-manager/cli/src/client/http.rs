@@ -1,4 +1,4 @@
-//! One request on one connection, and the error that a response stands for.
+//! HTTP on one connection, and the error that a response stands for.
 
 use std::error::Error as _;
 use std::io;
@@ -10,18 +10,29 @@ use futures_util::TryStreamExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
+use hyper::client::conn::http1;
+use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde_json::Value;
-use tokio::io::AsyncWrite;
-use tokio::net::UnixStream;
-use tokio::net::unix::OwnedWriteHalf;
+use tokio::io::{AsyncRead, AsyncWrite, WriteHalf};
 
 use super::Query;
 use super::stream::Chunks;
 use crate::error::CliError;
+
+/// Bytes in both directions. A shutdown is a half-close.
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+pub(crate) type Socket = Box<dyn Duplex>;
+
+type Body = UnsyncBoxBody<Bytes, io::Error>;
+
+/// Sends requests on one connection, one after the other.
+pub(super) type Sender = http1::SendRequest<Body>;
 
 /// The body of a request.
 pub(super) enum Payload {
@@ -41,30 +52,26 @@ impl Payload {
     }
 }
 
-pub(super) async fn exchange(
-    socket: UnixStream,
-    method: Method,
-    target: &str,
-    body: Payload,
-    headers: Query<'_>,
-) -> Result<Response<Incoming>, CliError> {
-    let route = format!("{method} {target}");
-    let (reader, writer) = socket.into_split();
+pub(super) async fn handshake(socket: Socket) -> hyper::Result<Sender> {
+    let (reader, writer) = tokio::io::split(socket);
     let socket = TokioIo::new(tokio::io::join(reader, Writer(writer)));
-    let handshake = hyper::client::conn::http1::handshake(socket);
-    let (mut sender, connection) = handshake.await.map_err(broken(&route))?;
-    // The connection ends with the request; its error, if any, reaches the request too.
+    let (sender, connection) = http1::handshake(socket).await?;
+    // The connection ends with its sender and the last response. Its error reaches the request.
     drop(tokio::spawn(connection.with_upgrades()));
-    let request = request(method, target, body, headers).map_err(|error| CliError::Transport {
-        route: route.clone(),
-        source: error.into(),
-    })?;
-    sender.send_request(request).await.map_err(broken(&route))
+    Ok(sender)
 }
 
 /// A server may respond and close before it has read an upload. A write then waits instead of
 /// failing, so that the reading side ends the request: with the response, which has the reason.
-struct Writer(OwnedWriteHalf);
+struct Writer(WriteHalf<Socket>);
+
+fn wait_if_closed<T>(written: io::Result<T>) -> Poll<io::Result<T>> {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset};
+    match written {
+        Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Poll::Pending,
+        written => Poll::Ready(written),
+    }
+}
 
 impl AsyncWrite for Writer {
     fn poll_write(
@@ -72,15 +79,11 @@ impl AsyncWrite for Writer {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        use io::ErrorKind::{BrokenPipe, ConnectionReset};
-        match ready!(Pin::new(&mut self.0).poll_write(context, bytes)) {
-            Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Poll::Pending,
-            written => Poll::Ready(written),
-        }
+        wait_if_closed(ready!(Pin::new(&mut self.0).poll_write(context, bytes)))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
+        wait_if_closed(ready!(Pin::new(&mut self.0).poll_flush(context)))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -90,25 +93,31 @@ impl AsyncWrite for Writer {
 
 /// The error of a connection. If the request's own body has failed, it is the body's error.
 pub(super) fn broken(route: &str) -> impl FnOnce(hyper::Error) -> CliError {
-    move |error| match error.source().filter(|_| error.is_user()) {
-        Some(of_body) => CliError::refused(of_body.to_string()),
-        None => CliError::Transport {
+    move |error| {
+        if let Some(of_body) = error.source().filter(|_| error.is_user()) {
+            return CliError::refused(of_body.to_string());
+        }
+        // hyper's own text does not say what ssh or TLS has reported.
+        let cause = std::iter::successors(error.source(), |&it| it.source()).last();
+        let text = cause.map_or_else(|| error.to_string(), ToString::to_string);
+        CliError::Transport {
             route: route.to_owned(),
-            source: error.into(),
-        },
+            source: text.into(),
+        }
     }
 }
 
-fn request(
+pub(super) fn request(
+    authority: &str,
     method: Method,
     target: &str,
     body: Payload,
     headers: Query<'_>,
-) -> Result<Request<UnsyncBoxBody<Bytes, io::Error>>, hyper::http::Error> {
+) -> Result<Request<Body>, hyper::http::Error> {
     let mut request = Request::builder()
         .method(method)
         .uri(target)
-        .header(HOST, HeaderValue::from_static("swarm"))
+        .header(HOST, authority)
         .header(
             USER_AGENT,
             concat!("swarm-manager/", env!("CARGO_PKG_VERSION"), " (linux)"),
@@ -170,9 +179,11 @@ mod tests {
             theirs.write_all(response).unwrap();
         });
         ours.set_nonblocking(true).unwrap();
-        let ours = UnixStream::from_std(ours).unwrap();
+        let ours = tokio::net::UnixStream::from_std(ours).unwrap();
         let endless = Payload::Stream(Chunks::read(io::repeat(0)));
-        let response = exchange(ours, Method::POST, "/build", endless, &[]).await;
+        let request = request("swarm", Method::POST, "/build", endless, &[]).unwrap();
+        let mut sender = handshake(Box::new(ours)).await.unwrap();
+        let response = sender.send_request(request).await;
         assert_eq!(collect(response.unwrap(), "").await.unwrap(), "why");
     }
 

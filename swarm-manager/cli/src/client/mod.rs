@@ -1,16 +1,19 @@
-//! HTTP to the Engine API over a unix socket: one connection per request, version negotiation,
-//! and errors as Docker's client words them.
+//! HTTP to the Engine API over a unix socket, ssh or TCP: version negotiation, and errors as
+//! Docker's client words them.
 //!
 //! Requests and responses have the types of `swarm-api`. Only `inspect` and templates work on the
 //! text that the server sent, because they show every field, also those that our types do not have.
 
+mod address;
 mod http;
 mod json;
+mod ssh;
 pub(crate) mod stream;
+mod tls;
+mod transport;
 
 use std::cell::OnceCell;
 use std::io;
-use std::path::{Path, PathBuf};
 
 use hyper::body::Incoming;
 use hyper::upgrade::Upgraded;
@@ -22,14 +25,16 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_api::logs::UNRESERVED;
 use swarm_api::version::{self, ApiVersion};
-use tokio::net::UnixStream;
 
+pub(crate) use self::address::Address;
 pub(crate) use self::json::{decode, filters};
 pub(crate) use self::stream::each_line;
+pub(crate) use self::tls::Tls;
 
-use self::http::{Payload, collect, refusal};
+use self::http::{Payload, Socket, collect, refusal};
 use self::json::lost;
 use self::stream::Chunks;
+use self::transport::Transport;
 use crate::BINARY;
 use crate::error::CliError;
 use crate::format::append;
@@ -49,32 +54,43 @@ pub(crate) type Query<'a> = &'a [(&'a str, &'a str)];
 /// A connection that has left HTTP: bytes go both ways, and each direction ends by itself.
 pub(crate) type Connection = TokioIo<Upgraded>;
 
-/// A client of one socket.
+/// A client of one engine.
 #[derive(Debug)]
 pub(crate) struct Client {
-    host: String,
-    socket: PathBuf,
+    transport: Transport,
     version: OnceCell<ApiVersion>,
 }
 
 impl Client {
-    /// A client for `unix:///path`. Nothing is connected yet.
+    /// Nothing is connected yet.
     pub(crate) fn new(host: &str) -> Result<Self, CliError> {
-        let path = host.strip_prefix("unix://").filter(|path| !path.is_empty());
-        let path = path.ok_or_else(|| CliError::Host {
-            host: host.to_owned(),
-        })?;
-        let socket = Path::new(path).to_owned();
+        Self::with_tls(host, None)
+    }
+
+    pub(crate) fn with_tls(host: &str, tls: Option<Tls<'_>>) -> Result<Self, CliError> {
         Ok(Self {
-            host: host.to_owned(),
-            socket,
+            transport: Transport::new(host, tls)?,
             version: OnceCell::new(),
         })
     }
 
-    /// The socket's address as it was given.
+    /// The engine's address as it was given.
     pub(crate) fn host(&self) -> &str {
-        &self.host
+        &self.transport.host
+    }
+
+    pub(crate) const fn address(&self) -> &Address {
+        &self.transport.address
+    }
+
+    /// Whether the engine is behind a unix socket. Any other address may be a tunnel.
+    pub(crate) const fn is_local(&self) -> bool {
+        self.transport.is_unix()
+    }
+
+    /// A new connection, on which nothing has been sent.
+    pub(crate) async fn dial(&self) -> Result<Socket, CliError> {
+        self.transport.dial().await
     }
 
     /// The negotiated version: the lower of ours and the server's.
@@ -83,10 +99,12 @@ impl Client {
             return Ok(*version);
         }
         let mut response = self
+            .transport
             .exchange(Method::HEAD, "/_ping", Payload::None, &[])
             .await?;
         if !response.status().is_success() {
             response = self
+                .transport
                 .exchange(Method::GET, "/_ping", Payload::None, &[])
                 .await?;
         }
@@ -325,6 +343,7 @@ impl Client {
             );
         }
         let response = self
+            .transport
             .exchange(method.clone(), &target, body, headers)
             .await?;
         let status = response.status();
@@ -335,29 +354,6 @@ impl Client {
         }
         let bytes = collect(response, &format!("{method} {path}")).await?;
         Err(refusal(status, &target, &String::from_utf8_lossy(&bytes)))
-    }
-
-    /// One request on a connection of its own.
-    async fn exchange(
-        &self,
-        method: Method,
-        target: &str,
-        body: Payload,
-        headers: Query<'_>,
-    ) -> Result<Response<Incoming>, CliError> {
-        let socket = self.connect().await?;
-        http::exchange(socket, method, target, body, headers).await
-    }
-
-    async fn connect(&self) -> Result<UnixStream, CliError> {
-        UnixStream::connect(&self.socket).await.map_err(|error| {
-            let host = self.host.clone();
-            if error.kind() == io::ErrorKind::PermissionDenied {
-                CliError::Forbidden { host }
-            } else {
-                CliError::Unreachable { host }
-            }
-        })
     }
 }
 
@@ -386,15 +382,6 @@ fn check_reference(path: &str) -> Result<(), CliError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_unix_sockets_are_hosts() {
-        assert!(Client::new("unix:///run/x.sock").is_ok());
-        for host in ["tcp://1.2.3.4:2375", "/run/x.sock", "unix://", ""] {
-            let error = Client::new(host).unwrap_err().to_string();
-            assert!(error.contains(&format!("`{host}`")), "{error}");
-        }
-    }
 
     #[test]
     fn paths_and_queries_are_escaped() {

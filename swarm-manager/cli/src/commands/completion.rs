@@ -8,7 +8,7 @@ use crate::app::App;
 use crate::command::{self, Leaf, Node};
 use crate::commands::COMMANDS;
 use crate::error::{CliError, Outcome};
-use crate::flags::Matches;
+use crate::flags::{Flag, Matches};
 use crate::format::escape;
 use crate::values::shell;
 
@@ -127,9 +127,7 @@ fn unquoted(typed: &str) -> String {
 
 /// The flags that have an effect.
 fn flags(leaf: &Leaf) -> Vec<String> {
-    let flags = (leaf.flags)()
-        .into_iter()
-        .filter(|flag| flag.refusal.is_none());
+    let flags = (leaf.flags)().into_iter().filter(Flag::has_effect);
     flags.map(|flag| format!("--{}", flag.name)).collect()
 }
 

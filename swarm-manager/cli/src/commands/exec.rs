@@ -79,7 +79,9 @@ pub(super) fn request(
 
 /// Runs the prepared command at `path`, such as `/exec/ID`, and ends with its exit code.
 pub(super) async fn start(app: &mut App, path: &str, request: &ExecCreate) -> Outcome {
-    let App { client, terminal } = app;
+    let App {
+        client, terminal, ..
+    } = app;
     let start = ExecStart {
         detach: request.detach,
         tty: request.tty,

@@ -5,6 +5,8 @@ mod ban;
 mod build;
 pub(crate) mod completion;
 mod container;
+mod context;
+mod dial_stdio;
 mod exec;
 mod files;
 mod health;
@@ -17,6 +19,7 @@ mod login;
 mod logs;
 mod network;
 mod node;
+pub(crate) mod plugins;
 mod prompt;
 mod prune;
 mod resolve;
@@ -62,6 +65,7 @@ const fn leaf(
         arguments,
         interspersed: true,
         also: "",
+        needs_engine: true,
         flags,
         run,
     };
@@ -101,6 +105,14 @@ impl Command {
             },
             Node::Group(_) => self,
         }
+    }
+
+    /// The command makes no request.
+    const fn without_engine(mut self) -> Self {
+        if let Node::Leaf(leaf) = &mut self.node {
+            leaf.needs_engine = false;
+        }
+        self
     }
 
     /// Flags end at the first argument.
@@ -184,6 +196,12 @@ const TOP_LEVEL: &[Command] = &[
         Section::Management,
         container::COMMANDS,
     ),
+    group(
+        "context",
+        "Manage contexts",
+        Section::Management,
+        context::COMMANDS,
+    ),
     group("image", "Manage images", Section::Management, IMAGE),
     group(
         "network",
@@ -246,7 +264,8 @@ const TOP_LEVEL: &[Command] = &[
         (no_flags, |app, matches| {
             Box::pin(ready(completion::script(app, matches)))
         }),
-    ),
+    )
+    .without_engine(),
     inspect::INSPECT,
     image::RMI,
     system::EVENTS,

@@ -6,6 +6,7 @@ use serde_json::Value;
 use swarm_api::container::view::ContainerSummary;
 use swarm_api::system::disk_usage::{DiskUsage, NetworksPruned};
 
+use super::dial_stdio::DIAL_STDIO;
 use super::prune::{self, Prune};
 use super::{
     Arguments, Command, build, container, filter_flag, filter_query, handler, image, info,
@@ -37,6 +38,7 @@ pub(super) const COMMANDS: &[Command] = &[
         Arguments::None,
         (df_flags, handler!(df)),
     ),
+    DIAL_STDIO,
     EVENTS,
     info::INFO,
     leaf(

@@ -1,4 +1,4 @@
-//! Docker's `config.json`. What is not about credentials is written back as it was read.
+//! Docker's `config.json`. What a command does not change is written back as it was read.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -19,7 +19,7 @@ use crate::values::input;
 type Object = Map<String, Value>;
 
 #[derive(Default)]
-pub(super) struct Config(Object);
+pub(crate) struct Config(Object);
 
 impl Config {
     pub(super) fn parse(text: &str) -> io::Result<Self> {
@@ -41,7 +41,7 @@ impl Config {
     }
 
     /// A missing file is an empty one.
-    pub(super) fn read(path: &Path) -> io::Result<Self> {
+    pub(crate) fn read(path: &Path) -> io::Result<Self> {
         if !path.try_exists()? {
             return Ok(Self::default());
         }
@@ -49,7 +49,7 @@ impl Config {
     }
 
     /// Replaces the file, or the file that it links to, by one that only its owner can read.
-    pub(super) fn change(path: &Path, change: impl FnOnce(&mut Self)) -> io::Result<()> {
+    pub(crate) fn change(path: &Path, change: impl FnOnce(&mut Self)) -> io::Result<()> {
         let directory = path.parent().unwrap_or(path);
         let mut builder = DirBuilder::new();
         builder.recursive(true).mode(0o700).create(directory)?;
@@ -80,13 +80,24 @@ impl Config {
     }
 
     /// The text at a path of field names.
-    pub(super) fn setting(&self, path: &[&str]) -> Option<&str> {
+    pub(crate) fn setting(&self, path: &[&str]) -> Option<&str> {
         let (name, sections) = path.split_last()?;
         let mut object = &self.0;
         for section in sections {
             object = field(object, section)?.as_object()?;
         }
         field(object, name)?.as_str()
+    }
+
+    /// Sets the text at a path of field names, or removes it.
+    pub(crate) fn put(&mut self, path: &[&str], text: Option<&str>) {
+        put(&mut self.0, path, text);
+    }
+
+    /// The texts of a list.
+    pub(crate) fn texts(&self, name: &str) -> impl Iterator<Item = &str> {
+        let list = field(&self.0, name).and_then(Value::as_array);
+        list.into_iter().flatten().filter_map(Value::as_str)
     }
 
     /// The names in a section.
@@ -169,6 +180,23 @@ fn field<'a>(object: &'a Object, name: &str) -> Option<&'a Value> {
     found
         .map(|(_, value)| value)
         .filter(|value| !value.is_null())
+}
+
+/// A section that becomes empty is removed too.
+fn put(object: &mut Object, path: &[&str], text: Option<&str>) {
+    let Some((name, rest)) = path.split_first() else {
+        return;
+    };
+    let value = if rest.is_empty() {
+        text.map(Value::from)
+    } else {
+        let section = field(object, name).and_then(Value::as_object);
+        let mut section = section.cloned().unwrap_or_default();
+        put(&mut section, rest, text);
+        (!section.is_empty()).then(|| section.into())
+    };
+    object.retain(|key, _| !key.eq_ignore_ascii_case(name));
+    object.extend(value.map(|value| ((*name).to_owned(), value)));
 }
 
 /// An entry of `auths`; `auth` goes before `username` and `password`.

@@ -12,7 +12,7 @@ use std::process::Command;
 use serde::Serialize;
 use swarm_api::image::login::registry_of;
 
-use self::config::Config;
+pub(crate) use self::config::Config;
 use self::helper::Helper;
 
 /// Its value is a `config.json` whose `auths` go before all others.
@@ -44,6 +44,13 @@ pub(crate) fn key(server: &str) -> &str {
     }
 }
 
+/// Docker's configuration directory. `None` for a user without a home directory.
+pub(crate) fn directory() -> Option<PathBuf> {
+    let directory = std::env::var_os("DOCKER_CONFIG").filter(|path| !path.is_empty());
+    let home = || Some(std::env::home_dir()?.join(".docker"));
+    directory.map(PathBuf::from).or_else(home)
+}
+
 /// Where one user's credentials are. Errors are texts that name the file or the helper.
 #[derive(derive_more::Debug)]
 pub(crate) struct Store {
@@ -57,9 +64,6 @@ pub(crate) struct Store {
 
 impl Store {
     pub(crate) fn of_user() -> Self {
-        let directory = std::env::var_os("DOCKER_CONFIG").filter(|path| !path.is_empty());
-        let home = || Some(std::env::home_dir()?.join(".docker"));
-        let directory = directory.map(PathBuf::from).or_else(home);
         let variable = std::env::var(AUTH_VARIABLE).unwrap_or_default();
         let variable = Config::parse(&variable).unwrap_or_else(|why| {
             // Docker's client goes on as well.
@@ -68,7 +72,7 @@ impl Store {
             Config::default()
         });
         Self {
-            path: directory.map(|directory| directory.join("config.json")),
+            path: directory().map(|directory| directory.join("config.json")),
             variable,
             command: |name| Command::new(format!("docker-credential-{name}")),
         }

@@ -1,7 +1,7 @@
 //! Flags with the grammar of Docker's command line (pflag): long and short forms, clusters of short
 //! flags, `--flag=value`, and the texts of its errors. Each command has a list of its flags. A flag
-//! that Docker has and that has no effect in this swarm is there with the reason; the parser
-//! refuses it with that reason, and help texts leave it out.
+//! that Docker has and that has no effect in this swarm is there with the reason, and help texts
+//! leave it out. It is refused if Docker would act on it, and otherwise named in a warning.
 
 mod field;
 mod parse;
@@ -206,8 +206,10 @@ pub(crate) struct Flag {
     /// The value when the flag is not given; empty for none.
     pub default: &'static str,
     pub help: &'static str,
-    /// Why the flag is refused. `None` for a flag that has an effect.
+    /// Why the flag is refused.
     pub refusal: Option<&'static str>,
+    /// Why the flag is accepted with a warning.
+    pub no_effect: Option<&'static str>,
 }
 
 /// A flag with its name, the type of its value, and its help text.
@@ -220,6 +222,7 @@ pub(crate) const fn flag(name: &'static str, kind: Kind, help: &'static str) -> 
         default: "",
         help,
         refusal: None,
+        no_effect: None,
     }
 }
 
@@ -252,6 +255,19 @@ impl Flag {
             refusal: Some(reason),
             ..self
         }
+    }
+
+    /// Marks a flag that has no meaning in this swarm, and whose absence harms nobody. If it has a
+    /// default, that value gets no warning.
+    pub(crate) const fn without_effect(self, reason: &'static str) -> Self {
+        Self {
+            no_effect: Some(reason),
+            ..self
+        }
+    }
+
+    pub(crate) const fn has_effect(&self) -> bool {
+        self.refusal.is_none() && self.no_effect.is_none()
     }
 
     /// The flag as error texts name it.

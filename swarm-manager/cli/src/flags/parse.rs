@@ -152,13 +152,24 @@ impl Matches {
 
     /// The first given flag that is refused, with the reason.
     pub(crate) fn refused(&self) -> Option<(&'static str, &'static str)> {
-        let is_default = |flag: &Flag, text| !flag.default.is_empty() && text == flag.default;
-        let differs = |flag: &&Flag| {
-            self.given_text(flag.name)
-                .is_some_and(|it| !is_default(flag, it))
-        };
-        let mut given = self.flags.iter().filter(differs);
+        let mut given = self.not_default();
         given.find_map(|flag| Some((flag.name, flag.refusal?)))
+    }
+
+    /// A sentence about each given flag that is accepted without an effect.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let idle = self.not_default();
+        let idle = idle.filter_map(|flag| Some((flag.name, flag.no_effect?)));
+        idle.map(|(name, reason)| format!("flag --{name} has no effect: {reason}"))
+            .collect()
+    }
+
+    /// The flags that were given with another value than their default.
+    fn not_default(&self) -> impl Iterator<Item = &Flag> {
+        self.flags.iter().filter(|flag| {
+            let given = self.given_text(flag.name);
+            given.is_some_and(|text| flag.default.is_empty() || text != flag.default)
+        })
     }
 
     /// Whether any flag was given.

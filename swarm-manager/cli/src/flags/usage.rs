@@ -2,10 +2,10 @@
 
 use super::{Flag, Kind};
 
-/// Lays out `flags`, sorted by name, in `width` columns. Flags that are refused are left out.
+/// Lays out `flags`, sorted by name, in `width` columns. Flags without an effect are left out.
 pub(crate) fn usage(flags: &[Flag], width: usize) -> String {
     let mut rows: Vec<(String, String)> = Vec::new();
-    let honoured = flags.iter().filter(|flag| flag.refusal.is_none());
+    let honoured = flags.iter().filter(|flag| flag.has_effect());
     let mut sorted: Vec<&Flag> = honoured.collect();
     sorted.sort_by_key(|flag| flag.name);
     for flag in sorted {

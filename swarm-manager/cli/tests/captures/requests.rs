@@ -78,7 +78,7 @@ async fn requests_are_the_stock_clients() {
         let shown = Shared::default();
         let terminal = terminal(&shown, &shown, Timestamp::UNIX_EPOCH);
         let words: Vec<String> = case[0].split(' ').map(str::to_owned).collect();
-        let host = Some(format!("unix://{}", socket.display()));
+        let host = crate::with_host(&format!("unix://{}", socket.display()));
         let code = tasks.run_until(run_with(&words, host, terminal)).await;
         let expected: Value = serde_json::from_str(case[1]).unwrap();
         assert_eq!(

@@ -265,7 +265,7 @@ fn our_client_builds_an_image() {
         code != 0 && out.contains("42") && err.contains("exit 3"),
         "{out}{err}"
     );
-    cli.fails("build --secret id=x .", 125, "use \"docker build\"");
+    cli.fails("build --secret id=x .", 125, "use \"buildx build\"");
     assert!(
         cli.ok("builder prune -a -f")
             .contains("Deleted build cache objects:")

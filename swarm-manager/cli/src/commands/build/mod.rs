@@ -47,8 +47,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// Why flags are refused.
-const BUILDX: &str =
-    "it needs a BuildKit session: use \"docker build\", which works with this socket";
+const BUILDX: &str = "it needs a BuildKit session: use \"buildx build\"";
 const LEGACY: &str = "it is for Docker's legacy builder, and the engine builds with BuildKit";
 
 #[rustfmt::skip]
@@ -75,12 +74,12 @@ fn flags() -> Vec<Flag> {
         PLATFORM,
         flag("cpu-shares", Kind::Text, "").short('c').refused(LEGACY),
         flag("memory", Kind::Text, "").short('m').refused(LEGACY),
-        flag("rm", Kind::Bool, "").default("true").refused(LEGACY),
+        flag("rm", Kind::Bool, "").default("true").without_effect("BuildKit makes no intermediate containers"),
         flag("squash", Kind::Bool, "").refused(LEGACY),
         flag("check", Kind::Bool, "").refused(BUILDX),
         flag("load", Kind::Bool, "").default("true").refused(BUILDX),
         flag("output", Kind::Text, "").short('o').refused(BUILDX),
-        flag("progress", Kind::Text, "").default("plain").refused(BUILDX),
+        flag("progress", Kind::Text, "").default("plain").without_effect("the progress is always plain text"),
         flag("provenance", Kind::Text, "").default("false").refused(BUILDX),
         flag("push", Kind::Bool, "").refused(BUILDX),
         flag("sbom", Kind::Text, "").default("false").refused(BUILDX),

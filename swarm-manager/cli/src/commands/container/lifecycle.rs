@@ -61,7 +61,9 @@ async fn each(
     query: Query<'_>,
     at_once: usize,
 ) -> Outcome {
-    let App { client, terminal } = app;
+    let App {
+        client, terminal, ..
+    } = app;
     let one = async |name| {
         let path = format!("/containers/{name}/{action}");
         client.send(&path, query, &()).await.map(|()| name)

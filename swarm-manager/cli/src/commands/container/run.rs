@@ -148,7 +148,9 @@ pub(super) async fn attach(app: &mut App, matches: &Matches) -> Outcome {
     let connection = attachment.connect(&app.client).await?;
     // A stream that was opened after the exit would stay open until the next one.
     running(app, &attachment.id).await?;
-    let App { client, terminal } = app;
+    let App {
+        client, terminal, ..
+    } = app;
     let session = attachment.session()?;
     if let Some(size) = terminal.size().filter(|_| attachment.tty) {
         // Only a change of the size makes a shell or an editor draw its screen again.
@@ -216,7 +218,9 @@ impl Attachment {
         app: &mut App,
         not_started: fn(CliError) -> CliError,
     ) -> Outcome {
-        let App { client, terminal } = app;
+        let App {
+            client, terminal, ..
+        } = app;
         let attached = self.start_and_relay(client, terminal, not_started);
         self.with_signals(client, attached).await
     }

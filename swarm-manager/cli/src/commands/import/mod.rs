@@ -76,6 +76,12 @@ fn request(matches: &Matches) -> Result<Request, CliError> {
 
 async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let request = request(matches)?;
+    if !app.client.is_local() {
+        let host = app.client.host();
+        return Err(CliError::refused(format!(
+            "cannot import through {host}: the import reads dockerd's files, so run it on a manager"
+        )));
+    }
     // Keys and secrets stay out of a core dump.
     nix::sys::prctl::set_dumpable(false).map_err(std::io::Error::from)?;
     let (docker, world) = read::world(&app.client).await?;

@@ -63,7 +63,9 @@ pub(super) async fn copy(
     transfers: &[Transfer],
     step: impl Fn(usize, &Transfer) -> ImportRequest,
 ) -> Result<Vec<Timestamp>, CliError> {
-    let App { client, terminal } = app;
+    let App {
+        client, terminal, ..
+    } = app;
     let is_screen = terminal.screen.is_some();
     let output = RefCell::new((Screen::new(terminal.screen), terminal, BTreeMap::new()));
     let show = |id: &str, text: String, is_last: bool| -> Outcome {

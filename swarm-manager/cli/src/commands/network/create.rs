@@ -1,6 +1,5 @@
 //! `network create`.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
@@ -77,7 +76,7 @@ pub(super) fn flags() -> Vec<Flag> {
         .default("map[]"),
         flag("ipam-opt", Kind::Map, "Set IPAM driver specific options")
             .default("map[]")
-            .refused("the only IPAM driver has no options"),
+            .without_effect("the only IPAM driver has no options"),
     ]
 }
 
@@ -96,7 +95,7 @@ fn request(matches: &Matches) -> Result<NetworkCreate, String> {
         scope: text("scope"),
         ipam: Ipam {
             driver: text("ipam-driver"),
-            options: Some(BTreeMap::new()),
+            options: Some(pairs(matches.list("ipam-opt"))),
             config: Some(pools(matches)?),
         },
         internal: matches.on("internal"),

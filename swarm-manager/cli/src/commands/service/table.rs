@@ -19,6 +19,9 @@ const SECRET: Kind = Kind::File(FileKind::Secret);
 const CONFIG: Kind = Kind::File(FileKind::Config);
 /// Why flags are refused.
 const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of this swarm run Linux";
+const ISOLATION: Flag = flag("isolation", Kind::Text, "")
+    .default("default")
+    .refused(WINDOWS);
 
 #[rustfmt::skip] // one flag per line
 #[expect(clippy::too_many_lines, reason = "a table")]
@@ -101,7 +104,7 @@ fn rows() -> Vec<Row> {
         field(flag("hostname", Kind::Text, "Container hostname"), |s| &mut container(s).hostname),
         field(flag("image", Kind::Text, "Service image tag"), |s| &mut container(s).image).update_only(),
         field(flag("init", Kind::Bool, "Use an init inside each service container to forward signals and reap processes"), |s| &mut container(s).init),
-        option(flag("isolation", Kind::Text, "Service container isolation mode").refused(WINDOWS)),
+        Row::new([ISOLATION], [ISOLATION], |_, _| Ok(())),
         map([
             flag("label", Kind::Label, "Service labels").short('l'),
             flag("label-add", Kind::Label, "Add or update a service label"),

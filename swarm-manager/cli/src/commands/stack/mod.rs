@@ -40,7 +40,8 @@ pub(super) const COMMANDS: &[Command] = &[
         (config_flags, |app, matches| {
             Box::pin(ready(config(app, matches)))
         }),
-    ),
+    )
+    .without_engine(),
     leaf(
         "deploy",
         "Deploy a new stack or update an existing stack",

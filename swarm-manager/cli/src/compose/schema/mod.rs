@@ -103,8 +103,8 @@ pub(super) const SERVICE: Shape = Fields(&[
     ("command", COMMAND),
     ("configs", List(&REFERENCE)),
     ("container_name", Ignored(&TEXT, NO_NAME)),
-    ("cpu_count", LIMITS),
-    ("cpu_percent", LIMITS),
+    ("cpu_count", ignored(&TEXT)),
+    ("cpu_percent", ignored(&TEXT)),
     ("cpu_period", LIMITS),
     ("cpu_quota", LIMITS),
     ("cpu_rt_period", LIMITS),
@@ -407,7 +407,7 @@ const IPAM: Shape = Fields(&[
         ])),
     ),
     ("driver", TEXT),
-    ("options", PLUGIN),
+    ("options", ignored(&OPTIONS)),
 ]);
 
 const VOLUME: Shape = Short(

@@ -223,6 +223,22 @@ fn what_a_swarm_does_not_honour_is_named() {
 }
 
 #[test]
+fn limits_of_windows_and_options_of_ipam_are_named_and_not_refused() {
+    let text = web("cpu_count: 2\ncpu_percent: 50\nnetworks: [n]");
+    let text = text.replace(
+        "{n: }",
+        "{n: {ipam: {options: {a: b}}, driver_opts: {c: d}}}",
+    );
+    let (plan, notes) = planned(&text).unwrap();
+    let expected = [
+        "Ignoring unsupported options: cpu_count, cpu_percent\n",
+        "Ignoring unsupported options of networks.n.ipam: options\n",
+    ];
+    assert_eq!(notes, expected);
+    assert_eq!(plan.networks[0].spec.options["c"], "d");
+}
+
+#[test]
 fn restarts_and_resources_without_an_effect_are_named() {
     assert!(notes("restart: no").starts_with("Ignoring restart: \"no\""));
     assert_eq!(

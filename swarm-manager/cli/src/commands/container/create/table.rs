@@ -8,7 +8,7 @@ use crate::flags::{Field, Flag, Kind, Matches, flag};
 use crate::values::{capabilities_of, container, mount, pairs};
 
 const ANY: Kind = Kind::List;
-/// Why flags are refused.
+/// Why flags have no effect.
 const WINDOWS: &str = "it concerns Windows containers alone";
 
 const CGROUPNS_HELP: &str = "Cgroup namespace to use (host|private)
@@ -64,8 +64,13 @@ fn texts(flag: Flag, place: Place<Vec<String>>) -> Row {
     items(flag, place, |text| Ok(text.to_owned()))
 }
 
+/// A flag that has no place in the request.
+fn unsent(flag: Flag) -> Row {
+    group([flag], |_, _| Ok(()))
+}
+
 fn refused(name: &'static str, reason: &'static str) -> Row {
-    group([flag(name, Kind::Text, "").refused(reason)], |_, _| Ok(()))
+    unsent(flag(name, Kind::Text, "").refused(reason))
 }
 
 /// `--entrypoint` names one executable; an empty one removes the image's.
@@ -184,7 +189,7 @@ fn isolation() -> Vec<Row> {
         field(flag("userns", Kind::Text, "User namespace to use"), |c| &mut c.host_config.userns_mode),
         field(flag("uts", Kind::Text, "UTS namespace to use"), |c| &mut c.host_config.uts_mode),
         field(flag("runtime", Kind::Text, "Runtime to use for this container"), |c| &mut c.host_config.runtime),
-        refused("isolation", WINDOWS),
+        unsent(flag("isolation", Kind::Text, "").default("default").refused(WINDOWS)),
     ]
 }
 
@@ -201,8 +206,8 @@ fn limits() -> Vec<Row> {
         items(flag("device-write-bps", Kind::DeviceBytes, "Limit write rate (bytes per second) to a device").default("[]"), |c| &mut c.host_config.blkio_device_write_bps, container::device_bytes),
         items(flag("device-read-iops", Kind::DeviceOperations, "Limit read rate (IO per second) from a device").default("[]"), |c| &mut c.host_config.blkio_device_read_iops, container::device_operations),
         items(flag("device-write-iops", Kind::DeviceOperations, "Limit write rate (IO per second) to a device").default("[]"), |c| &mut c.host_config.blkio_device_write_iops, container::device_operations),
-        refused("cpu-count", WINDOWS),
-        refused("cpu-percent", WINDOWS),
+        unsent(flag("cpu-count", Kind::Int, "").without_effect(WINDOWS)),
+        unsent(flag("cpu-percent", Kind::Int, "").without_effect(WINDOWS)),
         refused("io-maxbandwidth", WINDOWS),
         refused("io-maxiops", WINDOWS),
     ]
@@ -226,6 +231,6 @@ pub(super) fn updatable() -> Vec<Row> {
         field(flag("memory-swap", Kind::Swap, "Swap limit equal to memory plus swap: '-1' to enable unlimited swap"), |c| &mut c.host_config.memory_swap),
         field(flag("pids-limit", Kind::Int, "Tune container pids limit (set -1 for unlimited)"), |c| &mut c.host_config.pids_limit),
         group([flag("restart", Kind::Text, "Restart policy to apply when a container exits").default("no")], edits::restart),
-        refused("kernel-memory", "Linux has dropped this limit"),
+        unsent(flag("kernel-memory", Kind::Bytes, "").without_effect("Linux has dropped this limit, and --memory includes kernel memory")),
     ]
 }

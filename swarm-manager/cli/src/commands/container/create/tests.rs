@@ -53,7 +53,7 @@ fn every_flag_of_the_table_is_in_a_test() {
     let mut untested: Vec<_> = table::all().into_iter().flat_map(|row| row.flags).collect();
     for line in RECORDED.lines().skip(1).step_by(2) {
         if let Ok(matches) = parse(&flags(), &shell::split(line).unwrap(), false) {
-            untested.retain(|flag| flag.refusal.is_none() && !matches.changed(flag.name));
+            untested.retain(|flag| flag.has_effect() && !matches.changed(flag.name));
         }
     }
     let names: Vec<&str> = untested.iter().map(|flag| flag.name).collect();
