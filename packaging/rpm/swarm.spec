@@ -28,6 +28,9 @@ cp -a '%{tree}/.' '%{buildroot}'
 %post
 /usr/libexec/swarm/host-setup installed
 
+%filetriggerpostun -- /usr/bin/docker
+if [ -x /usr/libexec/swarm/host-setup ]; then /usr/libexec/swarm/host-setup provide-docker; fi
+
 %preun
 if [ "$1" = 0 ]; then /usr/libexec/swarm/host-setup removing; fi
 

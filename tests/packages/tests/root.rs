@@ -135,7 +135,7 @@ impl Root {
         calls
     }
 
-    fn chroot(&self, program: &str) -> Command {
+    pub(crate) fn chroot(&self, program: &str) -> Command {
         let mut chroot = Command::new("chroot");
         chroot.arg(self.directory.path()).arg(program);
         chroot
@@ -158,31 +158,38 @@ impl Root {
 
     /// Installs the package, or upgrades to it.
     pub(crate) fn install(&self) {
+        self.install_file(&self.format.file());
+    }
+
+    /// The same for any `.deb` or `.rpm`.
+    pub(crate) fn install_file(&self, package: &Path) {
         let mut tool = self.tool();
         match self.format {
             // Slim images configure dpkg to leave out documentation.
-            Format::Deb => tool
-                .args(["--path-include=*", "--install"])
-                .arg(self.format.file()),
-            Format::Rpm => tool
-                .args(["--upgrade", "--replacepkgs"])
-                .arg(self.format.file()),
+            Format::Deb => tool.args(["--path-include=*", "--install"]).arg(package),
+            Format::Rpm => tool.args(["--upgrade", "--replacepkgs"]).arg(package),
             Format::Tarball => &mut tool,
         };
         run(&mut tool);
     }
 
     pub(crate) fn remove(&self, variables: &[(&str, &str)]) -> Output {
-        let words: &[&str] = match self.format {
-            Format::Deb => &["--remove", "swarm"],
-            Format::Rpm => &["--erase", "swarm"],
-            Format::Tarball => &["--remove"],
+        let mut removal = self.removal("swarm");
+        removal.envs(variables.iter().copied()).output().unwrap()
+    }
+
+    pub(crate) fn remove_package(&self, name: &str) {
+        run(&mut self.removal(name));
+    }
+
+    fn removal(&self, name: &str) -> Command {
+        let mut tool = self.tool();
+        match self.format {
+            Format::Deb => tool.args(["--remove", name]),
+            Format::Rpm => tool.args(["--erase", name]),
+            Format::Tarball => tool.arg("--remove"),
         };
-        self.tool()
-            .args(words)
-            .envs(variables.iter().copied())
-            .output()
-            .unwrap()
+        tool
     }
 
     /// Only dpkg has this.

@@ -57,6 +57,7 @@ fn installs_upgrades_and_removes(format: Format) -> Root {
     assert!(root.remove(&[]).status.success());
     assert_eq!(root.calls(), [START_AGENT, shutdown, STOP, DISABLE, RELOAD]);
     for gone in [
+        "usr/bin/docker",
         "usr/bin/swarm-agent",
         "usr/libexec/swarm",
         "usr/share/doc/swarm",

@@ -21,6 +21,7 @@ const COPIED: &[(&str, &str)] = &[
         "usr/lib/NetworkManager/conf.d",
     ),
     ("packaging/host-setup", "usr/libexec/swarm"),
+    ("packaging/run-docker", "usr/libexec/swarm"),
     // The manual keeps the layout of the checkout, so that its links work.
     ("README.md", MANUAL),
     ("ARCHITECTURE.md", MANUAL),
