@@ -41,6 +41,7 @@ const PROGRAMS: &[&str] = &[
     "prometheus",
     "qemu-system-x86",
     "ssh",
+    "sshd",
 ];
 
 /// Deadline for killed processes to disappear.

@@ -1,5 +1,5 @@
-//! Daemons that tests run beside the product: two releases of dockerd, Avahi and fail2ban. They are
-//! taken out of their packages and kept below `target/tools`.
+//! Daemons that tests run beside the product: two releases of dockerd, Avahi, fail2ban and sshd.
+//! They are taken out of their packages and kept below `target/tools`.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
@@ -15,6 +15,7 @@ const NEW_DOCKERD: (&str, &str) = ("trixie", "26.1.5");
 pub(super) fn ensure() -> anyhow::Result<()> {
     ensure_avahi()?;
     ensure_fail2ban()?;
+    ensure_sshd()?;
     ensure_dockerd()?;
     ensure_new_dockerd()
 }
@@ -52,6 +53,15 @@ fn ensure_avahi() -> anyhow::Result<()> {
     }
     apt::install(&["libavahi-core7", "libdaemon0", "libdbus-1-3", "libexpat1"])?;
     apt::keep_binary("avahi-daemon", "avahi-daemon")
+}
+
+/// Installed, its package would accept logins to this machine from the next boot on.
+fn ensure_sshd() -> anyhow::Result<()> {
+    if process::find("sshd").is_some() {
+        return Ok(());
+    }
+    apt::install(&["libwrap0"])?;
+    apt::keep_binary("openssh-server", "sshd")
 }
 
 /// Installed, its package would ban this machine's SSH clients from the next boot on.
