@@ -31,6 +31,13 @@ pub const MINIMUM: ApiVersion = ApiVersion {
     minor: 24,
 };
 
+/// What `/version` and `/info` give as the engine's version: the release of Docker that has
+/// [`CURRENT`], which programs compare with the least that they need, and ours as build metadata. Ours
+/// loses its dots, because cAdvisor refuses a text with two numbers of the form `1.2.3`.
+pub fn engine_version(own: &str) -> String {
+    format!("29.0.0+swarm-{}", own.replace(['.', '+'], "-"))
+}
+
 impl fmt::Display for ApiVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.major, self.minor)

@@ -51,18 +51,6 @@ fn find(name: &str, method: &str, path: &str) -> Exchange {
         .unwrap_or_else(|| panic!("{name} has no {method} {path}"))
 }
 
-/// Takes out a group that is not shown if nothing in it is set.
-fn without_empty_groups(value: &mut Value) {
-    match value {
-        Value::Object(map) => {
-            map.remove("Privileges");
-            map.values_mut().for_each(without_empty_groups);
-        }
-        Value::Array(items) => items.iter_mut().for_each(without_empty_groups),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
 /// Reads with our type, writes again, and expects the same tree.
 fn survives<T: DeserializeOwned + Serialize>(value: &Value, context: &str) {
     // Responses hold nulls that requests must not; only requests go through the stripping parser.
@@ -120,10 +108,8 @@ fn responses_survive_our_types() {
     assert!(seen > 40, "only {seen} objects were compared");
 }
 
-/// The core specification of a captured request, without what we refuse.
+/// The core specification of a captured request.
 fn read_spec(request: &Value) -> swarm_core::model::ServiceSpec {
-    let mut request = request.clone();
-    without_empty_groups(&mut request);
     let spec = ServiceSpec::from_json(request.to_string().as_bytes()).unwrap();
     let id = "17l2pm6ul2p6y47l2qcnmefpa".parse().unwrap();
     let networks: ResolvedNetworks = spec
@@ -144,8 +130,7 @@ fn a_created_service_reads_back_as_the_real_engine_shows_it() {
         ),
         ("service_inspect", "/services/web?insertDefaults=true", true),
     ] {
-        let mut expected = find(name, "GET", query).response["Spec"].clone();
-        without_empty_groups(&mut expected);
+        let expected = find(name, "GET", query).response["Spec"].clone();
         let shown =
             serde_json::to_value(ServiceSpec::from_core(&created, insert_defaults)).unwrap();
         assert_eq!(shown, expected, "{name}");
@@ -155,10 +140,8 @@ fn a_created_service_reads_back_as_the_real_engine_shows_it() {
 #[test]
 fn an_update_sends_back_what_was_shown() {
     let update = find("service_update", "POST", "/services/").request;
-    let mut expected = update.clone();
-    without_empty_groups(&mut expected);
     let shown = serde_json::to_value(ServiceSpec::from_core(&read_spec(&update), false)).unwrap();
-    assert_eq!(shown, expected);
+    assert_eq!(shown, update);
 }
 
 #[test]

@@ -2,3 +2,4 @@
 
 mod captures;
 mod properties;
+mod round_trips;

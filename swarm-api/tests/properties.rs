@@ -27,6 +27,7 @@ fn specs() -> Vec<model::ServiceSpec> {
 fn make_sayable(spec: &mut model::ServiceSpec) {
     spec.task.container.registry_auth.clear();
     spec.task.local_image = None;
+    spec.notation.clear();
     for config in spec.update.iter_mut().chain(&mut spec.rollback) {
         config.max_failure_ratio_ppm %= 1_000_001;
         if config.monitor_left_out {
@@ -54,7 +55,7 @@ fn make_sayable(spec: &mut model::ServiceSpec) {
     }
 }
 
-fn read(request: &Value) -> Result<model::ServiceSpec, swarm_api::HttpError> {
+pub(crate) fn read(request: &Value) -> Result<model::ServiceSpec, swarm_api::HttpError> {
     let spec = ServiceSpec::from_json(request.to_string().as_bytes())?;
     let id = |target: &str| Some((target.to_owned(), target.parse().ok()?));
     let networks = spec.network_targets().filter_map(id).collect();
@@ -80,8 +81,11 @@ fn shouted(value: &Value) -> Value {
 fn services_survive_in_any_capitals() {
     for spec in specs() {
         let shown = serde_json::to_value(ServiceSpec::from_core(&spec, false)).unwrap();
-        assert_eq!(read(&shown).as_ref(), Ok(&spec));
-        assert_eq!(read(&shouted(&shown)), Ok(spec));
+        for request in [shouted(&shown), shown] {
+            let mut again = read(&request).unwrap();
+            again.notation.clear();
+            assert_eq!(again, spec);
+        }
     }
 }
 
@@ -92,7 +96,10 @@ fn the_settings_of_nodes_and_clusters_survive() {
         let read: NodeSpec = parse(&shown).unwrap();
         assert_eq!(read.into_core(), Ok(node.spec));
     }
-    for cluster in distinct_samples().unwrap() {
+    for mut cluster in distinct_samples::<model::Cluster>().unwrap() {
+        // Docker's defaults are stored as 0.
+        cluster.spec.election_tick |= 64;
+        cluster.spec.heartbeat_tick |= 128;
         let view = ClusterView {
             cluster,
             join_tokens: JoinTokens::default(),

@@ -42,7 +42,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Parses the options, and refuses those that would have no effect.
+    /// Parses the options, and ignores those that Docker does not know either.
     pub fn parse(options: &BTreeMap<String, String>) -> Result<Self, String> {
         let mut parsed = Self::default();
         for (name, value) in options {
@@ -50,11 +50,12 @@ impl Options {
                 PARENT => parsed.parent = parent(value)?,
                 MODE => parsed.mode = mode(value)?,
                 MTU => network_options::check_mtu(value)?,
-                name => {
+                name if network_options::resembles_encrypted(name) => {
                     return Err(format!(
                         "network option {name} is not supported: macvlan networks have the options {PARENT}, {MODE} and {MTU}"
                     ));
                 }
+                _ => {}
             }
         }
         Ok(parsed)

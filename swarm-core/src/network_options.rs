@@ -21,6 +21,14 @@ pub const IFNAME: &str = "com.docker.network.endpoint.ifname";
 /// these.
 pub const SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
+/// Options on which Docker's overlay driver acts, and ours cannot.
+const UNSUPPORTED: [&str; 5] = [
+    "com.docker.network.container_iface_prefix",
+    "com.docker.network.driver.overlay.vxlanid_list",
+    "com.docker.network.enable_ipv4",
+    "com.docker.network.enable_ipv6",
+    "dsr",
+];
 /// Beginning of Docker's own names.
 const DOCKERS: &str = "com.docker.";
 /// The shortest MTU with which IPv4 works (RFC 791).
@@ -63,7 +71,13 @@ fn is_placeholder(part: &str) -> bool {
     part.eq_ignore_ascii_case("IFNAME")
 }
 
-/// Refuses options of a network that would have no effect.
+/// Whether an option looks like [`ENCRYPTED`]. Docker ignores one that it does not know, and its user
+/// would take the network for encrypted.
+pub fn resembles_encrypted(name: &str) -> bool {
+    name.to_ascii_lowercase().contains("encrypt")
+}
+
+/// Refuses options of an overlay network that have an effect in Docker and would have none here.
 pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in options {
         match name.as_str() {
@@ -74,11 +88,12 @@ pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
                 ));
             }
             ENCRYPTED => {}
-            name => {
+            name if UNSUPPORTED.contains(&name) || resembles_encrypted(name) => {
                 return Err(format!(
                     "network option {name} is not supported: overlay networks have the options {MTU} and {ENCRYPTED}"
                 ));
             }
+            _ => {}
         }
     }
     Ok(())
@@ -146,6 +161,7 @@ mod tests {
 
     #[test]
     fn options_without_an_effect_are_refused_by_name() {
+        assert_eq!(check_network(&options("note", "x")), Ok(()));
         assert_eq!(check_network(&options(MTU, "1400")), Ok(()));
         for (value, encrypted) in [("", true), ("true", true), ("false", false)] {
             let options = options(ENCRYPTED, value);
@@ -156,7 +172,8 @@ mod tests {
             (MTU, "60", "invalid MTU \"60\""),
             (MTU, "x", "invalid MTU \"x\""),
             (ENCRYPTED, "aes", "invalid value \"aes\""),
-            ("vxlanid", "7", "network option vxlanid is not supported"),
+            ("dsr", "", "network option dsr is not supported"),
+            ("Encrypt", "1", "network option Encrypt is not supported"),
         ] {
             let refused = check_network(&options(name, value)).unwrap_err();
             assert!(refused.starts_with(part), "{refused}");

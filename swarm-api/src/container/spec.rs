@@ -106,23 +106,24 @@ pub struct Privileges {
     pub no_new_privileges: bool,
 }
 
-/// Labels of SELinux. Containers have none, so they can only be turned off.
-#[docker]
+/// Labels of SELinux. Containers have none.
+#[docker(model::Privileges)]
 pub struct SelinuxContext {
     /// Whether there are none.
+    #[core(selinux_disabled)]
     pub disable: bool,
     /// User of the label.
-    #[unsupported]
+    #[core(selinux_label.user)]
     pub user: String,
     /// Its role.
-    #[unsupported]
+    #[core(selinux_label.role)]
     pub role: String,
     /// Its type.
-    #[unsupported]
+    #[core(selinux_label.kind)]
     #[serde(rename = "Type")]
     pub kind: String,
     /// Its level.
-    #[unsupported]
+    #[core(selinux_label.level)]
     pub level: String,
 }
 
@@ -160,22 +161,6 @@ impl FromJson<Seccomp, Struct> for model::Privileges {
             set_from_json(&mut self.seccomp, json.mode)?;
         }
         set_from_json(&mut self.seccomp_profile, json.profile)
-    }
-}
-
-impl ToJson<SelinuxContext, Struct> for model::Privileges {
-    fn to_json(&self) -> SelinuxContext {
-        SelinuxContext {
-            disable: self.selinux_disabled,
-            ..SelinuxContext::default()
-        }
-    }
-}
-
-impl FromJson<SelinuxContext, Struct> for model::Privileges {
-    fn set_from_json(&mut self, json: SelinuxContext) -> Result<(), HttpError> {
-        self.selinux_disabled = json.disable;
-        Ok(())
     }
 }
 

@@ -1,8 +1,7 @@
 //! Reads JSON as Go does. The names of fields are compared without regard to case. If a field
-//! occurs twice, the last value is used. `null` means the zero value. If a request contains a field
-//! that the engine does not know or support, the error names it
-//! ([`crate::json::unsupported_fields`]), so that nothing is ignored silently. The keys of maps
-//! belong to the user and are not changed.
+//! occurs twice, the last value is used. `null` means the zero value. A member that nothing acts on is
+//! named in an error or a warning ([`crate::json::unsupported_fields`]). The keys of maps belong to
+//! the user and are not changed.
 
 use serde::{
     Deserializer,
@@ -18,12 +17,49 @@ use crate::{
     HttpError,
     json::{
         is_empty,
-        unsupported_fields::{self, Unsupported},
+        unsupported_fields::{self, Finding, Unsupported},
     },
 };
 
-/// Parses the body of a request.
+/// The most warnings about one request, and the most characters of a field's name in one.
+const MAX_WARNINGS: usize = 16;
+const MAX_NAME: usize = 128;
+
+/// A request, with those of its members that nothing acts on.
+#[derive(Debug)]
+pub struct Parsed<T> {
+    /// The request.
+    pub value: T,
+    /// The names of the members that the Engine API does not have.
+    pub unknown: Vec<String>,
+    /// A sentence about each setting that has no effect.
+    pub without_effect: Vec<String>,
+}
+
+impl<T> Parsed<T> {
+    /// For `Warnings` in the reply.
+    pub fn warnings(&self) -> Vec<String> {
+        let text = |name| format!("{name} is ignored: the Engine API has no such field");
+        let unknown = self.unknown.iter().map(text);
+        self.without_effect.iter().cloned().chain(unknown).collect()
+    }
+}
+
+/// Parses the body of a request whose reply has no warnings. They are logged instead.
 pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, HttpError> {
+    let parsed = parse_request(body)?;
+    for setting in &parsed.without_effect {
+        tracing::warn!("{setting}");
+    }
+    if !parsed.unknown.is_empty() {
+        // Some clients add such members to every request.
+        tracing::debug!(members = ?parsed.unknown, "ignoring unknown members of a request");
+    }
+    Ok(parsed.value)
+}
+
+/// Parses the body of a request.
+pub fn parse_request<T: DeserializeOwned>(body: &[u8]) -> Result<Parsed<T>, HttpError> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Err(HttpError::invalid_json(
             "got EOF while reading request body",
@@ -31,10 +67,14 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, HttpError> {
     }
     let mut context = Context::default();
     let read = read(body, &mut context);
-    match context.unsupported {
-        Some(refusal) => Err(refusal),
-        None => read,
+    if let Some(refusal) = context.unsupported {
+        return Err(refusal);
     }
+    Ok(Parsed {
+        value: read?,
+        unknown: context.unknown,
+        without_effect: context.without_effect,
+    })
 }
 
 /// Parses the response of an engine. Unknown fields are ignored, because the engine may be newer.
@@ -67,7 +107,7 @@ pub(crate) fn unsupported<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 #[derive(serde::Deserialize)]
 struct UnsupportedField<T>(T);
 
-/// The position in the JSON value that is being read, and the first unsupported field.
+/// The position in the JSON value that is being read, and the members that nothing acts on.
 #[derive(Debug, Default)]
 struct Context {
     /// Names of the fields that enclose the current value. After an error: the position of the
@@ -75,25 +115,47 @@ struct Context {
     path: Vec<String>,
     /// The error about the first field that is not supported.
     unsupported: Option<HttpError>,
+    unknown: Vec<String>,
+    without_effect: Vec<String>,
 }
 
 impl Context {
     /// Checks a member of a struct. `field` is the struct's name for it, if it has such a field.
     fn check_member(&mut self, structure: &str, field: Option<&str>, key: &str, value: &Value) {
         let name = field.unwrap_or(key);
-        if let Some(problem) = unsupported_fields::check(structure, name, field.is_some(), value) {
-            self.refuse(Some(name), problem);
+        let (list, text) = match unsupported_fields::check(structure, name, field.is_some(), value)
+        {
+            None => return,
+            Some(Finding::Refused(problem)) => return self.refuse(Some(name), problem),
+            Some(Finding::Unknown) => {
+                let text = self.name_of(Some(name));
+                (&mut self.unknown, text)
+            }
+            Some(Finding::NoEffect(reason)) => {
+                let text = format!("{} has no effect: {reason}", self.name_of(Some(name)));
+                (&mut self.without_effect, text)
+            }
+        };
+        if list.len() < MAX_WARNINGS && !list.contains(&text) {
+            list.push(text);
         }
     }
 
     /// Notes that the current value is not supported, or the given member of it.
     fn refuse(&mut self, member: Option<&str>, problem: Unsupported) {
+        let field = self.name_of(member);
+        self.unsupported.get_or_insert_with(|| problem.of(&field));
+    }
+
+    /// How a message names the current value, or the given member of it.
+    fn name_of(&self, member: Option<&str>) -> String {
         let path = self.path.iter().map(String::as_str).chain(member);
         // The outermost names contain no information for the user.
-        let path = path.skip_while(|part| matches!(*part, "TaskTemplate" | "Spec"));
-        let field = path.collect::<Vec<_>>().join(".");
-        let refusal = || problem.of(&field);
-        self.unsupported.get_or_insert_with(refusal);
+        let path = path.enumerate().skip_while(|(depth, part)| {
+            *depth < self.path.len() && matches!(*part, "TaskTemplate" | "Spec")
+        });
+        let name = path.map(|(_, part)| part).collect::<Vec<_>>().join(".");
+        name.escape_debug().take(MAX_NAME).collect()
     }
 }
 

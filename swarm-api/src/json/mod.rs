@@ -11,7 +11,7 @@ use serde::Serializer;
 use serde_json::Value;
 use swarm_core::time::Timestamp;
 
-pub use crate::json::decode::{parse, parse_response};
+pub use crate::json::decode::{Parsed, parse, parse_request, parse_response};
 
 /// Go's zero time. Its encoder writes this for a time that was never set.
 pub const ZERO_TIME: &str = "0001-01-01T00:00:00Z";

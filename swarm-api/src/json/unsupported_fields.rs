@@ -1,6 +1,12 @@
-//! Decides which fields of a request are not supported. A field that is missing in our structs or
-//! has `#[unsupported]` there is not supported, unless it has a zero value. The tables contain all
-//! other cases.
+//! Decides what becomes of a member of a request that no field of our structs acts on.
+//!
+//! | the member | becomes |
+//! |---|---|
+//! | Docker would act on it: it has `#[unsupported]`, or a row in the tables of refusals | an error |
+//! | nothing is lost without it: it has a row in `NO_EFFECT` | a warning |
+//! | Docker does not know it either | a warning |
+//!
+//! A zero value is always accepted, because clients send every field that they know.
 
 use serde_json::Value;
 
@@ -9,8 +15,6 @@ use crate::{HttpError, json::is_empty};
 /// Fields that support only one value besides their zero value. The engine always behaves as this
 /// value demands.
 const ONLY_VALUES: &[(&str, &str)] = &[
-    // docker-py can send it here. Docker reads it only in `HostConfig`.
-    ("ContainerCreate.Runtime", "runc"),
     ("HostConfig.Isolation", "default"),
     ("HostConfig.UsernsMode", "host"),
     ("HostConfig.VolumeDriver", "local"),
@@ -19,11 +23,7 @@ const ONLY_VALUES: &[(&str, &str)] = &[
     ("Driver.Name", "local"),
     ("VolumeDriver.Name", "local"),
     ("Templating.Name", "golang"),
-    // Clients before 1.44 send this field. Names are always unique.
-    ("NetworkCreate.CheckDuplicate", "true"),
     ("Ipam.Driver", "default"),
-    ("Raft.ElectionTick", "10"),
-    ("Raft.HeartbeatTick", "1"),
 ];
 
 /// Values that are not supported although they look like zero values or like supported ones.
@@ -31,13 +31,15 @@ const REFUSED_VALUES: [(&str, &str); 1] = [("PortConfig.Protocol", "sctp")];
 
 /// Members that are no settings. Client libraries repeat parameters and headers in the body, and
 /// tools that recreate a container send back what inspect has shown about its endpoints.
-const NO_SETTINGS: [(&str, &str); 3] = [
+const NO_SETTINGS: [(&str, &str); 4] = [
+    // Clients before 1.44 send it. Names are always unique.
+    ("NetworkCreate", "CheckDuplicate"),
     // The size of bollard's own buffer.
     ("ExecStart", "OutputCapacity"),
     ("ContainerCreate", "name platform authconfig"),
     (
         "EndpointSettings",
-        "NetworkID EndpointID Gateway IPAddress IPPrefixLen IPv6Gateway GlobalIPv6Address \
+        "NetworkID EndpointID Gateway IPPrefixLen IPv6Gateway GlobalIPv6Address \
          GlobalIPv6PrefixLen DNSNames",
     ),
 ];
@@ -45,18 +47,44 @@ const NO_SETTINGS: [(&str, &str); 3] = [
 const KERNEL_MEMORY: &str = "Linux has deprecated this limit; Memory includes kernel memory";
 const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of a swarm run Linux";
 const PLUGINS: &str = "there are no plugins";
-const SELINUX: &str = "containers have no labels of SELinux";
+const TICKS: &str = "the managers' Raft has timeouts of its own";
+const OWN_ADDRESSES: &str = "addresses are assigned without options";
+/// Why a label of SELinux has no effect.
+pub(crate) const SELINUX: &str =
+    "containers get no SELinux labels, and a host with SELinux refuses one that asks for a label";
 
-/// Why a field, or all its values but one, cannot have an effect. The errors about other fields say
-/// "yet".
+/// Fields without which nothing is lost: the place, Docker's default if that is no zero value, and
+/// the reason.
+const NO_EFFECT: &[(&str, &str, &str)] = &[
+    ("HostConfig.Cgroup", "", "Docker ignores it too"),
+    ("HostConfig.CpuCount", "", WINDOWS),
+    ("HostConfig.CpuPercent", "", WINDOWS),
+    ("HostConfig.KernelMemory", "", KERNEL_MEMORY),
+    ("HostConfig.KernelMemoryTCP", "", KERNEL_MEMORY),
+    ("DeviceRequest.Options", "", "devices have no options"),
+    ("Ipam.Options", "", OWN_ADDRESSES),
+    ("Raft.ElectionTick", "10", TICKS),
+    ("Raft.HeartbeatTick", "1", TICKS),
+    ("SelinuxContext.User", "", SELINUX),
+    ("SelinuxContext.Role", "", SELINUX),
+    ("SelinuxContext.Type", "", SELINUX),
+    ("SelinuxContext.Level", "", SELINUX),
+    ("Templating.Options", "", "templates have no options"),
+];
+
+/// Why a field, or all its values but one, is refused. Every field of Docker's that our structs lack
+/// is here or in [`NO_EFFECT`]. The errors about fields without a reason say "yet".
 const REASONS: &[(&str, &str)] = &[
-    ("HostConfig.CpuCount", WINDOWS),
-    ("HostConfig.CpuPercent", WINDOWS),
     ("HostConfig.IOMaximumIOps", WINDOWS),
     ("HostConfig.IOMaximumBandwidth", WINDOWS),
     ("HostConfig.Isolation", WINDOWS),
-    ("HostConfig.KernelMemory", KERNEL_MEMORY),
-    ("HostConfig.KernelMemoryTCP", KERNEL_MEMORY),
+    ("Login.RegistryToken", ""),
+    ("Mount.ClusterOptions", ""),
+    ("TaskSpec.PluginSpec", PLUGINS),
+    (
+        "TaskSpec.NetworkAttachmentSpec",
+        "containers attach to networks without a task",
+    ),
     (
         "HostConfig.StorageOpt",
         "containerd's snapshotters have no quotas",
@@ -72,10 +100,6 @@ const REASONS: &[(&str, &str)] = &[
     ),
     ("ContainerSpec.Isolation", WINDOWS),
     ("Privileges.CredentialSpec", WINDOWS),
-    ("SelinuxContext.User", SELINUX),
-    ("SelinuxContext.Role", SELINUX),
-    ("SelinuxContext.Type", SELINUX),
-    ("SelinuxContext.Level", SELINUX),
     ("VolumeDriver.Name", PLUGINS),
     ("FileSpec.Driver", PLUGINS),
     (
@@ -108,13 +132,17 @@ impl Unsupported {
     }
 }
 
+/// What becomes of a member that nothing acts on.
+#[derive(Debug)]
+pub(crate) enum Finding {
+    Refused(Unsupported),
+    /// With the reason.
+    NoEffect(&'static str),
+    Unknown,
+}
+
 /// Checks a member of a struct in a request.
-pub(crate) fn check(
-    structure: &str,
-    name: &str,
-    is_field: bool,
-    value: &Value,
-) -> Option<Unsupported> {
+pub(crate) fn check(structure: &str, name: &str, is_field: bool, value: &Value) -> Option<Finding> {
     let here = |place: &str| {
         place
             .split_once('.')
@@ -129,6 +157,9 @@ pub(crate) fn check(
     let text = value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned);
+    if let Some((_, default, reason)) = NO_EFFECT.iter().find(|(place, ..)| here(place)) {
+        return (!is_empty(value) && text != *default).then_some(Finding::NoEffect(reason));
+    }
     let never = REFUSED_VALUES.iter().any(|(place, refused)| {
         here(place) && !value.is_null() && refused.eq_ignore_ascii_case(&text)
     });
@@ -142,6 +173,9 @@ pub(crate) fn check(
     if !never && (allowed || is_empty(value)) {
         return None;
     }
+    if !is_field && only.is_none() && reason.is_none() {
+        return Some(Finding::Unknown);
+    }
     // If only this value is not supported, the error contains it.
     let shown = match value {
         Value::String(text) if never || only.is_some() => format!(" \"{text}\""),
@@ -154,10 +188,10 @@ pub(crate) fn check(
         | Value::Array(_)
         | Value::Object(_) => String::new(),
     };
-    Some(Unsupported {
+    Some(Finding::Refused(Unsupported {
         value: shown,
         reason: reason.map_or("", |(_, reason)| reason),
-    })
+    }))
 }
 
 #[cfg(test)]
@@ -166,9 +200,13 @@ mod tests {
 
     use super::*;
     use crate::{
-        json::parse,
+        container::{
+            create::ContainerCreate,
+            exec::{ExecCreate, ExecStart},
+        },
+        json::{parse, parse_request},
         network::NetworkCreate,
-        swarm::{cluster::ClusterSpec, service_spec::ServiceSpec},
+        swarm::{cluster::ClusterSpec, node::NodeSpec, service_spec::ServiceSpec},
     };
 
     fn refusal<T: serde::de::DeserializeOwned>(request: &Value) -> Option<String> {
@@ -198,14 +236,96 @@ mod tests {
                 "ContainerSpec.Mounts.VolumeOptions.DriverConfig.Name \"nfs\"",
             ),
             (
-                json!({"TaskTemplate": {"ContainerSpec": {"Privileges": {"SELinuxContext": {"Disable": true, "Level": "s0"}}}}}),
-                "ContainerSpec.Privileges.SELinuxContext.Level",
+                json!({"TaskTemplate": {"ContainerSpec": {"Mounts": [{"clusterOptions": {"x": 1}}]}}}),
+                "ContainerSpec.Mounts.clusterOptions",
             ),
-            (json!({"SomethingNew": {"x": 1}}), "SomethingNew"),
-            (json!({"Replicas": 3}), "Replicas"),
+            (
+                json!({"TaskTemplate": {"PluginSpec": {"Name": "p"}}}),
+                "PluginSpec",
+            ),
         ] {
             assert_eq!(refusal::<ServiceSpec>(&spec).as_deref(), Some(name));
         }
+    }
+
+    /// The warnings about a request, and whether it reads like `plain`.
+    fn warnings<T>(request: &Value, plain: &Value) -> (Vec<String>, bool)
+    where
+        T: serde::de::DeserializeOwned + PartialEq,
+    {
+        let read = |it: &Value| parse_request::<T>(it.to_string().as_bytes()).unwrap();
+        let (request, plain) = (read(request), read(plain));
+        assert_eq!(plain.warnings(), [""; 0]);
+        (request.warnings(), request.value == plain.value)
+    }
+
+    #[test]
+    fn members_that_docker_does_not_know_are_ignored_and_named() {
+        let ignored = |names: &[&str]| {
+            let text = |name| format!("{name} is ignored: the Engine API has no such field");
+            (names.iter().map(text).collect::<Vec<_>>(), true)
+        };
+        let service = |mount: Value, resources: Value| json!({"TaskTemplate": {"ContainerSpec": {"Mounts": [mount]}, "Resources": resources}});
+        let mut request = service(
+            json!({"Target": "/a", "$$hashKey": "object:1"}),
+            json!({"Reservation": {"MemoryBytes": 5}}),
+        );
+        (request["version"], request["registryId"]) = (json!(7), json!(2));
+        let plain = service(json!({"Target": "/a"}), json!({}));
+        let (mut found, is_same) = warnings::<ServiceSpec>(&request, &plain);
+        found.sort();
+        assert_eq!(
+            (found, is_same),
+            ignored(&[
+                "ContainerSpec.Mounts.$$hashKey",
+                "Resources.Reservation",
+                "registryId",
+                "version"
+            ])
+        );
+        let none = json!({});
+        let found = [
+            warnings::<ExecStart>(&json!({"hijack": true, "stdin": true}), &none),
+            warnings::<ExecCreate>(&json!({"containerId": "a"}), &none),
+            warnings::<NodeSpec>(&json!({"Id": "a", "Version": 3}), &none),
+            warnings::<ContainerCreate>(&json!({"Runtime": "x", "name": "a"}), &none),
+            warnings::<NodeSpec>(&json!({"a\nb": 1}), &none),
+        ];
+        let expected: [&[&str]; 5] = [
+            &["hijack", "stdin"],
+            &["containerId"],
+            &["Id", "Version"],
+            &["Runtime"],
+            &["a\\nb"],
+        ];
+        assert_eq!(found, expected.map(ignored));
+    }
+
+    #[test]
+    fn many_or_long_unknown_members_make_few_and_short_warnings() {
+        let members = (0..1_000).map(|number| (format!("{number:x<2000}"), json!(1)));
+        let (found, _) = warnings::<NodeSpec>(&members.collect(), &json!({}));
+        assert_eq!(found.len(), 16);
+        assert!(found.iter().all(|warning| warning.len() < 200));
+    }
+
+    #[test]
+    fn settings_that_lose_nothing_are_accepted_with_the_reason() {
+        let ticks = |election| json!({"Raft": {"ElectionTick": election, "HeartbeatTick": 1}});
+        let label = json!({"TaskTemplate": {"ContainerSpec": {"Privileges": {"SELinuxContext": {"Level": "s0"}}}}});
+        let host = json!({"HostConfig": {"CpuCount": 2}});
+        let found = [
+            warnings::<ClusterSpec>(&ticks(3), &ticks(10)).0,
+            warnings::<ServiceSpec>(&label, &json!({})).0,
+            warnings::<ContainerCreate>(&host, &json!({})).0,
+        ];
+        let expected = [
+            ("Raft.ElectionTick", TICKS),
+            ("ContainerSpec.Privileges.SELinuxContext.Level", SELINUX),
+            ("HostConfig.CpuCount", WINDOWS),
+        ];
+        let text = |(field, reason)| [format!("{field} has no effect: {reason}")];
+        assert_eq!(found, expected.map(text));
     }
 
     #[test]
@@ -237,19 +357,10 @@ mod tests {
 
     #[test]
     fn the_error_names_an_unsupported_setting_of_a_network_or_cluster() {
-        for (request, name) in [
-            (json!({"IPAM": {"Driver": "dhcp"}}), "IPAM.Driver \"dhcp\""),
-            (
-                json!({"IPAM": {"Config": [{"New": "10.0.0.0/25"}]}}),
-                "IPAM.Config.New",
-            ),
-        ] {
-            assert_eq!(refusal::<NetworkCreate>(&request).as_deref(), Some(name));
-        }
-        let ticks = json!({"Raft": {"ElectionTick": 3}});
+        let dhcp = json!({"IPAM": {"Driver": "dhcp"}});
         assert_eq!(
-            refusal::<ClusterSpec>(&ticks).unwrap(),
-            "Raft.ElectionTick 3"
+            refusal::<NetworkCreate>(&dhcp).unwrap(),
+            "IPAM.Driver \"dhcp\""
         );
         let external = json!({"CAConfig": {"ExternalCAs": [{"Protocol": "cfssl"}]}});
         let refused = parse::<ClusterSpec>(external.to_string().as_bytes()).unwrap_err();

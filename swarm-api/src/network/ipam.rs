@@ -59,24 +59,20 @@ impl IpamConfig {
     }
 }
 
-/// The IPv6 side of a request. A subnet enables it, unless the request says otherwise.
+/// The IPv6 side of a request: what is enabled, and what is only named. A subnet enables it, unless
+/// `is_enabled` says otherwise.
 pub(super) fn ipv6(
     is_enabled: Option<bool>,
     mut pools: Vec<IpamConfig>,
-) -> Result<Option<model::Ipv6Config>, HttpError> {
+) -> Result<[Option<model::Ipv6Config>; 2], HttpError> {
     let Some(pool) = pools.pop() else {
-        return Ok((is_enabled == Some(true)).then(model::Ipv6Config::default));
+        let enabled = (is_enabled == Some(true)).then(model::Ipv6Config::default);
+        return Ok([enabled, None]);
     };
     if !pools.is_empty() {
         return Err(HttpError::invalid(
             "only one IPv6 subnet per network is supported",
         ));
-    }
-    if is_enabled == Some(false) {
-        return Err(invalid_config(&format!(
-            "subnet {} needs IPv6, which is not enabled: use --ipv6",
-            pool.subnet
-        )));
     }
     let Parsed {
         subnet,
@@ -84,17 +80,22 @@ pub(super) fn ipv6(
         range,
         reserved,
     } = pool.parse::<Ipv6Net, _>()?;
-    Ok(Some(model::Ipv6Config {
+    let config = Some(model::Ipv6Config {
         subnet: Some(subnet.into()),
         gateway,
         range: range.map(Into::into),
         reserved,
-    }))
+    });
+    Ok(if is_enabled == Some(false) {
+        [None, config]
+    } else {
+        [config, None]
+    })
 }
 
 fn entry<A: Display>(
     subnet: impl Display,
-    gateway: &A,
+    gateway: Option<&A>,
     range: Option<impl Display>,
     reserved: Option<&BTreeMap<String, A>>,
 ) -> IpamConfig {
@@ -102,7 +103,7 @@ fn entry<A: Display>(
     IpamConfig {
         subnet: subnet.to_string(),
         ip_range: range.map(|it| it.to_string()).unwrap_or_default(),
-        gateway: gateway.to_string(),
+        gateway: gateway.map(ToString::to_string).unwrap_or_default(),
         auxiliary_addresses: reserved
             .map(|(name, it)| (name.clone(), it.to_string()))
             .collect(),
@@ -115,7 +116,7 @@ pub(crate) fn pools(allocation: NetworkAllocation, spec: &NetworkSpec) -> Vec<Ip
     let ipv4 = (!spec.no_ipv4).then(|| {
         entry(
             allocation.subnet,
-            &allocation.gateway,
+            Some(&allocation.gateway),
             spec.range(),
             reserved,
         )
@@ -124,12 +125,16 @@ pub(crate) fn pools(allocation: NetworkAllocation, spec: &NetworkSpec) -> Vec<Ip
     let ipv6 = allocation.ipv6.map(|it| {
         entry(
             it.subnet,
-            &it.gateway,
+            Some(&it.gateway),
             wanted.and_then(|it| it.range),
             wanted.map(|it| &it.reserved),
         )
     });
-    ipv4.into_iter().chain(ipv6).collect()
+    let disabled = spec.disabled_ipv6.as_ref().and_then(|it| {
+        let (gateway, reserved) = (it.gateway.as_ref(), Some(&it.reserved));
+        Some(entry(it.subnet?, gateway, it.range, reserved))
+    });
+    ipv4.into_iter().chain(ipv6).chain(disabled).collect()
 }
 
 fn invalid_config(reason: &str) -> HttpError {

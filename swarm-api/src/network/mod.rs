@@ -7,7 +7,6 @@ use swarm_core::{
     allocator::local_networks::{self, NetworkRecord},
     id::NodeId,
     model::{self, Labels, Subnet},
-    network_options,
 };
 use swarm_derive::docker;
 
@@ -73,8 +72,7 @@ pub struct NetworkCreate {
 pub struct Ipam {
     /// Driver: `default`.
     pub driver: String,
-    /// Driver options. `null` if there are none.
-    #[unsupported]
+    /// Driver options, which have no effect. `null` if there are none.
     pub options: Option<BTreeMap<String, String>>,
     /// Subnets. `null` if there are none.
     pub config: Option<Vec<IpamConfig>>,
@@ -108,13 +106,6 @@ impl NetworkCreate {
     pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         let request: Self = json::parse(body)?;
         driver::check_name(&request.driver)?;
-        let mut options = request.options.keys();
-        let known = [network_options::MTU, network_options::ENCRYPTED];
-        if request.driver() == driver::OVERLAY
-            && let Some(option) = options.find(|option| !known.contains(&option.as_str()))
-        {
-            return Err(HttpError::unsupported(format!("Options.{option}")));
-        }
         if request.name.trim().is_empty() {
             return Err(HttpError::invalid("invalid name: name is empty"));
         }
@@ -134,11 +125,15 @@ impl NetworkCreate {
             .map(IpamConfig::into_ipv4)
             .collect::<Result<_, _>>()?;
         let [with_ipv4, with_ipv6] = local_networks::families(&self.options);
+        // A stack file of Docker's client cannot enable IPv6 in another way than by a subnet.
+        let default = self.is_local().then_some(false);
+        let [ipv6, disabled_ipv6] = ipam::ipv6(self.enable_ipv6.or(with_ipv6).or(default), ipv6)?;
         Ok(model::NetworkSpec {
             driver: self.driver().to_owned(),
             config_from: self.config_name().to_owned(),
             ipam,
-            ipv6: ipam::ipv6(self.enable_ipv6.or(with_ipv6), ipv6)?,
+            ipv6,
+            disabled_ipv6,
             no_ipv4: self.enable_ipv4.or(with_ipv4) == Some(false),
             ..convert::new(self)?
         })
@@ -478,3 +473,6 @@ pub mod connect;
 pub mod local;
 #[cfg(test)]
 mod tests;
+mod warnings;
+
+pub use self::warnings::warnings;

@@ -171,3 +171,45 @@ fn the_status_counts_used_and_available_addresses() {
         expected
     );
 }
+
+#[test]
+fn settings_without_an_effect_are_kept_and_named() {
+    let read = |fields: &str| {
+        let body = format!(r#"{{"Name":"n",{fields}}}"#);
+        let request = NetworkCreate::from_json(body.as_bytes()).unwrap();
+        request.into_core().unwrap()
+    };
+    let subnet = r#""IPAM":{"Config":[{"Subnet":"fd00:5::/64"}]}"#;
+    let idle = "subnet fd00:5::/64 has no effect: IPv6 is not enabled";
+    for (fields, has_ipv6, expected) in [
+        (format!(r#""EnableIPv6":false,{subnet}"#), false, idle),
+        (subnet.to_owned(), false, idle),
+        (format!(r#""EnableIPv6":true,{subnet}"#), true, ""),
+        (format!(r#""Driver":"overlay",{subnet}"#), true, ""),
+        (
+            r#""Options":{"com.docker.network.bridge.name":"br0","note":"x"}"#.to_owned(),
+            false,
+            "option com.docker.network.bridge.name has no effect: there is no Linux bridge, so no rule of the host that names it applies",
+        ),
+        (
+            r#""Driver":"overlay","Options":{"parent":"eth0","encrypted":""}"#.to_owned(),
+            false,
+            "option parent has no effect: the driver overlay has no such option",
+        ),
+    ] {
+        let spec = read(&fields);
+        let found = (spec.ipv6.is_some(), warnings(&spec).concat());
+        assert_eq!(found, (has_ipv6, expected.to_owned()), "{fields}");
+    }
+    let own = parse_subnet("10.8.0.0/24").unwrap();
+    let allocation = model::NetworkAllocation {
+        vni: 4097,
+        subnet: own,
+        gateway: own.host(1),
+        next_host: 2,
+        ipv6: None,
+    };
+    let shown = ipam::pools(allocation, &read(subnet));
+    let subnets: Vec<_> = shown.iter().map(|it| it.subnet.as_str()).collect();
+    assert_eq!(subnets, ["10.8.0.0/24", "fd00:5::/64"]);
+}

@@ -19,6 +19,10 @@ use crate::{
 /// The path of our own that changes the data path port. Docker has no such call.
 pub const DATA_PATH_PORT_PATH: &str = "/swarm.v1/data-path-port";
 
+/// Docker's defaults for the ticks of an election and of a heartbeat. They are stored as 0, which
+/// managers of earlier releases keep too.
+const DEFAULT_TICKS: [u64; 2] = [10, 1];
+
 /// Cluster settings.
 #[docker(model::ClusterSpec)]
 pub struct ClusterSpec {
@@ -66,13 +70,13 @@ pub struct Raft {
     pub keep_old_snapshots: Option<u64>,
     /// Number of log entries that are kept after a snapshot.
     pub log_entries_for_slow_followers: u64,
-    /// Docker's election timeout in ticks. It cannot be changed.
+    /// Docker's election timeout in ticks. It is only shown.
     #[no_omitempty]
-    #[always(10)]
+    #[core(none)]
     pub election_tick: u64,
-    /// Docker's heartbeat interval in ticks. It cannot be changed.
+    /// Docker's heartbeat interval in ticks. It is only shown.
     #[no_omitempty]
-    #[always(1)]
+    #[core(none)]
     pub heartbeat_tick: u64,
 }
 
@@ -157,6 +161,13 @@ impl ClusterSpec {
     pub fn into_core(mut self, base: &model::ClusterSpec) -> Result<model::ClusterSpec, HttpError> {
         self.labels = self.labels.filter(|labels| !labels.is_empty());
         let mut spec = base.clone();
+        let stored = [&mut spec.election_tick, &mut spec.heartbeat_tick];
+        let given = [self.raft.election_tick, self.raft.heartbeat_tick];
+        for ((stored, given), default) in stored.into_iter().zip(given).zip(DEFAULT_TICKS) {
+            if given != 0 {
+                *stored = if given == default { 0 } else { given };
+            }
+        }
         set_from_json(&mut spec, self)?;
         Ok(spec)
     }
@@ -233,11 +244,15 @@ impl ClusterInfo {
     /// Makes the API's representation without tokens.
     pub fn from_core(view: &ClusterView) -> Self {
         let cluster = &view.cluster;
-        Self {
+        let mut shown = Self {
             tls_info: to_json(&view.tls),
             root_rotation_in_progress: cluster.root_ca.rotation.is_some(),
             ..to_json(cluster)
-        }
+        };
+        let or = |stored, default| if stored == 0 { default } else { stored };
+        shown.spec.raft.election_tick = or(cluster.spec.election_tick, DEFAULT_TICKS[0]);
+        shown.spec.raft.heartbeat_tick = or(cluster.spec.heartbeat_tick, DEFAULT_TICKS[1]);
+        shown
     }
 }
 

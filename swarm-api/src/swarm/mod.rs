@@ -5,6 +5,7 @@ pub mod backup;
 pub mod cluster;
 pub mod endpoint;
 pub mod node;
+mod notation;
 pub mod secret_config;
 pub mod service;
 pub mod service_spec;

@@ -69,8 +69,7 @@ pub struct FileSpec {
 pub struct Templating {
     /// The language of the template.
     pub name: String,
-    /// Options.
-    #[unsupported]
+    /// Options, of which `golang` has none.
     pub options: BTreeMap<String, String>,
 }
 

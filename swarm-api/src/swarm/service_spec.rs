@@ -18,6 +18,7 @@ use crate::{
     network::local,
     swarm::{
         endpoint::EndpointSpec,
+        notation,
         task_spec::{NetworkAttachmentConfig, TaskSpec},
     },
 };
@@ -167,7 +168,9 @@ impl ServiceSpec {
             let id = id.ok_or_else(|| HttpError::no_such_network(&network.target))?;
             network.target = id.to_string();
         }
+        let notation = notation::of(&self.task_template);
         let mut spec: model::ServiceSpec = convert::new(self)?;
+        spec.notation = notation;
         spec.task_networks_left_out = beside;
         Ok(spec)
     }
@@ -190,6 +193,7 @@ impl ServiceSpec {
         }
         let mut shown: Self = to_json(&spec);
         shown.task_template.runtime = String::from("container");
+        notation::apply(&spec.notation, &mut shown.task_template, insert_defaults);
         if spec.task_networks_left_out {
             shown.networks = core::mem::take(&mut shown.task_template.networks);
         }
@@ -394,11 +398,16 @@ mod tests {
             read(&json!({"Name": "x", "TaskTemplate": {"ContainerSpec": {"Image": "i"}}})).unwrap();
         let plain = serde_json::to_value(ServiceSpec::from_core(&spec, false)).unwrap();
         assert_eq!(plain.get("UpdateConfig"), None);
+        assert_eq!(plain["TaskTemplate"].get("Resources"), None);
         assert_eq!(plain["Mode"], json!({"Replicated": {"Replicas": 1}}));
         let filled = serde_json::to_value(ServiceSpec::from_core(&spec, true)).unwrap();
         let config = json!({
             "Parallelism": 1, "FailureAction": "pause", "Monitor": 5_000_000_000_u64, "MaxFailureRatio": 0, "Order": "stop-first"
         });
+        for group in ["Resources", "Placement", "ContainerSpec/DNSConfig"] {
+            let shown = filled["TaskTemplate"].pointer(&format!("/{group}"));
+            assert_eq!(shown, Some(&json!({})), "{group}");
+        }
         assert_eq!(filled["UpdateConfig"], config);
         assert_eq!(filled["RollbackConfig"], config);
         assert_eq!(

@@ -11,7 +11,7 @@ use crate::{
     json::{convert::to_json, rfc3339},
     swarm::task_spec::GenericResource,
     system::facts::{Counts, HostFacts, SwarmInfo},
-    version::{CURRENT, MINIMUM},
+    version::{CURRENT, MINIMUM, engine_version},
 };
 
 /// The body of `/info`.
@@ -25,7 +25,7 @@ pub struct Info {
     pub containers: usize,
     /// Number of running containers.
     pub containers_running: usize,
-    /// Always 0, because containers cannot be paused.
+    /// Number of paused containers.
     pub containers_paused: usize,
     /// Number of containers that do not run.
     pub containers_stopped: usize,
@@ -112,7 +112,7 @@ pub struct Info {
     pub labels: Vec<String>,
     /// Always false.
     pub experimental_build: bool,
-    /// Version of the agent.
+    /// See [`engine_version`].
     pub server_version: String,
     /// Container runtimes by name.
     pub runtimes: BTreeMap<String, Value>,
@@ -218,7 +218,8 @@ impl Info {
         warnings.extend(facts.warnings.iter().map(|text| format!("WARNING: {text}")));
         Self {
             id: facts.id.clone(),
-            containers: counts.running + counts.stopped,
+            containers: counts.running + counts.paused + counts.stopped,
+            containers_paused: counts.paused,
             containers_running: counts.running,
             containers_stopped: counts.stopped,
             images: counts.images,
@@ -239,7 +240,7 @@ impl Info {
             ipv4_forwarding: true,
             system_time: rfc3339(now),
             logging_driver: String::from("json-file"),
-            cgroup_driver: String::from("cgroupfs"),
+            cgroup_driver: facts.cgroup_driver().to_owned(),
             cgroup_version: facts.cgroup_version.clone(),
             kernel_version: facts.kernel_version.clone(),
             operating_system: facts.operating_system.clone(),
@@ -255,8 +256,8 @@ impl Info {
             docker_root_dir: facts.state_dir.clone(),
             name: facts.hostname.clone(),
             labels: facts.labels.iter().map(label).collect(),
-            server_version: facts.agent_version.clone(),
-            runtimes: BTreeMap::from([(runtime.to_owned(), json!({"path": runtime}))]),
+            server_version: engine_version(&facts.agent_version),
+            runtimes: runtimes(facts),
             default_runtime: runtime.to_owned(),
             cdi_spec_dirs: facts.cdi_spec_dirs.clone(),
             swarm,
@@ -298,6 +299,16 @@ impl RegistryConfig {
     }
 }
 
+/// The runtimes that a container can name, apart from shims.
+fn runtimes(facts: &HostFacts) -> BTreeMap<String, Value> {
+    let unnamed = ["runc", runtime_name(&facts.default_runtime)].map(|it| (it, it));
+    let named = facts.runtimes.iter();
+    let named = named.map(|(name, path)| (name.as_str(), path.as_str()));
+    let all = unnamed.into_iter().chain(named);
+    all.map(|(name, path)| (name.to_owned(), json!({"path": path})))
+        .collect()
+}
+
 /// Go's name for an architecture.
 fn go_architecture(machine: &str) -> &str {
     match machine {
@@ -315,7 +326,7 @@ pub struct VersionInfo {
     pub platform: PlatformName,
     /// The engine and the components it uses.
     pub components: Vec<Component>,
-    /// Version of the agent.
+    /// See [`engine_version`].
     pub version: String,
     /// Newest version of the API.
     pub api_version: String,
@@ -363,7 +374,7 @@ impl VersionInfo {
             platform: PlatformName {
                 name: String::from("swarm-agent"),
             },
-            version: facts.agent_version.clone(),
+            version: engine_version(&facts.agent_version),
             api_version: CURRENT.to_string(),
             min_api_version: MINIMUM.to_string(),
             os: String::from("linux"),
@@ -384,10 +395,11 @@ impl VersionInfo {
         ];
         let engine = Component {
             name: String::from("Engine"),
-            version: facts.agent_version.clone(),
+            version: version.version.clone(),
             details: BTreeMap::from(details.map(|(key, value)| (key.to_owned(), value.to_owned()))),
         };
         let used = [
+            ("swarm-agent", &facts.agent_version),
             ("containerd", &facts.containerd_version),
             ("runc", &facts.runc_version),
         ];
@@ -403,5 +415,26 @@ impl VersionInfo {
                 .collect(),
             ..version
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_engine_has_dockers_version_and_ours_is_a_component() {
+        let facts = HostFacts {
+            agent_version: String::from("1.20.3"),
+            ..HostFacts::default()
+        };
+        let version = VersionInfo::new(&facts);
+        let components = version.components.iter();
+        let components: Vec<_> = components.map(|it| [&it.name, &it.version]).collect();
+        let engine = "29.0.0+swarm-1-20-3";
+        assert_eq!(components, [["Engine", engine], ["swarm-agent", "1.20.3"]]);
+        let (swarm, counts) = Default::default();
+        let info = Info::new(&facts, swarm, counts, Vec::new(), Timestamp::default());
+        assert_eq!([version.version, info.server_version], [engine; 2]);
     }
 }

@@ -144,6 +144,10 @@ pub struct ClusterSpec {
     pub ca_force_rotate: u64,
     /// Log driver of new tasks whose service names none. `None` means each node's default.
     pub task_log_driver: Option<LogDriver>,
+    /// Docker's election timeout in ticks, which is only shown. 0 stands for Docker's default.
+    pub election_tick: u64,
+    /// The same for Docker's interval of Raft's heartbeats.
+    pub heartbeat_tick: u64,
 }
 
 impl Default for ClusterSpec {
@@ -163,6 +167,8 @@ impl Default for ClusterSpec {
             auto_lock_managers: false,
             ca_force_rotate: 0,
             task_log_driver: None,
+            election_tick: 0,
+            heartbeat_tick: 0,
         }
     }
 }

@@ -59,6 +59,8 @@ pub struct NetworkSpec {
     pub ipv6: Option<Ipv6Config>,
     /// Whether its containers have only IPv6 addresses.
     pub no_ipv4: bool,
+    /// An IPv6 subnet that the user has named without enabling IPv6. It is only shown.
+    pub disabled_ipv6: Option<Ipv6Config>,
 }
 
 /// A requested subnet.

@@ -1,5 +1,7 @@
 //! What the processes of a container may do beyond their capabilities.
 
+use alloc::string::String;
+
 use serde::{Deserialize, Serialize};
 
 use super::FileData;
@@ -18,6 +20,30 @@ pub struct Privileges {
     pub apparmor_disabled: bool,
     /// Whether the user has turned the labels of SELinux off. Containers have none in any case.
     pub selinux_disabled: bool,
+    /// The label that the user has asked for.
+    pub selinux_label: SelinuxLabel,
+}
+
+/// The parts of an SELinux label, each of which may be empty. No container gets one, so a host with
+/// SELinux refuses a container that asks for any.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SelinuxLabel {
+    /// The SELinux user.
+    pub user: String,
+    /// The role.
+    pub role: String,
+    /// The type.
+    pub kind: String,
+    /// The MLS level.
+    pub level: String,
+}
+
+impl Privileges {
+    /// Whether Docker would give the container a label of the user's on a host with SELinux.
+    pub fn needs_selinux(&self) -> bool {
+        !self.selinux_disabled && self.selinux_label != SelinuxLabel::default()
+    }
 }
 
 /// Which system calls a container may make.

@@ -65,6 +65,9 @@ pub struct ServiceSpec {
     /// Whether the user gave the networks of the tasks beside the template, as old clients do.
     /// `service inspect` shows them there.
     pub task_networks_left_out: bool,
+    /// Which defaults of the template the user spelt out, and which empty groups the user omitted.
+    /// Only `service inspect` reads it.
+    pub notation: Vec<String>,
 }
 
 impl ServiceSpec {

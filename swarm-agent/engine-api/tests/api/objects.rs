@@ -334,16 +334,6 @@ async fn networks() {
         let response = engine.post("/networks/create", request).await;
         assert_eq!(response.refusal(), refused(status, text));
     }
-    let macvlan = engine
-        .post(
-            "/networks/create",
-            json!({"Name": "x", "Driver": "overlay", "Options": {"parent": "eth0"}}),
-        )
-        .await;
-    assert_eq!(
-        macvlan.refusal(),
-        refused(501, "Options.parent is not supported yet")
-    );
     let names = async |path: &str| {
         let listed = engine.get(path).await.json();
         let mut names: Vec<_> = listed
@@ -445,5 +435,23 @@ async fn networks() {
     assert_eq!(
         engine.delete("/networks/bridge").await.refusal(),
         refused(403, "bridge is a pre-defined network and cannot be removed")
+    );
+}
+
+#[tokio::test]
+async fn members_that_nothing_acts_on_are_named_in_the_reply() {
+    let engine = with_web().await;
+    let version = engine.get("/services/web").await.json()["Version"]["Index"].clone();
+    let mut spec = web(3);
+    spec["version"] = version.clone();
+    let path = format!("/services/web/update?version={version}");
+    assert_eq!(
+        engine.post(&path, spec).await.json(),
+        json!({"Warnings": ["version is ignored: the Engine API has no such field"]})
+    );
+    let network = json!({"Name": "x", "Driver": "overlay", "Options": {"parent": "eth0"}});
+    assert_eq!(
+        engine.post("/networks/create", network).await.json()["Warning"],
+        "option parent has no effect: the driver overlay has no such option"
     );
 }

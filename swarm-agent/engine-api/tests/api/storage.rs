@@ -224,6 +224,19 @@ async fn the_client_runs_commands_in_containers() {
     let ran = engine.docker(&format!("exec {name} nosuch")).await;
     assert_eq!(ran.code, 127, "{ran:?}");
     assert!(ran.stdout.contains("executable file not found"), "{ran:?}");
+    // The same without a hijacked connection.
+    let missing = json!({"Cmd": ["nosuch"], "AttachStdout": true});
+    let made = engine
+        .post(&format!("/containers/{name}/exec"), missing)
+        .await;
+    let exec = format!("/exec/{}", made.json()["Id"].as_str().unwrap());
+    let started = engine.post(&format!("{exec}/start"), json!({})).await;
+    assert_eq!(started.status, 200);
+    assert!(String::from_utf8_lossy(&started.body).contains("executable file not found"));
+    assert_eq!(
+        engine.get(&format!("{exec}/json")).await.json()["ExitCode"],
+        127
+    );
     let ran = engine.docker(&format!("exec -d {name} sleep 9")).await;
     assert_eq!((ran.stdout.as_str(), ran.code), ("", 0), "{}", ran.stderr);
     let made = engine

@@ -36,6 +36,9 @@ use crate::image::ImageDefaults;
 use crate::oci::user::ResolvedUser;
 use crate::spec::{ContainerId, ContainerSetup};
 
+const SELINUX_LABEL: &str = "an SELinux label (--security-opt label, Privileges.SELinuxContext) is \
+    not supported: this host has SELinux, and the container would run without the label";
+
 /// What a specification needs from the host, looked up by the caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Prepared {
@@ -72,6 +75,9 @@ pub(crate) fn build(
     prepared: &Prepared,
 ) -> Result<Value, Error> {
     let spec = &setup.spec;
+    if prepared.host.selinux && spec.privileges.needs_selinux() {
+        return Err(Error::invalid_setting(SELINUX_LABEL.to_owned()));
+    }
     let mut args = process::arguments(spec, image)?;
     let mut mounts = mounts::all(prepared, spec.read_only)?;
     if spec.init == Some(true) {
@@ -246,6 +252,24 @@ pub(crate) mod tests {
         }
         assert_eq!(document(modern).unwrap(), expected);
         assert_only_known_keys(&expected);
+    }
+
+    #[test]
+    fn only_a_host_with_selinux_refuses_a_label() {
+        for (selinux, level, is_disabled, is_refused) in [
+            (true, "s0:c1", false, true),
+            (true, "s0:c1", true, false),
+            (true, "", false, false),
+            (false, "s0:c1", false, false),
+        ] {
+            let (mut setup, mut prepared) = (ContainerSetup::default(), prepared());
+            setup.spec.privileges.selinux_label.level = level.into();
+            setup.spec.privileges.selinux_disabled = is_disabled;
+            prepared.host.selinux = selinux;
+            let refusal = build(&id(), &setup, &image(), &prepared).err();
+            let refusal = refusal.map(|error| error.to_string());
+            assert_eq!(refusal.as_deref(), is_refused.then_some(SELINUX_LABEL));
+        }
     }
 
     #[test]

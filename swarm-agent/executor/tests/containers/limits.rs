@@ -4,7 +4,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::json;
 use swarm_core::model::{
     BindMount, ContainerSpec, Labels, Mount, MountKind, Privileges, ReadOnlyBelow, SeccompMode,
-    TmpfsMount, VolumeMount,
+    SelinuxLabel, TmpfsMount, VolumeMount,
 };
 
 use super::with;
@@ -29,6 +29,11 @@ async fn privileges_limit_what_a_container_may_do() {
     let unconfined = Privileges {
         no_new_privileges: true,
         seccomp: SeccompMode::Unconfined,
+        // Without SELinux it has no effect.
+        selinux_label: SelinuxLabel {
+            kind: "container_t".to_owned(),
+            ..SelinuxLabel::default()
+        },
         ..Privileges::default()
     };
     let script = "grep -E 'NoNewPrivs|Seccomp:' /proc/self/status | tr -d '\\t\\n'; \

@@ -36,8 +36,9 @@ impl Containers {
         let _alone = entry.lock().await?;
         let (id, old) = (entry.id(), entry.record());
         let mut record = old.clone();
-        record.request.update(update)?;
+        let unchanged = record.request.update(update)?;
         let (definition, mut warnings) = record.request.definition()?;
+        warnings.extend(unchanged);
         record.supervision.policy = definition.restart;
         self.store.save(id, &record).await?;
         let updated = self
@@ -76,6 +77,9 @@ impl Containers {
             }
             Some(position) => record.networking.endpoints[position] = endpoint,
             None => record.networking.endpoints.push(endpoint),
+        }
+        if !entry.is_running() {
+            self.sort_networks(&mut record);
         }
         self.networks.check(&record.networking)?;
         self.reconnect(entry, record).await
@@ -180,6 +184,7 @@ impl Containers {
         let applied = applied.await;
         if applied.is_ok() {
             entry.change(|state| state.record = record);
+            self.reserve_addresses();
         } else if is_connected && let Err(error) = self.connect(entry, &entry.record()).await {
             warn!(container = %entry.id(), %error, "cannot undo a change of networks");
         }

@@ -1,4 +1,4 @@
-//! Docker's `HostConfig`. Fields that are missing here are refused by name if they are set.
+//! Docker's `HostConfig`. `json::unsupported_fields` has the fields that are missing here.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,6 @@ pub struct HostConfig {
     /// `private`, `shareable`, `none`, `host` or `container:NAME`.
     pub ipc_mode: String,
     /// Has no effect in Docker either.
-    #[unsupported]
     pub cgroup: String,
     /// Links on the primary network, as `name[:alias]`.
     pub links: Vec<String>,
@@ -237,7 +236,6 @@ pub struct DeviceRequest {
     pub device_ids: Vec<String>,
     /// Alternative sets of capabilities, such as `[["gpu"]]`.
     pub capabilities: Vec<Vec<String>>,
-    /// Options of the driver.
-    #[unsupported]
+    /// Options of the driver. They are only shown.
     pub options: BTreeMap<String, String>,
 }

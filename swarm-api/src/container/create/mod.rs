@@ -187,7 +187,7 @@ impl ContainerCreate {
             !host.auto_remove || definition.restart == restart::RestartPolicy::No,
             || "can't create 'AutoRemove' container with restart policy",
         )?;
-        runtime::read_security_options(&host.security_opt, &mut definition)?;
+        runtime::read_security_options(&host.security_opt, &mut definition, &mut warnings)?;
         network::read(self, &mut definition, &mut warnings)?;
         check_etc_files(&definition.spec).map_err(HttpError::invalid)?;
         Ok((definition, warnings))

@@ -9,7 +9,7 @@ use swarm_core::{
 };
 
 use super::{ContainerCreate, DeviceMapping, DeviceRequest, HostConfig, mounts, require};
-use crate::HttpError;
+use crate::{HttpError, json::unsupported_fields::SELINUX};
 
 /// A GPU's CDI specification provides all of these.
 const GPU_CAPABILITIES: [&str; 9] = [
@@ -181,14 +181,21 @@ fn cdi_devices(request: &DeviceRequest) -> Result<Vec<String>, HttpError> {
         count @ 1..=MAX_GPUS => (0..count).map(|index| index.to_string()).collect(),
         count => return Err(HttpError::invalid_value("Count", &count.to_string())),
     };
-    let qualified = names.iter().map(|name| format!("{vendor}.com/gpu={name}"));
-    Ok(qualified.collect())
+    let qualified = |name: String| {
+        if name.contains('=') {
+            name
+        } else {
+            format!("{vendor}.com/gpu={name}")
+        }
+    };
+    Ok(names.into_iter().map(qualified).collect())
 }
 
 /// Reads `SecurityOpt`. Docker replies to an invalid option with status 500.
 pub(super) fn read_security_options(
     options: &[String],
     definition: &mut Definition,
+    warnings: &mut Vec<String>,
 ) -> Result<(), HttpError> {
     let (privileges, runtime) = (&mut definition.spec.privileges, &mut definition.runtime);
     for option in options {
@@ -204,11 +211,19 @@ pub(super) fn read_security_options(
             ("writable-cgroups", _) => runtime.writable_cgroups = switch()?,
             ("label", "disable") | ("disable", "") => privileges.selinux_disabled = true,
             (_, "") => return Err(invalid()),
-            ("label", _) => {
-                let text = format!(
-                    "HostConfig.SecurityOpt {option:?} is not supported: containers have no labels of SELinux"
-                );
-                return Err(HttpError::new(501, text));
+            ("label", part) => {
+                let label = &mut privileges.selinux_label;
+                let (own, value) = match part.split_once(':') {
+                    Some(("user", value)) => (&mut label.user, value),
+                    Some(("role", value)) => (&mut label.role, value),
+                    Some(("level", value)) => (&mut label.level, value),
+                    // Without SELinux, Docker does not look at the part's name.
+                    other => (&mut label.kind, other.map_or(part, |(_, value)| value)),
+                };
+                value.clone_into(own);
+                warnings.push(format!(
+                    "HostConfig.SecurityOpt {option:?} has no effect: {SELINUX}"
+                ));
             }
             ("apparmor", "unconfined") => privileges.apparmor_disabled = true,
             ("apparmor", "docker-default") => runtime.apparmor_profile.clear(),

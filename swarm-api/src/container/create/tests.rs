@@ -265,7 +265,6 @@ const REFUSALS: &str = r#"
 400 | "Hostname": "a", "HostConfig": {"NetworkMode": "container:b"} | conflicting options: hostname and the network mode
 400 | "NetworkingConfig": {"EndpointsConfig": {"n": {"Aliases": ["a\nb"]}}} | invalid config for network n: invalid alias
 400 | "NetworkingConfig": {"EndpointsConfig": {"n": {"IPAMConfig": {"IPv6Address": "10.0.0.1"}}}} | invalid config for network n
-501 | "Future": true | Future is not supported
 "#;
 
 /// The same for members of `HostConfig`.
@@ -296,15 +295,12 @@ const HOST_REFUSALS: &str = r#"
 400 | "DeviceCgroupRules": ["c 7 r"] | invalid device cgroup rule format
 400 | "DeviceRequests": [{"Driver": "x"}] | could not select device driver "x"
 500 | "SecurityOpt": ["x=y"] | invalid --security-opt
-501 | "SecurityOpt": ["label=level:s0"] | HostConfig.SecurityOpt "label=level:s0" is not supported
 400 | "LogConfig": {"Type": "asdf"} | logger: no log driver named 'asdf' is registered
 400 | "NetworkMode": "container:a", "PublishAllPorts": true | conflicting options: port publishing
 400 | "NetworkMode": "host", "Sysctls": {"net.core.somaxconn": "5"} | sysctl "net.core.somaxconn" not allowed
 400 | "PortBindings": {"80/tcp": [{"HostPort": "90-80"}]} | invalid port specification: "90-80"
 501 | "PortBindings": {"80/sctp": []} | HostConfig.PortBindings "80/sctp" is not supported
 501 | "StorageOpt": {"size": "1G"} | HostConfig.StorageOpt is not supported
-501 | "KernelMemoryTCP": 5 | HostConfig.KernelMemoryTCP is not supported
-501 | "CpuCount": 1 | HostConfig.CpuCount is not supported
 501 | "UsernsMode": "private" | HostConfig.UsernsMode "private" is not supported
 501 | "VolumeDriver": "nfs" | HostConfig.VolumeDriver "nfs" is not supported
 "#;
@@ -342,12 +338,11 @@ fn an_update_changes_what_it_names_or_nothing() {
         let before = created.clone();
         let updated = created.update(&parse(members.to_string().as_bytes()).unwrap());
         assert!(updated.is_ok() || created == before);
-        updated.map(|()| created.definition().unwrap().0)
+        updated.map(|_| created.definition().unwrap().0)
     };
     for (members, status) in [
         (json!({"Memory": 900 << 20}), 409),
         (json!({"Memory": 5}), 400),
-        (json!({"CpuShares": 5, "Privileged": true}), 400),
     ] {
         assert_eq!(update(members).unwrap_err().status(), status);
     }
@@ -364,4 +359,35 @@ fn an_update_changes_what_it_names_or_nothing() {
     // The limit for memory and swap together stays.
     assert_eq!(resources.swap_bytes, Some(500 << 20));
     assert_eq!(restart, restart::RestartPolicy::Always);
+    let mixed = parse(br#"{"CpuShares": 5, "Privileged": true}"#).unwrap();
+    assert_eq!(
+        created.update(&mixed).unwrap(),
+        ["Privileged is not updated: create the container again"]
+    );
+    let host = created.host_config;
+    assert_eq!((host.cpu_shares, host.privileged), (5, false));
+}
+
+#[test]
+fn an_selinux_label_is_kept_with_a_warning() {
+    let options = ["label=level:s0:c1,c2", "label:type:spc_t"];
+    let created = request(json!({"HostConfig": {"SecurityOpt": options}})).unwrap();
+    let (definition, warnings) = created.definition().unwrap();
+    let privileges = definition.spec.privileges;
+    assert!(privileges.needs_selinux());
+    let label = privileges.selinux_label;
+    assert_eq!([label.level, label.kind], ["s0:c1,c2", "spc_t"]);
+    assert_eq!(warnings.len(), 2);
+    assert!(warnings[1].starts_with("HostConfig.SecurityOpt \"label:type:spc_t\" has no effect"));
+}
+
+#[test]
+fn a_gpu_gets_its_vendors_prefix_once() {
+    let ids = ["0", "nvidia.com/gpu=1"];
+    let gpus = json!([{"DeviceIDs": ids, "Capabilities": [["gpu"]]}]);
+    let definition = read(json!({"HostConfig": {"DeviceRequests": gpus}}));
+    assert_eq!(
+        definition.runtime.cdi_devices,
+        ["nvidia.com/gpu=0", "nvidia.com/gpu=1"]
+    );
 }

@@ -19,8 +19,8 @@ pub struct ContainerUpdated {
 }
 
 impl ContainerCreate {
-    /// Applies an update. After an error nothing has changed.
-    pub fn update(&mut self, update: &ContainerUpdate) -> Result<(), HttpError> {
+    /// Applies an update, and returns warnings for the reply. After an error nothing has changed.
+    pub fn update(&mut self, update: &ContainerUpdate) -> Result<Vec<String>, HttpError> {
         check_conflicts(&self.host_config, update)?;
         let (mut updated, mut rest) = (self.clone(), update.clone());
         let host = &mut updated.host_config;
@@ -51,10 +51,10 @@ impl ContainerCreate {
         take_if_set(&mut host.blkio_weight, &mut rest.blkio_weight);
         take_if_set(&mut host.pids_limit, &mut rest.pids_limit);
         take_if_set(&mut host.restart_policy, &mut rest.restart_policy);
-        check_unchanged(host, &rest)?;
+        let warnings = left_unchanged(host, &rest);
         updated.definition()?;
         *self = updated;
-        Ok(())
+        Ok(warnings)
     }
 }
 
@@ -100,14 +100,12 @@ fn check_conflicts(own: &HostConfig, new: &HostConfig) -> Result<(), HttpError> 
     conflict.map_or(Ok(()), |(_, text)| Err(HttpError::new(409, text)))
 }
 
-/// Refuses the other settings by name, unless the client only repeats them.
-fn check_unchanged(own: &HostConfig, rest: &HostConfig) -> Result<(), HttpError> {
+/// Names the other settings, which Docker ignores too, unless the client only repeats them.
+fn left_unchanged(own: &HostConfig, rest: &HostConfig) -> Vec<String> {
     let (own, rest, unset) = (json!(own), json!(rest), json!(HostConfig::default()));
-    let mut members = rest.as_object().into_iter().flatten();
-    match members.find(|(name, value)| **value != unset[*name] && **value != own[*name]) {
-        Some((name, _)) => Err(HttpError::invalid(format!(
-            "{name} cannot be updated: create the container again"
-        ))),
-        None => Ok(()),
-    }
+    let members = rest.as_object().into_iter().flatten();
+    members
+        .filter(|(name, value)| **value != unset[*name] && **value != own[*name])
+        .map(|(name, _)| format!("{name} is not updated: create the container again"))
+        .collect()
 }

@@ -152,5 +152,14 @@ fn security_options(privileges: &Privileges) -> Vec<String> {
             .no_new_privileges
             .then(|| "no-new-privileges=true".to_owned()),
     ];
-    options.into_iter().flatten().collect()
+    let label = &privileges.selinux_label;
+    let parts = [
+        ("user", &label.user),
+        ("role", &label.role),
+        ("level", &label.level),
+        ("type", &label.kind),
+    ];
+    let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
+    let labels = parts.map(|(part, value)| format!("label={part}:{value}"));
+    labels.chain(options.into_iter().flatten()).collect()
 }

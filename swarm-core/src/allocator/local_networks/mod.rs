@@ -14,7 +14,7 @@ use swarm_common::maps::{GATEWAY_VNI, LOCAL_VNI};
 
 pub use self::{
     config_only::{ConfigPools, PoolLease, find_config, inherit},
-    options::{IFACE_PREFIX, families},
+    options::{IFACE_PREFIX, families, is_bridge_option},
 };
 use super::{
     LocalNetwork,

@@ -19,12 +19,13 @@ pub const IFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
 const ENABLE_IPV4: &str = "com.docker.network.enable_ipv4";
 const ENABLE_IPV6: &str = "com.docker.network.enable_ipv6";
 /// Options of which only Docker's default is supported.
-const FIXED: [(&str, &str); 5] = [
+const FIXED: [(&str, &str); 6] = [
     ("com.docker.network.bridge.default_bridge", "false"),
     ("com.docker.network.bridge.enable_ip_masquerade", "true"),
     ("com.docker.network.bridge.gateway_mode_ipv4", "nat"),
     ("com.docker.network.bridge.gateway_mode_ipv6", "nat"),
     ("com.docker.network.bridge.inhibit_ipv4", "false"),
+    ("com.docker.network.bridge.trusted_host_interfaces", ""),
 ];
 /// Leaves room for three digits in the 15 bytes of an interface's name.
 const MAX_PREFIX: usize = 12;
@@ -55,6 +56,16 @@ pub fn families(options: &BTreeMap<String, String>) -> [Option<bool>; 2] {
     [ENABLE_IPV4, ENABLE_IPV6].map(|name| boolean(options.get(name)?))
 }
 
+/// Whether the option is one that networks of the driver `bridge` follow.
+pub fn is_bridge_option(name: &str) -> bool {
+    let own = [MTU, ICC, HOST_BINDING, HOST_IPV4, HOST_IPV6, IFACE_PREFIX];
+    own.contains(&name) || [ENABLE_IPV4, ENABLE_IPV6].contains(&name) || is_fixed(name)
+}
+
+fn is_fixed(name: &str) -> bool {
+    FIXED.iter().any(|(known, _)| *known == name)
+}
+
 /// Go's spellings of a truth value.
 fn boolean(text: &str) -> Option<bool> {
     match text {
@@ -64,8 +75,8 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Refuses options that have an effect in Docker and would have none here. Docker ignores names
-/// that are not its own, so those are notes of the user.
+/// Refuses options that have an effect in Docker and would have none here. A bridge's name
+/// passes, because nothing is lost without it, and so do names that Docker ignores.
 pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in options {
         let is_valid = match name.as_str() {
@@ -78,7 +89,7 @@ pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), String> {
                 let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
                 (1..=MAX_PREFIX).contains(&value.len()) && value.bytes().all(is_letter)
             }
-            name if name.starts_with("com.docker.network.") && !is_default(name, value) => {
+            name if is_fixed(name) && !is_default(name, value) => {
                 return Err(format!(
                     "network option {name}={value} is not supported: there is no Linux bridge, and outbound traffic is always masqueraded"
                 ));

@@ -113,7 +113,10 @@ fn a_pool_or_an_option_that_cannot_work_is_refused_by_name() {
         spec("n", Some(wanted))
     };
     for (spec, expected) in [
-        (option("bridge.name", "br0"), "bridge.name=br0 is not"),
+        (
+            option("bridge.gateway_mode_ipv4", "routed"),
+            "=routed is not",
+        ),
         (option("bridge.enable_ip_masquerade", "0"), "masquerade=0"),
         (option("bridge.enable_icc", "maybe"), "invalid value"),
         (option("driver.mtu", "67"), "invalid value"),

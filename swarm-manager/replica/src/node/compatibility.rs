@@ -88,13 +88,13 @@ where
     Ok(Some(field.unwrap_or_else(|| "this".to_owned())))
 }
 
-/// Removes the flags that say that the user gave no value. Only `service inspect` uses them, so an
-/// earlier release may lose them.
+/// Removes the flags that say that the user gave no value, and a service's notation. Only `service
+/// inspect` uses them, so an earlier release may lose them.
 fn strip_left_out(value: &mut Value) {
     if let Value::Map(fields) = value {
         let is_flag = |name: &Value| {
             name.as_text()
-                .is_some_and(|name| name.ends_with("_left_out"))
+                .is_some_and(|name| name.ends_with("_left_out") || name == "notation")
         };
         fields.retain(|(name, _)| !is_flag(name));
         for (_, value) in fields {
@@ -222,6 +222,7 @@ mod tests {
             monitor_left_out: true,
             ..UpdateConfig::default()
         });
+        spec.notation = vec![String::from("-placement")];
         let known = known(feature_level::FIRST).unwrap();
         assert_eq!(lost(&spec, known.get("service")).unwrap(), None);
     }

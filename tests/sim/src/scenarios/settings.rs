@@ -48,6 +48,7 @@ fn changes(mut level: impl FnMut() -> usize) -> [Request; 2] {
         auto_lock_managers: [false, false, true][level()],
         ca_force_rotate: [0, 1, 2][level()],
         task_log_driver: [Some("none"), None, Some("local")][level()].map(driver),
+        ..ClusterSpec::default()
     };
     [
         Request::SetSettings(Box::new(spec)),

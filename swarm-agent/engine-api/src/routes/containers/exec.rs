@@ -160,7 +160,7 @@ pub(crate) async fn start(
     }
     let Some(upgrade) = upgrade else {
         let headers = [(header::CONTENT_TYPE, hijack::content_type(raw))];
-        return Ok((headers, run.body().await?).into_response());
+        return Ok((headers, run.body().await).into_response());
     };
     tokio::spawn(run.hijacked(upgrade));
     Ok(hijack::switch(raw))
@@ -246,15 +246,22 @@ impl Run {
     }
 
     /// Starts the command and sends its output as the body of the response.
-    async fn body(self) -> Result<Body, HostError> {
-        let ExecSession { output, exit, .. } = self.begin().await?;
+    async fn body(self) -> Body {
+        let ExecSession { output, exit, .. } = match self.begin().await {
+            Ok(session) => session,
+            Err(error) => return Body::from_stream(self.failure(&error).map(Ok::<_, Infallible>)),
+        };
         let printed = self.encode(output);
         // Also records the end if the client leaves.
         let ended = tokio::spawn(async move { self.end(exit).await });
         let end = stream::once(ended.map(|_| Bytes::new()));
-        Ok(Body::from_stream(
-            printed.chain(end).map(Ok::<_, Infallible>),
-        ))
+        Body::from_stream(printed.chain(end).map(Ok::<_, Infallible>))
+    }
+
+    /// The output of a command that has not started. Clients learn of the failure by its exit code.
+    fn failure(&self, error: &HostError) -> impl Stream<Item = Bytes> + use<> {
+        let text = (LogSource::Stdout, Bytes::from(format!("{error}\r\n")));
+        self.encode(stream::iter([text]).boxed())
     }
 
     /// Starts the command on a hijacked connection. Without its client a local command goes on.
@@ -269,9 +276,7 @@ impl Run {
         let session = match self.begin().await {
             Ok(session) => session,
             Err(error) => {
-                let text = (LogSource::Stdout, Bytes::from(format!("{error}\r\n")));
-                let text = self.encode(stream::iter([text]).boxed());
-                drop(connection.send(text).await); // the client may have left
+                drop(connection.send(self.failure(&error)).await); // the client may have left
                 return connection.close(input).await;
             }
         };

@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    filters,
+    filters, json,
     logs::{LogOptions, flag},
     swarm::{
         service::{Service, ServiceCreated, ServicePreview, ServiceUpdated},
@@ -71,11 +71,15 @@ fn random_name() -> String {
     petname::petname(2, "_").unwrap_or_default()
 }
 
-/// The specification in a request for a new service.
-async fn new_spec(api: &Api, request: Request) -> Result<model::ServiceSpec, ApiError> {
+/// The specification in a request for a new service, and the warnings about the request.
+async fn new_spec(
+    api: &Api,
+    request: Request,
+) -> Result<(model::ServiceSpec, Vec<String>), ApiError> {
     let (headers, body) = json_request(request).await?;
     manager(api).await?;
-    let mut spec = ServiceSpec::from_json(&body)?;
+    let parsed = json::parse_request::<ServiceSpec>(&body)?;
+    let (of_request, mut spec) = (parsed.warnings(), parsed.value);
     if spec.name.is_empty() {
         spec.name = random_name();
     }
@@ -83,19 +87,19 @@ async fn new_spec(api: &Api, request: Request) -> Result<model::ServiceSpec, Api
     let mut spec = spec.into_core(&networks)?;
     spec.task.container.registry_auth = registry_auth(&headers);
     local_images::pin(api, &mut spec.task, None).await?;
-    Ok(spec)
+    Ok((spec, of_request))
 }
 
 /// Where the tasks of a service would run. The body is that of a request to create it.
 pub(crate) async fn preview(State(api): State<Api>, request: Request) -> HandlerResult {
-    let spec = new_spec(&api, request).await?;
+    let (spec, _) = new_spec(&api, request).await?;
     let preview = api.control.preview_service(spec).await?;
     ok(&ServicePreview::from_core(&preview))
 }
 
 pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
-    let spec = new_spec(&api, request).await?;
-    let warnings = warnings(&api, &spec).await?;
+    let (spec, of_request) = new_spec(&api, request).await?;
+    let warnings = warnings(&api, &spec, of_request).await?;
     let id = api.control.create_service(spec).await?;
     created(&ServiceCreated {
         id: id.to_string(),
@@ -103,10 +107,14 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
     })
 }
 
-/// What the user should know about a service's labels, its published ports and its volumes.
-async fn warnings(api: &Api, spec: &model::ServiceSpec) -> Result<Option<Vec<String>>, ApiError> {
+/// Adds what the user should know about a service's labels, its published ports and its volumes.
+async fn warnings(
+    api: &Api,
+    spec: &model::ServiceSpec,
+    mut warnings: Vec<String>,
+) -> Result<Option<Vec<String>>, ApiError> {
     let services = labels::selectable(api, &spec.annotations.labels).await?;
-    let mut warnings = review::service_warnings(spec, &services);
+    warnings.extend(review::service_warnings(spec, &services));
     let has_ports = spec.endpoint.iter().any(|spec| !spec.ports.is_empty());
     let is_volume = |mount: &model::Mount| matches!(mount.kind, model::MountKind::Volume(_));
     let has_volumes = spec.task.container.mounts.iter().any(is_volume);
@@ -137,14 +145,15 @@ pub(crate) async fn update(
     if rollback {
         // With a rollback, clients send the present specification, but ask for the previous one.
         let restored = current.previous_spec.as_ref().unwrap_or(&current.spec);
-        let warnings = warnings(&api, restored).await?;
+        let warnings = warnings(&api, restored, Vec::new()).await?;
         let spec = current.spec;
         api.control
             .update_service(&current.id, version, spec, true)
             .await?;
         return ok(&ServiceUpdated { warnings });
     }
-    let spec = ServiceSpec::from_json(&body)?;
+    let parsed = json::parse_request::<ServiceSpec>(&body)?;
+    let (of_request, spec) = (parsed.warnings(), parsed.value);
     let networks = service_networks(&api, &spec).await?;
     let mut spec = spec.into_core(&networks)?;
     // Registry credentials are never shown, so a client that changes something else cannot send
@@ -158,7 +167,7 @@ pub(crate) async fn update(
         given => given,
     };
     local_images::pin(&api, &mut spec.task, Some(&current)).await?;
-    let warnings = warnings(&api, &spec).await?;
+    let warnings = warnings(&api, &spec, of_request).await?;
     api.control
         .update_service(&current.id, version, spec, false)
         .await?;

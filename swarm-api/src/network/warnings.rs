@@ -1,0 +1,36 @@
+//! The settings of a new network that are accepted although they have no effect.
+
+use swarm_core::{
+    allocator::local_networks::{BRIDGE_DRIVER, is_bridge_option},
+    macvlan,
+    model::{MACVLAN, NetworkSpec},
+    network_options::{ENCRYPTED, MTU, resembles_encrypted},
+};
+
+use super::driver::OVERLAY;
+
+const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+
+/// For `Warning` in the reply.
+pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
+    let driver = spec.driver.as_str();
+    let is_ignored = |name: &str| match driver {
+        OVERLAY => ![MTU, ENCRYPTED].contains(&name),
+        MACVLAN => ![MTU, macvlan::PARENT, macvlan::MODE].contains(&name),
+        // Tools keep notes in other options of such networks.
+        BRIDGE_DRIVER => {
+            resembles_encrypted(name) || name.starts_with("com.docker.") && !is_bridge_option(name)
+        }
+        _ => false,
+    };
+    let options = spec.options.keys().filter(|name| is_ignored(name));
+    let options = options.map(|name| match (driver, name.as_str()) {
+        (BRIDGE_DRIVER, BRIDGE_NAME) => format!(
+            "option {name} has no effect: there is no Linux bridge, so no rule of the host that names it applies"
+        ),
+        _ => format!("option {name} has no effect: the driver {driver} has no such option"),
+    });
+    let subnet = spec.disabled_ipv6.as_ref().and_then(|it| it.subnet);
+    let subnet = subnet.map(|it| format!("subnet {it} has no effect: IPv6 is not enabled"));
+    options.chain(subnet).collect()
+}
