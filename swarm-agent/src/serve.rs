@@ -52,7 +52,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let metrics = listen_for_prometheus(options.metrics_addr).await?;
     let state = StateDir::open(&options.state_dir)?;
     make_dir(&options.run_dir, 0o711)?;
-    let (socket, listener) = (options.api_socket(), claim.open(&options).await?);
+    let (socket, listeners) = (options.api_socket(), claim.open(&options).await?);
     let netlink = Netlink::open()?;
     let network = Network::new(&options, netlink.clone(), Standby::start(&options))?;
     let parts = Parts {
@@ -78,7 +78,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     }
     let api = crate::engine::api(host.clone());
     tokio::select! {
-        ended = crate::engine::serve(api.clone(), listener, shutdown.clone()) => ended?,
+        ended = crate::engine::serve(api.clone(), listeners.main, shutdown.clone()) => ended?,
+        never = swarm_agent_engine_api::serve_read_only(listeners.read_only, api.clone()) => match never {},
         ended = crate::engine::serve_metrics(api, metrics) => ended?,
         ended = crate::engine::admin::serve(host, maintenance) => ended?,
         () = return_memory() => {}

@@ -10,23 +10,28 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `server`, `metrics` | the Engine API's socket; the Prometheus endpoint |
+//! | `read_only`, `metrics` | the read-only socket; the Prometheus endpoint |
+//! | `server` | the Engine API's socket, and the middleware of all routes |
 //! | `routes` | the handlers, and how to add one |
+//! | `access` | roles, and the permissions of routes |
 //! | `state`, `preconditions` | what handlers extract; checks of the membership |
 //! | `http` | requests, responses and errors |
 //! | `host` | the traits of this node |
 //! | `control_plane` | the trait of the cluster |
 #![forbid(unsafe_code)]
 
+mod access;
 mod control_plane;
 mod host;
 mod http;
 mod metrics;
 pub mod preconditions;
+mod read_only;
 mod routes;
 mod server;
 mod state;
 
+pub use access::{Role, Route};
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 pub use host::{
     AttachSession, Bans, Builder, BuiltImage, Containers, ExecSession, FileStream, Host, HostError,
@@ -34,5 +39,7 @@ pub use host::{
     PushEvent, RemoveOptions, StopOptions, Swarm, System, Volumes, WaitCondition,
 };
 pub use metrics::serve_metrics;
+pub use read_only::serve_read_only;
+pub use routes::list_routes;
 pub use server::{ServeError, bind, serve};
 pub use state::Api;

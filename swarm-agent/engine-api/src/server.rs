@@ -7,7 +7,7 @@ use std::{
 };
 
 use axum::{
-    ServiceExt,
+    Extension, Router,
     extract::Request,
     http::{HeaderName, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
     middleware::{self, Next},
@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
 
 use crate::{
-    Api,
+    Api, Role,
     http::{error::ApiError, request::discard_body},
     routes::{self, build, events},
 };
@@ -89,10 +89,9 @@ pub async fn serve(
         tokio::spawn(events::forward_cluster_events(api.clone())),
         tokio::spawn(build::forward_events(api.clone())),
     ];
-    let router = routes::router(api).layer(middleware::from_fn(common_headers));
-    let router = middleware::map_request(negotiate).layer(router);
+    let router = service(api, Role::Admin);
     let served = tokio::select! {
-        result = axum::serve(listener, ServiceExt::<Request>::into_make_service(router)) => {
+        result = axum::serve(listener, router) => {
             result.map_err(|source| ServeError::Serve { source })
         }
         () = shutdown.cancelled() => Ok(()),
@@ -101,6 +100,15 @@ pub async fn serve(
         task.abort();
     }
     served
+}
+
+/// All routes, for the clients of one socket.
+pub(crate) fn service(api: Api, role: Role) -> Router {
+    let routes = routes::router(api).layer(middleware::from_fn(common_headers));
+    let routes = middleware::map_request(negotiate).layer(routes);
+    Router::new()
+        .fallback_service(routes)
+        .layer(Extension(role))
 }
 
 /// Removes the version from the path, so that the routes need not contain it.

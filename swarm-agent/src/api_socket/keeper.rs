@@ -1,4 +1,4 @@
-//! A small process that holds the API socket open where systemd does not.
+//! A small process that holds a socket of the API open where systemd does not.
 //!
 //! An agent connects to `keeper.sock` and gets one byte: [`SOCKET`] with the descriptor, or
 //! [`BUSY`]. It keeps the connection open for as long as it runs. The keeper outlives upgrades, so
@@ -53,13 +53,28 @@ pub(super) enum Reply {
     Gone,
 }
 
-fn control_path(options: &Options) -> PathBuf {
-    options.run_dir.join("keeper.sock")
+/// Where a keeper is.
+#[derive(Clone, Debug)]
+pub(super) struct Place {
+    /// The directory of the socket that it holds, which is named as the API's.
+    pub(super) directory: PathBuf,
+    /// The socket on which it waits for an agent.
+    pub(super) control: PathBuf,
+}
+
+impl Place {
+    /// That of the API socket.
+    pub(super) fn main(options: &Options) -> Self {
+        Self {
+            directory: options.run_dir.clone(),
+            control: options.run_dir.join("keeper.sock"),
+        }
+    }
 }
 
 /// Asks the keeper for the API socket.
-pub(super) fn request_socket(options: &Options) -> io::Result<Reply> {
-    let Ok(keeper) = UnixStream::connect(control_path(options)) else {
+pub(super) fn request_socket(place: &Place) -> io::Result<Reply> {
+    let Ok(keeper) = UnixStream::connect(&place.control) else {
         return Ok(Reply::Gone);
     };
     keeper.set_read_timeout(Some(REPLY_TIMEOUT))?;
@@ -92,14 +107,12 @@ pub(super) fn request_socket(options: &Options) -> io::Result<Reply> {
 
 /// Makes sure that a keeper runs for as long as this agent does.
 pub(super) fn supervise(
-    options: &Options,
+    place: &Place,
     listener: &UnixListener,
     mut attached: Option<UnixStream>,
 ) -> io::Result<()> {
-    let (options, listener) = (options.clone(), listener.try_clone()?);
-    let mut keeper = attached
-        .take()
-        .map_or_else(|| spawn(&options, &listener), Ok);
+    let (place, listener) = (place.clone(), listener.try_clone()?);
+    let mut keeper = attached.take().map_or_else(|| spawn(&place, &listener), Ok);
     tokio::spawn(async move {
         loop {
             let problem = match keeper {
@@ -108,7 +121,7 @@ pub(super) fn supervise(
             };
             warn!(%problem, "cannot reach the keeper of the API socket; starting another");
             sleep(RESPAWN_PAUSE).await;
-            keeper = spawn(&options, &listener);
+            keeper = spawn(&place, &listener);
         }
     });
     Ok(())
@@ -127,15 +140,15 @@ async fn closed(keeper: UnixStream) -> io::Error {
 }
 
 /// Starts a keeper with the two sockets as its standard input and output, and attaches to it.
-fn spawn(options: &Options, listener: &UnixListener) -> io::Result<UnixStream> {
-    let path = control_path(options);
-    swarm_disk::remove(&path)?;
-    let control = UnixListener::bind(&path)?;
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
-    let attached = UnixStream::connect(&path)?;
+fn spawn(place: &Place, listener: &UnixListener) -> io::Result<UnixStream> {
+    let path = &place.control;
+    swarm_disk::remove(path)?;
+    let control = UnixListener::bind(path)?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
+    let attached = UnixStream::connect(path)?;
     Command::new(std::env::current_exe()?)
         .arg("--run-dir")
-        .arg(&options.run_dir)
+        .arg(&place.directory)
         .arg("keep-socket")
         .process_group(0) // or Ctrl-C in the agent's terminal would end it
         .stdin(OwnedFd::from(listener.try_clone()?))

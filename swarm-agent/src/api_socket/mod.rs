@@ -6,13 +6,14 @@
 
 mod docker_link;
 mod keeper;
+mod read_only;
 
 use std::{
     io,
     os::{
         fd::{FromRawFd as _, OwnedFd, RawFd},
         unix::{
-            fs::chown,
+            fs::{MetadataExt as _, chown},
             net::{UnixListener, UnixStream},
         },
     },
@@ -23,7 +24,7 @@ pub(crate) use keeper::run as keep;
 use nix::unistd::Group;
 use swarm_agent_engine_api::ServeError;
 
-use self::keeper::Reply;
+use self::keeper::{Place, Reply};
 use crate::config::Options;
 
 /// The group that the package makes for operators.
@@ -51,7 +52,9 @@ impl Claim {
         let path = options.api_socket();
         let source = match activated(options)? {
             Some(listener) => Source::Systemd(listener),
-            None => match keeper::request_socket(options).context("asking for the API socket")? {
+            None => match keeper::request_socket(&Place::main(options))
+                .context("asking for the API socket")?
+            {
                 Reply::Socket(listener, attached) => Source::Keeper(listener, attached),
                 Reply::Gone if UnixStream::connect(&path).is_err() => Source::Nowhere,
                 Reply::Gone | Reply::Busy => return Err(ServeError::InUse { path }.into()),
@@ -69,18 +72,18 @@ impl Claim {
         Ok(Self { source, group })
     }
 
-    /// The listening socket. Clients wait in its queue until they are served.
-    pub(crate) async fn open(self, options: &Options) -> anyhow::Result<tokio::net::UnixListener> {
+    /// The listening sockets. Clients wait in their queues until they are served.
+    pub(crate) async fn open(self, options: &Options) -> anyhow::Result<Sockets> {
         let path = options.api_socket();
         let listener = match self.source {
             Source::Systemd(listener) => listener,
             Source::Keeper(listener, attached) => {
-                keeper::supervise(options, &listener, Some(attached))?;
+                keeper::supervise(&Place::main(options), &listener, Some(attached))?;
                 listener
             }
             Source::Nowhere => {
                 let listener = swarm_agent_engine_api::bind(&path).await?.into_std()?;
-                keeper::supervise(options, &listener, None)?;
+                keeper::supervise(&Place::main(options), &listener, None)?;
                 listener
             }
         };
@@ -93,9 +96,23 @@ impl Claim {
         {
             docker_link::provide(link.as_ref(), &path);
         }
-        listener.set_nonblocking(true)?;
-        Ok(tokio::net::UnixListener::from_std(listener)?)
+        let read_only = read_only::open(options, path.metadata()?.gid());
+        Ok(Sockets {
+            main: for_tokio(listener)?,
+            read_only: for_tokio(read_only.context("cannot open the read-only socket")?)?,
+        })
     }
+}
+
+#[derive(Debug)]
+pub(crate) struct Sockets {
+    pub(crate) main: tokio::net::UnixListener,
+    pub(crate) read_only: tokio::net::UnixListener,
+}
+
+fn for_tokio(listener: UnixListener) -> io::Result<tokio::net::UnixListener> {
+    listener.set_nonblocking(true)?;
+    tokio::net::UnixListener::from_std(listener)
 }
 
 fn group_id(name: &str) -> Option<u32> {

@@ -118,6 +118,11 @@ impl Host {
         self.directory.join("run/swarm.sock")
     }
 
+    /// The socket that serves the role `discover`.
+    pub fn read_only_socket(&self) -> PathBuf {
+        self.directory.join("run/read-only/swarm.sock")
+    }
+
     /// The names that the agent has saved for its standby resolver, as text.
     pub fn standby_names(&self) -> String {
         let files = fs::read_dir(self.directory.join("run/names"))

@@ -18,7 +18,7 @@ use swarm_testkit::{
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
-const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples");
+pub(crate) const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples");
 
 /// Deploys a file and asserts what it is for.
 type Check = fn(&Swarm, &str);
@@ -59,7 +59,8 @@ psql -h "$DB_HOST" -p "$DB_PORT" -U "$DB_USER" -d "$DB_NAME" -qtA 2>&1 -c "
 
 #[test]
 fn every_example_deploys_unchanged_and_does_what_it_is_for() {
-    let checked = BTreeSet::from(CHECKS.map(|(file, _)| file.to_owned()));
+    let mut checked = BTreeSet::from(CHECKS.map(|(file, _)| file.to_owned()));
+    checked.insert("https.yml".to_owned()); // `stacks::https` has the third-party programs for it
     assert_eq!(stack_files(), checked, "each example needs a check");
 
     let swarm = Swarm::up(2).unwrap();
@@ -188,7 +189,7 @@ fn connect(swarm: &Swarm, service: &str, server: &str) -> anyhow::Result<String>
     swarm.run(&format!("service exec {service} nc -w 1 {server} -e true"))
 }
 
-fn push_nginx(lab: &Lab) -> anyhow::Result<()> {
+pub(crate) fn push_nginx(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.directory().join("image-nginx");
     let binary = lab::find_binary("nginx")?;
     let directory = binary.parent().context("a directory of binaries")?;

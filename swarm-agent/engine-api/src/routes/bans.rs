@@ -2,29 +2,26 @@
 
 use std::sync::Arc;
 
-use axum::{
-    Router,
-    extract::{Request, State},
-    routing::{get, post},
-};
+use axum::extract::{Request, State};
 use swarm_api::{
     HttpError,
     bans::{ADD_PATH, BanRequest, BansChanged, PATH, REMOVE_PATH},
 };
 
 use crate::{
-    Api, Bans,
+    Bans,
+    access::{Permission::Admin, Routes},
     http::{
         error::ApiError,
         request::{HandlerResult, json_request, ok},
     },
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route(PATH, get(list))
-        .route(ADD_PATH, post(add))
-        .route(REMOVE_PATH, post(remove))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .get(PATH, Admin, list)
+        .post(ADD_PATH, Admin, add)
+        .post(REMOVE_PATH, Admin, remove)
 }
 
 async fn list(State(bans): State<Arc<dyn Bans>>) -> HandlerResult {

@@ -3,11 +3,9 @@
 use std::{io, sync::Arc};
 
 use axum::{
-    Router,
     extract::{Request, State},
     http::{StatusCode, header},
     response::IntoResponse as _,
-    routing::post,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::upgrade::{OnUpgrade, Upgraded};
@@ -23,16 +21,17 @@ use swarm_api::{
 
 use crate::{
     Api, Builder, FileStream,
+    access::{Permission::Admin, Routes},
     http::request::{HandlerResult, Query, discard_body, empty, json_lines, now, ok},
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route("/grpc", post(grpc))
-        .route("/session", post(session))
-        .route("/build", post(build))
-        .route("/build/cancel", post(cancel))
-        .route("/build/prune", post(prune))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .post("/grpc", Admin, grpc)
+        .post("/session", Admin, session)
+        .post("/build", Admin, build)
+        .post("/build/cancel", Admin, cancel)
+        .post("/build/prune", Admin, prune)
 }
 
 /// Succeeds without a BuildKit, too: after a refusal buildx would try to run one in a container,

@@ -18,7 +18,7 @@ use swarm_api::{
 };
 
 use crate::{
-    Api,
+    Api, Role,
     http::request::{HandlerResult, Query, now, parse_filters},
     preconditions,
     routes::lookup::manager,
@@ -31,6 +31,7 @@ const MANAGER_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) async fn events(
     State(api): State<Api>,
     Extension(version): Extension<ApiVersion>,
+    Extension(role): Extension<Role>,
     headers: HeaderMap,
     query: Query,
 ) -> HandlerResult {
@@ -62,7 +63,7 @@ pub(crate) async fn events(
         .subscribe(since.or(until).is_some(), is_open_ended);
     let (content_type, separator) = format(&headers, version);
     let lines = stream::select(own, tasks)
-        .filter(move |event| std::future::ready(wanted.accept(event)))
+        .filter(move |event| std::future::ready(role.may_see(event) && wanted.accept(event)))
         .map(move |event| {
             serde_json::to_string(&event.message(version))
                 .map(|json| format!("{separator}{json}\n"))

@@ -1,6 +1,7 @@
 //! The handlers, by the first segment of their path. Each subject lists its own routes.
 //!
-//! A new route is a handler and a line in the subject's `routes()`. If it needs something new of
+//! A new route is a handler and a line in the subject's `routes()`, with its permission.
+//! If it needs something new of
 //! this node, add a method to the subject's trait in `host/`, and implement it in the files of the
 //! same name in `swarm-agent/src/engine/` and `tests/api/support/fake_host/`.
 
@@ -20,12 +21,22 @@ use axum::{Router, extract::Request};
 use swarm_api::HttpError;
 
 use crate::{
-    Api,
+    Api, Route,
+    access::Routes,
     http::{error::ApiError, request::discard_body},
 };
 
 pub(crate) fn router(api: Api) -> Router {
-    Router::new()
+    all().into_router(api, page_not_found)
+}
+
+/// Every route of the API.
+pub fn list_routes() -> Vec<Route> {
+    all().into_list()
+}
+
+fn all() -> Routes {
+    Routes::default()
         .merge(system::routes())
         .merge(swarm::routes())
         .merge(networks::routes())
@@ -34,9 +45,6 @@ pub(crate) fn router(api: Api) -> Router {
         .merge(build::routes())
         .merge(volumes::routes())
         .merge(bans::routes())
-        .fallback(page_not_found)
-        .method_not_allowed_fallback(page_not_found)
-        .with_state(api)
 }
 
 async fn page_not_found(request: Request) -> ApiError {

@@ -1,10 +1,9 @@
 //! `/networks`: the cluster's networks, followed by this node's own.
 
 use axum::{
-    Extension, Router,
+    Extension,
     extract::{Path, Request, State},
     http::StatusCode,
-    routing::{get, post},
 };
 use swarm_api::{
     HttpError,
@@ -24,6 +23,10 @@ use swarm_core::{
 
 use crate::{
     Api, TaskScope,
+    access::{
+        Permission::{Admin, Redacted},
+        Routes, shapes,
+    },
     http::{
         error::ApiError,
         request::{HandlerResult, Query, created, empty, json_request, now, ok, parse_filters},
@@ -32,12 +35,13 @@ use crate::{
     routes::{labels, lookup::find_local},
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route("/networks", get(list))
-        .route("/networks/create", post(create))
-        .route("/networks/prune", post(prune))
-        .route("/networks/{id}", get(inspect).delete(remove))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .get("/networks", Redacted(&shapes::NETWORK), list)
+        .post("/networks/create", Admin, create)
+        .post("/networks/prune", Admin, prune)
+        .get("/networks/{id}", Redacted(&shapes::NETWORK), inspect)
+        .delete("/networks/{id}", Admin, remove)
 }
 
 /// The cluster's networks. A worker shows those that it was assigned.
@@ -253,7 +257,8 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     }
     let spec = request.into_core()?;
     let services = labels::selectable(&api, &spec.annotations.labels).await?;
-    let warnings = review::network_warnings(&spec.annotations, &services);
+    let mut warnings = review::network_warnings(&spec.annotations, &services);
+    warnings.extend(network::warnings(&spec));
     let created_id = api.control.create_network(spec).await;
     let id = created_id.map_err(|error| {
         match (error.code, error.reason) {
@@ -278,7 +283,8 @@ async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
         return Err(name_taken(&name).into());
     }
     let driver = spec.driver.clone();
-    let warnings = review::network_warnings(&spec.annotations, &[]);
+    let mut warnings = review::network_warnings(&spec.annotations, &[]);
+    warnings.extend(network::warnings(&spec));
     let id = api.networks.create_network(spec).await?;
     publish(api, "create", &id, &name, &driver);
     reply_created(id, &name, &warnings)

@@ -1,11 +1,10 @@
 //! `/_ping`, `/version`, `/info`, `/system/df`, and the stub of `/plugins`.
 
 use axum::{
-    Extension, Router,
+    Extension,
     extract::State,
     http::{HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
-    routing::get,
 };
 use swarm_api::{
     HttpError,
@@ -23,18 +22,23 @@ use swarm_core::control::ControlError;
 use super::events;
 use crate::{
     Api, HostError,
+    access::{
+        Permission::{Admin, Anyone, Redacted},
+        Routes, shapes,
+    },
     http::request::{HandlerResult, Query, now, ok},
     preconditions,
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route("/_ping", get(ping).head(ping_head))
-        .route("/version", get(version))
-        .route("/info", get(info))
-        .route("/events", get(events::events))
-        .route("/system/df", get(disk_usage))
-        .route("/plugins", get(plugins))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .get("/_ping", Anyone, ping)
+        .head("/_ping", Anyone, ping_head)
+        .get("/version", Anyone, version)
+        .get("/info", Redacted(&shapes::INFO), info)
+        .get("/events", Anyone, events::events)
+        .get("/system/df", Admin, disk_usage)
+        .get("/plugins", Admin, plugins)
 }
 
 /// The headers of a ping, in addition to those of every response.

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use axum::{
-    Router,
     extract::{Path, Request, State},
     http::StatusCode,
-    routing::{get, post},
 };
 use swarm_api::{
     HttpError, filters,
@@ -17,7 +15,8 @@ use swarm_api::{
 use swarm_core::labels::{review, table::Kind};
 
 use crate::{
-    Api, Containers, HostError, System, Volumes,
+    Containers, HostError, System, Volumes,
+    access::{Permission::Admin, Routes},
     http::request::{
         HandlerResult, Query, created, empty, json_request, now, ok, parse_filters, random_hex,
     },
@@ -25,12 +24,13 @@ use crate::{
     state::event_bus::EventBus,
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route("/volumes", get(list))
-        .route("/volumes/create", post(create))
-        .route("/volumes/prune", post(prune))
-        .route("/volumes/{name}", get(inspect).delete(remove))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .get("/volumes", Admin, list)
+        .post("/volumes/create", Admin, create)
+        .post("/volumes/prune", Admin, prune)
+        .get("/volumes/{name}", Admin, inspect)
+        .delete("/volumes/{name}", Admin, remove)
 }
 
 async fn list(

@@ -6,6 +6,7 @@
     reason = "tests: a failure is a report, a scenario stays in one function"
 )]
 
+mod access;
 mod attach;
 mod cluster;
 mod docker;
@@ -14,6 +15,7 @@ mod host;
 mod limits;
 mod metrics;
 mod objects;
+mod openapi;
 mod storage;
 mod support;
 mod traffic;

@@ -51,20 +51,20 @@ fn a_mounted_socket_reaches_every_later_agent() {
     let host = lab.host_mut(1);
     host.spawn_agent().unwrap();
     // Like a bind mount, this path leads to the inode and not to the name.
-    let inode = open(
-        &host.socket(),
-        OFlag::O_PATH | OFlag::O_CLOEXEC,
-        Mode::empty(),
-    )
-    .unwrap();
-    let mounted = format!("/proc/self/fd/{}", inode.as_raw_fd());
-    let mounted = Path::new(&mounted);
+    let inodes = [host.socket(), host.read_only_socket()]
+        .map(|path| open(&path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty()).unwrap());
+    let both_reply = || {
+        inodes.iter().all(|inode| {
+            let mounted = format!("/proc/self/fd/{}", inode.as_raw_fd());
+            reply(ping(Path::new(&mounted))).ends_with("OK")
+        })
+    };
     let second = format!("{:#}", run(&mut host.agent_command(&[])).unwrap_err());
     assert!(second.contains("another engine listens"), "{second}");
 
     host.end_agent().unwrap();
     host.spawn_agent().unwrap();
-    assert!(reply(ping(mounted)).ends_with("OK"));
+    assert!(both_reply());
 
     let first = keepers(host);
     run(Command::new("kill").args(["-9", &first[0].to_string()])).unwrap();
@@ -77,7 +77,7 @@ fn a_mounted_socket_reaches_every_later_agent() {
         "{refused}"
     );
     host.spawn_agent().unwrap();
-    assert!(reply(ping(mounted)).ends_with("OK"));
+    assert!(both_reply());
 
     host.end_agent().unwrap();
     fs::remove_file(host.socket()).unwrap();
@@ -93,7 +93,7 @@ fn members_of_the_group_use_the_api_and_other_users_do_not() {
     assert!(format!("{unknown:#}").contains("\"no-such-group\" does not exist"));
     host.add_option("--api-group=4242");
     host.spawn_agent().unwrap();
-    let ping_as = |groups: &str| {
+    let ping_as = |groups: &str, socket: &Path| {
         let mut client = Command::new("setpriv");
         client.args([
             "--reuid=4000",
@@ -103,10 +103,12 @@ fn members_of_the_group_use_the_api_and_other_users_do_not() {
             "-sS",
             "--unix-socket",
         ]);
-        run(client.arg(host.socket()).arg("http://localhost/_ping"))
+        run(client.arg(socket).arg("http://localhost/_ping"))
     };
-    assert_eq!(ping_as("--groups=4242").unwrap(), "OK");
-    ping_as("--clear-groups").unwrap_err();
+    for socket in [host.socket(), host.read_only_socket()] {
+        assert_eq!(ping_as("--groups=4242", &socket).unwrap(), "OK");
+        ping_as("--clear-groups", &socket).unwrap_err();
+    }
 }
 
 /// Starts the agent as systemd does: with the listening socket as descriptor 3, a socket for

@@ -8,6 +8,7 @@ pub(crate) mod crash_recovery;
 mod damaged_files;
 mod manager_user;
 pub(crate) mod metrics;
+mod read_only_socket;
 mod reboot;
 
 use swarm_testkit::lab::{Lab, Plan};

@@ -1,7 +1,8 @@
 //! A stack from Compose files on real hosts, deployed by our command line and by Docker's client,
-//! with two tools that use the Engine API: Traefik, which routes requests to services by their
+//! with two tools on the read-only socket: Traefik, which routes requests to services by their
 //! labels, and Prometheus, which finds what to scrape.
 
+mod https;
 mod refusals;
 
 use std::{
@@ -30,7 +31,7 @@ fn stack(swarm: &Swarm, mut client: Command, words: &[&str]) -> String {
         .current_dir(FILES)
         .env("IMAGE", swarm.lab.web_image())
         .env("TRAEFIK", find_binary("traefik").unwrap())
-        .env("SOCKET", swarm.manager().socket())
+        .env("SOCKET", swarm.manager().read_only_socket())
         .env("SHOP_KEY", "geheim-4711")
         .arg("stack")
         .args(words);
@@ -230,7 +231,7 @@ impl<'a> Prometheus<'a> {
     fn start(host: &'a Host) -> anyhow::Result<Self> {
         let directory = host.state_dir().with_file_name("prometheus");
         fs::create_dir_all(&directory)?;
-        let socket = host.socket();
+        let socket = host.read_only_socket();
         let jobs = ["nodes", "services", "tasks"].map(|role| {
             format!(
                 "- job_name: {role}\n  dockerswarm_sd_configs:\n  - {{host: 'unix://{}', role: {role}, refresh_interval: 1s}}\n",

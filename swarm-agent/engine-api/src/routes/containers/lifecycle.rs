@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
 use axum::{
-    Router,
     body::Body,
     extract::{Path, Request, State},
     http::{StatusCode, header},
     response::IntoResponse as _,
-    routing::{delete, post},
 };
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_api::{
@@ -26,26 +24,27 @@ use swarm_api::{
 use super::find;
 use crate::{
     Api, HostError, RemoveOptions, StopOptions, WaitCondition,
+    access::{Permission::Admin, Routes},
     http::request::{HandlerResult, Query, created, empty, json_request, now, ok, parse_filters},
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route("/containers/create", post(create))
-        .route("/containers/prune", post(prune))
-        .route("/containers/{id}", delete(remove))
-        .route("/containers/{id}/{alias}", delete(remove_link))
-        .route("/containers/{id}/start", post(start))
-        .route("/containers/{id}/stop", post(stop))
-        .route("/containers/{id}/restart", post(restart))
-        .route("/containers/{id}/kill", post(kill))
-        .route("/containers/{id}/pause", post(set_paused::<true>))
-        .route("/containers/{id}/unpause", post(set_paused::<false>))
-        .route("/containers/{id}/wait", post(wait))
-        .route("/containers/{id}/rename", post(rename))
-        .route("/containers/{id}/update", post(update))
-        .route("/networks/{id}/connect", post(connect))
-        .route("/networks/{id}/disconnect", post(disconnect))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .post("/containers/create", Admin, create)
+        .post("/containers/prune", Admin, prune)
+        .delete("/containers/{id}", Admin, remove)
+        .delete("/containers/{id}/{alias}", Admin, remove_link)
+        .post("/containers/{id}/start", Admin, start)
+        .post("/containers/{id}/stop", Admin, stop)
+        .post("/containers/{id}/restart", Admin, restart)
+        .post("/containers/{id}/kill", Admin, kill)
+        .post("/containers/{id}/pause", Admin, set_paused::<true>)
+        .post("/containers/{id}/unpause", Admin, set_paused::<false>)
+        .post("/containers/{id}/wait", Admin, wait)
+        .post("/containers/{id}/rename", Admin, rename)
+        .post("/containers/{id}/update", Admin, update)
+        .post("/networks/{id}/connect", Admin, connect)
+        .post("/networks/{id}/disconnect", Admin, disconnect)
 }
 
 /// A query parameter; empty if it is missing.
@@ -55,7 +54,8 @@ fn text<'a>(query: &'a BTreeMap<String, String>, name: &str) -> &'a str {
 
 async fn create(State(api): State<Api>, query: Query, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
-    let request = json::parse::<ContainerCreate>(&body)?;
+    let parsed = json::parse_request::<ContainerCreate>(&body)?;
+    let (warnings, request) = (parsed.warnings(), parsed.value);
     let name = match text(&query, "name") {
         "" => None,
         name => Some(check_name(name)?.to_owned()),
@@ -71,7 +71,9 @@ async fn create(State(api): State<Api>, query: Query, request: Request) -> Handl
             return Err(HttpError::new(404, text).into());
         }
     }
-    created(&api.lifecycle.create_container(name, request).await?)
+    let mut reply = api.lifecycle.create_container(name, request).await?;
+    reply.warnings.extend(warnings);
+    created(&reply)
 }
 
 async fn start(State(api): State<Api>, Path(id): Path<String>, request: Request) -> HandlerResult {
@@ -245,10 +247,11 @@ async fn rename(State(api): State<Api>, Path(id): Path<String>, query: Query) ->
 
 async fn update(State(api): State<Api>, Path(id): Path<String>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
-    let update = json::parse::<ContainerUpdate>(&body)?;
+    let parsed = json::parse_request::<ContainerUpdate>(&body)?;
+    let (mut warnings, update) = (parsed.warnings(), parsed.value);
     let container = find(&*api.containers, &id).await?;
-    let warnings = api.lifecycle.update_container(&container.id, update);
-    let warnings = warnings.await?;
+    let updated = api.lifecycle.update_container(&container.id, update);
+    warnings.extend(updated.await?);
     ok(&ContainerUpdated { warnings })
 }
 

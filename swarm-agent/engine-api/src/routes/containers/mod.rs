@@ -9,9 +9,8 @@ mod stats;
 use std::sync::Arc;
 
 use axum::{
-    Extension, Router,
+    Extension,
     extract::{Path, State},
-    routing::{get, post},
 };
 use swarm_api::{
     HttpError,
@@ -25,7 +24,11 @@ use swarm_api::{
 };
 
 use crate::{
-    Api, Containers, Images, System,
+    Containers, Images, System,
+    access::{
+        Permission::{Admin, Anyone, Redacted},
+        Routes, shapes,
+    },
     http::{
         error::ApiError,
         log_stream::stream,
@@ -33,28 +36,35 @@ use crate::{
     },
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
+pub(super) fn routes() -> Routes {
+    Routes::default()
         .merge(lifecycle::routes())
-        .route("/containers/json", get(list))
-        .route("/containers/{id}/json", get(inspect))
-        .route("/containers/{id}/logs", get(logs))
-        .route("/containers/{id}/stats", get(stats::stats))
-        .route("/containers/{id}/top", get(stats::top))
-        .route(
-            "/containers/{id}/archive",
-            get(archive::read).head(archive::stat).put(archive::write),
+        .get(
+            "/containers/json",
+            Redacted(&shapes::CONTAINER_SUMMARY),
+            list,
         )
-        .route("/containers/{id}/attach", post(attach::attach))
-        .route("/containers/{id}/attach/ws", get(attach::websocket))
-        .route("/containers/{id}/resize", post(attach::resize))
-        .route("/containers/{id}/export", get(archive::export))
-        .route("/containers/{id}/changes", get(archive::changes))
-        .route("/containers/{id}/exec", post(exec::create))
-        .route("/tasks/{id}/exec", post(exec::create_in_task))
-        .route("/exec/{id}/start", post(exec::start))
-        .route("/exec/{id}/resize", post(exec::resize))
-        .route("/exec/{id}/json", get(exec::inspect))
+        .get(
+            "/containers/{id}/json",
+            Redacted(&shapes::CONTAINER),
+            inspect,
+        )
+        .get("/containers/{id}/logs", Admin, logs)
+        .get("/containers/{id}/stats", Anyone, stats::stats)
+        .get("/containers/{id}/top", Admin, stats::top)
+        .get("/containers/{id}/archive", Admin, archive::read)
+        .head("/containers/{id}/archive", Admin, archive::stat)
+        .put("/containers/{id}/archive", Admin, archive::write)
+        .post("/containers/{id}/attach", Admin, attach::attach)
+        .get("/containers/{id}/attach/ws", Admin, attach::websocket)
+        .post("/containers/{id}/resize", Admin, attach::resize)
+        .get("/containers/{id}/export", Admin, archive::export)
+        .get("/containers/{id}/changes", Admin, archive::changes)
+        .post("/containers/{id}/exec", Admin, exec::create)
+        .post("/tasks/{id}/exec", Admin, exec::create_in_task)
+        .post("/exec/{id}/start", Admin, exec::start)
+        .post("/exec/{id}/resize", Admin, exec::resize)
+        .get("/exec/{id}/json", Admin, exec::inspect)
 }
 
 async fn list(

@@ -7,10 +7,8 @@ mod registry;
 use std::sync::Arc;
 
 use axum::{
-    Router,
     extract::{self, FromRequestParts, Path, Request, State},
     http::{HeaderMap, StatusCode},
-    routing::{get, post},
 };
 use swarm_api::{
     HttpError,
@@ -26,6 +24,7 @@ use swarm_api::{
 
 use crate::{
     Api, Images,
+    access::{Permission::Admin, Routes},
     http::{
         error::ApiError,
         request::{HandlerResult, empty, json_request, now, ok, registry_auth},
@@ -33,18 +32,20 @@ use crate::{
     routes::swarm::local_images,
 };
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route("/auth", post(log_in))
-        .route("/commit", post(archives::commit))
-        .route("/images/json", get(list))
-        .route("/images/create", post(create))
-        .route("/images/get", get(archives::save_several))
-        .route("/images/load", post(archives::load))
-        .route("/images/prune", post(prune))
-        .route("/images/search", get(registry::search))
-        .route("/images/{*rest}", get(read).post(act).delete(remove))
-        .route("/distribution/{*rest}", get(distribution))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .post("/auth", Admin, log_in)
+        .post("/commit", Admin, archives::commit)
+        .get("/images/json", Admin, list)
+        .post("/images/create", Admin, create)
+        .get("/images/get", Admin, archives::save_several)
+        .post("/images/load", Admin, archives::load)
+        .post("/images/prune", Admin, prune)
+        .get("/images/search", Admin, registry::search)
+        .get("/images/{*rest}", Admin, read)
+        .post("/images/{*rest}", Admin, act)
+        .delete("/images/{*rest}", Admin, remove)
+        .get("/distribution/{*rest}", Admin, distribution)
 }
 
 /// Query parameters, of which some may be repeated.

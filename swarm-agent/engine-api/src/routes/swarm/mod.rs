@@ -13,10 +13,6 @@ mod services;
 mod tasks;
 mod volumes;
 
-use axum::{
-    Extension, Router,
-    routing::{get, post},
-};
 use swarm_api::{
     swarm::{
         backup::{BACKUP_PATH, RESTORE_PATH},
@@ -27,74 +23,79 @@ use swarm_api::{
 };
 use swarm_core::model::FileKind;
 
-use crate::Api;
+use crate::access::{
+    Permission::{Admin, Redacted},
+    Routes, shapes,
+};
 
-pub(super) fn routes() -> Router<Api> {
-    Router::new()
-        .route(api_traffic::CONNECTIONS, get(node_reports::connections))
-        .route(api_traffic::SERVICES, get(node_reports::services))
-        .route(api_traffic::DROPS, get(node_reports::drops))
-        .route(api_traffic::POLICY, get(node_reports::policy))
-        .route(api_traffic::VERIFY, post(node_reports::verify))
-        .route(api_traffic::TEST, post(network_test::of_swarm))
-        .route(api_traffic::TEST_NODE, post(network_test::of_node))
-        .route("/swarm", get(cluster::inspect))
-        .route("/swarm/init", post(cluster::init))
-        .route("/swarm/join", post(cluster::join))
-        .route("/swarm/leave", post(cluster::leave))
-        .route("/swarm/update", post(cluster::update))
-        .route(DATA_PATH_PORT_PATH, post(cluster::data_path_port))
-        .route("/swarm/unlockkey", get(cluster::unlock_key))
-        .route("/swarm/unlock", post(cluster::unlock))
-        .route(BACKUP_PATH, post(backup::backup))
-        .route(RESTORE_PATH, post(backup::restore))
+pub(super) fn routes() -> Routes {
+    Routes::default()
+        .get(api_traffic::CONNECTIONS, Admin, node_reports::connections)
+        .get(api_traffic::SERVICES, Admin, node_reports::services)
+        .get(api_traffic::DROPS, Admin, node_reports::drops)
+        .get(api_traffic::POLICY, Admin, node_reports::policy)
+        .post(api_traffic::VERIFY, Admin, node_reports::verify)
+        .post(api_traffic::TEST, Admin, network_test::of_swarm)
+        .post(api_traffic::TEST_NODE, Admin, network_test::of_node)
+        .get("/swarm", Admin, cluster::inspect)
+        .post("/swarm/init", Admin, cluster::init)
+        .post("/swarm/join", Admin, cluster::join)
+        .post("/swarm/leave", Admin, cluster::leave)
+        .post("/swarm/update", Admin, cluster::update)
+        .post(DATA_PATH_PORT_PATH, Admin, cluster::data_path_port)
+        .get("/swarm/unlockkey", Admin, cluster::unlock_key)
+        .post("/swarm/unlock", Admin, cluster::unlock)
+        .post(BACKUP_PATH, Admin, backup::backup)
+        .post(RESTORE_PATH, Admin, backup::restore)
         .merge(object_routes())
         .merge(file_routes(FileKind::Secret))
         .merge(file_routes(FileKind::Config))
 }
 
-fn object_routes() -> Router<Api> {
-    Router::new()
-        .route("/nodes", get(nodes::list))
-        .route("/nodes/{id}", get(nodes::inspect).delete(nodes::remove))
-        .route("/nodes/{id}/update", post(nodes::update))
-        .route(&node::import_path("{id}"), post(import::step))
-        .route("/services", get(services::list))
-        .route("/services/create", post(services::create))
-        .route(service::PREVIEW_PATH, post(services::preview))
-        .route(
+fn object_routes() -> Routes {
+    Routes::default()
+        .get("/nodes", Redacted(&shapes::NODE), nodes::list)
+        .get("/nodes/{id}", Redacted(&shapes::NODE), nodes::inspect)
+        .delete("/nodes/{id}", Admin, nodes::remove)
+        .post("/nodes/{id}/update", Admin, nodes::update)
+        .post(&node::import_path("{id}"), Admin, import::step)
+        .get("/services", Redacted(&shapes::SERVICE), services::list)
+        .post("/services/create", Admin, services::create)
+        .post(service::PREVIEW_PATH, Admin, services::preview)
+        .get(
             "/services/{id}",
-            get(services::inspect).delete(services::remove),
+            Redacted(&shapes::SERVICE),
+            services::inspect,
         )
-        .route("/services/{id}/update", post(services::update))
-        .route("/services/{id}/logs", get(services::logs))
-        .route("/tasks", get(tasks::list))
-        .route("/tasks/{id}", get(tasks::inspect))
-        .route("/tasks/{id}/logs", get(tasks::logs))
-        .route(volume_home::PATH, get(volumes::list))
-        .route(&volume_home::path("{name}"), get(volumes::inspect))
-        .route(
+        .delete("/services/{id}", Admin, services::remove)
+        .post("/services/{id}/update", Admin, services::update)
+        .get("/services/{id}/logs", Admin, services::logs)
+        .get("/tasks", Redacted(&shapes::TASK), tasks::list)
+        .get("/tasks/{id}", Redacted(&shapes::TASK), tasks::inspect)
+        .get("/tasks/{id}/logs", Admin, tasks::logs)
+        .get(volume_home::PATH, Admin, volumes::list)
+        .get(&volume_home::path("{name}"), Admin, volumes::inspect)
+        .post(
             &volume_home::path("{name}/move"),
-            post(volumes::begin_move).delete(volumes::cancel),
+            Admin,
+            volumes::begin_move,
         )
-        .route(
-            &volume_home::path("{name}/adopt"),
-            post(volumes::adopt).delete(volumes::unpin),
-        )
+        .delete(&volume_home::path("{name}/move"), Admin, volumes::cancel)
+        .post(&volume_home::path("{name}/adopt"), Admin, volumes::adopt)
+        .delete(&volume_home::path("{name}/adopt"), Admin, volumes::unpin)
 }
 
-fn file_routes(kind: FileKind) -> Router<Api> {
+fn file_routes(kind: FileKind) -> Routes {
     let path = secret_config::path(kind);
-    Router::new()
-        .route(path, get(secrets_configs::list))
-        .route(&format!("{path}/create"), post(secrets_configs::create))
-        .route(
-            &format!("{path}/{{id}}"),
-            get(secrets_configs::inspect).delete(secrets_configs::remove),
-        )
-        .route(
+    Routes::default()
+        .get(path, Admin, secrets_configs::list)
+        .post(&format!("{path}/create"), Admin, secrets_configs::create)
+        .get(&format!("{path}/{{id}}"), Admin, secrets_configs::inspect)
+        .delete(&format!("{path}/{{id}}"), Admin, secrets_configs::remove)
+        .post(
             &format!("{path}/{{id}}/update"),
-            post(secrets_configs::update),
+            Admin,
+            secrets_configs::update,
         )
-        .route_layer(Extension(kind))
+        .extension(kind)
 }

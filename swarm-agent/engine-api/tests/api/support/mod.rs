@@ -10,7 +10,7 @@ pub(crate) mod world;
 use std::{path::PathBuf, sync::Arc};
 
 use serde_json::{Value, json};
-use swarm_agent_engine_api::{Api, bind, serve};
+use swarm_agent_engine_api::{Api, bind, serve, serve_read_only};
 use tokio_util::sync::CancellationToken;
 
 use self::{fake_control::FakeControl, fake_host::FakeHost, world::World};
@@ -19,6 +19,7 @@ use self::{fake_control::FakeControl, fake_host::FakeHost, world::World};
 pub(crate) struct Engine {
     pub(crate) world: Arc<World>,
     pub(crate) socket: PathBuf,
+    pub(crate) read_only: PathBuf,
     shutdown: CancellationToken,
     _directory: tempfile::TempDir,
 }
@@ -36,10 +37,14 @@ impl Engine {
         );
         let listener = bind(&socket).await.unwrap();
         let shutdown = CancellationToken::new();
-        tokio::spawn(serve(listener, api, shutdown.clone()));
+        tokio::spawn(serve(listener, api.clone(), shutdown.clone()));
+        let read_only = directory.path().join("read-only.sock");
+        let served = serve_read_only(bind(&read_only).await.unwrap(), api);
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(served));
         Self {
             world,
             socket,
+            read_only,
             shutdown,
             _directory: directory,
         }
