@@ -85,7 +85,7 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
         cgroup2: kernel.cgroup2.is_some(),
         controllers: controllers(),
         containerd: containerd_version(options).await,
-        ports: ports(options, node.as_ref(), &links),
+        ports: ports(options, node.as_ref(), &netlink).await?,
         underlay: links
             .iter()
             .find(|link| Some(link.index) == underlay)
@@ -147,8 +147,28 @@ async fn containerd_version(options: &Options) -> Result<String, String> {
     version.ok_or_else(|| format!("no reply on {}", options.containerd.display()))
 }
 
-/// The node's ports, and whether another process has bound each.
-fn ports(options: &Options, node: Option<&NodeState>, links: &[Link]) -> Vec<(HeldPort, bool)> {
+/// The node's ports, and whether another process has bound each. It takes two looks to say so: the
+/// agent may bring its interface up between the list of the links and the probe of the port.
+async fn ports(
+    options: &Options,
+    node: Option<&NodeState>,
+    netlink: &Netlink,
+) -> anyhow::Result<Vec<(HeldPort, bool)>> {
+    let mut found = probe_ports(options, node, &netlink.links().await?);
+    if found.iter().any(|(_, is_taken)| *is_taken) {
+        let again = probe_ports(options, node, &netlink.links().await?);
+        for ((_, is_taken), (_, is_still)) in found.iter_mut().zip(again) {
+            *is_taken &= is_still;
+        }
+    }
+    Ok(found)
+}
+
+fn probe_ports(
+    options: &Options,
+    node: Option<&NodeState>,
+    links: &[Link],
+) -> Vec<(HeldPort, bool)> {
     let data_path = node.map_or(DEFAULT_DATA_PATH_PORT, |node| node.data_path_port);
     let is_up = |name| {
         links

@@ -94,10 +94,10 @@ fn prepare(
         machine::check(BUILD_GIB.0)?;
     }
     if kinds.contains(&Kind::Main) && arguments.is_empty() {
-        println!("On two cores the tests take about 12 minutes after the demo, and 18 without it.");
+        println!("On two cores the tests take about 22 minutes, and fewer after the demo.");
     }
     if kinds.contains(&Kind::Full) && arguments.is_empty() {
-        println!("On two cores `full` takes about 20 minutes after `cargo xtask test`.");
+        println!("On two cores `full` takes about 35 minutes after `cargo xtask test`.");
     }
     setup::run_and_start_building(&needs)
 }

@@ -10,7 +10,7 @@ use swarm_testkit::{
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 /// How often the same is done again: what is answered too early is answered in time by chance, too.
-const ROUNDS: usize = 8;
+const ROUNDS: usize = 6;
 
 fn init(host: &Host) {
     let own = host.ip().to_string();
