@@ -3,41 +3,30 @@
 
 mod ban;
 mod build;
+mod common;
 pub(crate) mod completion;
 mod container;
 mod context;
-mod dial_stdio;
-mod exec;
-mod files;
-mod health;
 mod image;
 mod import;
-mod info;
 mod inspect;
-mod labels;
 mod login;
-mod logs;
 mod network;
 mod node;
 pub(crate) mod plugins;
-mod prompt;
-mod prune;
-mod resolve;
 mod secret_config;
 mod service;
 mod stack;
 mod swarm;
 mod system;
-mod tasks;
 #[cfg(test)]
 mod tests;
 mod traffic;
-mod version;
 mod volume;
-mod wait;
 
 use std::future::ready;
 
+use self::common::{exec, files, health, labels, logs, prompt, prune, resolve, tasks, wait};
 use crate::app::App;
 use crate::client::Query;
 use crate::command::{Arguments, Command, Leaf, Node, Section};
@@ -176,8 +165,8 @@ const TOP_LEVEL: &[Command] = &[
     image::IMAGES.section(Section::Common),
     login::LOGIN.section(Section::Common),
     login::LOGOUT.section(Section::Common),
-    version::VERSION.section(Section::Common),
-    info::INFO.section(Section::Common),
+    system::VERSION.section(Section::Common),
+    system::INFO.section(Section::Common),
     group(
         "ban",
         "Ban clients from published ports",

@@ -8,7 +8,7 @@ use crate::error::CliError;
 use crate::values::input::MAX_LINE;
 
 /// A secret line: a terminal does not show it.
-pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> {
+pub(crate) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> {
     // Before the prompt, which a script may be waiting for.
     let hidden = app.terminal.interactive.then(InputMode::hidden);
     if hidden.is_some() {
@@ -23,7 +23,7 @@ pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> 
 }
 
 /// A line without the white space around it.
-pub(super) fn read_line(app: &mut App) -> Result<String, CliError> {
+pub(crate) fn read_line(app: &mut App) -> Result<String, CliError> {
     let mut line = String::new();
     (&mut app.terminal.input)
         .take(MAX_LINE)
@@ -32,7 +32,7 @@ pub(super) fn read_line(app: &mut App) -> Result<String, CliError> {
     Ok(line.trim().to_owned())
 }
 
-pub(super) fn stdin_error(source: std::io::Error) -> CliError {
+pub(crate) fn stdin_error(source: std::io::Error) -> CliError {
     let path = "stdin".to_owned();
     CliError::Input { path, source }
 }

@@ -11,14 +11,14 @@ use crate::flags::{Flag, Kind, Matches, flag};
 use crate::values::env_file;
 
 /// `--detach-keys`.
-pub(super) const DETACH_KEYS: Flag = flag(
+pub(crate) const DETACH_KEYS: Flag = flag(
     "detach-keys",
     Kind::Text,
     "Override the key sequence for detaching a container",
 );
 
 #[rustfmt::skip]
-pub(super) fn flags() -> Vec<Flag> {
+pub(crate) fn flags() -> Vec<Flag> {
     vec![
         flag("detach", Kind::Bool, "Detached mode: run command in the background").short('d'),
         DETACH_KEYS,
@@ -33,7 +33,7 @@ pub(super) fn flags() -> Vec<Flag> {
 }
 
 /// The keys of `--detach-keys`, or else of the user's configuration. They are valid.
-pub(super) fn detach_keys(matches: &Matches) -> Result<String, CliError> {
+pub(crate) fn detach_keys(matches: &Matches) -> Result<String, CliError> {
     let keys = match matches.text("detach-keys") {
         "" => Store::of_user().detach_keys(),
         given => given.to_owned(),
@@ -42,7 +42,7 @@ pub(super) fn detach_keys(matches: &Matches) -> Result<String, CliError> {
 }
 
 /// The variables of `--env-file`, then those of `--env`.
-pub(super) fn environment(matches: &Matches) -> Result<Vec<String>, String> {
+pub(crate) fn environment(matches: &Matches) -> Result<Vec<String>, String> {
     let mut variables = Vec::new();
     for file in matches.list("env-file") {
         variables.extend(env_file::read(file)?);
@@ -52,7 +52,7 @@ pub(super) fn environment(matches: &Matches) -> Result<Vec<String>, String> {
 }
 
 /// The request that prepares `command`.
-pub(super) fn request(
+pub(crate) fn request(
     app: &App,
     matches: &Matches,
     command: &[String],
@@ -78,7 +78,7 @@ pub(super) fn request(
 }
 
 /// Runs the prepared command at `path`, such as `/exec/ID`, and ends with its exit code.
-pub(super) async fn start(app: &mut App, path: &str, request: &ExecCreate) -> Outcome {
+pub(crate) async fn start(app: &mut App, path: &str, request: &ExecCreate) -> Outcome {
     let App {
         client, terminal, ..
     } = app;

@@ -6,19 +6,19 @@ use std::io::{BufRead, Read as _};
 use futures_util::future::LocalBoxFuture;
 use serde::de::DeserializeOwned;
 
-use super::filter_pairs;
 use crate::app::App;
 use crate::client::filters;
+use crate::commands::filter_pairs;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::human;
 use crate::values::input::MAX_LINE;
 
 /// The report of a removal, and the bytes that it freed.
-pub(super) type Prune<'a> = LocalBoxFuture<'a, Result<(String, u64), CliError>>;
+pub(crate) type Prune<'a> = LocalBoxFuture<'a, Result<(String, u64), CliError>>;
 
 /// The flags of all these commands. `all` is the help text of `--all`, if the command has it.
-pub(super) fn flags(all: Option<&'static str>, filter: &'static str) -> Vec<Flag> {
+pub(crate) fn flags(all: Option<&'static str>, filter: &'static str) -> Vec<Flag> {
     let mut flags = vec![
         flag("force", Kind::Bool, "Do not prompt for confirmation").short('f'),
         flag("filter", Kind::Filter, filter),
@@ -28,7 +28,7 @@ pub(super) fn flags(all: Option<&'static str>, filter: &'static str) -> Vec<Flag
 }
 
 /// Asks the user, removes, and prints what was removed.
-pub(super) async fn run(
+pub(crate) async fn run(
     app: &mut App,
     matches: &Matches,
     warning: &str,
@@ -54,7 +54,7 @@ pub(super) async fn run(
 }
 
 /// Asks the server to remove, with the user's filters and one of the command's own.
-pub(super) async fn request<T: DeserializeOwned>(
+pub(crate) async fn request<T: DeserializeOwned>(
     app: &App,
     matches: &Matches,
     path: &str,
@@ -65,7 +65,7 @@ pub(super) async fn request<T: DeserializeOwned>(
 }
 
 /// The heading and the lines of a report; nothing without lines.
-pub(super) fn list(kind: &str, lines: &str) -> String {
+pub(crate) fn list(kind: &str, lines: &str) -> String {
     if lines.is_empty() {
         String::new()
     } else {
@@ -74,7 +74,7 @@ pub(super) fn list(kind: &str, lines: &str) -> String {
 }
 
 /// Prompts for confirmation. No input means no.
-pub(super) fn confirm(app: &mut App, prompt_text: &str) -> Result<bool, CliError> {
+pub(crate) fn confirm(app: &mut App, prompt_text: &str) -> Result<bool, CliError> {
     app.put(prompt_text)?;
     let mut response = String::new();
     let read = (&mut app.terminal.input)

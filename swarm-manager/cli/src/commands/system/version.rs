@@ -4,16 +4,16 @@ use serde_json::{Value, json};
 use swarm_api::system::info::{Component, VersionInfo};
 use swarm_api::version::{ApiVersion, CURRENT};
 
-use super::{Arguments, Command, Matches, handler, inspect_format, leaf};
 use crate::app::App;
 use crate::client::decode;
+use crate::commands::{Arguments, Command, Matches, handler, inspect_format, leaf};
 use crate::error::{CliError, Outcome};
 use crate::format::append;
 use crate::format::table::align;
 use crate::format::template::{Mode, Template};
 use crate::format::time::ansic;
 
-pub(super) const VERSION: Command = leaf(
+pub(crate) const VERSION: Command = leaf(
     "version",
     "Show the version information",
     "[OPTIONS]",

@@ -14,7 +14,7 @@ use crate::progress::{Line, Reducer, Screen, Verdict};
 const POLL: Duration = Duration::from_millis(200);
 
 /// Waits until the service has converged, fails, or the user interrupts.
-pub(super) async fn for_service(app: &mut App, service: &str, quiet: bool) -> Outcome {
+pub(crate) async fn for_service(app: &mut App, service: &str, quiet: bool) -> Outcome {
     let mut reducer = Reducer::new(service);
     let mut screen = Screen::new(app.terminal.screen);
     // One listener for the whole wait, so that an interrupt during a request is not missed.

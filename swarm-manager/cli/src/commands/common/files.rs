@@ -16,14 +16,14 @@ use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 
 /// The name of standard input or output.
-pub(super) const STANDARD: &str = "-";
+pub(crate) const STANDARD: &str = "-";
 
 /// `--output` of [`download`].
-pub(super) const OUTPUT: Flag =
+pub(crate) const OUTPUT: Flag =
     flag("output", Kind::Text, "Write to a file, instead of STDOUT").short('o');
 
 /// Opens a file, or standard input for `-`.
-pub(super) fn open(app: &mut App, path: &str) -> Result<Box<dyn Read + Send>, CliError> {
+pub(crate) fn open(app: &mut App, path: &str) -> Result<Box<dyn Read + Send>, CliError> {
     if path == STANDARD {
         return Ok(app.terminal.take_input());
     }
@@ -35,7 +35,7 @@ pub(super) fn open(app: &mut App, path: &str) -> Result<Box<dyn Read + Send>, Cl
 }
 
 /// Writes the archive at `path` to the file of `--output`, or else to standard output.
-pub(super) async fn download(
+pub(crate) async fn download(
     app: &mut App,
     matches: &Matches,
     path: &str,
@@ -58,12 +58,12 @@ pub(super) async fn download(
 }
 
 /// Whether [`save`] may take this name. It would replace a device, or a link such as `/dev/stdout`.
-pub(super) fn is_replaceable(output: &str) -> bool {
+pub(crate) fn is_replaceable(output: &str) -> bool {
     !fs::symlink_metadata(output).is_ok_and(|found| !found.is_file())
 }
 
 /// Writes the file with mode 0600. It gets its name only when it is complete and synced.
-pub(super) async fn save(
+pub(crate) async fn save(
     what: &str,
     body: impl Body<Data = Bytes, Error: Display> + Unpin,
     output: &str,
@@ -79,7 +79,7 @@ pub(super) async fn save(
     kept.map_err(of_file(output))
 }
 
-pub(super) async fn copy(
+pub(crate) async fn copy(
     what: &str,
     mut body: impl Body<Data = Bytes, Error: Display> + Unpin,
     to: &mut impl Write,
@@ -94,7 +94,7 @@ pub(super) async fn copy(
 }
 
 /// Puts the file's name into an error.
-pub(super) fn of_file(path: &str) -> impl Fn(io::Error) -> CliError {
+pub(crate) fn of_file(path: &str) -> impl Fn(io::Error) -> CliError {
     move |source| {
         let path = path.to_owned();
         CliError::Input { path, source }

@@ -12,14 +12,14 @@ use crate::error::CliError;
 
 /// Looks up names, and asks the server only once for each id.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(crate) struct Names {
     off: bool,
     known: BTreeMap<String, String>,
 }
 
 impl Names {
     /// `off` leaves every id as it is.
-    pub(super) const fn new(off: bool) -> Self {
+    pub(crate) const fn new(off: bool) -> Self {
         Self {
             off,
             known: BTreeMap::new(),
@@ -41,7 +41,7 @@ impl Names {
     }
 
     /// A node's name, else its host name, else its id.
-    pub(super) async fn node(&mut self, app: &App, id: &str) -> String {
+    pub(crate) async fn node(&mut self, app: &App, id: &str) -> String {
         let ask = async {
             let node: Node = app.client.get(&format!("/nodes/{id}"), &[]).await.ok()?;
             let mut names = [node.spec.name, node.description.hostname].into_iter();
@@ -51,7 +51,7 @@ impl Names {
     }
 
     /// A service's name, else its id.
-    pub(super) async fn service(&mut self, app: &App, id: &str) -> String {
+    pub(crate) async fn service(&mut self, app: &App, id: &str) -> String {
         let ask = async {
             let (path, query) = (format!("/services/{id}"), [("insertDefaults", "false")]);
             let service: Service = app.client.get(&path, &query).await.ok()?;
@@ -62,7 +62,7 @@ impl Names {
 }
 
 /// A node reference with `self` replaced by this host's node id.
-pub(super) async fn node_reference(app: &App, reference: &str) -> Result<String, CliError> {
+pub(crate) async fn node_reference(app: &App, reference: &str) -> Result<String, CliError> {
     if reference != "self" {
         return Ok(reference.to_owned());
     }

@@ -19,7 +19,7 @@ use crate::values::since;
 const SINCE_HELP: &str = "Show logs since timestamp (e.g. \"2013-01-02T13:23:37Z\") or relative (e.g. \"42m\" for 42 minutes)";
 
 /// The flags of container and service logs alike.
-pub(super) fn flags() -> Vec<Flag> {
+pub(crate) fn flags() -> Vec<Flag> {
     vec![
         flag("follow", Kind::Bool, "Follow log output").short('f'),
         flag("since", Kind::Text, SINCE_HELP),
@@ -36,7 +36,7 @@ pub(super) fn flags() -> Vec<Flag> {
 }
 
 /// Requests the log at `path`. `details` asks for the labels of each line's origin.
-pub(super) async fn request(
+pub(crate) async fn request(
     app: &App,
     matches: &Matches,
     path: &str,
@@ -64,7 +64,7 @@ pub(super) async fn request(
 }
 
 /// Copies a stream without frames (a task with a terminal) to standard output.
-pub(super) async fn copy_raw(app: &mut App, response: Response<Incoming>) -> Outcome {
+pub(crate) async fn copy_raw(app: &mut App, response: Response<Incoming>) -> Outcome {
     let mut body = response.into_body();
     while let Some(data) = next_chunk(&mut body).await? {
         app.terminal.write(LogSource::Stdout, &data)?;
@@ -73,7 +73,7 @@ pub(super) async fn copy_raw(app: &mut App, response: Response<Incoming>) -> Out
 }
 
 /// Prints the payloads of a framed stream, each with its prefix.
-pub(super) async fn copy_framed(
+pub(crate) async fn copy_framed(
     app: &mut App,
     response: Response<Incoming>,
     mut prefix: Option<Prefix>,
@@ -98,15 +98,15 @@ pub(super) async fn copy_framed(
 
 /// Puts `service.slot.task@node    | ` in front of service log lines.
 #[derive(Debug)]
-pub(super) struct Prefix {
-    pub(super) names: Names,
-    pub(super) timestamps: bool,
-    pub(super) details: bool,
-    pub(super) task_ids: bool,
-    pub(super) trunc: bool,
+pub(crate) struct Prefix {
+    pub(crate) names: Names,
+    pub(crate) timestamps: bool,
+    pub(crate) details: bool,
+    pub(crate) task_ids: bool,
+    pub(crate) trunc: bool,
     /// The width of the longest slot number.
-    pub(super) width: usize,
-    pub(super) known: BTreeMap<[String; 3], String>,
+    pub(crate) width: usize,
+    pub(crate) known: BTreeMap<[String; 3], String>,
 }
 
 impl Prefix {

@@ -7,15 +7,15 @@ use swarm_api::swarm::cluster::{ClusterInfo, ClusterSpec};
 use swarm_api::system::facts::SwarmInfo;
 use swarm_api::system::info::Info;
 
-use super::{Arguments, Command, Matches, handler, inspect_format, leaf};
 use crate::app::App;
 use crate::client::decode;
+use crate::commands::{Arguments, Command, Matches, handler, inspect_format, leaf};
 use crate::error::{CliError, Outcome};
 use crate::format::append;
 use crate::format::human;
 use crate::format::template::{Mode, Template};
 
-pub(super) const INFO: Command = leaf(
+pub(crate) const INFO: Command = leaf(
     "info",
     "Display system-wide information",
     "[OPTIONS]",

@@ -15,7 +15,7 @@ const HEALTH_FLAGS: [&str; 6] = [
 
 /// `--health-*` and `--no-healthcheck`. Each `--health-*` flag ends what an earlier
 /// `--no-healthcheck` said.
-pub(super) fn apply(check: &mut Healthcheck, matches: &Matches) -> Result<(), String> {
+pub(crate) fn apply(check: &mut Healthcheck, matches: &Matches) -> Result<(), String> {
     if matches.on("no-healthcheck") {
         if matches.any_changed(&HEALTH_FLAGS) {
             return Err("--no-healthcheck conflicts with --health-* options".to_owned());

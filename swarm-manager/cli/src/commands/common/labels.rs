@@ -11,12 +11,12 @@ use crate::app::App;
 use crate::error::Outcome;
 
 /// For nodes and volumes, whose replies have no member for warnings.
-pub(super) fn warn(app: &mut App, kind: Kind, labels: &Labels) -> Outcome {
+pub(crate) fn warn(app: &mut App, kind: Kind, labels: &Labels) -> Outcome {
     let warnings = review::warnings(kind, labels);
     warnings.iter().try_for_each(|text| app.warn(text))
 }
 
-pub(super) fn annotations(name: &str, labels: &Labels) -> Annotations {
+pub(crate) fn annotations(name: &str, labels: &Labels) -> Annotations {
     Annotations {
         name: name.to_owned(),
         labels: labels.clone(),
@@ -25,7 +25,7 @@ pub(super) fn annotations(name: &str, labels: &Labels) -> Annotations {
 
 /// Warns of the rules of a stack's service or network that select none of `all` services. The
 /// server cannot tell, because it does not know which services are still to come.
-pub(super) fn warn_of_rules(app: &mut App, owner: &Annotations, all: &[Annotations]) -> Outcome {
+pub(crate) fn warn_of_rules(app: &mut App, owner: &Annotations, all: &[Annotations]) -> Outcome {
     let of_server = unmatched::warnings(owner, Services::OfUnfinishedStack(all));
     let mut warnings = unmatched::warnings(owner, Services::All(all));
     warnings.retain(|text| !of_server.contains(text));
@@ -33,7 +33,7 @@ pub(super) fn warn_of_rules(app: &mut App, owner: &Annotations, all: &[Annotatio
 }
 
 /// The same for one service that is changed by itself.
-pub(super) async fn warn_of_service(app: &mut App, spec: &ServiceSpec) -> Outcome {
+pub(crate) async fn warn_of_service(app: &mut App, spec: &ServiceSpec) -> Outcome {
     let own = annotations(&spec.name, &spec.labels);
     if own.stack().is_empty() || !policy::is_set(&own.labels) {
         return Ok(());

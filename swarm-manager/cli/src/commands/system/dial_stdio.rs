@@ -9,9 +9,9 @@ use futures_util::StreamExt as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Notify;
 
-use super::{Arguments, Command, files, handler, leaf, no_flags};
 use crate::app::App;
 use crate::client::stream::Chunks;
+use crate::commands::{Arguments, Command, files, handler, leaf, no_flags};
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
 

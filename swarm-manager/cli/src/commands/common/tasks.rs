@@ -4,8 +4,8 @@ use jiff::Timestamp;
 use swarm_api::swarm::{endpoint::PortConfig, task::Task};
 
 use super::resolve::Names;
-use super::{filter_flag, flag};
 use crate::app::App;
+use crate::commands::{filter_flag, flag};
 use crate::error::Outcome;
 use crate::flags::{Flag, Kind, Matches};
 use crate::format::natural;
@@ -30,7 +30,7 @@ const COLUMNS: Columns = Columns {
 };
 
 /// The flags of both commands.
-pub(super) fn flags() -> Vec<Flag> {
+pub(crate) fn flags() -> Vec<Flag> {
     vec![
         flag("no-trunc", Kind::Bool, "Do not truncate output"),
         flag("no-resolve", Kind::Bool, "Do not map IDs to Names"),
@@ -45,7 +45,7 @@ pub(super) fn flags() -> Vec<Flag> {
 }
 
 /// Prints tasks, the newest of each slot first and its predecessors indented below it.
-pub(super) async fn print(app: &mut App, matches: &Matches, tasks: Vec<Task>) -> Outcome {
+pub(crate) async fn print(app: &mut App, matches: &Matches, tasks: Vec<Task>) -> Outcome {
     let mut names = Names::new(matches.on("no-resolve"));
     let mut named = Vec::new();
     for task in tasks {

@@ -1,15 +1,22 @@
 //! `system`: what the host uses, what happens on it, and cleaning up.
 
+mod dial_stdio;
+mod info;
+mod version;
+
+pub(super) use info::INFO;
+pub(super) use version::VERSION;
+
 use std::fmt::Display;
 
 use serde_json::Value;
 use swarm_api::container::view::ContainerSummary;
 use swarm_api::system::disk_usage::{DiskUsage, NetworksPruned};
 
-use super::dial_stdio::DIAL_STDIO;
+use self::dial_stdio::DIAL_STDIO;
 use super::prune::{self, Prune};
 use super::{
-    Arguments, Command, build, container, filter_flag, filter_query, handler, image, info,
+    Arguments, Command, build, container, filter_flag, filter_query, handler, image,
     inspect_format, leaf, list_format, volume,
 };
 use crate::app::App;
@@ -40,7 +47,7 @@ pub(super) const COMMANDS: &[Command] = &[
     ),
     DIAL_STDIO,
     EVENTS,
-    info::INFO,
+    INFO,
     leaf(
         "prune",
         "Remove unused data",

@@ -1,0 +1,12 @@
+//! What the commands of several groups have in common. No file here is a command itself.
+
+pub(super) mod exec;
+pub(super) mod files;
+pub(super) mod health;
+pub(super) mod labels;
+pub(super) mod logs;
+pub(super) mod prompt;
+pub(super) mod prune;
+pub(super) mod resolve;
+pub(super) mod tasks;
+pub(super) mod wait;
