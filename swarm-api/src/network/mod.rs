@@ -132,6 +132,7 @@ impl NetworkCreate {
             driver: self.driver().to_owned(),
             config_from: self.config_name().to_owned(),
             ipam,
+            ipam_options: self.ipam.options.take().unwrap_or_default(),
             ipv6,
             disabled_ipv6,
             no_ipv4: self.enable_ipv4.or(with_ipv4) == Some(false),
@@ -312,6 +313,7 @@ impl NetworkResource {
             }
             shown.ipam.config = Some(ipam::pools(allocation, &network.spec));
         }
+        shown.ipam.options = ipam_options(&network.spec);
         (shown.config_from.network).clone_from(&network.spec.config_from);
         shown.ipam.driver = String::from("default");
         shown.enable_ipv4 = !network.spec.no_ipv4;
@@ -336,7 +338,7 @@ impl NetworkResource {
             enable_ipv6: spec.ipv6.is_some(),
             ipam: Ipam {
                 driver: String::from("default"),
-                options: None,
+                options: ipam_options(spec),
                 config: network.allocation.map(|found| ipam::pools(found, spec)),
             },
             internal: spec.internal,
@@ -421,6 +423,10 @@ impl NetworkResource {
         all.iter()
             .find(|attachment| attachment.network.as_str() == self.id)
     }
+}
+
+fn ipam_options(spec: &model::NetworkSpec) -> Option<BTreeMap<String, String>> {
+    (!spec.ipam_options.is_empty()).then(|| spec.ipam_options.clone())
 }
 
 /// The IPv4 address, unless there is only an IPv6 address.

@@ -213,3 +213,31 @@ fn settings_without_an_effect_are_kept_and_named() {
     let subnets: Vec<_> = shown.iter().map(|it| it.subnet.as_str()).collect();
     assert_eq!(subnets, ["10.8.0.0/24", "fd00:5::/64"]);
 }
+
+#[test]
+fn options_of_the_ipam_driver_come_back_and_are_named_in_a_warning() {
+    let warning = "IPAM.Options has no effect: the only IPAM driver has no options";
+    for (sent, expected, warning) in [
+        (r#"{"a":"b"}"#, serde_json::json!({"a": "b"}), warning),
+        ("{}", serde_json::Value::Null, ""),
+    ] {
+        let body = format!(r#"{{"Name":"n","IPAM":{{"Options":{sent}}}}}"#);
+        let request = NetworkCreate::from_json(body.as_bytes()).unwrap();
+        let spec = request.into_core().unwrap();
+        assert_eq!(warnings(&spec).concat(), warning);
+        let local = NetworkRecord {
+            spec: spec.clone(),
+            ..NetworkRecord::default()
+        };
+        let of_swarm = model::Network {
+            spec,
+            ..model::Network::default()
+        };
+        for shown in [
+            NetworkResource::from_local(&local, &[]),
+            NetworkResource::from_core(&of_swarm, &[]),
+        ] {
+            assert_eq!(serde_json::json!(shown)["IPAM"]["Options"], expected);
+        }
+    }
+}

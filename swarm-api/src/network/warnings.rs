@@ -10,6 +10,7 @@ use swarm_core::{
 use super::driver::OVERLAY;
 
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
+const IPAM_OPTIONS: &str = "IPAM.Options has no effect: the only IPAM driver has no options";
 
 /// For `Warning` in the reply.
 pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
@@ -32,5 +33,6 @@ pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
     });
     let subnet = spec.disabled_ipv6.as_ref().and_then(|it| it.subnet);
     let subnet = subnet.map(|it| format!("subnet {it} has no effect: IPv6 is not enabled"));
-    options.chain(subnet).collect()
+    let of_ipam = (!spec.ipam_options.is_empty()).then(|| IPAM_OPTIONS.to_owned());
+    options.chain(subnet).chain(of_ipam).collect()
 }

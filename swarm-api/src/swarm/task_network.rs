@@ -111,7 +111,10 @@ impl SwarmNetwork {
                 options: BTreeMap::from([(VNI_OPTION.to_owned(), allocation.vni.to_string())]),
             };
             shown.ipam_options = Some(SwarmIpam {
-                driver: Driver::plain("default"),
+                driver: Driver {
+                    options: network.spec.ipam_options.clone(),
+                    ..Driver::plain("default")
+                },
                 configs: ipam::pools(allocation, &network.spec),
             });
         }
@@ -144,7 +147,10 @@ impl SwarmNetworkSpec {
             ))
         });
         self.ipam_options = Some(SwarmIpam {
-            driver: driver("default"),
+            driver: Driver {
+                options: spec.ipam_options.clone(),
+                ..driver("default")
+            },
             configs: ipv4.chain(ipv6).collect(),
         });
     }

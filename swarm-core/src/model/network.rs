@@ -52,6 +52,8 @@ pub struct NetworkSpec {
     pub ingress: bool,
     /// Requested subnets. If empty, the allocator chooses one.
     pub ipam: Vec<IpamConfig>,
+    /// Options of the IPAM driver (`--ipam-opt`). They are only shown.
+    pub ipam_options: BTreeMap<String, String>,
     /// The name of the config-only network from which each node takes the options and the subnet,
     /// or empty. The nodes then allocate the addresses.
     pub config_from: String,

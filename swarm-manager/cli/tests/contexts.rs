@@ -184,7 +184,6 @@ async fn a_flag_without_meaning_here_is_named_and_the_command_goes_on() {
         ("create --cpu-count=2 --isolation=default a", "cpu-count"),
         ("run --cpu-percent=50 a", "cpu-percent"),
         ("update --kernel-memory=1g a", "kernel-memory"),
-        ("network create --ipam-opt=a=b n", "ipam-opt"),
         ("build --rm --progress=tty -", "progress"),
         ("build --rm=false -", "rm"),
         (

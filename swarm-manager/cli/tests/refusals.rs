@@ -82,7 +82,6 @@ const REFUSED: &[&str] = &[
     "--driver string            Secret driver",
     "--external-ca",
     "--help",
-    "--ipam-opt",
     "--isolation",
     "--kernel-memory",
     "--storage-opt",

@@ -40,6 +40,7 @@ pub fn inherit(spec: &mut NetworkSpec, all: &[NetworkRecord]) -> Result<(), Refu
     let config = find_config(all, &spec.config_from)?;
     let allocation = config.allocation.unwrap_or_default();
     spec.options.clone_from(&config.spec.options);
+    spec.ipam_options.extend(config.spec.ipam_options.clone());
     spec.ipam = vec![IpamConfig {
         subnet: allocation.subnet,
         gateway: Some(allocation.gateway),
@@ -235,6 +236,15 @@ mod tests {
         };
         (network.spec.driver, network.spec.config_from) = (MACVLAN.into(), config.into());
         network
+    }
+
+    #[test]
+    fn a_network_inherits_the_options_of_the_ipam_driver() {
+        let mut config = create("config", NULL_DRIVER, "", &[]).unwrap();
+        config.spec.ipam_options = [("a".into(), "b".into())].into();
+        let mut spec = of_swarm("lan", "config").spec;
+        inherit(&mut spec, &[config]).unwrap();
+        assert_eq!(spec.ipam_options["a"], "b");
     }
 
     #[test]

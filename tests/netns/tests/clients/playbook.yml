@@ -35,12 +35,14 @@
         labels: {a: "1"}
         driver_options: {com.docker.network.driver.mtu: "1400"}
         ipam_driver: default
+        ipam_driver_options: {a: b}
         ipam_config: [{subnet: 10.8.0.0/24, gateway: 10.8.0.254, iprange: 10.8.0.0/25}]
 
     - community.docker.docker_network:
         name: front
         enable_ipv6: true
         driver_options: {com.docker.network.bridge.name: br-front, com.docker.network.bridge.enable_icc: "true"}
+        ipam_driver_options: {c: d}
         ipam_config:
           - {subnet: 10.9.0.0/24, gateway: 10.9.0.1, aux_addresses: {router: 10.9.0.2}}
           - {subnet: "fd00:9::/64"}

@@ -74,9 +74,7 @@ pub(super) fn flags() -> Vec<Flag> {
             "Auxiliary IPv4 or IPv6 addresses used by Network driver",
         )
         .default("map[]"),
-        flag("ipam-opt", Kind::Map, "Set IPAM driver specific options")
-            .default("map[]")
-            .without_effect("the only IPAM driver has no options"),
+        flag("ipam-opt", Kind::Map, "Set IPAM driver specific options").default("map[]"),
     ]
 }
 
