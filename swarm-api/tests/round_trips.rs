@@ -87,7 +87,7 @@ fn the_requests_set_every_field() {
     );
     assert_eq!(
         unset::<ContainerCreate>(&whole_container()),
-        names("ImageOptions IOMaximumIOps IOMaximumBandwidth IPAddress")
+        names("ImageOptions IOMaximumIOps IOMaximumBandwidth IPAddress GlobalIPv6Address")
     );
 }
 

@@ -39,8 +39,7 @@ const NO_SETTINGS: [(&str, &str); 4] = [
     ("ContainerCreate", "name platform authconfig"),
     (
         "EndpointSettings",
-        "NetworkID EndpointID Gateway IPPrefixLen IPv6Gateway GlobalIPv6Address \
-         GlobalIPv6PrefixLen DNSNames",
+        "NetworkID EndpointID Gateway IPPrefixLen IPv6Gateway GlobalIPv6PrefixLen DNSNames",
     ),
 ];
 
@@ -48,7 +47,6 @@ const KERNEL_MEMORY: &str = "Linux has deprecated this limit; Memory includes ke
 const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of a swarm run Linux";
 const PLUGINS: &str = "there are no plugins";
 const TICKS: &str = "the managers' Raft has timeouts of its own";
-const OWN_ADDRESSES: &str = "addresses are assigned without options";
 /// Why a label of SELinux has no effect.
 pub(crate) const SELINUX: &str =
     "containers get no SELinux labels, and a host with SELinux refuses one that asks for a label";
@@ -62,7 +60,6 @@ const NO_EFFECT: &[(&str, &str, &str)] = &[
     ("HostConfig.KernelMemory", "", KERNEL_MEMORY),
     ("HostConfig.KernelMemoryTCP", "", KERNEL_MEMORY),
     ("DeviceRequest.Options", "", "devices have no options"),
-    ("Ipam.Options", "", OWN_ADDRESSES),
     ("Raft.ElectionTick", "10", TICKS),
     ("Raft.HeartbeatTick", "1", TICKS),
     ("SelinuxContext.User", "", SELINUX),

@@ -8,7 +8,7 @@ use core::{
 use std::collections::BTreeMap;
 
 use swarm_core::{
-    model::Protocol,
+    model::{Protocol, is_placeholder},
     standalone::{
         Definition,
         networking::{self, EndpointConfig, Link},
@@ -51,6 +51,9 @@ pub struct EndpointSettings {
     /// The address that `inspect` has shown, if the settings come from there. It is no request.
     #[serde(rename = "IPAddress")]
     pub ip_address: String,
+    /// The same for IPv6.
+    #[serde(rename = "GlobalIPv6Address")]
+    pub global_ipv6_address: String,
 }
 
 /// The static addresses of an endpoint.
@@ -82,7 +85,12 @@ impl EndpointSettings {
         let [0x02, 0x42, octets @ ..] = mac else {
             return false;
         };
-        let address = Ipv4Addr::from(octets).to_string();
+        let address = Ipv4Addr::from(octets);
+        // Without IPv4 it is made of a placeholder, which is always dynamic and never shown.
+        if is_placeholder(address) {
+            return self.ip_address.is_empty() && !self.global_ipv6_address.is_empty();
+        }
+        let address = address.to_string();
         let mut ipam = self.ipam_config.iter();
         self.ip_address == address && ipam.all(|it| it.ipv4_address != address)
     }
@@ -276,6 +284,7 @@ fn endpoints(request: &ContainerCreate) -> Result<Vec<EndpointConfig>, HttpError
         // `inspect` has only a MAC address of the user's in this place.
         if !mac.is_empty() {
             first.ip_address.clear();
+            first.global_ipv6_address.clear();
         }
         require(
             mac.is_empty() || mac.eq_ignore_ascii_case(&first.mac_address),

@@ -168,6 +168,27 @@ fn the_primary_network_comes_first_and_has_the_links_and_the_mac_address() {
 }
 
 #[test]
+fn a_mac_address_that_the_node_has_made_is_not_taken_over_from_an_inspection() {
+    let (of_ipv4, of_placeholder) = ("02:42:0a:09:00:03", "02:42:f0:00:00:03");
+    for (mac, ipv4, ipv6, of_container, is_kept) in [
+        (of_ipv4, "10.9.0.3", "", "", false),
+        (of_ipv4, "10.9.0.4", "", "", true),
+        (of_ipv4, "", "fd00::3", "", true),
+        (of_placeholder, "", "fd00::3", "", false),
+        (of_placeholder, "", "fd00::3", of_placeholder, true),
+        (of_placeholder, "10.9.0.3", "fd00::3", "", true),
+        (of_placeholder, "", "", "", true),
+    ] {
+        let shown = json!({"MacAddress": mac, "IPAddress": ipv4, "GlobalIPv6Address": ipv6});
+        let definition = read(json!({
+            "MacAddress": of_container, "NetworkingConfig": {"EndpointsConfig": {"n": shown}},
+        }));
+        let kept = definition.networking.endpoints[0].mac;
+        assert_eq!(kept.is_some(), is_kept, "{shown} {of_container}");
+    }
+}
+
+#[test]
 fn ports_have_addresses_and_ranges_and_publish_all_adds_the_exposed_ones() {
     let mut definition = read(json!({
         "ExposedPorts": {"80/tcp": {}, "89-90": {}},
