@@ -13,6 +13,7 @@ pub mod ulimit;
 pub mod view;
 
 use core::{net::Ipv4Addr, time::Duration};
+use std::collections::BTreeMap;
 
 use sha2::{Digest as _, Sha256};
 use swarm_core::{
@@ -60,6 +61,9 @@ pub struct Container {
     pub labels: Labels,
     /// Networks, in the order of attachment.
     pub networks: Vec<ContainerNetwork>,
+    /// The identifiers of the networks of its latest run, by name, where [`Self::networks`] may
+    /// lack them. Docker shows none before the first start.
+    pub network_ids: BTreeMap<String, String>,
     /// The network of the node that it uses if it has no others.
     pub node_network: NodeNetwork,
     /// Mounts.

@@ -161,6 +161,7 @@ fn is_on_network(container: &Container, reference: &str) -> bool {
         .iter()
         .any(|it| is_meant(&it.network, &it.network_id))
         || connected.any(|it| is_meant(&it.network_name, &it.network_id))
+        || (container.network_ids.iter()).any(|(name, id)| is_meant(name, id))
         || wanted.any(|it| it.network == reference)
 }
 

@@ -94,7 +94,7 @@ impl Supervision {
         }
     }
 
-    /// Whether a reboot needs to know [`Self::is_wanted`]. If not, starts and stops write nothing.
+    /// Whether a reboot needs to know [`Self::is_wanted`]. If not, starts and stops do not save it.
     pub fn outlives_reboot(&self) -> bool {
         self.policy != RestartPolicy::No
     }

@@ -44,6 +44,7 @@ pub(super) fn container(
         networks: task
             .map(|task| attachments(task, networks))
             .unwrap_or_default(),
+        network_ids: BTreeMap::new(),
         node_network: match task.and_then(|task| task.spec.node_network) {
             _ if found.host_network => NodeNetwork::Host,
             of_task => of_task.unwrap_or_default(),

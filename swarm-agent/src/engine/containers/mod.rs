@@ -18,13 +18,14 @@ use swarm_agent_executor::{self as executor, ContainerId};
 use swarm_api::{
     HttpError,
     container::{
-        Container,
+        Container, ContainerState,
         archive::{CopyOptions, PathChange, PathStat},
         attach::AttachOptions,
         exec::ExecCreate,
         find,
         stats::{ResourceUsage, Top},
     },
+    json::enum_names::EnumName as _,
     logs::LogQuery,
     system::events::Event,
 };
@@ -61,6 +62,10 @@ impl LocalHost {
             shown
                 .networks
                 .extend(owner.and_then(|owner| self.on_bridge(&shown, &owner)));
+            if shown.networks.is_empty() && shown.state != ContainerState::Created {
+                let name = shown.node_network.api_name();
+                shown.network_ids = [(name.to_owned(), self.network_id(name))].into();
+            }
             shown
         };
         all.into_iter().map(describe).collect()

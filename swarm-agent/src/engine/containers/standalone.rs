@@ -50,6 +50,10 @@ pub(super) fn container(found: executor::Container, entry: &Entry) -> Container 
     let endpoints = state.connected.iter().flat_map(|it| &it.endpoints);
     let endpoints = endpoints.zip(&record.networking.endpoints);
     shown.networks = endpoints.filter_map(network).collect();
+    let is_wanted =
+        |name: &String| (record.networking.endpoints.iter()).any(|it| it.network == *name);
+    shown.network_ids = record.network_ids;
+    shown.network_ids.retain(|name, _| is_wanted(name));
     shown.name = record.name;
     shown.standalone = Some(Box::new(Standalone {
         request: record.request,

@@ -69,6 +69,7 @@ impl Containers {
         if let Some((_, name)) = self.networks.resolve(&endpoint.network) {
             endpoint.network = name;
         }
+        record.network_ids.remove(&endpoint.network);
         match entry.read(|state| self.position(state, &endpoint.network)) {
             Some(_) if entry.is_running() => {
                 let (name, network) = (&record.name, &endpoint.network);

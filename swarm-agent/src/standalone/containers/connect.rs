@@ -1,6 +1,6 @@
 //! Connects a container to its networks for a run, and keeps what it has got.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{ContainerId, Status};
@@ -54,9 +54,35 @@ impl Containers {
         if let Err(error) = self.networks.disconnect(entry.id()).await {
             warn!(container = %entry.id(), %error, "cannot disconnect a container");
         }
+        if let Err(error) = self.keep_network_ids(entry).await {
+            warn!(container = %entry.id(), %error, "cannot save the identifiers of a container's networks");
+        }
         if let Err(error) = self.set_connected(entry, None) {
             warn!(container = %entry.id(), %error, "cannot forget a container's addresses");
         }
+    }
+
+    /// Keeps the identifiers of a run's networks for `inspect`. This waits for the disk, so it is
+    /// done at the run's end and not at its start, and only if they are new.
+    async fn keep_network_ids(&self, entry: &Entry) -> Result<(), HostError> {
+        let connected = entry.read(|state| state.connected.clone());
+        let Some(connected) = connected.or_else(|| self.store.connected(entry.id())) else {
+            return Ok(());
+        };
+        let mut record = entry.record();
+        let ids: BTreeMap<_, _> = (record.networking.endpoints.iter())
+            .zip(connected.endpoints)
+            .map(|(wanted, got)| (wanted.network.clone(), got.network_id))
+            .collect();
+        let is_gone_soon = record.supervision.auto_remove || entry.read(|state| state.is_removing);
+        if is_gone_soon || ids == record.network_ids {
+            return Ok(());
+        }
+        entry.change(|state| state.record.network_ids.clone_from(&ids));
+        record.network_ids = ids;
+        // Without a restart policy the stop is not saved, and the next agent would start it again.
+        record.supervision.is_wanted &= record.supervision.outlives_reboot();
+        self.store.save(entry.id(), &record).await
     }
 
     pub(super) fn set_connected(

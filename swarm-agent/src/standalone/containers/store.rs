@@ -37,6 +37,8 @@ pub(crate) struct Record {
     /// The request that made it, with later updates. `inspect` shows it.
     pub(crate) request: ContainerCreate,
     pub(crate) networking: Networking,
+    /// The identifiers that the networks of its endpoints had when its latest run ended.
+    pub(crate) network_ids: BTreeMap<String, String>,
     pub(crate) supervision: Supervision,
     pub(super) domain_name: String,
     /// The volumes that a user has named. `rm -v` removes the container's other ones.

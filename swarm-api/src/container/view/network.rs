@@ -84,7 +84,9 @@ pub(super) fn networks(container: &Container, version: ApiVersion) -> BTreeMap<S
         return of_standalone(container, standalone, version);
     }
     if container.networks.is_empty() {
-        return [(mode(container), unattached())].into();
+        let (name, mut value) = (mode(container), unattached());
+        value["NetworkID"] = json!(text(container.network_ids.get(&name)));
+        return [(name, value)].into();
     }
     let entry = |network: &ContainerNetwork| {
         let mut value = merged(unattached(), address(container, network));
@@ -116,7 +118,8 @@ fn of_standalone(
         if let Some(network) = attached(container, name) {
             value = merged(value, address(container, network));
         }
-        value["NetworkID"] = json!(connected.map_or("", |it| it.network_id.as_str()));
+        let id = connected.map(|it| &it.network_id);
+        value["NetworkID"] = json!(text(id.or_else(|| container.network_ids.get(name))));
         if !matches!(name.as_str(), "bridge" | "host" | "none") {
             let links = config.links.iter();
             let links = links.map(|link| format!("{}:{}", link.container, link.alias));
@@ -173,8 +176,8 @@ fn address(container: &Container, network: &ContainerNetwork) -> Value {
     })
 }
 
-fn text(address: Option<impl ToString>) -> String {
-    address.map(|it| it.to_string()).unwrap_or_default()
+fn text(value: Option<impl ToString>) -> String {
+    value.map(|it| it.to_string()).unwrap_or_default()
 }
 
 fn dns_names<'a>(container: &'a Container, aliases: &'a [String]) -> Vec<&'a str> {

@@ -164,6 +164,18 @@ fn a_running_standalone_container_shows_its_endpoints_and_ports() {
 }
 
 #[test]
+fn a_container_that_has_run_shows_the_identifiers_of_its_networks() {
+    let id = |container: &Container| {
+        inspect(container, V1_52)["NetworkSettings"]["Networks"]["bridge"]["NetworkID"].take()
+    };
+    for mut container in [Container::default(), created(&json!({"Image": "bb"}))] {
+        assert_eq!(id(&container), "");
+        container.network_ids = [("bridge".to_owned(), "n1".to_owned())].into();
+        assert_eq!(id(&container), "n1");
+    }
+}
+
+#[test]
 fn the_state_of_a_standalone_container_includes_its_phase_and_a_failed_start() {
     let (started_at, finished_at) = (Timestamp(1), Timestamp(1));
     let running = ContainerState::Running { pid: 1, started_at };

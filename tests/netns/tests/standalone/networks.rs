@@ -470,6 +470,31 @@ fn a_static_address_is_kept_free_and_a_container_can_be_made_again_from_inspect(
 }
 
 #[test]
+fn a_stopped_container_keeps_the_identifier_of_its_network() {
+    let mut lab = start();
+    let id = docker(&lab, "network create app");
+    let shown = |lab: &Lab| {
+        let format = "{{.NetworkSettings.Networks.app.NetworkID}}";
+        let found = docker(
+            lab,
+            &format!("ps -a -f network={id} --format {{{{.State}}}}"),
+        );
+        [docker(lab, &format!("inspect -f {format} web")), found]
+    };
+    docker(&lab, "create --name web --network app IMAGE");
+    assert_eq!(shown(&lab), ["", ""]);
+    docker(&lab, "start web");
+    docker(&lab, "stop -t 0 web");
+    assert_eq!(shown(&lab), [id.as_str(), "exited"]);
+    lab.host_mut(1).kill_agent().unwrap();
+    lab.host_mut(1).spawn_agent().unwrap();
+    assert_eq!(shown(&lab), [id.as_str(), "exited"]);
+    docker(&lab, "network disconnect app web");
+    docker(&lab, "network connect app web");
+    assert_eq!(shown(&lab), ["", ""]);
+}
+
+#[test]
 fn a_host_without_an_address_runs_containers_beside_the_bridge_of_another_engine() {
     let lab = start();
     let host = lab.host(1);

@@ -41,7 +41,6 @@ const DIFFERENT: &[&str] = &[
     ".lb-net",
     ".net.Aliases",
     ".net.Gateway",
-    ".bridge.NetworkID",
     ".DriverConfig ",
     "new-volume.Options",
     ".Spec.IPAMOptions.Configs.0.Gateway",
