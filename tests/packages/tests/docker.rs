@@ -13,27 +13,32 @@ const CLIENT: &str = r#"echo "another client: $*""#;
 /// That of Debian's sshd, and the directory of snaps, as on Ubuntu.
 const PATH: &str = "/usr/local/bin:/usr/bin:/bin:/snap/bin";
 
-const CONTROL: &str = "Package: other\nVersion: 1\nArchitecture: all\nMaintainer: nobody\n\
-    Description: has /usr/bin/docker, as docker-ce-cli and podman-docker do\n";
 /// dpkg runs the trigger of a package only if its dependencies are there.
 const DEPENDENCIES: &str = "Package: base\nStatus: install ok installed\nVersion: 1\n\
     Architecture: all\nMaintainer: nobody\nDescription: base\n\
     Provides: libc6 (= 99), libgcc-s1, containerd.io (= 99), ca-certificates, systemd\n";
-const SPEC: &str = "Name: other\nVersion: 1\nRelease: 1\nSummary: other\nLicense: MIT\n\
-    BuildArch: noarch\n%description\nother\n%install\nmkdir -p %{buildroot}\n\
-    cp -a %{_topdir}/tree/usr %{buildroot}\n%files\n/usr/bin/docker\n";
 
-/// Builds the package `other`, in the root's own directory.
-fn other_package(root: &Root, format: Format) -> PathBuf {
-    root.script("other/tree/usr/bin/docker", CLIENT);
-    let (directory, package) = (root.path("other"), root.path("other/package"));
+/// Builds version 0.3.0 of a package with one script, in a directory of the root.
+fn package(root: &Root, format: Format, name: &str, (file, script): (&str, &str)) -> PathBuf {
+    root.script(&format!("{name}/tree{file}"), script);
+    let directory = root.path(name);
+    let package = directory.join("package");
     if format == Format::Deb {
-        root.write("other/tree/DEBIAN/control", CONTROL);
+        let control = format!(
+            "Package: {name}\nVersion: 0.3.0\nArchitecture: all\nMaintainer: nobody\n\
+             Description: {name}\n"
+        );
+        root.write(&format!("{name}/tree/DEBIAN/control"), &control);
         let mut dpkg = Command::new("dpkg-deb");
         dpkg.args(["--nocheck", "--build"]);
         run(dpkg.args([&directory.join("tree"), &package]));
     } else {
-        root.write("other/spec", SPEC);
+        let spec = format!(
+            "Name: {name}\nVersion: 0.3.0\nRelease: 1\nSummary: {name}\nLicense: MIT\n\
+             BuildArch: noarch\n%description\n{name}\n%install\nmkdir -p %{{buildroot}}\n\
+             cp -a %{{_topdir}}/tree/usr %{{buildroot}}\n%files\n{file}\n"
+        );
+        root.write(&format!("{name}/spec"), &spec);
         let mut rpmbuild = Command::new("rpmbuild");
         for name in ["_topdir", "_rpmdir", "_dbpath"] {
             rpmbuild.args(["--define", &format!("{name} {}", directory.display())]);
@@ -60,7 +65,8 @@ fn docker(root: &Root) -> String {
 fn yields_to_another_package(format: Format) {
     let root = Root::new(format);
     root.write("var/lib/dpkg/status", DEPENDENCIES);
-    let other = other_package(&root, format);
+    // As docker-ce-cli and podman-docker are.
+    let other = package(&root, format, "other", ("/usr/bin/docker", CLIENT));
     root.install_file(&other);
     install(&root);
     assert_eq!(docker(&root), THEIRS);
@@ -81,6 +87,39 @@ fn the_deb_provides_docker_only_while_no_other_package_does() {
 #[test]
 fn the_rpm_provides_docker_only_while_no_other_package_does() {
     yields_to_another_package(Format::Rpm);
+}
+
+fn downgrades(format: Format) {
+    const READ_ONLY_SOCKET: &str = "run/swarm/read-only/swarm.sock";
+    let root = Root::new(format);
+    let host_setup = ("/usr/libexec/swarm/host-setup", "exit 0");
+    let previous = package(&root, format, "swarm", host_setup);
+    let files = [
+        "usr/bin/docker",
+        "usr/libexec/swarm/docker",
+        READ_ONLY_SOCKET,
+    ];
+    root.install();
+    root.write(READ_ONLY_SOCKET, "");
+    root.install();
+    assert_eq!(files.map(|file| root.has(file)), [true; 3]);
+    root.install_file(&previous);
+    assert_eq!(files.map(|file| root.has(file)), [false; 3]);
+
+    root.script("usr/bin/docker", CLIENT);
+    root.install();
+    root.install_file(&previous);
+    assert_eq!(docker(&root), THEIRS);
+}
+
+#[test]
+fn a_downgrade_of_the_deb_removes_only_our_docker() {
+    downgrades(Format::Deb);
+}
+
+#[test]
+fn a_downgrade_of_the_rpm_removes_only_our_docker() {
+    downgrades(Format::Rpm);
 }
 
 #[test]

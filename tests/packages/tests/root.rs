@@ -161,13 +161,15 @@ impl Root {
         self.install_file(&self.format.file());
     }
 
-    /// The same for any `.deb` or `.rpm`.
+    /// The same for any `.deb` or `.rpm`, also an older one.
     pub(crate) fn install_file(&self, package: &Path) {
         let mut tool = self.tool();
         match self.format {
             // Slim images configure dpkg to leave out documentation.
             Format::Deb => tool.args(["--path-include=*", "--install"]).arg(package),
-            Format::Rpm => tool.args(["--upgrade", "--replacepkgs"]).arg(package),
+            Format::Rpm => tool
+                .args(["-U", "--replacepkgs", "--oldpackage"])
+                .arg(package),
             Format::Tarball => &mut tool,
         };
         run(&mut tool);
