@@ -60,8 +60,20 @@ fn ensure_sshd() -> anyhow::Result<()> {
     if process::find("sshd").is_some() {
         return Ok(());
     }
+    println!("fetching sshd into target/tools");
     apt::install(&["libwrap0"])?;
-    apt::keep_binary("openssh-server", "sshd")
+    let directory = workspace::tools().join("unpacked-sshd");
+    apt::unpack("openssh-server", &directory)?;
+    // From Debian 13 on, sshd runs these two for each connection.
+    let parts = directory.join("usr/lib/openssh");
+    if parts.join("sshd-session").exists() {
+        apt::install(&["libwtmpdb0"])?;
+        for name in ["sshd-session", "sshd-auth"] {
+            fs::rename(parts.join(name), workspace::tool(name)?)?;
+        }
+    }
+    fs::rename(directory.join("usr/sbin/sshd"), workspace::tool("sshd")?)?;
+    Ok(fs::remove_dir_all(&directory)?)
 }
 
 /// Installed, its package would ban this machine's SSH clients from the next boot on.

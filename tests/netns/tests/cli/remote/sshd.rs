@@ -47,7 +47,8 @@ impl Sshd {
         let users = format!("deploy:*:0:0::{home}:/bin/sh\nsshd:*:99:99::/run/sshd:/bin/false\n");
         let configuration = format!(
             "ListenAddress {address}\nHostKey {home}/host_key\nAuthorizedKeysFile {home}/key.pub\n\
-             StrictModes no\nPidFile none\nSetEnv PATH={home}/bin\nKexAlgorithms curve25519-sha256\n"
+             StrictModes no\nPidFile none\nSetEnv PATH={home}/bin\nKexAlgorithms curve25519-sha256\n{}",
+            paths_of_parts()
         );
         fs::write(directory.join("passwd"), users).unwrap();
         fs::write(directory.join("sshd_config"), configuration).unwrap();
@@ -104,6 +105,19 @@ impl Sshd {
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.directory.join(name)).unwrap()
     }
+}
+
+/// From OpenSSH 9.8 on, sshd runs further binaries. One that is not installed has them on the
+/// `PATH`, and not where it looks by default.
+fn paths_of_parts() -> String {
+    let parts = [
+        ("SshdSessionPath", "sshd-session"),
+        ("SshdAuthPath", "sshd-auth"),
+    ];
+    let lines = parts.into_iter().filter_map(|(option, name)| {
+        Some(format!("{option} {}\n", find_binary(name).ok()?.display()))
+    });
+    lines.collect()
 }
 
 impl Drop for Sshd {
