@@ -36,9 +36,15 @@ sleep 100000 &
 wait
 "#;
 
-/// Calls the API at each SIGUSR1, with the curl of the host's /usr.
+/// Calls the API on both sockets at each SIGUSR1, with the curl of the host's /usr.
 const PROBE: &str = r"#!/bin/sh
-trap '/usr/bin/curl -sS --unix-socket /run/api.sock http://api/_ping >/out/ping 2>&1' USR1
+call() {
+    for name in api read-only; do
+        /usr/bin/curl -sS --unix-socket /run/$name.sock http://api/_ping
+    done >/out/ping.new 2>&1
+    busybox mv /out/ping.new /out/ping
+}
+trap call USR1
 trap 'exit 0' TERM
 sleep 100000 &
 while true; do wait; done

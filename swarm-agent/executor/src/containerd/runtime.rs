@@ -39,6 +39,8 @@ pub(super) fn is_selectable(runtime: &str, config: &ContainerdConfig) -> bool {
 
 /// A shim such as `io.containerd.kata.v2`, or a binary with runc's command line for runc's shim.
 pub(super) fn stored_runtime(runtime: &str, cgroups_path: &str) -> StoredRuntime {
+    // Under the name of its shim, runc needs the option for systemd too.
+    let runtime = if runtime == RUNC_SHIM { RUNC } else { runtime };
     let is_shim = runtime.starts_with(SHIM_PREFIX);
     let options = RuncOptions {
         binary_name: runtime.to_owned(),
@@ -166,6 +168,7 @@ mod tests {
     fn runc_uses_systemd_only_for_a_scope() {
         for (runtime, cgroups_path, uses_systemd) in [
             ("runc", "a.slice:swarm:c1", true),
+            (RUNC_SHIM, "a.slice:swarm:c1", true),
             ("crun", "/a.slice/c1", false),
         ] {
             let options = stored_runtime(runtime, cgroups_path).options.unwrap();

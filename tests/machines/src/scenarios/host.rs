@@ -1,8 +1,9 @@
-//! The agent's integration with the operating system: users, socket, confinement of tasks,
-//! networkd, journal, and a restart that touches nothing.
+//! The agent's integration with the operating system: users, sockets, confinement of tasks,
+//! cgroups, networkd, journal, and a restart that touches nothing.
 
 use anyhow::ensure;
 
+use super::cgroups::{self, STATS};
 use crate::{
     load::Load,
     machine::Machine,
@@ -12,6 +13,7 @@ use crate::{
 };
 
 const SOCKET: &str = "/run/swarm/swarm.sock";
+const READ_ONLY: &str = "/run/swarm/read-only/swarm.sock";
 /// Sets `$task` to the first process of the service `probe`.
 const TASK: &str = "task=$(pgrep -oxf '/bin/sh /bin/probe')";
 /// Sets `$manager` to the manager's process. Commands of the same binary are younger.
@@ -27,11 +29,13 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
         .check("a member of the group swarm needs no root", || {
             operator(swarm)
         });
+    cgroups::check(run, &swarm.manager);
     run.report
-        .step("a task starts with a memory limit and the socket", || {
+        .step("a task starts with a memory limit and the sockets", || {
             let flags = format!(
                 "--name probe --constraint node.role==manager --limit-memory 64M \
              --mount type=bind,source={SOCKET},target=/run/api.sock \
+             --mount type=bind,source={READ_ONLY},target=/run/read-only.sock \
              --mount type=bind,source=/usr,target=/usr,readonly \
              --mount type=bind,source=/var/tmp,target=/out"
             );
@@ -40,6 +44,14 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
         })?;
     check_task(run, swarm);
     restart(run, swarm)?;
+    run.report
+        .check("without an agent, the read-only socket says so", || {
+            let script = format!("systemctl stop swarm-agent; {}", read_only_status("/_ping"));
+            let replied = swarm.manager.prints(&script, "503");
+            swarm.manager.sh("systemctl start swarm-agent")?;
+            swarm.until_converged(run, MANUAL_TASKS + 1)?;
+            replied
+        });
     run.report
         .check("the manager's death is a warning in the journal", || {
             let since = swarm
@@ -88,6 +100,20 @@ fn check_host(run: &Run, swarm: &Swarm) {
         "root:swarm 660",
     );
     check(
+        "only that group reaches the read-only socket, which has no tokens",
+        &format!(
+            "stat -c '%U:%G %a' $(dirname {READ_ONLY}); stat -c %a {READ_ONLY}; {}; {}",
+            read_only_status("/containers/json"),
+            read_only_status("/swarm"),
+        ),
+        "root:swarm 750\n666\n200\n403",
+    );
+    check(
+        "the command docker is ours, and reaches the agent",
+        "command -v docker; docker info --format '{{.Swarm.LocalNodeState}}'",
+        "/usr/bin/docker\nactive",
+    );
+    check(
         "the OOM killer spares the agent",
         "cat /proc/$(systemctl show --value -p MainPID swarm-agent)/oom_score_adj",
         "-500",
@@ -103,6 +129,12 @@ fn check_host(run: &Run, swarm: &Swarm) {
         "",
     );
     check_manager(run, swarm);
+}
+
+/// A command that prints the HTTP status of a request on the read-only socket.
+fn read_only_status(path: &str) -> String {
+    let curl = r"curl -sS -o /dev/null -w '%{http_code}\n'";
+    format!("{curl} --unix-socket {READ_ONLY} http://api{path}")
 }
 
 /// Figures, without an assertion.
@@ -159,6 +191,11 @@ fn check_task(run: &Run, swarm: &Swarm) {
         "cat /proc/$task/oom_score_adj",
         "0",
     );
+    check(
+        "stats reads a task's cgroup",
+        &format!("{STATS} $(docker ps --quiet --filter name=probe)"),
+        "USED / 64MiB 2",
+    );
     run.report
         .check("a task reaches the API", || task_calls_api(run, swarm));
 }
@@ -170,15 +207,16 @@ fn task_calls_api(run: &Run, swarm: &Swarm) -> anyhow::Result<()> {
     let reply = run.until("the task's request", || {
         swarm.manager.sh("grep . /var/tmp/ping")
     })?;
-    ensure!(reply == "OK", "{reply}");
+    ensure!(reply == "OKOK", "{reply}");
     Ok(())
 }
 
 fn restart(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     let report = &run.report;
+    // The brackets keep the pattern from matching this script.
     let (inode, manager) = (
-        format!("stat -c %i {SOCKET}"),
-        format!("{MANAGER}; echo $manager"),
+        format!("stat -c %i {SOCKET} {READ_ONLY}"),
+        format!("{MANAGER}; echo $manager; pgrep -f 'keep-socke[t]'"),
     );
     let load = Load::start(run, &swarm.worker);
     let before = report.step("systemctl restart swarm-agent", || {
@@ -193,12 +231,13 @@ fn restart(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     })?;
     load.check(run);
     report.check("no task was touched", || swarm.has_processes(&before.0));
-    report.check("the socket is the same file", || {
+    report.check("the sockets are the same files", || {
         swarm.manager.prints(&inode, &before.1)
     });
-    report.check("the manager went on", || {
-        swarm.manager.prints(&manager, &before.2)
-    });
+    report.check(
+        "the manager and the read-only socket's keeper went on",
+        || swarm.manager.prints(&manager, &before.2),
+    );
     report.check("the task still reaches the API", || {
         task_calls_api(run, swarm)
     });

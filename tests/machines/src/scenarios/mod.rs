@@ -3,6 +3,7 @@
 
 mod application;
 mod backup;
+mod cgroups;
 mod drivers;
 mod hook;
 mod host;
@@ -24,7 +25,7 @@ pub(crate) enum Scenario {
     Install,
     /// The web application and its database through both machines, with tc and with XDP
     Application,
-    /// Users, socket, confinement, networkd, journal, and a restart of the agents
+    /// Users, sockets, confinement, cgroups, networkd, journal, and a restart of the agents
     Host,
     /// The application under IPsec policies between the machines, with real ESP
     Ipsec,

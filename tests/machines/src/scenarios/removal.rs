@@ -1,13 +1,14 @@
 //! Removal by the commands of the manual: the package first, which keeps the volumes, then the
 //! rest.
 
+use super::cgroups;
 use crate::{report::Aborted, run::Run, swarm::Swarm};
 
 /// Counts the databases in volumes.
 const DATABASES: &str = "find /var/lib/swarm/containers/volumes -name pg_control | wc -l";
 
 /// What must be gone with the package, and a script that lists what is left of it.
-const GONE: [(&str, &str); 6] = [
+const GONE: [(&str, &str); 8] = [
     (
         "process",
         "ps -eo comm= | awk '/^(swarm-|containerd-shim)/'",
@@ -17,6 +18,11 @@ const GONE: [(&str, &str); 6] = [
         "systemctl list-units --no-legend --state=active 'swarm*'",
     ),
     ("binary", "find /usr/bin /usr/local/bin -name 'swarm-*'"),
+    ("command docker", "find /usr/bin -name 'docker*'"),
+    (
+        "path to the API",
+        "find /run -maxdepth 3 -name docker.sock -o -path '*/read-only/swarm.sock'",
+    ),
     ("interface", "ip -brief link | awk '/^sw/'"),
     (
         "pinned eBPF object",
@@ -30,6 +36,9 @@ const GONE: [(&str, &str); 6] = [
 
 pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     let report = &run.report;
+    report.check("a standalone container runs in a slice", || {
+        cgroups::start_box(&swarm.manager)
+    });
     report.step("swarm leave, and apt remove", || {
         swarm.both_follow("remove")
     })?;
