@@ -7,10 +7,11 @@ mod conversions;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 11] = [
+    const FILES: [&str; 12] = [
         "swarm/v1/types.proto",
         "swarm/v1/volumes.proto",
         "swarm/v1/bans.proto",
+        "swarm/v1/users.proto",
         "swarm/v1/control.proto",
         "swarm/v1/dispatcher.proto",
         "swarm/v1/ca.proto",

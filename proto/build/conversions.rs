@@ -19,7 +19,7 @@ const ELSEWHERE: [(&str, &str); 11] = [
     ),
     (
         "swarm_core::model",
-        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy AddressRange Ban BanShard BanChange BanOutcome",
+        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
     ),
     ("swarm_core::volumes", "VolumeReport VolumeFact"),
     ("swarm_core::import", "CopyVerdict=Verdict"),
@@ -45,11 +45,11 @@ const ELSEWHERE: [(&str, &str); 11] = [
     ),
     (
         "swarm_core::control",
-        "ServicePreview=Preview PlacedTasks RefusedNodes VolumeChange",
+        "ServicePreview=Preview PlacedTasks RefusedNodes VolumeChange Grant",
     ),
     (
         "crate::client",
-        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ServiceStatus=ServiceCounts ClusterEvent",
+        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ServiceStatus=ServiceCounts ClusterEvent ApiCertificate",
     ),
 ];
 
@@ -76,7 +76,10 @@ const TUPLES: [&str; 3] = ["EndpointKey", "TaskStatuses", "Programmed"];
 const KEPT: [(&str, &[&str]); 7] = [
     // Managers compare requests with it, and read it from their own store.
     ("Meta", &["older_spec"]),
-    ("Cluster", &["lock", "removed", "feature_level"]),
+    (
+        "Cluster",
+        &["user_root", "lock", "removed", "feature_level"],
+    ),
     ("RootCa", &["key_pem"]),
     ("RootRotation", &["key_pem"]),
     ("Service", &["slot_nodes"]),

@@ -92,6 +92,9 @@ pub const VOLUMES: FeatureLevel = FeatureLevel(4);
 /// The first level with [`crate::bans`].
 pub const BANS: FeatureLevel = FeatureLevel(4);
 
+/// The first level with users.
+pub const USERS: FeatureLevel = FeatureLevel(4);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -124,6 +127,7 @@ fn needed_by(object: &Object) -> FeatureLevel {
         Object::File(_) => FILES,
         Object::Volume(_) => VOLUMES,
         Object::Bans(_) => BANS,
+        Object::User(_) => USERS,
     }
 }
 

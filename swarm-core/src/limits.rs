@@ -33,6 +33,12 @@ pub const MAX_PREFERENCES: usize = 64;
 pub const MAX_TASK_HISTORY: u64 = 10_000;
 /// Bans of a swarm, and of a host. Every snapshot has all of the swarm's.
 pub const MAX_BANS: usize = 200_000;
+/// Users of a swarm.
+pub const MAX_USERS: usize = 1000;
+/// The time until a user expires. Their root lasts twice as long.
+pub const MAX_USER_LIFETIME: core::time::Duration = core::time::Duration::from_hours(3650 * 24);
+/// Replicas that the role `release` may ask for, unless the service has more already.
+pub const MAX_RELEASED_REPLICAS: u64 = 100;
 
 /// Nesting of blocks and parentheses in a template, including the branches of an `{{else if}}`
 /// chain. Each level needs stack.

@@ -67,7 +67,7 @@ impl ControlClient {
         }
     }
 
-    fn rpc(&self) -> wire::control_client::ControlClient<Channel> {
+    pub(super) fn rpc(&self) -> wire::control_client::ControlClient<Channel> {
         self.inner.clone()
     }
 

@@ -7,6 +7,7 @@ mod control;
 mod local;
 pub mod logs;
 pub mod session;
+mod users;
 
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, Rest
 use swarm_core::control::{Code, ControlError};
 pub use swarm_core::{ca::SigningRoot, control::TokenRotation};
 use tonic::{Response, Status, Streaming};
+pub use users::ApiCertificate;
 
 pub use self::{
     logs::{

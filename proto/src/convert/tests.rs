@@ -47,6 +47,7 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<swarm_core::control::VolumeChange>();
     survives::<swarm_core::model::BanChange>();
     survives::<swarm_core::model::BanOutcome>();
+    survives::<swarm_core::model::User>();
     survives::<RemovedNodes>();
     survives::<Assignment>();
     survives::<AssignmentKey>();

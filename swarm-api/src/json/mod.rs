@@ -2,6 +2,7 @@
 //! are RFC 3339 with nanoseconds. [`parse`] decodes JSON as Go does. `convert` and [`enum_names`]
 //! map fields from and to core types.
 
+mod changes;
 pub(crate) mod convert;
 pub(crate) mod decode;
 pub mod enum_names;
@@ -11,7 +12,10 @@ use serde::Serializer;
 use serde_json::Value;
 use swarm_core::time::Timestamp;
 
-pub use crate::json::decode::{Parsed, parse, parse_request, parse_response};
+pub use crate::json::{
+    changes::changed_members,
+    decode::{Parsed, parse, parse_request, parse_response},
+};
 
 /// Go's zero time. Its encoder writes this for a time that was never set.
 pub const ZERO_TIME: &str = "0001-01-01T00:00:00Z";

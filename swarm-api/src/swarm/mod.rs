@@ -12,4 +12,5 @@ pub mod service_spec;
 pub mod task;
 pub mod task_network;
 pub mod task_spec;
+pub mod user;
 pub mod volume_home;

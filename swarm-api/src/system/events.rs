@@ -265,6 +265,7 @@ fn subject(object: &Object) -> Option<(&'static str, String, String)> {
             named(file.kind.name(), file.id.as_str(), name)
         }
         Object::Volume(volume) => named("volume", &volume.name, &volume.name),
+        Object::User(user) => named("user", &user.spec.name, &user.spec.name),
     }
 }
 
@@ -304,9 +305,11 @@ fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
             ("message", volume.message.clone()),
         ]
         .into(),
-        Object::Cluster(_) | Object::Network(_) | Object::File(_) | Object::Bans(_) => {
-            BTreeMap::new()
-        }
+        Object::Cluster(_)
+        | Object::Network(_)
+        | Object::File(_)
+        | Object::Bans(_)
+        | Object::User(_) => BTreeMap::new(),
     }
 }
 

@@ -73,6 +73,7 @@ pub fn bootstrap(
         subnet_size: request.subnet_size,
         data_path_port: request.data_path_port,
         next_vni: FIRST_VNI,
+        user_root: None,
         next_dynamic_port: crate::model::FIRST_DYNAMIC_PORT,
         feature_level: feature_level::CURRENT,
     };

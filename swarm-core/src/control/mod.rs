@@ -10,7 +10,9 @@ mod cluster;
 mod lookup;
 mod network;
 mod node;
+mod release;
 mod service;
+mod user;
 mod validate;
 mod volume;
 
@@ -29,12 +31,16 @@ pub use node::raft_members::{
 };
 pub use node::restore::{REJOIN_GRACE, restore};
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
+pub use release::{ReleaseRefusal, frozen, is_same_repository, release};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
 pub use status::ejections::Ejections;
 pub use status::port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 pub use status::volumes::with_volume_moves;
+pub use user::{
+    Grant, authenticate, check_user, create_user, remove_user, server_names, user_root,
+};
 pub use validate::etc_files::check as check_etc_files;
 pub use volume::{VolumeChange, change_volume, volume_source};
 

@@ -143,7 +143,8 @@ pub(super) fn endpoint(
         | ObjectId::Network(_)
         | ObjectId::File(..)
         | ObjectId::Volume(_)
-        | ObjectId::Bans(_) => None,
+        | ObjectId::Bans(_)
+        | ObjectId::User(_) => None,
     }
 }
 

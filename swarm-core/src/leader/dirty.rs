@@ -47,7 +47,7 @@ impl Leader {
                 self.dirty.addresses = true;
             }
             // Services refer only to existing files, and no controller reads the bans.
-            ObjectId::File(..) | ObjectId::Bans(_) => {}
+            ObjectId::File(..) | ObjectId::Bans(_) | ObjectId::User(_) => {}
             ObjectId::Service(id) => {
                 self.tracker.remove(id);
                 self.dirty.addresses = true;

@@ -6,7 +6,7 @@ use core::{net::Ipv4Addr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Annotations, FIRST_VNI, LogDriver, Meta};
+use super::{Annotations, FIRST_VNI, LogDriver, Meta, UserRoot};
 use crate::{
     autolock::ManagerLock,
     id::ClusterId,
@@ -46,6 +46,8 @@ pub struct Cluster {
     pub spec: ClusterSpec,
     /// Certificate authority and join tokens.
     pub root_ca: RootCa,
+    /// The root of users' certificates, while there is a user.
+    pub user_root: Option<UserRoot>,
     /// The key that unlocks managers after a restart, if they are locked.
     pub lock: ManagerLock,
     /// Removed nodes whose certificates may still be valid.
@@ -88,6 +90,7 @@ impl Default for Cluster {
             meta: Meta::default(),
             spec: ClusterSpec::default(),
             root_ca: RootCa::default(),
+            user_root: None,
             lock: ManagerLock::default(),
             removed: RemovedNodes::default(),
             default_address_pools: Vec::new(),

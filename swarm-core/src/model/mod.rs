@@ -19,6 +19,7 @@ pub mod service;
 mod subnet;
 pub mod task;
 pub mod transition;
+mod user;
 mod volume;
 
 use alloc::{collections::BTreeMap, string::String};
@@ -41,6 +42,7 @@ use serde::{Deserialize, Serialize};
 pub use service::*;
 pub use subnet::InvalidSubnet;
 pub use task::*;
+pub use user::*;
 pub use volume::*;
 
 use crate::time::Timestamp;
@@ -118,6 +120,8 @@ pub struct Annotations {
 
 /// The label that names the stack of a service, network, secret or config.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label with the image of a stack's service, as its file names it.
+pub const STACK_IMAGE_LABEL: &str = "com.docker.stack.image";
 
 impl Annotations {
     /// The stack that the object belongs to, or empty.

@@ -11,7 +11,7 @@ use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         BanShard, Cluster, FileKind, Meta, Network, Node, Service, StoredFile, Task, TaskProgress,
-        Version, Volume,
+        User, Version, Volume,
     },
     time::Timestamp,
 };
@@ -35,6 +35,8 @@ pub enum Kind {
     Volume,
     /// A shard of the bans.
     Bans,
+    /// A user.
+    User,
 }
 
 impl fmt::Display for Kind {
@@ -48,6 +50,7 @@ impl fmt::Display for Kind {
             Self::File(kind) => kind.name(),
             Self::Volume => "volume",
             Self::Bans => "ban shard",
+            Self::User => "user",
         })
     }
 }
@@ -71,6 +74,8 @@ pub enum ObjectId {
     Volume(String),
     /// The shard of the bans with this number.
     Bans(u8),
+    /// The user with this name.
+    User(String),
 }
 
 impl ObjectId {
@@ -85,6 +90,7 @@ impl ObjectId {
             Self::File(kind, _) => Kind::File(*kind),
             Self::Volume(_) => Kind::Volume,
             Self::Bans(_) => Kind::Bans,
+            Self::User(_) => Kind::User,
         }
     }
 }
@@ -98,7 +104,7 @@ impl fmt::Display for ObjectId {
             Self::Task(id) => id.as_str(),
             Self::Network(id) => id.as_str(),
             Self::File(_, id) => id.as_str(),
-            Self::Volume(name) => name,
+            Self::Volume(name) | Self::User(name) => name,
             Self::Bans(number) => return write!(f, "{} {number}", self.kind()),
         };
         write!(f, "{} {id}", self.kind())
@@ -129,6 +135,8 @@ pub enum Object {
     Volume(Volume),
     /// A shard of the bans.
     Bans(BanShard),
+    /// A user.
+    User(User),
 }
 
 impl Object {
@@ -143,6 +151,7 @@ impl Object {
             Self::File(object) => ObjectId::File(object.kind, object.id.clone()),
             Self::Volume(object) => ObjectId::Volume(object.name.clone()),
             Self::Bans(object) => ObjectId::Bans(object.number),
+            Self::User(object) => ObjectId::User(object.spec.name.clone()),
         }
     }
 
@@ -157,6 +166,7 @@ impl Object {
             Self::File(object) => object.meta,
             Self::Volume(object) => object.meta,
             Self::Bans(object) => object.meta,
+            Self::User(object) => object.meta,
         }
     }
 
@@ -170,6 +180,7 @@ impl Object {
             Self::File(object) => &mut object.meta,
             Self::Volume(object) => &mut object.meta,
             Self::Bans(object) => &mut object.meta,
+            Self::User(object) => &mut object.meta,
         }
     }
 }

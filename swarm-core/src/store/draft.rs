@@ -279,7 +279,7 @@ impl<'a> Draft<'a> {
             ObjectId::Service(id) => self.over.services.contains_key(id),
             ObjectId::Task(id) => !self.untouched(id),
             ObjectId::Network(id) => self.over.networks.contains_key(id),
-            ObjectId::File(..) | ObjectId::Bans(_) => false, // only users change these
+            ObjectId::File(..) | ObjectId::Bans(_) | ObjectId::User(_) => false, // only users change these
             ObjectId::Volume(name) => self.over.volumes.contains_key(name),
         }
     }
@@ -311,6 +311,7 @@ impl<'a> Draft<'a> {
             Object::File(file) => base.file(file.kind, &file.id) == Some(file),
             Object::Volume(volume) => base.volume(&volume.name) == Some(volume),
             Object::Bans(shard) => base.ban_shard(shard.number) == Some(shard),
+            Object::User(user) => base.user(&user.spec.name) == Some(user),
         }
     }
 

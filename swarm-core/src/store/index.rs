@@ -15,7 +15,7 @@ use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         Attachment, BanShard, Cluster, FileKind, Network, Node, Protocol, PublishMode, Service,
-        StoredFile, Task, Volume,
+        StoredFile, Task, User, Volume,
     },
 };
 
@@ -30,6 +30,7 @@ pub(crate) struct Tables {
     pub(crate) files: Table<(FileKind, FileId), StoredFile>,
     pub(crate) volumes: Table<String, Volume>,
     pub(crate) bans: Table<u8, BanShard>,
+    pub(crate) users: Table<String, User>,
     indexes: Indexes,
 }
 
@@ -67,6 +68,7 @@ impl Tables {
             }
             Object::Volume(object) => self.volumes.insert(object.name.clone(), object),
             Object::Bans(object) => self.bans.insert(object.number, object),
+            Object::User(object) => self.users.insert(object.spec.name.clone(), object),
         }
         old
     }
@@ -85,6 +87,7 @@ impl Tables {
             ObjectId::File(kind, id) => self.files.remove(&(*kind, id.clone())).map(Object::File),
             ObjectId::Volume(name) => self.volumes.remove(name).map(Object::Volume),
             ObjectId::Bans(number) => self.bans.remove(number).map(Object::Bans),
+            ObjectId::User(name) => self.users.remove(name).map(Object::User),
         };
         if let Some(old) = &old {
             self.indexes.remove(old);
@@ -113,7 +116,7 @@ impl Tables {
         self.tasks.remove(id)
     }
 
-    /// All objects but secrets, configs and bans, those first that others refer to.
+    /// All objects but secrets, configs, bans and users, those first that others refer to.
     pub(crate) fn into_objects(self) -> impl Iterator<Item = Object> {
         let cluster = self.cluster.into_iter().map(Object::Cluster);
         cluster
@@ -149,6 +152,7 @@ impl Tables {
             ObjectId::File(kind, id) => self.file(*kind, id).cloned().map(Object::File),
             ObjectId::Volume(name) => self.volumes.get(name).cloned().map(Object::Volume),
             ObjectId::Bans(number) => self.bans.get(number).cloned().map(Object::Bans),
+            ObjectId::User(name) => self.users.get(name).cloned().map(Object::User),
         }
     }
 
@@ -244,7 +248,7 @@ impl Tables {
 impl Indexes {
     fn add(&mut self, object: &Object) {
         match object {
-            Object::Cluster(_) | Object::Bans(_) => {}
+            Object::Cluster(_) | Object::Bans(_) | Object::User(_) => {}
             Object::Node(node) => {
                 if node.manager.is_some() {
                     self.members.insert(node.id.clone());
@@ -269,7 +273,7 @@ impl Indexes {
 
     fn remove(&mut self, object: &Object) {
         match object {
-            Object::Cluster(_) | Object::Bans(_) => {}
+            Object::Cluster(_) | Object::Bans(_) | Object::User(_) => {}
             Object::Node(node) => {
                 self.members.remove(&node.id);
                 self.remove_addresses(object, node.attachments());

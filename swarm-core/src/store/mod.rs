@@ -40,7 +40,7 @@ use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         BanShard, Cluster, FileKind, Meta, Network, Node, Protocol, Service, StoredFile, Task,
-        TaskState, Version, Volume,
+        TaskState, User, Version, Volume,
     },
 };
 
@@ -137,6 +137,7 @@ impl Store {
             .chain(files)
             .chain(self.volumes().cloned().map(Object::Volume))
             .chain(self.bans().cloned().map(Object::Bans))
+            .chain(self.users().cloned().map(Object::User))
     }
 
     /// Applies the transaction in the Raft entry `index`: either all of its changes or none.
@@ -245,7 +246,11 @@ impl Store {
                 )
             }
             Object::Cluster(cluster) => return self.check_only_cluster(&cluster.id),
-            Object::Node(_) | Object::Task(_) | Object::Volume(_) | Object::Bans(_) => {
+            Object::Node(_)
+            | Object::Task(_)
+            | Object::Volume(_)
+            | Object::Bans(_)
+            | Object::User(_) => {
                 return Ok(());
             }
         };
@@ -301,7 +306,8 @@ impl Store {
             | Object::Network(_)
             | Object::File(_)
             | Object::Volume(_)
-            | Object::Bans(_) => (None, None, 0),
+            | Object::Bans(_)
+            | Object::User(_) => (None, None, 0),
         };
         // Room is made first, or the ring would double and use all of its memory in turn.
         if self.recent.len() >= RECENT_CHANGES
@@ -343,6 +349,7 @@ impl Store {
             ObjectId::File(kind, id) => self.file(*kind, id)?.meta,
             ObjectId::Volume(name) => self.volume(name)?.meta,
             ObjectId::Bans(number) => self.ban_shard(*number)?.meta,
+            ObjectId::User(name) => self.user(name)?.meta,
         };
         Some(meta.version)
     }
@@ -484,6 +491,16 @@ impl Store {
         self.tables.bans.values()
     }
 
+    /// The user with exactly this name.
+    pub fn user(&self, name: &str) -> Option<&User> {
+        self.tables.users.get(name)
+    }
+
+    /// All users, ordered by name.
+    pub fn users(&self) -> impl Iterator<Item = &User> {
+        self.tables.users.values()
+    }
+
     /// The addresses in use on a network, with the objects that have them: live tasks, services
     /// (virtual IPs) and nodes, also for their standalone containers.
     pub fn address_holders(
@@ -509,7 +526,8 @@ impl Store {
                 | ObjectId::Network(_)
                 | ObjectId::File(..)
                 | ObjectId::Volume(_)
-                | ObjectId::Bans(_) => None,
+                | ObjectId::Bans(_)
+                | ObjectId::User(_) => None,
             });
         nodes.collect()
     }

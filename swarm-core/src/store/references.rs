@@ -157,7 +157,8 @@ pub(super) fn check_put(store: &Store, object: &Object) -> Result<(), StoreError
         | Object::Task(_)
         | Object::File(_)
         | Object::Volume(_)
-        | Object::Bans(_) => Ok(()),
+        | Object::Bans(_)
+        | Object::User(_) => Ok(()),
     }
 }
 
@@ -279,7 +280,8 @@ pub(super) fn check_remove(store: &Store, id: &ObjectId) -> Result<(), StoreErro
         | ObjectId::Service(_)
         | ObjectId::Task(_)
         | ObjectId::Volume(_)
-        | ObjectId::Bans(_) => Ok(()),
+        | ObjectId::Bans(_)
+        | ObjectId::User(_) => Ok(()),
     }
 }
 

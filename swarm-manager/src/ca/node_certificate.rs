@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rcgen::{
-    CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
+    Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SerialNumber,
 };
 use swarm_core::{
@@ -44,14 +44,21 @@ pub(crate) fn sign(
     csr_pem: &str,
     subject: &NodeSubject,
 ) -> Result<String, SignError> {
-    let request = CertificateSigningRequestParams::from_pem(csr_pem)?;
-    let signer = signer(root);
-    let key = KeyPair::from_pem(signer.key_pem)?;
-    let issuer = Issuer::from_ca_cert_pem(signer.cert_pem, key)?;
-    let params = node_params(subject)?;
-    let mut chain = params.signed_by(&request.public_key, &issuer)?.pem();
+    let (signer, params) = (signer(root), node_params(subject)?);
+    let mut chain = issue(&params, csr_pem, signer.cert_pem, signer.key_pem)?.pem();
     chain.push_str(signer.intermediate_pem);
     Ok(chain)
+}
+
+pub(super) fn issue(
+    params: &CertificateParams,
+    csr_pem: &str,
+    root_pem: &str,
+    root_key_pem: &str,
+) -> Result<Certificate, SignError> {
+    let request = CertificateSigningRequestParams::from_pem(csr_pem)?;
+    let issuer = Issuer::from_ca_cert_pem(root_pem, KeyPair::from_pem(root_key_pem)?)?;
+    Ok(params.signed_by(&request.public_key, &issuer)?)
 }
 
 fn node_params(subject: &NodeSubject) -> Result<CertificateParams, SignError> {
@@ -60,23 +67,32 @@ fn node_params(subject: &NodeSubject) -> Result<CertificateParams, SignError> {
         Role::Worker => WORKER_NAME,
     };
     let names = vec![unit.to_owned(), subject.node.to_string()];
-    let mut params = CertificateParams::new(names)?;
-    params.distinguished_name = DistinguishedName::new();
+    let mut params = leaf_params(names, subject.lifetime)?;
     let name = &mut params.distinguished_name;
     name.push(DnType::OrganizationName, subject.cluster.as_str());
     name.push(DnType::OrganizationalUnitName, unit);
     name.push(DnType::CommonName, subject.node.as_str());
-    params.is_ca = IsCa::ExplicitNoCa;
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
+    Ok(params)
+}
+
+/// A certificate that signs no others, still without a subject and an extended key usage.
+pub(super) fn leaf_params(
+    names: Vec<String>,
+    lifetime: Duration,
+) -> Result<CertificateParams, SignError> {
+    let mut params = CertificateParams::new(names)?;
+    params.distinguished_name = DistinguishedName::new();
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
     params.serial_number = Some(serial()?);
     let now = OffsetDateTime::now_utc();
     params.not_before = now - BACKDATED;
-    params.not_after = now + subject.lifetime;
+    params.not_after = now + lifetime;
     Ok(params)
 }
 

@@ -33,7 +33,7 @@ use crate::values::input::MAX_CONTENT;
 /// The label of every object of a stack. Its value is the stack's name.
 pub(crate) const NAMESPACE: &str = swarm_core::model::STACK_LABEL;
 /// The label of a service that has its image as the file names it, without a digest.
-pub(crate) const IMAGE: &str = "com.docker.stack.image";
+pub(crate) const IMAGE: &str = swarm_core::model::STACK_IMAGE_LABEL;
 
 /// The network of services that name none.
 const DEFAULT_NETWORK: &str = "default";

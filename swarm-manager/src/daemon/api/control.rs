@@ -27,7 +27,7 @@ use swarm_proto::{
 use tokio_stream::wrappers::BroadcastStream;
 use tonic::{Request, Response, Status};
 
-use super::{malformed, refuse};
+use super::{malformed, refuse, users};
 use crate::{
     backup,
     ca::{root_change, supplied_root},
@@ -108,6 +108,7 @@ impl Control for ControlApi {
     type ListTasksStream = Items<wire::Task>;
     type ListVolumesStream = Items<wire::Volume>;
     type ListBansStream = Items<wire::BanShard>;
+    type ListUsersStream = Items<wire::User>;
     type GetBackupStream = Items<wire::BackupPart>;
     type WatchStream = Items<wire::ClusterEvent>;
 
@@ -487,6 +488,52 @@ impl Control for ControlApi {
                 .await?;
         }
         Ok(Response::new(outcome))
+    }
+
+    async fn list_users(
+        &self,
+        _request: Request<wire::Empty>,
+    ) -> Result<Response<Items<wire::User>>, Status> {
+        self.list(|store, _| store.users().cloned().collect::<Vec<_>>())
+            .await
+    }
+
+    async fn create_user(
+        &self,
+        request: Request<wire::CreateUserRequest>,
+    ) -> Result<Response<wire::ApiCertificate>, Status> {
+        let wire::CreateUserRequest { spec, csr_pem } = request.into_inner();
+        let spec = required(spec, "spec").map_err(malformed)?;
+        let written = self.write(|store, now| users::create(store, &spec, &csr_pem, now));
+        Ok(Response::new(written.await?.to_wire()))
+    }
+
+    async fn remove_user(
+        &self,
+        request: Request<wire::Reference>,
+    ) -> Result<Response<wire::Empty>, Status> {
+        let name = request.into_inner().text;
+        self.write(|store, now| Ok(((), control::remove_user(store, &name, now)?)))
+            .await?;
+        Ok(Response::new(wire::Empty {}))
+    }
+
+    async fn get_grant(
+        &self,
+        request: Request<wire::GrantRequest>,
+    ) -> Result<Response<wire::Grant>, Status> {
+        let wire::GrantRequest { name, fingerprint } = request.into_inner();
+        let grant = self.read(|store, _| control::authenticate(store, &name, &fingerprint, now()));
+        Ok(Response::new(grant.await?.to_wire()))
+    }
+
+    async fn get_server_certificate(
+        &self,
+        request: Request<wire::ServerCertificateRequest>,
+    ) -> Result<Response<wire::ApiCertificate>, Status> {
+        let csr_pem = request.into_inner().csr_pem;
+        let signed = self.read(|store, _| users::server_certificate(store, &csr_pem));
+        Ok(Response::new(signed.await?.to_wire()))
     }
 
     async fn list_tasks(

@@ -1,0 +1,82 @@
+//! The calls of the control service about users.
+
+use swarm_core::{
+    control::{Code, ControlError, Grant},
+    feature_level,
+    model::{User, UserSpec},
+};
+
+use super::{CALL_TIMEOUT, ControlClient, collect, read, within};
+use crate::{Wire as _, wire};
+
+/// The certificate of a user or of a TLS port.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApiCertificate {
+    /// The certificate, PEM.
+    pub cert_pem: String,
+    /// The users' root, PEM.
+    pub ca_pem: String,
+}
+
+impl ControlClient {
+    /// Gets all users.
+    pub async fn users(&self) -> Result<Vec<User>, ControlError> {
+        let users = collect(self.rpc().list_users(wire::Empty {})).await;
+        users.map_err(of_older_leader)
+    }
+
+    /// Creates a user, and returns a certificate for the key of the request.
+    pub async fn create_user(
+        &self,
+        spec: &UserSpec,
+        csr_pem: String,
+    ) -> Result<ApiCertificate, ControlError> {
+        let (mut rpc, spec) = (self.rpc(), Some(spec.to_wire()));
+        let created = rpc.create_user(wire::CreateUserRequest { spec, csr_pem });
+        read(
+            within(CALL_TIMEOUT, created)
+                .await
+                .map_err(of_older_leader)?,
+        )
+    }
+
+    /// Removes a user.
+    pub async fn remove_user(&self, name: &str) -> Result<(), ControlError> {
+        let (mut rpc, text) = (self.rpc(), name.to_owned());
+        let removed = within(CALL_TIMEOUT, rpc.remove_user(wire::Reference { text })).await;
+        removed.map(drop).map_err(of_older_leader)
+    }
+
+    /// Gets what the holder of a certificate may do now.
+    pub async fn grant(&self, name: &str, fingerprint: &str) -> Result<Grant, ControlError> {
+        let request = wire::GrantRequest {
+            name: name.to_owned(),
+            fingerprint: fingerprint.to_owned(),
+        };
+        let mut rpc = self.rpc();
+        read(within(CALL_TIMEOUT, rpc.get_grant(request)).await?)
+    }
+
+    /// Gets a certificate for a manager's TLS port.
+    pub async fn server_certificate(
+        &self,
+        csr_pem: String,
+    ) -> Result<ApiCertificate, ControlError> {
+        let mut rpc = self.rpc();
+        let signed = rpc.get_server_certificate(wire::ServerCertificateRequest { csr_pem });
+        read(
+            within(CALL_TIMEOUT, signed)
+                .await
+                .map_err(of_older_leader)?,
+        )
+    }
+}
+
+/// A leader of an earlier release does not know these calls.
+fn of_older_leader(error: ControlError) -> ControlError {
+    if error.code == Code::Unimplemented {
+        feature_level::not_yet("users", feature_level::USERS)
+    } else {
+        error
+    }
+}
