@@ -3,6 +3,7 @@
 use std::{env, fmt, io, io::IsTerminal as _};
 
 use nix::sys::stat::fstat;
+use swarm_agent_engine_api::AUDIT_TARGET;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{
     EnvFilter,
@@ -10,12 +11,14 @@ use tracing_subscriber::{
     registry::LookupSpan,
 };
 
-/// Starts the log. Colours are for terminals, and only if NO_COLOR does not forbid them.
+/// Starts the log, which has the audit log whatever the filter says. Colours are for terminals, and
+/// only if NO_COLOR does not forbid them.
 pub(crate) fn start(filter: &str) {
+    let parse = |filter| EnvFilter::try_new(format!("{filter},{AUDIT_TARGET}=info"));
     let output = tracing_subscriber::fmt()
         // It would panic when standard error is a file on a full disk.
         .log_internal_errors(false)
-        .with_env_filter(EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info")))
+        .with_env_filter(parse(filter).unwrap_or_else(|_| EnvFilter::new("info")))
         .with_writer(io::stderr);
     if io::stderr().is_terminal() {
         output.init(); // heeds NO_COLOR

@@ -49,7 +49,9 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let claim = Claim::take(&options)?;
     // Before anything is written: without containerd the agent ends and leaves the host as it was.
     let executor = connect_containerd(&options).await?;
-    let metrics = listen_for_prometheus(options.metrics_addr).await?;
+    let metrics = listen(options.metrics_addr, "metrics", "--metrics-addr").await?;
+    let tls = listen(options.tls_addr, "the Engine API", "--tls-addr").await?;
+    let tls_address = tls.as_ref().map(TcpListener::local_addr).transpose()?;
     let state = StateDir::open(&options.state_dir)?;
     make_dir(&options.run_dir, 0o711)?;
     let (socket, listeners) = (options.api_socket(), claim.open(&options).await?);
@@ -76,9 +78,10 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         warn!(%error, "cannot notify systemd that the agent is ready");
     }
-    let api = crate::engine::api(host.clone());
+    let api = crate::engine::api(host.clone()).with_tls_address(tls_address);
     tokio::select! {
-        ended = crate::engine::serve(api.clone(), listeners.main, shutdown.clone()) => ended?,
+        () = swarm_agent_engine_api::serve(listeners.main, api.clone(), shutdown.clone()) => {}
+        never = crate::engine::serve_tls(api.clone(), tls) => match never {},
         never = swarm_agent_engine_api::serve_read_only(listeners.read_only, api.clone()) => match never {},
         ended = crate::engine::serve_metrics(api, metrics) => ended?,
         ended = crate::engine::admin::serve(host, maintenance) => ended?,
@@ -123,12 +126,16 @@ pub(crate) fn limit_kept_memory() {
     }
 }
 
-async fn listen_for_prometheus(address: Option<SocketAddr>) -> anyhow::Result<Option<TcpListener>> {
+async fn listen(
+    address: Option<SocketAddr>,
+    what: &str,
+    option: &str,
+) -> anyhow::Result<Option<TcpListener>> {
     let Some(address) = address else {
         return Ok(None);
     };
     let listener = TcpListener::bind(address).await;
     listener
         .map(Some)
-        .with_context(|| format!("cannot serve metrics on {address} (--metrics-addr)"))
+        .with_context(|| format!("cannot serve {what} on {address} ({option})"))
 }

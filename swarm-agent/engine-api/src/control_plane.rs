@@ -18,11 +18,11 @@ pub use swarm_core::control::TokenRotation;
 use swarm_core::{
     agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
-    control::{ControlError, Preview, VolumeChange},
+    control::{ControlError, Grant, Preview, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
-        ServiceSpec, StoredFile, Task, Version, Volume,
+        ServiceSpec, StoredFile, Task, User, UserSpec, Version, Volume,
     },
 };
 
@@ -47,6 +47,18 @@ pub enum LogSelector {
     Service(ServiceId),
     /// One task.
     Task(TaskId),
+}
+
+/// What the TLS port needs for a handshake. All three are PEM.
+#[derive(Clone, derive_more::Debug)]
+pub struct ServerIdentity {
+    /// The users' root.
+    pub ca_pem: String,
+    /// The port's certificate.
+    pub cert_pem: String,
+    /// Its private key.
+    #[debug(skip)]
+    pub key_pem: String,
 }
 
 /// The cluster.
@@ -170,6 +182,25 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Moves or adopts a volume, or cancels its move.
     async fn change_volume(&self, name: &str, change: VolumeChange)
     -> Result<Volume, ControlError>;
+
+    /// All users.
+    async fn users(&self) -> Result<Vec<User>, ControlError>;
+
+    /// Creates a user. Returns a certificate for the key of the request and the users' root, as PEM.
+    async fn create_user(
+        &self,
+        spec: UserSpec,
+        csr_pem: String,
+    ) -> Result<(String, String), ControlError>;
+
+    /// Removes a user.
+    async fn remove_user(&self, name: &str) -> Result<(), ControlError>;
+
+    /// What the holder of a certificate may do now, by the leader's state.
+    async fn grant(&self, name: &str, fingerprint: &str) -> Result<Grant, ControlError>;
+
+    /// A new key and certificate for this manager's TLS port.
+    async fn server_identity(&self) -> Result<ServerIdentity, ControlError>;
 
     /// Calls the agent of any node, and waits for its whole reply.
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply;

@@ -1,5 +1,4 @@
-//! The Docker Engine HTTP API on a unix socket: the one API for our command line and for every
-//! other client.
+//! The Docker Engine HTTP API: the one API for our command line and for every other client.
 //!
 //! Handlers decode and encode with `swarm-api`, and call [`ControlPlane`] (the cluster, through a
 //! manager) or the traits of this node: [`Swarm`], [`Containers`], [`Lifecycle`], [`Images`],
@@ -10,10 +9,10 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `read_only`, `metrics` | the read-only socket; the Prometheus endpoint |
+//! | `read_only`, `tls`, `metrics` | the read-only socket; the TLS port; the Prometheus endpoint |
 //! | `server` | the Engine API's socket, and the middleware of all routes |
 //! | `routes` | the handlers, and how to add one |
-//! | `access` | roles, and the permissions of routes |
+//! | `access` | callers, the permissions of routes, and the audit log |
 //! | `state`, `preconditions` | what handlers extract; checks of the membership |
 //! | `http` | requests, responses and errors |
 //! | `host` | the traits of this node |
@@ -30,9 +29,12 @@ mod read_only;
 mod routes;
 mod server;
 mod state;
+mod tls;
 
-pub use access::{Role, Route};
-pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
+pub use access::{Role, Route, audit::TARGET as AUDIT_TARGET};
+pub use control_plane::{
+    ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
+};
 pub use host::{
     AttachSession, Bans, Builder, BuiltImage, Containers, ExecSession, FileStream, Host, HostError,
     HostInit, HostJoin, HostRestore, Images, ImportSource, Lifecycle, Networks, PullEvent,
@@ -43,3 +45,4 @@ pub use read_only::serve_read_only;
 pub use routes::list_routes;
 pub use server::{ServeError, bind, serve};
 pub use state::Api;
+pub use tls::serve_tls;

@@ -4,25 +4,27 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{body::Body, serve::Listener};
-use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::{Request, body::Incoming, service::service_fn};
+use hyper_util::rt::TokioIo;
 use tokio::{net::UnixListener, sync::Semaphore, task::JoinSet};
 use tower::ServiceExt as _;
 
-use crate::{Api, Role, server};
+use crate::{
+    Api, Role,
+    access::{Caller, Refusals},
+    http::connection::{self, Peer},
+    server,
+};
 
 /// Further clients wait in the socket's queue.
 const MAX_CONNECTIONS: usize = 64;
 /// The requests that are worked on at once. A stream counts only until its header is sent.
 const MAX_REQUESTS: usize = 4;
-/// Of the request line and the headers together.
-const MAX_HEAD_BYTES: usize = 64 << 10;
-/// How long a client has for them, which is also how long an idle connection stays open.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves the role [`Role::Discover`] until it is dropped, which ends open streams too.
 pub async fn serve_read_only(mut listener: UnixListener, api: Api) -> Infallible {
-    let routes = server::service(api, Role::Discover);
+    let (routes, refusals) = (server::service(api), Refusals::default());
     let turns = Arc::new(Semaphore::new(MAX_REQUESTS));
     let mut connections = JoinSet::new();
     loop {
@@ -32,25 +34,22 @@ pub async fn serve_read_only(mut listener: UnixListener, api: Api) -> Infallible
         }
         // This one waits and tries again after an error.
         let (stream, _) = Listener::accept(&mut listener).await;
+        let Ok(peer) = Peer::of(&stream) else {
+            continue; // the agent is out of descriptors
+        };
+        let caller = Caller::of_peer(&stream, Role::Discover, refusals.clone());
         let (routes, turns) = (routes.clone(), turns.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             let (routes, turns) = (routes.clone(), turns.clone());
             // No route of this role reads a body. Hyper closes a connection that has one pending.
-            let request = request.map(|_| Body::empty());
+            let mut request = request.map(|_| Body::empty());
+            request.extensions_mut().insert(caller.clone());
             async move {
                 let _turn = turns.acquire().await;
                 routes.oneshot(request).await
             }
         });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEAD_TIMEOUT)
-            .max_buf_size(MAX_HEAD_BYTES)
-            .serve_connection(TokioIo::new(stream), service);
-        connections.spawn(async move {
-            if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection to the read-only socket has ended");
-            }
-        });
+        let server = connection::limited(HEAD_TIMEOUT);
+        connections.spawn(peer.serve(server.serve_connection(TokioIo::new(stream), service)));
     }
 }

@@ -1,6 +1,7 @@
 //! The socket, and the middleware of all routes: version negotiation and common headers.
 
 use std::{
+    convert::Infallible,
     io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
@@ -12,6 +13,12 @@ use axum::{
     http::{HeaderName, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
     middleware::{self, Next},
     response::{IntoResponse, Response},
+    serve::Listener,
+};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+    service::TowerToHyperService,
 };
 use swarm_api::{
     HttpError,
@@ -23,7 +30,8 @@ use tower::Layer as _;
 
 use crate::{
     Api, Role,
-    http::{error::ApiError, request::discard_body},
+    access::{Caller, Refusals},
+    http::{connection::Peer, error::ApiError, request::discard_body},
     routes::{self, build, events},
 };
 
@@ -43,12 +51,6 @@ pub enum ServeError {
     InUse {
         /// Where.
         path: PathBuf,
-    },
-    /// Accepting connections failed.
-    #[error("serving the engine API failed: {source}")]
-    Serve {
-        /// Why.
-        source: io::Error,
     },
 }
 
@@ -79,36 +81,42 @@ pub async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
 }
 
 /// Serves until `shutdown`, which also ends open streams such as followed logs.
-pub async fn serve(
-    listener: UnixListener,
-    api: Api,
-    shutdown: CancellationToken,
-) -> Result<(), ServeError> {
+pub async fn serve(listener: UnixListener, api: Api, shutdown: CancellationToken) {
     let forwarders = [
         tokio::spawn(events::forward_container_events(api.clone())),
         tokio::spawn(events::forward_cluster_events(api.clone())),
         tokio::spawn(build::forward_events(api.clone())),
     ];
-    let router = service(api, Role::Admin);
-    let served = tokio::select! {
-        result = axum::serve(listener, router) => {
-            result.map_err(|source| ServeError::Serve { source })
-        }
-        () = shutdown.cancelled() => Ok(()),
-    };
+    shutdown.run_until_cancelled(accept(listener, api)).await;
     for task in forwarders {
         task.abort();
     }
-    served
 }
 
-/// All routes, for the clients of one socket.
-pub(crate) fn service(api: Api, role: Role) -> Router {
+async fn accept(mut listener: UnixListener, api: Api) -> Infallible {
+    let (routes, refusals) = (service(api), Refusals::default());
+    loop {
+        // This one waits and tries again after an error.
+        let (stream, _) = Listener::accept(&mut listener).await;
+        let Ok(peer) = Peer::of(&stream) else {
+            continue; // the agent is out of descriptors
+        };
+        let caller = Caller::of_peer(&stream, Role::Admin, refusals.clone());
+        let service = TowerToHyperService::new(Extension(caller).layer(routes.clone()));
+        tokio::spawn(async move {
+            let mut server = auto::Builder::new(TokioExecutor::new());
+            server.http1().half_close(true);
+            let served = server.serve_connection_with_upgrades(TokioIo::new(stream), service);
+            peer.serve(served).await;
+        });
+    }
+}
+
+/// All routes. A request needs a [`Caller`] among its extensions.
+pub(crate) fn service(api: Api) -> Router {
     let routes = routes::router(api).layer(middleware::from_fn(common_headers));
     let routes = middleware::map_request(negotiate).layer(routes);
-    Router::new()
-        .fallback_service(routes)
-        .layer(Extension(role))
+    Router::new().fallback_service(routes)
 }
 
 /// Removes the version from the path, so that the routes need not contain it.

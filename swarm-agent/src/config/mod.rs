@@ -282,6 +282,9 @@ pub(crate) struct Options {
         value_name = "IP:PORT"
     )]
     pub(crate) metrics_addr: Option<SocketAddr>,
+    /// On a manager, serve the Engine API to users over TLS on this address [default: nowhere]
+    #[arg(long, global = true, env = "SWARM_TLS_ADDR", value_name = "IP:PORT")]
+    pub(crate) tls_addr: Option<SocketAddr>,
     /// Root of the cgroup v2 hierarchy [default: where the system has it]
     #[arg(long, global = true, env = "SWARM_CGROUP_ROOT")]
     pub(crate) cgroup_root: Option<PathBuf>,

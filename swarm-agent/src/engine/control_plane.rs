@@ -7,7 +7,9 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use swarm_agent_engine_api::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
+use swarm_agent_engine_api::{
+    ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
+};
 use swarm_api::{
     logs::{LogLine, LogOrigin, LogQuery},
     swarm::{
@@ -20,16 +22,16 @@ use swarm_core::{
     agent_call::{AgentRequest, CallFailure, ImportReply, ImportRequest, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
-    control::{Code, ControlError, Preview, VolumeChange},
+    control::{Code, ControlError, Grant, Preview, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
         CertificateIssuer, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec,
-        NodeTls, Role, Service, ServiceSpec, StoredFile, Task, Version, Volume,
+        NodeTls, Role, Service, ServiceSpec, StoredFile, Task, User, UserSpec, Version, Volume,
     },
 };
 use swarm_proto::{
     client::{self, AgentsClient, LogMessage, LogReader},
-    tls::{TlsError, root_issuer},
+    tls::{TlsError, new_csr, root_issuer},
 };
 
 use super::legacy_reports;
@@ -273,6 +275,41 @@ impl ControlPlane for Cluster {
         change: VolumeChange,
     ) -> Result<Volume, ControlError> {
         self.member.control().change_volume(name, &change).await
+    }
+
+    async fn users(&self) -> Result<Vec<User>, ControlError> {
+        self.member.control().users().await
+    }
+
+    async fn create_user(
+        &self,
+        spec: UserSpec,
+        csr_pem: String,
+    ) -> Result<(String, String), ControlError> {
+        let signed = self.member.control().create_user(&spec, csr_pem).await?;
+        Ok((signed.cert_pem, signed.ca_pem))
+    }
+
+    async fn remove_user(&self, name: &str) -> Result<(), ControlError> {
+        self.member.control().remove_user(name).await
+    }
+
+    async fn grant(&self, name: &str, fingerprint: &str) -> Result<Grant, ControlError> {
+        self.member.control().grant(name, fingerprint).await
+    }
+
+    async fn server_identity(&self) -> Result<ServerIdentity, ControlError> {
+        let csr = new_csr().map_err(|error| ControlError::new(Code::Unknown, error.to_string()))?;
+        let signed = self
+            .member
+            .control()
+            .server_certificate(csr.csr_pem)
+            .await?;
+        Ok(ServerIdentity {
+            ca_pem: signed.ca_pem,
+            cert_pem: signed.cert_pem,
+            key_pem: csr.key_pem,
+        })
     }
 
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {

@@ -19,21 +19,19 @@ mod system;
 mod task_exec;
 mod volumes;
 
-use std::{future::pending, io, sync::Arc};
+use std::{convert::Infallible, future::pending, io, sync::Arc};
 
 use control_plane::Cluster;
 pub(crate) use local_host::LocalHost;
-use swarm_agent_engine_api::{Api, ServeError};
-use tokio::net::{TcpListener, UnixListener};
-use tokio_util::sync::CancellationToken;
+use swarm_agent_engine_api::Api;
+use tokio::net::TcpListener;
 
-/// Serves the Engine API until `shutdown`.
-pub(crate) async fn serve(
-    api: Api,
-    listener: UnixListener,
-    shutdown: CancellationToken,
-) -> Result<(), ServeError> {
-    swarm_agent_engine_api::serve(listener, api, shutdown).await
+/// Serves users over TLS, if there is an address for them.
+pub(crate) async fn serve_tls(api: Api, listener: Option<TcpListener>) -> Infallible {
+    match listener {
+        Some(listener) => swarm_agent_engine_api::serve_tls(listener, api).await,
+        None => pending().await,
+    }
 }
 
 /// Serves metrics, if there is an address for them.

@@ -1,81 +1,114 @@
-//! Who may use which route, and how much of its reply they get.
+//! Who may use which route, how much of its reply they get, and the audit log of what they did.
 //!
 //! | module | subject |
 //! |---|---|
 //! | `table` | the table of routes, which takes none without a permission |
-//! | `shapes` | the members of replies that the role `discover` gets |
+//! | `shapes` | the members of replies that the roles below `admin` get |
+//! | `audit` | the audit log |
+//! | `caller` | the client of a request |
 
+pub(crate) mod audit;
+mod caller;
 pub(crate) mod shapes;
 mod table;
 
 use axum::{
     extract::{Request, State},
+    http::StatusCode,
     middleware::Next,
+    response::{IntoResponse as _, Response},
 };
 use http_body_util::BodyExt as _;
-use swarm_api::{HttpError, system::events::Event};
+use serde_json::Value;
+use swarm_api::HttpError;
+pub use swarm_core::model::UserRole as Role;
 
-use self::shapes::Shape;
 pub use self::table::Route;
-pub(crate) use self::table::Routes;
-use crate::http::request::{HandlerResult, json_body};
+use self::{audit::Entry, shapes::Shape};
+pub(crate) use self::{
+    caller::{Caller, Refusals},
+    table::Routes,
+};
+use crate::http::{
+    error::ApiError,
+    request::{HandlerResult, json_body},
+};
 
-/// What a client may do. The socket that it has connected to decides.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
-    /// Finds services, tasks and containers, as a proxy or a monitor does. It gets no token,
-    /// secret, environment, command or file, and changes nothing.
-    Discover,
-    /// Everything, which is as good as being root.
-    Admin,
-}
-
-/// Who may use a route.
+/// Who may use a route. Each role includes those before it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Permission {
     /// Every role. No reply can contain anything confidential, or the handler looks at the role.
     Anyone,
-    /// Every role, but `discover` gets only these members of the JSON reply.
+    /// Every role, but those below `admin` get only these members of the JSON reply.
     Redacted(&'static Shape),
+    /// The same, but `release` gets the whole of an object whose member of this name is the
+    /// identifier of one of its services. Clients read, edit and post whole specifications.
+    RedactedUnlessOwn(&'static Shape, &'static str),
+    View,
+    /// The handler limits the role `release` to its services.
+    Release,
     Admin,
 }
 
-impl Role {
-    fn may_use(self, permission: Permission) -> bool {
-        self == Self::Admin || !matches!(permission, Permission::Admin)
-    }
-
-    /// The action of an exec event contains the command's arguments. Such events are left out
-    /// altogether, because a filter on the action would reveal them letter by letter.
-    pub(crate) fn may_see(self, event: &Event) -> bool {
-        const KINDS: [&str; 5] = ["container", "network", "node", "service", "task"];
-        self == Self::Admin
-            || KINDS.contains(&event.kind.as_str()) && !event.action.starts_with("exec")
+impl Permission {
+    fn admits(self, role: Role) -> bool {
+        role >= match self {
+            Self::Anyone | Self::Redacted(_) | Self::RedactedUnlessOwn(..) => Role::Discover,
+            Self::View => Role::View,
+            Self::Release => Role::Release,
+            Self::Admin => Role::Admin,
+        }
     }
 }
 
-/// Runs before every handler. A request without a role is refused.
-async fn authorize(
-    State(permission): State<Permission>,
-    request: Request,
-    next: Next,
-) -> HandlerResult {
-    let role = request.extensions().get::<Role>().copied();
-    let Some(role) = role.filter(|role| role.may_use(permission)) else {
-        let (method, path) = (request.method(), request.uri().path());
-        let text = format!("{method} {path} is not permitted on the read-only socket");
-        return Err(HttpError::new(403, text).into());
+/// Among a request's extensions, makes every route reply with this error.
+#[derive(Clone, Debug)]
+pub(crate) struct NotAdmitted(pub(crate) HttpError);
+
+/// Runs before every handler. A request without a caller is refused.
+async fn authorize(State(permission): State<Permission>, request: Request, next: Next) -> Response {
+    let Some(caller) = request.extensions().get::<Caller>().cloned() else {
+        return StatusCode::FORBIDDEN.into_response();
     };
-    let response = next.run(request).await;
+    let entry = Entry::begin(&caller, &request);
+    let response = if let Some(NotAdmitted(refusal)) = request.extensions().get() {
+        Err(refusal.clone().into())
+    } else if permission.admits(caller.role) {
+        redacted(next.run(request).await, permission, &caller).await
+    } else {
+        let (method, path, role) = (request.method(), request.uri().path(), caller.role);
+        let text = format!("{method} {path} is not permitted for the role {role}");
+        Err(HttpError::new(403, text).into())
+    };
+    entry.end(response.unwrap_or_else(ApiError::into_response))
+}
+
+async fn redacted(response: Response, permission: Permission, caller: &Caller) -> HandlerResult {
     let status = response.status();
-    let (Role::Discover, Permission::Redacted(shape), true) =
-        (role, permission, status.is_success())
-    else {
-        return Ok(response);
+    let (shape, owner) = match permission {
+        _ if caller.role == Role::Admin || !status.is_success() => return Ok(response),
+        Permission::Redacted(shape) => (shape, None),
+        Permission::RedactedUnlessOwn(shape, member) => (shape, Some(member)),
+        Permission::Anyone | Permission::View | Permission::Release | Permission::Admin => {
+            return Ok(response);
+        }
+    };
+    let redact = |object: Value| {
+        let service = owner.and_then(|member| object.get(member)?.as_str());
+        if service.is_some_and(|id| caller.may_release(id)) {
+            object
+        } else {
+            shape.of(object)
+        }
     };
     let failed = |reason: String| HttpError::new(500, format!("cannot redact the reply: {reason}"));
     let body = response.into_body().collect().await;
     let body = body.map_err(|error| failed(error.to_string()))?.to_bytes();
     let whole = serde_json::from_slice(&body).map_err(|error| failed(error.to_string()))?;
-    Ok(json_body(status, &shape.of(whole)))
+    let shown = if let Value::Array(objects) = whole {
+        objects.into_iter().map(redact).collect()
+    } else {
+        redact(whole)
+    };
+    Ok(json_body(status, &shown))
 }

@@ -1,7 +1,7 @@
-//! The members of replies that the role `discover` gets. They are named one by one, so a member
-//! that is added to a reply stays hidden until it is added here.
+//! The members of replies that the roles below `admin` get. They are named one by one, so a
+//! member that is added to a reply stays hidden until it is added here.
 //!
-//! Environments, commands, health checks and their output, mounts, the options of log drivers,
+//! Environments, commands, health checks and their output, mounts, the options of drivers,
 //! proxies and the texts of errors are left out, because they can contain passwords. Labels pass,
 //! because they are what proxies look for.
 
@@ -62,10 +62,11 @@ pub(crate) const NODE: Shape = Shape {
     ],
 };
 
-pub(crate) const NETWORK: Shape = only(
-    "Name Id Created Scope Driver EnableIPv4 EnableIPv6 IPAM Internal Attachable Ingress \
-     ConfigFrom ConfigOnly Containers Labels Peers Services Status",
-);
+pub(crate) const NETWORK: Shape = Shape {
+    whole: "Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress \
+            ConfigFrom ConfigOnly Containers Labels Peers Services Status",
+    parts: &[("IPAM", only("Driver Config"))],
+};
 
 pub(crate) const SERVICE: Shape = Shape {
     whole: "ID Version CreatedAt UpdatedAt Endpoint ServiceStatus JobStatus",
@@ -107,11 +108,19 @@ const TASK_ADDRESSES: Shape = Shape {
 };
 
 const TASK_NETWORK: Shape = Shape {
-    whole: "ID Version CreatedAt UpdatedAt IPAMOptions",
-    parts: &[(
-        "Spec",
-        only("Name Labels Ingress Internal Attachable Scope"),
-    )],
+    whole: "ID Version CreatedAt UpdatedAt",
+    parts: &[
+        (
+            "Spec",
+            only("Name Labels Ingress Internal Attachable Scope"),
+        ),
+        ("IPAMOptions", TASK_IPAM),
+    ],
+};
+
+const TASK_IPAM: Shape = Shape {
+    whole: "Configs",
+    parts: &[("Driver", only("Name"))],
 };
 
 pub(crate) const CONTAINER_SUMMARY: Shape = Shape {

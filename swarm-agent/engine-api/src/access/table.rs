@@ -24,7 +24,7 @@ pub struct Route {
 impl Route {
     /// Whether a client with this role gets more than a refusal.
     pub fn is_open_to(&self, role: Role) -> bool {
-        role.may_use(self.permission)
+        self.permission.admits(role)
     }
 }
 

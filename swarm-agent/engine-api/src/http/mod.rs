@@ -1,5 +1,6 @@
 //! What all handlers share: reading requests, and writing responses, errors and log streams.
 
+pub(crate) mod connection;
 pub(crate) mod error;
 pub(crate) mod hijack;
 pub(crate) mod log_stream;

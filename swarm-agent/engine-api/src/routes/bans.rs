@@ -10,7 +10,10 @@ use swarm_api::{
 
 use crate::{
     Bans,
-    access::{Permission::Admin, Routes},
+    access::{
+        Permission::{Admin, View},
+        Routes,
+    },
     http::{
         error::ApiError,
         request::{HandlerResult, json_request, ok},
@@ -19,7 +22,7 @@ use crate::{
 
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get(PATH, Admin, list)
+        .get(PATH, View, list)
         .post(ADD_PATH, Admin, add)
         .post(REMOVE_PATH, Admin, remove)
 }

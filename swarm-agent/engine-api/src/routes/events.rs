@@ -18,7 +18,8 @@ use swarm_api::{
 };
 
 use crate::{
-    Api, Role,
+    Api,
+    access::Caller,
     http::request::{HandlerResult, Query, now, parse_filters},
     preconditions,
     routes::lookup::manager,
@@ -31,7 +32,7 @@ const MANAGER_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) async fn events(
     State(api): State<Api>,
     Extension(version): Extension<ApiVersion>,
-    Extension(role): Extension<Role>,
+    Extension(caller): Extension<Caller>,
     headers: HeaderMap,
     query: Query,
 ) -> HandlerResult {
@@ -63,7 +64,7 @@ pub(crate) async fn events(
         .subscribe(since.or(until).is_some(), is_open_ended);
     let (content_type, separator) = format(&headers, version);
     let lines = stream::select(own, tasks)
-        .filter(move |event| std::future::ready(role.may_see(event) && wanted.accept(event)))
+        .filter(move |event| std::future::ready(caller.may_see(event) && wanted.accept(event)))
         .map(move |event| {
             serde_json::to_string(&event.message(version))
                 .map(|json| format!("{separator}{json}\n"))

@@ -13,6 +13,7 @@ mod images;
 mod labels;
 mod lookup;
 mod networks;
+mod release;
 mod swarm;
 mod system;
 mod volumes;

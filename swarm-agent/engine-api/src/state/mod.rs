@@ -4,7 +4,7 @@ pub(crate) mod event_bus;
 pub(crate) mod exec_store;
 mod resolved_images;
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use axum::extract::FromRef;
 
@@ -31,6 +31,7 @@ pub struct Api {
     pub(crate) events: EventBus,
     pub(crate) execs: ExecStore,
     pub(crate) resolved_images: ResolvedImages,
+    pub(crate) tls_address: Option<SocketAddr>,
 }
 
 impl Api {
@@ -54,7 +55,15 @@ impl Api {
             events: EventBus::default(),
             execs: ExecStore::default(),
             resolved_images: ResolvedImages::default(),
+            tls_address: None,
         }
+    }
+
+    /// Names the address of this node's TLS port, which new users are pointed to.
+    #[must_use]
+    pub fn with_tls_address(mut self, address: Option<SocketAddr>) -> Self {
+        self.tls_address = address;
+        self
     }
 }
 

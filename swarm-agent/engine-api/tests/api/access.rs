@@ -1,17 +1,24 @@
 //! Every route with every role, and the limits of the read-only socket.
 
-use std::{path::Path, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    time::Duration,
+};
 
+use futures::future::join_all;
 use swarm_agent_engine_api::{Role, list_routes};
 use tokio::{
-    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+    io::{
+        AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader,
+    },
     net::UnixStream,
     time::timeout,
 };
 
 use crate::support::with_web;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
 /// All that `discover` may do. The test of real hosts searches each reply for planted secrets.
 const DISCOVER: [&str; 16] = [
@@ -33,50 +40,106 @@ const DISCOVER: [&str; 16] = [
     "HEAD /_ping",
 ];
 
+/// What each further role adds.
+const VIEW: [&str; 5] = [
+    "GET /swarm.v1/bans",
+    "GET /traffic/connections",
+    "GET /traffic/drops",
+    "GET /traffic/policy",
+    "GET /traffic/services",
+];
+const RELEASE: [&str; 2] = ["GET /distribution/{*rest}", "POST /services/{id}/update"];
+
 async fn send(socket: &Path, head: &str) -> BufReader<UnixStream> {
-    let mut stream = UnixStream::connect(socket).await.unwrap();
+    write(UnixStream::connect(socket).await.unwrap(), head).await
+}
+
+async fn write<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, head: &str) -> BufReader<S> {
     // A server that refuses a request may not read all of it.
     drop(stream.write_all(head.as_bytes()).await);
+    drop(stream.flush().await);
     BufReader::new(stream)
 }
 
-async fn read_status(stream: &mut BufReader<UnixStream>) -> u16 {
+pub(crate) async fn begin<S>(stream: S, request: &str, headers: &str) -> BufReader<S>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let head = format!("{request} HTTP/1.1\r\nHost: docker\r\n{headers}\r\n");
+    write(stream, &head).await
+}
+
+pub(crate) async fn read_status(stream: &mut (impl AsyncBufRead + Unpin)) -> u16 {
     let mut line = String::new();
     let read = timeout(DEADLINE, stream.read_line(&mut line));
     read.await.unwrap().unwrap();
     line.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
+pub(crate) async fn status_of<S>(stream: S, request: &str, headers: &str) -> u16
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    read_status(&mut begin(stream, request, headers).await).await
+}
+
 async fn status(socket: &Path, request: &str, headers: &str) -> u16 {
-    let head = format!("{request} HTTP/1.1\r\nHost: docker\r\n{headers}\r\n");
-    read_status(&mut send(socket, &head).await).await
+    status_of(UnixStream::connect(socket).await.unwrap(), request, headers).await
 }
 
 #[tokio::test]
 async fn every_route_admits_the_roles_that_its_permission_names() {
     let engine = with_web().await;
-    let mut open = Vec::new();
+    let users = Role::ALL.map(|role| (role, engine.user(role)));
+    let mut added = BTreeMap::<Role, BTreeSet<String>>::new();
     for route in list_routes() {
         let segments = route.path.split('/');
         let segments = segments.map(|it| if it.starts_with('{') { "nosuch" } else { it });
         let path = segments.collect::<Vec<_>>().join("/");
-        for version in ["", "/v1.52"] {
-            let request = format!("{} {version}{path}", route.method);
-            for (role, socket) in [
-                (Role::Discover, &engine.read_only),
-                (Role::Admin, &engine.socket),
-            ] {
-                let is_refused = status(socket, &request, "").await == 403;
-                assert_eq!(is_refused, !route.is_open_to(role), "{request} {role:?}");
-            }
+        let request = format!("{} /v1.52{path}", route.method);
+        let over_tls = users
+            .iter()
+            .map(async |(role, user)| (*role, status_of(user.connect().await, &request, "").await));
+        let mut statuses = join_all(over_tls).await;
+        for request in [request.clone(), request.replace("/v1.52", "")] {
+            statuses.push((
+                Role::Discover,
+                status(&engine.read_only, &request, "").await,
+            ));
+            statuses.push((Role::Admin, status(&engine.socket, &request, "").await));
         }
-        assert!(route.is_open_to(Role::Admin));
-        if route.is_open_to(Role::Discover) {
-            open.push(format!("{} {}", route.method, route.path));
+        for (role, status) in statuses {
+            assert_eq!(status == 403, !route.is_open_to(role), "{request} {role}");
+            assert_ne!(status, 401, "{request} {role}");
         }
+        let least = Role::ALL.into_iter().find(|role| route.is_open_to(*role));
+        let routes = added.entry(least.unwrap()).or_default();
+        routes.insert(format!("{} {}", route.method, route.path));
     }
-    open.sort();
-    assert_eq!(open, DISCOVER);
+    assert_eq!(Vec::from_iter(&added[&Role::Discover]), DISCOVER);
+    assert_eq!(Vec::from_iter(&added[&Role::View]), VIEW);
+    assert_eq!(Vec::from_iter(&added[&Role::Release]), RELEASE);
+}
+
+#[tokio::test]
+async fn a_client_that_half_closes_gets_its_reply_but_no_endless_stream() {
+    let engine = with_web().await;
+    for socket in [&engine.socket, &engine.read_only] {
+        let head = "GET /events HTTP/1.1\r\nHost: docker\r\n\r\n";
+        let mut stream = UnixStream::connect(socket)
+            .await
+            .unwrap()
+            .into_std()
+            .unwrap();
+        // The server cannot run between these two, because the test has one thread.
+        std::io::Write::write_all(&mut stream, head.as_bytes()).unwrap();
+        stream.shutdown(std::net::Shutdown::Write).unwrap();
+        let mut stream = BufReader::new(UnixStream::from_std(stream).unwrap());
+        assert_eq!(read_status(&mut stream).await, 200);
+        let mut rest = Vec::new();
+        let rest = tokio::io::copy(&mut stream, &mut rest);
+        timeout(DEADLINE, rest).await.unwrap().unwrap();
+    }
 }
 
 #[tokio::test]

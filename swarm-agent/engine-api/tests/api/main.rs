@@ -18,5 +18,6 @@ mod objects;
 mod openapi;
 mod storage;
 mod support;
+mod tls;
 mod traffic;
 mod versions;

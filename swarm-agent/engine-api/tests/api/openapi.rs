@@ -9,6 +9,7 @@ use swarm_api::{
     bans::{BanInfo, BanList, BanRequest, BansChanged},
     swarm::{
         service::{PlacedTasks, RefusedNodes, ServicePreview},
+        user::{UserCreated, UserInfo, UserRequest},
         volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove},
     },
     traffic::{
@@ -87,8 +88,8 @@ fn every_schema_has_the_members_of_its_type() {
     check_all!(
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference
         NetworkProblem NetworkTestReport PlacedTasks PolicyTraffic ProbeResult RefusedNodes
-        ServicePreview ServiceTraffic UntestedNode Verification VolumeCopy VolumeHome VolumeHomes
-        VolumeMove
+        ServicePreview ServiceTraffic UntestedNode UserCreated UserInfo UserRequest Verification
+        VolumeCopy VolumeHome VolumeHomes VolumeMove
     );
     assert_eq!(schemas.keys().next(), None);
 }

@@ -65,7 +65,7 @@ async fn an_expired_certificate_is_known_after_a_restart() {
     );
     let until = stop.clone();
     let api = crate::engine::api(host);
-    tokio::spawn(crate::engine::serve(api, serving, until));
+    tokio::spawn(swarm_agent_engine_api::serve(serving, api, until));
     let response = get(&socket, "/nodes").await;
     assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     let text = "Swarm certificates have expired. To replace them, leave the swarm and join again.";

@@ -7,6 +7,7 @@ mod registry;
 use std::sync::Arc;
 
 use axum::{
+    Extension,
     extract::{self, FromRequestParts, Path, Request, State},
     http::{HeaderMap, StatusCode},
 };
@@ -24,11 +25,16 @@ use swarm_api::{
 
 use crate::{
     Api, Images,
-    access::{Permission::Admin, Routes},
+    access::{
+        Caller,
+        Permission::{Admin, Release},
+        Routes,
+    },
     http::{
         error::ApiError,
         request::{HandlerResult, empty, json_request, now, ok, registry_auth},
     },
+    routes::release,
     routes::swarm::local_images,
 };
 
@@ -45,7 +51,7 @@ pub(super) fn routes() -> Routes {
         .get("/images/{*rest}", Admin, read)
         .post("/images/{*rest}", Admin, act)
         .delete("/images/{*rest}", Admin, remove)
-        .get("/distribution/{*rest}", Admin, distribution)
+        .get("/distribution/{*rest}", Release, distribution)
 }
 
 /// Query parameters, of which some may be repeated.
@@ -189,10 +195,12 @@ async fn create(State(api): State<Api>, parameters: Parameters, request: Request
 /// specification.
 async fn distribution(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     Path(rest): Path<String>,
     headers: HeaderMap,
 ) -> HandlerResult {
     let name = rest.strip_suffix("/json").ok_or_else(HttpError::no_route)?;
+    release::check_image(&api, &caller, name).await?;
     let image = local_images::digest(&api, name, &registry_auth(&headers)).await?;
     ok(&DistributionInspect::from_digest(&image))
 }

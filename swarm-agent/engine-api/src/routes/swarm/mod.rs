@@ -1,5 +1,5 @@
 //! The routes of the cluster: `/swarm`, `/nodes`, `/services`, `/tasks`, `/secrets`, `/configs`,
-//! `/traffic` and the homes of volumes.
+//! `/traffic`, users and the homes of volumes.
 
 mod backup;
 mod cluster;
@@ -11,29 +11,33 @@ mod nodes;
 mod secrets_configs;
 mod services;
 mod tasks;
+mod users;
 mod volumes;
 
 use swarm_api::{
     swarm::{
         backup::{BACKUP_PATH, RESTORE_PATH},
         cluster::DATA_PATH_PORT_PATH,
-        node, secret_config, service, volume_home,
+        node, secret_config, service, user, volume_home,
     },
     traffic as api_traffic,
 };
 use swarm_core::model::FileKind;
 
 use crate::access::{
-    Permission::{Admin, Redacted},
+    Permission::{self, Admin, Redacted, RedactedUnlessOwn, Release, View},
     Routes, shapes,
 };
 
+const SERVICE: Permission = RedactedUnlessOwn(&shapes::SERVICE, "ID");
+const TASK: Permission = RedactedUnlessOwn(&shapes::TASK, "ServiceID");
+
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get(api_traffic::CONNECTIONS, Admin, node_reports::connections)
-        .get(api_traffic::SERVICES, Admin, node_reports::services)
-        .get(api_traffic::DROPS, Admin, node_reports::drops)
-        .get(api_traffic::POLICY, Admin, node_reports::policy)
+        .get(api_traffic::CONNECTIONS, View, node_reports::connections)
+        .get(api_traffic::SERVICES, View, node_reports::services)
+        .get(api_traffic::DROPS, View, node_reports::drops)
+        .get(api_traffic::POLICY, View, node_reports::policy)
         .post(api_traffic::VERIFY, Admin, node_reports::verify)
         .post(api_traffic::TEST, Admin, network_test::of_swarm)
         .post(api_traffic::TEST_NODE, Admin, network_test::of_node)
@@ -47,6 +51,9 @@ pub(super) fn routes() -> Routes {
         .post("/swarm/unlock", Admin, cluster::unlock)
         .post(BACKUP_PATH, Admin, backup::backup)
         .post(RESTORE_PATH, Admin, backup::restore)
+        .get(user::PATH, Admin, users::list)
+        .post(user::PATH, Admin, users::create)
+        .delete(&format!("{}/{{name}}", user::PATH), Admin, users::remove)
         .merge(object_routes())
         .merge(file_routes(FileKind::Secret))
         .merge(file_routes(FileKind::Config))
@@ -59,19 +66,15 @@ fn object_routes() -> Routes {
         .delete("/nodes/{id}", Admin, nodes::remove)
         .post("/nodes/{id}/update", Admin, nodes::update)
         .post(&node::import_path("{id}"), Admin, import::step)
-        .get("/services", Redacted(&shapes::SERVICE), services::list)
+        .get("/services", SERVICE, services::list)
         .post("/services/create", Admin, services::create)
         .post(service::PREVIEW_PATH, Admin, services::preview)
-        .get(
-            "/services/{id}",
-            Redacted(&shapes::SERVICE),
-            services::inspect,
-        )
+        .get("/services/{id}", SERVICE, services::inspect)
         .delete("/services/{id}", Admin, services::remove)
-        .post("/services/{id}/update", Admin, services::update)
+        .post("/services/{id}/update", Release, services::update)
         .get("/services/{id}/logs", Admin, services::logs)
-        .get("/tasks", Redacted(&shapes::TASK), tasks::list)
-        .get("/tasks/{id}", Redacted(&shapes::TASK), tasks::inspect)
+        .get("/tasks", TASK, tasks::list)
+        .get("/tasks/{id}", TASK, tasks::inspect)
         .get("/tasks/{id}/logs", Admin, tasks::logs)
         .get(volume_home::PATH, Admin, volumes::list)
         .get(&volume_home::path("{name}"), Admin, volumes::inspect)

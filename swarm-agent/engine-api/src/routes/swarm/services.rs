@@ -1,8 +1,10 @@
 //! `/services`.
 
 use axum::{
+    Extension,
     extract::{Path, Request, State},
     http::StatusCode,
+    response::IntoResponse as _,
 };
 use swarm_api::{
     filters, json,
@@ -16,17 +18,19 @@ use swarm_core::{control::port_warnings, labels::review, model, volumes::service
 
 use crate::{
     Api, LogSelector,
+    access::Caller,
     http::{
         error::ApiError,
         log_stream::stream,
         request::{
-            HandlerResult, Query, created, empty, json_request, object_version, ok, parse_filters,
-            registry_auth,
+            HandlerResult, Query, Subject, created, empty, json_request, object_version, ok,
+            parse_filters, registry_auth,
         },
     },
     routes::{
         labels,
         lookup::{manager, service_networks},
+        release,
         swarm::local_images,
     },
 };
@@ -133,6 +137,7 @@ async fn warnings(
 
 pub(crate) async fn update(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     query: Query,
     request: Request,
@@ -141,37 +146,41 @@ pub(crate) async fn update(
     let version = object_version(&query, "service")?;
     manager(&api).await?;
     let current = api.control.service(&id).await?;
+    release::check_service(&caller, &current, version)?;
+    let previous = current.previous_spec.as_ref().unwrap_or(&current.spec);
     let rollback = query.get("rollback").map(String::as_str) == Some("previous");
-    if rollback {
-        // With a rollback, clients send the present specification, but ask for the previous one.
-        let restored = current.previous_spec.as_ref().unwrap_or(&current.spec);
-        let warnings = warnings(&api, restored, Vec::new()).await?;
-        let spec = current.spec;
-        api.control
-            .update_service(&current.id, version, spec, true)
-            .await?;
-        return ok(&ServiceUpdated { warnings });
-    }
-    let parsed = json::parse_request::<ServiceSpec>(&body)?;
-    let (of_request, spec) = (parsed.warnings(), parsed.value);
-    let networks = service_networks(&api, &spec).await?;
-    let mut spec = spec.into_core(&networks)?;
-    // Registry credentials are never shown, so a client that changes something else cannot send
-    // them back.
-    let kept = match query.get("registryAuthFrom").map(String::as_str) {
-        Some("previous-spec") => current.previous_spec.as_ref().unwrap_or(&current.spec),
-        Some(_) | None => &current.spec,
+    // With a rollback, clients send the present specification, but ask for the previous one.
+    let (spec, of_request) = if rollback {
+        let restored = release::permitted(&caller, &current.spec, previous.clone())?;
+        (restored, Vec::new())
+    } else {
+        let parsed = json::parse_request::<ServiceSpec>(&body)?;
+        let (of_request, spec) = (parsed.warnings(), parsed.value);
+        let networks = service_networks(&api, &spec).await?;
+        let mut spec = spec.into_core(&networks)?;
+        // Registry credentials are never shown, so a client that changes something else cannot
+        // send them back.
+        let kept = match query.get("registryAuthFrom").map(String::as_str) {
+            Some("previous-spec") => previous,
+            Some(_) | None => &current.spec,
+        };
+        spec.task.container.registry_auth = match registry_auth(&headers) {
+            given if given.is_empty() => kept.task.container.registry_auth.clone(),
+            given => given,
+        };
+        let mut spec = release::permitted(&caller, &current.spec, spec)?;
+        local_images::pin(&api, &mut spec.task, Some(&current)).await?;
+        (spec, of_request)
     };
-    spec.task.container.registry_auth = match registry_auth(&headers) {
-        given if given.is_empty() => kept.task.container.registry_auth.clone(),
-        given => given,
-    };
-    local_images::pin(&api, &mut spec.task, Some(&current)).await?;
     let warnings = warnings(&api, &spec, of_request).await?;
+    let subject = Subject {
+        object: current.spec.annotations.name.clone(),
+        fields: release::changed(&current.spec, &spec),
+    };
     api.control
-        .update_service(&current.id, version, spec, false)
+        .update_service(&current.id, version, spec, rollback)
         .await?;
-    ok(&ServiceUpdated { warnings })
+    Ok((Extension(subject), ok(&ServiceUpdated { warnings })?).into_response())
 }
 
 pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {

@@ -8,7 +8,9 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use swarm_agent_engine_api::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
+use swarm_agent_engine_api::{
+    ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
+};
 use swarm_api::{
     logs::LogQuery,
     swarm::{
@@ -27,7 +29,7 @@ use swarm_core::{
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
         ClusterSpec, FileKind, FileSpec, JobStatus, Network, NetworkSpec, Node, NodeSpec, Role,
-        Service, ServiceMode, ServiceSpec, StoredFile, Task, Version,
+        Service, ServiceMode, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
     },
 };
 
@@ -475,6 +477,32 @@ impl ControlPlane for FakeControl {
             Code::NotFound,
             format!("{name}: {change:?}"),
         ))
+    }
+
+    async fn users(&self) -> Result<Vec<User>> {
+        Ok(Vec::new())
+    }
+
+    async fn create_user(&self, spec: UserSpec, csr_pem: String) -> Result<(String, String)> {
+        Ok((spec.name, csr_pem))
+    }
+
+    async fn remove_user(&self, name: &str) -> Result<()> {
+        Err(ControlError::new(Code::NotFound, name))
+    }
+
+    async fn grant(&self, name: &str, fingerprint: &str) -> Result<control::Grant> {
+        let state = self.0.lock();
+        if state.is_leaderless {
+            return Err(ControlError::new(Code::Unavailable, "no leader"));
+        }
+        let text = format!("user {name} has been removed");
+        let grant = state.grants.get(fingerprint).cloned();
+        grant.ok_or_else(|| ControlError::new(Code::Unauthenticated, text))
+    }
+
+    async fn server_identity(&self) -> Result<ServerIdentity> {
+        Ok(super::users::server_identity())
     }
 
     async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply> {

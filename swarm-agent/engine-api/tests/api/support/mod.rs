@@ -5,12 +5,14 @@ pub(crate) mod client;
 pub(crate) mod fake_builder;
 pub(crate) mod fake_control;
 pub(crate) mod fake_host;
+pub(crate) mod users;
 pub(crate) mod world;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use serde_json::{Value, json};
-use swarm_agent_engine_api::{Api, bind, serve, serve_read_only};
+use swarm_agent_engine_api::{Api, bind, serve, serve_read_only, serve_tls};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use self::{fake_control::FakeControl, fake_host::FakeHost, world::World};
@@ -20,6 +22,7 @@ pub(crate) struct Engine {
     pub(crate) world: Arc<World>,
     pub(crate) socket: PathBuf,
     pub(crate) read_only: PathBuf,
+    pub(crate) tls: SocketAddr,
     shutdown: CancellationToken,
     _directory: tempfile::TempDir,
 }
@@ -38,6 +41,13 @@ impl Engine {
         let listener = bind(&socket).await.unwrap();
         let shutdown = CancellationToken::new();
         tokio::spawn(serve(listener, api.clone(), shutdown.clone()));
+        let port = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let tls = port.local_addr().unwrap();
+        tokio::spawn(
+            shutdown
+                .clone()
+                .run_until_cancelled_owned(serve_tls(port, api.clone())),
+        );
         let read_only = directory.path().join("read-only.sock");
         let served = serve_read_only(bind(&read_only).await.unwrap(), api);
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(served));
@@ -45,6 +55,7 @@ impl Engine {
             world,
             socket,
             read_only,
+            tls,
             shutdown,
             _directory: directory,
         }

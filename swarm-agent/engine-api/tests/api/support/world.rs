@@ -61,6 +61,10 @@ pub(crate) struct State {
     pub(crate) samples: u64,
     /// The container engine does not respond.
     pub(crate) containers_fail: bool,
+    /// What users may do, by the fingerprints of their certificates.
+    pub(crate) grants: BTreeMap<String, swarm_core::control::Grant>,
+    /// No user can be checked.
+    pub(crate) is_leaderless: bool,
     made: u64,
 }
 
@@ -228,6 +232,7 @@ impl State {
             subnet_size: 24,
             data_path_port: 4789,
             next_vni: 4097,
+            user_root: None,
             next_dynamic_port: 30000,
             feature_level: FeatureLevel::default(),
         });

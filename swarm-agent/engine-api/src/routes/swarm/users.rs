@@ -1,0 +1,87 @@
+//! `/swarm.v1/users`.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use axum::{
+    Extension,
+    extract::{Path, Request, State},
+    http::StatusCode,
+};
+use swarm_api::{
+    HttpError,
+    swarm::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRequest},
+};
+use swarm_core::model::{Service, UserSpec};
+
+use crate::{
+    Api,
+    access::Caller,
+    http::request::{HandlerResult, created, empty, json_request, ok},
+    routes::lookup::manager,
+};
+
+pub(crate) async fn list(State(api): State<Api>) -> HandlerResult {
+    manager(&api).await?;
+    let users = api.control.users().await?.into_iter();
+    ok(&users.map(UserInfo::from).collect::<Vec<_>>())
+}
+
+pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    let request: UserRequest = serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
+    manager(&api).await?;
+    let (spec, host) = request.to_core(own_port(&api).await)?;
+    let mut warnings = service_warnings(&spec, &api.control.services().await?);
+    if api.tls_address.is_none() {
+        warnings.push(format!(
+            "this manager has no TLS port: start the agent of a manager with --tls-addr 0.0.0.0:{DEFAULT_PORT}"
+        ));
+    }
+    let name = spec.name.clone();
+    let signed = api.control.create_user(spec, request.certificate_request);
+    let (certificate, root_certificate) = signed.await?;
+    created(&UserCreated {
+        name,
+        host,
+        certificate,
+        root_certificate,
+        warnings,
+    })
+}
+
+/// Where other machines reach this manager's TLS port, or would reach it.
+async fn own_port(api: &Api) -> SocketAddr {
+    let anywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT));
+    let bound = api.tls_address.unwrap_or(anywhere);
+    let advertised = api.swarm.membership().await.node_addr;
+    let advertised = advertised.filter(|_| bound.ip().is_unspecified());
+    SocketAddr::new(advertised.unwrap_or_else(|| bound.ip()), bound.port())
+}
+
+fn service_warnings(user: &UserSpec, services: &[Service]) -> Vec<String> {
+    let exists = |name: &String| services.iter().any(|it| it.spec.annotations.name == *name);
+    let missing = user.services.iter().filter(|name| !exists(name));
+    let missing = missing.map(|name| format!("there is no service {name} yet"));
+    let inherited = (!user.services.is_empty()).then(|| {
+        let (name, services) = (&user.name, user.services.join(", "));
+        format!(
+            "{name} reads the environment of {services}, and an image that it releases gets their secrets and mounts"
+        )
+    });
+    missing.chain(inherited).collect()
+}
+
+pub(crate) async fn remove(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> HandlerResult {
+    manager(&api).await?;
+    // The connection would end before the reply.
+    if name == caller.name {
+        let text = format!("user {name} cannot remove itself: connect as another user");
+        return Err(HttpError::new(409, text).into());
+    }
+    api.control.remove_user(&name).await?;
+    empty(StatusCode::OK)
+}
