@@ -22,6 +22,7 @@ mod system;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod user;
 mod volume;
 
 use std::future::ready;
@@ -243,6 +244,12 @@ const TOP_LEVEL: &[Command] = &[
         stack::COMMANDS,
     ),
     group("swarm", "Manage Swarm", Section::Swarm, swarm::COMMANDS),
+    group(
+        "user",
+        "Manage the users of the TLS port",
+        Section::Swarm,
+        user::COMMANDS,
+    ),
     swarm::BACKUP.section(Section::Swarm),
     swarm::RESTORE.section(Section::Swarm),
     leaf(

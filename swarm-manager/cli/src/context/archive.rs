@@ -21,6 +21,27 @@ pub(crate) fn read(name: &str, source: impl Read) -> Result<Context, String> {
     Context::parse(&meta, files).map_err(|why| format!("{META_FILE} of {name}: {why}"))
 }
 
+/// Only the owner can read the members when they are unpacked.
+pub(crate) fn write(name: &str, context: &Context) -> io::Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut append = |path: &str, content: &[u8]| {
+        let mut header = tar::Header::new_ustar();
+        header.set_entry_type(tar::EntryType::Regular);
+        header.set_size(content.len() as u64);
+        header.set_mode(0o600);
+        archive.append_data(&mut header, path, content)
+    };
+    let mut meta = context.meta.clone();
+    meta["Name"] = name.into();
+    append(META_FILE, meta.to_string().as_bytes())?;
+    for (endpoint, files) in &context.files {
+        for (name, content) in files {
+            append(&format!("tls/{endpoint}/{name}"), content)?;
+        }
+    }
+    archive.into_inner()
+}
+
 fn members(bytes: &[u8]) -> io::Result<(Vec<u8>, Files)> {
     let (mut meta, mut files) = (None, Files::new());
     // Docker's client does not fill the last block.

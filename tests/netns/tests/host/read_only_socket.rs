@@ -1,10 +1,15 @@
-//! The read-only socket shows what runs where, and nothing that could be a password.
+//! The read-only socket and the role `view` show what runs where, and nothing that could be a password.
 
 use std::fs;
 
 use serde_json::Value;
-use swarm_testkit::{http, lab::Host, netns::run, wait};
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
+use swarm_testkit::{
+    http,
+    lab::{Host, Lab, Plan},
+    netns::run,
+    wait,
+};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, run_with_stdin};
 
 /// Every planted value begins with this.
 const PLANTED: &str = "planted";
@@ -98,9 +103,44 @@ fn plant(swarm: &Swarm) -> [&'static str; 12] {
     ]
 }
 
+/// The replies that a user with the role `view` gets for these paths and for its own.
+fn as_viewer(swarm: &Swarm, paths: &[String]) -> String {
+    let directory = swarm.lab.directory();
+    let client = || {
+        let binary = swarm.manager().swarm_command().get_program().to_owned();
+        let mut client = swarm.lab.client().command(binary.to_str().unwrap());
+        client.env("DOCKER_CONFIG", directory.join("viewer"));
+        client.env_remove("SWARM_HOST");
+        client
+    };
+    let file = directory.join("viewer.tar").display().to_string();
+    let created = swarm.run(&format!("user create jo --role view -o {file}"));
+    created.unwrap();
+    run(client().args(["context", "import", "jo", &file])).unwrap();
+    let reports = ["connections", "services", "drops", "policy"].map(|it| format!("/traffic/{it}"));
+    let bans = ["/swarm.v1/bans".to_owned()];
+    let replies = paths.iter().chain(&reports).chain(&bans).map(|path| {
+        let (words, request) = (
+            ["-c", "jo", "system", "dial-stdio"],
+            format!("GET {path} HTTP/1.0\r\n\r\n"),
+        );
+        let reply = run_with_stdin(client(), &words, &request).unwrap().stdout;
+        let reply = String::from_utf8(reply).unwrap();
+        // The container of an ended task may have gone since it was listed.
+        assert!(
+            [" 200 ", " 404 "].contains(&&reply[8..13]),
+            "{path}: {reply}"
+        );
+        reply
+    });
+    replies.collect()
+}
+
 #[test]
-fn nothing_that_discover_can_read_contains_a_planted_secret() {
-    let swarm = Swarm::up(1).unwrap();
+fn nothing_that_discover_or_view_can_read_contains_a_planted_secret() {
+    let mut lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    lab.host_mut(1).add_option("--tls-addr=0.0.0.0:2376");
+    let swarm = Swarm::on(lab).unwrap();
     let host = swarm.manager();
     let names = plant(&swarm);
     let mut paths = paths(host);
@@ -116,7 +156,8 @@ fn nothing_that_discover_can_read_contains_a_planted_secret() {
     for name in names {
         assert!(whole.contains(&format!("{PLANTED}-{name}")), "{name}");
     }
-    for line in redacted.lines() {
+    let viewed = as_viewer(&swarm, &paths);
+    for line in redacted.lines().chain(viewed.lines()) {
         assert!(
             !line.contains(PLANTED) && !line.contains("SWMTKN"),
             "{line}"
@@ -127,7 +168,10 @@ fn nothing_that_discover_can_read_contains_a_planted_secret() {
         r#""PublishedPort":8080"#,
         r#""Action":"start""#,
     ] {
-        assert!(redacted.contains(shown), "{shown}");
+        assert!(
+            redacted.contains(shown) && viewed.contains(shown),
+            "{shown}"
+        );
     }
 
     // Both clients print their tables from what is left.

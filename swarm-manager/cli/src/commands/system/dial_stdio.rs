@@ -76,7 +76,7 @@ async fn copy_input(
         has_sent = true;
     }
     if has_sent {
-        // The agent abandons a request whose client closes before the reply, as a pipe does.
+        // The agent abandons a slow request some seconds after a half-close, as of a pipe.
         drop(tokio::time::timeout(REPLY_TIMEOUT, replied.notified()).await);
     }
     drop(engine.shutdown().await);

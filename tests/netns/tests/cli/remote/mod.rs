@@ -2,6 +2,7 @@
 
 mod relay;
 mod sshd;
+mod users;
 
 use std::{
     env, fs,

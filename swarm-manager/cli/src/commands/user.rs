@@ -1,0 +1,241 @@
+//! `user`: who may connect to the TLS port. Docker has no such commands.
+
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use rcgen::{CertificateParams, KeyPair};
+use swarm_api::logs::LogSource;
+use swarm_api::swarm::user::{PATH, UserCreated, UserInfo, UserRequest};
+use tempfile::NamedTempFile;
+
+use super::files::STANDARD;
+use super::{Arguments, Command, handler, leaf, list_format, no_flags, remove};
+use crate::app::App;
+use crate::context::{Context, archive};
+use crate::error::{CliError, Outcome};
+use crate::flags::{Flag, Kind, Matches, flag};
+use crate::format::table::{Columns, Row, render};
+use crate::format::{human, time};
+use crate::values::duration;
+
+const NANOS_PER_DAY: u64 = 24 * 3600 * 1_000_000_000;
+
+pub(super) const COMMANDS: &[Command] = &[
+    leaf(
+        "create",
+        "Create a user, and write its file for \"context import\"",
+        "[OPTIONS] NAME",
+        Arguments::Exactly(1),
+        (create_flags, handler!(create)),
+    ),
+    leaf(
+        "ls",
+        "List users",
+        "[OPTIONS]",
+        Arguments::Exactly(0),
+        (ls_flags, handler!(ls)),
+    )
+    .alias(&["list"]),
+    leaf(
+        "rm",
+        "Remove users, and close their connections",
+        "NAME [NAME...]",
+        Arguments::AtLeast(1),
+        (no_flags, handler!(rm)),
+    )
+    .alias(&["remove"]),
+];
+
+const COLUMNS: Columns = Columns {
+    headers: &[
+        ("Expires", "EXPIRES"),
+        ("ExpiresAt", "EXPIRES AT"),
+        ("Fingerprint", "FINGERPRINT"),
+        ("ID", "NAME"),
+        ("Name", "NAME"),
+        ("Role", "ROLE"),
+        ("Services", "SERVICES"),
+    ],
+    table: "table {{.Name}}\\t{{.Role}}\\t{{.Services}}\\t{{.Expires}}",
+    raw: "name: {{.Name}}\\nrole: {{.Role}}\\nservices: {{.Services}}\\nexpires_at: {{.ExpiresAt}}\\n",
+};
+
+fn create_flags() -> Vec<Flag> {
+    let text = |name, help| flag(name, Kind::Text, help);
+    vec![
+        text(
+            "address",
+            "HOST[:PORT] that the user connects to (default: this manager's)",
+        ),
+        text("expires", "Time until the user expires (s|m|h|d)").default("90d"),
+        text(
+            "output",
+            "File to write, or \"-\" for STDOUT (default: NAME.tar)",
+        )
+        .short('o'),
+        text(
+            "role",
+            "What the user may do (\"discover\", \"view\", \"release\", \"admin\")",
+        ),
+        flag(
+            "service",
+            Kind::Strings,
+            "Services that the role \"release\" may change",
+        ),
+    ]
+}
+
+fn ls_flags() -> Vec<Flag> {
+    let quiet = flag("quiet", Kind::Bool, "Only display names");
+    vec![list_format(), quiet.short('q')]
+}
+
+async fn create(app: &mut App, matches: &Matches) -> Outcome {
+    let name = &matches.args[0];
+    let no_role = || CliError::refused("name a role with --role: discover, view, release or admin");
+    let (key, certificate_request) =
+        new_key().map_err(|error| CliError::refused(format!("cannot generate a key: {error}")))?;
+    let request = UserRequest {
+        name: name.clone(),
+        role: matches.given_text("role").ok_or_else(no_role)?.to_owned(),
+        services: matches
+            .strings("service")
+            .into_iter()
+            .map(str::to_owned)
+            .collect(),
+        lifetime: lifetime(matches.text("expires"))?,
+        address: matches.text("address").to_owned(),
+        certificate_request,
+    };
+    let output = matches.given_text("output");
+    let output = output.map_or_else(|| format!("{name}.tar"), str::to_owned);
+    let file = prepare(&output, app.terminal.screen.is_some())?;
+    let created: UserCreated = app.client.post(PATH, &[], &request).await?;
+    let contents = [created.root_certificate, created.certificate, key];
+    let mut context = Context::new(
+        &created.host,
+        false,
+        contents.map(|it| Some(it.into_bytes())),
+    );
+    context.describe(&format!("{name} ({})", request.role));
+    if let Err(error) = archive::write(name, &context).and_then(|it| save(app, file, &output, &it))
+    {
+        // The key is lost, and the name would stay taken.
+        let removed = app.client.delete(&format!("{PATH}/{name}"), &[]).await;
+        let left = removed.map_or(
+            "remove the user and create it again",
+            |()| "no user was created",
+        );
+        return Err(CliError::refused(format!(
+            "cannot write {output}: {error}; {left}"
+        )));
+    }
+    for warning in &created.warnings {
+        app.warn(format_args!("WARNING: {warning}"))?;
+    }
+    if output != STANDARD {
+        app.say(name)?;
+        app.warn(format_args!(
+            "{output} is the only copy of this user's key. On the user's machine, run:\n\n    docker context import swarm {output}\n"
+        ))?;
+    }
+    Ok(())
+}
+
+/// A private key, which the server never sees, and the request for its certificate.
+fn new_key() -> Result<(String, String), rcgen::Error> {
+    let key = KeyPair::generate()?;
+    let request = CertificateParams::default().serialize_request(&key)?;
+    Ok((key.serialize_pem(), request.pem()?))
+}
+
+/// Whole days or one of Go's durations, in nanoseconds.
+fn lifetime(text: &str) -> Result<u64, CliError> {
+    let days = text.strip_suffix('d').and_then(|it| it.parse::<u64>().ok());
+    let other = || u64::try_from(duration::parse(text).ok()?).ok();
+    let nanos = days
+        .map(|it| it.saturating_mul(NANOS_PER_DAY))
+        .or_else(other);
+    nanos.ok_or_else(|| {
+        CliError::refused(format!(
+            "invalid argument {text:?} for \"--expires\" flag: write a time such as 90d or 12h"
+        ))
+    })
+}
+
+/// Fails before there is a user if its file cannot be made. `None` stands for standard output.
+fn prepare(output: &str, is_terminal: bool) -> Result<Option<NamedTempFile>, CliError> {
+    let problem = match output {
+        STANDARD if is_terminal => {
+            "refusing to write a key to a terminal: use --output FILE".into()
+        }
+        STANDARD => return Ok(None),
+        _ if fs::symlink_metadata(output).is_ok() => {
+            format!(
+                "{output} already exists, and may be the only copy of a key: remove it, or use --output"
+            )
+        }
+        _ => {
+            let directory = Path::new(output).parent().unwrap_or_else(|| Path::new(""));
+            match NamedTempFile::new_in(Path::new(".").join(directory)) {
+                Ok(file) => return Ok(Some(file)),
+                Err(error) => format!("cannot write {output}: {}", error.kind()),
+            }
+        }
+    };
+    Err(CliError::refused(problem))
+}
+
+/// Only the owner can read a temporary file.
+fn save(app: &mut App, file: Option<NamedTempFile>, output: &str, bytes: &[u8]) -> io::Result<()> {
+    let Some(mut file) = file else {
+        return app.terminal.write(LogSource::Stdout, bytes);
+    };
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    Ok(file.persist_noclobber(output).map(drop)?)
+}
+
+async fn rm(app: &mut App, matches: &Matches) -> Outcome {
+    remove(app, matches, PATH, &[]).await
+}
+
+async fn ls(app: &mut App, matches: &Matches) -> Outcome {
+    let users: Vec<UserInfo> = app.client.get(PATH, &[]).await?;
+    let rows: Vec<Row> = users.into_iter().map(|user| row(app, user)).collect();
+    let (format, quiet) = (matches.text("format"), matches.on("quiet"));
+    app.put(&render(&COLUMNS, format, quiet, &rows)?)
+}
+
+fn row(app: &App, user: UserInfo) -> Row {
+    let expires = match time::nanos_since(&user.expires_at, app.now()).saturating_neg() {
+        ..=0 => "expired".to_owned(),
+        left => format!("in {}", human::duration(left).to_lowercase()),
+    };
+    let fields = [
+        ("Expires", expires),
+        ("ExpiresAt", user.expires_at),
+        ("Fingerprint", user.fingerprint),
+        ("ID", user.name.clone()),
+        ("Name", user.name),
+        ("Role", user.role),
+        ("Services", user.services.join(",")),
+    ];
+    let fields = fields.into_iter();
+    fields
+        .map(|(key, value)| (key.to_owned(), value.into()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lifetime_is_whole_days_or_one_of_gos_durations() {
+        let read = ["90d", "36h", "-1h", "1.5d", "never"].map(|it| lifetime(it).ok());
+        let [long, short] = [180, 3].map(|halves| Some(halves * NANOS_PER_DAY / 2));
+        assert_eq!(read, [long, short, None, None, None]);
+    }
+}
