@@ -180,16 +180,7 @@ impl ServiceSpec {
     pub fn from_core(spec: &model::ServiceSpec, insert_defaults: bool) -> Self {
         let mut spec = spec.clone();
         if insert_defaults {
-            let configs = [&mut spec.update, &mut spec.rollback];
-            // Jobs cannot have these settings. A client that sends the specification back would be
-            // refused.
-            for config in configs.into_iter().filter(|_| !spec.mode.is_job()) {
-                config.get_or_insert_default().monitor_left_out = false;
-            }
-            spec.task.restart.get_or_insert_default().delay_left_out = false;
-            spec.endpoint.get_or_insert_default();
-            let grace_period = &mut spec.task.container.stop_grace_period;
-            grace_period.get_or_insert(model::DEFAULT_STOP_GRACE_PERIOD);
+            spec.insert_defaults();
         }
         let mut shown: Self = to_json(&spec);
         shown.task_template.runtime = String::from("container");

@@ -50,15 +50,14 @@ pub fn is_same_repository(one: &str, other: &str) -> bool {
 }
 
 /// What the role `release` may not change, without the differences that mean nothing: Docker's
-/// client sorts some lists in every update, and writes empty members in its own way.
+/// client sorts some lists in every update, and docker-py sends the defaults back.
 pub fn frozen(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     copy_permitted(&ServiceSpec::default(), &mut spec);
     spec.notation = Vec::new();
     spec.task_networks_left_out = false;
-    for config in [&mut spec.update, &mut spec.rollback].into_iter().flatten() {
-        config.monitor_left_out = false;
-    }
+    spec.insert_defaults();
+    spec.task.restart.get_or_insert_default().window_left_out = true;
     let container = &mut spec.task.container;
     container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
     container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
@@ -114,6 +113,7 @@ mod tests {
         next.annotations.labels.extend([label]);
         let mut sent = next.clone();
         sent.task.container.mounts.reverse();
+        sent.insert_defaults();
         sent.notation.push("TaskTemplate.Resources".into());
         assert_eq!(release(&web("shop/web:1", 2), &sent), Ok(next));
         assert_eq!(release(&web("a", 500), &web("a", 400)), Ok(web("a", 400)));

@@ -81,6 +81,20 @@ impl ServiceSpec {
         spec.task.container.image = String::from(image);
         spec
     }
+
+    /// Spells out the defaults of settings that the user omitted. The meaning stays the same.
+    pub fn insert_defaults(&mut self) {
+        let configs = [&mut self.update, &mut self.rollback];
+        // Jobs cannot have these settings. A client that sends the specification back would be
+        // refused.
+        for config in configs.into_iter().filter(|_| !self.mode.is_job()) {
+            config.get_or_insert_default().monitor_left_out = false;
+        }
+        self.task.restart.get_or_insert_default().delay_left_out = false;
+        self.endpoint.get_or_insert_default();
+        let grace_period = &mut self.task.container.stop_grace_period;
+        grace_period.get_or_insert(super::DEFAULT_STOP_GRACE_PERIOD);
+    }
 }
 
 /// How many tasks a service has, and on which nodes they run.

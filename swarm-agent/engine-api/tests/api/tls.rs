@@ -112,6 +112,9 @@ async fn the_role_release_changes_only_the_image_and_replicas_of_its_own_service
     let (released, rollback) = (with("Image", json!("busybox:2")), "&rollback=previous");
     assert_eq!(update("web", &released, 0, "").await.status, 200);
     assert_eq!(update("web", &released, 0, rollback).await.status, 200);
+    // As docker-py sends it.
+    let completed = get(&ci, "/services/web?insertDefaults=true").await.json();
+    assert_eq!(update("web", &completed["Spec"], 0, "").await.status, 200);
 
     let only = "the role release may change only";
     let root = json!([{"Type": "bind", "Source": "/", "Target": "/host"}]);
