@@ -16,6 +16,9 @@ const ROOT_NAME: &str = "swarm-user-ca";
 const SERVER_NAME: &str = "swarm-engine-api";
 /// An agent gets a new one for new connections, and uses an old one only while there is no leader.
 const SERVER_LIFETIME: Duration = Duration::from_hours(30 * 24);
+/// How long a certificate outlasts its user. The leader refuses the user by name meanwhile, where
+/// a failed handshake would tell neither the user nor the audit log who has expired.
+const AFTER_EXPIRY: Duration = Duration::from_hours(365 * 24);
 
 pub(crate) fn new_user_root() -> Result<UserRoot, SignError> {
     let root = named_root(ROOT_NAME)?;
@@ -31,7 +34,7 @@ pub(crate) fn sign_user(
     csr_pem: &str,
     user: &UserSpec,
 ) -> Result<(String, String), SignError> {
-    let params = leaf_params(Vec::new(), user.lifetime)?;
+    let params = leaf_params(Vec::new(), user.lifetime + AFTER_EXPIRY)?;
     let usage = ExtendedKeyUsagePurpose::ClientAuth;
     let certificate = sign(root, csr_pem, params, &user.name, usage)?;
     let fingerprint = format!("{:x}", Sha256::digest(certificate.der()));

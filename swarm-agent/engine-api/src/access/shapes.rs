@@ -49,7 +49,18 @@ pub(crate) const INFO: Shape = Shape {
 
 const SWARM: Shape = Shape {
     whole: "NodeID NodeAddr LocalNodeState ControlAvailable RemoteManagers Nodes Managers",
-    parts: &[("Cluster", only("ID Version CreatedAt UpdatedAt"))],
+    parts: &[("Cluster", CLUSTER)],
+};
+
+const CLUSTER: Shape = Shape {
+    whole: "ID Version CreatedAt UpdatedAt RootRotationInProgress DefaultAddrPool SubnetSize \
+            DataPathPort",
+    parts: &[("Spec", CLUSTER_SPEC)],
+};
+
+const CLUSTER_SPEC: Shape = Shape {
+    whole: "Name Orchestration Raft Dispatcher EncryptionConfig",
+    parts: &[("CAConfig", only("NodeCertExpiry ForceRotate"))],
 };
 
 pub(crate) const NODE: Shape = Shape {

@@ -170,18 +170,29 @@ impl Session {
         }
     }
 
+    /// Also returns when this node is demoted, because it would not learn of a removal then.
     async fn until_revoked(&self, grant: &Grant, events: impl Stream<Item = Event> + Unpin) {
-        let name = &self.certificate.name;
-        let mut changes = events.filter(|it| ready(it.kind == "user" && it.id == *name));
+        let node = self.api.swarm.membership().await.node_id;
+        let is_demotion = |event: &Event| {
+            event.kind == "node"
+                && event.id == node.as_str()
+                && event.attributes.contains_key("role.new")
+        };
+        let is_own = |event: &Event| event.kind == "user" && event.id == self.certificate.name;
+        let mut changes = events.filter(|event| ready(is_own(event) || is_demotion(event)));
         let mut confirmed = Instant::now();
         while confirmed.elapsed() < UNCONFIRMED_TIMEOUT {
             // The leader's clock decides about the expiry, and may be behind.
             let left = grant.expires_at.since(now());
             let wait = left.clamp(Duration::from_millis(500), RECHECK_PERIOD);
-            drop(timeout(wait, changes.next()).await);
+            let event = timeout(wait, changes.next()).await.unwrap_or_default();
+            if event.as_ref().is_some_and(is_demotion) {
+                return;
+            }
             match self.grant().await {
                 Ok(_) => confirmed = Instant::now(),
                 Err(error) if error.status() == 401 => return,
+                Err(_) if !self.api.swarm.membership().await.manager => return,
                 Err(_) => {}
             }
         }

@@ -150,6 +150,11 @@ async fn no_spelling_of_a_request_passes_the_read_only_socket() {
         ("HEAD /swarm", "", 403),
         ("GET http://docker/v1.44/swarm", "", 403),
         ("GET /containers/web/attach/ws?stdin=1", upgrade, 403),
+        (
+            "GET /containers/json?filters=%7B%22volume%22:%5B%22/a%22%5D%7D",
+            "",
+            403,
+        ),
         ("GET /nodes/../swarm", "", 404),
         ("GET /nodes/..%2Fswarm", "", 404),
         ("GET //swarm", "", 404),

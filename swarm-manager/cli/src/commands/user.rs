@@ -180,6 +180,9 @@ fn prepare(output: &str, is_terminal: bool) -> Result<Option<NamedTempFile>, Cli
             let directory = Path::new(output).parent().unwrap_or_else(|| Path::new(""));
             match NamedTempFile::new_in(Path::new(".").join(directory)) {
                 Ok(file) => return Ok(Some(file)),
+                Err(_) if !Path::new(".").join(directory).is_dir() => {
+                    format!("cannot write {output}: no such directory")
+                }
                 Err(error) => format!("cannot write {output}: {}", error.kind()),
             }
         }

@@ -24,8 +24,9 @@ use swarm_api::{
 };
 
 use crate::{
-    Containers, Images, System,
+    Containers, Images, Role, System,
     access::{
+        Caller,
         Permission::{Admin, Anyone, Redacted},
         Routes, shapes,
     },
@@ -72,9 +73,15 @@ async fn list(
     State(image_host): State<Arc<dyn Images>>,
     State(system): State<Arc<dyn System>>,
     Extension(version): Extension<ApiVersion>,
+    Extension(Caller { role, .. }): Extension<Caller>,
     query: Query,
 ) -> HandlerResult {
     let filters = parse_filters(&query, filters::CONTAINERS)?;
+    // It would confirm a guess about the mounts, which these roles do not see.
+    if role != Role::Admin && filters.values("volume").is_some() {
+        let text = format!("the filter volume is not permitted for the role {role}");
+        return Err(HttpError::new(403, text).into());
+    }
     let limit = match query.get("limit").map_or("", String::as_str) {
         "" | "0" | "-1" => None,
         text => {

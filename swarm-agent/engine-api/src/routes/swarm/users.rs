@@ -30,8 +30,14 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
     let (_, body) = json_request(request).await?;
     let request: UserRequest = serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
     manager(&api).await?;
-    let (spec, host) = request.to_core(own_port(&api).await)?;
-    let mut warnings = service_warnings(&spec, &api.control.services().await?);
+    let (mut spec, host) = request.to_core(own_port(&api).await)?;
+    let services = api.control.services().await?;
+    for reference in &mut spec.services {
+        if let Some(service) = services.iter().find(|it| it.id.as_str() == reference) {
+            reference.clone_from(&service.spec.annotations.name);
+        }
+    }
+    let mut warnings = service_warnings(&spec, &services);
     if api.tls_address.is_none() {
         warnings.push(format!(
             "this manager has no TLS port: start the agent of a manager with --tls-addr 0.0.0.0:{DEFAULT_PORT}"

@@ -92,6 +92,7 @@ fn users_do_over_tls_what_their_roles_allow_until_they_are_removed() {
 
     a_removal_ends_an_open_terminal(&laptop);
     assert_audited(&swarm);
+    a_demotion_ends_an_open_terminal(&laptop);
 }
 
 fn assert_audited(swarm: &Swarm) {
@@ -134,27 +135,36 @@ fn assert_audited(swarm: &Swarm) {
     }
 }
 
-fn a_removal_ends_an_open_terminal(laptop: &Laptop<'_>) {
-    laptop.ok("docker -c root run -d --name shell --stop-timeout 0 $IMAGE");
+/// Opens a terminal on the second manager as `user`, and runs a command that must end it.
+fn assert_ends_terminal(laptop: &Laptop<'_>, user: &str, words: &str) {
     let mut pty = Pty::open().unwrap();
-    let mut client = laptop.command("exec docker -c root exec -it -e A=planted shell sh");
-    let mut client = pty.spawn(&mut client).unwrap();
+    let line = format!("exec docker -c {user} exec -it -e A=planted shell sh");
+    let mut client = pty.spawn(&mut laptop.command(&line)).unwrap();
     pty.until_shown("echo $((6*7))x\n", "42x").unwrap();
-    laptop.swarm.run("user rm root").unwrap();
+    laptop.swarm.run(words).unwrap();
     let ended = wait::until("the terminal to end", CONVERGE_TIMEOUT, || {
         client
             .try_wait()?
             .ok_or_else(|| anyhow::anyhow!("it is open"))
     });
     ended.unwrap();
+}
+
+fn a_removal_ends_an_open_terminal(laptop: &Laptop<'_>) {
+    laptop.ok("docker -c root run -d --name shell --stop-timeout 0 $IMAGE");
+    assert_ends_terminal(laptop, "root", "user rm root");
     // A new user of that name does not bring the old certificate back.
-    laptop
-        .swarm
-        .run(&format!(
-            "user create root --role admin -o {}/new",
-            laptop.home.display()
-        ))
-        .unwrap();
+    let again = format!(
+        "user create root --role admin -o {}/new",
+        laptop.home.display()
+    );
+    laptop.swarm.run(&again).unwrap();
     laptop.fails("swarm -c root node ls", "user root has been removed");
     laptop.fails("docker -c root node ls", "user root has been removed");
+}
+
+fn a_demotion_ends_an_open_terminal(laptop: &Laptop<'_>) {
+    let flags = format!("--role admin --address {}", laptop.swarm.lab.host(2).ip());
+    import(laptop, "other", &flags);
+    assert_ends_terminal(laptop, "other", "node demote host2");
 }
