@@ -23,12 +23,12 @@ use nix::{
 use serde::{Deserialize, Serialize};
 use swarm_core::model::MountKind;
 use swarm_disk::Survives;
+use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::damaged_file::report_damage;
+use swarm_executor_base::sys::{dir_tree, time};
 
-use crate::{
-    Error, Exit, Timestamp,
-    spec::{ContainerId, ContainerSetup},
-    sys::{blocking::blocking, damaged_file::report_damage, dir_tree, time},
-};
+use crate::spec::{ContainerId, ContainerSetup};
+use crate::{Error, Exit, Timestamp};
 
 const TRANSIENT_PREFIX: &str = ".transient-";
 /// The name of the log in releases before 0.4.0.

@@ -9,13 +9,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
+use swarm_agent_images::image::ImageDefaults;
+use swarm_agent_logs::{LogQuery, LogSource, LogStream};
 use swarm_core::model::{ContainerSpec, LogDriver, ResourceRequirements};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::{Health, HealthPlan, HealthStatus};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::image::ImageDefaults;
-use crate::logs::{LogQuery, LogSource, LogStream};
 use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec};
 use crate::{ContainerFiles, Error, ImageStore, Limit, Timestamp, Volume};
 

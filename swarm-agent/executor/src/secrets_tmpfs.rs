@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
+use swarm_executor_base::sys::dir_tree::descriptor_path;
+use swarm_executor_base::sys::mount_table::is_mount_point;
+use swarm_executor_base::sys::mounts::unmount;
 
 use crate::Error;
-use crate::host::mount_table::is_mount_point;
 use crate::oci::mounts::{OciMount, bind, normalise};
 use crate::spec::{ContainerFile, ContainerId};
-use crate::sys::dir_tree::descriptor_path;
-use crate::sys::mounts::unmount;
 
 /// The names of the mount points of volumes begin with these.
 const SUBPATH: &str = "part";

@@ -9,7 +9,7 @@ use crate::{process, setup, workspace};
 /// release.
 const PACKAGES: [&str; 8] = [
     "--package",
-    "swarm-agent-executor",
+    "swarm-agent-volumes",
     "--package",
     "swarm-manager-replica",
     "--package",

@@ -15,11 +15,11 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{chroot, fchdir};
+use swarm_executor_base::sys::decompress::decompressed;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use self::pack::{Mounts, pack};
 use self::unpack::unpack;
-use crate::sys::decompress::decompressed;
 
 /// Chunks of an archive that wait for a slow client, of [`CHUNK_BYTES`] at most.
 const CHUNKS: usize = 16;

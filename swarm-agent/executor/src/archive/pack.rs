@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
 use rustix::fs::{fgetxattr, major, minor};
+use swarm_executor_base::sys::mounts::is_mount_root;
 use tar::{Builder, EntryType, Header};
 
 use super::attributes::XATTR_PREFIX;
-use crate::sys::mounts::is_mount_root;
 
 /// The only extended attribute that dockerd puts into an archive.
 const CAPABILITY: &str = "security.capability";

@@ -6,10 +6,10 @@ use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
+use swarm_executor_base::sys::mounts::is_mount_root;
 use tar::{Archive, Entry, Header};
 
 use super::attributes::Attributes;
-use crate::sys::mounts::is_mount_root;
 
 /// `owner` replaces the user and the group of every entry.
 pub(super) fn unpack(

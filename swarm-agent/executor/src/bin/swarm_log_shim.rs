@@ -1,4 +1,4 @@
-//! The container logger as a binary of its own; see `swarm_agent_executor::logs::shim`.
+//! The container logger as a binary of its own; see `swarm_agent_logs::shim`.
 
 use std::process::ExitCode;
 

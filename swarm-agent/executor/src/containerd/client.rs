@@ -16,12 +16,12 @@ use containerd_client::services::v1::snapshots::snapshots_client::SnapshotsClien
 use containerd_client::services::v1::tasks_client::TasksClient;
 use containerd_client::services::v1::version_client::VersionClient;
 use containerd_client::services::v1::{CreateNamespaceRequest, Namespace};
+use swarm_executor_base::root_cause;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::Error;
-use crate::error::root_cause;
 
 /// Lists of images and tasks come in one message; containerd itself sends up to 16 MiB.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;

@@ -11,6 +11,7 @@ use containerd_client::types::Envelope;
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 use prost::Message;
 use prost_types::Any;
+use swarm_executor_base::sys::time;
 use tokio::sync::Notify;
 
 use super::container::lifecycle::timestamp;
@@ -18,7 +19,7 @@ use super::container::record::Record;
 use super::{Engine, cgroup, tolerate};
 use crate::executor::Event;
 use crate::spec::ContainerId;
-use crate::{Error, Timestamp, sys::time};
+use crate::{Error, Timestamp};
 
 const EXIT_TOPIC: &str = "/tasks/exit";
 const OOM_TOPIC: &str = "/tasks/oom";
@@ -49,7 +50,7 @@ impl Engine {
     /// So the agent publishes a marker until it receives the marker itself: from then on no event
     /// can be missed.
     async fn watch(engine: &Arc<Self>, delay: &mut Duration) -> Result<(), Error> {
-        let marker = crate::sys::random::random_hex()?;
+        let marker = swarm_executor_base::sys::random::random_hex()?;
         let live = Notify::new();
         tokio::select! {
             ended = Self::listen(engine, &marker, &live, delay) => ended,

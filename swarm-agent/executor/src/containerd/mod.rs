@@ -28,9 +28,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
+use swarm_agent_images::image::retention::ImageRetention;
+use swarm_agent_images::registry::Registries;
+use swarm_agent_logs::{LogQuery, LogStream};
+use swarm_agent_volumes::VolumeStore;
 use swarm_core::model::{ResourceRequirements, Ulimit};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::Health;
+use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::keyed_lock::KeyedLock;
+use swarm_executor_base::sys::time;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::BroadcastStream;
@@ -47,15 +54,10 @@ use crate::executor::{
 };
 use crate::host::HostFeatures;
 use crate::host::apparmor::AppArmor;
-use crate::image::retention::ImageRetention;
-use crate::logs::{LogQuery, LogStream};
-use crate::registry::Registries;
+use crate::oci::init;
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec, LogRotation, uses_volume};
-use crate::sys::blocking::blocking;
-use crate::sys::keyed_lock::KeyedLock;
-use crate::volumes::VolumeStore;
-use crate::{ContainerFiles, Error, PullProgress, Volume, oci::init, sys::time};
+use crate::{ContainerFiles, Error, PullProgress, Volume};
 
 /// Events a slow listener may be behind before it gets [`Event::Resynced`].
 const EVENT_BACKLOG: usize = 1024;

@@ -11,10 +11,12 @@ use crate::{
     PullRequest, PushStep,
 };
 
+pub(super) struct Operations(pub(super) Arc<Engine>);
+
 #[async_trait]
-impl ImageOperations for Arc<Engine> {
+impl ImageOperations for Operations {
     async fn tag(&self, reference: &str, name: &ImageReference) -> Result<Image, Error> {
-        Engine::tag(self, reference, name).await
+        self.0.tag(reference, name).await
     }
 
     async fn push(
@@ -23,15 +25,15 @@ impl ImageOperations for Arc<Engine> {
         platform: &str,
         progress: &mpsc::Sender<(String, PushStep)>,
     ) -> Result<BlobInfo, Error> {
-        Engine::push(self, request, platform, progress).await
+        self.0.push(request, platform, progress).await
     }
 
     async fn save(&self, references: &[String], platform: &str) -> Result<ByteStream, Error> {
-        Engine::save(self, references, platform).await
+        self.0.save(references, platform).await
     }
 
     async fn load(&self, archive: ByteStream, platform: &str) -> Result<Vec<Image>, Error> {
-        Engine::load(self, archive, platform).await
+        self.0.load(archive, platform).await
     }
 
     async fn import(
@@ -40,12 +42,12 @@ impl ImageOperations for Arc<Engine> {
         new: &NewImage,
         platform: &str,
     ) -> Result<Image, Error> {
-        Engine::import(self, files, new, platform).await
+        self.0.import(files, new, platform).await
     }
 
     /// Runs to its end even if the caller stops waiting, so that the container is resumed.
     async fn commit(&self, id: &ContainerId, new: &NewImage, pause: bool) -> Result<Image, Error> {
-        let (engine, id, new) = (Self::clone(self), id.clone(), new.clone());
+        let (engine, id, new) = (Arc::clone(&self.0), id.clone(), new.clone());
         let commit = async move { engine.commit_container(&id, &new, pause).await };
         joined(tokio::spawn(commit)).await
     }

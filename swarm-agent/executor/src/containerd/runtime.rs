@@ -9,13 +9,13 @@ use containerd_client::services::v1::{Plugin, PluginsRequest};
 use prost::Message;
 use prost_types::Any;
 use swarm_core::model::Ulimit;
+use swarm_executor_base::sys::blocking::blocking;
 use tokio::net::UnixStream;
 
 use super::client::Api;
 use super::{ContainerdConfig, Engine};
 use crate::executor::Runtime;
 use crate::host::{HostFeatures, cgroup_tree};
-use crate::sys::blocking::blocking;
 use crate::{Error, host};
 
 pub(crate) const RUNC: &str = "runc";

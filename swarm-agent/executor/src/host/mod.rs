@@ -6,7 +6,6 @@ pub(crate) mod cdi;
 pub(crate) mod cgroup_tree;
 pub(crate) mod cgroups;
 pub(crate) mod devices;
-pub(crate) mod mount_table;
 
 use std::collections::BTreeSet;
 use std::fs;

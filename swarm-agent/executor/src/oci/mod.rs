@@ -28,11 +28,11 @@ pub(crate) mod user;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
+use swarm_agent_images::image::ImageDefaults;
 use swarm_core::model::{ContainerSpec, Ulimit};
 
 use crate::Error;
 use crate::host::HostFeatures;
-use crate::image::ImageDefaults;
 use crate::oci::user::ResolvedUser;
 use crate::spec::{ContainerId, ContainerSetup};
 

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use swarm_agent_images::image::ImageDefaults;
 use swarm_core::model::{ContainerSpec, ULIMITS, Ulimit};
 
 use super::Prepared;
 use crate::Error;
 use crate::host::HostFeatures;
-use crate::image::ImageDefaults;
 use crate::oci::user::ResolvedUser;
 use crate::spec::ContainerId;
 

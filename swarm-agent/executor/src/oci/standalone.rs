@@ -158,10 +158,10 @@ pub(crate) fn set_limits(document: &mut Value, limits: &Value) {
 
 #[cfg(test)]
 mod tests {
+    use swarm_agent_images::image::ImageDefaults;
     use swarm_core::standalone::runtime::DeviceRule;
 
     use super::*;
-    use crate::image::ImageDefaults;
     use crate::oci::build;
     use crate::oci::tests::{assert_only_known_keys, prepared};
     use crate::spec::ContainerId;

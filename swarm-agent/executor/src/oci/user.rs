@@ -2,7 +2,7 @@
 //! group files, with runc's rules (an unknown number is used as it is, an unknown name is an
 //! error).
 
-use crate::error::UserError;
+use swarm_executor_base::UserError;
 
 const MAX_ID: u32 = i32::MAX as u32;
 

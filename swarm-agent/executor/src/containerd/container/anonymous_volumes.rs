@@ -6,16 +6,17 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use swarm_agent_volumes::copy::copy_tree;
 use swarm_core::model::{ContainerSpec, Labels, MountKind};
 use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
+use swarm_executor_base::sys::blocking::{blocking, sync_tree};
+use swarm_executor_base::sys::random::random_hex;
+use swarm_executor_base::sys::time;
 
+use crate::Error;
 use crate::containerd::Engine;
 use crate::executor::Event;
 use crate::spec::ContainerId;
-use crate::sys::blocking::{blocking, sync_tree};
-use crate::sys::random::random_hex;
-use crate::volumes::copy::copy_tree;
-use crate::{Error, sys::time};
 
 impl Engine {
     pub(crate) async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
@@ -81,7 +82,7 @@ fn move_directory(from: &Path, to: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
             copy_tree(&File::open(from)?, &File::open(to)?)?;
             sync_tree(to)?;
-            crate::sys::dir_tree::remove(from)
+            swarm_executor_base::sys::dir_tree::remove(from)
         }
         moved => moved.and_then(|()| swarm_disk::sync_parent(to)),
     }

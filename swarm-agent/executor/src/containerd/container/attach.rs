@@ -10,7 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use futures::future::pending;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use swarm_agent_logs::live::{self, Frame};
+use swarm_agent_logs::{LogQuery, LogSource, LogStream, reader};
 use swarm_core::logs::driver::LogPlan;
+use swarm_executor_base::sys::time;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use tokio::net::unix::pipe;
@@ -21,10 +24,8 @@ use super::record::Record;
 use super::stdio::STDIN;
 use crate::containerd::Engine;
 use crate::executor::Attachment;
-use crate::logs::live::{self, Frame};
-use crate::logs::{LogQuery, LogSource, LogStream, reader};
 use crate::spec::{AttachSpec, ContainerId, closes_stdin};
-use crate::{Error, Timestamp, sys::time};
+use crate::{Error, Timestamp};
 
 /// Chunks, of 64 KiB at most, that wait for a slow client or a slow process.
 const CHANNEL_CHUNKS: usize = 4;

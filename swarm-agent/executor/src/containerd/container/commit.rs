@@ -9,16 +9,16 @@ use containerd_client::services::v1::snapshots::{
     Info, PrepareSnapshotRequest, StatSnapshotRequest,
 };
 use containerd_client::types::Mount;
+use swarm_agent_images::image::compose::OCI_LAYER;
+use swarm_agent_images::registry::Search;
+use swarm_executor_base::sys::blocking::blocking;
 
 use super::init_files;
 use crate::containerd::image::content::{KEEPS_IMAGE, UNCOMPRESSED_LABEL};
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::store::Selected;
 use crate::containerd::{Engine, tolerate};
-use crate::image::compose::OCI_LAYER;
-use crate::registry::Search;
 use crate::spec::ContainerId;
-use crate::sys::blocking::blocking;
 use crate::{BlobInfo, Error, Image, NewImage};
 
 impl Engine {

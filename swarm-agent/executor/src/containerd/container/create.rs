@@ -10,9 +10,13 @@ use containerd_client::services::v1::{Container as Stored, CreateContainerReques
 use containerd_client::types;
 use prost_types::Any;
 use serde_json::Value;
+use swarm_agent_logs::forward::check_logger;
+use swarm_agent_volumes::copy::copy_tree;
+use swarm_agent_volumes::{VolumeStore, check_options};
 use swarm_core::model::{BindMount, Mount, MountKind, Ulimit, VolumeMount};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::HealthPlan;
+use swarm_executor_base::sys::{mount_table, time};
 use tokio::sync::broadcast;
 use tonic::Code;
 
@@ -20,20 +24,20 @@ use super::init_files;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
 use super::volume_mounts::{COPY, fill};
+use crate::Error;
 use crate::container_dir::{ContainerDir, write_file};
 use crate::containerd::image::content::KEEPS_IMAGE;
 use crate::containerd::image::store::LocalImage;
 use crate::containerd::runtime::stored_runtime;
 use crate::containerd::{Engine, joined};
 use crate::executor::{EffectiveConfig, Event, Isolation};
-use crate::host::{HostFeatures, cgroup_tree::cgroups_path, mount_table};
-use crate::logs::forward::check_logger;
+use crate::host::HostFeatures;
+use crate::host::cgroup_tree::cgroups_path;
 use crate::oci::mounts::{normalise, of_user, tmpfs, validate};
+use crate::oci::user;
 use crate::oci::{self, Prepared};
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
-use crate::volumes::{VolumeStore, check_options, copy::copy_tree};
-use crate::{Error, oci::user, sys::time};
 
 const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
 

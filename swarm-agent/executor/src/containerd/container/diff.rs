@@ -6,11 +6,12 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use swarm_executor_base::sys::dir_tree::{descriptor_path, subdirectory};
+
 use crate::Error;
 use crate::containerd::{Engine, joined};
 use crate::executor::{Change, ChangeKind};
 use crate::spec::ContainerId;
-use crate::sys::dir_tree::{descriptor_path, subdirectory};
 
 /// The files of Docker's init layer: those of `init_files`, and the runtime's mount points.
 const RUNTIME_PATHS: [&str; 8] = [

@@ -11,6 +11,7 @@ use containerd_client::services::v1::{
 use futures::StreamExt;
 use prost_types::Any;
 use serde_json::{Value, json};
+use swarm_agent_logs::LogSource;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -23,7 +24,6 @@ use super::stdio::make_fifo;
 use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
 use crate::executor::{ExecOutput, ExecStream};
-use crate::logs::LogSource;
 use crate::oci::process::{all_capabilities, merge_environment, user_value};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, oci::user};
@@ -50,7 +50,7 @@ impl Engine {
         }
         let process = engine.exec_process(id, spec).await?;
         engine.ensure_profile(process["apparmorProfile"].as_str().unwrap_or_default())?;
-        let exec_id = format!("exec-{}", crate::sys::random::random_hex()?);
+        let exec_id = format!("exec-{}", swarm_executor_base::sys::random::random_hex()?);
         let pipes = Pipes::create(&engine.pipes_dir().join(&exec_id), spec)?;
         let request = ExecProcessRequest {
             container_id: id.to_string(),

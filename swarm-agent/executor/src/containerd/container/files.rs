@@ -18,13 +18,13 @@ use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir};
 use serde_json::Value;
+use swarm_executor_base::sys::blocking::blocking;
 
 use super::record::runtime_spec;
 use super::snapshot_mount;
 use crate::containerd::Engine;
 use crate::executor::Status;
 use crate::spec::ContainerId;
-use crate::sys::blocking::blocking;
 use crate::{ContainerFiles, Error};
 
 /// As many as the kernel follows.

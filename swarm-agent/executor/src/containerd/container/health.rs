@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 use swarm_core::worker::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };
+use swarm_executor_base::sys::time;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -23,7 +24,7 @@ use super::record::Record;
 use crate::containerd::Engine;
 use crate::executor::{Event, ExecStream, ProbeCounts};
 use crate::spec::{ContainerId, ExecSpec};
-use crate::{Error, Timestamp, sys::time};
+use crate::{Error, Timestamp};
 
 /// The monitors of all containers that have been started by this agent or were running when it
 /// started.

@@ -11,6 +11,7 @@ use containerd_client::services::v1::{
 use containerd_client::types::Mount;
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 use swarm_disk::Survives;
+use swarm_executor_base::sys::time;
 
 use super::record::Record;
 use crate::container_dir::History;
@@ -19,7 +20,7 @@ use crate::containerd::{Engine, cgroup, shims, tolerate};
 use crate::executor::{Event, Exit};
 use crate::signal::SIGKILL;
 use crate::spec::{ContainerId, stop_grace_period};
-use crate::{Error, ImageReference, Timestamp, sys::time};
+use crate::{Error, ImageReference, Timestamp};
 
 /// Between attempts to reach a containerd that is being restarted.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);

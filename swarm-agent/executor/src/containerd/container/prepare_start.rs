@@ -1,16 +1,16 @@
 //! What a start needs on the host: files, volumes, the AppArmor profile and the logger.
 
+use swarm_agent_logs::forward::Origin;
+use swarm_agent_logs::shim::LogShimConfig;
 use swarm_core::logs::driver::{LogPlan, TagFields};
 use swarm_disk::Survives;
+use swarm_executor_base::sys::blocking::blocking;
 
 use super::record::Record;
 use super::stdio::Stdio;
 use crate::container_dir::{ContainerDir, History, write_file};
 use crate::containerd::Engine;
-use crate::logs::forward::Origin;
-use crate::logs::shim::LogShimConfig;
 use crate::spec::{ContainerId, LogRotation};
-use crate::sys::blocking::blocking;
 use crate::{Error, name_files, oci};
 
 impl Engine {

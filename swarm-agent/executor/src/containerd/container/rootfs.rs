@@ -16,11 +16,11 @@ use containerd_client::types;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MntFlags, umount2};
+use swarm_executor_base::sys::dir_tree::descriptor_path;
 
 use super::snapshot_mount::{mount, read_only};
 use crate::Error;
 use crate::oci::user::Accounts;
-use crate::sys::dir_tree::descriptor_path;
 
 /// Longest account file that is read: some fifteen thousand accounts.
 const MAX_ACCOUNTS_BYTES: u64 = 1 << 20;

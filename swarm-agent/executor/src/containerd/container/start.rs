@@ -5,16 +5,17 @@ use containerd_client::services::v1::{CreateTaskRequest, StartRequest};
 use containerd_client::types::Mount;
 use containerd_client::types::v1::Status as TaskStatus;
 use swarm_disk::Survives;
+use swarm_executor_base::sys::time;
 use tonic::Code;
 
 use super::lifecycle::{CLEANUP_ATTEMPTS, CLEANUP_DELAY, timestamp};
 use super::record::Record;
 use super::stdio::Stdio;
+use crate::Error;
 use crate::container_dir::History;
 use crate::containerd::{Engine, joined, tolerate};
 use crate::executor::{Event, Exit};
 use crate::spec::ContainerId;
-use crate::{Error, sys::time};
 
 impl Engine {
     /// Returns the process identifier on the host.

@@ -20,7 +20,10 @@ use std::{io, process};
 use containerd_client::services::v1::{CloseIoRequest, ResizePtyRequest};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
+use swarm_agent_logs::live;
+use swarm_agent_logs::shim::{FIFO_NAMES, LOG_SHIM_COMMAND, LogShimConfig};
 use swarm_core::model::ContainerSpec;
+use swarm_executor_base::sys::dir_tree;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
@@ -28,10 +31,7 @@ use crate::Error;
 use crate::container_dir::write_file;
 use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
-use crate::logs::live;
-use crate::logs::shim::{FIFO_NAMES, LOG_SHIM_COMMAND, LogShimConfig};
 use crate::spec::ContainerId;
-use crate::sys::dir_tree;
 
 /// The FIFO of stdin in a container's streams directory.
 pub(super) const STDIN: &str = "stdin";

@@ -6,16 +6,17 @@ use std::fs;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use swarm_agent_volumes::Kept;
 use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeMount};
+use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::time;
 use tokio::sync::OwnedMutexGuard;
 
 use super::rootfs::{Mounted, Root};
 use crate::containerd::{Engine, joined};
 use crate::executor::{Container, Status};
 use crate::spec::{ContainerId, uses_volume};
-use crate::sys::blocking::blocking;
-use crate::volumes::Kept;
-use crate::{Error, Volume, sys::time};
+use crate::{Error, Volume};
 
 /// The operation in an error of filling a volume.
 pub(super) const COPY: &str = "copy the image's content to";

@@ -13,14 +13,14 @@ use futures::future::{Either, select};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use prost_types::FieldMask;
+use swarm_agent_images::image::sha256_digest;
+use swarm_agent_images::registry::{Content, MAX_BYTES, Manifest};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use crate::containerd::Engine;
 use crate::containerd::client::{Api, unless_missing};
-use crate::image::sha256_digest;
-use crate::registry::{Content, MAX_BYTES, Manifest};
 use crate::{BlobInfo, BlobStream, Error, PullFailure};
 
 /// On a layer: its diff ID.

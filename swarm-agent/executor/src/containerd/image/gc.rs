@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
+use swarm_agent_images::image::retention::{DiskUse, ImageUse};
+use swarm_agent_images::registry::Repository;
+use swarm_executor_base::sys::time;
 use tokio::time::timeout;
 
 use super::records::{is_dangling, last_used};
 use crate::containerd::Engine;
-use crate::image::retention::{DiskUse, ImageUse};
-use crate::registry::Repository;
-use crate::{Error, Event, Image, ImageReference, PullFailure, Timestamp, sys::time};
+use crate::{Error, Event, Image, ImageReference, PullFailure, Timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 

@@ -11,12 +11,13 @@ use std::time::Duration;
 use containerd_client::services::v1::{
     CreateRequest, DeleteRequest, ListRequest, ListResourcesRequest,
 };
+use swarm_agent_images::image::sha256_digest;
+use swarm_executor_base::sys::time;
 use tonic::Code;
 
+use crate::Error;
 use crate::containerd::client::{Api, unless_missing};
 use crate::containerd::image::unpack::EXTRACT_PREFIX;
-use crate::image::sha256_digest;
-use crate::{Error, sys::time};
 
 /// Marks the leases of this agent.
 const PULL_LABEL: &str = "swarm.pull";
@@ -52,7 +53,7 @@ impl Lease {
     async fn create(api: &Api, successor: Option<String>) -> Result<Self, Error> {
         let lease = Self {
             api: api.clone(),
-            id: format!("swarm-{}", crate::sys::random::random_hex()?),
+            id: format!("swarm-{}", swarm_executor_base::sys::random::random_hex()?),
             successor,
             has_ended: false,
         };

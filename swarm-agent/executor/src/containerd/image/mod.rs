@@ -22,11 +22,12 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use swarm_agent_images::registry::{Search, foreign_platform};
 use tokio_stream::wrappers::BroadcastStream;
 
 use self::pull::Purpose;
 use super::ContainerdExecutor;
-use crate::registry::{Search, foreign_platform};
+use super::operations::Operations;
 use crate::{
     BlobSource, BlobStream, Error, Image, ImageBlobs, ImageOperations, ImageStore, PullOutcome,
     PullProgress, PullRequest,
@@ -90,6 +91,6 @@ impl ImageStore for ContainerdExecutor {
     }
 
     fn operations(&self) -> Option<Arc<dyn ImageOperations>> {
-        Some(Arc::new(Arc::clone(&self.engine)))
+        Some(Arc::new(Operations(Arc::clone(&self.engine))))
     }
 }

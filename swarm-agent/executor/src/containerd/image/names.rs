@@ -2,6 +2,7 @@
 //! stays, untagged.
 
 use containerd_client::services::v1::Image as StoredImage;
+use swarm_agent_images::image::lookup::whole_id;
 
 use super::lease::Lease;
 use super::records::{
@@ -10,7 +11,6 @@ use super::records::{
 };
 use super::store::{LocalImage, if_readable, missing};
 use crate::containerd::Engine;
-use crate::image::lookup::whole_id;
 use crate::{Error, Image, ImageReference};
 
 impl Engine {

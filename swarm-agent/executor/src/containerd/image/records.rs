@@ -8,13 +8,14 @@ use containerd_client::services::v1::{
     Image as StoredImage, ListImagesRequest, Namespace, UpdateImageRequest, UpdateNamespaceRequest,
 };
 use prost_types::FieldMask;
+use swarm_agent_images::registry::is_index;
+use swarm_executor_base::sys::time;
 use tonic::Code;
 
 use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
 use crate::containerd::image::content::descriptor;
-use crate::registry::is_index;
-use crate::{BlobInfo, Error, ImageReference, Timestamp, sys::time};
+use crate::{BlobInfo, Error, ImageReference, Timestamp};
 
 /// The digest by which the image's registry knows it, if that is not the record's target. A pull
 /// through an index makes the manifest of one platform the target; `ctr` and BuildKit the index.

@@ -2,14 +2,14 @@
 //! counts as not there.
 
 use containerd_client::services::v1::Image as StoredImage;
+use swarm_agent_images::image::lookup::{by_digest, whole_id};
+use swarm_agent_images::image::{ImageConfig, ImageDefaults, chain_ids};
+use swarm_agent_images::registry::{Content, ImageManifest, Manifest, Search};
 
 use super::records::{
     self, ORIGIN_LABEL, PARENT_LABEL, PUSHED, is_dangling, is_pulled, label, store_name,
 };
 use crate::containerd::Engine;
-use crate::image::lookup::{by_digest, whole_id};
-use crate::image::{ImageConfig, ImageDefaults, chain_ids};
-use crate::registry::{Content, ImageManifest, Manifest, Search};
 use crate::{BlobInfo, Error, Image, ImageBlobs, ImageReference};
 
 /// A complete image: its layers are unpacked, or can be.

@@ -8,6 +8,8 @@ use containerd_client::services::v1::snapshots::{
     CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
 };
 use containerd_client::types::Mount;
+use swarm_agent_images::image::chain_ids;
+use swarm_executor_base::sys::blocking::sync_tree;
 use tonic::Code;
 
 use super::content::{Blob, descriptor};
@@ -15,8 +17,6 @@ use super::lease::Lease;
 use super::store::{LocalImage, Selected, unusable};
 use crate::containerd::client::unless_missing;
 use crate::containerd::{Engine, joined};
-use crate::image::chain_ids;
-use crate::sys::blocking::sync_tree;
 use crate::{BlobInfo, Error};
 
 pub(crate) const EXTRACT_PREFIX: &str = "extract-";

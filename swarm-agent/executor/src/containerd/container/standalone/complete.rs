@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use swarm_agent_images::image::ImageDefaults;
 use swarm_core::model::{ContainerSpec, Mount, MountKind, ResourceRequirements};
 use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_core::standalone::runtime::{CgroupLimits, RuntimeOptions};
+use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::random::random_hex;
 
 use crate::Error;
 use crate::containerd::{Engine, runtime};
 use crate::host::cgroups::CgroupSupport;
-use crate::image::ImageDefaults;
 use crate::oci::mounts::normalise;
 use crate::spec::ContainerSetup;
-use crate::sys::blocking::blocking;
-use crate::sys::random::random_hex;
 
 /// What the creation has to know of the completion.
 #[derive(Debug, Default)]

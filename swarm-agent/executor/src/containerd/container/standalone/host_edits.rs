@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use containerd_client::types::v1::Status as TaskStatus;
 use serde_json::{Value, json};
 use swarm_core::standalone::runtime::{Namespace, RuntimeOptions, Shm};
+use swarm_executor_base::sys::blocking::blocking;
 
 use super::BASE_SPEC;
 use crate::Error;
@@ -20,7 +21,6 @@ use crate::oci::process::user_value;
 use crate::oci::standalone::shm_bytes;
 use crate::oci::user::{self, ResolvedUser};
 use crate::spec::ContainerId;
-use crate::sys::blocking::blocking;
 
 const HOST_SHM: &str = "/dev/shm";
 

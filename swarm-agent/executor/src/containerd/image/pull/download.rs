@@ -4,13 +4,13 @@
 
 use containerd_client::services::v1::Image as StoredImage;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use swarm_agent_images::registry::{Content, Descriptor, Manifest, Search};
 
 use super::source::Source;
 use crate::containerd::Engine;
 use crate::containerd::client::Api;
 use crate::containerd::image::content::manifest_labels;
 use crate::containerd::image::store::Selected;
-use crate::registry::{Content, Descriptor, Manifest, Search};
 use crate::{Image, PullFailure, PullStep};
 
 /// Layers fetched at the same time, Docker's default.

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::{StreamExt, TryFutureExt};
+use swarm_agent_images::registry::{Fault, Retry, Session};
 
 use super::download::Download;
 use super::source::Source;
 use crate::containerd::image::content::{Blob, UNCOMPRESSED_LABEL, WriteError};
-use crate::registry::{Fault, Retry, Session};
 use crate::{BlobInfo, BlobStream, PullFailure, PullStep};
 
 /// Bytes of a layer between two reports.

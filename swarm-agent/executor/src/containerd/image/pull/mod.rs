@@ -16,6 +16,9 @@ use tokio::time::timeout;
 
 use self::download::Download;
 pub(crate) use self::in_flight::Pulls;
+use swarm_agent_images::image::lookup::whole_id;
+use swarm_agent_images::registry::{Manifest, Repository, Search, version};
+
 use self::source::Source;
 use super::lease::Lease;
 use super::records::{
@@ -23,8 +26,6 @@ use super::records::{
 };
 use super::store::if_readable;
 use crate::containerd::Engine;
-use crate::image::lookup::whole_id;
-use crate::registry::{Manifest, Repository, Search, version};
 use crate::spec::PullRequest;
 use crate::{
     BlobSource, Error, Image, ImageReference, PullFailure, PullOutcome, PullProgress, PullStep,

@@ -1,8 +1,8 @@
 //! Where a pull gets its blobs.
 
 use futures::TryStreamExt;
+use swarm_agent_images::registry::{Descriptor, MAX_BYTES, Manifest, Repository, verify};
 
-use crate::registry::{Descriptor, MAX_BYTES, Manifest, Repository, verify};
 use crate::{BlobSource, PullFailure};
 
 #[derive(Clone, Copy)]

@@ -6,14 +6,14 @@ use std::io::{self, Read};
 use containerd_client::services::v1::{WriteAction, WriteContentRequest};
 use futures::future::try_join;
 use sha2::{Digest, Sha256};
+use swarm_agent_images::image::archive::{File, Files, normalise};
+use swarm_executor_base::sys::decompress::{Compression, decompressed};
+use swarm_executor_base::sys::random::random_hex;
 use tokio::sync::mpsc;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use tonic::Code;
 
 use crate::containerd::client::Api;
-use crate::image::archive::{File, Files, normalise};
-use crate::sys::decompress::{Compression, decompressed};
-use crate::sys::random::random_hex;
 use crate::{ByteStream, Error};
 
 const CHUNK_BYTES: u64 = 256 << 10;

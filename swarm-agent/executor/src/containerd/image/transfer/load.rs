@@ -1,5 +1,11 @@
 //! `docker load`. No image gets its name before all images of the archive are checked and unpacked.
 
+use swarm_agent_images::image::archive::{
+    DOCKER_MANIFEST_FILE, File, Files, OCI_INDEX_FILE, docker_images, oci_images,
+};
+use swarm_agent_images::image::compose::OCI_LAYER;
+use swarm_agent_images::registry::{Manifest, is_digest};
+
 use super::ingest::invalid;
 use super::tree::search_for;
 use crate::containerd::Engine;
@@ -7,11 +13,6 @@ use crate::containerd::image::content::manifest_labels;
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::new_record;
 use crate::containerd::image::store::Selected;
-use crate::image::archive::{
-    DOCKER_MANIFEST_FILE, File, Files, OCI_INDEX_FILE, docker_images, oci_images,
-};
-use crate::image::compose::OCI_LAYER;
-use crate::registry::{Manifest, is_digest};
 use crate::{BlobInfo, ByteStream, Error, Image, ImageReference};
 
 /// Of each image, its name and the digest of its manifest or index.

@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use containerd_client::services::v1::introspection_client::IntrospectionClient;
 use containerd_client::services::v1::{Image as StoredImage, PluginsRequest};
 use serde_json::{Value, json};
+use swarm_agent_images::image::compose::{self, OCI_CONFIG};
+use swarm_agent_images::registry::{Manifest, Platform};
+use swarm_executor_base::sys::time;
 
 use super::ingest::invalid;
 use crate::containerd::Engine;
@@ -14,9 +17,6 @@ use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::{PARENT_LABEL, new_record};
 use crate::containerd::image::store::{Selected, missing, unusable};
 use crate::containerd::image::unpack::sync_directory;
-use crate::image::compose::{self, OCI_CONFIG};
-use crate::registry::{Manifest, Platform};
-use crate::sys::time;
 use crate::{BlobInfo, ByteStream, Error, Image, ImageBlobs, NewImage};
 
 impl Engine {

@@ -1,6 +1,7 @@
 //! `docker push`: the blobs that the registry lacks, then the manifests, the tagged one last.
 
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use swarm_agent_images::registry::{Content, Repository, Uploaded, version};
 use tokio::sync::mpsc;
 
 use super::tree::{Export, Tree};
@@ -8,7 +9,6 @@ use crate::containerd::Engine;
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::{INDEX_LABEL, ORIGIN_LABEL, PUSHED, target};
 use crate::containerd::image::store::missing;
-use crate::registry::{Content, Repository, Uploaded, version};
 use crate::{
     BlobInfo, BlobStream, Error, Image, ImageReference, PullFailure, PullRequest, PushStep,
 };

@@ -5,12 +5,12 @@ use std::io;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use swarm_agent_images::image::archive::{Saved, blob_path, documents};
+use swarm_agent_images::registry::Manifest;
 
 use crate::containerd::Engine;
 use crate::containerd::client::Api;
 use crate::containerd::image::lease::Lease;
-use crate::image::archive::{Saved, blob_path, documents};
-use crate::registry::Manifest;
 use crate::{ByteStream, Error, ImageReference};
 
 const BLOCK_BYTES: u64 = 512;

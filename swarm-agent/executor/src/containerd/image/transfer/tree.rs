@@ -1,9 +1,10 @@
 //! Everything that a manifest or an index refers to.
 
+use swarm_agent_images::registry::{Content, Manifest, Search, foreign_platform};
+
 use crate::containerd::Engine;
 use crate::containerd::image::records::target;
 use crate::containerd::image::store::{LocalImage, unusable};
-use crate::registry::{Content, Manifest, Search, foreign_platform};
 use crate::{BlobInfo, Error, ImageBlobs};
 
 /// Whoever wrote an archive decides how its indexes are nested.

@@ -1,0 +1,12 @@
+//! Helpers without knowledge of containers: directory trees, blocking calls, decompression, locks,
+//! mounts, the clock and random names.
+
+pub mod blocking;
+pub mod damaged_file;
+pub mod decompress;
+pub mod dir_tree;
+pub mod keyed_lock;
+pub mod mount_table;
+pub mod mounts;
+pub mod random;
+pub mod time;

@@ -1,0 +1,80 @@
+//! The host's mounts, from `/proc/self/mountinfo` (proc_pid_mountinfo(5)).
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct HostMount {
+    pub point: PathBuf,
+    /// Mounts below it propagate in both directions.
+    pub shared: bool,
+    /// It receives the mounts of another one.
+    pub slave: bool,
+}
+
+/// The mount that a path is on.
+pub fn containing(path: &Path) -> io::Result<HostMount> {
+    let table = fs::read("/proc/self/mountinfo")?;
+    find(&String::from_utf8_lossy(&table), &fs::canonicalize(path)?)
+        .ok_or_else(|| io::Error::other("not in the mount table"))
+}
+
+pub fn is_mount_point(path: &Path) -> io::Result<bool> {
+    Ok(containing(path)?.point == fs::canonicalize(path)?)
+}
+
+/// A mount point at `directory` or below it.
+pub fn first_below(directory: &Path) -> io::Result<Option<PathBuf>> {
+    let (table, directory) = (
+        fs::read("/proc/thread-self/mountinfo")?,
+        fs::canonicalize(directory)?,
+    );
+    let table = String::from_utf8_lossy(&table);
+    let mut points = table.lines().filter_map(parse).map(|mount| mount.point);
+    Ok(points.find(|point| point.starts_with(&directory)))
+}
+
+/// Of two mounts at one place the later one is visible, and `max_by_key` returns the last.
+fn find(table: &str, path: &Path) -> Option<HostMount> {
+    let mounts = table.lines().filter_map(parse);
+    let above = mounts.filter(|mount| path.starts_with(&mount.point));
+    above.max_by_key(|mount| mount.point.as_os_str().len())
+}
+
+fn parse(line: &str) -> Option<HostMount> {
+    let mut fields = line.split(' ');
+    let point = fields.nth(4)?.replace("\\040", " ").replace("\\134", "\\");
+    let optional: Vec<_> = fields.skip(1).take_while(|field| *field != "-").collect();
+    let has = |tag| optional.iter().any(|field| field.starts_with(tag));
+    Some(HostMount {
+        point: point.into(),
+        shared: has("shared:"),
+        slave: has("master:"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_on_the_innermost_and_latest_mount_above_it() {
+        let table = "1 0 8:1 / / rw shared:1 - ext4 /dev/a rw\n\
+                     2 1 0:2 / /a\\040b rw shared:2 - tmpfs x rw\n\
+                     3 2 0:3 / /a\\040b rw master:2 - tmpfs x rw\n\
+                     4 1 0:4 / /srv rw - tmpfs shared:9 rw\n";
+        for (path, point, shared, slave) in [
+            ("/srv2", "/", true, false),
+            ("/a b/c", "/a b", false, true),
+            ("/srv", "/srv", false, false),
+        ] {
+            let expected = HostMount {
+                point: point.into(),
+                shared,
+                slave,
+            };
+            assert_eq!(find(table, Path::new(path)), Some(expected));
+        }
+    }
+}

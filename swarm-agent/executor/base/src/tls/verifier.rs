@@ -1,0 +1,142 @@
+//! Verifies a server's certificate by the rules that Docker has from Go.
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::parse_x509_certificate;
+
+#[derive(Debug)]
+struct Trust {
+    certificates: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+}
+
+impl Trust {
+    fn with_system(mut certificates: Vec<CertificateDer<'static>>) -> Self {
+        certificates.extend(rustls_native_certs::load_native_certs().certs);
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        Self {
+            certificates,
+            roots,
+        }
+    }
+
+    /// Whether a server's certificate is trusted by the rules of Go that webpki lacks.
+    fn trusts(&self, der: &[u8], leaf: &X509Certificate<'_>) -> bool {
+        let is_issuer = |ca: X509Certificate<'_>| {
+            ca.is_ca()
+                && ca.subject() == leaf.issuer()
+                && matches!(ca.name_constraints(), Ok(None))
+                && leaf.verify_signature(Some(ca.public_key())).is_ok()
+        };
+        let is_for_servers = leaf.extended_key_usage().is_ok_and(|usage| {
+            usage.is_none_or(|usage| usage.value.server_auth || usage.value.any)
+        });
+        let mut all = self.certificates.iter();
+        is_for_servers
+            && all.any(|known| {
+                **known == *der
+                    || (leaf.is_ca()
+                        && parse_x509_certificate(known).is_ok_and(|(_, ca)| is_issuer(ca)))
+            })
+    }
+}
+
+/// Like Go's verifier, it accepts a server certificate that is itself among the trusted ones, or
+/// that has CA:TRUE and is signed by one. `openssl req -x509` writes such certificates by default,
+/// and webpki refuses them.
+#[derive(Debug)]
+pub struct Verifier {
+    /// `None`: the server only has to own the key of its certificate.
+    trust: Option<Trust>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    /// Trusts these certificates and the system's.
+    pub fn trusting(own: Vec<CertificateDer<'static>>, provider: &CryptoProvider) -> Self {
+        Self {
+            trust: Some(Trust::with_system(own)),
+            ..Self::accepting_any(provider)
+        }
+    }
+
+    /// For an insecure registry, and for `syslog-tls-skip-verify`.
+    pub const fn accepting_any(provider: &CryptoProvider) -> Self {
+        Self {
+            trust: None,
+            algorithms: provider.signature_verification_algorithms,
+        }
+    }
+}
+
+fn check_validity(parsed: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    if now < parsed.validity().not_before.timestamp() {
+        return Err(CertificateError::NotValidYet);
+    }
+    if now > parsed.validity().not_after.timestamp() {
+        return Err(CertificateError::Expired);
+    }
+    Ok(())
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if let Some(trust) = &self.trust {
+            let parsed = ParsedCertificate::try_from(leaf)?;
+            if let Ok((_, fields)) = parse_x509_certificate(leaf)
+                && trust.trusts(leaf, &fields)
+            {
+                check_validity(&fields, now)?;
+            } else {
+                let all = self.algorithms.all;
+                verify_server_cert_signed_by_trust_anchor(&parsed, &trust.roots, chain, now, all)?;
+            }
+            verify_server_name(&parsed, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        match self.trust {
+            Some(_) => verify_tls12_signature(message, leaf, signature, &self.algorithms),
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        match self.trust {
+            Some(_) => verify_tls13_signature(message, leaf, signature, &self.algorithms),
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

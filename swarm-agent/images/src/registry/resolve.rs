@@ -1,0 +1,71 @@
+//! Resolves an image reference in its registry, without fetching the image: how a client pins a tag
+//! to a digest before it sends it to a cluster.
+
+use swarm_core::image_reference::ImageReference;
+use swarm_executor_base::{Error, PullFailure};
+
+use super::manifest::{Content, Manifest, version};
+use super::platform::Platform;
+use super::repository::Repository;
+use super::settings::Registries;
+use crate::PullRequest;
+
+/// What a reference means in its registry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ResolvedImage {
+    pub media_type: String,
+    /// Digest of the manifest or index.
+    pub digest: String,
+    /// Size of the manifest itself, not of the image.
+    pub size_bytes: u64,
+    /// Operating system and architecture, in the image specification's spelling.
+    pub platforms: Vec<(String, String)>,
+}
+
+/// Asks a mirror or the registry.
+pub async fn resolve_image(
+    request: &PullRequest,
+    registries: &Registries,
+) -> Result<ResolvedImage, Error> {
+    let reference = ImageReference::parse(&request.image)?;
+    let resolve = async {
+        let repository = Repository::new(registries, &reference, request.auth.as_ref())?;
+        let manifest = repository.manifest(version(&reference)).await?;
+        let platforms = platforms(&repository, &manifest).await?;
+        Ok(ResolvedImage {
+            media_type: manifest.media_type,
+            size_bytes: manifest.bytes.len() as u64,
+            digest: manifest.digest,
+            platforms,
+        })
+    };
+    resolve.await.map_err(|failure| Error::NoSuchImage {
+        image: request.image.clone(),
+        failure: Some(failure),
+    })
+}
+
+/// Empty, which excludes no node, if an index does not name the platforms of all its images.
+async fn platforms(
+    repository: &Repository,
+    manifest: &Manifest,
+) -> Result<Vec<(String, String)>, PullFailure> {
+    let platforms = match &manifest.content {
+        Content::Index(entries) => {
+            let relevant = entries.iter();
+            let relevant = relevant.filter(|entry| entry.is_image() || entry.platform.is_some());
+            let named: Option<Vec<_>> = relevant.map(|entry| entry.platform.clone()).collect();
+            named.unwrap_or_default()
+        }
+        Content::Image(image) => {
+            let bytes = repository.config(&image.config).await?;
+            let platform = serde_json::from_slice::<Platform>(&bytes);
+            vec![platform.map_err(|error| PullFailure::Malformed {
+                what: "image configuration",
+                reason: error.to_string(),
+            })?]
+        }
+    };
+    let pairs = platforms.into_iter();
+    Ok(pairs.map(|found| (found.os, found.architecture)).collect())
+}

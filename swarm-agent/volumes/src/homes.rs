@@ -1,0 +1,363 @@
+//! The files by which a node takes part in the homes and moves of volumes. What to do with them is
+//! decided by [`swarm_core::volumes::node_step`].
+//!
+//! ```text
+//! NAME/home.json            the stamp: which data this is, and its seal
+//! .incoming/NAME/           the staging directory of a move to this node, with incoming.json
+//! .outgoing/NAME/           the copier's index at the source of a move
+//! .removed/NAME             the identifier of the data that `volume rm` has removed
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use serde::{Serialize, de::DeserializeOwned};
+use swarm_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
+use swarm_disk::Survives;
+use swarm_executor_base::Error;
+use swarm_executor_base::sys::random::random_hex;
+use swarm_executor_base::sys::{dir_tree, time};
+
+use super::{Record, STAGING_PREFIX, Volume, VolumeStore, check_name, discard};
+
+const STAMP: &str = "home.json";
+const PROGRESS: &str = "incoming.json";
+const INCOMING: &str = ".incoming";
+const OUTGOING: &str = ".outgoing";
+const REMOVED: &str = ".removed";
+
+/// The volumes of a node, as the swarm's records concern them. Every method blocks, and what it
+/// changes survives a power cut.
+#[derive(Clone, Debug)]
+pub struct VolumeDisk(VolumeStore);
+
+impl VolumeDisk {
+    /// `state_dir` is the executor's.
+    pub fn new(state_dir: &Path) -> Self {
+        Self(VolumeStore {
+            root: state_dir.join("volumes"),
+            restoring: Arc::default(),
+        })
+    }
+
+    fn path(&self, directory: &str, name: &str) -> Result<PathBuf, Error> {
+        check_name(name)?;
+        Ok(self.0.root.join(directory).join(name))
+    }
+
+    pub fn volume(&self, name: &str) -> Result<Option<Volume>, Error> {
+        self.0.get(name)
+    }
+
+    pub fn stamp(&self, name: &str) -> Result<Option<Stamp>, Error> {
+        read(&self.path("", name)?.join(STAMP))
+    }
+
+    pub fn read(&self, name: &str) -> Result<OnDisk, Error> {
+        let stamp = self.stamp(name)?;
+        let copy = self
+            .0
+            .get(name)?
+            .filter(|it| it.needs_mount() || it.mountpoint.exists());
+        let copy = copy.map(|volume| LocalCopy {
+            stamp,
+            has_options: volume.needs_mount(),
+            is_empty: !volume.needs_mount()
+                && !fs::read_dir(&volume.mountpoint).is_ok_and(|mut it| it.next().is_some()),
+        });
+        let staging = self.path(INCOMING, name)?;
+        let incoming = read(&staging.join(PROGRESS))?;
+        Ok(OnDisk {
+            copy,
+            incoming: incoming.or_else(|| staging.exists().then(Incoming::default)),
+            removed: read(&self.path(REMOVED, name)?)?,
+        })
+    }
+
+    /// Carries out a step that changes the disk, and returns whether it was one.
+    pub fn apply(&self, name: &str, step: &NodeStep) -> Result<bool, Error> {
+        let (own, staging) = (self.path("", name)?, self.path(INCOMING, name)?);
+        match step {
+            NodeStep::Write(stamp) => {
+                write(&own.join(STAMP), stamp)?;
+                self.forget_removal(name)?;
+            }
+            NodeStep::Create(stamp) => {
+                self.clear_name(name)?;
+                let none = BTreeMap::new();
+                let add_stamp = |data: &Path| write(&data.with_file_name(STAMP), stamp);
+                self.0.ensure(name, &none, &none, time::now(), add_stamp)?;
+            }
+            NodeStep::Install(stamp) => {
+                self.clear_name(name)?;
+                write(&staging.join(STAMP), stamp)?;
+                rename(&staging, &own)?;
+                remove(&own.join(PROGRESS))?;
+                self.forget_removal(name)?;
+            }
+            NodeStep::SetAside => self.set_aside(name, &own)?,
+            NodeStep::SetAsideIncoming => self.set_aside(name, &staging)?,
+            NodeStep::Delete => {
+                tracing::info!(
+                    volume = name,
+                    "deleting the sealed copy of a volume that has moved"
+                );
+                // A task may wait for the name. The next agent finishes what this thread does not.
+                let aside = self.hide(&own)?;
+                std::thread::spawn(move || {
+                    if let Err(error) = discard(&aside) {
+                        tracing::warn!(%error, "cannot delete a copy; the next start tries again");
+                    }
+                });
+            }
+            NodeStep::DeleteIncoming => discard(&self.hide(&staging)?)?,
+            NodeStep::Rest | NodeStep::Report(_) | NodeStep::Measure | NodeStep::Copy { .. } => {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Sets aside what is left of a volume whose data directory is gone.
+    fn clear_name(&self, name: &str) -> Result<(), Error> {
+        let own = self.path("", name)?;
+        if own.exists() && !own.join("_data").exists() {
+            self.set_aside(name, &own)?;
+        }
+        Ok(())
+    }
+
+    /// Makes a directory a volume of a new name, which containers can mount and no prune removes.
+    fn set_aside(&self, name: &str, from: &Path) -> Result<(), Error> {
+        let (start, suffix) = (name.get(..200).unwrap_or(name), random_hex()?);
+        let aside = format!("{start}.aside-{}", suffix.get(..8).unwrap_or(&suffix));
+        let to = self.path("", &aside)?;
+        rename(from, &to)?;
+        tracing::warn!(
+            volume = name,
+            aside,
+            "a copy that is not the swarm's is set aside"
+        );
+        let stamp = Stamp {
+            is_kept: true,
+            ..Stamp::default()
+        };
+        write(&to.join(STAMP), &stamp)?;
+        remove(&to.join(PROGRESS))
+    }
+
+    fn hide(&self, path: &Path) -> Result<PathBuf, Error> {
+        let aside = self
+            .0
+            .root
+            .join(format!("{STAGING_PREFIX}{}", random_hex()?));
+        rename(path, &aside)?;
+        Ok(aside)
+    }
+
+    /// The directory into which the move copies. It is made if the move has none yet.
+    pub fn staging(
+        &self,
+        name: &str,
+        incoming: &Incoming,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<PathBuf, Error> {
+        let staging = self.path(INCOMING, name)?;
+        let data = staging.join("_data");
+        if !staging.exists() {
+            fs::create_dir_all(&data).map_err(Error::file("create", &data))?;
+            let record = Record {
+                labels: labels.clone(),
+                options: BTreeMap::new(),
+                created_at: time::now(),
+            };
+            record.write(&staging)?;
+            for directory in staging.ancestors().take(2) {
+                swarm_disk::sync_parent(directory).map_err(Error::file("sync", directory))?;
+            }
+            self.note_incoming(name, incoming)?;
+        }
+        Ok(data)
+    }
+
+    /// Records how far the staging directory is.
+    pub fn note_incoming(&self, name: &str, incoming: &Incoming) -> Result<(), Error> {
+        write(&self.path(INCOMING, name)?.join(PROGRESS), incoming)
+    }
+
+    /// The space that is left for volumes.
+    pub fn free_bytes(&self) -> Result<u64, Error> {
+        let found = rustix::fs::statvfs(&self.0.root).map_err(io::Error::from);
+        let found = found.map_err(Error::file("measure", &self.0.root))?;
+        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+    }
+
+    /// Where the copier keeps what it has sent of a volume.
+    pub fn index(&self, name: &str) -> Result<PathBuf, Error> {
+        self.path(OUTGOING, name)
+    }
+
+    /// The next pass of the volume is then a full one.
+    pub fn forget_index(&self, name: &str) -> Result<(), Error> {
+        let index = self.index(name)?;
+        if index.exists() {
+            dir_tree::remove(&index).map_err(Error::file("remove", index))?;
+        }
+        Ok(())
+    }
+
+    pub fn forget_removal(&self, name: &str) -> Result<(), Error> {
+        remove(&self.path(REMOVED, name)?)
+    }
+
+    /// The volumes of which something is kept outside their own directory.
+    pub fn leftovers(&self) -> BTreeSet<String> {
+        let lists = [INCOMING, OUTGOING, REMOVED].map(|it| fs::read_dir(self.0.root.join(it)));
+        let entries = lists.into_iter().flatten().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        names.filter(|name| check_name(name).is_ok()).collect()
+    }
+}
+
+impl VolumeStore {
+    pub(super) fn stamp(&self, name: &str) -> Result<Option<Stamp>, Error> {
+        read(&self.root.join(name).join(STAMP))
+    }
+
+    /// Refuses the copy that a move has left behind, or is about to.
+    pub(super) fn check_unsealed(&self, name: &str) -> Result<(), Error> {
+        match self.stamp(name)? {
+            Some(stamp) if stamp.sealed != 0 => Err(Error::VolumeSealed {
+                name: name.to_owned(),
+            }),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Notes that the operator has removed the data with this stamp, which was thus not lost.
+    pub(super) fn note_removal(&self, name: &str, stamp: Option<&Stamp>) -> Result<(), Error> {
+        let Some(stamp) = stamp.filter(|it| !it.id.is_empty()) else {
+            return Ok(());
+        };
+        let directory = self.root.join(REMOVED);
+        fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
+        write(&directory.join(name), &stamp.id)
+    }
+}
+
+/// A damaged file counts as missing. The volume then waits for `volume adopt`, if it is kept.
+fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+            ) =>
+        {
+            Ok(None)
+        }
+        Err(error) => Err(Error::file("read", path)(error)),
+    }
+}
+
+fn write(path: &Path, value: &impl Serialize) -> Result<(), Error> {
+    let json = serde_json::to_vec(value).map_err(io::Error::from);
+    json.and_then(|json| swarm_disk::replace(path, &json, 0o644, Survives::PowerCut))
+        .map_err(Error::file("write", path))
+}
+
+fn remove(path: &Path) -> Result<(), Error> {
+    if !path.exists() {
+        return Ok(());
+    }
+    swarm_disk::remove(path).map_err(Error::file("remove", path))
+}
+
+fn rename(from: &Path, to: &Path) -> Result<(), Error> {
+    let renamed = fs::rename(from, to).and_then(|()| swarm_disk::sync_parent(to));
+    let synced = renamed.and_then(|()| swarm_disk::sync_parent(from));
+    synced.map_err(Error::file("rename", from))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_executor_base::Timestamp;
+
+    use super::*;
+
+    fn disk() -> (tempfile::TempDir, VolumeDisk, Stamp) {
+        let directory = tempfile::tempdir().unwrap();
+        VolumeStore::open(directory.path()).unwrap();
+        let stamp = Stamp {
+            id: "a".repeat(25).parse().unwrap(),
+            ..Stamp::default()
+        };
+        let disk = VolumeDisk::new(directory.path());
+        (directory, disk, stamp)
+    }
+
+    fn ensure(disk: &VolumeDisk, name: &str) -> Result<Volume, Error> {
+        let none = BTreeMap::new();
+        disk.0.ensure(name, &none, &none, Timestamp(1), |_| Ok(()))
+    }
+
+    #[test]
+    fn no_container_gets_a_sealed_volume_until_it_is_set_aside() {
+        let (_directory, disk, stamp) = disk();
+        let file = ensure(&disk, "data").unwrap().mountpoint.join("file");
+        fs::write(file, "old").unwrap();
+        let sealed = Stamp { sealed: 7, ..stamp };
+        disk.apply("data", &NodeStep::Write(sealed)).unwrap();
+        let refused = ensure(&disk, "data").unwrap_err();
+        assert!(matches!(refused, Error::VolumeSealed { .. }));
+        disk.apply("data", &NodeStep::SetAside).unwrap();
+        let [aside] = &disk.0.list().unwrap()[..] else {
+            panic!("one volume is left");
+        };
+        assert!(aside.name.starts_with("data.aside-"));
+        let file = ensure(&disk, &aside.name).unwrap().mountpoint.join("file");
+        assert_eq!(fs::read_to_string(file).unwrap(), "old");
+    }
+
+    #[test]
+    fn a_staging_directory_is_no_volume_until_it_is_installed_with_its_labels() {
+        let (_directory, disk, stamp) = disk();
+        let labels = BTreeMap::from([("a".to_owned(), "1".to_owned())]);
+        let incoming = Incoming {
+            epoch: 3,
+            ..Incoming::default()
+        };
+        let data = disk.staging("data", &incoming, &labels).unwrap();
+        fs::write(data.join("file"), "new").unwrap();
+        assert_eq!(disk.0.list().unwrap(), []);
+        assert_eq!(disk.read("data").unwrap().incoming, Some(incoming));
+        disk.apply("data", &NodeStep::Install(stamp.clone()))
+            .unwrap();
+        let copy = LocalCopy {
+            stamp: Some(stamp),
+            ..LocalCopy::default()
+        };
+        let installed = OnDisk {
+            copy: Some(copy),
+            ..OnDisk::default()
+        };
+        assert_eq!(disk.read("data").unwrap(), installed);
+        assert_eq!(disk.volume("data").unwrap().unwrap().labels, labels);
+        assert!(disk.leftovers().is_empty());
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_removal_by_the_operator_is_told_from_a_loss() {
+        let (_directory, disk, stamp) = disk();
+        disk.apply("data", &NodeStep::Create(stamp.clone()))
+            .unwrap();
+        fs::remove_dir(disk.0.data("data").unwrap()).unwrap();
+        assert_eq!(disk.read("data").unwrap(), OnDisk::default());
+        disk.0.remove("data", Vec::new()).unwrap();
+        assert_eq!(disk.read("data").unwrap().removed, Some(stamp.id));
+    }
+}
