@@ -8,7 +8,6 @@ pub(crate) mod check;
 pub(crate) mod container;
 pub(crate) mod cpus;
 pub(crate) mod csv;
-pub(crate) mod duration;
 pub(crate) mod env_file;
 pub(crate) mod file;
 pub(crate) mod go;
@@ -20,6 +19,7 @@ pub(crate) mod shell;
 pub(crate) mod since;
 
 pub(crate) use swarm_api::container::ulimit;
+pub(crate) use swarm_core::go_duration as duration;
 
 /// `key=value` texts as a map. A text without `=` has an empty value; the last text of a key wins.
 pub(crate) fn pairs(texts: &[String]) -> BTreeMap<String, String> {

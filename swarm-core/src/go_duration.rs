@@ -1,5 +1,11 @@
 //! Go's durations: `1h2m3.5s` to nanoseconds and back.
 
+use alloc::{
+    borrow::ToOwned as _,
+    format,
+    string::{String, ToString as _},
+};
+
 const UNITS: [(&str, f64); 8] = [
     ("ns", 1.0),
     ("us", 1e3),
@@ -12,7 +18,7 @@ const UNITS: [(&str, f64); 8] = [
 ];
 
 /// Reads a duration as nanoseconds.
-pub(crate) fn parse(text: &str) -> Result<i64, String> {
+pub fn parse(text: &str) -> Result<i64, String> {
     let invalid = || format!("time: invalid duration {text:?}");
     let (sign, mut rest) = match text.as_bytes().first() {
         Some(b'-') => (-1, &text[1..]),
@@ -74,7 +80,7 @@ fn nanoseconds(number: &str, unit: f64) -> Option<i128> {
 }
 
 /// Prints nanoseconds as Go does: `2160h0m0s`, `1.5s`, `20ms`.
-pub(crate) fn format(nanos: i64) -> String {
+pub fn format(nanos: i64) -> String {
     let sign = if nanos < 0 { "-" } else { "" };
     let total = nanos.unsigned_abs();
     if total == 0 {
