@@ -47,7 +47,7 @@ fn what_jobs_health_checks_and_log_drivers_cannot_do_is_refused() {
     });
     let driver = changed(|spec| {
         spec.task.log_driver = Some(LogDriver {
-            name: "gelf".to_string(),
+            name: "gcplogs".to_string(),
             ..LogDriver::default()
         });
     });
@@ -74,7 +74,7 @@ fn what_jobs_health_checks_and_log_drivers_cannot_do_is_refused() {
             retries,
             "ContainerSpec: Retries in HealthConfig cannot be negative",
         ),
-        (driver, "the log driver 'gelf' is not supported"),
+        (driver, "the log driver 'gcplogs' is not supported"),
     ] {
         let refused = refusal(&mut cluster, spec);
         assert_eq!(refused, (Code::InvalidArgument, text.to_string()));

@@ -1,7 +1,7 @@
 //! Log drivers: validates their options, with Docker's error texts, and prepares them for the node
 //! that runs the container.
 
-use alloc::{borrow::ToOwned, collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::{borrow::ToOwned, boxed::Box, collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv6Addr;
 
 use regex::Regex;
@@ -12,8 +12,16 @@ use crate::{
     model::{Labels, LogDriver},
 };
 
+mod collector;
 mod tag;
 
+pub use collector::{
+    Collector,
+    cloudwatch::CloudWatch,
+    fluentd::Fluentd,
+    gelf::{Gelf, GelfCompression},
+    splunk::{SPLUNK_TOKEN, Splunk, SplunkFormat},
+};
 pub use tag::TagFields;
 
 /// Where the output of a container goes. Unless it is discarded, it is also kept in rotated files
@@ -39,6 +47,8 @@ pub enum LogTarget {
         #[serde(default)]
         tls: Option<SyslogTls>,
     },
+    /// To a log collector.
+    Collector(Box<Collector>),
     /// Nowhere: the output is lost.
     Discard,
 }
@@ -79,8 +89,7 @@ pub struct LogPlan {
     pub max_size: Option<u64>,
     /// Largest number of files. `None` means the node's default.
     pub max_files: Option<u32>,
-    /// Template of the tag. `None` means the container's short identifier for journald and syslog,
-    /// and no tag else.
+    /// Template of the tag. `None` means the driver's default, which for files is no tag.
     pub tag: Option<String>,
     /// Rotated files are compressed.
     pub compress: bool,
@@ -138,6 +147,9 @@ pub enum LogRefusal {
     /// Docker has this driver or option.
     #[error("{0} is not supported")]
     Unsupported(String),
+    /// The driver needs this option.
+    #[error("must specify a value for log opt '{0}'")]
+    Missing(String),
     /// An option has a value that cannot be used.
     #[error("invalid log opt '{option}': {reason}")]
     Value {
@@ -158,24 +170,22 @@ impl LogRefusal {
 }
 
 /// Docker's other built-in drivers.
-const UNSUPPORTED_DRIVERS: [&str; 6] =
-    ["awslogs", "etwlogs", "fluentd", "gcplogs", "gelf", "splunk"];
+const UNSUPPORTED_DRIVERS: [&str; 2] = ["etwlogs", "gcplogs"];
 
 /// Options that every driver takes. As in Docker, the cache is the node's copy of what goes to a
 /// server, so its options mean nothing to drivers that only write files.
-const COMMON: [&str; 11] = [
+const COMMON: [&str; 7] = [
     "mode",
     "max-buffer-size",
     "tag",
-    "labels",
-    "labels-regex",
-    "env",
-    "env-regex",
     "cache-disabled",
     "cache-max-size",
     "cache-max-file",
     "cache-compress",
 ];
+
+/// Every driver takes these but `awslogs`, whose events have no attributes.
+const OF_ATTRIBUTES: [&str; 4] = ["labels", "labels-regex", "env", "env-regex"];
 
 /// Docker accepts these. Here the cache has the same attributes as the server's lines.
 const UNSUPPORTED: [&str; 5] = [
@@ -189,10 +199,14 @@ const UNSUPPORTED: [&str; 5] = [
 const OF_FILES: &[&str] = &["max-size", "max-file", "compress"];
 
 /// The further options of each driver.
-const DRIVERS: [(&str, &[&str]); 4] = [
+const DRIVERS: [(&str, &[&str]); 8] = [
+    ("awslogs", collector::cloudwatch::OPTIONS),
+    ("fluentd", collector::fluentd::OPTIONS),
+    ("gelf", collector::gelf::OPTIONS),
     ("journald", &[]),
     ("json-file", OF_FILES),
     ("local", OF_FILES),
+    ("splunk", collector::splunk::OPTIONS),
     (
         "syslog",
         &[
@@ -212,12 +226,34 @@ const TLS_CA_CERT: &str = "syslog-tls-ca-cert";
 const TLS_CERT: &str = "syslog-tls-cert";
 const TLS_KEY: &str = "syslog-tls-key";
 
+/// The driver of a node whose operator has chosen none.
+pub const DEFAULT_DRIVER: &str = "json-file";
+
 /// The driver that writes nothing.
 const NO_LOG: &str = "none";
 
 /// The names of the drivers that write a log.
 pub fn drivers() -> impl Iterator<Item = &'static str> {
     DRIVERS.iter().map(|(name, _options)| *name)
+}
+
+/// A container's driver on a node with a `default`. As in Docker, the default's options apply to
+/// each container that has that driver, unless it sets them itself.
+pub fn with_default(own: Option<LogDriver>, default: Option<&LogDriver>) -> Option<LogDriver> {
+    let applies = |default: &&LogDriver| {
+        own.as_ref()
+            .is_none_or(|own| own.name.is_empty() || own.name == default.name)
+    };
+    let Some(mut merged) = default.filter(applies).cloned() else {
+        return own;
+    };
+    merged.options.extend(own.unwrap_or_default().options);
+    Some(merged)
+}
+
+/// Whether a driver sends to a [`Collector`].
+pub(crate) fn is_collector(driver: &LogDriver) -> bool {
+    Collector::DRIVERS.contains(&driver.name.as_str())
 }
 
 /// Whether releases before 0.3.0 accept a driver's options.
@@ -255,7 +291,7 @@ impl LogPlan {
             return Ok(Self::default());
         };
         let name = match driver.name.as_str() {
-            "" => "json-file",
+            "" => DEFAULT_DRIVER,
             // As in Docker, any option is accepted: there are no lines that it could apply to.
             NO_LOG => {
                 return Ok(Self {
@@ -273,7 +309,7 @@ impl LogPlan {
             tag::render(tag, &TagFields::default())?;
         }
         let mut plan = Self {
-            target: target(name, &option)?,
+            target: target(driver, &option)?,
             buffer_bytes: buffer_bytes(&option)?,
             tag,
             labels: Selection::of("labels", &option)?,
@@ -336,6 +372,7 @@ impl LogPlan {
         let template = match (&self.tag, &self.target) {
             (Some(template), _) => template.as_str(),
             (None, LogTarget::Journald | LogTarget::Syslog { .. }) => "{{.ID}}",
+            (None, LogTarget::Collector(collector)) => collector.default_tag(),
             (None, LogTarget::Files | LogTarget::Discard) => return None,
         };
         // The template was checked when the plan was made.
@@ -353,7 +390,12 @@ fn check_names(name: &str, driver: &LogDriver) -> Result<(), LogRefusal> {
     let known = DRIVERS.iter().find(|(known, _options)| *known == name);
     let (_name, own) = known.ok_or_else(|| LogRefusal::Driver(name.to_owned()))?;
     let mut given = driver.options.keys().map(String::as_str);
-    match given.find(|option| !COMMON.contains(option) && !own.contains(option)) {
+    let is_known = |option: &&str| {
+        COMMON.contains(option)
+            || own.contains(option)
+            || (name != "awslogs" && OF_ATTRIBUTES.contains(option))
+    };
+    match given.find(|option| !is_known(option)) {
         None => Ok(()),
         Some(option) if UNSUPPORTED.contains(&option) => {
             Err(LogRefusal::Unsupported(format!("log opt '{option}'")))
@@ -398,8 +440,11 @@ fn buffer_bytes(option: Options<'_, '_>) -> Result<Option<u64>, LogRefusal> {
     }
 }
 
-fn target(name: &str, option: Options<'_, '_>) -> Result<LogTarget, LogRefusal> {
-    Ok(match name {
+fn target(driver: &LogDriver, option: Options<'_, '_>) -> Result<LogTarget, LogRefusal> {
+    if let Some(collector) = Collector::of(driver, option)? {
+        return Ok(LogTarget::Collector(Box::new(collector)));
+    }
+    Ok(match driver.name.as_str() {
         "journald" => LogTarget::Journald,
         "syslog" => {
             let address = option("syslog-address").map(|text| syslog_address(text));
@@ -461,7 +506,8 @@ fn syslog_address(text: &str) -> Result<String, LogRefusal> {
     match scheme {
         "unix" | "unixgram" if rest.starts_with('/') => Ok(text.to_owned()),
         "unix" | "unixgram" => Err(refuse(format!("'{rest}' is not an absolute path"))),
-        "tcp" | "tcp+tls" | "udp" => match with_port(rest) {
+        // Docker's default port (RFC 5426 section 3.3).
+        "tcp" | "tcp+tls" | "udp" => match with_port(rest, Some(514)) {
             Some(server) => Ok(format!("{scheme}://{server}")),
             None => Err(refuse(format!("'{rest}' is not a host with a port"))),
         },
@@ -469,14 +515,14 @@ fn syslog_address(text: &str) -> Result<String, LogRefusal> {
     }
 }
 
-/// `HOST:PORT` of a name or an address, with or without a port.
-fn with_port(server: &str) -> Option<String> {
-    // Docker's default (RFC 5426 section 3.3).
-    const PORT: &str = "514";
+/// `HOST:PORT` of a name or an address, which needs a port unless there is a `default`.
+fn with_port(server: &str, default: Option<u16>) -> Option<String> {
     let ipv6 = |host: &str| host.trim_matches(['[', ']']).parse::<Ipv6Addr>().ok();
     let parts = server.rsplit_once(':').filter(|_| ipv6(server).is_none());
-    let (host, port) = parts.unwrap_or((server, PORT));
-    let port: u16 = port.parse().ok()?;
+    let (host, port) = match parts {
+        Some((host, port)) => (host, port.parse().ok()?),
+        None => (server, default?),
+    };
     if let Some(address) = ipv6(host) {
         return Some(format!("[{address}]:{port}"));
     }

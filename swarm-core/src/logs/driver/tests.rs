@@ -18,9 +18,9 @@ fn driver(name: &str, options: &[(&str, &str)]) -> LogDriver {
 fn drivers_and_options_that_cannot_be_honoured_are_refused_by_name() {
     for (name, options, expected) in [
         (
-            "fluentd",
+            "gcplogs",
             &[][..],
-            "the log driver 'fluentd' is not supported",
+            "the log driver 'gcplogs' is not supported",
         ),
         (
             "loki",
@@ -255,6 +255,22 @@ fn regular_expressions_select_labels_and_variables() {
     let env = ["MY_APP=1".to_owned(), "OTHER=app".to_owned()];
     let found = plan.attributes(&labels.into(), &env);
     assert_eq!(found.keys().collect::<Vec<_>>(), ["MY_APP", "com.a"]);
+}
+
+#[test]
+fn the_default_of_a_node_completes_a_driver_of_the_same_name() {
+    let default = driver("local", &[("max-file", "2"), ("tag", "node")]);
+    let (tag, other) = ([("tag", "own")], driver("syslog", &[]));
+    let merged = driver("local", &[("max-file", "2"), ("tag", "own")]);
+    for (own, expected) in [
+        (None, &default),
+        (Some(driver("", &tag)), &merged),
+        (Some(driver("local", &tag)), &merged),
+        (Some(other.clone()), &other),
+    ] {
+        assert_eq!(with_default(own.clone(), None), own);
+        assert_eq!(with_default(own, Some(&default)).as_ref(), Some(expected));
+    }
 }
 
 #[test]
