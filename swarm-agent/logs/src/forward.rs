@@ -25,7 +25,7 @@ const INFORMATIONAL: u8 = 6;
 /// Refuses a log driver that does not exist, or that this host cannot serve.
 pub fn check_logger(driver: Option<&LogDriver>) -> Result<(), Error> {
     let (path, reason) = match LogPlan::of(driver)?.target {
-        LogTarget::Files | LogTarget::Discard => return Ok(()),
+        LogTarget::Files | LogTarget::Collector(_) | LogTarget::Discard => return Ok(()),
         LogTarget::Journald => (
             PathBuf::from(JOURNAL),
             "journald is not enabled on this host",
@@ -69,6 +69,13 @@ pub struct Origin {
     pub image: String,
     pub tag: String,
     pub attributes: BTreeMap<String, String>,
+    /// An agent of release 0.3.0 names none of these three.
+    #[serde(default)]
+    pub image_id: String,
+    #[serde(default)]
+    pub command: String,
+    #[serde(default)]
+    pub created_at: Timestamp,
 }
 
 /// The connection to the server.
@@ -104,14 +111,14 @@ struct Syslog {
 }
 
 impl Forward {
-    /// `None` if lines are only written to files, or nowhere.
+    /// `None` for the drivers other than `journald` and `syslog`.
     pub(crate) fn open(target: &LogTarget, origin: &Origin) -> io::Result<Option<Self>> {
         Self::open_with(Path::new(JOURNAL), target, origin)
     }
 
     fn open_with(journal: &Path, target: &LogTarget, origin: &Origin) -> io::Result<Option<Self>> {
         let (server, form) = match target {
-            LogTarget::Files | LogTarget::Discard => return Ok(None),
+            LogTarget::Files | LogTarget::Collector(_) | LogTarget::Discard => return Ok(None),
             LogTarget::Journald => {
                 let mut fields = Vec::new();
                 for (name, value) in journal_fields(origin) {
@@ -305,6 +312,7 @@ mod tests {
             image: "nginx:1".to_owned(),
             tag: "web".to_owned(),
             attributes: [("_my.label".to_owned(), "a\nb".to_owned())].into(),
+            ..Origin::default()
         }
     }
 

@@ -7,11 +7,13 @@
 //! ```
 //!
 //! With the drivers `journald` and `syslog` the shim also sends each line to that server
-//! (`forward`). Attached clients get the output from its socket, unchanged (`live`).
+//! (`forward`), and with `fluentd`, `gelf`, `splunk` and `awslogs` to a `collector`. Attached
+//! clients get the output from its socket, unchanged (`live`).
 //!
 //! The writer is a process of its own, so the agent may be killed at any instant: nothing passes
 //! through the agent on its way to the log.
 
+pub mod collector;
 mod connection;
 pub(crate) mod files;
 pub(crate) mod format;

@@ -13,6 +13,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
@@ -22,6 +23,7 @@ use swarm_executor_base::Timestamp;
 use swarm_executor_base::sys::time;
 
 use super::LogSource;
+use super::collector::{self, Delivery, Environment, Warn};
 use super::forward::{Forward, Origin};
 use super::framing::LineSplitter;
 use super::live::Clients;
@@ -40,7 +42,7 @@ const STDERR_DESCRIPTOR: i32 = 4;
 const READY_DESCRIPTOR: i32 = 5;
 const READ_BYTES: usize = 64 * 1024;
 
-/// Written by the executor beside the log.
+/// Written by the executor beside the log, or for a collector into [`Self::streams`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LogShimConfig {
     pub log: PathBuf,
@@ -60,6 +62,9 @@ pub struct LogShimConfig {
     /// Whether the output comes through FIFOs in that directory.
     #[serde(default)]
     pub reads_fifos: bool,
+    /// Only for a collector.
+    #[serde(default)]
+    pub environment: Environment,
 }
 
 /// Takes a container's lines.
@@ -71,8 +76,10 @@ pub(super) trait Output {
 
 /// Where the lines go.
 struct Sink {
-    /// `None` if nothing is kept.
-    files: Option<LogWriter>,
+    /// Dropped before the files, which get its last warnings.
+    collector: Option<Delivery>,
+    /// `None` if nothing is kept. The collector's thread writes its warnings there.
+    files: Option<Arc<Mutex<LogWriter>>>,
     server: Option<Forward>,
 }
 
@@ -84,10 +91,43 @@ impl Sink {
         } else {
             let writer =
                 LogWriter::open(config.log, config.rotation)?.with_compression(config.compress);
-            Some(writer.with_attributes(config.origin.attributes))
+            let writer = writer.with_attributes(config.origin.attributes.clone());
+            Some(Arc::new(Mutex::new(writer)))
         };
-        Ok(Self { files, server })
+        let collector = if let LogTarget::Collector(target) = &config.target {
+            let warn = warn_in(files.as_ref().map(Arc::downgrade).unwrap_or_default());
+            let (origin, environment) = (&config.origin, &config.environment);
+            Some(collector::start(
+                target,
+                origin,
+                environment,
+                config.buffer_bytes,
+                warn,
+            )?)
+        } else {
+            None
+        };
+        Ok(Self {
+            collector,
+            files,
+            server,
+        })
     }
+}
+
+/// The reference is weak, because the thread of a collector that hangs outlives the sink.
+fn warn_in(files: Weak<Mutex<LogWriter>>) -> Warn {
+    Box::new(move |warning| {
+        if let Some(files) = files.upgrade() {
+            let (mut files, now) = (lock(&files), time::now());
+            files.push(LogSource::Stderr, now, format!("{warning}\n").as_bytes());
+            files.flush(now);
+        }
+    })
+}
+
+fn lock(files: &Mutex<LogWriter>) -> MutexGuard<'_, LogWriter> {
+    files.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Output for Sink {
@@ -96,17 +136,21 @@ impl Output for Sink {
             .server
             .as_mut()
             .and_then(|server| server.send(source, time, text));
-        if let Some(files) = &mut self.files {
+        if let Some(files) = &self.files {
+            let mut files = lock(files);
             files.push(source, time, text);
             if let Some(warning) = warning {
                 files.push(LogSource::Stderr, time, warning.as_bytes());
             }
         }
+        if let Some(collector) = &mut self.collector {
+            collector.push(source, time, text);
+        }
     }
 
     fn flush(&mut self, now: Timestamp) {
-        if let Some(files) = &mut self.files {
-            files.flush(now);
+        if let Some(files) = &self.files {
+            lock(files).flush(now);
         }
     }
 }

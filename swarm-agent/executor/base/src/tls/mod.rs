@@ -1,4 +1,4 @@
-//! What the TLS clients of registries and of syslog servers share.
+//! What the TLS clients of registries and of log servers share.
 
 pub mod pem;
 mod verifier;

@@ -18,8 +18,7 @@ struct Trust {
 }
 
 impl Trust {
-    fn with_system(mut certificates: Vec<CertificateDer<'static>>) -> Self {
-        certificates.extend(rustls_native_certs::load_native_certs().certs);
+    fn of(certificates: Vec<CertificateDer<'static>>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
         Self {
@@ -56,22 +55,36 @@ impl Trust {
 pub struct Verifier {
     /// `None`: the server only has to own the key of its certificate.
     trust: Option<Trust>,
+    /// The name that the certificate must have, if not the server's.
+    name: Option<ServerName<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
     /// Trusts these certificates and the system's.
-    pub fn trusting(own: Vec<CertificateDer<'static>>, provider: &CryptoProvider) -> Self {
+    pub fn trusting(mut own: Vec<CertificateDer<'static>>, provider: &CryptoProvider) -> Self {
+        own.extend(rustls_native_certs::load_native_certs().certs);
+        Self::trusting_only(own, provider)
+    }
+
+    /// Trusts these certificates alone.
+    pub fn trusting_only(own: Vec<CertificateDer<'static>>, provider: &CryptoProvider) -> Self {
         Self {
-            trust: Some(Trust::with_system(own)),
+            trust: Some(Trust::of(own)),
             ..Self::accepting_any(provider)
         }
     }
 
-    /// For an insecure registry, and for `syslog-tls-skip-verify`.
+    /// For `splunk-caname`.
+    pub fn expecting(self, name: Option<ServerName<'static>>) -> Self {
+        Self { name, ..self }
+    }
+
+    /// For an insecure registry, and for log options such as `syslog-tls-skip-verify`.
     pub const fn accepting_any(provider: &CryptoProvider) -> Self {
         Self {
             trust: None,
+            name: None,
             algorithms: provider.signature_verification_algorithms,
         }
     }
@@ -107,7 +120,7 @@ impl ServerCertVerifier for Verifier {
                 let all = self.algorithms.all;
                 verify_server_cert_signed_by_trust_anchor(&parsed, &trust.roots, chain, now, all)?;
             }
-            verify_server_name(&parsed, name)?;
+            verify_server_name(&parsed, self.name.as_ref().unwrap_or(name))?;
         }
         Ok(ServerCertVerified::assertion())
     }

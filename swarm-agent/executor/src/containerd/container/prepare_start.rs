@@ -1,5 +1,6 @@
 //! What a start needs on the host: files, volumes, the AppArmor profile and the logger.
 
+use swarm_agent_logs::collector::Environment;
 use swarm_agent_logs::forward::Origin;
 use swarm_agent_logs::shim::LogShimConfig;
 use swarm_core::logs::driver::{LogPlan, TagFields};
@@ -125,6 +126,9 @@ fn log_config(
             image: spec.image,
             tag,
             attributes,
+            image_id: record.image_id.clone(),
+            command: record.command.join(" "),
+            created_at: record.created_at,
         },
         compress: plan.compress,
         no_files: plan.no_files,
@@ -132,6 +136,7 @@ fn log_config(
         target: plan.target,
         streams: None,
         reads_fifos: false,
+        environment: Environment::default(),
     })
 }
 

@@ -20,8 +20,10 @@ use std::{io, process};
 use containerd_client::services::v1::{CloseIoRequest, ResizePtyRequest};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
+use swarm_agent_logs::collector::{self, Environment};
 use swarm_agent_logs::live;
 use swarm_agent_logs::shim::{FIFO_NAMES, LOG_SHIM_COMMAND, LogShimConfig};
+use swarm_core::logs::driver::LogTarget;
 use swarm_core::model::ContainerSpec;
 use swarm_executor_base::sys::dir_tree;
 use tokio::io::AsyncReadExt as _;
@@ -29,8 +31,8 @@ use tokio::process::Command;
 
 use crate::Error;
 use crate::container_dir::write_file;
-use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
+use crate::containerd::{Engine, joined};
 use crate::spec::ContainerId;
 
 /// The FIFO of stdin in a container's streams directory.
@@ -64,6 +66,12 @@ impl Engine {
         spec: &ContainerSpec,
         mut config: LogShimConfig,
     ) -> Result<Stdio, Error> {
+        if let LogTarget::Collector(target) = config.target.clone() {
+            let environment = Environment::for_collector(&target);
+            config.environment = environment.clone();
+            let check = move || collector::check(&target, &environment);
+            joined(tokio::task::spawn_blocking(check)).await?;
+        }
         let streams = self.streams_dir(id);
         self.remove_streams(id)?;
         let mut private = fs::DirBuilder::new();
@@ -73,7 +81,13 @@ impl Engine {
             .map_err(Error::file("create", &streams))?;
         config.streams = Some(streams.clone());
         config.reads_fifos = spec.open_stdin && !spec.tty;
-        let path = self.directories.directory(id).log_shim_config();
+        let mut path = self.directories.directory(id).log_shim_config();
+        // It has tokens and keys, and log shippers read the container's directory. There the file
+        // only shows that the container was started.
+        if matches!(config.target, LogTarget::Collector(_)) {
+            write_file(&path, b"")?;
+            path = streams.join("log-shim.json");
+        }
         let json = serde_json::to_vec(&config).map_err(io::Error::from);
         write_file(&path, &json.map_err(Error::file("write", &path))?)?;
         let mut stdio = Stdio::default();
@@ -194,7 +208,7 @@ pub(super) fn make_fifo(directory: &Path, name: &str) -> Result<PathBuf, Error> 
 }
 
 /// Makes containerd start the log shim beside the container.
-fn logger_uri(binary: &Path, config: &Path) -> String {
+pub(crate) fn logger_uri(binary: &Path, config: &Path) -> String {
     let [binary, config] = [binary, config].map(|path| percent_encode(&path.to_string_lossy()));
     format!("binary://{binary}?{LOG_SHIM_COMMAND}={config}")
 }
