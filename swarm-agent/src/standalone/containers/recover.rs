@@ -31,6 +31,7 @@ impl Containers {
             executor,
             networks,
             store,
+            log_driver: options.containers.logs.driver(),
             index: Mutex::default(),
             notices: broadcast::Sender::new(BACKLOG),
             shutting_down: CancellationToken::new(),
@@ -131,7 +132,7 @@ impl Containers {
         self.shutting_down.cancel();
         let stops = self.all().into_iter().map(async |entry| {
             // A start that is in progress ends first.
-            drop(entry.operation.lock().await);
+            drop(self.lock_to_stop(&entry).await);
             if !entry.is_running() {
                 return None;
             }
