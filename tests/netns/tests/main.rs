@@ -16,6 +16,7 @@ mod examples;
 mod host;
 mod host_rules;
 mod import;
+mod log_drivers;
 mod network;
 mod observability;
 mod policy_table;

@@ -24,7 +24,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         }
         fs::remove_file(&launcher)?;
     }
-    println!("fetching dockerode and Testcontainers for Node into target/tools");
+    println!("fetching the tests' npm packages into target/tools");
     fs::create_dir_all(&kept)?;
     for file in ["package.json", LOCK] {
         fs::copy(source.join(file), kept.join(file))?;

@@ -183,10 +183,13 @@ fn logins_sockets_jobs_and_ports_of_the_host_come_along() {
              sh -c echo>>/out/runs",
             out.display()
         ),
+        "--name logged --replicas 0 --log-driver fluentd --log-opt fluentd-async=true alpine"
+            .into(),
     ] {
         both.docker(1, &format!("{create} {flags}"));
     }
-    both.until_docker_runs(&["job=0/1 (1/1 completed)", "private=1/1"]);
+    let running = ["job=0/1 (1/1 completed)", "logged=0/0", "private=1/1"];
+    both.until_docker_runs(&running);
 
     both.ours("import docker --all");
     let page = || {
@@ -198,6 +201,8 @@ fn logins_sockets_jobs_and_ports_of_the_host_come_along() {
     let mounts =
         both.ours("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Mounts}} private");
     assert_says(&mounts, &[host.socket().to_str().unwrap()]);
+    let logs = both.ours("service inspect --format {{.Spec.TaskTemplate.LogDriver}} logged");
+    assert_says(&logs, &["fluentd", "fluentd-async:true"]);
     // Our client has no login, so this pull has the service's.
     let image = format!("--no-resolve-image --image {PRIVATE}/library/drupal");
     both.ours(&format!(
@@ -213,6 +218,6 @@ fn logins_sockets_jobs_and_ports_of_the_host_come_along() {
     })
     .unwrap();
     both.ours("import docker --undo --all");
-    both.until_docker_runs(&["job=0/1 (1/1 completed)", "private=1/1"]);
+    both.until_docker_runs(&running);
     assert_eq!(runs(), 2);
 }
