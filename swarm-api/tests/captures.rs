@@ -169,7 +169,7 @@ fn networks_and_clusters_of_the_stock_client_are_read() {
         let create = NetworkCreate::from_json(request.to_string().as_bytes()).unwrap();
         let spec = create.into_core().unwrap();
         assert_eq!(json!(spec.annotations.name), request["Name"]);
-        assert_eq!(spec.driver, "overlay");
+        assert_eq!(spec.driver.name(), "overlay");
     }
     let request = find("swarm_init", "POST", "/swarm/init").request;
     let init = InitRequest::from_json(request.to_string().as_bytes()).unwrap();

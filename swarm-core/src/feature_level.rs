@@ -18,8 +18,8 @@ use crate::{
     labels::{policy, traffic},
     logs::driver,
     model::{
-        FeatureLevel, FileKind, FileReference, Labels, LogDriver, Mount, MountKind, NetworkSpec,
-        NodeState, Privileges, ReadOnlyBelow, TaskSpec,
+        FeatureLevel, FileKind, FileReference, Labels, LogDriver, Mount, MountKind, NetworkDriver,
+        NetworkSpec, NodeState, Privileges, ReadOnlyBelow, TaskSpec,
     },
     network_options,
     store::{Change, Kind, Object, Store, Transaction},
@@ -75,6 +75,8 @@ pub const ANNOUNCEMENTS: FeatureLevel = FeatureLevel(3);
 pub const NEW_DATA_PATH_PORT: FeatureLevel = FeatureLevel(3);
 /// The first level with macvlan networks.
 const MACVLAN: FeatureLevel = FeatureLevel(3);
+/// The first level with ipvlan networks.
+const IPVLAN: FeatureLevel = FeatureLevel(4);
 
 /// The first level with log options such as `mode` and `compress`, with `..` in the target of a
 /// secret or config, and with the label `swarm.traffic.translate=packet`.
@@ -89,8 +91,14 @@ pub const NETWORK_TEST: FeatureLevel = FeatureLevel(4);
 /// The first level with the homes of [`crate::volumes`].
 pub const VOLUMES: FeatureLevel = FeatureLevel(4);
 
+/// The first level with volume plugins.
+pub const VOLUME_PLUGINS: FeatureLevel = FeatureLevel(4);
+
 /// The first level with [`crate::bans`].
 pub const BANS: FeatureLevel = FeatureLevel(4);
+
+/// The first level with the log drivers `awslogs`, `fluentd`, `gelf` and `splunk`.
+const LOG_COLLECTORS: FeatureLevel = FeatureLevel(4);
 
 /// The first level with users.
 pub const USERS: FeatureLevel = FeatureLevel(4);
@@ -113,15 +121,8 @@ fn needed_by(object: &Object) -> FeatureLevel {
     match object {
         Object::Network(network) => needed_for_network(&network.spec),
         Object::Node(node) if !node.containers.is_empty() => ATTACHMENTS,
-        Object::Service(service) if traffic::is_per_packet(&service.spec.annotations.labels) => {
-            MORE_OPTIONS
-        }
-        Object::Service(service)
-            if label_for_all_nodes(&service.spec.annotations.labels).is_some() =>
-        {
-            POLICY
-        }
-        Object::Service(service) => needed_for_options(&service.spec.task),
+        Object::Service(service) => needed_for_labels(&service.spec.annotations.labels)
+            .max(needed_for_options(&service.spec.task)),
         Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
         Object::Node(_) | Object::Task(_) => FIRST,
         Object::File(_) => FILES,
@@ -131,12 +132,21 @@ fn needed_by(object: &Object) -> FeatureLevel {
     }
 }
 
+/// The level that managers need for the labels of a service.
+fn needed_for_labels(labels: &Labels) -> FeatureLevel {
+    if traffic::is_per_packet(labels) {
+        MORE_OPTIONS
+    } else if label_for_all_nodes(labels).is_some() {
+        POLICY
+    } else {
+        FIRST
+    }
+}
+
 /// The level that managers and agents need for a network. Older agents would treat it as a plain
 /// overlay network.
 pub fn needed_for_network(spec: &NetworkSpec) -> FeatureLevel {
-    if spec.is_macvlan() {
-        MACVLAN
-    } else if spec.ipv6.is_some() {
+    let settings = if spec.ipv6.is_some() {
         IPV6
     } else if policy::is_set(&spec.annotations.labels) {
         POLICY
@@ -144,6 +154,20 @@ pub fn needed_for_network(spec: &NetworkSpec) -> FeatureLevel {
         ENCRYPTION
     } else {
         FIRST
+    };
+    settings.max(needed_for_driver(&spec.driver))
+}
+
+/// The first level with a network driver.
+pub const fn needed_for_driver(driver: &NetworkDriver) -> FeatureLevel {
+    match driver {
+        NetworkDriver::Ipvlan => IPVLAN,
+        NetworkDriver::Macvlan => MACVLAN,
+        NetworkDriver::Bridge
+        | NetworkDriver::Host
+        | NetworkDriver::Null
+        | NetworkDriver::Overlay
+        | NetworkDriver::Other(_) => FIRST,
     }
 }
 
@@ -175,9 +199,13 @@ pub fn check_nodes(store: &Store, what: &str, needed: FeatureLevel) -> Result<()
 /// that they do not know. That must neither start a task without its files nor give it more rights,
 /// more of the node's files or another network than its user wants.
 pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
+    // An older agent would make a local directory.
+    if task.container.volume_plugins().next().is_some() {
+        return VOLUME_PLUGINS;
+    }
     // An older agent would run whatever it has under the image's name.
     if task.local_image.is_some() {
-        return LOCAL_IMAGES;
+        return LOCAL_IMAGES.max(needed_for_options(task));
     }
     let has_files = task.container.files().next().is_some();
     let is_limited = task.container.privileges != Privileges::default();
@@ -200,15 +228,18 @@ pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
 fn needed_for_options(task: &TaskSpec) -> FeatureLevel {
     let goes_up =
         |(_, file): (FileKind, &FileReference)| file.target.split('/').any(|part| part == "..");
+    let for_logs = needed_for_logs(task.log_driver.as_ref());
     if task.container.files().any(goes_up) {
-        return MORE_OPTIONS;
+        return MORE_OPTIONS.max(for_logs);
     }
-    needed_for_logs(task.log_driver.as_ref())
+    for_logs
 }
 
-/// The level that managers and agents need for the options of a log driver.
+/// The level that managers and agents need for a log driver and its options.
 pub fn needed_for_logs(driver: Option<&LogDriver>) -> FeatureLevel {
-    if driver.is_none_or(driver::is_known_before_level_3) {
+    if driver.is_some_and(driver::is_collector) {
+        LOG_COLLECTORS
+    } else if driver.is_none_or(driver::is_known_before_level_3) {
         FIRST
     } else {
         MORE_OPTIONS
@@ -398,6 +429,46 @@ mod tests {
             .message;
         assert!(refused.contains("needs version 0.3.0"), "{refused}");
         assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
+    }
+
+    #[test]
+    fn ipvlan_waits_for_managers_and_nodes_that_know_it() {
+        let mut network = crate::model::Network::default();
+        network.spec.driver = NetworkDriver::Ipvlan;
+        network.spec.ipv6 = Some(crate::model::Ipv6Config::default());
+        assert_eq!(needed_for_network(&network.spec), IPVLAN);
+        let write = Transaction::new(Timestamp(1)).create(Object::Network(network));
+        let refused = check_write(&world(MACVLAN).store, &write)
+            .unwrap_err()
+            .message;
+        assert!(refused.contains("needs version 0.4.0"), "{refused}");
+        assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
+    }
+
+    #[test]
+    fn log_collectors_wait_for_managers_and_nodes_that_know_them() {
+        let driver = LogDriver {
+            name: "fluentd".into(),
+            ..LogDriver::default()
+        };
+        let mut service = crate::model::Service {
+            spec: crate::testing::service_spec("web", 1),
+            ..Default::default()
+        };
+        service.spec.task.log_driver = Some(driver.clone());
+        assert_eq!(needed_on_node(&service.spec.task), LOG_COLLECTORS);
+        // What needs only level 3 does not hide it.
+        let label = ("swarm.traffic.translate".into(), "packet".into());
+        service.spec.annotations.labels.extend([label]);
+        let mut cluster = crate::model::Cluster::default();
+        cluster.spec.task_log_driver = Some(driver);
+        let service = Object::Service(alloc::boxed::Box::new(service));
+        for object in [service, Object::Cluster(cluster)] {
+            let write = Transaction::new(Timestamp(1)).put(object, crate::model::Version(0));
+            let refused = check_write(&world(MORE_OPTIONS).store, &write).unwrap_err();
+            assert!(refused.message.contains("version 0.4.0"), "{refused:?}");
+            assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
+        }
     }
 
     #[test]

@@ -16,8 +16,8 @@
 //! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_test`, `host_check`, `host_firewall`, `local_images` |
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
-//! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
-//! | helpers | `bans`, `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `spelling`, `error` |
+//! | rules of specs | `drivers`, `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
+//! | helpers | `bans`, `standalone`, `template`, `limits`, `network_options`, `sub_interface`, `image_reference`, `byte_size`, `go_duration`, `spelling`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -36,8 +36,10 @@ pub mod constraint;
 pub mod control;
 pub mod datapath;
 pub mod dispatch;
+pub mod drivers;
 mod error;
 pub mod feature_level;
+pub mod go_duration;
 mod hash;
 pub mod host_check;
 pub mod host_firewall;
@@ -50,7 +52,6 @@ pub mod limits;
 pub mod local_images;
 pub mod log_compaction;
 pub mod logs;
-pub mod macvlan;
 pub mod model;
 pub mod network_encryption;
 pub mod network_options;
@@ -61,6 +62,7 @@ pub mod spec_templates;
 pub mod spelling;
 pub mod standalone;
 pub mod store;
+pub mod sub_interface;
 pub mod template;
 #[cfg(test)]
 mod testing;

@@ -440,7 +440,7 @@ pub(crate) fn network_spec(name: &str) -> NetworkSpec {
             name: name.to_string(),
             ..Annotations::default()
         },
-        driver: String::from("overlay"),
+        driver: "overlay".into(),
         ..NetworkSpec::default()
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use swarm_core::{
     feature_level,
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId, VolumeId},
-    model::{FeatureLevel, FileData, Version},
+    model::{FeatureLevel, FileData, NetworkDriver, Version},
     time::Timestamp,
 };
 
@@ -69,6 +69,7 @@ wire_as!(u64: Version, Timestamp; |value| value.0, |number| Ok(Self(number)));
 // A duration over 584 years does not fit and is sent as the maximum.
 wire_as!(u64: Duration; |span| span.as_nanos().try_into().unwrap_or(u64::MAX), |nanos| Ok(Self::from_nanos(nanos)));
 wire_as!(String: ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId, VolumeId; |id| id.as_str().to_owned(), |text| Ok(text.parse()?));
+wire_as!(String: NetworkDriver; ToString::to_string, |name| Ok(name.into()));
 wire_as!(String: SocketAddr; ToString::to_string, |text| {
     text.parse().map_err(|_| ConvertError::SocketAddress { text })
 });

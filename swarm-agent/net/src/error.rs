@@ -32,6 +32,13 @@ pub enum NetError {
     /// An interface that the user has named does not exist.
     #[error("interface {name} does not exist")]
     NoLink { name: String },
+    /// The host cannot have a macvlan or ipvlan interface on this parent.
+    #[error("cannot {action} {parent}: {reason}")]
+    SubInterface {
+        action: &'static str,
+        parent: String,
+        reason: String,
+    },
     /// The thread that entered a namespace panicked.
     #[error("the thread inside network namespace {name} panicked")]
     NamespaceThread { name: String },
@@ -58,6 +65,7 @@ impl NetError {
             Self::Netlink { .. }
             | Self::Vanished { .. }
             | Self::NoLink { .. }
+            | Self::SubInterface { .. }
             | Self::NamespaceThread { .. }
             | Self::NamespaceName { .. }
             | Self::AddressNotLocal { .. }

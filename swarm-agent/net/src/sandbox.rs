@@ -1,5 +1,5 @@
-//! The network of a task: a namespace, one veth pair or macvlan interface per attachment, addresses
-//! and routes.
+//! The network of a task: a namespace, one veth pair or sub-interface (macvlan, ipvlan) per
+//! attachment, addresses and routes.
 //!
 //! The state is only in the kernel. A namespace is found by the task's name, and an interface on
 //! the host by a hash of that name. A restarted agent therefore continues with the existing ones.
@@ -17,7 +17,7 @@ pub use crate::ifname::host_ifname;
 use crate::ifname::is_task_interface;
 use crate::netlink::Netlink;
 use crate::netlink::link::{Link, Mac, VethPair};
-use crate::netlink::macvlan::{Macvlan, MacvlanLink};
+use crate::netlink::sub_interface::{SubInterface, SubLink};
 use crate::netns::{Netns, NetnsDir};
 use crate::{sysctl, vxlan};
 
@@ -45,7 +45,7 @@ pub struct Attachment {
     /// Gateways of default routes. For each IP family at most one attachment should have one.
     pub default_gateways: Vec<IpAddr>,
     /// `None` for a veth.
-    pub macvlan: Option<Macvlan>,
+    pub sub_interface: Option<SubInterface>,
 }
 
 impl Attachment {
@@ -84,7 +84,7 @@ pub struct AppliedInterface {
     /// Index of the interface inside the task.
     pub task_ifindex: u32,
     /// Name and index of the other end in the host's namespace. The eBPF program for tasks is
-    /// attached to it. A macvlan interface has none: the name is empty and the index 0.
+    /// attached to it. A sub-interface has none: the name is empty and the index 0.
     pub host_ifname: String,
     pub host_ifindex: u32,
     /// See [`Link::peer_netns_id`].
@@ -270,17 +270,17 @@ impl Sandboxes {
         task: &Netlink,
     ) -> Result<AppliedInterface, NetError> {
         let host_ifname = host_ifname(&sandbox.name, &attachment.ifname);
-        if let Some(macvlan) = &attachment.macvlan {
-            let wanted = MacvlanLink {
-                macvlan,
+        if let Some(on) = &attachment.sub_interface {
+            let wanted = SubLink {
+                on,
                 name: &attachment.ifname,
                 first_name: &host_ifname,
                 mac: attachment.mac,
                 max_mtu: attachment.mtu,
                 namespace,
             };
-            let link = self.host.ensure_macvlan(wanted, task).await?;
-            return set_up_macvlan(task, namespace, &link, attachment).await;
+            let link = self.host.ensure_sub_interface(wanted, task).await?;
+            return set_up_sub_interface(task, namespace, &link, attachment).await;
         }
         let pair = VethPair {
             host_name: &host_ifname,
@@ -332,9 +332,9 @@ impl Sandboxes {
         let Some(before) = former.attachments.iter().find(is_same) else {
             return Ok(None);
         };
-        let found = if attachment.macvlan.is_some() {
+        let found = if attachment.sub_interface.is_some() {
             let link = task.link_by_name(&attachment.ifname).await?;
-            link.as_ref().map(AppliedInterface::macvlan)
+            link.as_ref().map(AppliedInterface::without_host_end)
         } else {
             let host_ifname = host_ifname(&former.name, &attachment.ifname);
             let host = self.host.link_by_name(&host_ifname).await?;
@@ -376,7 +376,7 @@ impl Sandboxes {
 }
 
 impl AppliedInterface {
-    fn macvlan(link: &Link) -> Self {
+    fn without_host_end(link: &Link) -> Self {
         Self {
             ifname: link.name.clone(),
             task_ifindex: link.index,
@@ -389,7 +389,7 @@ impl AppliedInterface {
 
 /// The interface comes up with a gratuitous ARP request, because its neighbours may know the
 /// address with another MAC address.
-async fn set_up_macvlan(
+async fn set_up_sub_interface(
     task: &Netlink,
     namespace: &Netns,
     link: &Link,
@@ -401,24 +401,28 @@ async fn set_up_macvlan(
         .await?;
     task.set_up(&link.name).await?;
     set_route(task, link.index, attachment).await?;
-    Ok(AppliedInterface::macvlan(link))
+    Ok(AppliedInterface::without_host_end(link))
 }
 
-/// Beside macvlan interfaces, the replies of published ports need routes of their own.
+/// Beside sub-interfaces, the replies of published ports need routes of their own.
 async fn route_replies(
     task: &Netlink,
     wanted: &TaskSandbox,
     applied: &[AppliedInterface],
 ) -> Result<(), NetError> {
-    let mut veths = (wanted.attachments.iter().zip(applied)).filter(|it| it.0.macvlan.is_none());
+    let mut veths =
+        (wanted.attachments.iter().zip(applied)).filter(|it| it.0.sub_interface.is_none());
     let egress = veths.find_map(|(veth, applied)| {
         Some((veth.ipv4()?.0, (veth.ipv4_gateway()?, applied.task_ifindex)))
     });
     let Some((own, via)) = egress else {
         return Ok(());
     };
-    let macvlans = wanted.attachments.iter().filter(|it| it.macvlan.is_some());
-    for subnet in macvlans.filter_map(Attachment::ipv4) {
+    let others = wanted
+        .attachments
+        .iter()
+        .filter(|it| it.sub_interface.is_some());
+    for subnet in others.filter_map(Attachment::ipv4) {
         task.ensure_reply_route(subnet, own, via).await?;
     }
     Ok(())
@@ -455,8 +459,13 @@ async fn is_complete(
 }
 
 async fn set_route(task: &Netlink, ifindex: u32, attachment: &Attachment) -> Result<(), NetError> {
+    let is_routed = (attachment.sub_interface.as_ref()).is_some_and(|it| it.mode.is_routed());
     for gateway in &attachment.default_gateways {
-        task.ensure_default_route(*gateway, ifindex).await?;
+        if is_routed {
+            task.ensure_default_interface(*gateway, ifindex).await?;
+        } else {
+            task.ensure_default_route(*gateway, ifindex).await?;
+        }
     }
     Ok(())
 }

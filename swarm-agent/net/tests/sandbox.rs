@@ -23,7 +23,7 @@ fn attachment(ifname: &str, address: [u8; 4], gateway: Option<[u8; 4]>) -> Attac
         ifname: ifname.to_owned(),
         addresses: vec![(address.into(), 24)],
         mac: Mac::of(address),
-        macvlan: None,
+        sub_interface: None,
         mtu: 1450,
         default_gateways: Vec::from_iter(gateway.map(Into::into)),
     }

@@ -7,7 +7,7 @@ use swarm_agent_build::{BuildKit, Node};
 use swarm_agent_engine_api::{Builder, HostError};
 use swarm_agent_executor::{APPARMOR_PROFILE, ContainerId, Error};
 use swarm_core::{
-    allocator::local_networks::BRIDGE_DRIVER,
+    allocator::local_networks::BRIDGE_NETWORK,
     labels::traffic::Rules,
     model::ContainerSpec,
     standalone::networking::{EndpointConfig, Networking},
@@ -50,7 +50,7 @@ impl Node for LocalHost {
     async fn connect_step(&self, id: &str, namespace: &Path) -> Result<(), HostError> {
         let id = step_id(id)?;
         let endpoint = EndpointConfig {
-            network: BRIDGE_DRIVER.to_owned(),
+            network: BRIDGE_NETWORK.to_owned(),
             ..EndpointConfig::default()
         };
         let client = Client {

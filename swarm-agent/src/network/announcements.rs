@@ -65,7 +65,7 @@ impl Announcer {
     pub(super) fn watch(&self, spec: &EndpointSpec, applied: &AppliedSandbox) {
         let all = spec.interfaces.iter().zip(&applied.interfaces);
         let matters = |it: &InterfaceSpec| {
-            it.macvlan.is_none() && (it.network.is_some() || spec.has_net_admin)
+            it.parent.is_none() && (it.network.is_some() || spec.has_net_admin)
         };
         let veths = all
             .filter(|(it, _)| matters(it))

@@ -13,12 +13,13 @@ use swarm_agent_net::{
     netns::Netns,
     sysctl,
 };
-use swarm_core::datapath::{
-    EndpointSpec, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu,
+use swarm_core::{
+    datapath::{EndpointSpec, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu},
+    sub_interface::Parent,
 };
 use tracing::{debug, warn};
 
-use super::{Network, NetworkError, lock, macvlan};
+use super::{Network, NetworkError, lock, parents};
 
 /// How long the kernel has to remove the veths of a released namespace by itself.
 const RELEASE_DELAY: Duration = Duration::from_millis(500);
@@ -32,8 +33,8 @@ pub(super) struct Connection {
     /// For a standalone container: its namespace as it was last requested, and the indexes of its
     /// veths on the host. `None` while it is being made.
     applied: Option<(TaskSandbox, Vec<u32>)>,
-    /// The parents of its macvlan interfaces.
-    pub(super) parents: Vec<String>,
+    /// The parents of its macvlan and ipvlan interfaces.
+    pub(super) parents: Vec<Parent>,
 }
 
 /// What a container needs of the network.
@@ -64,7 +65,7 @@ impl Network {
         let former = (lock(&self.endpoints).get(owner)).and_then(|known| known.applied.clone());
         let former = former.map(|(sandbox, _)| sandbox);
         let interfaces = endpoint.spec.interfaces.iter();
-        for parent in interfaces.filter_map(|it| it.macvlan.as_ref()) {
+        for parent in interfaces.filter_map(|it| it.parent.as_ref()) {
             self.ensure_parent(parent).await?;
         }
         self.attach(endpoint, former.as_ref(), wanted).await
@@ -90,10 +91,7 @@ impl Network {
         if spec.mode == NetworkMode::Host {
             return Ok(self.sandboxes()?.share_host(spec.owner.name())?);
         }
-        if let Some(known) = lock(&self.endpoints).get_mut(&spec.owner) {
-            let parents = spec.interfaces.iter().filter_map(|it| it.macvlan.as_ref());
-            known.parents = parents.map(|parent| parent.name.clone()).collect();
-        }
+        self.claim_parents(&spec)?;
         let applied = self.sandboxes()?.update(former, &wanted).await?;
         if let Owner::Container(_) = spec.owner
             && let Some(known) = lock(&self.endpoints).get_mut(&spec.owner)
@@ -121,7 +119,7 @@ impl Network {
         self.announcer.forget(owner);
         let detached = self.plane.detach(owner.clone()).await;
         self.addresses().release(owner);
-        // A macvlan interface has to go at once: the next one may have its MAC address.
+        // A sub-interface has to go at once: the next one may have its MAC or IP address.
         let removed = match known.applied.filter(|_| known.parents.is_empty()) {
             Some((_, veths)) => {
                 self.remove_later(veths);
@@ -259,7 +257,7 @@ fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
         mac: Mac(interface.mac()),
         mtu: interface.mtu(mtu),
         default_gateways: spec.default_gateways(index),
-        macvlan: interface.macvlan.as_ref().map(macvlan::of_sandbox),
+        sub_interface: interface.parent.as_ref().map(parents::of_sandbox),
     };
     TaskSandbox {
         name: spec.owner.name().to_owned(),
@@ -272,7 +270,7 @@ fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
 /// The interfaces as the plan of the data path needs them.
 fn local_interfaces(spec: &EndpointSpec, applied: &AppliedSandbox) -> Vec<LocalInterface> {
     let both = spec.interfaces.iter().zip(&applied.interfaces);
-    let veths = both.filter(|(interface, _)| interface.macvlan.is_none());
+    let veths = both.filter(|(interface, _)| interface.parent.is_none());
     let known = veths.filter_map(|(interface, veth)| {
         Some(LocalInterface {
             owner: spec.owner.clone(),

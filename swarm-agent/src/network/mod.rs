@@ -22,10 +22,10 @@ pub(crate) mod dns_standby;
 mod gateway;
 mod host_endpoint;
 mod load;
-mod macvlan;
 pub(crate) mod names;
 mod nics;
 mod overlay;
+mod parents;
 pub(crate) mod probes;
 mod standalone;
 #[cfg(test)]
@@ -67,7 +67,7 @@ pub(crate) enum NetworkError {
     /// Programs and maps.
     #[error(transparent)]
     DataPath(#[from] DataPlaneError),
-    /// The parent interface of a macvlan network.
+    /// The parent interface of a macvlan or ipvlan network.
     #[error("{0}")]
     Parent(String),
     /// An interface has no other addresses.

@@ -1,22 +1,17 @@
 //! The driver and the scope that a new network gets.
 
-use swarm_core::{
-    allocator::local_networks::{BRIDGE_DRIVER, NULL_DRIVER},
-    model::MACVLAN,
-};
+use swarm_core::model::{NetworkDriver, Scopes};
 
 use super::NetworkCreate;
 use crate::HttpError;
 
-pub(super) const OVERLAY: &str = "overlay";
-
 impl NetworkCreate {
     /// Whether the network is one of this node alone.
     pub fn is_local(&self) -> bool {
-        match self.driver() {
-            OVERLAY => false,
-            MACVLAN => !self.has_swarm_scope(),
-            _ => true,
+        match self.driver().scopes() {
+            Scopes::Swarm => false,
+            Scopes::Both => !self.has_swarm_scope(),
+            Scopes::Local => true,
         }
     }
 
@@ -26,11 +21,11 @@ impl NetworkCreate {
     }
 
     /// The driver that the network gets.
-    pub(super) fn driver(&self) -> &str {
+    pub(super) fn driver(&self) -> NetworkDriver {
         match self.driver.as_str() {
-            _ if self.config_only => NULL_DRIVER,
-            "" => BRIDGE_DRIVER,
-            given => given,
+            _ if self.config_only => NetworkDriver::Null,
+            "" => NetworkDriver::Bridge,
+            given => given.into(),
         }
     }
 
@@ -66,23 +61,25 @@ impl NetworkCreate {
 }
 
 /// Docker takes every other name for that of a plugin.
-pub(super) fn check_name(driver: &str) -> Result<(), HttpError> {
-    const OF_DOCKER: [&str; 2] = ["ipvlan", "none"];
-    match driver {
-        "" | BRIDGE_DRIVER | OVERLAY | MACVLAN => Ok(()),
-        "host" | "null" => {
-            let text = format!("only one instance of \"{driver}\" network is allowed");
-            Err(HttpError::new(403, text))
+pub(super) fn check_name(name: &str) -> Result<(), HttpError> {
+    let (status, text) = match NetworkDriver::from(name) {
+        NetworkDriver::Bridge
+        | NetworkDriver::Ipvlan
+        | NetworkDriver::Macvlan
+        | NetworkDriver::Overlay => return Ok(()),
+        NetworkDriver::Host | NetworkDriver::Null => (
+            403,
+            format!("only one instance of \"{name}\" network is allowed"),
+        ),
+        NetworkDriver::Other(_) if name.is_empty() => return Ok(()),
+        NetworkDriver::Other(_) if name == "none" => {
+            let known = "bridge, ipvlan, macvlan and overlay";
+            (
+                501,
+                format!("Driver \"none\" is not supported: there are {known}"),
+            )
         }
-        known if OF_DOCKER.contains(&known) => {
-            let text = format!(
-                "Driver \"{known}\" is not supported: there are bridge, macvlan and overlay"
-            );
-            Err(HttpError::new(501, text))
-        }
-        plugin => {
-            let text = format!("plugin \"{plugin}\" not found");
-            Err(HttpError::new(404, text))
-        }
-    }
+        NetworkDriver::Other(_) => (404, format!("plugin \"{name}\" not found")),
+    };
+    Err(HttpError::new(status, text))
 }

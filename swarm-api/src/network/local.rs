@@ -1,7 +1,11 @@
 //! The networks `bridge`, `host` and `none` of the nodes. They have other identifiers for services
 //! than for their node.
 
-use swarm_core::{id::ID_LEN, model::NodeNetwork, time::Timestamp};
+use swarm_core::{
+    id::ID_LEN,
+    model::{NetworkDriver, NodeNetwork},
+    time::Timestamp,
+};
 
 use crate::{
     json::{enum_names::EnumName as _, rfc3339},
@@ -35,8 +39,9 @@ pub fn entry(network: NodeNetwork) -> NetworkResource {
         created: rfc3339(Timestamp::default()),
         scope: String::from("swarm"),
         driver: String::from(match network {
-            NodeNetwork::None => "null",
-            NodeNetwork::Bridge | NodeNetwork::Host => network.api_name(),
+            NodeNetwork::Bridge => NetworkDriver::Bridge,
+            NodeNetwork::Host => NetworkDriver::Host,
+            NodeNetwork::None => NetworkDriver::Null,
         }),
         enable_ipv4: true,
         labels: Some([(PREDEFINED_LABEL.to_owned(), String::from("true"))].into()),

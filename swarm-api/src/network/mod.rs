@@ -29,7 +29,8 @@ pub struct NetworkCreate {
     /// Name.
     #[core(annotations.name)]
     pub name: String,
-    /// Driver: `overlay` or `bridge`, which is the default.
+    /// Driver; `bridge` if it is missing.
+    #[core(none)]
     pub driver: String,
     /// `swarm`, `local`, or missing for that of the driver.
     #[core(none)]
@@ -129,7 +130,7 @@ impl NetworkCreate {
         let default = self.is_local().then_some(false);
         let [ipv6, disabled_ipv6] = ipam::ipv6(self.enable_ipv6.or(with_ipv6).or(default), ipv6)?;
         Ok(model::NetworkSpec {
-            driver: self.driver().to_owned(),
+            driver: self.driver(),
             config_from: self.config_name().to_owned(),
             ipam,
             ipam_options: self.ipam.options.take().unwrap_or_default(),
@@ -305,10 +306,10 @@ impl NetworkResource {
         let mut options = network.spec.options.clone();
         // Docker shows no driver until the network has been allocated.
         if network.allocation.is_some() || network.spec.is_configured_by_nodes() {
-            shown.driver.clone_from(&network.spec.driver);
+            shown.driver = network.spec.driver.to_string();
         }
         if let Some(allocation) = network.allocation {
-            if !network.spec.is_macvlan() {
+            if !network.spec.driver.bypasses_data_path() {
                 options.insert(VNI_OPTION.to_owned(), allocation.vni.to_string());
             }
             shown.ipam.config = Some(ipam::pools(allocation, &network.spec));
@@ -333,7 +334,7 @@ impl NetworkResource {
             id: network.id.clone(),
             created: rfc3339(network.created_at),
             scope: String::from("local"),
-            driver: spec.driver.clone(),
+            driver: spec.driver.to_string(),
             enable_ipv4: !spec.no_ipv4,
             enable_ipv6: spec.ipv6.is_some(),
             ipam: Ipam {

@@ -125,12 +125,27 @@ fn the_scope_decides_where_a_macvlan_network_is_and_a_configuration_is_always_lo
 }
 
 #[test]
+fn an_ipvlan_network_has_either_scope_and_ignores_the_options_of_macvlan() {
+    let options = r#"{"parent":"eth0","ipvlan_mode":"l3","ipvlan_flag":"vepa","macvlan_mode":""}"#;
+    for (scope, is_local) in [("", true), ("swarm", false)] {
+        let body =
+            format!(r#"{{"Name":"n","Driver":"ipvlan","Scope":"{scope}","Options":{options}}}"#);
+        let request = NetworkCreate::from_json(body.as_bytes()).unwrap();
+        assert_eq!(request.is_local(), is_local);
+        assert_eq!(
+            warnings(&request.into_core().unwrap()),
+            ["option macvlan_mode has no effect: the driver ipvlan has no such option"]
+        );
+    }
+}
+
+#[test]
 fn other_drivers_are_refused_as_unsupported_or_as_missing_plugins() {
     for (driver, status, text) in [
         (
-            "ipvlan",
+            "none",
             501,
-            "Driver \"ipvlan\" is not supported: there are bridge, macvlan and overlay",
+            "Driver \"none\" is not supported: there are bridge, ipvlan, macvlan and overlay",
         ),
         ("weave", 404, "plugin \"weave\" not found"),
     ] {

@@ -1,32 +1,30 @@
 //! The settings of a new network that are accepted although they have no effect.
 
 use swarm_core::{
-    allocator::local_networks::{BRIDGE_DRIVER, is_bridge_option},
-    macvlan,
-    model::{MACVLAN, NetworkSpec},
+    allocator::local_networks::is_bridge_option,
+    model::{NetworkDriver, NetworkSpec},
     network_options::{ENCRYPTED, MTU, resembles_encrypted},
+    sub_interface,
 };
-
-use super::driver::OVERLAY;
 
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const IPAM_OPTIONS: &str = "IPAM.Options has no effect: the only IPAM driver has no options";
 
 /// For `Warning` in the reply.
 pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
-    let driver = spec.driver.as_str();
+    let driver = &spec.driver;
     let is_ignored = |name: &str| match driver {
-        OVERLAY => ![MTU, ENCRYPTED].contains(&name),
-        MACVLAN => ![MTU, macvlan::PARENT, macvlan::MODE].contains(&name),
+        NetworkDriver::Overlay => ![MTU, ENCRYPTED].contains(&name),
+        NetworkDriver::Ipvlan | NetworkDriver::Macvlan => !sub_interface::is_option(driver, name),
         // Tools keep notes in other options of such networks.
-        BRIDGE_DRIVER => {
+        NetworkDriver::Bridge => {
             resembles_encrypted(name) || name.starts_with("com.docker.") && !is_bridge_option(name)
         }
-        _ => false,
+        NetworkDriver::Host | NetworkDriver::Null | NetworkDriver::Other(_) => false,
     };
     let options = spec.options.keys().filter(|name| is_ignored(name));
     let options = options.map(|name| match (driver, name.as_str()) {
-        (BRIDGE_DRIVER, BRIDGE_NAME) => format!(
+        (NetworkDriver::Bridge, BRIDGE_NAME) => format!(
             "option {name} has no effect: there is no Linux bridge, so no rule of the host that names it applies"
         ),
         _ => format!("option {name} has no effect: the driver {driver} has no such option"),

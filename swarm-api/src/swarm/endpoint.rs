@@ -49,7 +49,7 @@ pub struct VirtualIp {
     /// The network.
     #[serde(rename = "NetworkID")]
     pub network_id: String,
-    /// `address/prefix`; missing on a macvlan network.
+    /// `address/prefix`; missing on a macvlan or ipvlan network.
     #[omitempty]
     pub addr: String,
 }

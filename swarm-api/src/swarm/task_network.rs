@@ -107,7 +107,7 @@ impl SwarmNetwork {
         shown.spec.set_drivers(&network.spec);
         if let Some(allocation) = network.allocation {
             shown.driver_state = Driver {
-                name: network.spec.driver.clone(),
+                name: network.spec.driver.to_string(),
                 options: BTreeMap::from([(VNI_OPTION.to_owned(), allocation.vni.to_string())]),
             };
             shown.ipam_options = Some(SwarmIpam {
@@ -131,7 +131,7 @@ impl SwarmNetworkSpec {
         self.config_from.network.clone_from(&spec.config_from);
         self.driver_configuration = Driver {
             options: spec.options.clone(),
-            ..driver(&spec.driver)
+            ..driver(spec.driver.name())
         };
         let config = |subnet: String, gateway: Option<String>| IpamConfig {
             subnet,

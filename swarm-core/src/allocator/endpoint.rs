@@ -103,10 +103,10 @@ pub(super) enum Holder {
 }
 
 impl Holder {
-    /// No program would translate a VIP on a macvlan network.
+    /// No program would translate a VIP on a network that bypasses the data path.
     fn needs_address(self, network: &Network) -> bool {
         match self {
-            Self::Service => !network.spec.is_macvlan(),
+            Self::Service => !network.spec.driver.bypasses_data_path(),
             Self::Container => !network.spec.is_configured_by_nodes(),
         }
     }

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     allocator::{clashing_network, pool_is_exhausted},
     id::{NetworkId, Random},
-    model::{Annotations, INGRESS_NETWORK, Meta, Network, NetworkSpec},
+    model::{Annotations, INGRESS_NETWORK, Meta, Network, NetworkDriver, NetworkSpec},
     network_options,
     store::{Conflict, Object, ObjectId, Store, Transaction, check_unused, overlap_in_ipv6},
     time::Timestamp,
@@ -23,7 +23,7 @@ pub(super) fn ingress_spec() -> NetworkSpec {
             name: String::from(INGRESS_NETWORK),
             ..Annotations::default()
         },
-        driver: String::from("overlay"),
+        driver: NetworkDriver::Overlay,
         ingress: true,
         ..NetworkSpec::default()
     }
@@ -37,7 +37,7 @@ pub fn create_network(
     now: Timestamp,
     rng: &mut dyn Random,
 ) -> Result<(NetworkId, Transaction), ControlError> {
-    if !spec.ingress && !spec.is_macvlan() && is_encrypted_by_default(store) {
+    if !spec.ingress && !spec.driver.bypasses_data_path() && is_encrypted_by_default(store) {
         let options = &mut spec.options;
         options
             .entry(String::from(network_options::ENCRYPTED))

@@ -198,9 +198,10 @@ fn check_networks(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError>
                 "Service cannot be explicitly attached to the ingress network \"{name}\""
             ));
         }
-        if network.spec.is_macvlan() && policy::is_set(&spec.annotations.labels) {
+        let driver = &network.spec.driver;
+        if driver.bypasses_data_path() && policy::is_set(&spec.annotations.labels) {
             return refuse(format!(
-                "a policy has no effect on the macvlan network {name}: its packets bypass the data path"
+                "a policy has no effect on the {driver} network {name}: its packets bypass the data path"
             ));
         }
         if let Some(other) = seen.iter().find(|other| overlap(network, other)) {

@@ -13,8 +13,8 @@ use super::facts::{LocalInterface, Owner, StandaloneSettings};
 use crate::{
     dispatch::{self, Assignment, AssignmentKey, Assignments},
     id::NetworkId,
-    macvlan,
     model::{Ipv6Cidr, Ipv6Link, MIN_IPV6_MTU, Subnet, addresses, is_placeholder},
+    sub_interface::Parent,
 };
 
 /// A container's MTU as Docker has it: 1500 on the underlay less 50 of VXLAN (RFC 7348 section 5).
@@ -97,7 +97,7 @@ pub struct InterfaceSpec {
     /// `None` for a task.
     pub standalone: Option<StandaloneSettings>,
     /// `None` for a veth, whose packets pass the data path.
-    pub macvlan: Option<macvlan::Parent>,
+    pub parent: Option<Parent>,
     /// `None` without IPv6.
     pub ipv6: Option<Ipv6Link>,
 }
@@ -166,7 +166,7 @@ impl InterfaceSpec {
             is_encrypted: false,
             max_mtu: None,
             standalone: None,
-            macvlan: None,
+            parent: None,
             ipv6: None,
         }
     }
@@ -222,7 +222,7 @@ impl InterfaceSpec {
 
     /// Its MTU on a host whose containers have `mtu`, see [`container_mtu`].
     pub fn mtu(&self, mtu: u32) -> u32 {
-        if self.macvlan.is_some() {
+        if self.parent.is_some() {
             return self.max_mtu.unwrap_or(u32::MAX); // the parent's is the limit
         }
         if self.network.is_none() && self.standalone.is_some() {

@@ -11,7 +11,7 @@ use super::{
     traffic,
 };
 use crate::{
-    model::{Annotations, ContainerSpec, Labels, MountKind, ServiceSpec},
+    model::{Annotations, ContainerSpec, Labels, MountKind, NetworkDriver, ServiceSpec},
     standalone::Definition,
 };
 
@@ -64,14 +64,15 @@ pub fn network_warnings(network: &Annotations, existing: &[Annotations]) -> Vec<
     found
 }
 
-/// The warnings about a standalone container and its volumes.
-pub fn container_warnings(container: &Definition, is_on_macvlan: bool) -> Vec<String> {
+/// The warnings about a standalone container and its volumes. `bypass`: the driver of one of its
+/// networks that bypasses the data path.
+pub fn container_warnings(container: &Definition, bypass: Option<&NetworkDriver>) -> Vec<String> {
     let labels = &container.spec.labels;
     let mut found = warnings(Kind::Container, labels);
     found.extend(volume_warnings(&container.spec));
     for name in traffic::allow_lists(labels).keys() {
-        let reason = if is_on_macvlan {
-            "on a macvlan network: its packets bypass the data path"
+        let reason: &str = if let Some(driver) = bypass {
+            &format!("on {driver} networks: their packets bypass the data path")
         } else if traffic::restricts_one_of(name, container) {
             continue;
         } else if container.networking.ports.is_empty() {

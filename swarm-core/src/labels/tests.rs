@@ -199,6 +199,7 @@ fn an_allow_list_that_restricts_no_port_of_a_container_gets_a_warning() {
         host_address: None,
         host_ports: Some((8080, 8080)),
     };
+    let macvlan = crate::model::NetworkDriver::Macvlan;
     for (suffix, ports, is_on_macvlan, expected) in [
         ("", &[port][..], false, ""),
         (".8080", &[port], false, ""),
@@ -211,7 +212,7 @@ fn an_allow_list_that_restricts_no_port_of_a_container_gets_a_warning() {
         container.spec.labels = labels(&format!("swarm.traffic.allow{suffix}=::1"));
         container.networking.ports = ports.to_vec();
         assert_says(
-            &container_warnings(&container, is_on_macvlan),
+            &container_warnings(&container, is_on_macvlan.then_some(&macvlan)),
             expected,
             suffix,
         );

@@ -15,7 +15,7 @@ use crate::{
     feature_level,
     id::{NetworkId, NodeId},
     limits::MAX_ATTACHED_BYTES,
-    model::{AttachedContainer, Network, NetworkAttachmentConfig, NodeState},
+    model::{AttachedContainer, FeatureLevel, Network, NetworkAttachmentConfig, NodeState},
     store::{Draft, Store, overlap, size_of},
 };
 
@@ -53,7 +53,8 @@ pub(super) fn decide(
             return Err(ControlError::new(Code::Unavailable, "this node is down"));
         }
         check(draft, request, size_of(&*containers))?;
-        let wanted = find_networks(draft, request)?;
+        let level = node.description.as_ref().map(|it| it.feature_level);
+        let wanted = find_networks(draft, request, level)?;
         let attached = AttachedContainer {
             id: request.container.clone(),
             names: request.names.clone(),
@@ -87,10 +88,12 @@ fn check(draft: &Draft<'_>, request: &AttachRequest, others: usize) -> Result<()
     Ok(())
 }
 
-/// The requested networks by their identifiers, each with its request.
+/// The requested networks by their identifiers, each with its request. `level` is that of the
+/// node's agent.
 fn find_networks<'r>(
     draft: &Draft<'_>,
     request: &'r AttachRequest,
+    level: Option<FeatureLevel>,
 ) -> Result<Vec<(NetworkAttachmentConfig, &'r WantedNetwork)>, ControlError> {
     let all: Vec<&Network> = draft.networks().collect();
     let (mut seen, mut found) = (Vec::new(), Vec::new());
@@ -100,6 +103,7 @@ fn find_networks<'r>(
             let text = format!("network {} not manually attachable", wanted.network);
             return Err(ControlError::new(Code::PermissionDenied, text));
         }
+        check_driver(network, level)?;
         check_beside(network, &seen)?;
         seen.push(network);
         let config = NetworkAttachmentConfig {
@@ -110,6 +114,18 @@ fn find_networks<'r>(
         found.push((config, wanted));
     }
     Ok(found)
+}
+
+/// An agent that does not know the driver would treat the network as an overlay network.
+fn check_driver(network: &Network, level: Option<FeatureLevel>) -> Result<(), ControlError> {
+    let (name, driver) = (&network.spec.annotations.name, &network.spec.driver);
+    let needed = feature_level::needed_for_driver(driver);
+    if level.is_some_and(|level| level < needed) {
+        let release = feature_level::release(needed);
+        let text = format!("the {driver} network {name} needs version {release} on this node");
+        return Err(ControlError::new(Code::FailedPrecondition, text));
+    }
+    Ok(())
 }
 
 /// Refuses a network that is named twice, and networks on which one address would mean two peers.

@@ -174,7 +174,9 @@ impl NetworkSpec {
             Some(_) if self.no_ipv4 && !self.ipam.is_empty() => {
                 "an IPv4 subnet cannot be given when IPv4 is disabled"
             }
-            Some(_) if self.is_configured_by_nodes() || self.driver == "null" => {
+            Some(_)
+                if self.is_configured_by_nodes() || self.driver == super::NetworkDriver::Null =>
+            {
                 "IPv6 is not supported with configuration networks"
             }
             Some(_) if is_small => "IPv6 needs an MTU of at least 1280",

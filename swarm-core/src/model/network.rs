@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use swarm_common::maps::INGRESS_VNI;
 
 use super::{
-    Annotations, Ipv6Allocation, Ipv6Cidr, Ipv6Config, Ipv6Link, Meta, Subnet, is_placeholder,
+    Annotations, Ipv6Allocation, Ipv6Cidr, Ipv6Config, Ipv6Link, Meta, NetworkDriver, Subnet,
+    is_placeholder,
 };
 use crate::id::NetworkId;
 
@@ -15,9 +16,6 @@ use crate::id::NetworkId;
 pub const FIRST_VNI: u32 = INGRESS_VNI + 1;
 /// Name of the ingress network.
 pub const INGRESS_NETWORK: &str = "ingress";
-
-/// The driver of networks whose containers have an interface on a NIC of their node.
-pub const MACVLAN: &str = "macvlan";
 
 /// A network of the swarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,8 +38,8 @@ pub struct Network {
 pub struct NetworkSpec {
     /// Name and labels.
     pub annotations: Annotations,
-    /// Driver: `overlay` or [`MACVLAN`].
-    pub driver: String,
+    /// Driver.
+    pub driver: NetworkDriver,
     /// Driver options (`-o k=v`).
     pub options: BTreeMap<String, String>,
     /// Whether the network has no route to the outside.
@@ -81,11 +79,6 @@ pub struct IpamConfig {
 }
 
 impl NetworkSpec {
-    /// Whether its packets bypass the data path.
-    pub fn is_macvlan(&self) -> bool {
-        self.driver == MACVLAN
-    }
-
     /// Whether each node allocates the addresses of its own containers.
     pub const fn is_configured_by_nodes(&self) -> bool {
         !self.config_from.is_empty()
@@ -147,8 +140,8 @@ pub struct Attachment {
 }
 
 impl Attachment {
-    /// Whether the managers have allocated an address. A service has none on a macvlan network, and
-    /// nothing has one on a network that each node configures.
+    /// Whether the managers have allocated an address. A service has none on a network that
+    /// bypasses the data path, and nothing has one on a network that each node configures.
     pub const fn has_address(&self) -> bool {
         !self.address.is_unspecified()
     }

@@ -118,12 +118,17 @@ pub struct ConnectedInterface {
     pub address: Ipv4Addr,
     /// The prefix length of the network's subnet.
     pub prefix_len: u8,
-    /// `None` on an internal network.
+    /// `None` on an internal network, and on one that the host routes.
     pub gateway: Option<Ipv4Addr>,
-    /// Its MAC address.
+    /// Its MAC address, or [`Self::PARENTS_MAC`].
     pub mac: [u8; 6],
     /// `None` without IPv6.
     pub ipv6: Option<Ipv6Link>,
+}
+
+impl ConnectedInterface {
+    /// Stands for the MAC address of an interface that has its parent's.
+    pub const PARENTS_MAC: [u8; 6] = [0; 6];
 }
 
 /// A port of the host that leads to a running container.

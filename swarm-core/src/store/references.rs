@@ -539,7 +539,7 @@ mod tests {
         ] {
             let [a, b] = [("a", ingress[0]), ("b", ingress[1])].map(|(name, ingress)| {
                 let mut spec = NetworkSpec {
-                    driver: String::from("overlay"),
+                    driver: "overlay".into(),
                     ingress,
                     ipam: ipam.to_vec(),
                     ..NetworkSpec::default()

@@ -9,9 +9,9 @@ use crate::{
     allocator::LocalNetwork,
     datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner},
     id::NetworkId,
-    macvlan,
     model::{Attachment, Network, NodeNetwork, Subnet, Task},
     network_options,
+    sub_interface::{self, Parent},
 };
 
 /// Whether the task has the host's interfaces instead of its own.
@@ -80,8 +80,8 @@ fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> V
     let has_ports = task.host_ports().next().is_some();
     let egress = (task.attachments.iter().enumerate())
         .filter_map(|(index, attached)| Some((index, &network(attached)?.spec)))
-        .filter(|(_, spec)| !macvlan::is_internal(spec))
-        .min_by_key(|(_, spec)| has_ports && spec.is_macvlan())
+        .filter(|(_, spec)| !sub_interface::is_internal(spec))
+        .min_by_key(|(_, spec)| has_ports && spec.driver.bypasses_data_path())
         .map(|(index, _)| index);
     let interface = |(index, attached): (usize, &Attachment)| {
         let allocation = network(attached).and_then(|network| network.allocation);
@@ -100,13 +100,12 @@ fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> V
             },
             gateway: allocation.map(|allocation| allocation.gateway),
             has_default_route: egress == Some(index),
-            has_egress: network(attached).is_some_and(|it| !macvlan::is_internal(&it.spec)),
+            has_egress: network(attached).is_some_and(|it| !sub_interface::is_internal(&it.spec)),
             ipv6: network(attached).and_then(|it| attached.ipv6_link(it)),
             is_encrypted: allocation.is_some_and(|allocation| is_encrypted(allocation.vni)),
             max_mtu: network(attached).and_then(|found| network_options::mtu(&found.spec.options)),
             standalone: None,
-            macvlan: network(attached)
-                .and_then(|found| macvlan::Parent::of(found.id.as_str(), &found.spec)),
+            parent: network(attached).and_then(|found| Parent::of(found.id.as_str(), &found.spec)),
         }
     };
     task.attachments.iter().enumerate().map(interface).collect()

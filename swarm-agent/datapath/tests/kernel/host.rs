@@ -113,7 +113,7 @@ impl Host {
             attachments: vec![Attachment {
                 ifname: "eth0".to_owned(),
                 addresses: vec![(address.into(), 24)],
-                macvlan: None,
+                sub_interface: None,
                 mac: Mac::of(address),
                 mtu: 1450,
                 default_gateways: vec![[10, 0, 1, 1].into()],

@@ -286,7 +286,7 @@ async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
     let mut warnings = review::network_warnings(&spec.annotations, &[]);
     warnings.extend(network::warnings(&spec));
     let id = api.networks.create_network(spec).await?;
-    publish(api, "create", &id, &name, &driver);
+    publish(api, "create", &id, &name, driver.name());
     reply_created(id, &name, &warnings)
 }
 
@@ -314,7 +314,13 @@ async fn remove_local(api: &Api, network: &NetworkRecord) -> Result<(), ApiError
         return Err(HttpError::new(403, text).into());
     }
     api.networks.remove_network(&network.id).await?;
-    publish(api, "destroy", &network.id, name, &network.spec.driver);
+    publish(
+        api,
+        "destroy",
+        &network.id,
+        name,
+        network.spec.driver.name(),
+    );
     Ok(())
 }
 

@@ -8,11 +8,11 @@
 
 pub mod addr;
 pub mod link;
-pub mod macvlan;
 pub(crate) mod monitor;
 pub mod route;
 pub mod rules;
 pub mod sock_diag;
+pub mod sub_interface;
 pub mod xfrm;
 
 use std::sync::Arc;

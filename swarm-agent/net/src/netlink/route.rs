@@ -52,6 +52,26 @@ impl Netlink {
             .map_err(failed("set default route via", gateway))
     }
 
+    /// Sets the default route of the IP family of `like` to an interface that needs no gateway, and
+    /// replaces an existing one.
+    pub(crate) async fn ensure_default_interface(
+        &self,
+        like: IpAddr,
+        ifindex: u32,
+    ) -> Result<(), NetError> {
+        let route = match like {
+            IpAddr::V4(_) => RouteMessageBuilder::<Ipv4Addr>::new()
+                .output_interface(ifindex)
+                .scope(RouteScope::Link)
+                .build(),
+            IpAddr::V6(_) => RouteMessageBuilder::<Ipv6Addr>::new()
+                .output_interface(ifindex)
+                .build(),
+        };
+        let added = self.handle().route().add(route).replace().execute().await;
+        added.map_err(failed("set default route through interface", ifindex))
+    }
+
     /// Adds a route to neighbours on an interface, unless the host has any route for exactly these
     /// addresses.
     pub(crate) async fn ensure_link_route(

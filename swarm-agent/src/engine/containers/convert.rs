@@ -8,6 +8,7 @@ use swarm_api::container::{
     Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState,
 };
 use swarm_core::model::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task};
+use swarm_core::sub_interface::Parent;
 use swarm_core::worker::uses_host_network;
 
 /// The ports of this node that lead to a container. On the node's own network there are none.
@@ -114,6 +115,8 @@ fn state(status: &Status) -> (ContainerState, String) {
 fn attachments(task: &Task, networks: &BTreeMap<String, Network>) -> Vec<ContainerNetwork> {
     let of = |index: usize, attached: &swarm_core::model::Attachment| {
         let network = networks.get(attached.network.as_str());
+        let parent = network.and_then(|it| Parent::of(it.id.as_str(), &it.spec));
+        let is_routed = parent.is_some_and(|it| it.mode.is_routed());
         ContainerNetwork {
             network: network.map_or_else(
                 || attached.network.to_string(),
@@ -125,8 +128,12 @@ fn attachments(task: &Task, networks: &BTreeMap<String, Network>) -> Vec<Contain
             gateway: network
                 .and_then(|network| network.allocation)
                 .map(|allocation| allocation.gateway)
-                .filter(|_| index == 0),
-            mac_address: Mac::of(attached.address).to_string(),
+                .filter(|_| index == 0 && !is_routed),
+            mac_address: if network.is_some_and(|it| it.spec.driver.shares_mac()) {
+                String::new()
+            } else {
+                Mac::of(attached.address).to_string()
+            },
             aliases: attached.aliases.clone(),
             ipv6: network.and_then(|it| attached.ipv6_link(it)),
         }
@@ -158,7 +165,7 @@ fn mount(mount: &Mount) -> ContainerMount {
         MountKind::Volume(volume) => {
             "volume".clone_into(&mut shown.kind);
             shown.name.clone_from(&volume.source);
-            "local".clone_into(&mut shown.driver);
+            volume.driver.name().clone_into(&mut shown.driver);
             "z".clone_into(&mut shown.mode);
         }
         MountKind::Tmpfs(_) => "tmpfs".clone_into(&mut shown.kind),

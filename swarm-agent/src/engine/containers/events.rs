@@ -124,7 +124,9 @@ impl Watcher {
                 None,
                 at,
             )],
-            Of::VolumeCreated { name } => vec![Event::of_volume("create", &name, at)],
+            Of::VolumeCreated { name, driver } => {
+                vec![Event::of_volume("create", &name, &driver, at)]
+            }
             Of::ImageCollected {
                 name,
                 image_id,
@@ -169,7 +171,7 @@ impl Watcher {
         let mut events = Event::of_mounts(container, starts, at);
         events.extend(networks.into_iter().map(|(id, name)| {
             let driver = self.host.networks.driver(&id);
-            Event::of_endpoint(container, [&id, name, &driver], starts, at)
+            Event::of_endpoint(container, [&id, name, driver.name()], starts, at)
         }));
         Some(events)
     }

@@ -6,7 +6,7 @@ use swarm_api::{
     container::{self as api, Container, ContainerNetwork, ContainerState, Standalone},
     system::events::Event,
 };
-use swarm_core::standalone::networking::{ConnectedEndpoint, EndpointConfig};
+use swarm_core::standalone::networking::{ConnectedEndpoint, ConnectedInterface, EndpointConfig};
 use swarm_proto::now;
 
 use super::convert;
@@ -74,7 +74,10 @@ fn network((endpoint, wanted): (&ConnectedEndpoint, &EndpointConfig)) -> Option<
         address: interface.address,
         prefix_len: interface.prefix_len,
         gateway: interface.gateway,
-        mac_address: Mac(interface.mac).to_string(),
+        mac_address: match interface.mac {
+            ConnectedInterface::PARENTS_MAC => String::new(),
+            own => Mac(own).to_string(),
+        },
         aliases: wanted.aliases.clone(),
         ipv6: interface.ipv6,
     })
@@ -88,7 +91,7 @@ pub(super) fn events(host: &LocalHost, Notice { entry, change }: &Notice) -> Vec
         let (id, name) = (&endpoint.network_id, &endpoint.network_name);
         Event::of_endpoint(
             &container,
-            [id, name, &host.networks.driver(id)],
+            [id, name, host.networks.driver(id).name()],
             connects,
             at,
         )
@@ -108,7 +111,7 @@ pub(super) fn events(host: &LocalHost, Notice { entry, change }: &Notice) -> Vec
         Change::Restarted => plain("restart"),
         Change::Renamed { old_name } => plain("rename").with("oldName", format!("/{old_name}")),
         Change::Updated => plain("update"),
-        Change::VolumeRemoved(name) => Event::of_volume("destroy", name, at),
+        Change::VolumeRemoved(name, driver) => Event::of_volume("destroy", name, driver, at),
         Change::Removed => plain("destroy"),
     });
     events

@@ -12,9 +12,10 @@ use swarm_api::{
     container::create::{ContainerCreate, ContainerCreated},
 };
 use swarm_core::{
-    allocator::local_networks::BRIDGE_DRIVER,
+    allocator::local_networks::BRIDGE_NETWORK,
     labels::{review, table::Kind},
-    model::{MACVLAN, Mount, MountKind},
+    logs::driver::with_default,
+    model::{LogDriver, Mount, MountKind, NetworkDriver},
     standalone::{Definition, restart::Supervision, runtime::Namespace},
 };
 use tracing::warn;
@@ -29,13 +30,20 @@ impl Containers {
     pub(crate) async fn create(
         &self,
         name: Option<String>,
-        request: ContainerCreate,
+        mut request: ContainerCreate,
     ) -> Result<ContainerCreated, HostError> {
+        let log = &mut request.host_config.log_config;
+        let own = LogDriver {
+            name: log.kind.clone(),
+            options: log.config.clone(),
+        };
+        let driver = with_default(Some(own), self.log_driver.as_ref()).unwrap_or_default();
+        (log.kind, log.config) = (driver.name, driver.options);
         let (definition, mut warnings) = request.definition()?;
         // Not in `definition`, which also reads the requests that earlier releases have stored.
         review::check(Kind::Container, &request.labels).map_err(HttpError::invalid)?;
-        let is_on_macvlan = self.is_on_macvlan(&definition);
-        warnings.extend(review::container_warnings(&definition, is_on_macvlan));
+        let bypass = self.bypassing_driver(&definition);
+        warnings.extend(review::container_warnings(&definition, bypass.as_ref()));
         let mut random = [0; 32];
         getrandom::fill(&mut random)
             .map_err(|error| failed_text("cannot generate an identifier", &error.to_string()))?;
@@ -70,10 +78,12 @@ impl Containers {
         }
     }
 
-    fn is_on_macvlan(&self, definition: &Definition) -> bool {
+    /// The driver of one of the container's networks that bypasses the data path.
+    fn bypassing_driver(&self, definition: &Definition) -> Option<NetworkDriver> {
         let endpoints = definition.networking.endpoints.iter();
-        let mut networks = endpoints.filter_map(|it| self.networks.resolve(&it.network));
-        networks.any(|(id, _)| self.networks.driver(&id) == MACVLAN)
+        let networks = endpoints.filter_map(|it| self.networks.resolve(&it.network));
+        let mut drivers = networks.map(|(id, _)| self.networks.driver(&id));
+        drivers.find(NetworkDriver::bypasses_data_path)
     }
 
     async fn make(
@@ -118,7 +128,7 @@ impl Containers {
     /// Gives the networks of a container that does not run their order for its next start.
     pub(super) fn sort_networks(&self, record: &mut Record) {
         let mode = match record.request.host_config.network_mode.as_str() {
-            "" | "default" => BRIDGE_DRIVER,
+            "" | "default" => BRIDGE_NETWORK,
             mode => mode,
         };
         let name = self.networks.resolve(mode).map(|(_, name)| name);

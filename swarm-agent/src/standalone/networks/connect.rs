@@ -8,7 +8,7 @@ use swarm_agent_executor::ContainerId;
 use swarm_agent_net::netns::NetnsDir;
 use swarm_api::HttpError;
 use swarm_core::{
-    allocator::local_networks::{self, BRIDGE_DRIVER, HOST_DRIVER, NetworkRecord, PoolLease},
+    allocator::local_networks::{self, BRIDGE_NETWORK, HOST_NETWORK, NetworkRecord, PoolLease},
     datapath::{
         Owner,
         standalone::{self, Lease},
@@ -199,7 +199,7 @@ impl Networks {
             },
         );
         let leases = leases.collect::<Result<Vec<Lease>, _>>()?;
-        if former.is_some() && is_on(&before, HOST_DRIVER) != is_on(&leases, HOST_DRIVER) {
+        if former.is_some() && is_on(&before, HOST_NETWORK) != is_on(&leases, HOST_NETWORK) {
             let text =
                 "a running container cannot be connected to or disconnected from the host network";
             return Err(HttpError::new(403, text).into());
@@ -322,7 +322,7 @@ impl Networks {
             self.network.pools().retain(|holder, held| {
                 *holder != own || leases.iter().any(|it| it.address() == Some(held.address))
             });
-            if !is_on(&connection.leases, BRIDGE_DRIVER) {
+            if !is_on(&connection.leases, BRIDGE_NETWORK) {
                 self.network.addresses().release(&owner(id));
             }
         }

@@ -35,7 +35,7 @@ use swarm_core::{
     datapath::standalone::Lease,
     dispatch::{Assignment, Assignments},
     labels::traffic::Rules,
-    model::ContainerSpec,
+    model::{ContainerSpec, NetworkDriver},
     standalone::networking::{Connected, Networking},
 };
 
@@ -191,11 +191,15 @@ impl Networks {
         Some((found.id.to_string(), found.spec.annotations.name.clone()))
     }
 
-    /// The driver of the network with this identifier.
-    pub(crate) fn driver(&self, id: &str) -> String {
-        let state = self.state();
-        let local = state.records.iter().find(|record| record.id == id);
-        local.map_or_else(|| String::from("overlay"), |it| it.spec.driver.clone())
+    /// The driver of the network with this identifier. One that this node no longer knows was the
+    /// swarm's, and counts as an overlay network.
+    pub(crate) fn driver(&self, id: &str) -> NetworkDriver {
+        if let Some(local) = self.state().records.iter().find(|record| record.id == id) {
+            return local.spec.driver.clone();
+        }
+        let assignments = Arc::clone(&self.network.assignments().borrow());
+        let found = assignments.networks().find(|it| it.id.as_str() == id);
+        found.map_or(NetworkDriver::Overlay, |it| it.spec.driver.clone())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -10,7 +10,7 @@ use std::{
 use swarm_agent_net::dns::etc_files::ResolvConf;
 use swarm_api::HttpError;
 use swarm_core::{
-    allocator::local_networks::{BRIDGE_DRIVER, HOST_DRIVER},
+    allocator::local_networks::{BRIDGE_NETWORK, HOST_NETWORK},
     datapath::{
         InterfaceSpec, NameChanges, NetworkNames, TaskNames,
         standalone::{Lease, Named, local_names, swarm_names},
@@ -28,7 +28,7 @@ use crate::{
 
 /// Whether containers find each other by name on the network of this lease.
 fn has_names(lease: &Lease) -> bool {
-    lease.interface.is_some() && lease.network_name != BRIDGE_DRIVER
+    lease.interface.is_some() && lease.network_name != BRIDGE_NETWORK
 }
 
 /// The host's name servers that every container can query: IPv4 addresses beside the loopback.
@@ -47,7 +47,7 @@ impl Networks {
     pub(super) fn uses_resolver(&self, connection: &Connection) -> bool {
         let Connection { client, leases, .. } = connection;
         leases.iter().any(has_names)
-            || (is_on(leases, BRIDGE_DRIVER)
+            || (is_on(leases, BRIDGE_NETWORK)
                 && client.spec.dns.nameservers.is_empty()
                 && reachable_servers(&ResolvConf::read(&self.options.resolv_conf)).is_empty())
     }
@@ -61,14 +61,14 @@ impl Networks {
     ) -> Result<(String, String), HttpError> {
         let Connection { client, leases, .. } = connection;
         let mut host = HostNames::read(&self.hostname, &self.options.resolv_conf);
-        let (mut spec, on_host) = (client.spec.clone(), is_on(leases, HOST_DRIVER));
+        let (mut spec, on_host) = (client.spec.clone(), is_on(leases, HOST_NETWORK));
         if !on_host {
             host.resolv_conf.nameservers = reachable_servers(&host.resolv_conf);
         }
         if !client.domain_name.is_empty() {
             spec.hostname = format!("{}.{}", hostname(connection), client.domain_name);
         }
-        let on_default = leases.iter().filter(|it| it.network_name == BRIDGE_DRIVER);
+        let on_default = leases.iter().filter(|it| it.network_name == BRIDGE_NETWORK);
         for link in on_default.flat_map(|lease| &lease.config.links) {
             match host_entry(state, link) {
                 Some(entry) => spec.hosts.push(entry),
@@ -187,7 +187,7 @@ fn host_entry(state: &State, link: &Link) -> Option<String> {
     let all = || state.containers.values();
     let target = (all().find(|it| it.client.name == reference))
         .or_else(|| all().find(|it| it.client.id.as_str().starts_with(reference)))?;
-    let lease = (target.leases.iter()).find(|it| it.network_name == BRIDGE_DRIVER)?;
+    let lease = (target.leases.iter()).find(|it| it.network_name == BRIDGE_NETWORK)?;
     let (address, alias, name) = (lease.address()?, &link.alias, &target.client.name);
     Some(format!("{address} {alias} {} {name}", hostname(target)))
 }

@@ -10,8 +10,8 @@ use swarm_agent_engine_api::HostError;
 use swarm_api::HttpError;
 use swarm_core::{
     allocator::local_networks::{self, NetworkRecord},
-    macvlan::{self, Parent},
     model::NetworkSpec,
+    sub_interface::PARENT,
 };
 use swarm_disk::Survives;
 use tracing::warn;
@@ -90,7 +90,7 @@ impl Networks {
             spec,
             allocation: Some(allocation),
         };
-        if let Some(parent) = Parent::of(&record.id, &record.spec) {
+        if let Some(parent) = record.parent() {
             let ensured = self.network.ensure_parent(&parent).await;
             ensured.map_err(|error| HttpError::invalid(error.to_string()))?;
         }
@@ -119,16 +119,14 @@ impl Networks {
     /// Removes the VLAN or dummy interface of a network that is gone, unless another one has it.
     async fn release_parent(&self, gone: &NetworkRecord) {
         let parent = |it: &NetworkRecord| {
-            let named = || it.spec.options.get(macvlan::PARENT).cloned();
-            Parent::of(&it.id, &it.spec)
-                .map(|it| it.name)
-                .or_else(named)
+            let named = || it.spec.options.get(PARENT).cloned();
+            it.parent().map(|it| it.name).or_else(named)
         };
         if let Some(name) = parent(gone)
             && self.list().iter().filter_map(parent).all(|it| it != name)
             && let Err(error) = self.network.release_parent(&name).await
         {
-            warn!(name, %error, "cannot remove the parent interface of a macvlan network");
+            warn!(name, %error, "cannot remove the parent interface of a network");
         }
     }
 

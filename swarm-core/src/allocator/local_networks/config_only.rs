@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{NetworkRecord, Refusal};
 use crate::{
-    macvlan,
     model::{IpamConfig, Network, NetworkSpec, Task},
+    sub_interface,
 };
 
 /// The config-only network with this name.
@@ -32,10 +32,12 @@ pub fn inherit(spec: &mut NetworkSpec, all: &[NetworkRecord]) -> Result<(), Refu
         return Ok(());
     }
     if !spec.options.is_empty() {
-        return Err(Refusal::Invalid(macvlan::OPTIONS_BESIDE_CONFIG.into()));
+        return Err(Refusal::Invalid(
+            sub_interface::OPTIONS_BESIDE_CONFIG.into(),
+        ));
     }
     if !spec.ipam.is_empty() {
-        return Err(Refusal::Invalid(macvlan::SUBNET_BESIDE_CONFIG.into()));
+        return Err(Refusal::Invalid(sub_interface::SUBNET_BESIDE_CONFIG.into()));
     }
     let config = find_config(all, &spec.config_from)?;
     let allocation = config.allocation.unwrap_or_default();
@@ -114,7 +116,7 @@ impl<Owner: Ord + Clone> ConfigPools<Owner> {
         let mut network = network.clone();
         if network.spec.is_configured_by_nodes() {
             inherit(&mut network.spec, &self.configs)?;
-            macvlan::Options::parse(&network.spec.options).map_err(Refusal::Invalid)?;
+            sub_interface::check_options(&network.spec).map_err(Refusal::Invalid)?;
             network.allocation = find_config(&self.configs, &network.spec.config_from)?.allocation;
         }
         Ok(network)
@@ -203,8 +205,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        allocator::local_networks::{HostSubnets, NULL_DRIVER, allocate},
-        model::{Attachment, MACVLAN},
+        allocator::local_networks::{HostSubnets, allocate},
+        model::Attachment,
         testing::id,
     };
 
@@ -217,7 +219,7 @@ mod tests {
     ) -> Option<NetworkRecord> {
         let mut record = NetworkRecord::default();
         (record.spec.annotations.name, record.spec.driver) = (name.into(), driver.into());
-        record.spec.options = [(macvlan::PARENT.into(), "eth0".into())].into();
+        record.spec.options = [(sub_interface::PARENT.into(), "eth0".into())].into();
         record.spec.ipam = vec![IpamConfig {
             subnet: "192.0.2.0/24".parse().unwrap(),
             gateway: Some(Ipv4Addr::new(192, 0, 2, 1)),
@@ -234,13 +236,13 @@ mod tests {
             id: id(name),
             ..Network::default()
         };
-        (network.spec.driver, network.spec.config_from) = (MACVLAN.into(), config.into());
+        (network.spec.driver, network.spec.config_from) = ("macvlan".into(), config.into());
         network
     }
 
     #[test]
     fn a_network_inherits_the_options_of_the_ipam_driver() {
-        let mut config = create("config", NULL_DRIVER, "", &[]).unwrap();
+        let mut config = create("config", "null", "", &[]).unwrap();
         config.spec.ipam_options = [("a".into(), "b".into())].into();
         let mut spec = of_swarm("lan", "config").spec;
         inherit(&mut spec, &[config]).unwrap();
@@ -249,13 +251,14 @@ mod tests {
 
     #[test]
     fn macvlan_networks_share_a_subnet_if_their_ranges_are_apart() {
-        let first = [create("first", MACVLAN, "192.0.2.64/26", &[]).unwrap()];
+        let first = [create("first", "macvlan", "192.0.2.64/26", &[]).unwrap()];
         for (driver, range, is_allowed) in [
-            (MACVLAN, "192.0.2.128/26", true),
-            (MACVLAN, "192.0.2.64/27", false),
-            (MACVLAN, "", false),
+            ("macvlan", "192.0.2.128/26", true),
+            ("macvlan", "192.0.2.64/27", false),
+            ("macvlan", "", false),
+            ("ipvlan", "192.0.2.128/26", false),
             ("bridge", "192.0.2.128/26", false),
-            (NULL_DRIVER, "", true),
+            ("null", "", true),
         ] {
             let second = create("second", driver, range, &first);
             assert_eq!(second.is_some(), is_allowed, "{driver} {range}");
@@ -265,7 +268,7 @@ mod tests {
     #[test]
     fn all_networks_with_one_configuration_share_its_pool() {
         let mut pools = ConfigPools::default();
-        pools.set_configs(&[create("config", NULL_DRIVER, "192.0.2.8/31", &[]).unwrap()]);
+        pools.set_configs(&[create("config", "null", "192.0.2.8/31", &[]).unwrap()]);
         let [one, two, lost] = [("one", "config"), ("two", "config"), ("lost", "gone")]
             .map(|(name, config)| of_swarm(name, config));
         let mut last_bytes = |owner, networks: &[&Network]| {
@@ -296,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_requested_address_goes_only_to_an_owner_that_wants_it() {
-        let network = create("lan", MACVLAN, "192.0.2.8/31", &[]).unwrap();
+        let network = create("lan", "macvlan", "192.0.2.8/31", &[]).unwrap();
         let [first, second] = [8, 9].map(|last| Ipv4Addr::new(192, 0, 2, last));
         let mut pools = ConfigPools::default();
         pools.set_requested([first.into()].into());

@@ -22,19 +22,19 @@ use super::{
 };
 use crate::{
     labels::policy,
-    macvlan,
-    model::{IpamConfig, MACVLAN, Network, NetworkAllocation, NetworkSpec, PLACEHOLDERS, Subnet},
+    model::{
+        IpamConfig, Network, NetworkAllocation, NetworkDriver, NetworkSpec, PLACEHOLDERS, Subnet,
+    },
     network_options,
     standalone::networking::EndpointConfig,
+    sub_interface::{self, MacvlanMode, Mode, Parent},
     time::Timestamp,
 };
 
-/// The driver of networks with a subnet, and the name of the default one.
-pub const BRIDGE_DRIVER: &str = "bridge";
-/// The driver and the name of the host's own network.
-pub const HOST_DRIVER: &str = "host";
-/// The driver of the network `none`, and of config-only networks.
-pub const NULL_DRIVER: &str = "null";
+/// The name of the default network.
+pub const BRIDGE_NETWORK: &str = "bridge";
+/// The name of the host's own network.
+pub const HOST_NETWORK: &str = "host";
 
 /// Docker's default address pools, each with the prefix length of its networks.
 const POOLS: [(Subnet, u8); 2] = [
@@ -94,10 +94,12 @@ pub struct NetworkRecord {
 impl NetworkRecord {
     /// `bridge`, `host` and `none`. `id` gives the identifier for a name.
     pub fn predefined(id: impl Fn(&str) -> String, created_at: Timestamp) -> [Self; 3] {
-        let record = |name: &str, driver: &str, allocation| {
-            let mut spec = NetworkSpec::default();
+        let record = |name: &str, driver, allocation| {
+            let mut spec = NetworkSpec {
+                driver,
+                ..NetworkSpec::default()
+            };
             name.clone_into(&mut spec.annotations.name);
-            driver.clone_into(&mut spec.driver);
             Self {
                 id: id(name),
                 created_at,
@@ -113,9 +115,9 @@ impl NetworkRecord {
             ipv6: None,
         };
         [
-            record(BRIDGE_DRIVER, BRIDGE_DRIVER, Some(bridge)),
-            record(HOST_DRIVER, HOST_DRIVER, None),
-            record("none", NULL_DRIVER, None),
+            record(BRIDGE_NETWORK, NetworkDriver::Bridge, Some(bridge)),
+            record(HOST_NETWORK, NetworkDriver::Host, None),
+            record("none", NetworkDriver::Null, None),
         ]
     }
 
@@ -131,7 +133,7 @@ impl NetworkRecord {
 
     /// Whether it only has settings for other networks.
     pub fn is_config_only(&self) -> bool {
-        self.spec.driver == NULL_DRIVER && !self.is_predefined()
+        self.spec.driver == NetworkDriver::Null && !self.is_predefined()
     }
 
     /// Its name.
@@ -141,7 +143,7 @@ impl NetworkRecord {
 
     /// Whether it is `bridge`, `host` or `none`.
     pub fn is_predefined(&self) -> bool {
-        [BRIDGE_DRIVER, HOST_DRIVER, "none"].contains(&self.name())
+        [BRIDGE_NETWORK, HOST_NETWORK, "none"].contains(&self.name())
     }
 
     /// Its subnet and gateway, if the host is that gateway.
@@ -152,11 +154,16 @@ impl NetworkRecord {
             ipv6,
             ..
         } = self.allocation?;
-        (self.spec.driver == BRIDGE_DRIVER).then_some(LocalNetwork {
+        (self.spec.driver == NetworkDriver::Bridge).then_some(LocalNetwork {
             subnet,
             gateway,
             ipv6,
         })
+    }
+
+    /// The host's interface that carries its frames, if its driver has one.
+    pub fn parent(&self) -> Option<Parent> {
+        Parent::of(&self.id, &self.spec)
     }
 
     /// Refuses what a container cannot have on this network. `is_alone`: it is its only one.
@@ -208,12 +215,14 @@ impl NetworkRecord {
     }
 
     fn refusal_of_driver(&self, config: &EndpointConfig) -> Option<&'static str> {
-        let mode = macvlan::Parent::of(&self.id, &self.spec).map(|parent| parent.mode);
+        let mode = self.parent().map(|parent| parent.mode);
         if self.is_config_only() {
             Some("cannot create endpoint on configuration-only network")
-        } else if mode == Some(macvlan::Mode::Passthru) && config.mac.is_some() {
+        } else if mode == Some(Mode::Macvlan(MacvlanMode::Passthru)) && config.mac.is_some() {
             Some("a MAC address is not supported in the mode passthru: the parent's is used")
-        } else if self.spec.driver == "overlay" && !config.link_local.is_empty() {
+        } else if self.spec.driver.shares_mac() && config.mac.is_some() {
+            Some("ipvlan interfaces do not support custom mac address assignment")
+        } else if self.spec.driver == NetworkDriver::Overlay && !config.link_local.is_empty() {
             Some("link-local addresses are not supported on overlay networks")
         } else {
             None
@@ -232,7 +241,7 @@ impl NetworkRecord {
             format!("conflicting options: links and the network mode {name}")
         } else if is_alone {
             return Ok(());
-        } else if name == HOST_DRIVER {
+        } else if name == HOST_NETWORK {
             "container sharing network namespace with another container or host cannot be connected to any other network".to_owned()
         } else {
             "container cannot be connected to multiple networks with one of the networks in private (none) mode".to_owned()
@@ -319,16 +328,16 @@ pub fn allocate(
     if existing.iter().any(|other| other.name() == name) {
         return Err(Refusal::NameTaken(name.clone()));
     }
-    check_options(spec, existing)
+    check_options(id, spec, existing)
         .and_then(|()| spec.check_families())
         .map_err(Refusal::Invalid)?;
     policy::check_network(spec).map_err(|error| Refusal::Invalid(format!("{error}")))?;
     let ipv6 = spec.ipv6.as_ref().map(|config| config.allocate(seed(id)));
     let is_in_the_way = |other: &NetworkRecord| {
         let both = ipv6.zip(other.allocation.and_then(|it| it.ipv6));
-        let are_macvlan = spec.is_macvlan() && other.spec.is_macvlan();
+        let can_divide = spec.driver.has_parent() && other.spec.driver.has_parent();
         both.is_some_and(|(a, b)| {
-            a.subnet.overlaps(b.subnet) && (!are_macvlan || a.range.overlaps(b.range))
+            a.subnet.overlaps(b.subnet) && (!can_divide || a.range.overlaps(b.range))
         })
     };
     if existing.iter().any(is_in_the_way) {
@@ -366,29 +375,40 @@ pub fn allocate(
 }
 
 /// The options of a config-only network are checked when a network with a driver takes them.
-fn check_options(spec: &NetworkSpec, existing: &[NetworkRecord]) -> Result<(), String> {
-    match spec.driver.as_str() {
-        NULL_DRIVER => Ok(()),
-        MACVLAN => {
-            let own = macvlan::Options::parse(&spec.options)?;
-            let mut others = existing.iter().filter(|other| other.spec.is_macvlan());
-            others.try_for_each(|other| {
-                own.check_beside(&macvlan::Options::parse(&other.spec.options)?, other.name())
+fn check_options(id: &str, spec: &NetworkSpec, existing: &[NetworkRecord]) -> Result<(), String> {
+    match &spec.driver {
+        NetworkDriver::Null => Ok(()),
+        NetworkDriver::Bridge => options::check(&spec.options),
+        NetworkDriver::Ipvlan | NetworkDriver::Macvlan => {
+            sub_interface::check_options(spec)?;
+            let own = Parent::of(id, spec);
+            existing.iter().try_for_each(|other| {
+                let both = own.as_ref().zip(other.parent());
+                both.map_or(Ok(()), |(own, theirs)| {
+                    own.check_beside(&theirs, other.name())
+                })
             })
         }
-        _ => options::check(&spec.options),
+        NetworkDriver::Host | NetworkDriver::Overlay | NetworkDriver::Other(_) => Err(format!(
+            "a local network cannot have the driver {}",
+            spec.driver
+        )),
     }
 }
 
-/// The subnets that a new network may not overlap. Macvlan networks can divide one segment among
-/// them by their ranges, and a config-only network has no containers.
+/// The subnets that a new network may not overlap. Networks with a parent can divide one segment
+/// among them by their ranges, and a config-only network has no containers.
 fn in_the_way(spec: &NetworkSpec, existing: &[NetworkRecord]) -> Vec<Subnet> {
     let is_apart = |other: &NetworkSpec| {
         let ranges = spec.range().zip(other.range());
-        spec.is_macvlan() && other.is_macvlan() && ranges.is_some_and(|(a, b)| !a.overlaps(b))
+        spec.driver.has_parent()
+            && other.driver.has_parent()
+            && ranges.is_some_and(|(a, b)| !a.overlaps(b))
     };
     (existing.iter())
-        .filter(|it| spec.driver != NULL_DRIVER && !it.is_config_only() && !is_apart(&it.spec))
+        .filter(|it| {
+            spec.driver != NetworkDriver::Null && !it.is_config_only() && !is_apart(&it.spec)
+        })
         .filter_map(|it| Some(it.allocation?.subnet))
         .collect()
 }

@@ -14,7 +14,7 @@ fn predefined() -> Vec<NetworkRecord> {
 
 fn spec(name: &str, ipam: Option<IpamConfig>) -> NetworkSpec {
     let mut spec = NetworkSpec {
-        driver: BRIDGE_DRIVER.to_owned(),
+        driver: NetworkDriver::Bridge,
         ipam: Vec::from_iter(ipam),
         ..NetworkSpec::default()
     };
@@ -223,5 +223,27 @@ fn what_a_network_cannot_give_a_container_is_refused() {
         let text = checked.err().map(|it| it.to_string()).unwrap_or_default();
         assert!(text.contains(expected), "{network}: {text}");
         assert_eq!(text.is_empty(), expected.is_empty(), "{network}: {text}");
+    }
+}
+
+#[test]
+fn an_ipvlan_container_cannot_choose_its_mac_address() {
+    let config = EndpointConfig {
+        mac: Some([2; 6]),
+        ..EndpointConfig::default()
+    };
+    for (driver, is_allowed) in [
+        (NetworkDriver::Macvlan, true),
+        (NetworkDriver::Ipvlan, false),
+    ] {
+        let mut network = NetworkRecord {
+            spec: NetworkSpec {
+                driver,
+                ..spec("lan", None)
+            },
+            ..NetworkRecord::default()
+        };
+        network.allocation = allocate("id", &network.spec, &[], &HostSubnets::default()).ok();
+        assert_eq!(network.check(&config, true).is_ok(), is_allowed);
     }
 }

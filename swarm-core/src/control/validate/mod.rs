@@ -18,14 +18,13 @@ use crate::{
     image_reference::ImageReference,
     labels::{policy, review, table::Kind, traffic},
     logs::driver,
-    macvlan,
     model::{
         ClusterSpec, ContainerSpec, EndpointMode, EndpointSpec, FileKind, FileSpec,
-        GenericResource, Healthcheck, IpamConfig, Labels, LogDriver, MACVLAN, NetworkSpec,
+        GenericResource, Healthcheck, IpamConfig, Labels, LogDriver, NetworkDriver, NetworkSpec,
         NodeNetwork, PortConfig, PublishMode, ResourceRequirements, Resources, ServiceMode,
         ServiceSpec, Subnet, TaskSpec, UpdateConfig,
     },
-    network_options, spec_templates,
+    network_options, spec_templates, sub_interface,
 };
 
 /// Longest name of a service or network.
@@ -435,21 +434,35 @@ pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), Control
 
 /// Checks the driver, its options, and where its configuration comes from.
 fn network_driver(spec: &NetworkSpec) -> Result<(), alloc::string::String> {
-    let refusal = match (spec.driver.as_str(), spec.is_configured_by_nodes()) {
-        ("overlay", false) => return network_options::check_network(&spec.options),
-        ("overlay", true) => "ConfigFrom is not supported for overlay networks",
-        (MACVLAN, _) if spec.ingress => "the ingress network must be an overlay network",
-        (MACVLAN, true) if !spec.options.is_empty() => macvlan::OPTIONS_BESIDE_CONFIG,
-        (MACVLAN, true) if !spec.ipam.is_empty() => macvlan::SUBNET_BESIDE_CONFIG,
-        (MACVLAN, false) if macvlan::Options::parse(&spec.options)?.parent.is_none() => {
-            "a macvlan network of the swarm needs the option parent, or --config-from"
+    let (driver, has_config) = (&spec.driver, spec.is_configured_by_nodes());
+    match driver {
+        NetworkDriver::Overlay if has_config => {
+            Err("ConfigFrom is not supported for overlay networks".into())
         }
-        (MACVLAN, _) => return Ok(()),
-        (other, _) => {
+        NetworkDriver::Overlay => network_options::check_network(&spec.options),
+        NetworkDriver::Ipvlan | NetworkDriver::Macvlan => network_with_parent(spec),
+        NetworkDriver::Bridge
+        | NetworkDriver::Host
+        | NetworkDriver::Null
+        | NetworkDriver::Other(_) => Err(format!(
+            "driver {:?} is not available: swarm networks are overlay, macvlan or ipvlan networks",
+            driver.name()
+        )),
+    }
+}
+
+fn network_with_parent(spec: &NetworkSpec) -> Result<(), alloc::string::String> {
+    let refusal = match spec.is_configured_by_nodes() {
+        _ if spec.ingress => "the ingress network must be an overlay network",
+        true if !spec.options.is_empty() => sub_interface::OPTIONS_BESIDE_CONFIG,
+        true if !spec.ipam.is_empty() => sub_interface::SUBNET_BESIDE_CONFIG,
+        false if sub_interface::has_dummy_parent(spec) => {
             return Err(format!(
-                "driver {other:?} is not available: swarm networks are overlay or macvlan networks"
+                "a network of the swarm with the driver {} needs the option parent, or --config-from",
+                spec.driver
             ));
         }
+        true | false => return sub_interface::check_options(spec),
     };
     Err(refusal.into())
 }

@@ -12,15 +12,15 @@ use core::{cmp::Reverse, net::Ipv4Addr};
 use swarm_common::maps::is_encrypted;
 
 use crate::{
-    allocator::local_networks::{self, HOST_DRIVER, NetworkRecord},
+    allocator::local_networks::{self, HOST_NETWORK, NetworkRecord},
     datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner, StandaloneSettings},
     labels::traffic::Rules,
-    macvlan,
     model::{Attachment, Network},
     network_options,
     standalone::networking::{
         BoundPort, Connected, ConnectedEndpoint, ConnectedInterface, EndpointConfig,
     },
+    sub_interface::{self, Mode},
 };
 
 /// A running container's place on one network.
@@ -54,13 +54,13 @@ impl Lease {
             max_mtu: network_options::mtu(options),
             standalone: Some(StandaloneSettings {
                 vni: found.vni,
-                is_internal: macvlan::is_internal(&network.spec),
+                is_internal: sub_interface::is_internal(&network.spec),
                 is_isolated: network.is_isolated(),
                 snat_addresses: network.snat_addresses(),
                 ..StandaloneSettings::default()
             }),
-            macvlan: macvlan::Parent::of(&network.id, &network.spec),
-            has_egress: !macvlan::is_internal(&network.spec),
+            parent: network.parent(),
+            has_egress: !sub_interface::is_internal(&network.spec),
             ipv6: found.ipv6_link(address, config.ipv6),
             ..InterfaceSpec::local(address, found.subnet, found.gateway)
         });
@@ -101,8 +101,12 @@ impl Lease {
         Some(attachment)
     }
 
-    fn is_macvlan(&self) -> bool {
-        (self.interface.as_ref()).is_some_and(|interface| interface.macvlan.is_some())
+    fn mode(&self) -> Option<Mode> {
+        Some(self.interface.as_ref()?.parent.as_ref()?.mode)
+    }
+
+    fn bypasses_data_path(&self) -> bool {
+        self.mode().is_some()
     }
 
     /// The container's address on the network.
@@ -121,7 +125,7 @@ impl Lease {
 /// Whether a container with these leases has a default route through the data path. Only then do
 /// ports lead to it.
 pub fn has_egress(leases: &[Lease]) -> bool {
-    egress(leases, true).is_some_and(|index| !leases[index].is_macvlan())
+    egress(leases, true).is_some_and(|index| !leases[index].bypasses_data_path())
 }
 
 /// Which lease has the default route. Published ports need it in the data path.
@@ -129,7 +133,7 @@ fn egress(leases: &[Lease], has_ports: bool) -> Option<usize> {
     let rank = |it: &Lease| {
         (
             Reverse(it.config.gateway_priority),
-            has_ports && it.is_macvlan(),
+            has_ports && it.bypasses_data_path(),
         )
     };
     (leases.iter().enumerate())
@@ -160,7 +164,7 @@ pub fn arrange(
     };
     spec.sysctls.retain(|name, _| name.starts_with("net."));
     for (index, lease) in leases.iter_mut().enumerate() {
-        if lease.network_name == HOST_DRIVER {
+        if lease.network_name == HOST_NETWORK {
             spec.mode = NetworkMode::Host;
         }
         let Some(interface) = &mut lease.interface else {
@@ -213,8 +217,12 @@ pub fn connected(leases: &[Lease], ports: &[BoundPort]) -> Connected {
             name: interface.name.clone(),
             address: interface.address,
             prefix_len: interface.subnet.prefix_len,
-            gateway: lease.egress_gateway(),
-            mac: interface.mac(),
+            gateway: (lease.egress_gateway())
+                .filter(|_| !lease.mode().is_some_and(Mode::is_routed)),
+            mac: match lease.mode() {
+                Some(Mode::Ipvlan(..)) => ConnectedInterface::PARENTS_MAC,
+                Some(Mode::Macvlan(_)) | None => interface.mac(),
+            },
             ipv6: interface.ipv6,
         }),
     };

@@ -11,12 +11,12 @@ use swarm_common::{
 
 use super::*;
 use crate::{
-    allocator::local_networks::{BRIDGE_DRIVER, NetworkRecord},
+    allocator::local_networks::NetworkRecord,
     datapath::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, plan},
     dispatch::Assignments,
     id::NodeId,
     labels::traffic::Rules,
-    model::{NetworkAllocation, Protocol, Subnet},
+    model::{NetworkAllocation, NetworkDriver, Protocol, Subnet},
     standalone::networking::{BoundPort, EndpointConfig, Link},
 };
 
@@ -34,7 +34,7 @@ fn network(number: u8) -> NetworkRecord {
         }),
         ..NetworkRecord::default()
     };
-    record.spec.driver = BRIDGE_DRIVER.into();
+    record.spec.driver = NetworkDriver::Bridge;
     record.spec.annotations.name = format!("net{number}");
     record
 }

@@ -189,7 +189,7 @@ pub fn check_network(spec: &NetworkSpec) -> Result<(), InvalidPolicy> {
     let labels = &spec.annotations.labels;
     if spec.ingress {
         refuse(labels, "on the ingress network")?;
-    } else if spec.driver != "overlay" {
+    } else if !spec.driver.enforces_policy() {
         refuse(labels, "on other networks than overlays")?;
     }
     check_values(labels, ISOLATE)

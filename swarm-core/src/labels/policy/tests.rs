@@ -161,6 +161,7 @@ fn labels_that_nothing_would_enforce_are_refused() {
         ("overlay", false, true),
         ("overlay", true, false),
         ("bridge", false, false),
+        ("ipvlan", false, false),
     ] {
         let spec = NetworkSpec {
             annotations: annotations.clone(),

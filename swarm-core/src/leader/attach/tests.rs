@@ -7,7 +7,7 @@ use crate::{
     datapath::{names, standalone_names},
     dispatch::{Assignment, AssignmentKey, WantedNetwork, assignments_for, corrections},
     leader::{Left, Report, SessionId},
-    model::{Availability, FeatureLevel, IpamConfig, MACVLAN, NetworkSpec, TaskState},
+    model::{Availability, FeatureLevel, IpamConfig, NetworkDriver, NetworkSpec, TaskState},
     store::{Object, Transaction},
     testing::{Cluster, attach, id, network_spec, service_spec},
 };
@@ -139,7 +139,7 @@ fn attachments_and_macvlan_wait_for_the_last_manager_of_an_earlier_release() {
     let refused = send(&mut cluster, "n2", request("a", &[("app", None)])).unwrap_err();
     assert!(refused.contains("needs version 0.3.0"), "{refused}");
     let mut lan = Network::default();
-    lan.spec.driver = MACVLAN.into();
+    lan.spec.driver = NetworkDriver::Macvlan;
     let write = Transaction::new(cluster.now).create(Object::Network(lan));
     assert!(feature_level::check_write(&cluster.store, &write).is_err());
 }
@@ -247,11 +247,11 @@ fn on_macvlan_a_service_has_no_vip_and_nodes_allocate_from_their_configuration()
     let mut cluster = Cluster::new(&["n1"]);
     let own = create(&mut cluster, "own", |spec| {
         subnet(spec);
-        spec.driver = MACVLAN.into();
+        spec.driver = NetworkDriver::Macvlan;
         spec.options = [("parent".into(), "eth0".into())].into();
     });
     let shared = create(&mut cluster, "shared", |spec| {
-        (spec.driver, spec.config_from) = (MACVLAN.into(), "config".into());
+        (spec.driver, spec.config_from) = (NetworkDriver::Macvlan, "config".into());
     });
     let mut spec = service_spec("web", 1);
     spec.task.networks = vec![attach(&own), attach(&shared)];
@@ -266,6 +266,37 @@ fn on_macvlan_a_service_has_no_vip_and_nodes_allocate_from_their_configuration()
     assert!(assigned.contains_key(&AssignmentKey::Network(shared)));
     let seen = names(&assigned, cluster.running(&web)[0], false);
     assert_eq!(seen.networks[0].names["web"], [address(128).into()].into());
+}
+
+#[test]
+fn ipvlan_has_no_vip_no_policy_and_no_container_of_an_older_agent() {
+    let mut cluster = Cluster::new(&["n1"]);
+    let lan = create(&mut cluster, "lan", |spec| {
+        subnet(spec);
+        spec.driver = NetworkDriver::Ipvlan;
+        spec.options = [("parent".into(), "eth0".into())].into();
+    });
+    let mut spec = service_spec("web", 1);
+    spec.task.networks = vec![attach(&lan)];
+    let mut protected = spec.clone();
+    protected.annotations.labels = [("swarm.policy.allow".into(), "none".into())].into();
+    let refused = cluster.create(protected).unwrap_err().message;
+    assert!(
+        refused.contains("no effect on the ipvlan network lan"),
+        "{refused}"
+    );
+    cluster.create(spec).unwrap();
+    cluster.run();
+    assert_eq!(held(&cluster, &lan), [128]);
+    send(&mut cluster, "n1", request("a", &[("lan", None)])).unwrap();
+    cluster.edit_node("n1", |node| {
+        node.description.as_mut().unwrap().feature_level = FeatureLevel(3);
+    });
+    let refused = send(&mut cluster, "n1", request("b", &[("lan", None)])).unwrap_err();
+    assert_eq!(
+        refused,
+        "the ipvlan network lan needs version 0.4.0 on this node"
+    );
 }
 
 #[test]

@@ -19,7 +19,7 @@ use swarm_api::swarm::task_spec::{
     GenericResource, Limits, LogDriver, NetworkAttachmentConfig, Placement, Preference, Quantity,
     ResourceRequirements, Resources, RestartPolicy, SpreadOver, TaskSpec,
 };
-use swarm_core::model::Labels;
+use swarm_core::model::{Labels, NetworkDriver, Scopes};
 
 use super::model::{
     Amounts, Attachment, Check, Deploy, Limit, Network, Project, Reference, Restart, Service,
@@ -132,14 +132,17 @@ impl Stack {
         });
         let pools: Vec<_> = pools.collect();
         let driver = match network.driver.as_str() {
-            "" => "overlay",
-            driver => driver,
+            "" => NetworkDriver::Overlay,
+            name => name.into(),
         };
         Ok(NetworkCreate {
             name: self.name_of(key, &network.name, None),
-            driver: driver.to_owned(),
-            // Without it, a macvlan network would be one of the manager's host alone.
-            scope: String::from(if driver == "macvlan" { "swarm" } else { "" }),
+            driver: driver.to_string(),
+            scope: String::from(match driver.scopes() {
+                // Without it, the network would be one of the manager's host alone.
+                Scopes::Both => "swarm",
+                Scopes::Local | Scopes::Swarm => "",
+            }),
             ipam: Ipam {
                 driver: network.ipam.driver.clone(),
                 config: (!pools.is_empty()).then_some(pools),

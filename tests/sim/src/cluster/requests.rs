@@ -194,7 +194,7 @@ impl Process {
             Request::CreateNetwork { name } => {
                 let spec = NetworkSpec {
                     annotations: named(name),
-                    driver: "overlay".to_owned(),
+                    driver: "overlay".into(),
                     ..NetworkSpec::default()
                 };
                 let mut made = control::create_network(store, spec, now, &mut rng)?.1;

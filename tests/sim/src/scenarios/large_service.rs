@@ -93,7 +93,7 @@ async fn huge_spec(leader: &Process, fate: Fate) -> Result<ServiceSpec, String> 
         Fate::NoNode => spec.task.placement.constraints = vec!["node.labels.none==x".to_owned()],
         Fate::NoAddress => {
             let mut network = NetworkSpec {
-                driver: "overlay".to_owned(),
+                driver: "overlay".into(),
                 ipam: vec![IpamConfig {
                     subnet: "10.9.0.0/29".parse().map_err(|_| "invalid subnet")?,
                     ..IpamConfig::default()

@@ -245,7 +245,7 @@ impl State {
                 name: "ingress".to_owned(),
                 labels: Labels::new(),
             },
-            driver: "overlay".to_owned(),
+            driver: "overlay".into(),
             ingress: true,
             ..NetworkSpec::default()
         };

@@ -9,7 +9,9 @@ use swarm_api::swarm::{node::Node, service::Service, task::Task};
 use swarm_core::labels::policy::check::{End, Host, Member, Segment, Swarm};
 use swarm_core::labels::policy::{Ports, split_ports};
 use swarm_core::labels::{table::NODE_ALLOW_LIST, traffic};
-use swarm_core::model::{AddressRange, Annotations, PortConfig, Protocol, PublishMode};
+use swarm_core::model::{
+    AddressRange, Annotations, NetworkDriver, PortConfig, Protocol, PublishMode,
+};
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};
@@ -89,7 +91,7 @@ impl Objects {
         }
         let contains = |network: &&NetworkResource| {
             let mut pools = network.ipam.config.iter().flatten();
-            ["overlay", "bridge"].contains(&network.driver.as_str())
+            NetworkDriver::from(network.driver.as_str()).has_veths()
                 && pools.any(|it| {
                     it.subnet
                         .parse()

@@ -1,12 +1,14 @@
-//! Macvlan interfaces of containers, and the VLAN and dummy interfaces that are created as their
-//! parents. All have an alias that marks them, so that interfaces of the user are left alone.
+//! Macvlan and ipvlan interfaces of containers, and the VLAN and dummy interfaces that are created
+//! as their parents. All have an alias that marks them, so that interfaces of the user are left
+//! alone.
 
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd;
 
-pub use netlink_packet_route::link::MacVlanMode;
+pub use netlink_packet_route::link::{IpVlanFlags, IpVlanMode, MacVlanMode};
 use netlink_packet_route::{link::LinkMessage, rule::RuleAction};
-use rtnetlink::{LinkDummy, LinkMacVlan, LinkUnspec, LinkVlan, RouteMessageBuilder};
+use nix::libc::{EBUSY, EOPNOTSUPP};
+use rtnetlink::{LinkDummy, LinkIpVlan, LinkMacVlan, LinkUnspec, LinkVlan, RouteMessageBuilder};
 
 use crate::error::NetError;
 use crate::netlink::link::{Link, Mac};
@@ -18,25 +20,83 @@ const MARK: &str = "swarm-agent";
 /// The routing table, and the priority of the rules, of [`Netlink::ensure_reply_route`].
 const REPLIES: u32 = 100;
 
-/// Where a macvlan interface sends its frames.
+/// Where a macvlan or ipvlan interface sends its frames.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Macvlan {
+pub struct SubInterface {
     /// Name of the host's interface.
     pub parent: String,
-    pub mode: MacVlanMode,
+    pub mode: Mode,
 }
 
-/// A macvlan interface to create in a container.
+/// The kind of an interface, with the kernel's settings for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    Macvlan(MacVlanMode),
+    Ipvlan(IpVlanMode, IpVlanFlags),
+}
+
+impl Mode {
+    /// Whether the host routes all that the interface sends, whatever the next hop.
+    pub(crate) const fn is_routed(self) -> bool {
+        matches!(self, Self::Ipvlan(IpVlanMode::L3 | IpVlanMode::L3S, _))
+    }
+}
+
+/// An interface to create in a container.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct MacvlanLink<'a> {
-    pub(crate) macvlan: &'a Macvlan,
+pub(crate) struct SubLink<'a> {
+    pub(crate) on: &'a SubInterface,
     pub(crate) name: &'a str,
     /// Its name until it is in the container. Linux looks for a conflict among the host's names.
     pub(crate) first_name: &'a str,
+    /// An ipvlan interface has its parent's instead.
     pub(crate) mac: Mac,
     /// The parent's MTU applies if it is lower.
     pub(crate) max_mtu: u32,
     pub(crate) namespace: &'a Netns,
+}
+
+impl SubLink<'_> {
+    fn message(&self, parent: &Link) -> LinkMessage {
+        let (name, mtu) = (self.first_name, self.max_mtu.min(parent.mtu));
+        let namespace = self.namespace.file().as_raw_fd();
+        match self.on.mode {
+            Mode::Macvlan(mode) => LinkMacVlan::new(name, parent.index, mode)
+                .address(self.mac.0.to_vec())
+                .mtu(mtu)
+                .setns_by_fd(namespace)
+                .build(),
+            Mode::Ipvlan(mode, flags) => LinkIpVlan::new(name, parent.index, mode)
+                .flag(flags)
+                .mtu(mtu)
+                .setns_by_fd(namespace)
+                .build(),
+        }
+    }
+
+    /// Explains the errors that the operator can fix.
+    fn refusal(&self, source: rtnetlink::Error) -> NetError {
+        let (kind, action) = match self.on.mode {
+            Mode::Macvlan(_) => ("macvlan", "create a macvlan interface on"),
+            Mode::Ipvlan(..) => ("ipvlan", "create an ipvlan interface on"),
+        };
+        let parent = self.on.parent.clone();
+        let error = failed(action, &parent)(source);
+        let reason = match error.errno() {
+            Some(EOPNOTSUPP) => format!("the kernel has no module {kind}"),
+            // An interface has only one receive handler.
+            Some(EBUSY) => {
+                "the parent belongs to a bridge or a bond, or has sub-interfaces of another kind"
+                    .to_owned()
+            }
+            Some(_) | None => return error,
+        };
+        NetError::SubInterface {
+            action,
+            parent,
+            reason,
+        }
+    }
 }
 
 impl Link {
@@ -49,25 +109,21 @@ impl Link {
 impl Netlink {
     /// Makes sure that the interface exists; a new one is down. `container` is a connection to its
     /// namespace.
-    pub(crate) async fn ensure_macvlan(
+    pub(crate) async fn ensure_sub_interface(
         &self,
-        wanted: MacvlanLink<'_>,
+        wanted: SubLink<'_>,
         container: &Self,
     ) -> Result<Link, NetError> {
-        let Macvlan { parent, mode } = wanted.macvlan;
+        let parent = &wanted.on.parent;
         let alias = format!("{MARK} {parent} {}", wanted.mac);
         match container.link_by_name(wanted.name).await? {
             Some(link) if link.alias == alias => return Ok(link),
             Some(other) => container.delete_link_index(other.index).await?,
             None => container.delete_link(wanted.first_name).await?,
         }
-        let parent = self.existing_link(parent).await?;
-        let message = LinkMacVlan::new(wanted.first_name, parent.index, *mode)
-            .address(wanted.mac.0.to_vec())
-            .mtu(wanted.max_mtu.min(parent.mtu))
-            .setns_by_fd(wanted.namespace.file().as_raw_fd());
-        let added = self.handle().link().add(message.build()).execute().await;
-        added.map_err(failed("create a macvlan interface on", &parent.name))?;
+        let message = wanted.message(&self.existing_link(parent).await?);
+        let added = self.handle().link().add(message).execute().await;
+        added.map_err(|error| wanted.refusal(error))?;
         let link = container.existing_link(wanted.first_name).await?;
         let rename = LinkUnspec::new_with_index(link.index).name(wanted.name);
         let request = container
@@ -75,7 +131,7 @@ impl Netlink {
             .link()
             .change(rename.alias(alias).build());
         let renamed = request.execute().await;
-        renamed.map_err(failed("rename a macvlan interface to", wanted.name))?;
+        renamed.map_err(failed("rename an interface to", wanted.name))?;
         container.existing_link(wanted.name).await
     }
 
@@ -118,9 +174,9 @@ impl Netlink {
         link.ok_or_else(|| NetError::NoLink { name: name.into() })
     }
 
-    /// Routes what is sent from the address `own` to a macvlan's subnet through the gateway of
-    /// `own`. Clients of published ports may be in that subnet, and the data path has to translate
-    /// the replies to them.
+    /// Routes what is sent from the address `own` to a sub-interface's subnet through the gateway
+    /// of `own`. Clients of published ports may be in that subnet, and the data path has to
+    /// translate the replies to them.
     pub(crate) async fn ensure_reply_route(
         &self,
         (address, prefix_len): (Ipv4Addr, u8),
