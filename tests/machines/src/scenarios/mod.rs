@@ -10,6 +10,7 @@ mod host;
 mod import;
 mod install;
 mod ipsec;
+mod ipvlan;
 mod power;
 mod removal;
 mod upgrade;
@@ -29,6 +30,8 @@ pub(crate) enum Scenario {
     Host,
     /// The application under IPsec policies between the machines, with real ESP
     Ipsec,
+    /// Tasks and containers on ipvlan networks, in the modes l2, l3 and l3s
+    Ipvlan,
     /// A reboot of the worker under load
     Reboot,
     /// A power-off and boot of the only manager under load
@@ -97,6 +100,7 @@ impl State {
             Scenario::Application => application::run(run, self.converged(run)?),
             Scenario::Host => host::run(run, self.converged(run)?),
             Scenario::Ipsec => ipsec::run(run, self.converged(run)?),
+            Scenario::Ipvlan => ipvlan::run(run, self.converged(run)?),
             Scenario::Reboot => power::reboot_worker(run, self.converged(run)?),
             Scenario::PowerOff => power::power_off_manager(run, self.converged(run)?),
             Scenario::PowerCut => power::cut(run, self.converged(run)?),
