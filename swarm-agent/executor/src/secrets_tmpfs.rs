@@ -16,12 +16,13 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
+use oci_spec::runtime::Mount;
 use swarm_executor_base::sys::dir_tree::descriptor_path;
 use swarm_executor_base::sys::mount_table::is_mount_point;
 use swarm_executor_base::sys::mounts::unmount;
 
 use crate::Error;
-use crate::oci::mounts::{OciMount, bind, normalise};
+use crate::oci::mounts::{bind, normalise};
 use crate::spec::{ContainerFile, ContainerId};
 
 /// The names of the mount points of volumes begin with these.
@@ -156,7 +157,7 @@ impl SecretsTmpfs {
     }
 
     /// The mounts that show the files in the container.
-    pub(crate) fn mounts(&self, id: &ContainerId, files: &[ContainerFile]) -> Vec<OciMount> {
+    pub(crate) fn mounts(&self, id: &ContainerId, files: &[ContainerFile]) -> Vec<Mount> {
         let directory = self.directory(id);
         let files = files.iter().enumerate();
         let mounts = files.map(|(number, file)| {

@@ -5,7 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize, de::IgnoredAny};
+use oci_spec::runtime::LinuxDeviceType;
+use serde::{Deserialize, de::IgnoredAny};
 
 use super::children;
 use super::devices::DeviceNode;
@@ -49,43 +50,39 @@ pub(crate) struct Node {
     path: String,
     host_path: Option<String>,
     #[serde(rename = "type")]
-    kind: Option<char>,
-    major: Option<u64>,
-    minor: Option<u64>,
+    kind: Option<LinuxDeviceType>,
+    major: Option<i64>,
+    minor: Option<i64>,
     file_mode: Option<u32>,
     permissions: Option<String>,
     uid: Option<u32>,
     gid: Option<u32>,
 }
 
-/// It is written as an entry of `mounts` in the runtime specification.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Mount {
-    #[serde(rename(deserialize = "containerPath"))]
-    destination: String,
-    #[serde(rename(deserialize = "hostPath"))]
-    source: String,
+    pub(crate) container_path: String,
+    pub(crate) host_path: PathBuf,
     #[serde(default, rename = "type")]
-    kind: String,
+    pub(crate) kind: String,
     #[serde(default)]
-    options: Vec<String>,
+    pub(crate) options: Vec<String>,
 }
 
-/// It is written as a hook of the runtime specification.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Hook {
-    #[serde(rename = "hookName", skip_serializing)]
+    #[serde(rename = "hookName")]
     pub(crate) stage: Stage,
-    path: String,
+    pub(crate) path: PathBuf,
     #[serde(default)]
-    args: Vec<String>,
+    pub(crate) args: Vec<String>,
     #[serde(default)]
-    env: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    timeout: Option<u32>,
+    pub(crate) env: Vec<String>,
+    pub(crate) timeout: Option<u32>,
 }
 
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Stage {
     Prestart,
@@ -104,7 +101,7 @@ impl Node {
         let of_host = DeviceNode::find(source, &self.path);
         let mode = of_host.as_ref().map_or(0o666, |node| node.file_mode);
         let (kind, major, minor) = match (self.kind, self.major) {
-            (Some('p'), _) => ('p', 0, 0),
+            (Some(LinuxDeviceType::P), _) => (LinuxDeviceType::P, 0, 0),
             (Some(kind), Some(major @ 1..)) => (kind, major, self.minor.unwrap_or(0)),
             _ => of_host
                 .map(|node| (node.kind, node.major, node.minor))

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 
-use serde::Serialize;
+use oci_spec::runtime::LinuxDeviceType;
 use swarm_core::standalone::runtime::Device;
 
 use crate::Error;
@@ -14,15 +14,13 @@ use crate::Error;
 const NOT_PASSED_ON: [&str; 6] = ["console", "ptmx", "pts", "shm", "mqueue", "fd"];
 
 /// An entry of `linux.devices` in the runtime specification.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeviceNode {
     /// In the container.
     pub(crate) path: String,
-    #[serde(rename = "type")]
-    pub(crate) kind: char,
-    pub(crate) major: u64,
-    pub(crate) minor: u64,
+    pub(crate) kind: LinuxDeviceType,
+    pub(crate) major: i64,
+    pub(crate) minor: i64,
     pub(crate) file_mode: u32,
     pub(crate) uid: u32,
     pub(crate) gid: u32,
@@ -39,9 +37,13 @@ impl DeviceNode {
         let kind = metadata.file_type();
         (kind.is_char_device() || kind.is_block_device()).then(|| Self {
             path: target.to_owned(),
-            kind: if kind.is_char_device() { 'c' } else { 'b' },
-            major: nix::sys::stat::major(metadata.rdev()),
-            minor: nix::sys::stat::minor(metadata.rdev()),
+            kind: if kind.is_char_device() {
+                LinuxDeviceType::C
+            } else {
+                LinuxDeviceType::B
+            },
+            major: nix::sys::stat::major(metadata.rdev()).cast_signed(),
+            minor: nix::sys::stat::minor(metadata.rdev()).cast_signed(),
             file_mode: metadata.mode() & 0o7777,
             uid: metadata.uid(),
             gid: metadata.gid(),

@@ -51,7 +51,7 @@ fn keyed(path: &str, items: &[Value]) -> Option<BTreeMap<String, Value>> {
     let key = |item: &Value| match path.rsplit('/').next()? {
         "mounts" => Some(text(&item["destination"])),
         "namespaces" | "rlimits" => Some(text(&item["type"])),
-        "options" | "maskedPaths" => Some(text(item)),
+        "options" | "maskedPaths" | "bounding" | "effective" | "permitted" => Some(text(item)),
         "devices" => {
             let (major, minor) = (number(&item["major"]), number(&item["minor"]));
             Some(format!("{} {major}:{minor}", text(&item["type"])))
@@ -126,16 +126,22 @@ fn ours(mut setup: ContainerSetup) -> Value {
         cmd: vec!["sleep".to_owned(), "1000".to_owned()],
         ..ImageDefaults::default()
     };
-    build(&ContainerId::new("c1").unwrap(), &setup, &image, &prepared).unwrap()
+    tests::written(&build(&ContainerId::new("c1").unwrap(), &setup, &image, &prepared).unwrap())
 }
 
 /// Fails on a difference that is not intended, and on an intended one that does not exist.
 fn compare(recorded: &str, setup: ContainerSetup, also_intended: &[(&str, &str)]) {
-    let [dockerd, ours] = [serde_json::from_str(recorded).unwrap(), ours(setup)].map(|document| {
+    let reread = tests::written(&decode(recorded.as_bytes()).unwrap());
+    let documents = [serde_json::from_str(recorded).unwrap(), reread, ours(setup)];
+    let [dockerd, reread, ours] = documents.map(|document| {
         let mut fields = BTreeMap::new();
         flatten("", &document, &mut fields);
         fields
     });
+    assert_eq!(
+        reread, dockerd,
+        "the types lose nothing of a stored document"
+    );
     let paths: BTreeSet<_> = dockerd.keys().chain(ours.keys()).collect();
     let differs = |path: &&String| dockerd.get(*path) != ours.get(*path);
     let mut different: Vec<_> = paths.into_iter().filter(differs).collect();

@@ -1,12 +1,16 @@
 //! The Linux part of a container: namespaces, cgroup limits, devices, sysctls, hidden paths.
 
-use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use serde_json::{Map, Value, json};
+use oci_spec::runtime::{
+    Capability, Linux, LinuxCpu, LinuxDevice, LinuxDeviceCgroup, LinuxDeviceType, LinuxMemory,
+    LinuxNamespace, LinuxNamespaceType, LinuxPids, LinuxResources,
+};
 use swarm_core::model::{ResourceRequirements, SeccompMode};
 
-use super::{Prepared, mounts, seccomp, seccomp_profile};
+use super::{Prepared, mounts, seccomp, seccomp_profile, strings};
 use crate::Error;
+use crate::host::devices::DeviceNode;
 use crate::host::{HostFeatures, Limit};
 use crate::spec::ContainerSetup;
 
@@ -55,124 +59,192 @@ const DEVICES: [(i64, i64); 6] = [(1, 5), (1, 3), (1, 9), (1, 8), (5, 0), (5, 1)
 pub(crate) fn linux(
     setup: &ContainerSetup,
     prepared: &Prepared,
-    capabilities: &[&str],
-) -> Result<Value, Error> {
+    capabilities: &[Capability],
+) -> Result<Linux, Error> {
     let host = &prepared.host;
     // A prepared namespace has its settings already, and they may be the user's.
     let defaults = DEFAULT_SYSCTLS
         .into_iter()
         .filter(|_| setup.netns.is_none());
-    let thermal = host.thermal_paths.iter().map(String::as_str);
-    let mut sysctls: BTreeMap<&str, &str> = defaults.collect();
-    let own = setup.spec.sysctls.iter();
-    sysctls.extend(own.map(|(name, value)| (name.as_str(), value.as_str())));
-    let mut linux = json!({
-        "cgroupsPath": prepared.cgroups_path,
-        "namespaces": namespaces(setup, host),
-        "resources": resources(&setup.resources, host),
-        "sysctl": sysctls,
-        "maskedPaths": MASKED_PATHS.into_iter().chain(thermal).collect::<Vec<_>>(),
-        "readonlyPaths": READONLY_PATHS,
-    });
-    if let Some(propagation) = mounts::root_propagation(&prepared.mounts) {
-        linux["rootfsPropagation"] = json!(propagation);
-    }
+    let defaults = defaults.map(|(name, value)| (name.to_owned(), value.to_owned()));
     let privileges = &setup.spec.privileges;
-    match privileges.seccomp {
-        SeccompMode::Default => linux["seccomp"] = seccomp::profile(capabilities),
-        SeccompMode::Unconfined => {}
+    let filter = match privileges.seccomp {
+        SeccompMode::Default => Some(seccomp::profile(capabilities)?),
+        SeccompMode::Unconfined => None,
         SeccompMode::Custom => {
             let profile = privileges.seccomp_profile.bytes();
-            linux["seccomp"] = seccomp_profile::read(profile, capabilities, &host.kernel)?;
+            seccomp_profile::read(profile, capabilities, &host.kernel)?
         }
-    }
+    };
+    let propagation = mounts::root_propagation(&prepared.mounts);
+    let limits = limits(&setup.resources, host);
+    let mut linux = new(
+        &prepared.cgroups_path,
+        namespaces(setup, host),
+        limits,
+        host,
+    );
+    linux
+        .set_sysctl(Some(defaults.chain(setup.spec.sysctls.clone()).collect()))
+        .set_rootfs_propagation(propagation.map(str::to_owned))
+        .set_seccomp(filter);
     Ok(linux)
+}
+
+/// With Docker's device rules and hidden paths, and without a seccomp filter.
+pub(super) fn new(
+    cgroups_path: &str,
+    namespaces: Vec<LinuxNamespace>,
+    mut limits: LinuxResources,
+    host: &HostFeatures,
+) -> Linux {
+    limits.set_devices(Some(device_rules()));
+    let mut masked = strings(&MASKED_PATHS);
+    masked.extend_from_slice(&host.thermal_paths);
+    let mut linux = Linux::default();
+    linux
+        .set_cgroups_path(Some(cgroups_path.into()))
+        .set_namespaces(Some(namespaces))
+        .set_resources(Some(limits))
+        .set_masked_paths(Some(masked))
+        .set_readonly_paths(Some(strings(&READONLY_PATHS)));
+    linux
 }
 
 /// As with Docker, a container sees its own cgroup as the root only with cgroup v2. With v1 the
 /// runtime gets the same effect by bind mounts.
-fn namespaces(setup: &ContainerSetup, host: &HostFeatures) -> Value {
-    let network = match &setup.netns {
-        Some(path) => json!({ "type": "network", "path": path }),
-        None => json!({ "type": "network" }),
-    };
-    let kinds = ["mount", "uts", "pid", "ipc"].into_iter();
-    let kinds = kinds.chain(host.cgroup_v2.then_some("cgroup"));
-    let new = kinds.map(|kind| json!({ "type": kind }));
+fn namespaces(setup: &ContainerSetup, host: &HostFeatures) -> Vec<LinuxNamespace> {
+    use LinuxNamespaceType::{Cgroup, Ipc, Mount, Network, Pid, Uts};
+    let network = namespace(Network, setup.netns.clone());
+    let kinds = [Mount, Uts, Pid, Ipc].into_iter();
+    let kinds = kinds.chain(host.cgroup_v2.then_some(Cgroup));
+    let new = kinds.map(|kind| namespace(kind, None));
     [network].into_iter().chain(new).collect()
 }
 
+/// The one at `path`, or a new one.
+pub(super) fn namespace(kind: LinuxNamespaceType, path: Option<PathBuf>) -> LinuxNamespace {
+    let mut namespace = LinuxNamespace::default();
+    namespace.set_typ(kind).set_path(path);
+    namespace
+}
+
 /// Zero is no limit everywhere.
-pub(super) fn resources(wanted: &ResourceRequirements, host: &HostFeatures) -> Value {
-    let mut value = Map::new();
-    value.insert("devices".to_owned(), devices());
+pub(super) fn limits(wanted: &ResourceRequirements, host: &HostFeatures) -> LinuxResources {
+    let mut limits = LinuxResources::default();
     let nano_cpus = wanted.limits.nano_cpus;
     if nano_cpus > 0 && host.has(Limit::Cpu) {
         let quota = nano_cpus / (NANOS_PER_CPU / CPU_PERIOD_MICROSECONDS);
-        let quota = quota.max(MIN_QUOTA_MICROSECONDS);
-        let cpu = json!({ "period": CPU_PERIOD_MICROSECONDS, "quota": quota });
-        value.insert("cpu".to_owned(), cpu);
+        let mut cpu = LinuxCpu::default();
+        cpu.set_period(Some(CPU_PERIOD_MICROSECONDS.unsigned_abs()))
+            .set_quota(Some(quota.max(MIN_QUOTA_MICROSECONDS)));
+        limits.set_cpu(Some(cpu));
     }
-    let mut memory = memory(wanted, host.has(Limit::Swap));
-    if !host.has_swappiness() {
-        memory.remove("swappiness");
-    }
-    if !memory.is_empty() && host.has(Limit::Memory) {
-        value.insert("memory".to_owned(), Value::Object(memory));
+    let memory = memory(wanted, host);
+    if memory != LinuxMemory::default() && host.has(Limit::Memory) {
+        limits.set_memory(Some(memory));
     }
     if wanted.pids_limit > 0 && host.has(Limit::Pids) {
-        value.insert("pids".to_owned(), json!({ "limit": wanted.pids_limit }));
+        limits.set_pids(Some(pids(wanted.pids_limit)));
     }
-    Value::Object(value)
+    limits
 }
 
-fn memory(wanted: &ResourceRequirements, swap_accounting: bool) -> Map<String, Value> {
-    let mut memory = Map::new();
+pub(super) fn pids(limit: i64) -> LinuxPids {
+    let mut pids = LinuxPids::default();
+    pids.set_limit(limit);
+    pids
+}
+
+fn memory(wanted: &ResourceRequirements, host: &HostFeatures) -> LinuxMemory {
+    let mut memory = LinuxMemory::default();
     let limit = wanted.limits.memory_bytes;
     if limit > 0 {
-        memory.insert("limit".to_owned(), json!(limit));
-        if swap_accounting {
-            // Memory and swap together: as much swap as memory, Docker's default.
-            let both = match wanted.swap_bytes {
-                None => limit.saturating_mul(2),
-                Some(unlimited @ ..0) => unlimited,
-                Some(swap) => limit.saturating_add(swap),
-            };
-            memory.insert("swap".to_owned(), json!(both));
-        }
+        // Memory and swap together: as much swap as memory, Docker's default.
+        let both = match wanted.swap_bytes {
+            None => limit.saturating_mul(2),
+            Some(unlimited @ ..0) => unlimited,
+            Some(swap) => limit.saturating_add(swap),
+        };
+        memory
+            .set_limit(Some(limit))
+            .set_swap(host.has(Limit::Swap).then_some(both));
     }
-    if let Some(swappiness @ 0..) = wanted.memory_swappiness {
-        memory.insert("swappiness".to_owned(), json!(swappiness));
-    }
+    let swappiness = wanted.memory_swappiness.filter(|_| host.has_swappiness());
     let reservation = wanted.reservations.memory_bytes;
-    if reservation > 0 {
-        memory.insert("reservation".to_owned(), json!(reservation));
-    }
+    memory
+        .set_swappiness(swappiness.and_then(|value| u64::try_from(value).ok()))
+        .set_reservation((reservation > 0).then_some(reservation));
     memory
 }
 
-fn devices() -> Value {
-    let mut rules = vec![
-        json!({ "allow": false, "access": "rwm" }),
-        json!({ "allow": true, "type": "c", "access": "m" }),
-        json!({ "allow": true, "type": "b", "access": "m" }),
-    ];
-    rules.extend(DEVICES.map(|(major, minor)| {
-        json!({ "allow": true, "type": "c", "major": major, "minor": minor, "access": "rwm" })
-    }));
-    Value::Array(rules)
+fn device_rules() -> Vec<LinuxDeviceCgroup> {
+    use LinuxDeviceType::{B, C};
+    let mut deny = allow(None, None, None, "rwm");
+    deny.set_allow(false);
+    let nodes = [C, B].map(|kind| allow(Some(kind), None, None, "m"));
+    let usable = DEVICES.map(|(major, minor)| allow(Some(C), Some(major), Some(minor), "rwm"));
+    [deny].into_iter().chain(nodes).chain(usable).collect()
+}
+
+/// A rule of the device cgroup. `None` stands for any.
+pub(super) fn allow(
+    kind: Option<LinuxDeviceType>,
+    major: Option<i64>,
+    minor: Option<i64>,
+    access: &str,
+) -> LinuxDeviceCgroup {
+    let mut rule = LinuxDeviceCgroup::default();
+    rule.set_allow(true)
+        .set_typ(kind)
+        .set_major(major)
+        .set_minor(minor)
+        .set_access(Some(access.to_owned()));
+    rule
+}
+
+pub(super) fn device_rules_mut(linux: &mut Linux) -> &mut Vec<LinuxDeviceCgroup> {
+    let resources = linux.resources_mut().get_or_insert_default();
+    resources.devices_mut().get_or_insert_default()
+}
+
+pub(super) fn allow_all_devices(linux: &mut Linux) {
+    *device_rules_mut(linux) = vec![allow(None, None, None, "rwm")];
+}
+
+/// Replaces a device at the same path. With an empty `access` it gets no rule.
+pub(super) fn add_device(linux: &mut Linux, node: &DeviceNode, access: &str) {
+    let mut device = LinuxDevice::default();
+    device
+        .set_path(node.path.as_str().into())
+        .set_typ(node.kind)
+        .set_major(node.major)
+        .set_minor(node.minor)
+        .set_file_mode(Some(node.file_mode))
+        .set_uid(Some(node.uid))
+        .set_gid(Some(node.gid));
+    let devices = linux.devices_mut().get_or_insert_default();
+    devices.retain(|other| other.path() != device.path());
+    devices.push(device);
+    if !access.is_empty() && matches!(node.kind, LinuxDeviceType::B | LinuxDeviceType::C) {
+        let rule = allow(Some(node.kind), Some(node.major), Some(node.minor), access);
+        device_rules_mut(linux).push(rule);
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
+    use crate::oci::tests::{prepared, written};
 
     fn without(wanted: &ResourceRequirements, missing: &[Limit]) -> Value {
         let host = HostFeatures {
             missing_limits: missing.iter().copied().collect(),
             ..HostFeatures::default()
         };
-        resources(wanted, &host)
+        written(&limits(wanted, &host))
     }
 
     #[test]
@@ -208,7 +280,7 @@ mod tests {
             cgroup_v2: true,
             ..HostFeatures::default()
         };
-        assert_eq!(resources(&wanted, &host).get("memory"), None);
+        assert_eq!(limits(&wanted, &host), LinuxResources::default());
         let warnings: Vec<_> = host.warnings(&wanted).collect();
         assert!(matches!(warnings[..], [text] if text.starts_with("No memory swappiness")));
     }
@@ -219,18 +291,14 @@ mod tests {
             netns: Some("/run/swarm/netns/t1".into()),
             ..ContainerSetup::default()
         };
-        let linux = linux(&setup, &crate::oci::tests::prepared(), &[]).unwrap();
+        let linux = written(&linux(&setup, &prepared(), &[]).unwrap());
         assert_eq!(linux["sysctl"], json!({}));
     }
 
     #[test]
     fn limits_become_cgroup_values() {
         let none = without(&ResourceRequirements::default(), &[]);
-        assert_eq!(
-            none.as_object().unwrap().len(),
-            1,
-            "only the devices: {none}"
-        );
+        assert_eq!(none, json!({}));
         let mut wanted = ResourceRequirements::default();
         wanted.limits.nano_cpus = 1;
         wanted.limits.memory_bytes = 100;
@@ -252,7 +320,7 @@ mod tests {
         let mut setup = ContainerSetup::default();
         let port_start = "net.ipv4.ip_unprivileged_port_start".to_owned();
         setup.spec.sysctls.insert(port_start, "1024".to_owned());
-        let linux = linux(&setup, &crate::oci::tests::prepared(), &[]).unwrap();
+        let linux = written(&linux(&setup, &prepared(), &[]).unwrap());
         assert_eq!(
             linux["sysctl"]["net.ipv4.ip_unprivileged_port_start"],
             "1024"

@@ -1,5 +1,5 @@
-//! Turns a container's setup into the OCI runtime specification (a JSON document) that Docker would
-//! have written for it. Pure: paths, users and what the host can do come in resolved.
+//! Turns a container's setup into the OCI runtime specification that Docker would have written for
+//! it. Pure: paths, users and what the host can do come in resolved.
 //!
 //! An option of containers needs one line here and none elsewhere in this crate, because the user's
 //! specification is handed through, and kept, as a whole:
@@ -11,6 +11,12 @@
 //! | files and directories | `mounts::all` |
 //! | what only a standalone container has | `standalone::apply` |
 //! | its devices, and the namespaces of other containers | `host_edits::HostEdits::apply`, at each start |
+//!
+//! `plugin` makes the specification of a managed plugin from the same parts.
+//!
+//! The defaults of `oci-spec`'s `Spec`, `Process`, `Linux` and `LinuxCapabilities` are not empty,
+//! and are not Docker's: they have ambient capabilities, for example. So these types are made only
+//! by `assemble`, `process::new`, `linux::new` and `process::capability_sets`.
 
 #[cfg(test)]
 #[cfg(any(target_arch = "x86_64", clippy))] // the lints check the code for arm64
@@ -19,15 +25,19 @@ pub(crate) mod host_edits;
 pub(crate) mod init;
 pub(crate) mod linux;
 pub(crate) mod mounts;
+pub(crate) mod plugin;
 pub(crate) mod process;
 pub(crate) mod seccomp;
 mod seccomp_profile;
 pub(crate) mod standalone;
 pub(crate) mod user;
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
+use oci_spec::runtime::{Linux, Mount, Process, Root, Spec};
+use serde::Serialize;
+use serde_json::Value;
 use swarm_agent_images::image::ImageDefaults;
 use swarm_core::model::{ContainerSpec, Ulimit};
 
@@ -44,7 +54,7 @@ const SELINUX_LABEL: &str = "an SELinux label (--security-opt label, Privileges.
 pub(crate) struct Prepared {
     pub(crate) user: ResolvedUser,
     /// The user's mounts and the image's volumes, with their sources on the host.
-    pub(crate) mounts: Vec<mounts::OciMount>,
+    pub(crate) mounts: Vec<Mount>,
     /// `/etc/hostname`, `/etc/hosts`, `/etc/resolv.conf` on the host.
     pub(crate) hostname_file: PathBuf,
     pub(crate) hosts_file: PathBuf,
@@ -73,7 +83,7 @@ pub(crate) fn build(
     setup: &ContainerSetup,
     image: &ImageDefaults,
     prepared: &Prepared,
-) -> Result<Value, Error> {
+) -> Result<Spec, Error> {
     let spec = &setup.spec;
     if prepared.host.selinux && spec.privileges.needs_selinux() {
         return Err(Error::invalid_setting(SELINUX_LABEL.to_owned()));
@@ -94,41 +104,84 @@ pub(crate) fn build(
     if setup.standalone.as_ref().is_some_and(|it| it.privileged) {
         capabilities = process::all_capabilities(host);
     }
-    let mut document = json!({
-        "ociVersion": "1.0.2",
-        "process": process::process(id, spec, image, prepared, &args, &capabilities)?,
-        "root": { "path": "rootfs", "readonly": spec.read_only },
-        "hostname": hostname(id, spec),
-        "mounts": mounts,
-        "linux": linux::linux(setup, prepared, &capabilities)?,
-    });
+    let mut document = assemble(
+        process::process(id, spec, image, prepared, args, &capabilities)?,
+        root("rootfs".into(), spec.read_only),
+        mounts,
+        linux::linux(setup, prepared, &capabilities)?,
+    );
+    document.set_hostname(Some(hostname(id, spec).to_owned()));
     if let Some(options) = &setup.standalone {
-        standalone::apply(&mut document, setup, options, host);
+        standalone::apply(&mut document, setup, options, host)?;
     }
     Ok(document)
 }
 
-/// Changes the list at `place`, which is made if it is missing.
-fn edit_list(place: &mut Value, edit: impl FnOnce(&mut Vec<Value>)) {
-    let mut items = match place.take() {
-        Value::Array(items) => items,
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Object(_) => {
-            Vec::new()
-        }
-    };
-    edit(&mut items);
-    *place = Value::Array(items);
+fn assemble(process: Process, root: Root, mounts: Vec<Mount>, linux: Linux) -> Spec {
+    let mut document = Spec::default();
+    document
+        .set_version("1.0.2".to_owned())
+        .set_process(Some(process))
+        .set_root(Some(root))
+        .set_mounts(Some(mounts))
+        .set_linux(Some(linux))
+        .set_hostname(None)
+        .set_annotations(None);
+    document
 }
 
-fn remove_member(object: &mut Value, name: &str) {
-    if let Some(members) = object.as_object_mut() {
-        members.remove(name);
+fn root(path: PathBuf, read_only: bool) -> Root {
+    let mut root = Root::default();
+    root.set_path(path).set_readonly(Some(read_only));
+    root
+}
+
+pub(crate) fn is_read_only(document: &Spec) -> bool {
+    document.root().as_ref().and_then(Root::readonly) == Some(true)
+}
+
+/// The user and the group of the first process.
+pub(crate) fn owner(document: &Spec) -> Option<(u32, u32)> {
+    let user = document.process().as_ref()?.user();
+    Some((user.uid(), user.gid()))
+}
+
+/// A specification or a part of one, as containerd takes it. Sets and maps come out in any order,
+/// so compare values, never these bytes.
+pub(crate) fn encode(value: &impl Serialize) -> Result<Vec<u8>, Error> {
+    serde_json::to_vec(value).map_err(invalid)
+}
+
+/// Reads a specification that any release has stored. Those before 0.4.0 copied the arguments of a
+/// user's seccomp rules as they were, in spellings that only Go's decoder takes.
+pub(crate) fn decode(bytes: &[u8]) -> Result<Spec, Error> {
+    let mut stored: Value = serde_json::from_slice(bytes).map_err(unreadable)?;
+    let filter = stored.pointer_mut("/linux/seccomp").map(Value::take);
+    let mut document: Spec = serde_json::from_value(stored).map_err(unreadable)?;
+    if let (Some(filter), Some(linux)) = (filter, document.linux_mut()) {
+        linux.set_seccomp(seccomp_profile::read_stored(filter)?);
     }
+    Ok(document)
+}
+
+pub(crate) fn unreadable(reason: impl Display) -> Error {
+    Error::BadResponse {
+        call: "get container",
+        reason: format!("runtime specification: {reason}"),
+    }
+}
+
+fn invalid(reason: impl Display) -> Error {
+    Error::invalid_setting(format!("invalid runtime specification: {reason}"))
+}
+
+fn strings(texts: &[&str]) -> Vec<String> {
+    texts.iter().map(|text| (*text).to_owned()).collect()
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use oci_spec::runtime::Spec;
+    use serde_json::json;
     use swarm_core::model::{ResourceRequirements, Resources};
 
     use super::*;
@@ -163,41 +216,34 @@ pub(crate) mod tests {
         }
     }
 
-    /// Reading the document with the published types and writing it back must lose nothing: a
-    /// misspelt key would vanish.
-    pub(super) fn assert_only_known_keys(document: &Value) {
-        let typed: Spec = serde_json::from_value(document.clone()).unwrap();
-        let again = serde_json::to_value(&typed).unwrap();
-        assert_no_loss(document, &again, "");
+    /// What the runtime gets.
+    pub(super) fn written(value: &impl Serialize) -> Value {
+        serde_json::from_slice(&encode(value).unwrap()).unwrap()
     }
 
-    fn assert_no_loss(before: &Value, after: &Value, path: &str) {
-        match (before, after) {
-            (Value::Object(before), Value::Object(after)) => {
-                for (key, value) in before {
-                    let found = after.get(key).unwrap_or(&Value::Null);
-                    assert_no_loss(value, found, &format!("{path}/{key}"));
-                }
-            }
-            // Capabilities are read as a set.
-            (Value::Array(before), Value::Array(after)) if path.contains("/capabilities/") => {
-                assert_eq!(before.len(), after.len(), "{path}");
-                assert!(before.iter().all(|name| after.contains(name)), "{path}");
-            }
-            (Value::Array(before), Value::Array(after)) => {
-                assert_eq!(before.len(), after.len(), "{path}");
-                for (index, (b, a)) in before.iter().zip(after).enumerate() {
-                    assert_no_loss(b, a, &format!("{path}/{index}"));
-                }
-            }
-            (before, after) => assert_eq!(before, after, "{path}"),
-        }
+    #[test]
+    fn the_seccomp_arguments_of_earlier_releases_keep_their_meaning() {
+        let built = build(&id(), &ContainerSetup::default(), &image(), &prepared()).unwrap();
+        assert_eq!(decode(&encode(&built).unwrap()).unwrap(), built);
+        let filter = |argument| {
+            let rule =
+                json!({ "names": ["clone"], "action": "SCMP_ACT_ERRNO", "args": [argument] });
+            json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": [], "syscalls": [rule] })
+        };
+        let op = "SCMP_CMP_MASKED_EQ";
+        let mut stored = written(&built);
+        stored["linux"]["seccomp"] = filter(json!({ "Value": 6, "ValueTwo": 2, "op": op }));
+        let read = decode(&encode(&stored).unwrap()).unwrap();
+        assert_eq!(
+            written(&read)["linux"]["seccomp"],
+            filter(json!({ "index": 0, "value": 6, "valueTwo": 2, "op": op }))
+        );
     }
 
     #[test]
     fn a_plain_container_gets_dockers_defaults() {
         let document = build(&id(), &ContainerSetup::default(), &image(), &prepared()).unwrap();
-        assert_only_known_keys(&document);
+        let document = written(&document);
         assert_eq!(document["hostname"], "0123456789ab");
         assert_eq!(document["process"]["cwd"], "/");
         assert_eq!(document["process"]["args"], json!(["sh"]));
@@ -241,7 +287,7 @@ pub(crate) mod tests {
         modern.host.cgroup_v2 = true;
         modern.host.thermal_paths = vec![thermal.to_owned()];
         modern.apparmor_profile = "swarm-default".into();
-        let mut expected = document(prepared()).unwrap();
+        let mut expected = written(&document(prepared()).unwrap());
         assert_eq!(expected["process"].get("apparmorProfile"), None);
         expected["process"]["apparmorProfile"] = json!("swarm-default");
         for (list, added) in [
@@ -250,8 +296,8 @@ pub(crate) mod tests {
         ] {
             expected["linux"][list].as_array_mut().unwrap().push(added);
         }
+        let expected: Spec = serde_json::from_value(expected).unwrap();
         assert_eq!(document(modern).unwrap(), expected);
-        assert_only_known_keys(&expected);
     }
 
     #[test]
@@ -313,7 +359,7 @@ pub(crate) mod tests {
             additional_gids: vec![50],
         };
         let document = build(&id(), &setup, &image(), &prepared).unwrap();
-        assert_only_known_keys(&document);
+        let document = written(&document);
         let process = &document["process"];
         assert_eq!(process["args"], json!(["/sbin/docker-init", "--", "sh"]));
         let init = document["mounts"].as_array().unwrap().last().unwrap();

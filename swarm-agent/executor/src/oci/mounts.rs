@@ -4,26 +4,16 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde::Serialize;
+use oci_spec::runtime::Mount as OciMount;
 use swarm_core::model::{BindMount, Mount, MountKind, ReadOnlyBelow};
 
-use super::Prepared;
+use super::{Prepared, strings};
 use crate::Error;
 
 const DEFAULT_PROPAGATION: &str = "rprivate";
 const PROPAGATIONS: [&str; 6] = [
     "rprivate", "private", "rshared", "shared", "rslave", "slave",
 ];
-
-/// One entry of the runtime specification.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct OciMount {
-    pub(crate) destination: String,
-    #[serde(rename = "type")]
-    pub(crate) kind: &'static str,
-    pub(crate) source: String,
-    pub(crate) options: Vec<String>,
-}
 
 /// What Docker mounts into every container: target, type, source, options.
 const FIXED: [(&str, &str, &str, &[&str]); 7] = [
@@ -75,58 +65,82 @@ const FIXED: [(&str, &str, &str, &[&str]); 7] = [
 
 /// The mounts in the order the runtime makes them: parents before children.
 pub(crate) fn all(prepared: &Prepared, read_only: bool) -> Result<Vec<OciMount>, Error> {
-    let mut users = prepared.mounts.clone();
-    // Stable, so siblings stay in the user's order.
-    users.sort_by_key(|mount| mount.destination.matches('/').count());
-    let mut targets = BTreeSet::new();
-    for mount in &users {
-        if !targets.insert(&mount.destination) {
-            let target = mount.destination.clone();
-            return Err(Error::DuplicateMount { target });
-        }
-    }
-    let mut result: Vec<OciMount> = FIXED.iter().map(fixed).collect();
-    for (file, target) in [
+    let files = [
         (&prepared.resolv_conf_file, "/etc/resolv.conf"),
         (&prepared.hostname_file, "/etc/hostname"),
         (&prepared.hosts_file, "/etc/hosts"),
-    ] {
+    ];
+    let files = files.map(|(file, target)| {
         let mut mount = bind(file, target, &["rbind", "rprivate"]);
-        mount.options.extend(read_only.then(|| "ro".to_owned()));
-        result.push(mount);
+        add_options(&mut mount, read_only.then_some("ro"));
+        mount
+    });
+    table(files, prepared.mounts.clone())
+}
+
+/// The fixed mounts and the name files, as far as the user's mounts do not replace them, and then
+/// those.
+pub(super) fn table(
+    name_files: impl IntoIterator<Item = OciMount>,
+    mut users: Vec<OciMount>,
+) -> Result<Vec<OciMount>, Error> {
+    // Stable, so siblings stay in the user's order.
+    users.sort_by_key(depth);
+    let mut targets = BTreeSet::new();
+    for mount in &users {
+        if !targets.insert(mount.destination().as_path()) {
+            let target = mount.destination().display().to_string();
+            return Err(Error::DuplicateMount { target });
+        }
     }
-    if users.iter().any(|mount| mount.destination == "/dev") {
-        result.retain(|mount| !mount.destination.starts_with("/dev/"));
+    let fixed = FIXED
+        .map(|(target, kind, source, options)| mount(target, kind, Path::new(source), options));
+    let mut result: Vec<OciMount> = fixed.into_iter().chain(name_files).collect();
+    if targets.contains(Path::new("/dev")) {
+        result.retain(|mount| !mount.destination().starts_with("/dev"));
     }
-    result.retain(|mount| !targets.contains(&mount.destination));
+    result.retain(|mount| !targets.contains(mount.destination().as_path()));
     result.extend(users);
     Ok(result)
 }
 
+pub(super) fn depth(mount: &OciMount) -> usize {
+    mount.destination().to_string_lossy().matches('/').count()
+}
+
 /// The propagation that the container's root needs, or mounts would not propagate through it.
 pub(crate) fn root_propagation(mounts: &[OciMount]) -> Option<&'static str> {
-    let options = || mounts.iter().flat_map(|mount| &mount.options);
-    let has = |mode| options().any(|option| option.ends_with(mode));
+    let has = |mode| {
+        mounts
+            .iter()
+            .flat_map(options)
+            .any(|option| option.ends_with(mode))
+    };
     let shared = has("shared").then_some("shared");
     shared.or_else(|| has("slave").then_some("rslave"))
 }
 
-fn fixed((target, kind, source, options): &(&str, &'static str, &str, &[&str])) -> OciMount {
-    OciMount {
-        destination: (*target).to_owned(),
-        kind,
-        source: (*source).to_owned(),
-        options: options.iter().map(|option| (*option).to_owned()).collect(),
-    }
+pub(crate) fn mount(target: &str, kind: &str, source: &Path, options: &[&str]) -> OciMount {
+    let mut mount = OciMount::default();
+    mount
+        .set_destination(target.into())
+        .set_typ(Some(kind.to_owned()))
+        .set_source(Some(source.to_owned()))
+        .set_options(Some(strings(options)));
+    mount
 }
 
 pub(crate) fn bind(source: &Path, target: &str, options: &[&str]) -> OciMount {
-    OciMount {
-        destination: target.to_owned(),
-        kind: "bind",
-        source: source.display().to_string(),
-        options: options.iter().map(|option| (*option).to_owned()).collect(),
-    }
+    mount(target, "bind", source, options)
+}
+
+pub(crate) fn options(mount: &OciMount) -> &[String] {
+    mount.options().as_deref().unwrap_or_default()
+}
+
+pub(super) fn add_options(mount: &mut OciMount, added: impl IntoIterator<Item: Into<String>>) {
+    let options = mount.options_mut().get_or_insert_default();
+    options.extend(added.into_iter().map(Into::into));
 }
 
 /// What the runtime does for a user's mount. `source` is where its data is on the host; memory has
@@ -149,31 +163,28 @@ pub(crate) fn of_user(mount: &Mount, source: &Path) -> OciMount {
         MountKind::Volume(_) => bind(source, &target, &["rbind", DEFAULT_PROPAGATION]),
         MountKind::Tmpfs(wanted) => {
             let exec = if wanted.exec { "exec" } else { "noexec" };
-            let mut tmpfs = fixed(&("", "tmpfs", "tmpfs", &[exec, "nosuid", "nodev"]));
+            let options = [exec, "nosuid", "nodev"];
+            let mut tmpfs = self::mount(&target, "tmpfs", Path::new("tmpfs"), &options);
             if wanted.size_bytes > 0 {
-                tmpfs.options.push(format!("size={}", wanted.size_bytes));
+                add_options(&mut tmpfs, [format!("size={}", wanted.size_bytes)]);
             }
             if wanted.mode > 0 {
-                tmpfs.options.push(format!("mode={:o}", wanted.mode));
+                add_options(&mut tmpfs, [format!("mode={:o}", wanted.mode)]);
             }
-            OciMount {
-                destination: target,
-                ..tmpfs
-            }
+            tmpfs
         }
     };
     if mount.read_only {
-        oci.options
-            .extend(read_only.iter().map(|option| (*option).to_owned()));
+        add_options(&mut oci, read_only.iter().copied());
     }
     oci
 }
 
 /// One `--tmpfs`. Of two options that contradict each other, the runtime takes the later one.
 pub(crate) fn tmpfs(target: &str, options: &[String]) -> OciMount {
-    let defaults = &["noexec", "nosuid", "nodev"];
-    let mut mount = fixed(&(target, "tmpfs", "tmpfs", defaults));
-    mount.options.extend_from_slice(options);
+    let defaults = ["noexec", "nosuid", "nodev"];
+    let mut mount = mount(target, "tmpfs", Path::new("tmpfs"), &defaults);
+    add_options(&mut mount, options);
     mount
 }
 
@@ -291,7 +302,7 @@ mod tests {
         let mounts = all(&prepared, false).unwrap();
         let tail: Vec<&str> = mounts
             .iter()
-            .map(|m| m.destination.as_str())
+            .map(|m| m.destination().to_str().unwrap())
             .skip(6)
             .collect();
         assert_eq!(
@@ -307,7 +318,7 @@ mod tests {
         );
         let shm = mounts.last().unwrap();
         assert_eq!(
-            shm.options,
+            options(shm),
             ["noexec", "nosuid", "nodev", "size=1024", "mode=1770", "ro"]
         );
     }
@@ -317,7 +328,7 @@ mod tests {
         let mut prepared = prepared();
         prepared.mounts = vec![volume("/dev", "/dev")];
         let mut mounts = all(&prepared, false).unwrap();
-        mounts.retain(|mount| mount.destination.starts_with("/dev"));
+        mounts.retain(|mount| mount.destination().starts_with("/dev"));
         assert_eq!(mounts, prepared.mounts);
     }
 

@@ -3,79 +3,83 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use oci_spec::runtime::{
+    Box as ConsoleSize, BoxBuilder, Capability, LinuxCapabilities, PosixRlimit, PosixRlimitBuilder,
+    PosixRlimitType, Process, User,
+};
 use swarm_agent_images::image::ImageDefaults;
-use swarm_core::model::{ContainerSpec, ULIMITS, Ulimit};
+use swarm_core::model::{ContainerSpec, Ulimit};
 
-use super::Prepared;
+use super::{Prepared, invalid};
 use crate::Error;
 use crate::host::HostFeatures;
 use crate::oci::user::ResolvedUser;
 use crate::spec::ContainerId;
 
-const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(super) const DEFAULT_PATH: &str =
+    "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// What a Docker container may do without being asked.
-const DEFAULT_CAPABILITIES: [&str; 14] = [
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_FSETID",
-    "CAP_FOWNER",
-    "CAP_MKNOD",
-    "CAP_NET_RAW",
-    "CAP_SETGID",
-    "CAP_SETUID",
-    "CAP_SETFCAP",
-    "CAP_SETPCAP",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_SYS_CHROOT",
-    "CAP_KILL",
-    "CAP_AUDIT_WRITE",
+const DEFAULT_CAPABILITIES: [Capability; 14] = [
+    Capability::Chown,
+    Capability::DacOverride,
+    Capability::Fsetid,
+    Capability::Fowner,
+    Capability::Mknod,
+    Capability::NetRaw,
+    Capability::Setgid,
+    Capability::Setuid,
+    Capability::Setfcap,
+    Capability::Setpcap,
+    Capability::NetBindService,
+    Capability::SysChroot,
+    Capability::Kill,
+    Capability::AuditWrite,
 ];
 
 /// All that the kernel knows, in the order of their numbers (`linux/capability.h`, Linux 6.x).
-const ALL_CAPABILITIES: [&str; 41] = [
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_DAC_READ_SEARCH",
-    "CAP_FOWNER",
-    "CAP_FSETID",
-    "CAP_KILL",
-    "CAP_SETGID",
-    "CAP_SETUID",
-    "CAP_SETPCAP",
-    "CAP_LINUX_IMMUTABLE",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_NET_BROADCAST",
-    "CAP_NET_ADMIN",
-    "CAP_NET_RAW",
-    "CAP_IPC_LOCK",
-    "CAP_IPC_OWNER",
-    "CAP_SYS_MODULE",
-    "CAP_SYS_RAWIO",
-    "CAP_SYS_CHROOT",
-    "CAP_SYS_PTRACE",
-    "CAP_SYS_PACCT",
-    "CAP_SYS_ADMIN",
-    "CAP_SYS_BOOT",
-    "CAP_SYS_NICE",
-    "CAP_SYS_RESOURCE",
-    "CAP_SYS_TIME",
-    "CAP_SYS_TTY_CONFIG",
-    "CAP_MKNOD",
-    "CAP_LEASE",
-    "CAP_AUDIT_WRITE",
-    "CAP_AUDIT_CONTROL",
-    "CAP_SETFCAP",
-    "CAP_MAC_OVERRIDE",
-    "CAP_MAC_ADMIN",
-    "CAP_SYSLOG",
-    "CAP_WAKE_ALARM",
-    "CAP_BLOCK_SUSPEND",
-    "CAP_AUDIT_READ",
-    "CAP_PERFMON",
-    "CAP_BPF",
-    "CAP_CHECKPOINT_RESTORE",
+const ALL_CAPABILITIES: [Capability; 41] = [
+    Capability::Chown,
+    Capability::DacOverride,
+    Capability::DacReadSearch,
+    Capability::Fowner,
+    Capability::Fsetid,
+    Capability::Kill,
+    Capability::Setgid,
+    Capability::Setuid,
+    Capability::Setpcap,
+    Capability::LinuxImmutable,
+    Capability::NetBindService,
+    Capability::NetBroadcast,
+    Capability::NetAdmin,
+    Capability::NetRaw,
+    Capability::IpcLock,
+    Capability::IpcOwner,
+    Capability::SysModule,
+    Capability::SysRawio,
+    Capability::SysChroot,
+    Capability::SysPtrace,
+    Capability::SysPacct,
+    Capability::SysAdmin,
+    Capability::SysBoot,
+    Capability::SysNice,
+    Capability::SysResource,
+    Capability::SysTime,
+    Capability::SysTtyConfig,
+    Capability::Mknod,
+    Capability::Lease,
+    Capability::AuditWrite,
+    Capability::AuditControl,
+    Capability::Setfcap,
+    Capability::MacOverride,
+    Capability::MacAdmin,
+    Capability::Syslog,
+    Capability::WakeAlarm,
+    Capability::BlockSuspend,
+    Capability::AuditRead,
+    Capability::Perfmon,
+    Capability::Bpf,
+    Capability::CheckpointRestore,
 ];
 
 /// ENTRYPOINT and CMD with the user's overrides: a user's entrypoint drops the image's CMD, an
@@ -131,7 +135,7 @@ pub(crate) fn merge_environment(env: &mut Vec<String>, changes: &[String]) {
 }
 
 /// Every capability that a container can have on this host.
-pub(crate) fn all_capabilities(host: &HostFeatures) -> Vec<&'static str> {
+pub(crate) fn all_capabilities(host: &HostFeatures) -> Vec<Capability> {
     let numbered = ALL_CAPABILITIES.into_iter().enumerate();
     let present = numbered.filter(|(number, _)| host.missing_capabilities & (1 << number) == 0);
     present.map(|(_, name)| name).collect()
@@ -142,24 +146,18 @@ pub(crate) fn capabilities(
     add: &[String],
     drop: &[String],
     host: &HostFeatures,
-) -> Result<Vec<&'static str>, Error> {
+) -> Result<Vec<Capability>, Error> {
     let known = |name: &String| {
         let upper = name.to_ascii_uppercase();
-        let full = if upper.starts_with("CAP_") {
-            upper
-        } else {
-            format!("CAP_{upper}")
-        };
-        ALL_CAPABILITIES
-            .into_iter()
-            .find(|capability| *capability == full)
-            .ok_or_else(|| Error::UnknownCapability { name: name.clone() })
+        let bare = upper.strip_prefix("CAP_").unwrap_or(&upper);
+        let found = bare.parse::<Capability>();
+        found.map_err(|_| Error::UnknownCapability { name: name.clone() })
     };
     let (add_all, add) = split_all(add);
     let (drop_all, drop) = split_all(drop);
     let added = add.into_iter().map(known).collect::<Result<Vec<_>, _>>()?;
     let dropped = drop.into_iter().map(known).collect::<Result<Vec<_>, _>>()?;
-    let mut result: Vec<&'static str> = if add_all {
+    let mut result: Vec<Capability> = if add_all {
         all_capabilities(host)
     } else if drop_all {
         Vec::new()
@@ -190,57 +188,87 @@ pub(crate) fn process(
     spec: &ContainerSpec,
     image: &ImageDefaults,
     prepared: &Prepared,
-    args: &[String],
-    capabilities: &[&str],
-) -> Result<Value, Error> {
-    let workdir = [spec.dir.as_str(), &image.workdir, "/"];
-    let workdir = workdir.into_iter().find(|dir| !dir.is_empty());
+    args: Vec<String>,
+    capabilities: &[Capability],
+) -> Result<Process, Error> {
+    let workdir = if spec.dir.is_empty() {
+        &image.workdir
+    } else {
+        &spec.dir
+    };
     let limits = prepared.default_ulimits.iter().chain(&spec.ulimits);
     let limits = limits.map(|limit| (limit.name.to_ascii_lowercase(), limit));
     let limits = limits.collect::<BTreeMap<_, _>>().into_values().map(rlimit);
-    let mut process = json!({
-        "terminal": spec.tty,
-        "user": user_value(&prepared.user),
-        "args": args,
-        "env": environment(id, spec, image),
-        "cwd": workdir,
-        "capabilities": capability_sets(capabilities),
-        "noNewPrivileges": spec.privileges.no_new_privileges,
-        "rlimits": limits.collect::<Result<Vec<_>, _>>()?,
-        // Also if it is 0: otherwise the process would inherit the -998 of containerd's shim.
-        "oomScoreAdj": spec.oom_score_adj,
-    });
-    if !prepared.apparmor_profile.is_empty() {
-        process["apparmorProfile"] = json!(prepared.apparmor_profile);
-    }
+    let profile = Some(&prepared.apparmor_profile).filter(|name| !name.is_empty());
+    let score = i32::try_from(spec.oom_score_adj).map_err(invalid)?;
+    let mut process = new(args, environment(id, spec, image), workdir, capabilities);
+    process
+        .set_terminal(Some(spec.tty))
+        .set_user(user(&prepared.user))
+        .set_no_new_privileges(Some(spec.privileges.no_new_privileges))
+        .set_rlimits(Some(limits.collect::<Result<_, _>>()?))
+        .set_oom_score_adj(Some(score))
+        .set_apparmor_profile(profile.cloned());
     Ok(process)
 }
 
-pub(crate) fn user_value(user: &ResolvedUser) -> Value {
-    json!({ "uid": user.uid, "gid": user.gid, "additionalGids": user.additional_gids })
+/// A process of root, without a terminal or limits.
+pub(super) fn new(
+    args: Vec<String>,
+    env: Vec<String>,
+    workdir: &str,
+    capabilities: &[Capability],
+) -> Process {
+    let mut process = Process::default();
+    process
+        .set_args(Some(args))
+        .set_env(Some(env))
+        .set_cwd(if workdir.is_empty() { "/" } else { workdir }.into())
+        .set_capabilities(Some(capability_sets(capabilities)))
+        .set_no_new_privileges(Some(false))
+        .set_rlimits(None)
+        // Otherwise the process would inherit the -998 of containerd's shim.
+        .set_oom_score_adj(Some(0));
+    process
+}
+
+pub(crate) fn user(resolved: &ResolvedUser) -> User {
+    let mut user = User::default();
+    user.set_uid(resolved.uid)
+        .set_gid(resolved.gid)
+        .set_additional_gids(Some(resolved.additional_gids.clone()));
+    user
+}
+
+pub(crate) fn console_size([height, width]: [u16; 2]) -> Result<ConsoleSize, Error> {
+    let size = BoxBuilder::default().height(height).width(width);
+    size.build().map_err(invalid)
 }
 
 /// The same for every user: execve(2) takes them from all but root, except for what the file's own
 /// capabilities grant, and with no-new-privileges it grants only what was permitted before.
 /// Never ambient or inheritable: a container's processes would hand them on (CVE-2022-24769).
-fn capability_sets(capabilities: &[&str]) -> Value {
-    json!({ "bounding": capabilities, "effective": capabilities, "permitted": capabilities })
+pub(crate) fn capability_sets(capabilities: &[Capability]) -> LinuxCapabilities {
+    let all = || Some(capabilities.iter().copied().collect());
+    let mut sets = LinuxCapabilities::default();
+    sets.set_bounding(all())
+        .set_effective(all())
+        .set_permitted(all())
+        .set_inheritable(None)
+        .set_ambient(None);
+    sets
 }
 
-fn rlimit(ulimit: &Ulimit) -> Result<Value, Error> {
-    let name = ulimit.name.to_ascii_lowercase();
-    if !ULIMITS.contains(&name.as_str()) {
-        return Err(Error::UnknownUlimit {
-            name: ulimit.name.clone(),
-        });
-    }
+fn rlimit(ulimit: &Ulimit) -> Result<PosixRlimit, Error> {
+    let kind = format!("RLIMIT_{}", ulimit.name.to_ascii_uppercase()).parse();
+    let kind: PosixRlimitType = kind.map_err(|_| Error::UnknownUlimit {
+        name: ulimit.name.clone(),
+    })?;
     // -1 is "unlimited": RLIM_INFINITY is all ones.
     let value = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
-    Ok(json!({
-        "type": format!("RLIMIT_{}", name.to_ascii_uppercase()),
-        "soft": value(ulimit.soft),
-        "hard": value(ulimit.hard),
-    }))
+    let limit = PosixRlimitBuilder::default().typ(kind);
+    let limit = limit.soft(value(ulimit.soft)).hard(value(ulimit.hard));
+    limit.build().map_err(invalid)
 }
 
 #[cfg(test)]
@@ -328,13 +356,19 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_limit_is_refused() {
-        let error = rlimit(&Ulimit {
-            name: "files".into(),
-            soft: 1,
-            hard: 1,
-        })
-        .unwrap_err();
+    fn every_limit_that_managers_accept_is_known_and_no_other() {
+        let named = |name: &str| {
+            let name = name.to_owned();
+            rlimit(&Ulimit {
+                name,
+                soft: 1,
+                hard: 1,
+            })
+        };
+        for name in swarm_core::model::ULIMITS {
+            named(name).unwrap();
+        }
+        let error = named("files").unwrap_err();
         assert_eq!(error.to_string(), "invalid ulimit type: files");
     }
 }

@@ -4,7 +4,13 @@
 //! Docker allows ptrace and its relatives from Linux 4.8 on. Every kernel that we run on is newer,
 //! so they are simply allowed.
 
-use serde_json::{Value, json};
+use oci_spec::runtime::{
+    Arch, Capability, LinuxSeccomp, LinuxSeccompAction as Action, LinuxSeccompArg,
+    LinuxSeccompArgBuilder, LinuxSeccompOperator as Operator, LinuxSyscall,
+};
+
+use super::{invalid, strings};
+use crate::Error;
 
 const EPERM: u32 = 1;
 const ENOSYS: u32 = 38;
@@ -64,52 +70,55 @@ const ARCH_SYSCALLS: &str = "
 ";
 
 #[cfg(target_arch = "x86_64")]
-const ARCHITECTURES: [&str; 3] = ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"];
+const ARCHITECTURES: [Arch; 3] = [Arch::ScmpArchX86_64, Arch::ScmpArchX86, Arch::ScmpArchX32];
 #[cfg(target_arch = "aarch64")]
-const ARCHITECTURES: [&str; 2] = ["SCMP_ARCH_AARCH64", "SCMP_ARCH_ARM"];
+const ARCHITECTURES: [Arch; 2] = [Arch::ScmpArchAarch64, Arch::ScmpArchArm];
 
 /// Allowed to a container that has the capability.
-const WITH_CAPABILITY: [(&str, &str); 14] = [
-    ("CAP_BPF", "bpf"),
-    ("CAP_DAC_READ_SEARCH", "open_by_handle_at"),
-    ("CAP_PERFMON", "perf_event_open"),
+const WITH_CAPABILITY: [(Capability, &str); 14] = [
+    (Capability::Bpf, "bpf"),
+    (Capability::DacReadSearch, "open_by_handle_at"),
+    (Capability::Perfmon, "perf_event_open"),
     (
-        "CAP_SYS_ADMIN",
+        Capability::SysAdmin,
         "bpf clone clone3 fanotify_init fsconfig fsmount fsopen fspick lookup_dcookie
          lsm_get_self_attr lsm_list_modules lsm_set_self_attr mount mount_setattr move_mount
          open_tree perf_event_open quotactl quotactl_fd setdomainname sethostname setns syslog
          umount umount2 unshare",
     ),
-    ("CAP_SYS_BOOT", "reboot"),
-    ("CAP_SYS_CHROOT", "chroot"),
-    ("CAP_SYS_MODULE", "delete_module finit_module init_module"),
+    (Capability::SysBoot, "reboot"),
+    (Capability::SysChroot, "chroot"),
     (
-        "CAP_SYS_NICE",
+        Capability::SysModule,
+        "delete_module finit_module init_module",
+    ),
+    (
+        Capability::SysNice,
         "get_mempolicy mbind set_mempolicy set_mempolicy_home_node",
     ),
-    ("CAP_SYS_PACCT", "acct"),
-    ("CAP_SYS_PTRACE", "kcmp pidfd_getfd process_madvise"),
-    ("CAP_SYS_RAWIO", "ioperm iopl"),
+    (Capability::SysPacct, "acct"),
+    (Capability::SysPtrace, "kcmp pidfd_getfd process_madvise"),
+    (Capability::SysRawio, "ioperm iopl"),
     (
-        "CAP_SYS_TIME",
+        Capability::SysTime,
         "clock_settime clock_settime64 settimeofday stime",
     ),
-    ("CAP_SYS_TTY_CONFIG", "vhangup"),
-    ("CAP_SYSLOG", "syslog"),
+    (Capability::SysTtyConfig, "vhangup"),
+    (Capability::Syslog, "syslog"),
 ];
 
 /// Allowed if the first argument compares so with the value.
-const WITH_ARGUMENT: [(&str, &str, u64); 8] = [
+const WITH_ARGUMENT: [(&str, Operator, u64); 8] = [
     // Every address family but AF_ALG (38) and AF_VSOCK (40).
-    ("socket", "SCMP_CMP_LT", 38),
-    ("socket", "SCMP_CMP_EQ", 39),
-    ("socket", "SCMP_CMP_GT", 40),
+    ("socket", Operator::ScmpCmpLt, 38),
+    ("socket", Operator::ScmpCmpEq, 39),
+    ("socket", Operator::ScmpCmpGt, 40),
     // PER_LINUX and PER_LINUX32, each also with UNAME26, and the query of the current one.
-    ("personality", "SCMP_CMP_EQ", 0),
-    ("personality", "SCMP_CMP_EQ", 0x8),
-    ("personality", "SCMP_CMP_EQ", 0x2_0000),
-    ("personality", "SCMP_CMP_EQ", 0x2_0008),
-    ("personality", "SCMP_CMP_EQ", 0xffff_ffff),
+    ("personality", Operator::ScmpCmpEq, 0),
+    ("personality", Operator::ScmpCmpEq, 0x8),
+    ("personality", Operator::ScmpCmpEq, 0x2_0000),
+    ("personality", Operator::ScmpCmpEq, 0x2_0008),
+    ("personality", Operator::ScmpCmpEq, 0xffff_ffff),
 ];
 
 /// The flags of clone(2) that make a namespace: NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID,
@@ -117,50 +126,104 @@ const WITH_ARGUMENT: [(&str, &str, u64); 8] = [
 const CLONE_NAMESPACES: u64 = 0x7e02_0000;
 
 /// The filter for a container with these capabilities.
-pub(crate) fn profile(capabilities: &[&str]) -> Value {
-    let has = |capability: &str| capabilities.contains(&capability);
-    let with_capability = WITH_CAPABILITY.iter().filter(|(name, _)| has(name));
+pub(crate) fn profile(capabilities: &[Capability]) -> Result<LinuxSeccomp, Error> {
+    let has = |capability: Capability| capabilities.contains(&capability);
+    let with_capability = WITH_CAPABILITY.iter().filter(|(needed, _)| has(*needed));
     let allowed: Vec<&str> = [ALWAYS, ARCH_SYSCALLS]
         .into_iter()
         .chain(with_capability.map(|(_, calls)| *calls))
         .flat_map(str::split_whitespace)
         .collect();
-    let mut rules = vec![json!({ "names": allowed, "action": "SCMP_ACT_ALLOW" })];
-    rules.extend(WITH_ARGUMENT.map(|(call, comparison, value)| {
-        let argument = json!({ "index": 0, "value": value, "op": comparison });
-        json!({ "names": [call], "action": "SCMP_ACT_ALLOW", "args": [argument] })
-    }));
-    if !has("CAP_SYS_ADMIN") {
-        // The masked flags must equal `valueTwo`.
-        let no_namespace = json!({
-            "index": 0, "value": CLONE_NAMESPACES, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ",
-        });
-        rules.push(
-            json!({ "names": ["clone"], "action": "SCMP_ACT_ALLOW", "args": [no_namespace] }),
-        );
+    let mut rules = vec![rule(strings(&allowed), Action::ScmpActAllow, None, None)];
+    let allow_if = |call: &str, argument: LinuxSeccompArg| {
+        rule(
+            strings(&[call]),
+            Action::ScmpActAllow,
+            None,
+            Some(vec![argument]),
+        )
+    };
+    for (call, comparison, value) in WITH_ARGUMENT {
+        rules.push(allow_if(call, argument(0, comparison, value, None)?));
+    }
+    if !has(Capability::SysAdmin) {
+        // The masked flags must equal the second value.
+        let no_namespace = argument(0, Operator::ScmpCmpMaskedEq, CLONE_NAMESPACES, Some(0))?;
+        rules.push(allow_if("clone", no_namespace));
         // Its flags are behind a pointer that a filter cannot read. The C library falls back to
         // clone.
-        rules.push(json!({ "names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS }));
+        rules.push(rule(
+            strings(&["clone3"]),
+            Action::ScmpActErrno,
+            Some(ENOSYS),
+            None,
+        ));
     }
-    json!({
-        "defaultAction": "SCMP_ACT_ERRNO",
-        "defaultErrnoRet": EPERM,
-        "architectures": ARCHITECTURES,
-        "syscalls": rules,
-    })
+    Ok(filter(
+        Action::ScmpActErrno,
+        Some(EPERM),
+        ARCHITECTURES.to_vec(),
+        rules,
+    ))
+}
+
+pub(super) fn filter(
+    otherwise: Action,
+    errno: Option<u32>,
+    architectures: Vec<Arch>,
+    rules: Vec<LinuxSyscall>,
+) -> LinuxSeccomp {
+    let mut filter = LinuxSeccomp::default();
+    filter
+        .set_default_action(otherwise)
+        .set_default_errno_ret(errno)
+        .set_architectures(Some(architectures))
+        .set_syscalls(Some(rules));
+    filter
+}
+
+pub(super) fn rule(
+    calls: Vec<String>,
+    action: Action,
+    errno: Option<u32>,
+    arguments: Option<Vec<LinuxSeccompArg>>,
+) -> LinuxSyscall {
+    let mut rule = LinuxSyscall::default();
+    rule.set_names(calls)
+        .set_action(action)
+        .set_errno_ret(errno)
+        .set_args(arguments);
+    rule
+}
+
+pub(super) fn argument(
+    index: usize,
+    comparison: Operator,
+    value: u64,
+    second_value: Option<u64>,
+) -> Result<LinuxSeccompArg, Error> {
+    let argument = LinuxSeccompArgBuilder::default();
+    let mut argument = argument.index(index).op(comparison).value(value);
+    if let Some(value) = second_value {
+        argument = argument.value_two(value);
+    }
+    argument.build().map_err(invalid)
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
+    use crate::oci::tests::written;
 
     const ALLOWED: u64 = 0;
     const REFUSED: u64 = EPERM as u64;
     const MISSING: u64 = ENOSYS as u64;
 
     /// The error number that a call with this first argument gets, 0 for none.
-    fn outcome(call: &str, argument: u64, capabilities: &[&str]) -> u64 {
-        let profile = profile(capabilities);
+    fn outcome(call: &str, argument: u64, capabilities: &[Capability]) -> u64 {
+        let profile = written(&profile(capabilities).unwrap());
         let matches = |rule: &&Value| {
             let names = rule["names"].as_array().unwrap();
             let arguments = rule.get("args").and_then(Value::as_array);
@@ -188,20 +251,20 @@ mod tests {
 
     #[test]
     fn calls_are_allowed_as_in_dockers_default_profile() {
-        const ADMIN: &[&str] = &["CAP_SYS_ADMIN"];
+        const ADMIN: &[Capability] = &[Capability::SysAdmin];
         for (call, argument, capabilities, expected) in [
             ("read", 0, &[][..], ALLOWED),
             ("process_vm_readv", 0, &[], ALLOWED),
             ("ptrace", 0, &[], ALLOWED),
             ("kcmp", 0, &[], REFUSED),
-            ("kcmp", 0, &["CAP_SYS_PTRACE"], ALLOWED),
+            ("kcmp", 0, &[Capability::SysPtrace], ALLOWED),
             ("syslog", 0, &[], REFUSED),
-            ("syslog", 0, &["CAP_SYSLOG"], ALLOWED),
+            ("syslog", 0, &[Capability::Syslog], ALLOWED),
             ("syslog", 0, ADMIN, ALLOWED),
             ("mount", 0, &[], REFUSED),
             ("mount", 0, ADMIN, ALLOWED),
             ("reboot", 0, ADMIN, REFUSED),
-            ("chroot", 0, &["CAP_SYS_CHROOT"], ALLOWED),
+            ("chroot", 0, &[Capability::SysChroot], ALLOWED),
             ("io_uring_setup", 0, ADMIN, REFUSED),
             ("keyctl", 0, ADMIN, REFUSED),
             ("a_call_of_the_future", 0, ADMIN, REFUSED),

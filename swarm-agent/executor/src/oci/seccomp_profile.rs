@@ -2,11 +2,19 @@
 //! architecture, kernel and capabilities. The runtime knows no conditions, so only the rules that
 //! hold for this container are handed on.
 
-use serde::Deserialize;
-use serde_json::{Value, json};
+use std::fmt::Display;
 
+use oci_spec::runtime::{
+    Capability, LinuxSeccomp, LinuxSeccompArg, LinuxSeccompOperator, LinuxSyscall,
+};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use super::seccomp;
 use crate::Error;
 
+/// Actions and architectures stay text until they are needed: those for other hosts may be unknown.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Profile {
@@ -38,11 +46,21 @@ struct Rule {
     names: Vec<String>,
     action: String,
     errno_ret: Option<u32>,
-    args: Option<Value>,
+    args: Option<Vec<Map<String, Value>>>,
     #[serde(default)]
     includes: Condition,
     #[serde(default)]
     excludes: Condition,
+}
+
+/// With its keys in lower case. Go ignores their case, and takes a missing number for 0.
+#[derive(Deserialize)]
+struct Argument {
+    index: Option<usize>,
+    value: Option<u64>,
+    #[serde(rename = "valuetwo")]
+    value_two: Option<u64>,
+    op: LinuxSeccompOperator,
 }
 
 #[derive(Default, Deserialize)]
@@ -60,60 +78,88 @@ const ARCH: (&str, &str) = ("amd64", "SCMP_ARCH_X86_64");
 const ARCH: (&str, &str) = ("arm64", "SCMP_ARCH_AARCH64");
 
 /// The filter that a profile means for a container with these capabilities on a kernel of this
-/// release.
-pub(super) fn read(profile: &[u8], capabilities: &[&str], kernel: &str) -> Result<Value, Error> {
-    let profile: Profile = serde_json::from_slice(profile).map_err(|error| Error::Seccomp {
-        reason: error.to_string(),
-    })?;
-    let native = profile.arch_map.into_iter();
-    let mut native = native.filter(|family| family.architecture == ARCH.1);
-    let architectures = match native.next() {
-        Some(family) => [vec![family.architecture], family.sub_architectures].concat(),
-        None => profile.architectures,
-    };
-    let rules = profile.syscalls.into_iter();
-    let rules = rules.filter(|rule| {
-        rule.includes.hold(capabilities, kernel) && !rule.excludes.any(capabilities, kernel)
-    });
-    let mut filter = json!({
-        "defaultAction": profile.default_action,
-        "architectures": architectures,
-        "syscalls": rules.map(Rule::into_runtime).collect::<Vec<_>>(),
-    });
-    if let Some(number) = profile.default_errno_ret {
-        filter["defaultErrnoRet"] = number.into();
+/// release. A profile without an action or rules means none.
+pub(super) fn read(
+    profile: &[u8],
+    capabilities: &[Capability],
+    kernel: &str,
+) -> Result<Option<LinuxSeccomp>, Error> {
+    let mut profile: Profile = serde_json::from_slice(profile).map_err(failed)?;
+    let names: Vec<_> = capabilities.iter().map(|it| format!("CAP_{it}")).collect();
+    let holds =
+        |rule: &Rule| rule.includes.hold(&names, kernel) && !rule.excludes.any(&names, kernel);
+    profile.syscalls.retain(holds);
+    profile.into_runtime()
+}
+
+/// The filter in a stored runtime specification, which is a profile without conditions.
+pub(super) fn read_stored(filter: Value) -> Result<Option<LinuxSeccomp>, Error> {
+    typed::<Profile>(filter)?.into_runtime()
+}
+
+fn typed<T: DeserializeOwned>(value: impl Into<Value>) -> Result<T, Error> {
+    serde_json::from_value(value.into()).map_err(failed)
+}
+
+fn failed(reason: impl Display) -> Error {
+    Error::Seccomp {
+        reason: reason.to_string(),
     }
-    Ok(filter)
+}
+
+impl Profile {
+    fn into_runtime(self) -> Result<Option<LinuxSeccomp>, Error> {
+        if self.default_action.is_empty() && self.syscalls.is_empty() {
+            return Ok(None);
+        }
+        let mut families = self.arch_map.into_iter();
+        let architectures = match families.find(|family| family.architecture == ARCH.1) {
+            Some(family) => [vec![family.architecture], family.sub_architectures].concat(),
+            None => self.architectures,
+        };
+        let rules = self.syscalls.into_iter().map(Rule::into_runtime);
+        Ok(Some(seccomp::filter(
+            typed(self.default_action)?,
+            self.default_errno_ret,
+            typed(architectures)?,
+            rules.collect::<Result<_, _>>()?,
+        )))
+    }
 }
 
 impl Rule {
-    fn into_runtime(mut self) -> Value {
+    fn into_runtime(mut self) -> Result<LinuxSyscall, Error> {
         if !self.name.is_empty() {
             self.names.push(self.name);
         }
-        let mut rule = json!({ "names": self.names, "action": self.action });
-        if let Some(number) = self.errno_ret {
-            rule["errnoRet"] = number.into();
-        }
-        if let Some(args) = self.args.filter(|args| !args.is_null()) {
-            rule["args"] = args;
-        }
-        rule
+        let arguments = self
+            .args
+            .map(|all| all.into_iter().map(argument).collect::<Result<_, _>>());
+        let (action, arguments) = (typed(self.action)?, arguments.transpose()?);
+        Ok(seccomp::rule(self.names, action, self.errno_ret, arguments))
     }
+}
+
+fn argument(members: Map<String, Value>) -> Result<LinuxSeccompArg, Error> {
+    let members = members.into_iter();
+    let members = members.map(|(key, value)| (key.to_ascii_lowercase(), value));
+    let read: Argument = typed(members.collect::<Map<_, _>>())?;
+    let (index, value) = (read.index.unwrap_or(0), read.value.unwrap_or(0));
+    seccomp::argument(index, read.op, value, read.value_two)
 }
 
 impl Condition {
     /// Whether everything that is named here holds.
-    fn hold(&self, capabilities: &[&str], kernel: &str) -> bool {
-        let has = |name: &String| capabilities.contains(&name.as_str());
+    fn hold(&self, capabilities: &[String], kernel: &str) -> bool {
+        let has = |name: &String| capabilities.contains(name);
         self.caps.iter().all(has)
             && (self.arches.is_empty() || self.arches.iter().any(|arch| arch == ARCH.0))
             && (self.min_kernel.is_empty() || is_at_least(kernel, &self.min_kernel))
     }
 
     /// Whether anything that is named here holds.
-    fn any(&self, capabilities: &[&str], kernel: &str) -> bool {
-        let has = |name: &String| capabilities.contains(&name.as_str());
+    fn any(&self, capabilities: &[String], kernel: &str) -> bool {
+        let has = |name: &String| capabilities.contains(name);
         self.caps.iter().any(has)
             || self.arches.iter().any(|arch| arch == ARCH.0)
             || (!self.min_kernel.is_empty() && is_at_least(kernel, &self.min_kernel))
@@ -132,7 +178,10 @@ fn is_at_least(kernel: &str, wanted: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+    use crate::oci::tests::written;
 
     #[test]
     fn only_the_rules_whose_conditions_hold_reach_the_runtime() {
@@ -140,7 +189,7 @@ mod tests {
             "defaultAction": "SCMP_ACT_ERRNO",
             "defaultErrnoRet": 1,
             "archMap": [{ "architecture": ARCH.1, "subArchitectures": ["SCMP_ARCH_X86"] },
-                        { "architecture": "SCMP_ARCH_S390X" }],
+                        { "architecture": "SCMP_ARCH_OF_THE_FUTURE" }],
             "syscalls": [
                 { "names": ["read"], "action": "SCMP_ACT_ALLOW", "args": null, "comment": "" },
                 { "name": "write", "action": "SCMP_ACT_ALLOW" },
@@ -153,9 +202,9 @@ mod tests {
             ],
         });
         let profile = profile.to_string();
-        let filter = read(profile.as_bytes(), &["CAP_KILL"], "6.1.0-13-amd64").unwrap();
+        let filter = read(profile.as_bytes(), &[Capability::Kill], "6.1.0-13-amd64").unwrap();
         assert_eq!(
-            filter,
+            written(&filter),
             json!({
                 "defaultAction": "SCMP_ACT_ERRNO",
                 "defaultErrnoRet": 1,
@@ -168,5 +217,13 @@ mod tests {
             })
         );
         assert!(read(b"{}", &[], "6.1").is_err());
+    }
+
+    #[test]
+    fn an_unknown_action_is_refused_and_an_empty_profile_filters_nothing() {
+        let unknown = read(br#"{"defaultAction": "SCMP_ACT_ALOW"}"#, &[], "6.1");
+        let error = unknown.unwrap_err().to_string();
+        assert!(error.contains("unknown variant `SCMP_ACT_ALOW`"), "{error}");
+        assert_eq!(read(br#"{"defaultAction": ""}"#, &[], "6.1").unwrap(), None);
     }
 }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use containerd_client::services::v1::snapshots::PrepareSnapshotRequest;
 use containerd_client::services::v1::{Container as Stored, CreateContainerRequest};
 use containerd_client::types;
+use oci_spec::runtime::Spec;
 use prost_types::Any;
-use serde_json::Value;
 use swarm_agent_logs::forward::check_logger;
 use swarm_agent_volumes::copy::copy_tree;
 use swarm_agent_volumes::{VolumeStore, check_options};
@@ -199,7 +199,7 @@ impl Engine {
     async fn create_object(
         &self,
         id: &ContainerId,
-        document: &Value,
+        document: &Spec,
         record: &Record,
     ) -> Result<(), Error> {
         let runtime = self.config.runtime_named(&record.isolation.runtime);
@@ -210,7 +210,7 @@ impl Engine {
             runtime: Some(stored_runtime(runtime, &record.cgroups_path)),
             spec: Some(Any {
                 type_url: SPEC_TYPE.to_owned(),
-                value: document.to_string().into_bytes(),
+                value: oci::encode(document)?,
             }),
             snapshotter: self.config.snapshotter.clone(),
             snapshot_key: id.to_string(),
@@ -256,7 +256,7 @@ struct Creation {
 impl Creation {
     /// Everything that needs files: blocks while it reads and copies. Volumes are made last, when
     /// nothing else can be refused any more.
-    fn prepare(mut self, rootfs: &[types::Mount]) -> Result<(Value, Record), Error> {
+    fn prepare(mut self, rootfs: &[types::Mount]) -> Result<(Spec, Record), Error> {
         let mounted = Mounted::new(rootfs, &self.directory.scratch())?;
         let root = mounted.root()?;
         let (spec, defaults) = (&self.setup.spec, &self.image.defaults);

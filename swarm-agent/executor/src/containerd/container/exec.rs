@@ -9,8 +9,8 @@ use containerd_client::services::v1::{
     DeleteProcessRequest, ExecProcessRequest, StartRequest, WaitRequest,
 };
 use futures::StreamExt;
+use oci_spec::runtime::Process;
 use prost_types::Any;
-use serde_json::{Value, json};
 use swarm_agent_logs::LogSource;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
@@ -24,9 +24,14 @@ use super::stdio::make_fifo;
 use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
 use crate::executor::{ExecOutput, ExecStream};
-use crate::oci::process::{all_capabilities, merge_environment, user_value};
+use crate::oci::process::{
+    self, all_capabilities, capability_sets, console_size, merge_environment,
+};
 use crate::spec::{ContainerId, ExecSpec};
-use crate::{Error, oci::user};
+use crate::{
+    Error,
+    oci::{self, user},
+};
 
 const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Process";
 const READ_BYTES: usize = 32 * 1024;
@@ -49,7 +54,7 @@ impl Engine {
             return Err(Error::NoCommand);
         }
         let process = engine.exec_process(id, spec).await?;
-        engine.ensure_profile(process["apparmorProfile"].as_str().unwrap_or_default())?;
+        engine.ensure_profile(process.apparmor_profile().as_deref().unwrap_or_default())?;
         let exec_id = format!("exec-{}", swarm_executor_base::sys::random::random_hex()?);
         let pipes = Pipes::create(&engine.pipes_dir().join(&exec_id), spec)?;
         let request = ExecProcessRequest {
@@ -61,7 +66,7 @@ impl Engine {
             terminal: spec.tty,
             spec: Some(Any {
                 type_url: PROCESS_TYPE.to_owned(),
-                value: process.to_string().into_bytes(),
+                value: oci::encode(&process)?,
             }),
             exec_id: exec_id.clone(),
         };
@@ -223,37 +228,36 @@ impl Engine {
     }
 
     /// The container's own process with the command's changes.
-    async fn exec_process(&self, id: &ContainerId, spec: &ExecSpec) -> Result<Value, Error> {
-        let mut process = runtime_spec(&self.stored(id).await?)?["process"].take();
-        let mut env: Vec<String> =
-            serde_json::from_value(process["env"].take()).unwrap_or_default();
+    async fn exec_process(&self, id: &ContainerId, spec: &ExecSpec) -> Result<Process, Error> {
+        let process = runtime_spec(&self.stored(id).await?)?.process_mut().take();
+        let mut process = process.ok_or_else(|| oci::unreadable("it has no process"))?;
+        let env = process.env_mut().get_or_insert_default();
         if spec.tty {
-            merge_environment(&mut env, &["TERM=xterm".to_owned()]);
+            merge_environment(env, &["TERM=xterm".to_owned()]);
         }
-        merge_environment(&mut env, &spec.env);
-        process["env"] = json!(env);
-        process["args"] = json!(spec.command);
-        process["terminal"] = json!(spec.tty);
+        merge_environment(env, &spec.env);
         let size = spec.console_size.filter(|_| spec.tty);
-        process["consoleSize"] =
-            json!(size.map(|[height, width]| json!({ "height": height, "width": width })));
+        process
+            .set_args(Some(spec.command.clone()))
+            .set_terminal(Some(spec.tty))
+            .set_console_size(size.map(console_size).transpose()?);
         if spec.privileged {
-            let all = all_capabilities(&self.host);
-            process["capabilities"] =
-                json!({ "bounding": all, "permitted": all, "effective": all });
-            process["apparmorProfile"] = Value::Null;
+            process
+                .set_capabilities(Some(capability_sets(&all_capabilities(&self.host))))
+                .set_apparmor_profile(None);
         }
         if let Some(workdir) = &spec.workdir {
-            process["cwd"] = json!(workdir);
+            process.set_cwd(workdir.into());
         }
         if let Some(name) = &spec.user {
             let accounts = self.running_root(id).await?.accounts()?;
-            let user = user::resolve(&accounts, name, &[])?;
+            process.set_user(process::user(&user::resolve(&accounts, name, &[])?));
             // A container of release 0.2.0 whose user is not root has only this set.
-            let bounding = process["capabilities"]["bounding"].clone();
-            process["capabilities"]["permitted"] = bounding.clone();
-            process["capabilities"]["effective"] = bounding;
-            process["user"] = user_value(&user);
+            if let Some(mut sets) = process.capabilities().clone() {
+                let bounding = sets.bounding().clone();
+                sets.set_permitted(bounding.clone()).set_effective(bounding);
+                process.set_capabilities(Some(sets));
+            }
         }
         Ok(process)
     }

@@ -17,13 +17,14 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir};
-use serde_json::Value;
+use oci_spec::runtime::{Mount as OciMount, Spec};
 use swarm_executor_base::sys::blocking::blocking;
 
 use super::record::runtime_spec;
 use super::snapshot_mount;
 use crate::containerd::Engine;
 use crate::executor::Status;
+use crate::oci::{is_read_only, mounts, owner};
 use crate::spec::ContainerId;
 use crate::{ContainerFiles, Error};
 
@@ -38,9 +39,7 @@ impl Engine {
         let mut container = self.inspect(id).await?;
         let oci = runtime_spec(&self.stored(id).await?)?;
         container.effective.apply(&mut container.spec);
-        let number = |name| u32::try_from(oci["process"]["user"][name].as_u64()?).ok();
-        let user = number("uid").zip(number("gid"));
-        let user = user.filter(|_| !container.spec.user.is_empty());
+        let user = owner(&oci).filter(|_| !container.spec.user.is_empty());
         if let Status::Running { pid, .. } = container.status {
             let (root, namespace) = blocking(|| {
                 let copied = in_own_thread(|| without_proc(pid));
@@ -100,7 +99,7 @@ fn without_proc(pid: u32) -> io::Result<(File, File)> {
 }
 
 /// Returns the root directory and the mount namespace. The calling thread is left in both.
-fn assemble(snapshot: &[Mount], oci: &Value, place: &Path) -> io::Result<(File, File)> {
+fn assemble(snapshot: &[Mount], oci: &Spec, place: &Path) -> io::Result<(File, File)> {
     fs::create_dir_all(place)?;
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount(NONE, "/", NONE, MsFlags::MS_SLAVE | MsFlags::MS_REC, NONE)?;
@@ -108,7 +107,7 @@ fn assemble(snapshot: &[Mount], oci: &Value, place: &Path) -> io::Result<(File, 
     for entry in snapshot {
         snapshot_mount::mount(entry, place)?;
     }
-    let mounts = oci["mounts"].as_array().into_iter().flatten();
+    let mounts = oci.mounts().iter().flatten();
     let binds: Vec<_> = mounts.filter_map(Bind::open).collect();
     let (root, descriptors) = (File::open(place)?, File::open("/proc/self/fd")?);
     // From here on, links in a destination cannot lead out of the container, and the host's files
@@ -118,7 +117,7 @@ fn assemble(snapshot: &[Mount], oci: &Value, place: &Path) -> io::Result<(File, 
     for bind in binds {
         bind.mount()?;
     }
-    if oci["root"]["readonly"] == true {
+    if is_read_only(oci) {
         make_read_only(Path::new("/"))?;
     }
     Ok((root, namespace))
@@ -127,15 +126,14 @@ fn assemble(snapshot: &[Mount], oci: &Value, place: &Path) -> io::Result<(File, 
 /// A bind mount of the runtime specification.
 struct Bind<'a> {
     source: File,
-    destination: &'a str,
+    destination: &'a Path,
     options: Vec<&'a str>,
 }
 
 impl<'a> Bind<'a> {
     /// `None` for other mounts, and for a source that exists only during a run, such as a secret.
-    fn open(mount: &'a Value) -> Option<Self> {
-        let options = mount["options"].as_array()?.iter();
-        let options: Vec<_> = options.filter_map(Value::as_str).collect();
+    fn open(mount: &'a OciMount) -> Option<Self> {
+        let options: Vec<_> = mounts::options(mount).iter().map(String::as_str).collect();
         if !options
             .iter()
             .any(|option| matches!(*option, "bind" | "rbind"))
@@ -145,8 +143,8 @@ impl<'a> Bind<'a> {
         let mut find = File::options();
         find.read(true).custom_flags(OFlag::O_PATH.bits());
         Some(Self {
-            source: find.open(mount["source"].as_str()?).ok()?,
-            destination: mount["destination"].as_str()?,
+            source: find.open(mount.source().as_ref()?).ok()?,
+            destination: mount.destination(),
             options,
         })
     }

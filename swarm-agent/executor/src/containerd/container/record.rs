@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 
 use containerd_client::services::v1::{Container as Stored, GetContainerRequest};
+use oci_spec::runtime::{Mount as OciMount, Process, Spec};
 use prost_types::Any;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -14,6 +15,7 @@ use swarm_core::worker::HealthPlan;
 use super::lifecycle::timestamp;
 use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
+use crate::oci;
 use crate::spec::{ContainerId, ContainerSetup};
 use crate::{EffectiveConfig, Error, Isolation, SIGTERM, Timestamp};
 
@@ -81,17 +83,18 @@ impl Record {
     /// What containerd's own object shows: enough to list, adopt, stop and remove the container,
     /// and to keep its volumes from being removed under it.
     fn salvage(stored: &Stored) -> Self {
-        let oci = runtime_spec(stored).unwrap_or_default();
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        let oci = runtime_spec(stored).ok();
+        let process = oci.as_ref().and_then(|oci| oci.process().as_ref());
+        let mounts = oci.iter().flat_map(Spec::mounts).flatten();
+        let cgroup = oci
+            .as_ref()
+            .and_then(|oci| oci.linux().as_ref()?.cgroups_path().as_ref());
+        let profile = process.and_then(|it| it.apparmor_profile().clone());
         let spec = ContainerSpec {
             image: stored.image.clone(),
             labels: stored.labels.clone().into_iter().collect(),
-            mounts: list(&oci["mounts"])
-                .iter()
-                .filter_map(named_volume)
-                .collect(),
-            tty: oci["process"]["terminal"] == true,
+            mounts: mounts.filter_map(named_volume).collect(),
+            tty: process.and_then(Process::terminal) == Some(true),
             ..ContainerSpec::default()
         };
         Self {
@@ -102,14 +105,16 @@ impl Record {
                 ..ContainerSetup::default()
             },
             image_id: String::new(),
-            command: list(&oci["process"]["args"]).iter().map(text).collect(),
+            command: process.and_then(|it| it.args().clone()).unwrap_or_default(),
             created_at: timestamp(stored.created_at),
             stop_signal: SIGTERM,
-            cgroups_path: text(&oci["linux"]["cgroupsPath"]),
+            cgroups_path: cgroup
+                .map(|it| it.display().to_string())
+                .unwrap_or_default(),
             health: None,
             effective: EffectiveConfig::default(),
             isolation: Isolation {
-                apparmor_profile: text(&oci["process"]["apparmorProfile"]),
+                apparmor_profile: profile.unwrap_or_default(),
                 ..Isolation::default()
             },
         }
@@ -117,10 +122,10 @@ impl Record {
 }
 
 /// The volume that a mount of the runtime specification shows.
-fn named_volume(mount: &Value) -> Option<Mount> {
-    let directory = mount["source"].as_str()?.strip_suffix("/_data")?;
+fn named_volume(mount: &OciMount) -> Option<Mount> {
+    let directory = mount.source().as_ref()?.to_str()?.strip_suffix("/_data")?;
     Some(Mount {
-        target: mount["destination"].as_str()?.to_owned(),
+        target: mount.destination().to_str()?.to_owned(),
         read_only: false,
         kind: MountKind::Volume(VolumeMount {
             source: directory.rsplit_once("/volumes/")?.1.to_owned(),
@@ -182,15 +187,8 @@ fn upgrade_mount(kind: &Value) -> Value {
 }
 
 /// The OCI runtime specification in containerd's object.
-pub(crate) fn runtime_spec(stored: &Stored) -> Result<Value, Error> {
-    parse_spec(stored.spec.as_ref().map_or(&[], |any| &any.value))
-}
-
-pub(crate) fn parse_spec(bytes: &[u8]) -> Result<Value, Error> {
-    serde_json::from_slice(bytes).map_err(|error| Error::BadResponse {
-        call: "get container",
-        reason: format!("runtime specification: {error}"),
-    })
+pub(crate) fn runtime_spec(stored: &Stored) -> Result<Spec, Error> {
+    oci::decode(stored.spec.as_ref().map_or(&[], |any| &any.value))
 }
 
 /// Labels for people with `ctr`; those containerd would refuse are only in the record.

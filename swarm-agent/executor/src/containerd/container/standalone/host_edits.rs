@@ -2,24 +2,24 @@
 //! puts it into the runtime specification: its user's groups, devices, and the namespaces and name
 //! files of other containers.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use containerd_client::types::v1::Status as TaskStatus;
-use serde_json::{Value, json};
+use oci_spec::runtime::{LinuxNamespaceType, Mount, Spec};
 use swarm_core::standalone::runtime::{Namespace, RuntimeOptions, Shm};
 use swarm_executor_base::sys::blocking::blocking;
 
 use super::BASE_SPEC;
 use crate::Error;
 use crate::containerd::Engine;
-use crate::containerd::container::record::{Record, parse_spec, runtime_spec};
+use crate::containerd::container::record::{Record, runtime_spec};
 use crate::containerd::container::rootfs::Mounted;
 use crate::host::cdi;
 use crate::host::devices::{self, DeviceNode};
 use crate::oci::host_edits::HostEdits;
-use crate::oci::process::user_value;
 use crate::oci::standalone::shm_bytes;
 use crate::oci::user::{self, ResolvedUser};
+use crate::oci::{self, process};
 use crate::spec::ContainerId;
 
 const HOST_SHM: &str = "/dev/shm";
@@ -35,22 +35,23 @@ impl Engine {
         let mut stored = self.stored(id).await?;
         let mut spec = stored.spec.take().unwrap_or_default();
         let base = stored.extensions.entry(BASE_SPEC.to_owned());
-        let mut document = parse_spec(&base.or_insert_with(|| spec.clone()).value)?;
+        let mut document = oci::decode(&base.or_insert_with(|| spec.clone()).value)?;
         let history = self.directories.directory(id).history();
-        if history.started_at.is_some() {
-            document["process"]["user"] = user_value(&self.find_user(id, record).await?);
+        if history.started_at.is_some()
+            && let Some(first) = document.process_mut()
+        {
+            first.set_user(process::user(&self.find_user(id, record).await?));
         }
         let mut edits = blocking(|| self.find_devices(options, &document))?;
         self.find_namespaces(id, options, &mut edits).await?;
         edits.name_files = self.find_name_files(id).await?;
         edits.link_env.clone_from(&options.link_env);
-        edits.apply(&mut document);
-        let edited = document.to_string().into_bytes();
+        edits.apply(&mut document)?;
         // Most containers have no edits, and containerd syncs each update to disk.
-        if edited == spec.value {
+        if document == oci::decode(&spec.value)? {
             return Ok(());
         }
-        spec.value = edited;
+        spec.value = oci::encode(&document)?;
         stored.spec = Some(spec);
         self.replace_spec(stored).await
     }
@@ -68,7 +69,7 @@ impl Engine {
         Ok(user::resolve(&accounts, &spec.user, &spec.groups)?)
     }
 
-    fn find_devices(&self, options: &RuntimeOptions, document: &Value) -> Result<HostEdits, Error> {
+    fn find_devices(&self, options: &RuntimeOptions, document: &Spec) -> Result<HostEdits, Error> {
         let mut edits = HostEdits {
             cdi: cdi::edits(&self.config.cdi_spec_dirs, &options.cdi_devices)?,
             ..HostEdits::default()
@@ -83,8 +84,7 @@ impl Engine {
             let found = devices::of_user(device)?.into_iter();
             nodes.extend(found.map(|node| (node, rule(&device.access))));
         }
-        let number = |name: &str| document["process"]["user"][name].as_u64()?.try_into().ok();
-        let owner = (number("uid").unwrap_or(0), number("gid").unwrap_or(0));
+        let owner = oci::owner(document).unwrap_or_default();
         for node in edits.cdi.iter().flat_map(|edits| &edits.device_nodes) {
             nodes.push((node.resolve(owner)?, rule(node.access())));
         }
@@ -103,7 +103,10 @@ impl Engine {
         options: &RuntimeOptions,
         edits: &mut HostEdits,
     ) -> Result<(), Error> {
-        for (kind, namespace) in [("pid", &options.pid), ("ipc", &options.ipc)] {
+        for (kind, namespace) in [
+            (LinuxNamespaceType::Pid, &options.pid),
+            (LinuxNamespaceType::Ipc, &options.ipc),
+        ] {
             if let Namespace::Container(other) = namespace {
                 edits
                     .namespaces
@@ -123,24 +126,24 @@ impl Engine {
     }
 
     /// What the owner of a shared network namespace has mounted, which may be a user's file.
-    async fn find_name_files(&self, id: &ContainerId) -> Result<Vec<(PathBuf, Value)>, Error> {
+    async fn find_name_files(&self, id: &ContainerId) -> Result<Vec<(PathBuf, Mount)>, Error> {
         let directory = self.directories.directory(id);
         let Some(owner) = directory.name_files_owner() else {
             return Ok(Vec::new());
         };
         let document = runtime_spec(&self.stored(&owner).await?)?;
-        let mounts = document["mounts"].as_array().map_or(&[][..], Vec::as_slice);
+        let mounts = document.mounts().as_deref().unwrap_or_default();
         let of_owner = self.directories.directory(&owner).name_files();
         let targets = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
         let files = directory.name_files().into_iter().zip(of_owner);
         let shared = files.zip(targets).filter_map(|((own, generated), target)| {
             let mut mount = mounts
                 .iter()
-                .find(|it| it["destination"] == target)?
+                .find(|it| it.destination() == Path::new(target))?
                 .clone();
             // The owner's read-only root does not bind others, but a user's `:ro` does.
-            if mount["source"].as_str() == generated.to_str() {
-                mount["options"] = json!(["rbind", "rprivate"]);
+            if mount.source().as_ref() == Some(&generated) {
+                mount = oci::mounts::bind(&generated, target, &["rbind", "rprivate"]);
             }
             Some((own, mount))
         });
@@ -156,10 +159,10 @@ impl Engine {
     }
 
     /// The first process of the container whose namespace of this kind is to be joined.
-    async fn running_pid(&self, other: &str, kind: &str) -> Result<u32, Error> {
+    async fn running_pid(&self, other: &str, kind: LinuxNamespaceType) -> Result<u32, Error> {
         let pid = self.live_pid(&ContainerId::new(other)?).await?;
         pid.ok_or_else(|| {
-            let kind = kind.to_uppercase();
+            let kind = kind.to_string().to_uppercase();
             Error::invalid_setting(format!(
                 "failed to join {kind} namespace: container {other} is not running"
             ))

@@ -2,8 +2,8 @@
 
 use containerd_client::services::v1::UpdateTaskRequest;
 use containerd_client::types::v1::Status as TaskStatus;
+use oci_spec::runtime::LinuxResources;
 use prost_types::Any;
-use serde_json::Value;
 use swarm_core::model::ResourceRequirements;
 use swarm_core::standalone::runtime::RuntimeOptions;
 
@@ -11,7 +11,8 @@ use super::BASE_SPEC;
 use crate::Error;
 use crate::container_dir::write_file;
 use crate::containerd::Engine;
-use crate::containerd::container::record::{Record, parse_spec};
+use crate::containerd::container::record::Record;
+use crate::oci;
 use crate::oci::standalone::{limits, set_limits};
 use crate::spec::ContainerId;
 
@@ -55,26 +56,26 @@ impl Engine {
         &self,
         id: &ContainerId,
         record: &Record,
-        limits: &Value,
+        limits: &LinuxResources,
     ) -> Result<(), Error> {
         let mut stored = self.stored(id).await?;
         let base = stored.extensions.get_mut(BASE_SPEC);
         for spec in stored.spec.iter_mut().chain(base) {
-            let mut document = parse_spec(&spec.value)?;
+            let mut document = oci::decode(&spec.value)?;
             set_limits(&mut document, limits);
-            spec.value = document.to_string().into_bytes();
+            spec.value = oci::encode(&document)?;
         }
         stored.extensions.extend(record.to_extensions()?);
         self.replace_spec(stored).await
     }
 
     /// Succeeds as well if the container does not run, or exits meanwhile.
-    async fn update_task(&self, id: &ContainerId, limits: &Value) -> Result<(), Error> {
+    async fn update_task(&self, id: &ContainerId, limits: &LinuxResources) -> Result<(), Error> {
         let request = self.api.request(UpdateTaskRequest {
             container_id: id.to_string(),
             resources: Some(Any {
                 type_url: RESOURCES_TYPE.to_owned(),
-                value: limits.to_string().into_bytes(),
+                value: oci::encode(limits)?,
             }),
             ..UpdateTaskRequest::default()
         });
