@@ -1,38 +1,20 @@
-//! HTTP on one connection, and the error that a response stands for.
+//! Requests to the engine, and the error that a response stands for.
 
 use std::error::Error as _;
-use std::io;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper::client::conn::http1;
 use hyper::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Method, Request, Response};
-use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite, WriteHalf};
+use swarm_http::{Body, whole};
 
 use super::Query;
 use super::stream::Chunks;
 use crate::error::CliError;
-
-/// Bytes in both directions. A shutdown is a half-close.
-pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
-
-pub(crate) type Socket = Box<dyn Duplex>;
-
-type Body = UnsyncBoxBody<Bytes, io::Error>;
-
-/// Sends requests on one connection, one after the other.
-pub(super) type Sender = http1::SendRequest<Body>;
 
 /// The body of a request.
 pub(super) enum Payload {
@@ -52,57 +34,15 @@ impl Payload {
     }
 }
 
-pub(super) async fn handshake(socket: Socket) -> hyper::Result<Sender> {
-    let (reader, writer) = tokio::io::split(socket);
-    let socket = TokioIo::new(tokio::io::join(reader, Writer(writer)));
-    let (sender, connection) = http1::handshake(socket).await?;
-    // The connection ends with its sender and the last response. Its error reaches the request.
-    drop(tokio::spawn(connection.with_upgrades()));
-    Ok(sender)
-}
-
-/// A server may respond and close before it has read an upload. A write then waits instead of
-/// failing, so that the reading side ends the request: with the response, which has the reason.
-struct Writer(WriteHalf<Socket>);
-
-fn wait_if_closed<T>(written: io::Result<T>) -> Poll<io::Result<T>> {
-    use io::ErrorKind::{BrokenPipe, ConnectionReset};
-    match written {
-        Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Poll::Pending,
-        written => Poll::Ready(written),
-    }
-}
-
-impl AsyncWrite for Writer {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        wait_if_closed(ready!(Pin::new(&mut self.0).poll_write(context, bytes)))
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        wait_if_closed(ready!(Pin::new(&mut self.0).poll_flush(context)))
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
-    }
-}
-
 /// The error of a connection. If the request's own body has failed, it is the body's error.
 pub(super) fn broken(route: &str) -> impl FnOnce(hyper::Error) -> CliError {
     move |error| {
         if let Some(of_body) = error.source().filter(|_| error.is_user()) {
             return CliError::refused(of_body.to_string());
         }
-        // hyper's own text does not say what ssh or TLS has reported.
-        let cause = std::iter::successors(error.source(), |&it| it.source()).last();
-        let text = cause.map_or_else(|| error.to_string(), ToString::to_string);
         CliError::Transport {
             route: route.to_owned(),
-            source: text.into(),
+            source: swarm_http::cause(&error).into(),
         }
     }
 }
@@ -125,10 +65,6 @@ pub(super) fn request(
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let whole = |text: String| {
-        let body = Full::new(Bytes::from(text));
-        body.map_err(io::Error::other).boxed_unsync()
-    };
     match body {
         Payload::None => request.body(whole(String::new())),
         Payload::Json(text) => request
@@ -180,10 +116,9 @@ mod tests {
         });
         ours.set_nonblocking(true).unwrap();
         let ours = tokio::net::UnixStream::from_std(ours).unwrap();
-        let endless = Payload::Stream(Chunks::read(io::repeat(0)));
+        let endless = Payload::Stream(Chunks::read(std::io::repeat(0)));
         let request = request("swarm", Method::POST, "/build", endless, &[]).unwrap();
-        let mut sender = handshake(Box::new(ours)).await.unwrap();
-        let response = sender.send_request(request).await;
+        let response = swarm_http::send(Box::new(ours), request).await;
         assert_eq!(collect(response.unwrap(), "").await.unwrap(), "why");
     }
 

@@ -9,7 +9,6 @@ mod http;
 mod json;
 mod ssh;
 pub(crate) mod stream;
-mod tls;
 mod transport;
 
 use std::cell::OnceCell;
@@ -25,13 +24,14 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_api::logs::UNRESERVED;
 use swarm_api::version::{self, ApiVersion};
+use swarm_http::Socket;
 
 pub(crate) use self::address::Address;
 pub(crate) use self::json::{decode, filters};
 pub(crate) use self::stream::each_line;
-pub(crate) use self::tls::Tls;
+pub(crate) use swarm_http::Tls;
 
-use self::http::{Payload, Socket, collect, refusal};
+use self::http::{Payload, collect, refusal};
 use self::json::lost;
 use self::stream::Chunks;
 use self::transport::Transport;
@@ -196,6 +196,18 @@ impl Client {
     ) -> Result<Response<Incoming>, CliError> {
         let body = Payload::json(path, body)?;
         self.request(Method::POST, path, &[], body, &[]).await
+    }
+
+    /// The same with a query and further headers.
+    pub(crate) async fn post_stream_with(
+        &self,
+        path: &str,
+        query: Query<'_>,
+        body: &impl Serialize,
+        headers: Query<'_>,
+    ) -> Result<Response<Incoming>, CliError> {
+        let body = Payload::json(path, body)?;
+        self.request(Method::POST, path, query, body, headers).await
     }
 
     /// POST of a request whose response says nothing more than that it worked.

@@ -8,20 +8,15 @@ use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::{Method, Response};
-use nix::sys::socket::{setsockopt, sockopt};
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
-use tokio::net::{TcpStream, UnixStream};
-use tokio_rustls::TlsConnector;
+use swarm_http::{Sender, Socket, connect};
 
-use super::http::{self, Payload, Sender, Socket};
+use super::http::{self, Payload};
 use super::{Address, Query, Tls, ssh};
 use crate::error::CliError;
 
 /// For TCP's handshake and that of TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// A silent stream, such as `events`, is probed after this time, so that a NAT keeps it.
-const KEEPALIVE_SECONDS: u32 = 30;
 
 #[derive(Debug)]
 pub(super) struct Transport {
@@ -82,7 +77,7 @@ impl Transport {
                 },
             }
         }
-        let sender = http::handshake(self.dial().await?).await;
+        let sender = swarm_http::handshake(self.dial().await?).await;
         let mut sender = sender.map_err(http::broken(&route))?;
         let response = sender.send_request(request).await;
         self.keep(sender);
@@ -114,13 +109,13 @@ impl Transport {
             source: error.into(),
         };
         match &self.address {
-            Address::Unix(path) => match UnixStream::connect(path).await {
-                Ok(socket) => Ok(Box::new(socket)),
-                Err(error) => Err(self.unreachable(&error)),
-            },
+            Address::Unix(path) => {
+                let socket = connect::unix(path).await;
+                socket.map_err(|error| self.unreachable(&error))
+            }
             Address::Ssh(login) => Ok(Box::new(ssh::connect(login).map_err(failed)?)),
             Address::Tcp { host, port } => {
-                let connecting = Box::pin(self.dial_tcp(host, *port));
+                let connecting = Box::pin(connect::tcp(host, *port, self.tls.as_ref()));
                 let socket = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
                 socket.map_err(io::Error::from).flatten().map_err(failed)
             }
@@ -135,19 +130,6 @@ impl Transport {
             CliError::Unreachable { host }
         }
     }
-
-    async fn dial_tcp(&self, host: &str, port: u16) -> io::Result<Socket> {
-        let socket = TcpStream::connect((host, port)).await?;
-        socket.set_nodelay(true)?;
-        setsockopt(&socket, sockopt::KeepAlive, &true)?;
-        setsockopt(&socket, sockopt::TcpKeepIdle, &KEEPALIVE_SECONDS)?;
-        let Some(config) = &self.tls else {
-            return Ok(Box::new(socket));
-        };
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let connector = TlsConnector::from(Arc::clone(config));
-        Ok(Box::new(connector.connect(name, socket).await?))
-    }
 }
 
 #[cfg(test)]
@@ -155,6 +137,8 @@ mod tests {
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
     use std::sync::mpsc;
+
+    use nix::sys::socket::{setsockopt, sockopt};
 
     use super::*;
 

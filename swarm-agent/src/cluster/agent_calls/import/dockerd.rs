@@ -4,17 +4,14 @@
 use std::{collections::BTreeMap, io, path::PathBuf};
 
 use anyhow::{Context as _, bail};
-use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::BodyExt as _;
 use hyper::{Method, Request, StatusCode, body::Incoming, header};
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarm_agent_executor::{ByteStream, ImageReference, rules::check_name};
 use swarm_api::volume::{Volume, VolumeCreate};
 use swarm_core::agent_call::SurveyedContainer;
-use tokio::net::UnixStream;
 
 #[derive(Debug)]
 pub(super) struct Dockerd(pub(super) PathBuf);
@@ -130,18 +127,15 @@ impl Dockerd {
         path: &str,
         body: Vec<u8>,
     ) -> anyhow::Result<Option<Incoming>> {
-        let socket = UnixStream::connect(&self.0).await;
+        let socket = swarm_http::connect::unix(&self.0).await;
         let socket = socket.with_context(|| format!("no dockerd at {}", self.0.display()))?;
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket));
-        let (mut sender, connection) = handshake.await?;
-        drop(tokio::spawn(connection)); // its error reaches the request, too
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header(header::HOST, "docker")
             .header(header::CONTENT_TYPE, "application/json")
-            .body(Full::new(Bytes::from(body)))?;
-        let (head, body) = sender.send_request(request).await?.into_parts();
+            .body(swarm_http::whole(body))?;
+        let (head, body) = swarm_http::send(socket, request).await?.into_parts();
         match head.status {
             StatusCode::NOT_FOUND => Ok(None),
             status if status.is_success() => Ok(Some(body)),

@@ -1,4 +1,4 @@
-//! The TLS of a `tcp://` address: whom the client trusts, and its own certificate.
+//! The TLS of a connection: whom the client trusts, and its own certificate.
 
 use std::sync::Arc;
 
@@ -12,17 +12,18 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 
 /// The contents of PEM files.
 #[derive(Clone, Copy, derive_more::Debug)]
-pub(crate) struct Tls<'a> {
+pub struct Tls<'a> {
     /// The only roots that are trusted. Without them, the system's are.
-    pub(crate) ca: Option<&'a [u8]>,
-    pub(crate) certificate: Option<&'a [u8]>,
+    pub ca: Option<&'a [u8]>,
+    pub certificate: Option<&'a [u8]>,
     #[debug(skip)]
-    pub(crate) key: Option<&'a [u8]>,
-    pub(crate) skip_verify: bool,
+    pub key: Option<&'a [u8]>,
+    pub skip_verify: bool,
 }
 
 impl Tls<'_> {
-    pub(super) fn config(&self) -> Result<ClientConfig, String> {
+    /// The error says which file is unusable, and why.
+    pub fn config(&self) -> Result<ClientConfig, String> {
         let provider = Arc::new(ring::default_provider());
         let any_server = Arc::new(AnyServer(provider.signature_verification_algorithms));
         let builder = ClientConfig::builder_with_provider(provider)
@@ -69,7 +70,7 @@ fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     all.ok_or_else(|| format!("{what} is not a certificate in PEM"))
 }
 
-/// For `--tls` without `--tlsverify`: the server only has to own the key of its certificate.
+/// Without verification, the server only has to own the key of its certificate.
 #[derive(Debug)]
 struct AnyServer(WebPkiSupportedAlgorithms);
 
