@@ -1,9 +1,6 @@
 //! Nodes: the API's representation, and the specification that operators change.
 
-use swarm_core::{
-    logs,
-    model::{self, Labels},
-};
+use swarm_core::model::{self, Labels};
 use swarm_derive::docker;
 
 use crate::{
@@ -96,7 +93,7 @@ pub struct Engine {
     pub engine_version: String,
     /// Labels.
     pub labels: Labels,
-    /// The built-in drivers, which are the same on every node.
+    /// The built-in drivers and the plugins.
     pub plugins: Vec<Plugin>,
 }
 
@@ -154,14 +151,17 @@ impl ToJson<Resources, Struct> for model::NodeDescription {
 
 impl ToJson<Engine, Struct> for model::NodeDescription {
     fn to_json(&self) -> Engine {
-        let networks = ["bridge", "host", "macvlan", "null", "overlay"];
-        let mut drivers: Vec<_> = logs::driver::drivers().map(|it| ("Log", it)).collect();
-        drivers.extend(networks.map(|it| ("Network", it)));
-        drivers.push(("Volume", "local"));
-        drivers.sort_unstable();
-        let plugins = drivers.into_iter().map(|(kind, name)| Plugin {
-            kind: kind.to_owned(),
-            name: name.to_owned(),
+        let all = swarm_core::drivers::with_built_in(&self.plugins, self.feature_level);
+        let kinds = [
+            ("Log", all.log),
+            ("Network", all.network),
+            ("Volume", all.volume),
+        ];
+        let plugins = kinds.into_iter().flat_map(|(kind, names)| {
+            names.into_iter().map(move |name| Plugin {
+                kind: kind.to_owned(),
+                name,
+            })
         });
         Engine {
             engine_version: self.engine_version.clone(),

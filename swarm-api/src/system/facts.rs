@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use swarm_core::{
     id::NodeId,
-    model::{GenericResource, Labels},
+    model::{Drivers, GenericResource, Labels},
 };
 use swarm_derive::docker;
 
 use crate::{container::Container, image::Image, swarm::cluster::ClusterInfo};
 
-/// Facts about a host that do not change while its agent runs.
+/// Facts about a host. Few of them change while its agent runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostFacts {
     /// Identifier of this installation. It is kept across restarts.
@@ -56,6 +56,8 @@ pub struct HostFacts {
     pub registry_mirrors: Vec<String>,
     /// Labels from the agent's configuration.
     pub labels: Labels,
+    /// The log driver of new containers. `None` stands for `json-file`.
+    pub log_driver: Option<String>,
     /// The OCI runtime of new containers. Empty stands for runc.
     pub default_runtime: String,
     /// The binaries and shims that the operator has given names.
@@ -64,6 +66,8 @@ pub struct HostFacts {
     pub systemd_cgroups: bool,
     /// Where CDI specifications are read from.
     pub cdi_spec_dirs: Vec<String>,
+    /// The plugins that run by themselves. Docker does not list the managed ones here.
+    pub socket_plugins: Drivers,
     /// Whether new containers get an AppArmor profile.
     pub apparmor: bool,
     /// Whether new containers get a cgroup namespace.

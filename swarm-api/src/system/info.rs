@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarm_core::{logs::driver::drivers, time::Timestamp};
+use swarm_core::{feature_level, time::Timestamp};
 
 use crate::{
     container::runtime_name,
@@ -212,7 +212,8 @@ impl Info {
         mut warnings: Vec<String>,
         now: Timestamp,
     ) -> Self {
-        let names = |names: &[&str]| Some(names.iter().copied().map(String::from).collect());
+        let drivers =
+            swarm_core::drivers::with_built_in(&facts.socket_plugins, feature_level::CURRENT);
         let label = |(key, value): (&String, &String)| format!("{key}={value}");
         let runtime = runtime_name(&facts.default_runtime);
         warnings.extend(facts.warnings.iter().map(|text| format!("WARNING: {text}")));
@@ -225,10 +226,10 @@ impl Info {
             images: counts.images,
             driver: facts.storage_driver.clone(),
             plugins: Plugins {
-                volume: names(&["local"]),
-                network: names(&["bridge", "host", "macvlan", "null", "overlay"]),
+                volume: Some(drivers.volume),
+                network: Some(drivers.network),
                 authorization: None,
-                log: Some(drivers().map(String::from).collect()),
+                log: Some(drivers.log),
             },
             memory_limit: !facts.missing_limits.memory,
             swap_limit: !facts.missing_limits.swap,
@@ -239,7 +240,7 @@ impl Info {
             pids_limit: !facts.missing_limits.pids,
             ipv4_forwarding: true,
             system_time: rfc3339(now),
-            logging_driver: String::from("json-file"),
+            logging_driver: String::from(facts.log_driver.as_deref().unwrap_or("json-file")),
             cgroup_driver: facts.cgroup_driver().to_owned(),
             cgroup_version: facts.cgroup_version.clone(),
             kernel_version: facts.kernel_version.clone(),

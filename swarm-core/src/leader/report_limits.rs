@@ -6,7 +6,7 @@ use alloc::{format, string::String, vec::Vec};
 use crate::{
     control::{Code, ControlError},
     limits::shorten,
-    model::{Announcements, NodeDescription, Task, TaskStatus},
+    model::{Announcements, Drivers, NodeDescription, Task, TaskStatus},
     store::size_of,
 };
 
@@ -46,7 +46,9 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     stored.ejections.truncate(crate::model::Ejection::MAX);
     stored.announcements.truncate();
     stored.addresses.truncate(NodeDescription::MAX_ADDRESSES);
+    stored.plugins.truncate();
     let rest = NodeDescription {
+        plugins: Drivers::default(),
         warnings: Vec::new(),
         held_ports: Vec::new(),
         announcements: Announcements::default(),
@@ -105,6 +107,11 @@ mod tests {
         let mut host = NodeDescription {
             warnings: alloc::vec!["w".repeat(1 << 16); 1000],
             held_ports: alloc::vec![HeldPort::default(); 1 << 16],
+            plugins: Drivers {
+                volume: alloc::vec!["p".repeat(64); 1 << 16],
+                log: ["p".repeat(1 << 20)].into(),
+                ..Drivers::default()
+            },
             ..NodeDescription::default()
         };
         let stored = description(&host).unwrap();

@@ -214,6 +214,8 @@ pub struct NodeDescription {
     pub ejections: Vec<Ejection>,
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,
+    /// The plugins that the node can use. Its built-in drivers follow from its feature level.
+    pub plugins: super::Drivers,
 }
 
 impl NodeDescription {

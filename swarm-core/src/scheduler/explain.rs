@@ -9,6 +9,7 @@ pub(super) enum Reason {
     NotReady,
     Version,
     Resources,
+    Plugin,
     Constraints,
     Platform,
     HostPort,
@@ -52,6 +53,7 @@ impl Reason {
             Self::NotReady => format!("{count} {nodes} not available for new tasks"),
             Self::Version => format!("too old a version of swarm-agent on {count} {nodes}"),
             Self::Resources => format!("insufficient resources on {count} {nodes}"),
+            Self::Plugin => format!("missing plugin on {count} {nodes}"),
             Self::Constraints => {
                 format!("scheduling constraints not satisfied on {count} {nodes}")
             }

@@ -1,14 +1,14 @@
 //! Checks whether a node can take a task, in SwarmKit's order. The first failed check is the
 //! reason.
 
-use alloc::vec::Vec;
+use alloc::{string::String, vec::Vec};
 
 use super::{explain::Reason, placements::Usage};
 use crate::{
     constraint::Constraint,
     feature_level,
     id::ServiceId,
-    model::{FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
+    model::{Drivers, FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
     store::Draft,
 };
 
@@ -18,11 +18,21 @@ pub(super) struct Filters {
     constraints: Vec<Constraint>,
     reservations: Resources,
     generic: Vec<GenericResource>,
+    plugins: Drivers,
     platforms: Vec<Platform>,
     image_platform: Option<Platform>,
     host_ports: Vec<PortConfig>,
     max_replicas: u64,
     level: FeatureLevel,
+}
+
+/// The plugins that a task needs. For built-in drivers, the node's feature level is checked.
+fn plugins(task: &Task) -> Drivers {
+    let container = &task.spec.container;
+    Drivers {
+        volume: container.volume_plugins().map(String::from).collect(),
+        ..Drivers::default()
+    }
 }
 
 impl Filters {
@@ -42,6 +52,7 @@ impl Filters {
             constraints: Constraint::parse_all(&placement.constraints),
             reservations: task.spec.resources.reservations,
             generic: task.spec.resources.generic_reservations.clone(),
+            plugins: plugins(task),
             platforms: placement.platforms.clone(),
             image_platform: task.spec.local_image.as_ref().map(|it| it.platform.clone()),
             host_ports: super::placements::host_ports(task).cloned().collect(),
@@ -58,6 +69,7 @@ impl Filters {
             (Reason::NotReady, node.accepts_tasks()),
             (Reason::Version, self.is_known_to(node)),
             (Reason::Resources, self.fits(node, usage)),
+            (Reason::Plugin, self.has_plugins(node)),
             (
                 Reason::Constraints,
                 self.constraints.iter().all(|wanted| wanted.matches(node)),
@@ -100,6 +112,12 @@ impl Filters {
     fn is_known_to(&self, node: &Node) -> bool {
         let known = node.description.as_ref().map(|found| found.feature_level);
         known.unwrap_or_default() >= self.level
+    }
+
+    fn has_plugins(&self, node: &Node) -> bool {
+        let none = Drivers::default();
+        let found = node.description.as_ref().map_or(&none, |it| &it.plugins);
+        found.contains(&self.plugins)
     }
 
     fn runs_on(&self, node: &Node) -> bool {

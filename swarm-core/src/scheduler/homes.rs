@@ -92,6 +92,7 @@ fn describe(reason: Reason, node: &Node) -> &'static str {
         (Reason::NotReady, _, Availability::Active) => "is not ready",
         (Reason::Version, ..) => "has too old a version of swarm-agent",
         (Reason::Resources, ..) => "has insufficient resources",
+        (Reason::Plugin, ..) => "lacks a plugin",
         (Reason::Constraints, ..) => "does not meet the constraints",
         (Reason::Platform, ..) => "has an unsupported platform",
         (Reason::HostPort, ..) => "has a host-mode port in use",

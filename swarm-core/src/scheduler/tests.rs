@@ -6,8 +6,9 @@ use crate::{
     control::preview_service,
     id::ServiceId,
     model::{
-        Availability, FileKind, GenericResource, Platform, PublishMode, Resources, ServiceMode,
-        ServiceSpec, TaskState, resource_variables,
+        Availability, FileKind, GenericResource, Mount, MountKind, Platform, PublishMode,
+        Resources, ServiceMode, ServiceSpec, TaskState, VolumeDriver, VolumeMount,
+        resource_variables,
     },
     testing::{Cluster, port, publish, service_spec},
 };
@@ -84,6 +85,38 @@ fn a_task_with_a_secret_waits_for_a_node_that_knows_secrets() {
     cluster.register("n1");
     cluster.run();
     assert_eq!(cluster.running(&id).len(), 1);
+}
+
+#[test]
+fn a_task_waits_for_a_node_with_all_its_plugins() {
+    let mount = |driver: &str| Mount {
+        target: alloc::format!("/{driver}"),
+        kind: MountKind::Volume(VolumeMount {
+            driver: VolumeDriver::named(driver),
+            ..VolumeMount::default()
+        }),
+        ..Mount::default()
+    };
+    let report = |cluster: &mut Cluster, node, names: &[&str]| {
+        cluster.edit_node(node, |node| {
+            let plugins = &mut node.description.as_mut().unwrap().plugins;
+            plugins.volume = names.iter().copied().map(String::from).collect();
+        });
+    };
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    report(&mut cluster, "n1", &["rclone:1", "btrfs"]);
+    report(&mut cluster, "n2", &["rclone:latest"]);
+    let mounts = ["rclone", "btrfs", "local"].map(mount);
+    let spec = spec(2, |spec| spec.task.container.mounts = mounts.into());
+    let id = cluster.create(spec).unwrap();
+    let text = "no suitable node (missing plugin on 2 nodes)";
+    assert_eq!(waiting(&cluster, &id), [text; 2]);
+    report(&mut cluster, "n2", &["btrfs", "rclone:latest"]);
+    cluster.run();
+    assert_eq!(counts(&cluster, &id, &["n1", "n2"]), [0, 2]);
+    report(&mut cluster, "n2", &[]);
+    cluster.run();
+    assert_eq!(cluster.running(&id).len(), 2, "running tasks stay");
 }
 
 #[test]
