@@ -6,6 +6,7 @@ pub mod connection;
 pub mod http;
 pub mod lab;
 pub mod netns;
+pub mod plugin;
 pub mod processes;
 pub mod supervise;
 pub mod traffic;

@@ -48,12 +48,14 @@ pub struct Host {
     shared: Shared,
     /// Options of the agent beside those that every agent of a lab has.
     options: Vec<String>,
+    /// Its environment, likewise. A later entry takes precedence.
+    variables: Vec<(String, String)>,
     agent: Option<Child>,
 }
 
 /// Makes the directories of a host that has just been switched on.
 fn make_directories(directory: &Path) -> anyhow::Result<()> {
-    for part in ["state", "run", "bpf"] {
+    for part in ["state", "run/plugins", "plugin-specs", "bpf"] {
         fs::create_dir_all(directory.join(part))?;
     }
     let bpffs = directory.join("bpf");
@@ -92,6 +94,7 @@ impl Host {
             containerd_namespace,
             shared,
             options: Vec::new(),
+            variables: Vec::new(),
             agent: None,
         })
     }
@@ -142,6 +145,16 @@ impl Host {
         self.directory.join("run/docker.sock")
     }
 
+    /// Stands for the host's `/run/docker/plugins`.
+    pub fn plugin_dir(&self) -> PathBuf {
+        self.directory.join("run/plugins")
+    }
+
+    /// Stands for the host's `/etc/docker/plugins`.
+    pub fn plugin_spec_dir(&self) -> PathBuf {
+        self.directory.join("plugin-specs")
+    }
+
     pub fn state_dir(&self) -> PathBuf {
         self.directory.join("state")
     }
@@ -162,6 +175,11 @@ impl Host {
     /// Gives the next agent that is started a further option, `--name=value`.
     pub fn add_option(&mut self, option: &str) {
         self.options.push(option.to_owned());
+    }
+
+    /// Sets a variable in the environment of the next agent that is started.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.variables.push((name.to_owned(), value.to_owned()));
     }
 
     /// Undoes [`Self::add_option`] for an option `--name`.
@@ -247,6 +265,9 @@ impl Host {
         agent.env("SWARM_RESOLV_CONF", self.resolv_conf());
         agent.env("SWARM_DATAPATH_VERIFY_PERIOD", "5");
         agent.env("SWARM_IMPORT_FROM", self.dockerd_socket());
+        agent.env("SWARM_PLUGIN_SOCKET_DIR", self.plugin_dir());
+        agent.env("SWARM_PLUGIN_SPEC_DIRS", self.plugin_spec_dir());
+        agent.envs(self.variables.iter().cloned());
         agent.args(&self.options);
         agent
     }
