@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use nix::unistd::Uid;
 use sd_notify::NotifyState;
 use swarm_agent_net::Netlink;
+use swarm_agent_plugin::Plugins;
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
@@ -20,9 +21,10 @@ use crate::{
     api_socket::Claim,
     cluster::{context::Parts, node_key::NodeKey},
     config::{Options, containers::connect_containerd},
-    engine::LocalHost,
+    engine::{Installed, LocalHost},
     host::facts::HostFacts,
     network::{Network, dns_standby::Standby},
+    plugins::ManagedPlugins,
     state::{StateDir, make_dir},
 };
 
@@ -47,8 +49,9 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     swarm_agent_datapath::probe(&options.bpffs).require()?;
     // Before anything is taken from an agent that runs here.
     let claim = Claim::take(&options)?;
+    let plugins = Plugins::new(options.plugins.directories());
     // Before anything is written: without containerd the agent ends and leaves the host as it was.
-    let executor = connect_containerd(&options).await?;
+    let executor = connect_containerd(&options, plugins.clone()).await?;
     let metrics = listen(options.metrics_addr, "metrics", "--metrics-addr").await?;
     let tls = listen(options.tls_addr, "the Engine API", "--tls-addr").await?;
     let tls_address = tls.as_ref().map(TcpListener::local_addr).transpose()?;
@@ -57,8 +60,11 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let (socket, listeners) = (options.api_socket(), claim.open(&options).await?);
     let netlink = Netlink::open()?;
     let network = Network::new(&options, netlink.clone(), Standby::start(&options))?;
+    tokio::spawn(plugins.clone().follow());
+    let runner = executor.plugin_runner()?;
     let parts = Parts {
         facts: HostFacts::read(&options).context("reading this host's facts")?,
+        plugins,
         netlink,
         network: Arc::new(network),
         executor: Arc::new(executor),
@@ -69,6 +75,10 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     };
     let moved = parts.moved.clone();
     let maintenance = parts.options.run_dir.join(crate::engine::admin::SOCKET);
+    // Before the containers, whose volumes need them.
+    let directory = std::path::absolute(parts.options.state_dir.join("plugins"))?;
+    let (callable, executor) = (parts.plugins.clone(), Arc::clone(&parts.executor));
+    let managed = ManagedPlugins::resume(directory, runner, callable, executor).await;
     let host = LocalHost::resume(parts).await?;
     let maintenance = crate::engine::admin::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");
@@ -79,12 +89,13 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
         warn!(%error, "cannot notify systemd that the agent is ready");
     }
     let api = crate::engine::api(host.clone()).with_tls_address(tls_address);
+    let api = api.with_plugins(Arc::new(Installed(Arc::clone(&managed))));
     tokio::select! {
         () = swarm_agent_engine_api::serve(listeners.main, api.clone(), shutdown.clone()) => {}
         never = crate::engine::serve_tls(api.clone(), tls) => match never {},
         never = swarm_agent_engine_api::serve_read_only(listeners.read_only, api.clone()) => match never {},
         ended = crate::engine::serve_metrics(api, metrics) => ended?,
-        ended = crate::engine::admin::serve(host, maintenance) => ended?,
+        ended = crate::engine::admin::serve(host, managed, maintenance) => ended?,
         () = return_memory() => {}
         () = moved.cancelled() => return Ok(Ended::AddressChanged),
         _ = terminate.recv() => info!("SIGTERM: exiting; tasks and the manager keep running"),

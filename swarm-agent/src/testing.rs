@@ -90,6 +90,7 @@ pub(crate) fn parts(dir: &Path) -> Parts {
         facts: HostFacts::read(&options).unwrap(),
         state: StateDir::open(&options.state_dir).unwrap(),
         executor: Arc::new(FakeExecutor::default()),
+        plugins: swarm_agent_plugin::Plugins::default(),
         netlink: Netlink::open().unwrap(),
         network: Arc::new(network(&options)),
         key: NodeKey::new(options.certificates_dir()),

@@ -27,6 +27,8 @@ fn agent(wrapper: &[&str], dir: &Path, options: &[&str]) -> Output {
         .arg(dir.join("run"))
         .arg("--bpffs")
         .arg(dir.join("bpf"))
+        .env("SWARM_PLUGIN_SOCKET_DIR", dir.join("plugins"))
+        .env("SWARM_PLUGIN_SPEC_DIRS", dir.join("plugins"))
         .args(options)
         .output()
         .unwrap()

@@ -17,7 +17,7 @@ use swarm_core::{
     control::{Code, ControlError, Reason},
     dispatch::Delta,
     id::NodeId,
-    model::{HeldPort, NodeTls, Role, TunnelKey},
+    model::{Drivers, HeldPort, NodeTls, Role, TunnelKey},
 };
 use swarm_proto::{
     client::{
@@ -117,6 +117,8 @@ pub struct Session {
     pub announcements: watch::Receiver<Announcements>,
     /// The host's addresses.
     pub addresses: watch::Receiver<Vec<std::net::IpAddr>>,
+    /// The plugins that the node can use.
+    pub plugins: watch::Receiver<Drivers>,
     /// Becomes true when the host reboots or powers off.
     pub shutting_down: watch::Receiver<bool>,
     /// Takes the roots to trust and the issuer that our certificate must have, as the managers send
@@ -280,6 +282,7 @@ impl Session {
             .clone_from(&self.tunnel_keys.borrow());
         description.announcements = self.announcements.borrow().clone();
         description.addresses.clone_from(&self.addresses.borrow());
+        description.plugins.clone_from(&self.plugins.borrow());
         description.shutting_down = *self.shutting_down.borrow();
         hello
     }
@@ -372,6 +375,8 @@ impl Session {
         let (mut announcements, mut addresses) =
             (self.announcements.clone(), self.addresses.clone());
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
+        let mut plugins = self.plugins.clone();
+        plugins.mark_unchanged();
         facts.mark_changed(); // the certificate may have changed since the hello, and the ports as well
         loop {
             let event = tokio::select! {
@@ -384,6 +389,7 @@ impl Session {
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = announcements.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = addresses.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = plugins.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = shutting_down.changed() => AgentEvent::Description(self.hello().description),
                 Some(report) = outbox.next() => report,
                 // Without it, the managers would wait for the node, and send connections to its

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
 use swarm_agent_net::Netlink;
+use swarm_agent_plugin::Plugins;
 use tokio_util::sync::CancellationToken;
 
 use super::node_key::NodeKey;
@@ -16,6 +17,7 @@ pub(crate) struct Parts {
     pub(crate) facts: HostFacts,
     pub(crate) state: StateDir,
     pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) plugins: Plugins,
     pub(crate) netlink: Netlink,
     pub(crate) network: Arc<Network>,
     pub(crate) key: Arc<NodeKey>,

@@ -3,6 +3,8 @@
 
 pub(crate) mod build;
 pub(crate) mod containers;
+mod log_driver;
+pub(crate) mod plugins;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -194,6 +196,8 @@ pub(crate) struct Options {
     pub(crate) containers: containers::ContainerOptions,
     #[command(flatten)]
     pub(crate) build: build::BuildOptions,
+    #[command(flatten)]
+    pub(crate) plugins: plugins::PluginOptions,
     /// What this host has for single tasks, such as GPU=uuid or SSD=2 (repeatable, or separated by
     /// commas)
     #[arg(

@@ -16,6 +16,7 @@ use crate::cluster::membership::failed;
 impl System for LocalHost {
     async fn facts(&self) -> HostFacts {
         let mut facts = self.member.parts().facts.engine.clone();
+        facts.socket_plugins = self.member.parts().plugins.socket_names();
         if let Ok(runtime) = self.executor().runtime().await {
             add_runtime(&mut facts, runtime);
         }

@@ -12,7 +12,7 @@ use swarm_core::model::Announcements;
 use swarm_core::{
     feature_level,
     labels::table::{INGRESS_HOOK, NODE_ALLOW_LIST},
-    model::{GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
+    model::{Drivers, GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
     time::Timestamp,
 };
 
@@ -55,6 +55,7 @@ impl HostFacts {
                 .map_err(io::Error::other)?,
             state_dir,
             storage_driver: options.containers.snapshotter.clone(),
+            log_driver: options.containers.logs.driver().map(|driver| driver.name),
             default_runtime: options.containers.default_runtime.clone(),
             runtimes: options.containers.runtimes(),
             cdi_spec_dirs: options
@@ -117,6 +118,7 @@ impl HostFacts {
             addresses: Vec::new(),
             ejections: Vec::new(),
             shutting_down: false,
+            plugins: Drivers::default(),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::{net::IpAddr, sync::Arc};
 use swarm_agent_executor::Executor;
 use swarm_agent_session::{DesiredRole, Session, SessionStatus};
 use swarm_core::model::Announcements;
-use swarm_core::model::TunnelKey;
+use swarm_core::model::{Drivers, TunnelKey};
 use swarm_proto::client::Hello;
 use tokio::sync::{mpsc, watch};
 use tracing::error;
@@ -37,6 +37,7 @@ pub(super) struct Connection {
     pub(super) calls: CallHandler,
     pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     pub(super) announcements: watch::Receiver<Announcements>,
+    pub(super) plugins: watch::Receiver<Drivers>,
     pub(super) shutting_down: watch::Receiver<bool>,
     pub(super) state: NodeState,
     pub(super) executor: Arc<dyn Executor>,
@@ -101,6 +102,7 @@ impl Connection {
             addresses: self.addresses,
             tunnel_keys: self.tunnel_keys,
             announcements: self.announcements,
+            plugins: self.plugins,
             shutting_down: self.shutting_down,
             trust,
             managers: self.managers,

@@ -170,6 +170,7 @@ impl Node {
             calls: CallHandler::new(parts, plane.clone(), leader.clone()),
             tunnel_keys,
             announcements: parts.network.announcements(),
+            plugins: parts.plugins.available(),
             shutting_down: shutting_down.subscribe(),
             state: state.clone(),
             executor: Arc::clone(&parts.executor),

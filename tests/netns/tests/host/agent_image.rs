@@ -48,6 +48,14 @@ fn options(lab: &Lab, host: &Host) -> Vec<String> {
             "--env=SWARM_CONTAINERD_NAMESPACE={}",
             host.containerd_namespace()
         ),
+        format!(
+            "--env=SWARM_PLUGIN_SOCKET_DIR={}",
+            host.plugin_dir().display()
+        ),
+        format!(
+            "--env=SWARM_PLUGIN_SPEC_DIRS={}",
+            host.plugin_spec_dir().display()
+        ),
         format!("--env=SWARM_HOSTNAME={}", host.name()),
         format!("--env=SWARM_INSECURE_REGISTRIES={}", lab.registry()),
     ]

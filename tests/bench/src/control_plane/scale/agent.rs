@@ -250,6 +250,7 @@ fn session(
         tunnel_keys: watch::channel(Vec::new()).1,
         announcements: watch::Sender::default().subscribe(),
         addresses: watch::channel(Vec::new()).1,
+        plugins: watch::Sender::default().subscribe(),
         shutting_down: watch::channel(false).1,
         trust: watch::Sender::default(),
         roles: mpsc::unbounded_channel().0,
