@@ -53,11 +53,9 @@ const ELSEWHERE: [(&str, &str); 11] = [
     ),
 ];
 
-/// The core types of a `oneof` that is not the only field of its message.
-const CHOICES: [(&str, &str); 2] = [
-    ("ServiceSpec.mode", "swarm_core::model::ServiceMode"),
-    ("Mount.kind", "swarm_core::model::MountKind"),
-];
+/// The core types of a `oneof` that is not the only field of its message. One without a row is
+/// converted by hand.
+const CHOICES: [(&str, &str); 1] = [("ServiceSpec.mode", "swarm_core::model::ServiceMode")];
 
 /// Messages with the fields of one variant of a core enum. The variants of those in [`TUPLES`] have
 /// no field names.
@@ -183,10 +181,10 @@ fn message_impl(message: &DescriptorProto, core: &str, all: &FileDescriptorSet) 
     }
     let path = format!("{name}.{choice}");
     let core_choice = CHOICES.iter().find(|(message, _)| *message == path);
-    let core_choice = core_choice.map_or("MISSING_IN_CHOICES", |(_, core)| core);
+    let of_choice = core_choice.map(|(_, core)| wire_impl(core, &kind, &to_wire, &from_wire));
     let names = plain.iter().map(|field| field.name()).chain([choice]);
     format!("impl Choice for {kind} {{}}\n")
-        + &wire_impl(core_choice, &kind, &to_wire, &from_wire)
+        + &of_choice.unwrap_or_default()
         + &struct_impl(name, core, names)
 }
 

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{model::Labels, time::Timestamp};
+use swarm_core::{
+    model::{Labels, VolumeDriver},
+    time::Timestamp,
+};
 use swarm_derive::docker;
 
 use crate::{
@@ -23,7 +26,13 @@ pub struct NodeVolume {
     pub mountpoint: String,
     /// Labels.
     pub labels: Labels,
-    /// Options of the `local` driver: what is mounted as the volume.
+    /// Who provides it.
+    pub driver: VolumeDriver,
+    /// Whether its plugin has the scope `global`.
+    pub is_global: bool,
+    /// What its plugin reports about it.
+    pub status: Option<serde_json::Value>,
+    /// Options of the driver.
     pub options: BTreeMap<String, String>,
     /// When it was made.
     pub created_at: Timestamp,
@@ -34,7 +43,7 @@ pub struct NodeVolume {
 pub struct VolumeCreate {
     /// Name. Empty lets the engine choose one.
     pub name: String,
-    /// Driver: `local`.
+    /// `local` or a plugin. Empty takes an existing volume of any driver, or else `local`.
     pub driver: String,
     /// Options of the driver.
     pub driver_opts: BTreeMap<String, String>,
@@ -51,7 +60,7 @@ pub struct Volume {
     /// When it was made.
     #[omitempty]
     pub created_at: String,
-    /// Always `local`.
+    /// `local` or a plugin.
     pub driver: String,
     /// Labels. `null` if there are none.
     pub labels: Option<Labels>,
@@ -61,8 +70,11 @@ pub struct Volume {
     pub name: String,
     /// Options of the driver. `null` if there are none.
     pub options: Option<BTreeMap<String, String>>,
-    /// Always `local`.
+    /// `global` if its plugin says that every node reaches it, and otherwise `local`.
     pub scope: String,
+    /// What its plugin reports about it. Only from an inspection.
+    #[omitempty]
+    pub status: Option<serde_json::Value>,
     /// Its size and users. Only in `/system/df`.
     #[omitempty]
     pub usage_data: Option<UsageData>,
@@ -83,7 +95,7 @@ pub struct UsageData {
 pub struct VolumeList {
     /// The volumes.
     pub volumes: Vec<Volume>,
-    /// Always `null`, because there are no plugins that could fail.
+    /// The errors of plugins that could not list their volumes. `null` for none.
     pub warnings: Option<Vec<String>>,
 }
 
@@ -103,16 +115,7 @@ impl VolumeCreate {
         if body.is_empty() {
             return Ok(Self::default());
         }
-        let request: Self = json::parse(body)?;
-        let driver = request.driver.as_str();
-        if !matches!(driver, "" | "local") {
-            let text = format!(
-                "create {}: error looking up volume plugin {driver}: plugin \"{driver}\" not found",
-                request.name
-            );
-            return Err(HttpError::new(404, text));
-        }
-        Ok(request)
+        json::parse(body)
     }
 }
 
@@ -121,12 +124,13 @@ impl Volume {
     pub fn from_volume(volume: &NodeVolume) -> Self {
         Self {
             created_at: rfc3339(volume.created_at),
-            driver: String::from("local"),
+            driver: volume.driver.name().to_owned(),
             labels: Some(volume.labels.clone()).filter(|labels| !labels.is_empty()),
             mountpoint: volume.mountpoint.clone(),
             name: volume.name.clone(),
             options: Some(volume.options.clone()).filter(|options| !options.is_empty()),
-            scope: String::from("local"),
+            scope: String::from(if volume.is_global { "global" } else { "local" }),
+            status: volume.status.clone(),
             usage_data: None,
         }
     }
@@ -146,12 +150,7 @@ mod tests {
     use crate::container::ContainerMount;
 
     #[test]
-    fn a_volume_of_a_plugin_is_refused() {
-        let plugin = VolumeCreate::from_json(br#"{"Name":"v","Driver":"rexray"}"#).unwrap_err();
-        assert_eq!(
-            plugin.to_string(),
-            "create v: error looking up volume plugin rexray: plugin \"rexray\" not found"
-        );
+    fn a_request_needs_no_body() {
         assert_eq!(VolumeCreate::from_json(b""), Ok(VolumeCreate::default()));
     }
 

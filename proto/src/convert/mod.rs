@@ -7,6 +7,7 @@
 //! type cannot represent is refused, and the error contains the path of the field.
 
 mod field;
+mod mount;
 mod scalar;
 #[cfg(test)]
 mod tests;

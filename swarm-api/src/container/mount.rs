@@ -72,7 +72,7 @@ pub struct VolumeOptions {
     pub labels: Labels,
     /// Directory of the volume to mount.
     pub subpath: String,
-    /// Driver of a new volume. Only `local` is supported.
+    /// Driver of a new volume.
     pub driver_config: Option<VolumeDriver>,
 }
 
@@ -114,6 +114,7 @@ impl Mount {
                     labels: options.labels,
                     options: driver.options,
                     subpath: options.subpath,
+                    driver: driver.name.into(),
                 })
             }
             "tmpfs" => MountKind::Tmpfs(self.tmpfs_options.unwrap_or_default().into_core()?),
@@ -224,8 +225,8 @@ impl ToJson<Mount, Struct> for model::Mount {
                     labels: volume.labels,
                     subpath: volume.subpath,
                     driver_config: options(VolumeDriver {
+                        name: volume.driver.into(),
                         options: volume.options,
-                        ..VolumeDriver::default()
                     }),
                 });
                 "volume"

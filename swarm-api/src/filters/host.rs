@@ -70,7 +70,7 @@ pub const VOLUMES: &[&str] = &["dangling", "driver", "label", "name"];
 /// Whether a volume matches. `in_use` says whether a container has it.
 pub fn volume(filters: &Filters, volume: &NodeVolume, in_use: bool) -> bool {
     filters.any("name", |value| volume.name.contains(value))
-        && filters.exact("driver", "local")
+        && filters.exact("driver", volume.driver.name())
         && filters.labels("label", &volume.labels)
         && filters.any("dangling", |value| matches!(value, "true" | "1") != in_use)
 }

@@ -17,11 +17,9 @@ use crate::{HttpError, json::is_empty};
 const ONLY_VALUES: &[(&str, &str)] = &[
     ("HostConfig.Isolation", "default"),
     ("HostConfig.UsernsMode", "host"),
-    ("HostConfig.VolumeDriver", "local"),
     ("TaskSpec.Runtime", "container"),
     ("ContainerSpec.Isolation", "default"),
     ("Driver.Name", "local"),
-    ("VolumeDriver.Name", "local"),
     ("Templating.Name", "golang"),
     ("Ipam.Driver", "default"),
 ];
@@ -45,7 +43,6 @@ const NO_SETTINGS: [(&str, &str); 4] = [
 
 const KERNEL_MEMORY: &str = "Linux has deprecated this limit; Memory includes kernel memory";
 const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of a swarm run Linux";
-const PLUGINS: &str = "there are no plugins";
 const TICKS: &str = "the managers' Raft has timeouts of its own";
 /// Why a label of SELinux has no effect.
 pub(crate) const SELINUX: &str =
@@ -77,7 +74,7 @@ const REASONS: &[(&str, &str)] = &[
     ("HostConfig.Isolation", WINDOWS),
     ("Login.RegistryToken", ""),
     ("Mount.ClusterOptions", ""),
-    ("TaskSpec.PluginSpec", PLUGINS),
+    ("TaskSpec.PluginSpec", "run `plugin install` on each node"),
     (
         "TaskSpec.NetworkAttachmentSpec",
         "containers attach to networks without a task",
@@ -90,22 +87,20 @@ const REASONS: &[(&str, &str)] = &[
         "HostConfig.UsernsMode",
         "containers use the host's user namespace",
     ),
-    ("HostConfig.VolumeDriver", PLUGINS),
     (
         "CaConfig.ExternalCAs",
         "the managers sign all node certificates themselves",
     ),
     ("ContainerSpec.Isolation", WINDOWS),
     ("Privileges.CredentialSpec", WINDOWS),
-    ("VolumeDriver.Name", PLUGINS),
-    ("FileSpec.Driver", PLUGINS),
+    ("FileSpec.Driver", "secret plugins cannot be used"),
     (
         "PortConfig.Protocol",
         "ports lead to tasks with TCP and UDP",
     ),
     (
         "Ipam.Driver",
-        "the managers assign the addresses, and there are no plugins",
+        "the managers assign the addresses, and IPAM plugins cannot be used",
     ),
 ];
 
@@ -227,10 +222,6 @@ mod tests {
             (
                 json!({"TaskTemplate": {"ContainerSpec": {"Mounts": [{}, {"ImageOptions": {"Subpath": "x"}}]}}}),
                 "ContainerSpec.Mounts.ImageOptions",
-            ),
-            (
-                json!({"TaskTemplate": {"ContainerSpec": {"Mounts": [{"VolumeOptions": {"DriverConfig": {"Name": "nfs"}}}]}}}),
-                "ContainerSpec.Mounts.VolumeOptions.DriverConfig.Name \"nfs\"",
             ),
             (
                 json!({"TaskTemplate": {"ContainerSpec": {"Mounts": [{"clusterOptions": {"x": 1}}]}}}),

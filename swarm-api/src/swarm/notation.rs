@@ -57,6 +57,9 @@ pub(super) fn of(task: &TaskSpec) -> Vec<String> {
     notation
 }
 
+/// The model does not say whether the user has named the local driver.
+const LOCAL: &str = swarm_core::model::VolumeDriver::LOCAL;
+
 fn of_mount(mount: &Mount) -> impl Iterator<Item = &'static str> {
     let volume = mount.volume_options.as_ref();
     let driver = volume.and_then(|it| it.driver_config.as_ref());
@@ -64,7 +67,7 @@ fn of_mount(mount: &Mount) -> impl Iterator<Item = &'static str> {
     chosen([
         (VOLUME_OPTIONS, volume.is_some()),
         (DRIVER, driver.is_some()),
-        (DRIVER_NAME, driver.is_some_and(|it| !it.name.is_empty())),
+        (DRIVER_NAME, driver.is_some_and(|it| it.name == LOCAL)),
         (TMPFS_OPTIONS, tmpfs.is_some()),
         (NOEXEC, tmpfs.is_some_and(|it| it.options == [["noexec"]])),
     ])
@@ -121,7 +124,7 @@ fn apply_to_mount(mount: &mut Mount, has: impl Fn(&str) -> bool) {
     if has(VOLUME_OPTIONS) {
         let driver = &mut mount.volume_options.get_or_insert_default().driver_config;
         if has(DRIVER_NAME) {
-            driver.get_or_insert_default().name = String::from("local");
+            driver.get_or_insert_default().name = String::from(LOCAL);
         } else if has(DRIVER) {
             driver.get_or_insert_default();
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use swarm_core::{
-    model::{Endpoint, Labels, MovePhase, Network, ServiceMode},
+    model::{Endpoint, Labels, MovePhase, Network, ServiceMode, VolumeDriver},
     store::{self, Object},
     time::Timestamp,
 };
@@ -113,9 +113,9 @@ impl Event {
     }
 
     /// An event of a volume of this node.
-    pub fn of_volume(action: &str, name: &str, at: Timestamp) -> Self {
+    pub fn of_volume(action: &str, name: &str, driver: &VolumeDriver, at: Timestamp) -> Self {
         Self {
-            attributes: [("driver".to_owned(), "local".to_owned())].into(),
+            attributes: [("driver".to_owned(), driver.name().to_owned())].into(),
             ..Self::of_host("volume", action, name, at)
         }
     }
@@ -127,10 +127,11 @@ impl Event {
             .iter()
             .filter(|mount| !mount.name.is_empty());
         let events = volumes.map(|mount| {
+            let driver = VolumeDriver::named(&mount.driver);
             if !starts {
-                return Self::of_volume("unmount", &mount.name, at);
+                return Self::of_volume("unmount", &mount.name, &driver, at);
             }
-            Self::of_volume("mount", &mount.name, at)
+            Self::of_volume("mount", &mount.name, &driver, at)
                 .with("destination", &mount.destination)
                 .with("propagation", &mount.propagation)
                 .with("read/write", mount.rw.to_string())
@@ -195,7 +196,7 @@ impl Event {
             if old.is_none() || attributes.len() == 1 {
                 return None;
             }
-            attributes.insert("driver".to_owned(), "local".to_owned());
+            attributes.insert("driver".to_owned(), VolumeDriver::LOCAL.to_owned());
             attributes.insert("node".to_owned(), volume.hostname.clone());
         }
         if let Object::Task(task) = new {
@@ -324,12 +325,13 @@ pub struct EventFilters {
 }
 
 /// Filters that name an object.
-const OBJECTS: [&str; 9] = [
+const OBJECTS: [&str; 10] = [
     "config",
     "container",
     "image",
     "network",
     "node",
+    "plugin",
     "secret",
     "service",
     "task",

@@ -5,7 +5,7 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{import::Verdict, time::Timestamp};
+use crate::{import::Verdict, model::VolumeDriver, time::Timestamp};
 
 /// A step of an import on one node.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,6 +111,20 @@ pub struct SurveyedVolume {
     /// What a copy in this direction would do. `None` from an agent of release 0.3.0.
     pub to_own: Option<Verdict>,
     pub to_docker: Option<Verdict>,
+    /// Its plugin has the scope `global`: every node reaches the same data.
+    pub is_global: bool,
+}
+
+impl SurveyedVolume {
+    /// The plugin that has its data.
+    pub fn plugin(&self) -> Option<&str> {
+        Some(self.driver.as_str()).filter(|name| !VolumeDriver::named(name).is_local())
+    }
+
+    /// See [`VolumeDriver::makes_directory`].
+    pub fn is_directory(&self) -> bool {
+        VolumeDriver::named(&self.driver).makes_directory(&self.options)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,7 +9,7 @@ use crate::{
     feature_level,
     id::{NodeId, Random},
     labels::{self, volume::POLICY},
-    model::{Labels, MovePhase, Node, OldCopy, Volume, VolumeData},
+    model::{ContainerSpec, Labels, MovePhase, Node, OldCopy, Volume, VolumeData},
     scheduler::Placements,
     store::{Draft, Store, Transaction},
     time::Timestamp,
@@ -50,6 +50,18 @@ fn find<'s>(store: &'s Store, name: &str) -> Result<&'s Volume, ControlError> {
     })
 }
 
+/// Refuses a name without a home that a service gives to a plugin's volume.
+fn check_not_of_plugin(store: &Store, name: &str) -> Result<(), ControlError> {
+    let containers = store.services().map(|it| &it.spec.task.container);
+    let mut mounts = containers.flat_map(ContainerSpec::plugin_mounts);
+    match mounts.find(|(_, mount)| mount.source == name) {
+        Some((plugin, _)) if store.volume(name).is_none() => Err(refused(format!(
+            "volume {name} belongs to the plugin {plugin}: only local volumes have homes and move"
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Changes the home of a volume.
 pub fn change_volume(
     store: &Store,
@@ -64,6 +76,7 @@ pub fn change_volume(
             feature_level::VOLUMES,
         ));
     }
+    check_not_of_plugin(store, name)?;
     let mut draft = Draft::new(store, now);
     match change {
         VolumeChange::Move(node) => {

@@ -4,7 +4,7 @@ use alloc::{collections::BTreeMap, string::String};
 
 use serde::{Deserialize, Serialize};
 
-use super::Labels;
+use super::{ContainerSpec, Labels};
 
 /// A mount inside the container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,11 +74,98 @@ pub struct VolumeMount {
     pub no_copy: bool,
     /// Labels that a new volume gets.
     pub labels: Labels,
-    /// Options that a new volume gets: `type`, `device` and `o` of the file system that is mounted
-    /// as the volume. Empty makes a directory.
+    /// Options that a new volume gets. Those of the local driver are `type`, `device` and `o` of
+    /// the file system that is mounted as the volume; without any it makes a directory.
     pub options: BTreeMap<String, String>,
     /// The directory of the volume that is mounted. Empty means the whole volume.
     pub subpath: String,
+    /// Who provides the volume. With the local driver, a plugin's volume of this name is taken too.
+    pub driver: VolumeDriver,
+}
+
+/// Who provides a volume. It is stored as its name, which is empty for the local driver.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub enum VolumeDriver {
+    /// The agent itself: a directory, or a file system that the options name.
+    #[default]
+    Local,
+    /// The volume plugin of this name.
+    Plugin(String),
+}
+
+impl VolumeDriver {
+    /// Docker's name of [`Self::Local`].
+    pub const LOCAL: &str = "local";
+
+    /// The driver that a user names.
+    pub fn named(name: &str) -> Self {
+        match name {
+            "" | Self::LOCAL => Self::Local,
+            plugin => Self::Plugin(plugin.into()),
+        }
+    }
+
+    /// The name that users see.
+    pub fn name(&self) -> &str {
+        self.plugin().unwrap_or(Self::LOCAL)
+    }
+
+    /// The plugin that a node needs for it.
+    pub fn plugin(&self) -> Option<&str> {
+        match self {
+            Self::Local => None,
+            Self::Plugin(name) => Some(name),
+        }
+    }
+
+    /// Whether it needs no plugin.
+    pub fn is_local(&self) -> bool {
+        self.plugin().is_none()
+    }
+
+    /// Whether a volume with these options is a directory of the agent. Only such a volume has a
+    /// home and a size, and is moved, copied or pruned.
+    pub fn makes_directory(&self, options: &BTreeMap<String, String>) -> bool {
+        match self {
+            Self::Local => options.is_empty(),
+            Self::Plugin(_) => false,
+        }
+    }
+}
+
+impl From<String> for VolumeDriver {
+    fn from(name: String) -> Self {
+        Self::named(&name)
+    }
+}
+
+impl From<VolumeDriver> for String {
+    fn from(driver: VolumeDriver) -> Self {
+        driver.plugin().unwrap_or_default().into()
+    }
+}
+
+impl VolumeMount {
+    /// See [`VolumeDriver::makes_directory`].
+    pub fn is_directory(&self) -> bool {
+        self.driver.makes_directory(&self.options)
+    }
+}
+
+impl ContainerSpec {
+    /// The mounts that name a volume plugin, each with that name.
+    pub fn plugin_mounts(&self) -> impl Iterator<Item = (&str, &VolumeMount)> {
+        self.mounts.iter().filter_map(|mount| match &mount.kind {
+            MountKind::Volume(volume) => Some((volume.driver.plugin()?, volume)),
+            MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
+        })
+    }
+
+    /// The volume plugins that a node needs for the container.
+    pub fn volume_plugins(&self) -> impl Iterator<Item = &str> {
+        self.plugin_mounts().map(|(plugin, _)| plugin)
+    }
 }
 
 /// A filesystem in memory.

@@ -153,7 +153,7 @@ fn may_run_beside(task: &Task) -> bool {
         mount.read_only
             || match &mount.kind {
                 MountKind::Tmpfs(_) => true,
-                MountKind::Volume(volume) => volume.source.is_empty() && volume.options.is_empty(),
+                MountKind::Volume(volume) => volume.source.is_empty() && volume.is_directory(),
                 MountKind::Bind(_) => false,
             }
     })

@@ -4,6 +4,8 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::VolumeDriver;
+
 /// What `docker run` can set beyond a service's spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -23,6 +25,8 @@ pub struct RuntimeOptions {
     /// Where it gets an anonymous volume unless something else is mounted, as with an image's
     /// VOLUME.
     pub volumes: Vec<String>,
+    /// The driver of those volumes, and of the image's.
+    pub volume_driver: VolumeDriver,
     /// `--tmpfs`: the options of mount(8) for each path.
     pub tmpfs: BTreeMap<String, Vec<String>>,
     /// Its PID namespace.

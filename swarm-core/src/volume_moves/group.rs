@@ -166,7 +166,9 @@ fn check_volume(volume: &Volume) -> Result<(), String> {
     let (name, home) = (&volume.name, &volume.hostname);
     match volume.data {
         VolumeData::Present if !volume.node.is_empty() => Ok(()),
-        VolumeData::Shared => Err(format!("volume {name} has driver options")),
+        VolumeData::Shared => Err(format!(
+            "volume {name} has driver options, or belongs to a plugin"
+        )),
         _ if volume.node.is_empty() => Err(format!("no node is known to have volume {name}")),
         VolumeData::Expected
         | VolumeData::Chosen

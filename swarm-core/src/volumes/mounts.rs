@@ -31,14 +31,14 @@ pub struct Mounted {
     pub is_writable: bool,
 }
 
-/// The task's named volumes without driver options. A name that depends on the node or on the task's
+/// The task's named volumes that are directories. A name that depends on the node or on the task's
 /// identifier is left out.
 pub fn mounted(task: &Task) -> Vec<Mounted> {
     let mounts = task.spec.container.mounts.iter().filter_map(|mount| {
         let MountKind::Volume(volume) = &mount.kind else {
             return None;
         };
-        let source = Some(&volume.source).filter(|_| volume.options.is_empty())?;
+        let source = Some(&volume.source).filter(|_| volume.is_directory())?;
         let (name, is_per_slot) = if source.contains("{{") {
             let name = expand(task, source, task.slot, 'a')?;
             (expand(task, source, task.slot, 'b')? == name).then_some(())?;

@@ -45,7 +45,7 @@ pub struct LocalCopy {
     pub stamp: Option<Stamp>,
     /// Whether it has no files.
     pub is_empty: bool,
-    /// Whether it has driver options.
+    /// Whether it has driver options, or belongs to a plugin.
     pub has_options: bool,
 }
 

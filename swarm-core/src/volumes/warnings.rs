@@ -62,8 +62,9 @@ pub fn service_warnings(
     volumes: &[Volume],
     nodes: &[Node],
 ) -> Vec<String> {
+    let mut warnings = of_plugins(spec);
     let ServiceMode::Replicated { replicas } = spec.mode else {
-        return Vec::new();
+        return warnings;
     };
     let service = Service {
         spec: spec.clone(),
@@ -71,7 +72,6 @@ pub fn service_warnings(
     };
     let own = labels::volume::policy(&spec.annotations.labels, Some(swarm));
     let starts_first = (spec.update.as_ref()).is_some_and(|it| it.order == UpdateOrder::StartFirst);
-    let mut warnings = Vec::new();
     for slot in 1..=replicas.min(MAX_SLOTS) {
         let mounts = mounted(&prototype(&service, slot)).into_iter();
         for mount in mounts.filter(|mount| slot == 1 || mount.is_per_slot) {
@@ -89,6 +89,23 @@ pub fn service_warnings(
         }
     }
     warnings
+}
+
+/// The volumes that the service's own policy does not cover.
+fn of_plugins(spec: &ServiceSpec) -> Vec<String> {
+    let label = labels::volume::POLICY;
+    if !spec.annotations.labels.contains_key(label) {
+        return Vec::new();
+    }
+    let mounts = spec.task.container.plugin_mounts();
+    let named = mounts.filter(|(_, mount)| !mount.source.is_empty());
+    let warnings = named.map(|(plugin, mount)| {
+        let name = &mount.source;
+        format!(
+            "{label} has no effect on volume {name}, which belongs to the plugin {plugin}: it has no home, and two tasks may write to it"
+        )
+    });
+    warnings.collect()
 }
 
 fn start_first(name: &str, policy: VolumePolicy) -> String {

@@ -26,7 +26,7 @@ pub struct HostConfig {
     pub restart_policy: RestartPolicy,
     /// Whether it is removed when it exits.
     pub auto_remove: bool,
-    /// Driver of new volumes. Only `local` is supported.
+    /// Driver of the new volumes of `Binds`, of `Volumes` and of the image.
     pub volume_driver: String,
     /// Containers whose mounts it gets, as `name[:ro]`.
     pub volumes_from: Vec<String>,

@@ -171,7 +171,7 @@ impl ContainerCreate {
     pub fn definition(&self) -> Result<(Definition, Vec<String>), HttpError> {
         let host = &self.host_config;
         self.check_config()?;
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(mounts::ignored_driver(host));
         let (resources, limits) = resources::read(host, &mut warnings)?;
         let mut definition = Definition {
             spec: self.spec()?,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_core::{
-    model::{self, BindMount, MountKind, VolumeMount},
+    model::{self, BindMount, MountKind, VolumeDriver, VolumeMount},
     standalone::VolumesFrom,
 };
 
@@ -40,7 +40,8 @@ const TMPFS_VALUES: [&str; 7] = [
 
 /// `Binds` and `Mounts`.
 pub(super) fn read(host: &HostConfig) -> Result<Vec<model::Mount>, HttpError> {
-    let binds = host.binds.iter().map(|text| bind(text));
+    let driver = VolumeDriver::named(&host.volume_driver);
+    let binds = host.binds.iter().map(|text| bind(text, &driver));
     let mounts = binds.chain(host.mounts.iter().map(mount));
     let mounts = mounts.collect::<Result<Vec<_>, _>>()?;
     let targets = mounts.iter().map(|mount| &mount.target);
@@ -50,6 +51,13 @@ pub(super) fn read(host: &HostConfig) -> Result<Vec<model::Mount>, HttpError> {
         require(is_new, || format!("Duplicate mount point: {target}"))?;
     }
     Ok(mounts)
+}
+
+/// Docker's warning about a `VolumeDriver` that does not apply to all volumes.
+pub(super) fn ignored_driver(host: &HostConfig) -> Option<String> {
+    let is_plugin = !VolumeDriver::named(&host.volume_driver).is_local();
+    let text = "the container-wide volume-driver configuration is ignored for volumes specified via 'mount'. Use '--mount type=volume,volume-driver=...' instead";
+    (is_plugin && host.mounts.iter().any(|mount| mount.kind == "volume")).then(|| text.to_owned())
 }
 
 /// An absolute path without `.`, `..` and repeated slashes.
@@ -112,7 +120,7 @@ pub(in crate::container) fn bind_mode<'a>(
 }
 
 /// Docker replies to an invalid entry with status 500.
-fn bind(text: &str) -> Result<model::Mount, HttpError> {
+fn bind(text: &str, driver: &VolumeDriver) -> Result<model::Mount, HttpError> {
     let invalid =
         |more: &str| HttpError::new(500, format!("invalid volume specification: '{text}'{more}"));
     let [source, path, mode] = split(text).ok_or_else(|| invalid(""))?;
@@ -138,6 +146,7 @@ fn bind(text: &str) -> Result<model::Mount, HttpError> {
         (false, None, no_copy) => MountKind::Volume(VolumeMount {
             source: source.to_owned(),
             no_copy,
+            driver: driver.clone(),
             ..VolumeMount::default()
         }),
     };

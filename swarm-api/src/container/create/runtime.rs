@@ -37,6 +37,7 @@ pub(super) fn options(
             .is_some_and(|words| words.0.is_empty()),
         shell: request.shell.0.clone(),
         volumes: mounts::volumes(request.volumes.keys())?,
+        volume_driver: host.volume_driver.clone().into(),
         tmpfs: mounts::tmpfs(host)?,
         shm_bytes: shm_bytes.map_err(|_| HttpError::invalid("SHM size can not be less than 0"))?,
         cgroup_parent: match host.cgroup_parent.as_str() {

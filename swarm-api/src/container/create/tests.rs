@@ -323,7 +323,6 @@ const HOST_REFUSALS: &str = r#"
 501 | "PortBindings": {"80/sctp": []} | HostConfig.PortBindings "80/sctp" is not supported
 501 | "StorageOpt": {"size": "1G"} | HostConfig.StorageOpt is not supported
 501 | "UsernsMode": "private" | HostConfig.UsernsMode "private" is not supported
-501 | "VolumeDriver": "nfs" | HostConfig.VolumeDriver "nfs" is not supported
 "#;
 
 #[test]
@@ -411,4 +410,21 @@ fn a_gpu_gets_its_vendors_prefix_once() {
         definition.runtime.cdi_devices,
         ["nvidia.com/gpu=0", "nvidia.com/gpu=1"]
     );
+}
+
+#[test]
+fn the_volume_driver_is_that_of_binds_and_declared_volumes_but_not_of_mounts() {
+    let body = json!({"HostConfig": {
+        "VolumeDriver": "rclone",
+        "Binds": ["a:/a"],
+        "Mounts": [
+            {"Type": "volume", "Source": "b", "Target": "/b"},
+            {"Type": "volume", "Target": "/c", "VolumeOptions": {"DriverConfig": {"Name": "ebs"}}},
+        ],
+    }});
+    let (definition, warnings) = request(body).unwrap().definition().unwrap();
+    let plugins: Vec<_> = definition.spec.volume_plugins().collect();
+    assert_eq!(plugins, ["rclone", "ebs"]);
+    assert_eq!(definition.runtime.volume_driver.name(), "rclone");
+    assert!(warnings[0].contains("ignored for volumes specified via 'mount'"));
 }

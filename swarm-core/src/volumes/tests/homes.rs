@@ -5,7 +5,7 @@ use crate::{
     labels::node_wait::WAIT,
     model::{
         BindMount, FeatureLevel, ManagerStatus, Role, TaskState, UpdateConfig, UpdateOrder,
-        VolumeData,
+        VolumeData, VolumeDriver,
     },
     store::{Object, Transaction},
     testing::{healthy, new_node},
@@ -235,4 +235,30 @@ fn a_client_is_warned_of_two_writers_and_of_a_home_that_cannot_take_the_task() {
         "volume data is on n2, which does not meet the constraints: a new task starts without that data",
     ];
     assert_eq!(warnings(&spec), expected);
+}
+
+#[test]
+fn the_volume_of_a_plugin_has_no_home_and_needs_an_agent_that_knows_plugins() {
+    let mut spec = database("db", "keep");
+    spec.task.container.mounts[0].kind = MountKind::Volume(VolumeMount {
+        source: "data".into(),
+        driver: VolumeDriver::named("rclone"),
+        ..VolumeMount::default()
+    });
+    let level = crate::feature_level::needed_on_node(&spec.task);
+    assert_eq!(level, FeatureLevel(4));
+    let mut world = World::new();
+    world.create(spec.clone());
+    let store = &world.cluster.store;
+    assert_eq!(store.volumes().count(), 0);
+    assert_eq!(
+        service_warnings(&spec, store.cluster().unwrap(), &[], &[]),
+        [
+            "swarm.volume.policy has no effect on volume data, which belongs to the plugin rclone: it has no home, and two tasks may write to it"
+        ]
+    );
+    assert_eq!(
+        world.adopt("n1", true).unwrap_err().message,
+        "volume data belongs to the plugin rclone: only local volumes have homes and move"
+    );
 }
