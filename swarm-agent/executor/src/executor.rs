@@ -1,6 +1,7 @@
 //! The boundary between the agent and whatever runs containers: the trait and the facts it reports.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,13 +12,13 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarm_agent_images::image::ImageDefaults;
 use swarm_agent_logs::{LogQuery, LogSource, LogStream};
-use swarm_core::model::{ContainerSpec, LogDriver, ResourceRequirements};
+use swarm_core::model::{ContainerSpec, LogDriver, ResourceRequirements, VolumeDriver};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::{Health, HealthPlan, HealthStatus};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec};
-use crate::{ContainerFiles, Error, ImageStore, Limit, Timestamp, Volume};
+use crate::{ContainerFiles, Error, ImageStore, Limit, PluginVolumes, Timestamp, Volume};
 
 /// Runs containers. Every call may be repeated after a failure; no call leaves anything behind when
 /// it fails. Dropping a future stops waiting, not the container.
@@ -95,6 +96,11 @@ pub trait Executor: ImageStore + fmt::Debug {
     async fn kill(&self, id: &ContainerId, signal: u32) -> Result<(), Error>;
     /// Sends the stop signal and, after `grace` (`None`: the container's own), SIGKILL.
     async fn stop(&self, id: &ContainerId, grace: Option<Duration>) -> Result<Exit, Error>;
+    /// While this is polled, a start of the container gives up on a volume plugin that keeps it
+    /// waiting. For a caller that waits for the start in order to stop the container.
+    async fn interrupt_start(&self, _id: &ContainerId) -> Infallible {
+        std::future::pending().await
+    }
     /// Removes a container with its log; `force` kills it first. The anonymous volumes of a task go
     /// with it; those of a standalone container have names, and stay.
     async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error>;
@@ -135,8 +141,19 @@ pub trait Executor: ImageStore + fmt::Debug {
         labels: &BTreeMap<String, String>,
         options: &BTreeMap<String, String>,
     ) -> Result<Volume, Error>;
+    /// The local ones.
     async fn volumes(&self) -> Result<Vec<Volume>, Error>;
+    /// Removes a local volume, or a plugin's that is recorded on this node.
     async fn remove_volume(&self, name: &str) -> Result<(), Error>;
+    /// `None` if this executor has no plugins.
+    fn plugin_volumes(&self) -> Option<&PluginVolumes> {
+        None
+    }
+    /// The volumes of a plugin that are recorded on this node. Calls no plugin.
+    fn volumes_of_plugin(&self, plugin: &str) -> Vec<String> {
+        let volumes = self.plugin_volumes();
+        volumes.map(|it| it.of_plugin(plugin)).unwrap_or_default()
+    }
 
     async fn disk_usage(&self) -> Result<DiskUsage, Error>;
 }
@@ -372,6 +389,7 @@ pub enum Event {
     /// A volume was created for a container.
     VolumeCreated {
         name: String,
+        driver: VolumeDriver,
     },
     /// The garbage collector has removed a name of an image.
     ImageCollected {

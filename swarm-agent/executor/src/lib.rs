@@ -33,6 +33,9 @@ mod signal;
 mod spec;
 
 pub use archive::{ContainerFiles, FileStat, UnpackOptions};
+pub use containerd::plugins::{
+    PluginMount, PluginPackage, PluginProcess, PluginRunner, RemotePlugin,
+};
 pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use executor::{
     Attachment, Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream,
@@ -56,8 +59,10 @@ pub use swarm_agent_images::{
 };
 pub use swarm_agent_logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use swarm_agent_logs::{LogLine, LogQuery, LogSource, LogStream};
+pub use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
 pub use swarm_agent_volumes::{Volume, VolumeDisk};
 pub use swarm_core::{image_reference::ImageReference, time::Timestamp};
+pub use swarm_executor_base::sys::keyed_lock::KeyedLock;
 pub use swarm_executor_base::{Error, PullFailure, UserError, proxy::Proxies};
 
 /// The checks and defaults that every [`Executor`] applies, for implementations in other crates.

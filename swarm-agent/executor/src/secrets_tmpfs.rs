@@ -68,7 +68,7 @@ impl SecretsTmpfs {
         self.directory(id).join(format!("{SUBPATH}{number}"))
     }
 
-    /// Where the unnamed volume with options of this number is mounted.
+    /// Where the volume of this number is mounted if it is a plugin's, or unnamed with options.
     pub(crate) fn device_mount(&self, id: &ContainerId, number: usize) -> PathBuf {
         self.directory(id).join(format!("{DEVICE}{number}"))
     }

@@ -67,6 +67,15 @@ impl VolumeDisk {
             is_empty: !volume.needs_mount()
                 && !fs::read_dir(&volume.mountpoint).is_ok_and(|mut it| it.next().is_some()),
         });
+        let of_plugin = LocalCopy {
+            stamp: None,
+            has_options: true,
+            is_empty: false,
+        };
+        let copy = match copy {
+            None => self.0.plugin_of(name)?.map(|_| of_plugin),
+            Some(copy) => Some(copy),
+        };
         let staging = self.path(INCOMING, name)?;
         let incoming = read(&staging.join(PROGRESS))?;
         Ok(OnDisk {
@@ -79,6 +88,9 @@ impl VolumeDisk {
     /// Carries out a step that changes the disk, and returns whether it was one.
     pub fn apply(&self, name: &str, step: &NodeStep) -> Result<bool, Error> {
         let (own, staging) = (self.path("", name)?, self.path(INCOMING, name)?);
+        if matches!(step, NodeStep::Write(_) | NodeStep::SetAside) && !own.exists() {
+            self.0.check_not_of_plugin(name)?;
+        }
         match step {
             NodeStep::Write(stamp) => {
                 write(&own.join(STAMP), stamp)?;

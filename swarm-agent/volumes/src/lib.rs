@@ -1,4 +1,5 @@
-//! Named volumes of Docker's `local` driver: a directory each, below the state directory.
+//! Named volumes. Those of Docker's `local` driver are a directory each, below the state directory;
+//! [`plugin`] has the others.
 //!
 //! A volume gets its name when it is complete. Until then it is made in a directory beside the
 //! volumes that no container can mount: of two containers that need a new volume at once, neither
@@ -10,6 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use swarm_core::model::VolumeDriver;
 use swarm_executor_base::sys::blocking::sync_tree;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::{dir_tree, mount_table};
@@ -21,6 +23,7 @@ mod change_options;
 pub mod copy;
 mod homes;
 mod mount;
+pub mod plugin;
 mod populate;
 mod record;
 
@@ -29,13 +32,18 @@ pub use homes::VolumeDisk;
 pub use mount::check_options;
 
 /// A named volume.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Volume {
     pub name: String,
-    /// Where its data is on the host.
+    /// Where its data is on the host. A plugin need not say.
     pub mountpoint: PathBuf,
     pub labels: BTreeMap<String, String>,
-    /// What is mounted as the volume: `type`, `device` and `o`. Empty for a directory.
+    pub driver: VolumeDriver,
+    /// Whether its plugin has the scope `global`.
+    pub is_global: bool,
+    /// What its plugin reports about it.
+    pub status: Option<serde_json::Value>,
+    /// Those of the local driver say what is mounted as the volume: `type`, `device` and `o`.
     pub options: BTreeMap<String, String>,
     pub created_at: Timestamp,
 }
@@ -99,6 +107,7 @@ impl VolumeStore {
             self.check_unsealed(name)?;
             return self.existing(name, record);
         }
+        self.check_not_of_plugin(name)?;
         check_options(name, options)?;
         let staging = self.root.join(format!("{STAGING_PREFIX}{}", random_hex()?));
         let path = self.root.join(name);
@@ -115,6 +124,16 @@ impl VolumeStore {
         };
         swarm_disk::sync_parent(&path).map_err(Error::file("create volume", &path))?;
         Ok(volume)
+    }
+
+    /// The plugin that has the name of a volume that is not local.
+    fn plugin_of(&self, name: &str) -> Result<Option<String>, Error> {
+        plugin::records::plugin_of(&self.root.with_file_name(plugin::records::FILE), name)
+    }
+
+    fn check_not_of_plugin(&self, name: &str) -> Result<(), Error> {
+        let owner = self.plugin_of(name)?;
+        owner.map_or(Ok(()), |owner| Err(plugin::taken(name, &owner)))
     }
 
     /// Makes a volume ready for use. If its record is lost, `wanted` takes its place.
@@ -210,6 +229,7 @@ impl VolumeStore {
             labels: record.labels,
             options: record.options,
             created_at: record.created_at,
+            ..Volume::default()
         }
     }
 }
@@ -218,15 +238,14 @@ impl Volume {
     /// A volume with options that belongs to one task, and is in no [`VolumeStore`].
     pub fn unnamed(mountpoint: PathBuf, options: &BTreeMap<String, String>) -> Self {
         Self {
-            name: String::new(),
             mountpoint,
-            labels: BTreeMap::new(),
             options: options.clone(),
             created_at: swarm_executor_base::sys::time::now(),
+            ..Self::default()
         }
     }
 
-    /// Whether the volume is another file system, which is mounted while a container runs with it.
+    /// Whether a local volume is another file system, which is mounted while a container runs with it.
     pub fn needs_mount(&self) -> bool {
         !self.options.is_empty()
     }

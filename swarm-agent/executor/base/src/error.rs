@@ -124,6 +124,17 @@ pub enum Error {
         target: PathBuf,
         source: Arc<io::Error>,
     },
+    #[error("{action} {name}: {reason}")]
+    VolumePlugin {
+        action: &'static str,
+        name: String,
+        /// Names the plugin.
+        reason: String,
+        /// The plugin is missing, disabled or not up.
+        is_absent: bool,
+    },
+    #[error("driver '{driver}' already has volume '{name}': volume name must be unique")]
+    VolumeOfOtherDriver { name: String, driver: String },
     #[error("get {name}: no such volume")]
     NoSuchVolume { name: String },
     #[error(

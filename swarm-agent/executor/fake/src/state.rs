@@ -85,6 +85,7 @@ impl State {
                 labels: labels.clone(),
                 options: options.clone(),
                 created_at,
+                ..Volume::default()
             });
         volume.clone()
     }

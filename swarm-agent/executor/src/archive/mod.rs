@@ -6,6 +6,7 @@
 
 mod attributes;
 mod pack;
+pub(crate) mod tree;
 mod unpack;
 
 use std::fs::{self, File, Metadata};
@@ -15,6 +16,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{chroot, fchdir};
+use swarm_agent_volumes::plugin::Holder;
 use swarm_executor_base::sys::decompress::decompressed;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
@@ -50,6 +52,8 @@ pub struct ContainerFiles {
     pub(crate) user: Option<(u32, u32)>,
     /// Holds the mounts that were made for the copy.
     pub(crate) mount_namespace: File,
+    /// Holds what plugins have mounted for it.
+    pub(crate) volumes: Option<Holder>,
     /// Keeps a container that does not run from being started or removed while files are written.
     pub(crate) lock: Option<OwnedMutexGuard<()>>,
 }
@@ -87,11 +91,11 @@ impl ContainerFiles {
         let (sender, receiver) = mpsc::channel(CHUNKS);
         // A slow reader must not hold the container up.
         drop(self.lock);
-        let (root, namespace) = (self.root, self.mount_namespace);
+        let (root, mounted) = (self.root, (self.mount_namespace, self.volumes));
         tokio::spawn(async move {
             let chunks = Chunks(sender.clone());
             let packed = in_thread(move || {
-                let _mounted = namespace;
+                let _mounted = mounted;
                 enter(&root)?;
                 let mut out = io::BufWriter::with_capacity(CHUNK_BYTES, chunks);
                 pack(&path, &name, mounts, &mut out)?;
@@ -115,9 +119,10 @@ impl ContainerFiles {
     ) -> io::Result<()> {
         let directory = absolute(directory);
         let owner = self.user.filter(|_| options.as_container_user);
-        let (root, namespace, lock) = (self.root, self.mount_namespace, self.lock);
+        let (root, namespace) = (self.root, self.mount_namespace);
+        let held = (self.volumes, self.lock);
         let written = in_thread(move || {
-            let _held = lock;
+            let _held = held;
             let chunk = Bytes::new();
             // First, because it may start a binary of the host.
             let archive = decompressed(Received { archive, chunk })?;

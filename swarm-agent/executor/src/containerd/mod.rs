@@ -6,7 +6,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `events`, `cleanup` | exit events and resync; leftovers of an earlier agent |
-//! | `operations` | what users do with images |
+//! | `operations`, `plugins` | what users do with images; managed plugins |
 //! | `container` | create, start, stop, delete, exec, health checks |
 //! | `image`, `runtime` | pull, store, garbage collection; the OCI runtime and snapshotter |
 //! | `client`, `cgroup`, `shims` | the connection; processes that containerd has lost |
@@ -18,10 +18,12 @@ pub(crate) mod container;
 mod events;
 pub(crate) mod image;
 mod operations;
+pub(crate) mod plugins;
 mod runtime;
 mod shims;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,8 +33,10 @@ use futures::StreamExt;
 use swarm_agent_images::image::retention::ImageRetention;
 use swarm_agent_images::registry::Registries;
 use swarm_agent_logs::{LogQuery, LogStream};
+use swarm_agent_plugin::Plugins;
 use swarm_agent_volumes::VolumeStore;
-use swarm_core::model::{ResourceRequirements, Ulimit};
+use swarm_agent_volumes::plugin::PluginVolumes;
+use swarm_core::model::{LogDriver, ResourceRequirements, Ulimit};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::Health;
 use swarm_executor_base::sys::blocking::blocking;
@@ -56,7 +60,7 @@ use crate::host::HostFeatures;
 use crate::host::apparmor::AppArmor;
 use crate::oci::init;
 use crate::secrets_tmpfs::SecretsTmpfs;
-use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec, LogRotation, uses_volume};
+use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec, LogRotation};
 use crate::{ContainerFiles, Error, PullProgress, Volume};
 
 /// Events a slow listener may be behind before it gets [`Event::Resynced`].
@@ -95,9 +99,13 @@ pub struct ContainerdConfig {
     /// Runs as process 1 of containers with `--init`; must need no shared library. `None`: the one
     /// in this crate.
     pub init_binary: Option<PathBuf>,
+    /// The node's default. `None`: `json-file` without options.
+    pub log_driver: Option<LogDriver>,
     /// Log rotation of containers without settings of their own.
     pub log: LogRotation,
     pub images: ImageRetention,
+    /// Finds volume plugins.
+    pub plugins: Plugins,
 }
 
 impl ContainerdConfig {
@@ -124,8 +132,10 @@ impl ContainerdConfig {
             registries: Registries::default(),
             log_shim: std::env::current_exe().unwrap_or_default(),
             init_binary: None,
+            log_driver: None,
             log: LogRotation::default(),
             images: ImageRetention::default(),
+            plugins: Plugins::default(),
         }
     }
 
@@ -154,6 +164,9 @@ struct Engine {
     default_ulimits: Vec<Ulimit>,
     directories: ContainerDirs,
     volumes: VolumeStore,
+    plugin_volumes: PluginVolumes,
+    /// The containers that are to stop waiting for a volume plugin.
+    interrupts: broadcast::Sender<ContainerId>,
     /// Secrets and configs.
     secrets: SecretsTmpfs,
     /// Path on the host.
@@ -190,6 +203,7 @@ impl ContainerdExecutor {
         engine.mark_earlier_pulls().await?;
         engine.clean_up_commits().await?;
         engine.resync().await?;
+        engine.release_leftover_volumes().await?;
         Engine::monitor_running(&engine).await?;
         let watchers = [
             tokio::spawn(Arc::clone(&engine).watch_events()),
@@ -227,7 +241,8 @@ impl Executor for ContainerdExecutor {
 
     async fn create(&self, id: &ContainerId, setup: &ContainerSetup) -> Result<(), Error> {
         let (engine, id, setup) = (Arc::clone(&self.engine), id.clone(), setup.clone());
-        joined(tokio::spawn(async move { engine.create(&id, setup).await })).await
+        let creating = async move { Box::pin(engine.create(&id, setup)).await };
+        joined(tokio::spawn(creating)).await
     }
 
     async fn start(&self, id: &ContainerId) -> Result<u32, Error> {
@@ -306,6 +321,10 @@ impl Executor for ContainerdExecutor {
         self.engine.stop(id, grace).await
     }
 
+    async fn interrupt_start(&self, id: &ContainerId) -> Infallible {
+        self.engine.interrupt(id).await
+    }
+
     async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error> {
         self.engine.delete(id, force).await
     }
@@ -367,19 +386,11 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn remove_volume(&self, name: &str) -> Result<(), Error> {
-        let containers = self.engine.list().await?;
-        let users = containers
-            .iter()
-            .filter(|container| uses_volume(&container.spec, name));
-        let mut users: BTreeSet<_> = users.map(|container| container.id.clone()).collect();
-        users.extend(self.engine.directories.users_of(name)?);
-        let users = users.iter().map(ToString::to_string).collect();
-        let (volumes, name) = (self.engine.volumes.clone(), name.to_owned());
-        // Containers decided how much there is to remove.
-        joined(tokio::task::spawn_blocking(move || {
-            volumes.remove(&name, users)
-        }))
-        .await
+        self.engine.remove_volume(name).await
+    }
+
+    fn plugin_volumes(&self) -> Option<&PluginVolumes> {
+        Some(&self.engine.plugin_volumes)
     }
 
     async fn disk_usage(&self) -> Result<DiskUsage, Error> {
@@ -392,13 +403,19 @@ impl Engine {
         let api = Api::connect(&config.socket, &config.namespace).await?;
         api.snapshotter(&config.snapshotter).await?;
         let own_init = || init::path(&config.state_dir);
+        let (volumes, plugins) = (
+            VolumeStore::open(&config.state_dir)?,
+            config.plugins.clone(),
+        );
         Ok(Self {
             api,
             host: runtime::host_features(&config).await,
             apparmor: AppArmor::new(Path::new("/"), config.apparmor),
             default_ulimits: runtime::default_ulimits(&config).await,
             directories: ContainerDirs::open(&config.state_dir)?,
-            volumes: VolumeStore::open(&config.state_dir)?,
+            plugin_volumes: PluginVolumes::open(&config.state_dir, plugins, volumes.clone())?,
+            volumes,
+            interrupts: broadcast::Sender::new(EVENT_BACKLOG),
             secrets: SecretsTmpfs::new(&config.run_dir),
             init_binary: config.init_binary.clone().unwrap_or_else(own_init),
             config,

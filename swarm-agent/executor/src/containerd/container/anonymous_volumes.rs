@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 
 use swarm_agent_volumes::copy::copy_tree;
-use swarm_core::model::{ContainerSpec, Labels, MountKind};
+use swarm_core::model::{ContainerSpec, Labels, MountKind, VolumeDriver};
 use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_executor_base::sys::blocking::{blocking, sync_tree};
 use swarm_executor_base::sys::random::random_hex;
@@ -22,6 +22,7 @@ impl Engine {
     pub(crate) async fn keep_anonymous_volumes(&self, id: &ContainerId) -> Result<(), Error> {
         let _keeping = self.containers.lock(id.as_str()).await;
         self.recover_misplaced_data(id, &self.record(id).await?.setup.spec)?;
+        self.plugin_volumes.keep(id)?;
         let labels = [(ANONYMOUS_VOLUME_LABEL.to_owned(), String::new())].into();
         let all = fs::read_dir(self.directories.directory(id).anonymous_volumes());
         for entry in all.into_iter().flatten().flatten() {
@@ -69,8 +70,8 @@ impl Engine {
             moved.map_err(Error::file("keep the anonymous volume", data))
         })?;
         tracing::warn!(container = %id, volume = name, "the task's anonymous volume is kept under this name");
-        let name = name.to_owned();
-        self.publish(Event::VolumeCreated { name });
+        let (name, driver) = (name.to_owned(), VolumeDriver::Local);
+        self.publish(Event::VolumeCreated { name, driver });
         Ok(())
     }
 }

@@ -13,7 +13,8 @@ use prost_types::Any;
 use swarm_agent_logs::forward::check_logger;
 use swarm_agent_volumes::copy::copy_tree;
 use swarm_agent_volumes::{VolumeStore, check_options};
-use swarm_core::model::{BindMount, Mount, MountKind, Ulimit, VolumeMount};
+use swarm_core::logs::driver::with_default;
+use swarm_core::model::{BindMount, Mount, MountKind, Ulimit, VolumeDriver, VolumeMount};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::HealthPlan;
 use swarm_executor_base::sys::{mount_table, time};
@@ -39,7 +40,7 @@ use crate::oci::{self, Prepared};
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
 
-const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
+pub(crate) const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
 
 /// The label that keeps a container's snapshot from containerd's garbage collection.
 pub(crate) const GC_ROOT: &str = "containerd.io/gc.root";
@@ -50,8 +51,11 @@ impl Engine {
         id: &ContainerId,
         mut setup: ContainerSetup,
     ) -> Result<(), Error> {
+        setup.log_driver = with_default(setup.log_driver.take(), self.config.log_driver.as_ref());
         let mut image = self.runnable_image(&setup.spec.image).await?;
-        let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
+        let mut completed = self.complete_setup(&mut setup, &mut image.defaults)?;
+        let of_plugins = self.create_plugin_volumes(id, &mut setup.spec, &mut completed);
+        let of_plugins = of_plugins.await?;
         let _creating = self.containers.lock(id.as_str()).await;
         let mounted = self.mounted_volumes(&setup.spec)?;
         let _mounting = self.lock_volumes(&mounted).await;
@@ -80,6 +84,7 @@ impl Engine {
             self.remove_files(id, &self.config.snapshotter).await?;
             self.remove_new_volumes(&completed.volumes);
         } else {
+            of_plugins.keep();
             self.directories.directory(id).mark_lasting();
             self.publish(Event::Created { id: id.clone() });
         }
@@ -374,6 +379,9 @@ impl Creation {
     fn source(&self, mount: &Mount, index: usize) -> Result<PathBuf, Error> {
         match &mount.kind {
             MountKind::Bind(bind) => bind_source(bind),
+            MountKind::Volume(volume) if !volume.driver.is_local() => {
+                Ok(self.secrets.device_mount(&self.id, index))
+            }
             MountKind::Volume(volume) if !volume.source.is_empty() => {
                 self.volumes.data(&volume.source)
             }
@@ -406,7 +414,7 @@ impl Creation {
             copied.map_err(Error::file(COPY, path))
         };
         let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
-        if name.is_empty() && !options.is_empty() {
+        if !wanted.driver.is_local() || (name.is_empty() && !options.is_empty()) {
             return Ok(Content::AtStart);
         }
         if name.is_empty() {
@@ -418,10 +426,8 @@ impl Creation {
         let volume = self.volumes.ensure(name, labels, options, now, fill_new)?;
         let is_new = volume.created_at == now;
         if is_new {
-            drop(
-                self.events
-                    .send(Event::VolumeCreated { name: name.clone() }),
-            );
+            let (name, driver) = (name.clone(), VolumeDriver::Local);
+            drop(self.events.send(Event::VolumeCreated { name, driver }));
         }
         if volume.needs_mount() {
             return Ok(Content::AtStart);
@@ -434,7 +440,7 @@ impl Creation {
 #[derive(PartialEq, Eq)]
 enum Content {
     Present,
-    /// Its device is mounted only then, and need not exist before.
+    /// Its device is mounted only then, and need not exist before. The same goes for a plugin's.
     AtStart,
 }
 

@@ -49,14 +49,18 @@ impl Engine {
                 root,
                 user,
                 mount_namespace: namespace,
+                volumes: None,
                 lock: None,
             });
         }
         let snapshot = self.snapshot_mounts(id).await?;
+        let holder = self.plugin_volumes.holder(id)?;
+        let sources = self.mount_plugin_volumes(id, holder.name(), &container.spec);
+        let sources = sources.await?;
         let volumes = self.mounted_volumes(&container.spec)?;
         let _mounting = self.lock_volumes(&volumes).await;
         let place = self.directories.directory(id).scratch();
-        let made = self.make_mount_sources(id, &container.spec).await;
+        let made = self.make_mount_sources(id, &container.spec, sources).await;
         let assembled = made.and_then(|()| {
             let mounted = blocking(|| in_own_thread(|| assemble(&snapshot, &oci, &place)));
             mounted.map_err(Error::file("mount the container's files on", &place))
@@ -69,6 +73,7 @@ impl Engine {
             root,
             user,
             mount_namespace: namespace,
+            volumes: Some(holder),
             lock: Some(lock),
         })
     }

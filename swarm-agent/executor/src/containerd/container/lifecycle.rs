@@ -296,7 +296,7 @@ impl Engine {
     ) -> Result<Exit, Error> {
         // A start that is in progress must end first. Otherwise the container would run after it
         // was reported as stopped.
-        drop(self.containers.lock(id.as_str()).await);
+        drop(self.lock_to_end(id).await);
         let record = self.record(id).await?;
         let grace = grace.unwrap_or_else(|| stop_grace_period(&record.setup.spec));
         let had_ended = self.directories.directory(id).history().exit.is_some();
@@ -326,7 +326,7 @@ impl Engine {
     }
 
     pub(crate) async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error> {
-        let inspecting = self.containers.lock(id.as_str()).await;
+        let inspecting = self.lock_to_end(id).await;
         let (stored, task) = tokio::join!(self.stored(id), self.task(id));
         if let Err(Error::NoSuchContainer { .. }) = stored {
             // An earlier deletion may have been interrupted after containerd's object was gone.
@@ -362,6 +362,7 @@ impl Engine {
             .map_err(self.api.failed("delete container"))?;
         self.remove_files(id, &stored.snapshotter).await?;
         self.release_volumes(id, &record.setup.spec).await;
+        self.remove_task_volumes(id).await;
         self.monitors.forget(id);
         self.publish(Event::Deleted { id: id.clone() });
         Ok(())

@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use swarm_agent_volumes::Kept;
-use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeMount};
+use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeDriver, VolumeMount};
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::time;
 use tokio::sync::OwnedMutexGuard;
 
+use super::plugin_volumes::Sources;
 use super::rootfs::{Mounted, Root};
 use crate::containerd::{Engine, joined};
 use crate::executor::{Container, Status};
@@ -53,14 +54,14 @@ impl Drop for Claim<'_> {
 }
 
 impl Engine {
-    /// The named volumes of a container that are other file systems, or will be once they are made.
+    /// The named local volumes of a container that are other file systems, or will be once they are made.
     pub(crate) fn mounted_volumes(&self, spec: &ContainerSpec) -> Result<BTreeSet<String>, Error> {
         let mut mounted = BTreeSet::new();
         for mount in &spec.mounts {
             let MountKind::Volume(wanted) = &mount.kind else {
                 continue;
             };
-            if wanted.source.is_empty() {
+            if wanted.source.is_empty() || !wanted.driver.is_local() {
                 continue;
             }
             let needs_mount = match self.volumes.get(&wanted.source)? {
@@ -91,13 +92,15 @@ impl Engine {
         id: &ContainerId,
         spec: &ContainerSpec,
     ) -> Result<Vec<String>, Error> {
+        let sources = self.mount_plugin_volumes(id, id.as_str(), spec).await?;
         let mounted = self.mounted_volumes(spec)?;
         let _mounting = self.lock_volumes(&mounted).await;
         // A killed agent or an earlier release may have left a mount that is stale by now.
         self.unmount_unused(&mounted, id).await;
         // In an update, the old task has usually ended only now.
-        let warnings = self.update_volumes(id, spec).await?;
-        self.make_mount_sources(id, spec).await?;
+        let mut warnings = self.update_volumes(id, spec).await?;
+        warnings.extend(self.ignored_plugin_options(spec));
+        self.make_mount_sources(id, spec, sources).await?;
         Ok(warnings)
     }
 
@@ -107,6 +110,7 @@ impl Engine {
         &self,
         id: &ContainerId,
         spec: &ContainerSpec,
+        sources: Sources,
     ) -> Result<(), Error> {
         let unfilled = self.directories.directory(id).unfilled();
         let snapshot = if unfilled.exists() {
@@ -123,19 +127,20 @@ impl Engine {
             let image = image.transpose()?;
             let root = image.as_ref().map(Mounted::root).transpose()?;
             for (number, mount) in spec.mounts.iter().enumerate() {
-                self.make_mount_source(id, number, mount, root.as_ref())?;
+                self.make_mount_source(id, number, mount, root.as_ref(), &sources)?;
             }
             swarm_disk::remove(&unfilled).map_err(Error::file("remove", &unfilled))
         })
     }
 
-    /// A volume with options is filled from `image`, if there is one.
+    /// A volume that is mounted now is filled from `image`, if there is one.
     fn make_mount_source(
         &self,
         id: &ContainerId,
         number: usize,
         mount: &Mount,
         image: Option<&Root>,
+        sources: &Sources,
     ) -> Result<(), Error> {
         let wanted = match &mount.kind {
             MountKind::Volume(wanted) => wanted,
@@ -145,9 +150,18 @@ impl Engine {
             }
             MountKind::Bind(_) | MountKind::Tmpfs(_) => return Ok(()),
         };
-        let volume = self.volume_of(id, number, wanted)?;
+        let volume = match wanted.driver {
+            VolumeDriver::Local => self.volume_of(id, number, wanted)?,
+            VolumeDriver::Plugin(_) => {
+                let name = wanted.source.clone();
+                let source = sources.get(&name).ok_or(Error::NoSuchVolume { name })?;
+                source.bind(self.new_mount_point(id, number)?)?
+            }
+        };
         if volume.needs_mount() {
             volume.mount()?;
+        }
+        if volume.needs_mount() || !wanted.driver.is_local() {
             image.map_or(Ok(()), |image| fill(&volume, mount, wanted, image))?;
         }
         if !wanted.subpath.is_empty() {
@@ -158,7 +172,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The volume of a container's mount, with a mount point that exists.
+    /// The local volume of a container's mount, with a mount point that exists.
     fn volume_of(
         &self,
         id: &ContainerId,
@@ -174,10 +188,14 @@ impl Engine {
         if options.is_empty() || local.exists() {
             return Ok(Volume::unnamed(local, &BTreeMap::new()));
         }
+        Ok(Volume::unnamed(self.new_mount_point(id, number)?, options))
+    }
+
+    fn new_mount_point(&self, id: &ContainerId, number: usize) -> Result<PathBuf, Error> {
         self.secrets.ensure(id)?;
         let point = self.secrets.device_mount(id, number);
         fs::create_dir(&point).map_err(Error::file("create", &point))?;
-        Ok(Volume::unnamed(point, options))
+        Ok(point)
     }
 
     /// Gives existing volumes the options that a container names, and returns a warning for each
@@ -193,7 +211,7 @@ impl Engine {
                 continue;
             };
             let name = &wanted.source;
-            let found = (!name.is_empty())
+            let found = (!name.is_empty() && wanted.driver.is_local())
                 .then(|| self.volumes.get(name))
                 .transpose()?;
             let Some(volume) = found
@@ -229,8 +247,10 @@ impl Engine {
         let mut mounted = self.mounted_volumes(spec).unwrap_or_default();
         // A start holds the lock for as long as it waits for the volume's server.
         mounted.retain(|name| !self.claims.has_other(name, id));
-        let _mounting = self.lock_volumes(&mounted).await;
+        let mounting = self.lock_volumes(&mounted).await;
         self.unmount_unused(&mounted, id).await;
+        drop(mounting);
+        self.plugin_volumes.release(id.as_str()).await;
     }
 
     /// Unmounts those of these volumes that no other container than `id` needs. The caller holds

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use swarm_agent_images::image::ImageDefaults;
-use swarm_core::model::{ContainerSpec, Mount, MountKind, ResourceRequirements};
+use swarm_core::model::{ContainerSpec, Mount, MountKind, ResourceRequirements, VolumeMount};
 use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_core::standalone::runtime::{CgroupLimits, RuntimeOptions};
 use swarm_executor_base::sys::blocking::blocking;
@@ -99,7 +99,11 @@ fn name_volumes(
         if taken.insert(target.clone()) {
             spec.mounts.push(Mount {
                 target,
-                ..Mount::default()
+                read_only: false,
+                kind: MountKind::Volume(VolumeMount {
+                    driver: options.volume_driver.clone(),
+                    ..VolumeMount::default()
+                }),
             });
         }
     }

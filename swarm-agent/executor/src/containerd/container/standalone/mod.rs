@@ -10,6 +10,8 @@ mod complete;
 mod host_edits;
 mod update;
 
+pub(super) use complete::Completed;
+
 use containerd_client::services::v1::{Container as Stored, UpdateContainerRequest};
 use prost_types::FieldMask;
 

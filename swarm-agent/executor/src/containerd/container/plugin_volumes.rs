@@ -1,0 +1,196 @@
+//! The volumes of plugins in the life of a container. Its creation makes them, and writes each one's
+//! plugin into the mount. Its start has them mounted, and binds them in the container's tmpfs: the
+//! runtime specification names that place, where nothing is if a plugin has failed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes, Source};
+use swarm_core::model::{ContainerSpec, MountKind, VolumeDriver, VolumeMount};
+use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
+use swarm_executor_base::sys::{blocking::blocking, random::random_hex};
+use tokio::sync::OwnedMutexGuard;
+
+use super::standalone::Completed;
+use crate::Error;
+use crate::containerd::{Engine, tolerate};
+use crate::executor::Event;
+use crate::spec::ContainerId;
+
+/// How long a stop lets a start wait for a plugin.
+const INTERRUPT_DELAY: Duration = Duration::from_secs(2);
+
+/// What plugins have mounted for a container, by volume.
+pub(super) type Sources = BTreeMap<String, Source>;
+
+/// The anonymous volumes of a new container. They are removed unless it comes about.
+pub(super) struct NewVolumes(PluginVolumes, Vec<String>);
+
+impl NewVolumes {
+    pub(super) fn keep(mut self) {
+        self.1.clear();
+    }
+}
+
+impl Drop for NewVolumes {
+    fn drop(&mut self) {
+        self.0.remove_later(std::mem::take(&mut self.1));
+    }
+}
+
+impl Engine {
+    /// Makes the volumes of a new container that are plugins'.
+    pub(super) async fn create_plugin_volumes(
+        &self,
+        id: &ContainerId,
+        spec: &mut ContainerSpec,
+        completed: &mut Completed,
+    ) -> Result<NewVolumes, Error> {
+        let mut new = NewVolumes(self.plugin_volumes.clone(), Vec::new());
+        for mount in &mut spec.mounts {
+            let MountKind::Volume(wanted) = &mut mount.kind else {
+                continue;
+            };
+            let Some(plugin) = self.plugin_of(wanted, completed).await? else {
+                continue;
+            };
+            // Those of a standalone container have names by now.
+            let task = wanted.source.is_empty().then_some(id);
+            if task.is_some() {
+                wanted.source = [random_hex()?, random_hex()?].concat();
+                (wanted.labels).insert(ANONYMOUS_VOLUME_LABEL.to_owned(), String::new());
+            }
+            let name = wanted.source.clone();
+            let creating = self.plugin_volumes.create(NewVolume {
+                plugin: &plugin,
+                name: &name,
+                labels: &wanted.labels,
+                options: &wanted.options,
+                task,
+            });
+            let (volume, is_new) = creating.await?;
+            wanted.driver = volume.driver.clone();
+            if task.is_some() || completed.volumes.contains(&name) {
+                new.1.push(name.clone());
+            }
+            if is_new {
+                let driver = volume.driver;
+                self.publish(Event::VolumeCreated { name, driver });
+            }
+        }
+        Ok(new)
+    }
+
+    async fn plugin_of(
+        &self,
+        wanted: &VolumeMount,
+        completed: &mut Completed,
+    ) -> Result<Option<String>, Error> {
+        let name = &wanted.source;
+        let is_anonymous = name.is_empty() || completed.volumes.contains(name);
+        match &wanted.driver {
+            VolumeDriver::Plugin(plugin) => Ok(Some(plugin.clone())),
+            // Such options are the local driver's.
+            VolumeDriver::Local if is_anonymous || !wanted.options.is_empty() => Ok(None),
+            VolumeDriver::Local => {
+                let warnings = &mut completed.warnings;
+                self.plugin_volumes.plugin_of(name, warnings).await
+            }
+        }
+    }
+
+    /// Has each volume of a container that does not run mounted once, for `holder`. The caller
+    /// holds the container's lock, and no lock of a volume.
+    pub(super) async fn mount_plugin_volumes(
+        &self,
+        id: &ContainerId,
+        holder: &str,
+        spec: &ContainerSpec,
+    ) -> Result<Sources, Error> {
+        let mounts = spec.plugin_mounts();
+        let wanted: BTreeSet<_> = mounts.map(|(plugin, it)| (plugin, &it.source)).collect();
+        let mut sources = Sources::new();
+        if wanted.is_empty() {
+            return Ok(sources);
+        }
+        // A start during which containerd was lost has left its mounts.
+        blocking(|| self.secrets.unmount_volumes(id))?;
+        self.plugin_volumes.release(id.as_str()).await;
+        for (plugin, name) in wanted {
+            let source = tokio::select! {
+                source = self.plugin_volumes.mount(holder, plugin, name) => source?,
+                () = self.interrupted(id) => return Err(Error::VolumePlugin {
+                    action: "mount",
+                    name: name.clone(),
+                    reason: format!("the container was stopped before the plugin {plugin} replied"),
+                    is_absent: false,
+                }),
+            };
+            sources.insert(name.clone(), source);
+        }
+        Ok(sources)
+    }
+
+    /// A warning for each volume that was made with other options than the container names.
+    pub(super) fn ignored_plugin_options(&self, spec: &ContainerSpec) -> Vec<String> {
+        let differs = |wanted: &VolumeMount| {
+            let made = self.plugin_volumes.recorded(&wanted.source);
+            !wanted.options.is_empty() && made.is_some_and(|it| it.options != wanted.options)
+        };
+        let mounts = spec.plugin_mounts().filter(|(_, wanted)| differs(wanted));
+        let warnings = mounts.map(|(plugin, wanted)| {
+            let name = &wanted.source;
+            format!("volume {name} keeps its old options: the plugin {plugin} has it already; use another name")
+        });
+        warnings.collect()
+    }
+
+    /// Keeps the container from waiting for a plugin, for as long as it is polled.
+    pub(crate) async fn interrupt(&self, id: &ContainerId) -> Infallible {
+        loop {
+            tokio::time::sleep(INTERRUPT_DELAY).await;
+            drop(self.interrupts.send(id.clone()));
+        }
+    }
+
+    async fn interrupted(&self, id: &ContainerId) {
+        let mut interrupts = self.interrupts.subscribe();
+        while !interrupts.recv().await.is_ok_and(|it| it == *id) {}
+    }
+
+    /// The lock of a container that is to be stopped or removed.
+    pub(super) async fn lock_to_end(&self, id: &ContainerId) -> OwnedMutexGuard<()> {
+        tokio::select! {
+            lock = self.containers.lock(id.as_str()) => lock,
+            never = self.interrupt(id) => match never {},
+        }
+    }
+
+    /// Removes the anonymous volumes of a deleted task, as Docker does, unless another container
+    /// has them.
+    pub(super) async fn remove_task_volumes(&self, id: &ContainerId) {
+        let mut unused = Vec::new();
+        for name in self.plugin_volumes.of_task(id) {
+            if self.volume_users(&name).await.is_ok_and(|it| it.is_empty()) {
+                unused.push(name);
+            }
+        }
+        self.plugin_volumes.remove_later(unused);
+    }
+
+    /// At the agent's start, once the exits of containers are recorded. Waits for no plugin.
+    pub(crate) async fn release_leftover_volumes(&self) -> Result<(), Error> {
+        let containers = self.plugin_volumes.containers();
+        if containers.is_empty() {
+            return Ok(());
+        }
+        let tasks = self.tasks_by_id().await?;
+        let runs = |holder: &str| tasks.contains_key(holder);
+        for id in containers.iter().filter(|id| !runs(id.as_str())) {
+            tolerate("unmount a volume", self.secrets.unmount_volumes(id))?;
+        }
+        self.plugin_volumes.release_leftovers(runs);
+        Ok(())
+    }
+}
