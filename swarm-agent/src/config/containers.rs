@@ -7,9 +7,10 @@ use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use swarm_agent_executor::{
     ContainerdConfig, ContainerdExecutor, Error, ImageRetention, LogRotation,
 };
+use swarm_agent_plugin::Plugins;
 use swarm_core::model::Ulimit;
 
-use crate::config::Options;
+use crate::config::{Options, log_driver::LogDriverOptions};
 
 /// How containers are made on this host.
 #[derive(Clone, Debug, Args)]
@@ -77,6 +78,8 @@ pub(crate) struct ContainerOptions {
         value_name = "DIR"
     )]
     pub(crate) cdi_spec_dirs: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) logs: LogDriverOptions,
 }
 
 impl ContainerOptions {
@@ -122,6 +125,7 @@ fn executor_config(options: &Options) -> ContainerdConfig {
         cdi_spec_dirs: containers.cdi_spec_dirs.clone(),
         registries: options.registries(),
         init_binary: options.init_path.clone(),
+        log_driver: containers.logs.driver(),
         log: LogRotation {
             max_size_bytes: Some(options.log_max_size).filter(|size| *size > 0),
             max_files: options.log_max_file,
@@ -140,8 +144,17 @@ fn executor_config(options: &Options) -> ContainerdConfig {
 }
 
 /// Connects to containerd and takes over the containers of an earlier agent.
-pub(crate) async fn connect_containerd(options: &Options) -> anyhow::Result<ContainerdExecutor> {
-    let connected = ContainerdExecutor::connect(executor_config(options)).await;
+pub(crate) async fn connect_containerd(
+    options: &Options,
+    plugins: Plugins,
+) -> anyhow::Result<ContainerdExecutor> {
+    let config = ContainerdConfig {
+        plugins,
+        ..executor_config(options)
+    };
+    let arguments = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
+    options.containers.logs.check(arguments)?;
+    let connected = ContainerdExecutor::connect(config).await;
     connected.map_err(|error| explain(&error, options))
 }
 

@@ -2,11 +2,12 @@
 
 use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, Volumes};
-use swarm_agent_executor as executor;
+use swarm_agent_executor::{self as executor, NewVolume, PluginVolumes};
 use swarm_api::{
     HttpError,
     volume::{NodeVolume, VolumeCreate},
 };
+use swarm_core::model::VolumeDriver;
 
 use super::LocalHost;
 use crate::cluster::membership::failed;
@@ -19,23 +20,79 @@ impl Volumes for LocalHost {
         Ok(found.into_iter().map(volume).collect())
     }
 
-    async fn create_volume(&self, request: VolumeCreate) -> Result<NodeVolume, HostError> {
-        let VolumeCreate {
-            name,
-            labels,
-            driver_opts,
-            ..
-        } = request;
-        let made = self
-            .executor()
-            .create_volume(&name, &labels, &driver_opts)
-            .await;
-        made.map(volume).map_err(|error| volume_error(&error))
+    async fn plugin_volumes(&self) -> Result<(Vec<NodeVolume>, Vec<String>), HostError> {
+        let Some(plugins) = self.executor().plugin_volumes() else {
+            return Ok((Vec::new(), Vec::new()));
+        };
+        let (found, warnings) = plugins.list().await.map_err(volume_error)?;
+        Ok((found.into_iter().map(volume).collect(), warnings))
     }
 
-    async fn remove_volume(&self, name: &str) -> Result<(), HostError> {
-        let removed = self.executor().remove_volume(name).await;
-        removed.map_err(|error| volume_error(&error))
+    async fn volume(&self, name: &str) -> Result<Option<NodeVolume>, HostError> {
+        if let Some(local) = self.local_volume(name).await? {
+            return Ok(Some(local));
+        }
+        let Some((plugins, plugin)) = self.plugin_of(name).await? else {
+            return Ok(None);
+        };
+        let found = plugins.inspect(&plugin, name).await;
+        Ok(found.map_err(volume_error)?.map(volume))
+    }
+
+    async fn create_volume(&self, request: VolumeCreate) -> Result<(NodeVolume, bool), HostError> {
+        let (name, labels, options) = (&request.name, &request.labels, &request.driver_opts);
+        let owner = match VolumeDriver::named(&request.driver) {
+            VolumeDriver::Local if request.driver.is_empty() => self.plugin_of(name).await?,
+            VolumeDriver::Local => None,
+            VolumeDriver::Plugin(plugin) => {
+                let missing = || HttpError::new(404, format!("plugin {plugin:?} not found"));
+                Some((
+                    self.executor().plugin_volumes().ok_or_else(missing)?,
+                    plugin,
+                ))
+            }
+        };
+        let Some((plugins, plugin)) = owner else {
+            let is_new = self.local_volume(name).await?.is_none();
+            let made = self.executor().create_volume(name, labels, options).await;
+            return Ok((volume(made.map_err(volume_error)?), is_new));
+        };
+        let creating = plugins.create(NewVolume {
+            plugin: &plugin,
+            name,
+            labels,
+            options,
+            task: None,
+        });
+        let (made, is_new) = creating.await.map_err(volume_error)?;
+        Ok((volume(made), is_new))
+    }
+
+    async fn remove_volume(
+        &self,
+        name: &str,
+        force: bool,
+    ) -> Result<Option<VolumeDriver>, HostError> {
+        if self.local_volume(name).await?.is_some() {
+            let removed = self.executor().remove_volume(name).await;
+            removed.map_err(volume_error)?;
+            return Ok(Some(VolumeDriver::Local));
+        }
+        let Some((plugins, plugin)) = self.plugin_of(name).await? else {
+            return Ok(None);
+        };
+        // A container can have it only if it is recorded.
+        let removed = match plugins.recorded(name) {
+            Some(_) => self.executor().remove_volume(name).await,
+            None => plugins.remove(&plugin, name).await,
+        };
+        match removed {
+            Err(executor::Error::VolumePlugin { is_absent, .. }) if is_absent && force => {
+                plugins.forget(name).map_err(volume_error)?;
+            }
+            removed => removed.map_err(volume_error)?,
+        }
+        Ok(Some(VolumeDriver::Plugin(plugin)))
     }
 
     fn is_kept(&self, name: &str) -> bool {
@@ -44,11 +101,30 @@ impl Volumes for LocalHost {
     }
 }
 
+impl LocalHost {
+    async fn local_volume(&self, name: &str) -> Result<Option<NodeVolume>, HostError> {
+        let mut volumes = self.volumes().await?.into_iter();
+        Ok(volumes.find(|volume| volume.name == name))
+    }
+
+    /// The plugin that has a volume for which the client has named no driver.
+    async fn plugin_of(&self, name: &str) -> Result<Option<(&PluginVolumes, String)>, HostError> {
+        let Some(plugins) = self.executor().plugin_volumes() else {
+            return Ok(None);
+        };
+        let found = plugins.plugin_of(name, &mut Vec::new()).await;
+        Ok(found.map_err(volume_error)?.map(|plugin| (plugins, plugin)))
+    }
+}
+
 fn volume(found: executor::Volume) -> NodeVolume {
     NodeVolume {
         name: found.name,
         mountpoint: found.mountpoint.display().to_string(),
         labels: found.labels,
+        driver: found.driver,
+        is_global: found.is_global,
+        status: found.status,
         options: found.options,
         created_at: found.created_at,
     }
@@ -58,14 +134,24 @@ fn volume(found: executor::Volume) -> NodeVolume {
     clippy::wildcard_enum_match_arm,
     reason = "every other error has no status of its own"
 )]
-fn volume_error(error: &executor::Error) -> HostError {
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn volume_error(error: executor::Error) -> HostError {
     match error {
-        executor::Error::VolumeInUse { .. } | executor::Error::VolumeSealed { .. } => {
+        executor::Error::VolumeInUse { .. }
+        | executor::Error::VolumeSealed { .. }
+        | executor::Error::VolumeOfOtherDriver { .. } => {
             HttpError::new(409, error.to_string()).into()
+        }
+        executor::Error::VolumePlugin {
+            action, is_absent, ..
+        } => {
+            // Clients take a 404 of the other requests to mean that the volume is gone.
+            let is_unknown = is_absent && action == "create";
+            HttpError::new(if is_unknown { 404 } else { 500 }, error.to_string()).into()
         }
         executor::Error::InvalidVolumeName { .. } | executor::Error::VolumeOptions { .. } => {
             HttpError::invalid(error.to_string()).into()
         }
-        _ => failed("volume", error),
+        _ => failed("volume", &error),
     }
 }

@@ -29,8 +29,9 @@ pub(super) fn routes() -> Routes {
         .get("/volumes", Admin, list)
         .post("/volumes/create", Admin, create)
         .post("/volumes/prune", Admin, prune)
-        .get("/volumes/{name}", Admin, inspect)
-        .delete("/volumes/{name}", Admin, remove)
+        // The name of a plugin's volume may have slashes.
+        .get("/volumes/{*name}", Admin, inspect)
+        .delete("/volumes/{*name}", Admin, remove)
 }
 
 async fn list(
@@ -39,7 +40,8 @@ async fn list(
     query: Query,
 ) -> HandlerResult {
     let filters = parse_filters(&query, filters::VOLUMES)?;
-    let volumes = volume_host.volumes().await?;
+    let (of_plugins, warnings) = volume_host.plugin_volumes().await?;
+    let volumes = [volume_host.volumes().await?, of_plugins].concat();
     let containers = container_host.containers().await?;
     let in_use = |volume: &NodeVolume| users(&volume.name, &containers).next().is_some();
     let wanted = volumes
@@ -47,13 +49,8 @@ async fn list(
         .filter(|volume| filters::volume(&filters, volume, in_use(volume)));
     ok(&VolumeList {
         volumes: wanted.map(Volume::from_volume).collect(),
-        warnings: None,
+        warnings: Some(warnings).filter(|warnings| !warnings.is_empty()),
     })
-}
-
-async fn find(volume_host: &dyn Volumes, name: &str) -> Result<Option<NodeVolume>, HostError> {
-    let volumes = volume_host.volumes().await?;
-    Ok(volumes.into_iter().find(|volume| volume.name == name))
 }
 
 fn missing(name: &str) -> HttpError {
@@ -64,7 +61,7 @@ async fn inspect(
     State(volume_host): State<Arc<dyn Volumes>>,
     Path(name): Path<String>,
 ) -> HandlerResult {
-    let found = find(&*volume_host, &name).await?;
+    let found = volume_host.volume(&name).await?;
     let volume = found.ok_or_else(|| missing(&name))?;
     ok(&Volume::from_volume(&volume))
 }
@@ -80,12 +77,12 @@ async fn create(
         request.name = random_hex()?;
         request.labels.insert(ANONYMOUS.to_owned(), String::new());
     }
-    let is_new = find(&*volume_host, &request.name).await?.is_none();
-    let volume = volume_host.create_volume(request).await?;
+    let (volume, is_new) = volume_host.create_volume(request).await?;
     if is_new {
         let warnings = review::warnings(Kind::Volume, &volume.labels);
         labels::log(&format!("volume {}", volume.name), &warnings);
-        events.publish(Event::of_volume("create", &volume.name, now()));
+        let (name, driver) = (&volume.name, &volume.driver);
+        events.publish(Event::of_volume("create", name, driver, now()));
     }
     created(&Volume::from_volume(&volume))
 }
@@ -96,27 +93,30 @@ async fn remove(
     Path(name): Path<String>,
     query: Query,
 ) -> HandlerResult {
-    match find(&*volume_host, &name).await? {
-        Some(volume) => remove_volume(&*volume_host, &events, &volume).await?,
-        None if flag(&query, "force") => {}
-        None => return Err(missing(&name).into()),
+    let force = flag(&query, "force");
+    if !remove_volume(&*volume_host, &events, &name, force).await? && !force {
+        return Err(missing(&name).into());
     }
     empty(StatusCode::NO_CONTENT)
 }
 
+/// Returns whether there was such a volume.
 async fn remove_volume(
     volume_host: &dyn Volumes,
     events: &EventBus,
-    volume: &NodeVolume,
-) -> Result<(), HostError> {
-    volume_host.remove_volume(&volume.name).await?;
-    events.publish(Event::of_volume("destroy", &volume.name, now()));
-    Ok(())
+    name: &str,
+    force: bool,
+) -> Result<bool, HostError> {
+    let removed = volume_host.remove_volume(name, force).await?;
+    if let Some(driver) = &removed {
+        events.publish(Event::of_volume("destroy", name, driver, now()));
+    }
+    Ok(removed.is_some())
 }
 
 /// Removes volumes that no container has: those without a name, and with the filter `all` the
 /// others as well. One with driver options stays, as in Docker: its name would otherwise lead to an
-/// empty directory instead of its device.
+/// empty directory instead of its device. So do those of plugins.
 async fn prune(
     State(container_host): State<Arc<dyn Containers>>,
     State(volume_host): State<Arc<dyn Volumes>>,
@@ -133,14 +133,15 @@ async fn prune(
     let mut pruned = VolumesPruned::default();
     for volume in volume_host.volumes().await? {
         let wanted = (all || volume.labels.contains_key(ANONYMOUS))
-            && volume.options.is_empty()
+            && volume.driver.makes_directory(&volume.options)
             && users(&volume.name, &containers).next().is_none()
             && filters::prunable(&filters, &volume.labels, volume.created_at, now())?;
         if !wanted || volume_host.is_kept(&volume.name) {
             continue;
         }
-        match remove_volume(&*volume_host, &events, &volume).await {
-            Ok(()) => {}
+        match remove_volume(&*volume_host, &events, &volume.name, false).await {
+            Ok(true) => {}
+            Ok(false) => continue,
             // A container got it in the meantime.
             Err(HostError::Refused(refusal)) if refusal.status() == 409 => continue,
             Err(error) => return Err(error.into()),

@@ -34,8 +34,11 @@ pub(super) async fn list(
         Some(name) => volume.name == *name,
         None => !volume.labels.contains_key(ANONYMOUS),
     });
+    if let Some(name) = name.as_ref().filter(|_| volumes.is_empty()) {
+        volumes.extend(executor.plugin_volumes().and_then(|it| it.recorded(name)));
+    }
     let items = volumes.into_iter().map(move |volume| {
-        let has_options = !volume.options.is_empty();
+        let has_options = !volume.driver.makes_directory(&volume.options);
         let is_measured = name.is_none() && !has_options;
         let bytes = is_measured.then(|| copier::allocated_bytes(&volume.mountpoint));
         Ok(ReplyItem::Volume(VolumeCopy {

@@ -17,7 +17,8 @@ pub(crate) fn container_error(error: Error) -> HostError {
         | Error::NotRunning { .. }
         | Error::Paused { .. }
         | Error::AlreadyPaused { .. }
-        | Error::NotPaused { .. } => 409,
+        | Error::NotPaused { .. }
+        | Error::VolumeOfOtherDriver { .. } => 409,
         Error::Start {
             exit_code: 126 | 127,
             ..

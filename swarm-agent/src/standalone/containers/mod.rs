@@ -32,6 +32,7 @@ use std::{
 };
 
 use swarm_agent_executor::{self as executor, ContainerId, Executor};
+use swarm_core::model::{LogDriver, VolumeDriver};
 use swarm_core::standalone::networking::{ConnectedEndpoint, EndpointConfig};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
@@ -49,6 +50,8 @@ pub(crate) struct Containers {
     executor: Arc<dyn Executor>,
     networks: Arc<Networks>,
     store: Store,
+    /// The node's default.
+    log_driver: Option<LogDriver>,
     index: Mutex<Index>,
     notices: broadcast::Sender<Notice>,
     /// Cancelled when the host goes down. Exits then leave a container as wanted as it was.
@@ -81,7 +84,7 @@ pub(crate) enum Change {
     Restarted,
     Renamed { old_name: String },
     Updated,
-    VolumeRemoved(String),
+    VolumeRemoved(String, VolumeDriver),
     Removed,
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use swarm_agent_engine_api::{HostError, RemoveOptions};
 use swarm_agent_executor::{self as executor, SIGKILL};
+use swarm_core::model::VolumeDriver;
 use tracing::warn;
 
 use super::{
@@ -19,7 +20,7 @@ impl Containers {
         entry: &Arc<Entry>,
         options: RemoveOptions,
     ) -> Result<(), HostError> {
-        let alone = entry.lock().await?;
+        let alone = self.lock_to_stop(entry).await?;
         let id = entry.id();
         if entry.read(|state| state.is_removing) {
             return Err(conflict(format!(
@@ -75,7 +76,12 @@ impl Containers {
         let named = entry.read(|state| state.record.named_volumes.clone());
         for name in volume_names(&entry.made.spec.mounts).difference(&named) {
             match self.executor.remove_volume(name).await {
-                Ok(()) => self.notify(entry, Change::VolumeRemoved(name.clone())),
+                Ok(()) => {
+                    let mut mounts = entry.made.spec.plugin_mounts();
+                    let found = mounts.find(|(_, mount)| mount.source == *name);
+                    let driver = found.map_or(VolumeDriver::Local, |it| it.1.driver.clone());
+                    self.notify(entry, Change::VolumeRemoved(name.clone(), driver));
+                }
                 // Another container has it through `--volumes-from`.
                 Err(executor::Error::VolumeInUse { .. } | executor::Error::NoSuchVolume { .. }) => {
                 }

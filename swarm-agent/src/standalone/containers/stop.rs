@@ -9,6 +9,7 @@ use swarm_agent_executor::{
 };
 use swarm_api::container::WaitResponse;
 use swarm_core::standalone::restart::is_stop_signal;
+use tokio::sync::MutexGuard;
 
 use super::{
     Change, Containers, Entry, Phase, State,
@@ -83,10 +84,21 @@ impl Containers {
         }
     }
 
+    /// Takes the container's lock. A start that has it gives up on a volume plugin that hangs.
+    pub(super) async fn lock_to_stop<'a>(
+        &self,
+        entry: &'a Entry,
+    ) -> Result<MutexGuard<'a, ()>, HostError> {
+        tokio::select! {
+            locked = entry.lock() => locked,
+            never = self.executor.interrupt_start(entry.id()) => match never {},
+        }
+    }
+
     /// Records that the user wants the container stopped. If it runs, returns the number of its
     /// exits so far.
     async fn cancel(&self, entry: &Arc<Entry>, is_stop: bool) -> Result<Option<u64>, HostError> {
-        let _alone = entry.lock().await?;
+        let _alone = self.lock_to_stop(entry).await?;
         // A container whose `docker restart` is interrupted is still wanted.
         if !is_stop || entry.read(|state| state.restarts_in_progress == 0) {
             self.set_wanted(entry, false).await?;

@@ -2,7 +2,7 @@
 //! executor is sure that no process of the container runs any more, because the managers then start
 //! a replacement, which may use the same volume.
 
-use std::time::Duration;
+use std::{convert::Infallible, time::Duration};
 
 use swarm_agent_executor::{Container, Error as ExecutorError, Exit, Status, rules::uses_volume};
 use swarm_agent_session::Backoff;
@@ -34,7 +34,11 @@ impl Runner {
                 Err(refusal) => return Some(Outcome::Failed(refusal)),
             };
             self.may_run = true;
-            match self.try_to_start(&exclusive).await {
+            let started = tokio::select! {
+                started = self.try_to_start(&exclusive) => started,
+                never = self.interrupt_start() => match never {},
+            };
+            match started {
                 Ok(None) => self.report_error(WAITS_FOR_WRITER.to_owned()),
                 Ok(Some(pid)) => {
                     self.container_status().pid = pid;
@@ -61,13 +65,22 @@ impl Runner {
         }
     }
 
+    /// Once the managers want the task to stop, keeps its start from waiting for a volume plugin.
+    async fn interrupt_start(&self) -> Infallible {
+        self.stop_requested().await;
+        match self.container_id() {
+            Ok(id) => self.host.executor.interrupt_start(&id).await,
+            Err(_) => std::future::pending().await,
+        }
+    }
+
     /// `None` while an earlier task of the slot runs with one of the `exclusive` volumes.
     async fn try_to_start(&self, exclusive: &[String]) -> Result<Option<u32>, ExecutorError> {
         let (id, executor) = (self.container_id()?, &self.host.executor);
         if exclusive.is_empty() {
             return executor.start(&id).await.map(Some);
         }
-        let _starting = self.host.volumes.starting.lock().await;
+        let _starting = self.host.volumes.starting.lock(&self.task.name()).await;
         let others = executor.list().await?;
         if (others.iter()).any(|other| is_predecessor(other, &self.task, exclusive)) {
             return Ok(None);

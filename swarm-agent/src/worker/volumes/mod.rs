@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use swarm_agent_executor::{Error, VolumeDisk};
+use swarm_agent_executor::{Error, KeyedLock, VolumeDisk};
 use swarm_core::{
     dispatch::{self, Assignments, VolumeInfo},
     id::NodeId,
@@ -35,8 +35,8 @@ pub(crate) struct Volumes {
     session: Mutex<Option<UnboundedSender<AgentEvent>>>,
     /// Ends the keepers.
     closed: CancellationToken,
-    /// Held from the check for another writer until a container runs.
-    pub(super) starting: tokio::sync::Mutex<()>,
+    /// By slot. Held from the check for another writer until a container runs.
+    pub(super) starting: KeyedLock,
 }
 
 /// What a keeper and the tasks of its volume share.
@@ -61,7 +61,7 @@ impl Volumes {
             entries: Mutex::default(),
             session: Mutex::default(),
             closed: CancellationToken::new(),
-            starting: tokio::sync::Mutex::default(),
+            starting: KeyedLock::default(),
         }
     }
 

@@ -73,8 +73,11 @@ impl Transfer {
         let (volume, disk) = (&info.volume, &host.volumes.disk);
         let (name, moving) = (&volume.name, volume.moving.as_ref().context("no move")?);
         check_users(host, name, false).await?;
-        let has_options = disk.volume(name)?.is_some_and(|it| !it.options.is_empty());
-        ensure!(!has_options, "its volume {name} has driver options");
+        let has_options = disk.read(name)?.copy.is_some_and(|it| it.has_options);
+        ensure!(
+            !has_options,
+            "its volume {name} has driver options or a plugin"
+        );
         let incoming = Incoming {
             id: volume.id.clone(),
             epoch: volume.epoch,

@@ -14,7 +14,13 @@ use swarm_api::{
         service_spec::ServiceSpec,
     },
 };
-use swarm_core::{control::port_warnings, labels::review, model, volumes::service_warnings};
+use swarm_core::{
+    control::{Code, port_warnings},
+    feature_level::{VOLUME_PLUGINS, not_yet},
+    labels::review,
+    model,
+    volumes::service_warnings,
+};
 
 use crate::{
     Api, LogSelector,
@@ -127,12 +133,29 @@ async fn warnings(
     }
     let nodes = api.control.nodes().await?;
     warnings.extend(port_warnings(spec, &nodes));
-    // A leader of an earlier release has no homes.
-    if has_volumes && let Ok(volumes) = api.control.volumes().await {
-        let swarm = api.control.cluster().await?.cluster;
-        warnings.extend(service_warnings(spec, &swarm, &volumes, &nodes));
+    if has_volumes {
+        warnings.extend(volume_warnings(api, spec, &nodes).await?);
     }
     Ok(Some(warnings).filter(|warnings| !warnings.is_empty()))
+}
+
+async fn volume_warnings(
+    api: &Api,
+    spec: &model::ServiceSpec,
+    nodes: &[model::Node],
+) -> Result<Vec<String>, ApiError> {
+    let has_plugins = spec.task.container.volume_plugins().next().is_some();
+    match api.control.volumes().await {
+        Ok(volumes) => {
+            let swarm = api.control.cluster().await?.cluster;
+            Ok(service_warnings(spec, &swarm, &volumes, nodes))
+        }
+        // A leader of an earlier release has no homes. It would refuse the mount without a reason.
+        Err(error) if error.code == Code::Unimplemented && has_plugins => {
+            Err(not_yet("a volume plugin", VOLUME_PLUGINS).into())
+        }
+        Err(_) => Ok(Vec::new()),
+    }
 }
 
 pub(crate) async fn update(

@@ -132,7 +132,7 @@ pub(crate) async fn adopt(
     })?;
     let refusal = match found.first() {
         Some(ReplyItem::Volume(copy)) if copy.has_options => Some(format!(
-            "volume {name} has driver options on {host}, and needs no home"
+            "volume {name} has driver options or a plugin on {host}, and needs no home"
         )),
         None if !is_empty => Some(format!(
             "{host} has no volume {name}: `volume move` copies it there, and --empty begins without the data"

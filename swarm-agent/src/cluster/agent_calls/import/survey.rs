@@ -61,7 +61,8 @@ impl Importer {
         }
         let mut volume = SurveyedVolume {
             name: name.to_owned(),
-            driver: pair.driver().to_owned(),
+            driver: pair.driver().name().to_owned(),
+            is_global: pair.is_global(),
             options: pair.options(),
             clashes: pair.clashes(),
             ..SurveyedVolume::default()
@@ -153,7 +154,8 @@ fn settings(info: &Value, options: &Options) -> Vec<String> {
         }
     }
     let driver = text(&info["LoggingDriver"]);
-    if !["", "json-file", "local"].contains(&driver.as_str()) {
+    let ours = options.containers.logs.log_driver.as_str();
+    if !["", "json-file", "local", ours].contains(&driver.as_str()) {
         found.push(format!("log-driver {driver}"));
     }
     if ["HttpProxy", "HttpsProxy"]

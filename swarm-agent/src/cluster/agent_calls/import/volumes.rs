@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, bail, ensure};
-use swarm_agent_executor::{Status, Volume, rules::uses_volume};
+use swarm_agent_executor::{NewVolume, Status, Volume, rules::uses_volume};
 use swarm_api::volume::{ANONYMOUS, Volume as DockerVolume, VolumeCreate};
 use swarm_core::import::{Side, Verdict, aside_prefix};
 use swarm_core::labels::table::{IMPORT_FROM, IMPORT_REPLACED};
+use swarm_core::model::{VolumeDriver, is_plugin_named};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -47,8 +48,15 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    pub(super) fn driver(&self) -> &str {
-        self.docker.as_ref().map_or("local", |it| &it.driver)
+    pub(super) fn driver(&self) -> VolumeDriver {
+        let docker = self.docker.as_ref().map(|it| it.driver.clone().into());
+        let own = || Some(self.own.as_ref()?.driver.clone());
+        docker.or_else(own).unwrap_or_default()
+    }
+
+    pub(super) fn is_global(&self) -> bool {
+        let docker = self.docker.as_ref().map(|it| it.scope == "global");
+        docker.unwrap_or_else(|| self.own.as_ref().is_some_and(|it| it.is_global))
     }
 
     pub(super) fn options(&self) -> Map {
@@ -62,13 +70,20 @@ impl Pair {
 
     /// Otherwise both engines mount the same files, or a plugin has them.
     pub(super) fn has_files(&self) -> bool {
-        self.driver() == "local" && self.options().is_empty()
+        self.driver().makes_directory(&self.options())
     }
 
     /// Whether both engines have the name, and ours does not stand for Docker's.
     pub(super) fn clashes(&self) -> bool {
         let own = self.own.as_ref().filter(|_| self.docker.is_some());
-        own.is_some_and(|it| it.options != self.options() || self.has_files() && !is_copy(it))
+        own.is_some_and(|it| {
+            // An engine may have found the volume in its plugin, and not know the options.
+            let is_unknown =
+                !it.driver.is_local() && (it.options.is_empty() || self.options().is_empty());
+            !is_plugin_named(it.driver.name(), self.driver().name())
+                || (it.options != self.options() && !is_unknown)
+                || (self.has_files() && !is_copy(it))
+        })
     }
 
     fn has(&self, side: Side) -> bool {
@@ -94,9 +109,10 @@ fn is_copy(own: &Volume) -> bool {
 impl Importer {
     pub(super) async fn pair(&self, names: Names<'_>) -> anyhow::Result<Pair> {
         let mut own = self.executor.volumes().await?.into_iter();
+        let local = own.find(|volume| volume.name == names.own);
         Ok(Pair {
             docker: self.dockerd.volume(names.docker).await?,
-            own: own.find(|volume| volume.name == names.own),
+            own: local.or_else(|| self.executor.plugin_volumes()?.recorded(names.own)),
         })
     }
 
@@ -118,11 +134,6 @@ impl Importer {
         let lock = Arc::new(Arc::clone(&self.copying).lock_owned().await);
         let pair = self.pair(names).await?;
         ensure!(pair.has(to.other()), "there is no local volume to copy");
-        ensure!(
-            pair.driver() == "local",
-            "it belongs to the plugin {}",
-            pair.driver()
-        );
         ensure!(!pair.clashes(), "both engines have a volume of this name");
         if !pair.has_files() {
             return self.create_copy(names, to, &pair).await;
@@ -188,7 +199,8 @@ impl Importer {
         if names.docker != names.own {
             labels.remove(ANONYMOUS); // or `volume prune` would remove it
         }
-        let created = self.create(names.of(to), to, labels, pair.options());
+        let driver = pair.driver();
+        let created = self.create(names.of(to), to, &driver, labels, pair.options());
         created.await.map(drop)
     }
 
@@ -197,15 +209,31 @@ impl Importer {
         &self,
         name: &str,
         side: Side,
+        driver: &VolumeDriver,
         labels: Map,
         options: Map,
     ) -> anyhow::Result<PathBuf> {
         if side == Side::Own {
-            let created = self.executor.create_volume(name, &labels, &options);
-            return Ok(created.await?.mountpoint);
+            let (labels, options) = (&labels, &options);
+            let created = match driver {
+                VolumeDriver::Local => self.executor.create_volume(name, labels, options).await?,
+                VolumeDriver::Plugin(plugin) => {
+                    let plugins = self.executor.plugin_volumes().context("no plugins")?;
+                    let new = NewVolume {
+                        plugin,
+                        name,
+                        labels,
+                        options,
+                        task: None,
+                    };
+                    plugins.create(new).await?.0
+                }
+            };
+            return Ok(created.mountpoint);
         }
         let request = VolumeCreate {
             name: name.to_owned(),
+            driver: driver.name().to_owned(),
             driver_opts: options,
             labels,
             ..VolumeCreate::default()
@@ -229,7 +257,8 @@ impl Importer {
             number += 1;
         };
         let labels = [(IMPORT_REPLACED.to_owned(), name.to_owned())].into();
-        let data = self.create(&aside, side, labels, Map::new()).await?;
+        let created = self.create(&aside, side, &VolumeDriver::Local, labels, Map::new());
+        let data = created.await?;
         let exchanged = exchange(copies.data(side)?, &data);
         exchanged.with_context(|| format!("cannot set its content aside as {aside}"))?;
         tracing::warn!(
