@@ -109,14 +109,7 @@ fn convert(stack: &Stack, given: &model::Mount) -> Result<Mount, String> {
 
 fn defined<'a>(stack: &'a Stack, name: &str) -> Result<&'a model::Volume, String> {
     let volume = stack.project.volumes.get(name);
-    let volume = volume.ok_or_else(|| format!("undefined volume {name:?}"))?;
-    let driver = volume.driver.as_str();
-    if volume.external != Some(true) && !matches!(driver, "" | "local") {
-        return Err(format!(
-            "the driver {driver:?} of volume {name:?} is not supported: there are no plugins"
-        ));
-    }
-    Ok(volume)
+    volume.ok_or_else(|| format!("undefined volume {name:?}"))
 }
 
 fn set_bind_options(mount: &mut Mount, given: Option<&model::Bind>) -> Result<(), String> {

@@ -9,11 +9,13 @@
 //! | `volumes` | what happens to each volume of a group |
 //! | `service`, `objects` | one service; networks, secrets, configs and node labels |
 //! | `task_volumes` | anonymous volumes, and those of slots |
+//! | `plugin_volumes` | the volumes of plugins |
 //! | `world`, `parking` | what was read; how a service is kept from running |
 
 mod objects;
 pub(crate) mod parking;
 mod plan;
+mod plugin_volumes;
 pub(crate) mod report;
 mod service;
 mod task_volumes;

@@ -18,6 +18,7 @@ pub(crate) fn text(world: &World, plan: &Plan, request: &Request) -> String {
         services.join(", ")
     });
     let volumes = plan.groups.iter().flat_map(|group| &group.volumes);
+    let volumes = volumes.filter(|it| !it.is_of_plugin);
     let anonymous = plan.groups.iter().flat_map(|group| &group.anonymous);
     let copies = (volumes.map(|it| transfer("volume", it)))
         .chain(anonymous.map(|it| transfer("an anonymous volume to", it)))

@@ -9,14 +9,15 @@ use swarm_api::container::mount::Mount;
 use swarm_api::network::local;
 use swarm_api::swarm::{service::Service, service_spec::ServiceSpec, task::Task};
 use swarm_api::{HttpError, json::parse_request};
+use swarm_core::agent_call::SurveyedVolume;
 use swarm_core::import::{self, Docker, Own, Stage};
 use swarm_core::labels::table::IMPORT_DATA;
 use swarm_core::model::FileKind;
 
 use super::objects::ENGINE_PREFIX;
 use super::parking::{self, LABEL, NOWHERE, Record};
-use super::task_volumes;
 use super::world::{Engine, Host, World, has_stopped};
+use super::{plugin_volumes, task_volumes};
 use crate::compose::NAMESPACE;
 
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -195,6 +196,7 @@ impl Candidate {
         it.translate_placement(world);
         it.translate_binds(world);
         it.check_templates(world, service);
+        plugin_volumes::take_along(&mut it, world);
         it.find_volumes(world);
         it.find_anonymous(world);
         it.pin(world);
@@ -375,10 +377,10 @@ impl Candidate {
         }
         for name in &self.record.volumes {
             let found = world.hosts.iter().filter_map(|host| host.volume(name));
-            if let Some(plugin) = found.clone().find(|it| it.driver != "local") {
-                let driver = &plugin.driver;
-                self.refusals
-                    .push(format!("its volume {name} needs the plugin {driver}"));
+            if let Some(of_plugin) = found.clone().find(|it| it.plugin().is_some()) {
+                // With the scope `local`, the plugin may have other data on another node.
+                (self.data).extend((!of_plugin.is_global).then(|| format!("volume {name}")));
+                continue;
             }
             let mut all = found
                 .map(|it| &it.options)
@@ -502,9 +504,8 @@ impl Candidate {
             .any(|it| it.replace(' ', "") == constraint)
         {
             let is_plain = |name| {
-                hosts[0]
-                    .volume(name)
-                    .is_some_and(|it| it.options.is_empty())
+                let volume = hosts[0].volume(name);
+                volume.is_some_and(SurveyedVolume::is_directory)
             };
             let plain = self
                 .record

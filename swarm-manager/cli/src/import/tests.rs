@@ -401,3 +401,22 @@ fn an_anonymous_volume_that_no_agent_can_save_keeps_its_service_in_docker() {
     let db = spec("db", &json!([{"Type": "volume", "Target": "/data"}]));
     assert_refused(&plan_of(db, &["d3"]), "an anonymous volume on old3");
 }
+
+#[test]
+fn the_volume_of_a_plugin_is_named_with_its_driver_and_pins_its_service_unless_it_is_global() {
+    for is_global in [false, true] {
+        let mut both = world();
+        add(&mut both.docker, on_volume("db"), &["d1"]);
+        for (host, node) in both.hosts.iter_mut().zip(&mut both.own.nodes) {
+            let volume = &mut host.survey.volumes[0];
+            (volume.driver, volume.is_global) = ("ebs:latest".to_owned(), is_global);
+            node.description.engine.plugins = typed(&json!([{"Type": "Volume", "Name": "ebs"}]));
+        }
+        let plan = plan(&both, false);
+        assert_eq!(constraints(&plan).len(), usize::from(!is_global));
+        assert_eq!(plan.groups[0].homes, []);
+        let spec = plan.groups[0].services[0].spec_for(&both.own);
+        let options = &spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"];
+        assert_eq!(options["DriverConfig"]["Name"], "ebs:latest");
+    }
+}

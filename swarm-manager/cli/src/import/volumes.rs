@@ -21,6 +21,8 @@ pub(crate) struct Transfer {
     pub(crate) bytes: u64,
     /// What it adds to the disk.
     pub(super) growth: u64,
+    /// A plugin has the volume's data, so only its name and options go across.
+    pub(crate) is_of_plugin: bool,
 }
 
 impl Transfer {
@@ -37,6 +39,7 @@ pub(super) fn transfer(host: &Host, name: &str, bytes: u64, growth: u64) -> Tran
         name: name.to_owned(),
         bytes,
         growth,
+        is_of_plugin: false,
     }
 }
 
@@ -172,7 +175,7 @@ impl Volumes {
                 ));
                 bytes
             }
-            Some(Verdict::Keep) if volume.options.is_empty() => {
+            Some(Verdict::Keep) if volume.is_directory() => {
                 note(format!(
                     "{whose} copy is current, and stays unless the other one changes"
                 ));
@@ -182,7 +185,10 @@ impl Volumes {
                 bytes.saturating_sub(to.unwrap_or_default())
             }
         };
-        self.copied.push(transfer(host, name, bytes, growth));
+        self.copied.push(Transfer {
+            is_of_plugin: volume.plugin().is_some(),
+            ..transfer(host, name, bytes, growth)
+        });
     }
 
     fn add_anonymous(&mut self, host: &Host, service: &Candidate) {
@@ -231,7 +237,7 @@ pub(super) fn homes(world: &World, group: &[Candidate]) -> Vec<Transfer> {
         let users = replicated().filter(|it| it.record.volumes.contains(name));
         let nodes: BTreeSet<_> = users.flat_map(|it| &it.record.nodes).collect();
         let hosts = nodes.into_iter().filter_map(|id| world.host(id));
-        let has_it = |host: &&Host| host.volume(name).is_some_and(|it| it.options.is_empty());
+        let has_it = |host: &&Host| host.volume(name).is_some_and(SurveyedVolume::is_directory);
         let [home] = hosts.filter(has_it).collect::<Vec<_>>()[..] else {
             return None;
         };

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use swarm_api::container::ContainerMount;
 use swarm_api::container::view::{ContainerSummary, SummaryPort};
-use swarm_core::image_reference::ImageReference;
+use swarm_core::{image_reference::ImageReference, model::VolumeDriver};
 
 use crate::app::App;
 use crate::commands::{filter_flag, filter_query, list_format};
@@ -130,7 +130,10 @@ fn row(app: &App, container: &ContainerSummary, trunc: bool) -> Row {
     let labels = container.labels.iter();
     let labels = labels.map(|(key, value)| format!("{key}={value}"));
     let networks = container.network_settings.networks.keys().cloned();
-    let local = container.mounts.iter().filter(|m| m.driver == "local");
+    let local = container
+        .mounts
+        .iter()
+        .filter(|m| m.driver == VolumeDriver::LOCAL);
     let mut row = table::row([
         ("Command", format!("{command:?}")),
         ("CreatedAt", time::zoned(created, app.terminal.zone.clone())),

@@ -90,6 +90,11 @@ pub(super) async fn copy(
                 false,
             ),
         };
+        let verb = if it.is_of_plugin {
+            "stays with its plugin"
+        } else {
+            verb
+        };
         match call(client, &it.node, &step(at, it), progress).await {
             Ok(ImportReply::Copied(began)) => show(&id, verb.to_owned(), true).map(|()| began),
             failed => Err(CliError::Target {

@@ -4,7 +4,7 @@ pub(super) mod homes;
 
 use serde_json::json;
 use swarm_api::volume::{Volume, VolumeCreate, VolumeList, VolumesPruned};
-use swarm_core::labels::table;
+use swarm_core::{labels::table, model::VolumeDriver};
 
 use super::prune::{self, Prune};
 use super::{
@@ -91,7 +91,7 @@ fn create_flags() -> Vec<Flag> {
     vec![
         flag("driver", Kind::Text, "Specify volume driver name")
             .short('d')
-            .default("local"),
+            .default(VolumeDriver::LOCAL),
         flag("opt", Kind::Map, "Set driver specific options")
             .short('o')
             .default("map[]"),
@@ -133,6 +133,9 @@ async fn ls(app: &mut App, matches: &Matches) -> Outcome {
         .map(|text| ("filters", text.as_str()))
         .collect();
     let mut found: VolumeList = app.client.get("/volumes", &query).await?;
+    for warning in found.warnings.iter().flatten() {
+        app.warn(format!("WARNING: {warning}"))?;
+    }
     found
         .volumes
         .sort_by(|a, b| natural::compare(&a.name, &b.name));

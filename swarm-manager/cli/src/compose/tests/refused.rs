@@ -201,10 +201,6 @@ fn what_a_manager_would_refuse_is_found_without_one() {
             "stdin:4: services.web.deploy.placement.constraints.0: ",
         ),
         (
-            &web("volumes: ['v:/v']").replace("{v: }", "{v: {driver: x}}"),
-            "the driver \"x\" of volume \"v\" is not supported",
-        ),
-        (
             &on_network("{driver: bridge}"),
             "stdin:7: networks.n.driver: \"bridge\" is not supported",
         ),
