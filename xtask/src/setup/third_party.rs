@@ -1,5 +1,5 @@
-//! Daemons that tests run beside the product: two releases of dockerd, Avahi, fail2ban and sshd.
-//! They are taken out of their packages and kept below `target/tools`.
+//! Daemons that tests run beside the product: two releases of dockerd, Avahi, fail2ban, sshd and
+//! rclone. They are taken out of their packages and kept below `target/tools`.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
@@ -16,6 +16,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
     ensure_avahi()?;
     ensure_fail2ban()?;
     ensure_sshd()?;
+    ensure_rclone()?;
     ensure_dockerd()?;
     ensure_new_dockerd()
 }
@@ -44,6 +45,15 @@ pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
         apt::keep_binary("docker.io", "dockerd")?;
     }
     Ok(kept)
+}
+
+/// A volume plugin, which mounts with FUSE.
+fn ensure_rclone() -> anyhow::Result<()> {
+    apt::ensure("fuse3", "fusermount3")?;
+    if process::find("rclone").is_some() {
+        return Ok(());
+    }
+    apt::keep_binary("rclone", "rclone")
 }
 
 /// Installed, its package would announce this machine from the next boot on.

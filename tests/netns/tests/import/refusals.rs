@@ -60,7 +60,7 @@ fn nothing_changes_before_a_refusal() {
 
     with_damaged_files(&both);
     for (flags, reason) in [
-        ("--all", "\"rexray\" is not supported"),
+        ("--all", "it needs the plugin rexray"),
         ("--dry-run", "service plugged"),
         (
             "--service app",

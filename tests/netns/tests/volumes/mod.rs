@@ -1,8 +1,11 @@
-//! The homes and moves of volumes.
+//! The homes and moves of volumes, and volume plugins.
 
 mod homes;
+pub(crate) mod mock_plugin;
 mod moves;
+mod plugins;
 mod postgres;
+mod rclone;
 
 use std::{fs, path::PathBuf};
 
