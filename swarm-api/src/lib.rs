@@ -16,7 +16,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`system`] | `/info`, `/version`, `/system/df`, events, metrics |
-//! | [`build`] | builds and their cache |
+//! | [`build`], [`plugin`] | builds and their cache; managed plugins |
 //! | [`filters`], [`swarm`] | the `filters` parameter; the cluster and its objects |
 //! | [`image`], [`network`], [`volume`] | the objects that containers use |
 //! | [`container`] | a container, its spec, and its sub-resources |
@@ -36,6 +36,7 @@ pub mod image;
 pub mod json;
 pub mod logs;
 pub mod network;
+pub mod plugin;
 pub mod swarm;
 pub mod system;
 pub mod traffic;

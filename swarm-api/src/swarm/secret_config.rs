@@ -156,7 +156,7 @@ mod tests {
         for (spec, text) in [
             (
                 json!({"Name": "x", "Driver": {"Name": "vault"}}),
-                "Driver is not supported: there are no plugins",
+                "Driver is not supported: secret plugins cannot be used",
             ),
             (
                 json!({"Name": "x", "Templating": {"Name": "jinja"}}),

@@ -94,7 +94,7 @@ fn secret_flags() -> Vec<Flag> {
     vec![
         flag("driver", Kind::Text, "Secret driver")
             .short('d')
-            .refused("secrets are stored by the managers, and there are no plugins that could store them"),
+            .refused("secrets are stored by the managers, and secret plugins cannot be used"),
         flag("label", Kind::Label, "Secret labels").short('l'),
         TEMPLATE_DRIVER,
     ]

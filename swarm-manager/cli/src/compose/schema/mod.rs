@@ -60,7 +60,7 @@ const fn ignored(shape: &'static Shape) -> Shape {
 
 const UNSUPPORTED: Shape = Refused("");
 const LIMITS: Shape = Refused("set resource limits using deploy.resources");
-const PLUGIN: Shape = Refused("there are no plugins");
+const PLUGIN: Shape = Refused("only volume plugins can be used");
 
 pub(super) const FILE: Shape = Fields(&[
     ("configs", Named(&STORED)),
