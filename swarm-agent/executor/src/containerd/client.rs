@@ -67,6 +67,15 @@ impl Api {
         }
     }
 
+    /// The same connection for another namespace, which containerd creates with its first object.
+    pub(crate) fn in_namespace(&self, namespace: &str) -> Result<Self, Error> {
+        let invalid = |_| Error::invalid_setting(format!("\"{namespace}\" cannot be a namespace"));
+        Ok(Self {
+            namespace: namespace.parse().map_err(invalid)?,
+            ..self.clone()
+        })
+    }
+
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request

@@ -7,6 +7,7 @@ use super::BlobInfo;
 
 pub(crate) const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub(crate) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+pub const PLUGIN_CONFIG: &str = "application/vnd.docker.plugin.v1+json";
 pub const OCI_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 /// A compression follows after `+`.
 pub const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";

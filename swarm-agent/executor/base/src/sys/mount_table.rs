@@ -35,6 +35,18 @@ pub fn first_below(directory: &Path) -> io::Result<Option<PathBuf>> {
     Ok(points.find(|point| point.starts_with(&directory)))
 }
 
+/// The mount points of FUSE at `directory` or below it.
+pub fn fuse_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let table = fs::read("/proc/thread-self/mountinfo")?;
+    let (table, directory) = (
+        String::from_utf8_lossy(&table),
+        fs::canonicalize(directory)?,
+    );
+    let lines = table.lines().filter(|line| line.contains(" - fuse"));
+    let points = lines.filter_map(parse).map(|mount| mount.point);
+    Ok(points.filter(|it| it.starts_with(&directory)).collect())
+}
+
 /// Of two mounts at one place the later one is visible, and `max_by_key` returns the last.
 fn find(table: &str, path: &Path) -> Option<HostMount> {
     let mounts = table.lines().filter_map(parse);

@@ -14,7 +14,7 @@ mod names;
 pub(crate) mod pull;
 pub(crate) mod records;
 pub(crate) mod store;
-mod transfer;
+pub(crate) mod transfer;
 pub(crate) mod unpack;
 
 use std::sync::Arc;

@@ -4,6 +4,7 @@
 
 use containerd_client::services::v1::Image as StoredImage;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use swarm_agent_images::image::compose::PLUGIN_CONFIG;
 use swarm_agent_images::registry::{Content, Descriptor, Manifest, Search};
 
 use super::source::Source;
@@ -45,6 +46,12 @@ impl Download<'_> {
         loop {
             match &manifest.content {
                 Content::Index(entries) => search.descend(entries),
+                Content::Image(parts) if parts.config.media_type == PLUGIN_CONFIG => {
+                    return Err(PullFailure::Malformed {
+                        what: "the image",
+                        reason: String::from("it is a plugin, which `plugin install` pulls"),
+                    });
+                }
                 Content::Image(parts) => {
                     let config = self.config(&parts.config).await?;
                     let is_wanted = match &entry {

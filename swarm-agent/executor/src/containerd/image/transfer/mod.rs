@@ -4,6 +4,6 @@
 mod ingest;
 mod load;
 mod new_image;
-mod push;
+pub(crate) mod push;
 mod save;
 mod tree;

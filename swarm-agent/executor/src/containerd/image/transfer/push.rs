@@ -70,7 +70,7 @@ impl Engine {
     }
 }
 
-fn refusal(failure: PullFailure) -> Error {
+pub(crate) fn refusal(failure: PullFailure) -> Error {
     let PullFailure::Unauthorized { registry } = failure else {
         return Error::Registry(failure);
     };
