@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `cli` | the subcommands |
 //! | `engine`, `api_socket` | the Engine API and the admin socket |
-//! | `standalone` | standalone containers and their networks |
+//! | `standalone`, `plugins` | standalone containers and their networks; managed plugins |
 //! | `cluster` | what runs only in a swarm |
 //! | `worker`, `inspect` | the node's tasks; reports from the pinned maps |
 //! | `network` | the container network, in a swarm and outside one |
@@ -23,6 +23,7 @@ mod host;
 mod inspect;
 mod logging;
 mod network;
+mod plugins;
 mod serve;
 mod standalone;
 mod state;

@@ -37,8 +37,9 @@ pub use control_plane::{
 };
 pub use host::{
     AttachSession, Bans, Builder, BuiltImage, Containers, ExecSession, FileStream, Host, HostError,
-    HostInit, HostJoin, HostRestore, Images, ImportSource, Lifecycle, Networks, PullEvent,
-    PushEvent, RemoveOptions, StopOptions, Swarm, System, Volumes, WaitCondition,
+    HostInit, HostJoin, HostRestore, Images, ImportSource, Lifecycle, Networks, PluginChange,
+    PluginTarget, Plugins, PullEvent, PushEvent, RemoveOptions, StopOptions, Swarm, System,
+    Volumes, WaitCondition,
 };
 pub use metrics::serve_metrics;
 pub use read_only::serve_read_only;

@@ -1,7 +1,7 @@
 //! `maintenance.sock`: a socket beside the Engine API for commands about the agent itself, which
 //! only root may send. A client sends one word, shuts its side down and reads the response.
 
-use std::{io, path::Path, time::Duration};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -11,7 +11,7 @@ use tokio::{
 use tracing::warn;
 
 use super::LocalHost;
-use crate::inspect::verify;
+use crate::{inspect::verify, plugins::ManagedPlugins};
 
 /// Name of the socket in the run directory.
 pub(crate) const SOCKET: &str = "maintenance.sock";
@@ -23,7 +23,7 @@ pub(crate) const VERIFY_JSON: &str = "verify-json";
 pub(crate) const RENEW_KEYS: &str = "renew-keys";
 /// Load programs that log the reasons of their decisions.
 pub(crate) const ENABLE_LOG: &str = "enable-log";
-/// Stop the containers and the manager, because the host goes down.
+/// Stop the containers, the plugins and the manager, because the host goes down.
 pub(crate) const SHUT_DOWN: &str = "shutdown";
 /// Longest request.
 const MAX_REQUEST_BYTES: u64 = 64;
@@ -50,37 +50,52 @@ pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
 }
 
 /// Serves until dropped.
-pub(crate) async fn serve(host: LocalHost, listener: UnixListener) -> io::Result<()> {
+pub(crate) async fn serve(
+    host: LocalHost,
+    plugins: Arc<ManagedPlugins>,
+    listener: UnixListener,
+) -> io::Result<()> {
     loop {
         let (stream, _) = listener.accept().await?;
-        let host = host.clone();
+        let (host, plugins) = (host.clone(), Arc::clone(&plugins));
         tokio::spawn(async move {
-            if let Err(error) = respond(&host, stream).await {
+            if let Err(error) = respond(&host, &plugins, stream).await {
                 warn!(%error, "cannot respond on the maintenance socket");
             }
         });
     }
 }
 
-async fn respond(host: &LocalHost, mut stream: UnixStream) -> io::Result<()> {
+async fn respond(
+    host: &LocalHost,
+    plugins: &ManagedPlugins,
+    mut stream: UnixStream,
+) -> io::Result<()> {
     let mut request = String::new();
     let mut word = (&mut stream).take(MAX_REQUEST_BYTES);
     timeout(REQUEST_TIMEOUT, word.read_to_string(&mut request)).await??;
-    let text = match execute(host, &request).await {
+    let text = match execute(host, plugins, &request).await {
         Ok(text) => format!(" {text}"),
         Err(error) => format!("{}{error}\n", char::from(FAILED)),
     };
     stream.write_all(text.as_bytes()).await
 }
 
-async fn execute(host: &LocalHost, request: &str) -> anyhow::Result<String> {
+async fn execute(
+    host: &LocalHost,
+    plugins: &ManagedPlugins,
+    request: &str,
+) -> anyhow::Result<String> {
     let member = &host.member;
     Ok(match request {
         VERIFY => verify(&member.plane().await?).await?.to_string(),
         VERIFY_JSON => serde_json::to_string(&verify(&member.plane().await?).await?)? + "\n",
         RENEW_KEYS => member.renew_keys().await?,
         SHUT_DOWN => member
-            .shut_down(host.containers.shut_down())
+            .shut_down(async {
+                // The plugins last, because the containers' volumes need them.
+                [host.containers.shut_down().await, plugins.shut_down().await].concat()
+            })
             .await
             .map(|()| String::new())?,
         ENABLE_LOG => member

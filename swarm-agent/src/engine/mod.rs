@@ -14,6 +14,7 @@ mod lifecycle;
 mod local_host;
 mod metrics;
 mod networks;
+mod plugins;
 mod swarm;
 mod system;
 mod task_exec;
@@ -23,6 +24,7 @@ use std::{convert::Infallible, future::pending, io, sync::Arc};
 
 use control_plane::Cluster;
 pub(crate) use local_host::LocalHost;
+pub(crate) use plugins::Installed;
 use swarm_agent_engine_api::Api;
 use tokio::net::TcpListener;
 

@@ -13,6 +13,7 @@ mod images;
 mod labels;
 mod lookup;
 mod networks;
+mod plugins;
 mod release;
 mod swarm;
 mod system;
@@ -45,6 +46,7 @@ fn all() -> Routes {
         .merge(images::routes())
         .merge(build::routes())
         .merge(volumes::routes())
+        .merge(plugins::routes())
         .merge(bans::routes())
 }
 

@@ -1,4 +1,4 @@
-//! `/_ping`, `/version`, `/info`, `/system/df`, and the stub of `/plugins`.
+//! `/_ping`, `/version`, `/info` and `/system/df`.
 
 use axum::{
     Extension,
@@ -38,7 +38,6 @@ pub(super) fn routes() -> Routes {
         .get("/info", Redacted(&shapes::INFO), info)
         .get("/events", Anyone, events::events)
         .get("/system/df", Admin, disk_usage)
-        .get("/plugins", Admin, plugins)
 }
 
 /// The headers of a ping, in addition to those of every response.
@@ -132,9 +131,4 @@ async fn disk_usage(
         }
     }
     ok(&usage.reply(&kinds, version, flag(&query, "verbose"))?)
-}
-
-/// There are no plugins.
-async fn plugins() -> HandlerResult {
-    ok(&[(); 0])
 }

@@ -10,8 +10,8 @@ use axum::extract::FromRef;
 
 use self::{event_bus::EventBus, exec_store::ExecStore, resolved_images::ResolvedImages};
 use crate::{
-    Bans, Builder, Containers, ControlPlane, Host, Images, Lifecycle, Networks, Swarm, System,
-    Volumes,
+    Bans, Builder, Containers, ControlPlane, Host, Images, Lifecycle, Networks, Plugins, Swarm,
+    System, Volumes,
 };
 
 /// The state of the router. A handler extracts the parts that it uses, for example
@@ -28,6 +28,7 @@ pub struct Api {
     pub(crate) bans: Arc<dyn Bans>,
     pub(crate) system: Arc<dyn System>,
     pub(crate) builder: Arc<dyn Builder>,
+    pub(crate) plugins: Option<Arc<dyn Plugins>>,
     pub(crate) events: EventBus,
     pub(crate) execs: ExecStore,
     pub(crate) resolved_images: ResolvedImages,
@@ -52,11 +53,19 @@ impl Api {
             bans: host.clone(),
             system: host,
             builder,
+            plugins: None,
             events: EventBus::default(),
             execs: ExecStore::default(),
             resolved_images: ResolvedImages::default(),
             tls_address: None,
         }
+    }
+
+    /// Adds this node's managed plugins. Without them none is listed or can be installed.
+    #[must_use]
+    pub fn with_plugins(mut self, plugins: Arc<dyn Plugins>) -> Self {
+        self.plugins = Some(plugins);
+        self
     }
 
     /// Names the address of this node's TLS port, which new users are pointed to.

@@ -3,6 +3,8 @@
 
 mod operations;
 
+pub(super) use operations::push_step;
+
 use std::{io, pin::pin, sync::Arc};
 
 use async_trait::async_trait;
@@ -48,7 +50,7 @@ impl LocalHost {
     }
 }
 
-fn request(reference: &str, auth: &str) -> PullRequest {
+pub(super) fn request(reference: &str, auth: &str) -> PullRequest {
     PullRequest {
         image: reference.to_owned(),
         auth: credentials(auth),
@@ -268,7 +270,11 @@ async fn local_digest(executor: &dyn Executor, name: &str) -> Option<String> {
 }
 
 fn layer(progress: PullProgress) -> PullEvent {
-    let step = match progress.step {
+    PullEvent::Layer(progress.layer, layer_step(progress.step))
+}
+
+pub(super) const fn layer_step(step: PullStep) -> LayerStep {
+    match step {
         PullStep::Present => LayerStep::Present,
         PullStep::Downloading {
             done_bytes,
@@ -279,8 +285,7 @@ fn layer(progress: PullProgress) -> PullEvent {
         },
         PullStep::Downloaded => LayerStep::Downloaded,
         PullStep::Complete => LayerStep::Complete,
-    };
-    PullEvent::Layer(progress.layer, step)
+    }
 }
 
 fn registry_error(reference: &str, error: &executor::Error) -> HostError {

@@ -33,11 +33,12 @@ pub(super) fn push(
         };
         select(pin!(pushing), pin!(finished.closed())).await;
     });
-    let steps = ReceiverStream::new(steps).map(|(layer, it)| PushEvent::Layer(layer, step(it)));
+    let steps =
+        ReceiverStream::new(steps).map(|(layer, it)| PushEvent::Layer(layer, push_step(it)));
     steps.chain(ReceiverStream::new(end)).boxed()
 }
 
-fn step(step: executor::PushStep) -> PushStep {
+pub(in crate::engine) fn push_step(step: executor::PushStep) -> PushStep {
     match step {
         executor::PushStep::Preparing => PushStep::Preparing,
         executor::PushStep::Pushing {

@@ -156,7 +156,7 @@ fn announce_name(api: &Api, id: &str, new: &NewImage) -> String {
 
 /// The body of a request, and the future that receives it. After the stream is dropped the rest is
 /// read, too: a client that cannot write its whole request does not read the response.
-fn upload(request: Request) -> (FileStream, impl Future<Output = ()>) {
+pub(in crate::routes) fn upload(request: Request) -> (FileStream, impl Future<Output = ()>) {
     let (sender, receiver) = mpsc::channel(CHUNKS);
     let mut chunks = request.into_body().into_data_stream();
     let receiving = async move {

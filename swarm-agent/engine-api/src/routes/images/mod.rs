@@ -23,6 +23,7 @@ use swarm_api::{
     system::events::Event,
 };
 
+pub(super) use self::archives::upload;
 use crate::{
     Api, Images,
     access::{
