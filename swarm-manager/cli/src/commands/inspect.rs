@@ -4,6 +4,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use swarm_api::network::NetworkResource;
+use swarm_api::plugin::Plugin;
 use swarm_api::swarm::{node::Node, secret_config::File, service::Service, task::Task};
 use swarm_api::volume::Volume;
 
@@ -27,7 +28,7 @@ pub(super) const INSPECT: Command = leaf(
 type Execute = fn(&Template, Value) -> Result<String, TemplateError>;
 
 /// The types, in the order in which a name is looked up, with the route of an object.
-const TYPES: [(&str, &str, Execute); 9] = [
+const TYPES: [(&str, &str, Execute); 10] = [
     ("container", "/containers/*/json", Template::execute_untyped),
     ("image", "/images/*/json", Template::execute_untyped),
     (
@@ -39,6 +40,11 @@ const TYPES: [(&str, &str, Execute); 9] = [
     ("service", "/services/*", Template::execute_over::<Service>),
     ("task", "/tasks/*", Template::execute_over::<Task>),
     ("node", "/nodes/*", Template::execute_over::<Node>),
+    (
+        "plugin",
+        "/plugins/*/json",
+        Template::execute_over::<Plugin>,
+    ),
     ("secret", "/secrets/*", Template::execute_over::<File>),
     ("config", "/configs/*", Template::execute_over::<File>),
 ];

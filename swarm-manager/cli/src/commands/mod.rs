@@ -13,6 +13,7 @@ mod inspect;
 mod login;
 mod network;
 mod node;
+mod plugin;
 pub(crate) mod plugins;
 mod secret_config;
 mod service;
@@ -198,6 +199,12 @@ const TOP_LEVEL: &[Command] = &[
         "Manage networks",
         Section::Management,
         network::COMMANDS,
+    ),
+    group(
+        "plugin",
+        "Manage plugins",
+        Section::Management,
+        plugin::COMMANDS,
     ),
     group(
         "system",
