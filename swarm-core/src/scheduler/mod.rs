@@ -44,7 +44,9 @@ pub(crate) fn schedule(
         else {
             continue;
         };
-        if !task.is_wanted() || !draft.may_touch(id) {
+        // A removed service's task may still look wanted, but no policy keeps it with its data.
+        let is_wanted = task.is_wanted() && draft.service(&task.service).is_some();
+        if !is_wanted || !draft.may_touch(id) {
             continue;
         }
         if task.node.is_empty() || !volumes::followed(draft, task).is_empty() {

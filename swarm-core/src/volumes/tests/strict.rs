@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     model::{TaskState, UpdateConfig, UpdateOrder, VolumePolicy},
-    store::{Object, Transaction},
+    store::{Capacity, Object, Transaction},
     testing::{healthy, new_node},
     volumes::admit,
 };
@@ -23,6 +23,31 @@ fn a_task_waits_for_a_home_that_is_drained_or_down() {
     world.cluster.register("n2");
     world.run();
     assert_eq!(world.places(&db), ["n2"]);
+}
+
+/// Its policy has gone with the service, and a transaction that is full before it reaches the task
+/// has room again once the reaper has removed others.
+#[test]
+fn the_waiting_task_of_a_removed_service_goes_to_no_other_node() {
+    for bytes in [1, 1000, 2000, 3000, 4000] {
+        let (mut world, db) = World::with(database("db", "keep"));
+        world.lose("n2");
+        for _ in 0..4 {
+            world.update(&db, |spec| spec.task.force_update += 1);
+        }
+        let cluster = &mut world.cluster;
+        cluster.set_capacity(Capacity {
+            bytes,
+            ..Capacity::default()
+        });
+        cluster.commit(control::remove_service(&cluster.store, &db, cluster.now).unwrap());
+        while let Some(transaction) = cluster.propose() {
+            cluster.commit(transaction);
+            for task in cluster.store.tasks_of_service(&db) {
+                assert!(task.node.is_empty() || task.node == id("n2"), "{bytes}");
+            }
+        }
+    }
 }
 
 #[test]
