@@ -16,7 +16,6 @@ pub(crate) mod logs;
 pub(crate) mod middleware;
 mod quota;
 pub(crate) mod raft;
-mod users;
 
 use swarm_core::control::ControlError;
 use swarm_proto::{ConvertError, status};

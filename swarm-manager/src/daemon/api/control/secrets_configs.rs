@@ -1,0 +1,71 @@
+//! The control service's calls for secrets and configs.
+
+use swarm_core::{
+    control,
+    id::FileId,
+    model::{FileKind, FileSpec, StoredFile, Version},
+};
+use swarm_proto::{Wire as _, convert::required, wire};
+use tonic::Response;
+
+use super::{ControlApi, Items, Reply};
+use crate::{clock::SystemRandom, daemon::api::malformed};
+
+pub(super) async fn list(
+    api: &ControlApi,
+    request: wire::FileQuery,
+) -> Reply<Items<wire::StoredFile>> {
+    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
+    api.list(|store, _| {
+        let files = store.files().filter(|file| file.kind == kind);
+        files.map(StoredFile::public).collect()
+    })
+    .await
+}
+
+pub(super) async fn get(api: &ControlApi, request: wire::FileQuery) -> Reply<wire::StoredFile> {
+    let wire::FileQuery { kind, reference } = request;
+    let kind = FileKind::from_wire(kind).map_err(malformed)?;
+    let file = api
+        .read(|store, _| control::find_file(store, kind, &reference).map(StoredFile::public))
+        .await?;
+    Ok(Response::new(file.to_wire()))
+}
+
+pub(super) async fn create(
+    api: &ControlApi,
+    request: wire::CreateFileRequest,
+) -> Reply<wire::StoredFile> {
+    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
+    let spec: FileSpec = required(request.spec, "spec").map_err(malformed)?;
+    let id: FileId = api
+        .write(|store, now| control::create_file(store, kind, spec.clone(), now, &mut SystemRandom))
+        .await?;
+    api.stored(|store| store.file(kind, &id).map(StoredFile::public))
+}
+
+pub(super) async fn update(
+    api: &ControlApi,
+    request: wire::UpdateFileRequest,
+) -> Reply<wire::StoredFile> {
+    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
+    let id = FileId::from_wire(request.id).map_err(malformed)?;
+    let spec: FileSpec = required(request.spec, "spec").map_err(malformed)?;
+    let version = Version(request.version);
+    api.write(|store, now| {
+        control::update_file(store, kind, &id, version, &spec, now).map(|txn| ((), txn))
+    })
+    .await?;
+    api.stored(|store| store.file(kind, &id).map(StoredFile::public))
+}
+
+pub(super) async fn remove(api: &ControlApi, request: wire::FileQuery) -> Reply<wire::Empty> {
+    let wire::FileQuery { kind, reference } = request;
+    let kind = FileKind::from_wire(kind).map_err(malformed)?;
+    api.write(|store, now| {
+        let id = control::find_file(store, kind, &reference)?.id.clone();
+        control::remove_file(store, kind, &id, now).map(|txn| ((), txn))
+    })
+    .await?;
+    Ok(Response::new(wire::Empty {}))
+}

@@ -1,0 +1,95 @@
+//! The control service's calls for services.
+
+use swarm_core::{
+    control,
+    id::ServiceId,
+    model::{Service, ServiceSpec, Version},
+    store::Store,
+};
+use swarm_proto::{Wire as _, client::ServiceCounts, convert::required, wire};
+use tonic::Response;
+
+use super::{ControlApi, Items, Reply};
+use crate::{
+    clock::{SystemRandom, now},
+    daemon::api::malformed,
+};
+
+pub(super) async fn list(api: &ControlApi) -> Reply<Items<wire::Service>> {
+    api.list(|store, _| store.services().cloned().collect::<Vec<Service>>())
+        .await
+}
+
+pub(super) async fn list_statuses(api: &ControlApi) -> Reply<Items<wire::ServiceStatus>> {
+    api.list(|store, _| {
+        let services = store.services();
+        services.map(|service| counts(store, service)).collect()
+    })
+    .await
+}
+
+pub(super) async fn get(api: &ControlApi, request: wire::Reference) -> Reply<wire::Service> {
+    let reference = request.text;
+    let service: Service = api
+        .read(|store, _| control::find_service(store, &reference).cloned())
+        .await?;
+    Ok(Response::new(service.to_wire()))
+}
+
+pub(super) async fn create(
+    api: &ControlApi,
+    request: wire::CreateServiceRequest,
+) -> Reply<wire::Service> {
+    let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
+    let id = api
+        .write(|store, now| control::create_service(store, spec.clone(), now, &mut SystemRandom))
+        .await?;
+    api.stored(|store| store.service(&id).cloned())
+}
+
+pub(super) async fn preview(
+    api: &ControlApi,
+    request: wire::CreateServiceRequest,
+) -> Reply<wire::ServicePreview> {
+    let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
+    let preview = api
+        .read(|store, _| control::preview_service(store, spec, now(), &mut SystemRandom))
+        .await?;
+    Ok(Response::new(preview.to_wire()))
+}
+
+pub(super) async fn update(
+    api: &ControlApi,
+    request: wire::UpdateServiceRequest,
+) -> Reply<wire::Service> {
+    let id = ServiceId::from_wire(request.id).map_err(malformed)?;
+    let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
+    let (version, rollback) = (Version(request.version), request.rollback);
+    api.write(|store, now| {
+        control::update_service(store, &id, version, spec.clone(), rollback, now)
+            .map(|txn| ((), txn))
+    })
+    .await?;
+    api.stored(|store| store.service(&id).cloned())
+}
+
+pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
+    let reference = request.text;
+    api.write(|store, now| {
+        let id = control::find_service(store, &reference)?.id.clone();
+        control::remove_service(store, &id, now).map(|txn| ((), txn))
+    })
+    .await?;
+    Ok(Response::new(wire::Empty {}))
+}
+
+/// The task counts that `service ls` shows.
+fn counts(store: &Store, service: &Service) -> ServiceCounts {
+    let counts = control::task_counts(store, service, now());
+    ServiceCounts {
+        service: service.id.clone(),
+        running: counts.running,
+        desired: counts.desired,
+        completed: counts.completed,
+    }
+}
