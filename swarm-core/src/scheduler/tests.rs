@@ -120,6 +120,22 @@ fn a_task_waits_for_a_node_with_all_its_plugins() {
 }
 
 #[test]
+fn a_task_waits_for_a_node_with_its_log_plugin() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    let spec = spec(2, |spec| {
+        spec.task.log_driver.get_or_insert_default().name = "loki".into();
+    });
+    let id = cluster.create(spec).unwrap();
+    let text = "no suitable node (missing plugin on 2 nodes)";
+    assert_eq!(waiting(&cluster, &id), [text; 2]);
+    cluster.edit_node("n2", |node| {
+        node.description.as_mut().unwrap().plugins.log = ["loki:latest".into()].into();
+    });
+    cluster.run();
+    assert_eq!(counts(&cluster, &id, &["n1", "n2"]), [0, 2]);
+}
+
+#[test]
 fn a_waiting_task_is_placed_when_a_node_appears() {
     let mut cluster = Cluster::new(&["n1"]);
     cluster.edit_node("n1", |node| node.spec.availability = Availability::Pause);

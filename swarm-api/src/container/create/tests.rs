@@ -316,7 +316,7 @@ const HOST_REFUSALS: &str = r#"
 400 | "DeviceCgroupRules": ["c 7 r"] | invalid device cgroup rule format
 400 | "DeviceRequests": [{"Driver": "x"}] | could not select device driver "x"
 500 | "SecurityOpt": ["x=y"] | invalid --security-opt
-400 | "LogConfig": {"Type": "asdf"} | logger: no log driver named 'asdf' is registered
+400 | "LogConfig": {"Type": "as df"} | logger: no log driver named 'as df' is registered
 400 | "NetworkMode": "container:a", "PublishAllPorts": true | conflicting options: port publishing
 400 | "NetworkMode": "host", "Sysctls": {"net.core.somaxconn": "5"} | sysctl "net.core.somaxconn" not allowed
 400 | "PortBindings": {"80/tcp": [{"HostPort": "90-80"}]} | invalid port specification: "90-80"

@@ -13,6 +13,7 @@ use crate::{
 };
 
 mod collector;
+mod plugin;
 mod tag;
 
 pub use collector::{
@@ -22,6 +23,7 @@ pub use collector::{
     gelf::{Gelf, GelfCompression},
     splunk::{SPLUNK_TOKEN, Splunk, SplunkFormat},
 };
+pub use plugin::plugin;
 pub use tag::TagFields;
 
 /// Where the output of a container goes. Unless it is discarded, it is also kept in rotated files
@@ -49,6 +51,8 @@ pub enum LogTarget {
     },
     /// To a log collector.
     Collector(Box<Collector>),
+    /// To the log plugin of this name.
+    Plugin(String),
     /// Nowhere: the output is lost.
     Discard,
 }
@@ -133,7 +137,7 @@ impl Selection {
 /// Why a log driver cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogRefusal {
-    /// Docker's text for a driver that it does not have.
+    /// Docker's text for a name that neither a built-in driver nor a plugin can have.
     #[error("logger: no log driver named '{0}' is registered")]
     Driver(String),
     /// Docker's text for an option that the driver does not have.
@@ -302,8 +306,11 @@ impl LogPlan {
             }
             name => name,
         };
-        check_names(name, driver)?;
         let option = |name: &str| driver.options.get(name).filter(|value| !value.is_empty());
+        if plugin(driver).is_some() {
+            return Self::of_plugin(driver, &option);
+        }
+        check_names(name, driver)?;
         let tag = option("tag").cloned();
         if let Some(tag) = &tag {
             tag::render(tag, &TagFields::default())?;
@@ -373,7 +380,7 @@ impl LogPlan {
             (Some(template), _) => template.as_str(),
             (None, LogTarget::Journald | LogTarget::Syslog { .. }) => "{{.ID}}",
             (None, LogTarget::Collector(collector)) => collector.default_tag(),
-            (None, LogTarget::Files | LogTarget::Discard) => return None,
+            (None, LogTarget::Files | LogTarget::Plugin(_) | LogTarget::Discard) => return None,
         };
         // The template was checked when the plan was made.
         tag::render(template, fields).ok()

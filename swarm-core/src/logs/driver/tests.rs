@@ -15,6 +15,27 @@ fn driver(name: &str, options: &[(&str, &str)]) -> LogDriver {
 }
 
 #[test]
+fn any_other_name_is_a_plugin_whose_options_are_its_own() {
+    for name in drivers().chain(["", "none", "gcplogs", "etwlogs"]) {
+        assert_eq!(plugin(&driver(name, &[])), None);
+    }
+    let options = [
+        ("loki-url", "http://loki"),
+        ("tag", "{{.ID | upper}}"),
+        ("max-size", "1k"),
+        ("cache-max-file", "7"),
+        ("mode", "non-blocking"),
+    ];
+    let plan = LogPlan::of(Some(&driver("grafana/loki:3", &options))).unwrap();
+    assert_eq!(plan.target, LogTarget::Plugin("grafana/loki:3".into()));
+    assert_eq!((plan.max_size, plan.max_files), (None, Some(7)));
+    assert_eq!(plan.buffer_bytes, Some(DEFAULT_BUFFER));
+    assert!(plan.tag.is_none() && !plan.no_files);
+    let uncached = driver("loki", &[("cache-disabled", "true")]);
+    assert!(LogPlan::of(Some(&uncached)).unwrap().no_files);
+}
+
+#[test]
 fn drivers_and_options_that_cannot_be_honoured_are_refused_by_name() {
     for (name, options, expected) in [
         (
@@ -23,9 +44,9 @@ fn drivers_and_options_that_cannot_be_honoured_are_refused_by_name() {
             "the log driver 'gcplogs' is not supported",
         ),
         (
-            "loki",
+            "json file",
             &[],
-            "logger: no log driver named 'loki' is registered",
+            "logger: no log driver named 'json file' is registered",
         ),
         (
             "json-file",
