@@ -25,7 +25,9 @@ const INFORMATIONAL: u8 = 6;
 /// Refuses a log driver that does not exist, or that this host cannot serve.
 pub fn check_logger(driver: Option<&LogDriver>) -> Result<(), Error> {
     let (path, reason) = match LogPlan::of(driver)?.target {
-        LogTarget::Files | LogTarget::Collector(_) | LogTarget::Discard => return Ok(()),
+        LogTarget::Files | LogTarget::Collector(_) | LogTarget::Plugin(_) | LogTarget::Discard => {
+            return Ok(());
+        }
         LogTarget::Journald => (
             PathBuf::from(JOURNAL),
             "journald is not enabled on this host",
@@ -118,7 +120,10 @@ impl Forward {
 
     fn open_with(journal: &Path, target: &LogTarget, origin: &Origin) -> io::Result<Option<Self>> {
         let (server, form) = match target {
-            LogTarget::Files | LogTarget::Collector(_) | LogTarget::Discard => return Ok(None),
+            LogTarget::Files
+            | LogTarget::Collector(_)
+            | LogTarget::Plugin(_)
+            | LogTarget::Discard => return Ok(None),
             LogTarget::Journald => {
                 let mut fields = Vec::new();
                 for (name, value) in journal_fields(origin) {

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! With the drivers `journald` and `syslog` the shim also sends each line to that server
-//! (`forward`), and with `fluentd`, `gelf`, `splunk` and `awslogs` to a `collector`. Attached
-//! clients get the output from its socket, unchanged (`live`).
+//! (`forward`), and with `fluentd`, `gelf`, `splunk`, `awslogs` and plugins to a `collector`.
+//! Attached clients get the output from its socket, unchanged (`live`).
 //!
 //! The writer is a process of its own, so the agent may be killed at any instant: nothing passes
 //! through the agent on its way to the log.

@@ -23,7 +23,7 @@ use swarm_executor_base::Timestamp;
 use swarm_executor_base::sys::time;
 
 use super::LogSource;
-use super::collector::{self, Delivery, Environment, Warn};
+use super::collector::{self, Delivery, Environment, Warn, plugin};
 use super::forward::{Forward, Origin};
 use super::framing::LineSplitter;
 use super::live::Clients;
@@ -42,7 +42,7 @@ const STDERR_DESCRIPTOR: i32 = 4;
 const READY_DESCRIPTOR: i32 = 5;
 const READ_BYTES: usize = 64 * 1024;
 
-/// Written by the executor beside the log, or for a collector into [`Self::streams`].
+/// Written by the executor beside the log, or for a collector or a plugin into [`Self::streams`].
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LogShimConfig {
     pub log: PathBuf,
@@ -62,9 +62,12 @@ pub struct LogShimConfig {
     /// Whether the output comes through FIFOs in that directory.
     #[serde(default)]
     pub reads_fifos: bool,
-    /// Only for a collector.
+    /// Only for a collector or a plugin.
     #[serde(default)]
     pub environment: Environment,
+    /// Only for a plugin.
+    #[serde(default)]
+    pub plugin: Option<Box<plugin::Config>>,
 }
 
 /// Takes a container's lines.
@@ -78,6 +81,8 @@ pub(super) trait Output {
 struct Sink {
     /// Dropped before the files, which get its last warnings.
     collector: Option<Delivery>,
+    /// Dropped after the last lines were delivered.
+    _plugin: Option<plugin::StopOnDrop>,
     /// `None` if nothing is kept. The collector's thread writes its warnings there.
     files: Option<Arc<Mutex<LogWriter>>>,
     server: Option<Forward>,
@@ -94,21 +99,20 @@ impl Sink {
             let writer = writer.with_attributes(config.origin.attributes.clone());
             Some(Arc::new(Mutex::new(writer)))
         };
-        let collector = if let LogTarget::Collector(target) = &config.target {
-            let warn = warn_in(files.as_ref().map(Arc::downgrade).unwrap_or_default());
-            let (origin, environment) = (&config.origin, &config.environment);
-            Some(collector::start(
-                target,
-                origin,
-                environment,
-                config.buffer_bytes,
-                warn,
-            )?)
+        let warn = warn_in(files.as_ref().map(Arc::downgrade).unwrap_or_default());
+        let (environment, buffer) = (&config.environment, config.buffer_bytes);
+        let (collector, stop) = if let LogTarget::Collector(target) = &config.target {
+            let delivery = collector::start(target, &config.origin, environment, buffer, warn)?;
+            (Some(delivery), None)
+        } else if let Some((target, streams)) = config.plugin.zip(config.streams) {
+            let (delivery, stop) = plugin::start(*target, &streams, environment, buffer, warn)?;
+            (Some(delivery), Some(stop))
         } else {
-            None
+            (None, None)
         };
         Ok(Self {
             collector,
+            _plugin: stop,
             files,
             server,
         })

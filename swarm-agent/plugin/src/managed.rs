@@ -5,10 +5,12 @@ use std::{
     time::Duration,
 };
 
+use serde::{Deserialize, Serialize};
+
 use crate::Kind;
 
 /// An installed plugin.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Managed {
     /// The name with its tag.
     pub name: String,
@@ -24,7 +26,7 @@ pub struct Managed {
 }
 
 /// Where the files of a managed plugin are on the host.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PathMap {
     /// The plugin's root directory.
     pub rootfs: PathBuf,
@@ -32,7 +34,7 @@ pub struct PathMap {
 }
 
 /// The directory below which the host sees the plugin's mounts.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Propagated {
     /// `propagatedMount` of the plugin's configuration.
     pub inside: PathBuf,

@@ -198,6 +198,7 @@ struct Worker {
 
 impl Worker {
     fn run(mut self) {
+        self.protocol.begin();
         loop {
             let has_ended = self.collect() == Some(RecvTimeoutError::Disconnected);
             while !self.ready.is_empty() {

@@ -43,7 +43,15 @@ impl Environment {
         Self {
             variables: variables.filter(|(name, _)| is_needed(name)).collect(),
             home: std::env::home_dir(),
+            ..Self::for_plugin()
+        }
+    }
+
+    /// A plugin may listen on a TCP port.
+    pub fn for_plugin() -> Self {
+        Self {
             network_namespace: Some(format!("/proc/{}/ns/net", std::process::id()).into()),
+            ..Self::default()
         }
     }
 

@@ -1,7 +1,9 @@
-//! Sends a container's lines to a log collector: Fluentd, a GELF server, Splunk or CloudWatch Logs.
+//! Sends a container's lines to a log collector: Fluentd, a GELF server, Splunk, CloudWatch Logs
+//! or a log plugin.
 //!
 //! `delivery` buffers, batches and retries for all of them, in a thread of its own. Each of the
-//! others implements `protocol` over a `stream` or `http`. Nothing here runs for other drivers.
+//! others implements `protocol` over a `stream`, `http` or a FIFO. Nothing here runs for other
+//! drivers.
 
 mod cloudwatch;
 mod delivery;
@@ -9,6 +11,7 @@ mod environment;
 mod fluentd;
 mod gelf;
 mod http;
+pub mod plugin;
 mod protocol;
 mod splunk;
 mod stream;

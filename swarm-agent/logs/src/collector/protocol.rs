@@ -95,6 +95,9 @@ pub(super) trait Protocol: Send {
         Ok(())
     }
 
+    /// Runs in the thread that sends, before the first line.
+    fn begin(&mut self) {}
+
     /// Connects if need be. After a failure some of the lines may have arrived.
     fn send(&mut self, lines: &[Line]) -> Result<(), Failure>;
 
