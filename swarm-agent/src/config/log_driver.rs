@@ -37,11 +37,17 @@ pub(crate) struct LogDriverOptions {
 impl LogDriverOptions {
     /// `None` for `json-file` without options.
     pub(crate) fn driver(&self) -> Option<LogDriver> {
-        let is_name = |name: &str| name.chars().all(|it| it.is_ascii_lowercase() || it == '-');
+        let is_name =
+            |name: &str| (name.chars()).all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
         let mut options: Vec<(String, String)> = Vec::new();
         for piece in self.log_opts.iter().filter(|piece| !piece.is_empty()) {
             let option = piece.split_once('=').filter(|(name, _)| is_name(name));
             match (option, options.last_mut()) {
+                // `\,` keeps a comma in a value, as in `loki-external-labels=a=1\,b=2`.
+                (_, Some((_, value))) if value.ends_with('\\') => {
+                    value.pop();
+                    value.extend([",", piece]);
+                }
                 (Some((name, value)), _) => options.push((name.to_owned(), value.to_owned())),
                 // The comma was part of a value, as in `labels=a,b`.
                 (None, Some((_, value))) => value.extend([",", piece]),
@@ -81,6 +87,10 @@ mod tests {
         assert_eq!(read(&[]).unwrap(), None);
         let driver = read(&["--log-driver=local", "--log-opt=labels=a,b,max-file=2"]);
         let expected = [("labels", "a,b"), ("max-file", "2")];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(driver.unwrap().unwrap().options, expected.into());
+        let driver = read(&["--log-driver=loki", r"--log-opt=l=a=1\,b=2,s3_key=k"]);
+        let expected = [("l", "a=1,b=2"), ("s3_key", "k")];
         let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert_eq!(driver.unwrap().unwrap().options, expected.into());
         for (word, expected) in [

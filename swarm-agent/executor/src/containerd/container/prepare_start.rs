@@ -1,11 +1,11 @@
 //! What a start needs on the host: files, volumes, the AppArmor profile and the logger.
 
-use swarm_agent_logs::collector::Environment;
+use swarm_agent_logs::collector::{Environment, plugin};
 use swarm_agent_logs::forward::Origin;
 use swarm_agent_logs::shim::LogShimConfig;
-use swarm_core::logs::driver::{LogPlan, TagFields};
+use swarm_core::logs::driver::{LogPlan, LogTarget, TagFields};
 use swarm_disk::Survives;
-use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::{blocking::blocking, time};
 
 use super::record::Record;
 use super::stdio::Stdio;
@@ -13,6 +13,9 @@ use crate::container_dir::{ContainerDir, History, write_file};
 use crate::containerd::Engine;
 use crate::spec::{ContainerId, LogRotation};
 use crate::{Error, name_files, oci};
+
+const NO_LOGS: &str =
+    "the log cannot be read: cache-disabled is set, and lines are not read back from a log plugin";
 
 impl Engine {
     /// All of it is made now, because a reboot or a power cut may lie between creation and start.
@@ -40,7 +43,11 @@ impl Engine {
         if setup.spec.init == Some(true) {
             blocking(|| self.install_init())?;
         }
+        let config = self.logger(id, record, directory).await?;
         let mut warnings = self.mount_volumes(id, &setup.spec).await?;
+        if config.no_files && config.plugin.as_ref().is_some_and(|it| it.can_read_logs) {
+            warnings.push(NO_LOGS.to_owned());
+        }
         warnings.extend(self.host.warnings(&setup.resources).map(str::to_owned));
         for warning in &warnings {
             tracing::warn!(container = %setup.name, "{warning}");
@@ -51,8 +58,22 @@ impl Engine {
         }
         self.ensure_profile(&record.isolation.apparmor_profile)?;
         directory.link_log();
-        let config = log_config(id, record, directory, self.config.log)?;
         self.open_stdio(id, &setup.spec, config).await
+    }
+
+    async fn logger(
+        &self,
+        id: &ContainerId,
+        record: &Record,
+        directory: &ContainerDir,
+    ) -> Result<LogShimConfig, Error> {
+        let mut config = log_config(id, record, directory, self.config.log)?;
+        if let LogTarget::Plugin(name) = &config.target {
+            let finding = plugin::Config::new(&self.config.plugins, name, plugin_info(id, record));
+            let found = self.wait_for_log_plugin(id, Box::pin(finding)).await?;
+            config.plugin = Some(Box::new(found));
+        }
+        Ok(config)
     }
 
     pub(crate) async fn set_name_files(
@@ -137,7 +158,29 @@ fn log_config(
         streams: None,
         reads_fifos: false,
         environment: Environment::default(),
+        plugin: None,
     })
+}
+
+fn plugin_info(id: &ContainerId, record: &Record) -> plugin::Info {
+    let setup = &record.setup;
+    let mut spec = setup.spec.clone();
+    record.effective.apply(&mut spec);
+    let mut command = record.command.iter().cloned();
+    plugin::Info {
+        config: setup.log_driver.clone().unwrap_or_default().options,
+        container_id: id.to_string(),
+        container_name: format!("/{}", setup.name),
+        container_entrypoint: command.next().unwrap_or_default(),
+        container_args: command.collect(),
+        container_image_id: record.image_id.clone(),
+        container_image_name: spec.image,
+        container_created: time::rfc3339(record.created_at),
+        container_env: spec.env,
+        container_labels: spec.labels,
+        log_path: String::new(),
+        daemon_name: "docker".to_owned(),
+    }
 }
 
 /// The rotation that the log driver asks for, and the node's where it says nothing.

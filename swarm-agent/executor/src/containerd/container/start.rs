@@ -95,8 +95,16 @@ impl Engine {
         let directory = self.directories.directory(id);
         let preparing = self.prepare_start(id, record, &directory);
         let (rootfs, stdio) = tokio::join!(self.snapshot_mounts(id), preparing);
-        let stdio = stdio.map_err(|error| start_failure(&error))?;
-        self.create_task(id, record, rootfs?, stdio).await?;
+        let mut stdio = stdio.map_err(|error| start_failure(&error))?;
+        let log_plugin = stdio.log_plugin.take();
+        let creating = self.create_task(id, record, rootfs?, stdio);
+        Box::pin(self.watch_runtime(id, record, creating)).await?;
+        if let Some(outcome) = log_plugin
+            && let Err(error) = self.wait_for_log_plugin(id, outcome.wait()).await
+        {
+            self.discard_task(id).await?;
+            return Err(start_failure(&error));
+        }
         let standalone = record.setup.standalone.as_ref();
         self.attachments.connect(id, &self.streams_dir(id)).await;
         let started = History {
@@ -188,7 +196,7 @@ impl Engine {
 }
 
 /// A start that fails on the host ends the container, so that its task can run on another node.
-fn start_failure(error: &Error) -> Error {
+pub(super) fn start_failure(error: &Error) -> Error {
     Error::Start {
         exit_code: 128,
         message: error.to_string(),

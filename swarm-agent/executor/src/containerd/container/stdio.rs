@@ -20,7 +20,7 @@ use std::{io, process};
 use containerd_client::services::v1::{CloseIoRequest, ResizePtyRequest};
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
-use swarm_agent_logs::collector::{self, Environment};
+use swarm_agent_logs::collector::{self, Environment, plugin::Outcome};
 use swarm_agent_logs::live;
 use swarm_agent_logs::shim::{FIFO_NAMES, LOG_SHIM_COMMAND, LogShimConfig};
 use swarm_core::logs::driver::LogTarget;
@@ -48,6 +48,8 @@ pub(super) struct Stdio {
     pub(super) stderr: String,
     /// The log shim ends when its FIFOs have no writer, so also if the task is never created.
     pub(super) write_ends: Vec<File>,
+    /// Says whether the container's log plugin has accepted it.
+    pub(super) log_plugin: Option<Outcome>,
 }
 
 impl Engine {
@@ -81,16 +83,23 @@ impl Engine {
             .map_err(Error::file("create", &streams))?;
         config.streams = Some(streams.clone());
         config.reads_fifos = spec.open_stdin && !spec.tty;
+        let mut stdio = Stdio::default();
+        if let LogTarget::Plugin(name) = &config.target {
+            stdio.log_plugin = Some(Outcome::listen(&streams, name)?);
+            config.environment = Environment::for_plugin();
+        }
         let mut path = self.directories.directory(id).log_shim_config();
         // It has tokens and keys, and log shippers read the container's directory. There the file
         // only shows that the container was started.
-        if matches!(config.target, LogTarget::Collector(_)) {
+        if matches!(
+            config.target,
+            LogTarget::Collector(_) | LogTarget::Plugin(_)
+        ) {
             write_file(&path, b"")?;
             path = streams.join("log-shim.json");
         }
         let json = serde_json::to_vec(&config).map_err(io::Error::from);
         write_file(&path, &json.map_err(Error::file("write", &path))?)?;
-        let mut stdio = Stdio::default();
         if spec.open_stdin {
             stdio.stdin = make_fifo(&streams, STDIN)?.display().to_string();
         }
@@ -118,6 +127,20 @@ impl Engine {
             }
         }
         Ok(stdio)
+    }
+
+    /// Waits for a container's log plugin, unless the container is stopped or removed meanwhile.
+    pub(super) async fn wait_for_log_plugin<T>(
+        &self,
+        id: &ContainerId,
+        reply: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        tokio::select! {
+            result = reply => result,
+            () = self.interrupted(id) => Err(Error::Logger {
+                reason: "the container was stopped before its log plugin replied".to_owned(),
+            }),
+        }
     }
 
     /// containerd itself waits only for the log shim of a container without stdin and terminal.
