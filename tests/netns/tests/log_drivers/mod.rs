@@ -2,6 +2,8 @@
 //! client, which has no route out of the lab.
 
 mod awslogs;
+mod mock_plugin;
+mod plugins;
 mod records;
 
 use std::{fs, path::PathBuf, time::Duration};
