@@ -45,6 +45,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ".swarm.v1.UpdateClusterRequest",
         ".swarm.v1.FileSpec",
         ".swarm.v1.FileInfo",
+        ".swarm.v1.SecretReply",
         ".swarm.v1.AssignmentsPart",
     ]);
     tonic_prost_build::configure().compile_fds_with_config(descriptors, config)?;

@@ -12,7 +12,7 @@ use prost_types::{
 
 /// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 11] = [
+const ELSEWHERE: [(&str, &str); 13] = [
     (
         "swarm_core::agent_call",
         "ProbePath ProbeRequest ProbePartner ProbeObservations ProbeLink NetworkTestReport ProbeResult NetworkProblem UntestedNode",
@@ -22,10 +22,12 @@ const ELSEWHERE: [(&str, &str); 11] = [
         "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
     ),
     ("swarm_core::volumes", "VolumeReport VolumeFact"),
+    ("swarm_core::secret_drivers", "SecretReply"),
+    ("swarm_core::network_plugins", "PluginLeftover=Leftover"),
     ("swarm_core::import", "CopyVerdict=Verdict"),
     (
         "swarm_core::agent_call",
-        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage",
+        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault",
     ),
     (
         "swarm_core::dispatch",
@@ -71,13 +73,20 @@ const VARIANTS: [&str; 7] = [
 const TUPLES: [&str; 3] = ["EndpointKey", "TaskStatuses", "Programmed"];
 
 /// Fields of core types that are never sent. The receiver sets them to their default.
-const KEPT: [(&str, &[&str]); 7] = [
+const KEPT: [(&str, &[&str]); 8] = [
     // Managers compare requests with it, and read it from their own store.
     ("Meta", &["older_spec"]),
     (
         "Cluster",
-        &["user_root", "lock", "removed", "feature_level"],
+        &[
+            "user_root",
+            "lock",
+            "removed",
+            "removed_networks",
+            "feature_level",
+        ],
     ),
+    ("PluginState", &["pool", "error"]),
     ("RootCa", &["key_pem"]),
     ("RootRotation", &["key_pem"]),
     ("Service", &["slot_nodes"]),

@@ -15,7 +15,13 @@ macro_rules! hidden {
 }
 
 hidden!(UnlockKey UnlockRequest NodeKey FileSpec FileInfo AssignmentsPart);
-hidden!(BackupRequest RestoreRequest);
+hidden!(BackupRequest RestoreRequest SecretReply);
+
+impl fmt::Debug for wire::secret_reply::Kind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Kind").finish_non_exhaustive()
+    }
+}
 
 impl fmt::Debug for wire::RootCa {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -100,6 +106,9 @@ mod tests {
                 },
             )),
         };
+        let fetched = wire::SecretReply {
+            kind: Some(wire::secret_reply::Kind::Value(bytes())),
+        };
         let of_bytes = format!("{:?}", bytes());
         for text in [
             format!("{cluster:?}"),
@@ -111,6 +120,7 @@ mod tests {
             format!("{create:?}"),
             format!("{assigned:?}"),
             format!("{sent:?}"),
+            format!("{fetched:?}"),
         ] {
             assert!(!text.contains("geheim"), "{text}");
             assert!(!text.contains(of_bytes.trim_matches(['[', ']'])), "{text}");

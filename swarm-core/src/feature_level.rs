@@ -77,6 +77,8 @@ pub const NEW_DATA_PATH_PORT: FeatureLevel = FeatureLevel(3);
 const MACVLAN: FeatureLevel = FeatureLevel(3);
 /// The first level with ipvlan networks.
 const IPVLAN: FeatureLevel = FeatureLevel(4);
+/// The first level with network and IPAM plugins.
+const NETWORK_PLUGINS: FeatureLevel = FeatureLevel(4);
 
 /// The first level with log options such as `mode` and `compress`, with `..` in the target of a
 /// secret or config, and with the label `swarm.traffic.translate=packet`.
@@ -99,6 +101,12 @@ pub const BANS: FeatureLevel = FeatureLevel(4);
 
 /// The first level with the log drivers `awslogs`, `fluentd`, `gelf` and `splunk`.
 const LOG_COLLECTORS: FeatureLevel = FeatureLevel(4);
+
+/// The first level with log plugins.
+const LOG_PLUGINS: FeatureLevel = FeatureLevel(4);
+
+/// The first level with [`crate::secret_drivers`].
+pub const SECRET_DRIVERS: FeatureLevel = FeatureLevel(4);
 
 /// The first level with users.
 pub const USERS: FeatureLevel = FeatureLevel(4);
@@ -125,10 +133,20 @@ fn needed_by(object: &Object) -> FeatureLevel {
             .max(needed_for_options(&service.spec.task)),
         Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
         Object::Node(_) | Object::Task(_) => FIRST,
-        Object::File(_) => FILES,
+        Object::File(file) => needed_for_file(&file.spec),
         Object::Volume(_) => VOLUMES,
         Object::Bans(_) => BANS,
         Object::User(_) => USERS,
+    }
+}
+
+/// The level that managers and agents need for a secret or config. To an older agent, a secret with
+/// a driver would be an empty file.
+pub const fn needed_for_file(spec: &crate::model::FileSpec) -> FeatureLevel {
+    if spec.driver.is_some() {
+        SECRET_DRIVERS
+    } else {
+        FILES
     }
 }
 
@@ -146,7 +164,9 @@ fn needed_for_labels(labels: &Labels) -> FeatureLevel {
 /// The level that managers and agents need for a network. Older agents would treat it as a plain
 /// overlay network.
 pub fn needed_for_network(spec: &NetworkSpec) -> FeatureLevel {
-    let settings = if spec.ipv6.is_some() {
+    let settings = if spec.ipam_plugin().is_some() {
+        NETWORK_PLUGINS
+    } else if spec.ipv6.is_some() {
         IPV6
     } else if policy::is_set(&spec.annotations.labels) {
         POLICY
@@ -163,11 +183,12 @@ pub const fn needed_for_driver(driver: &NetworkDriver) -> FeatureLevel {
     match driver {
         NetworkDriver::Ipvlan => IPVLAN,
         NetworkDriver::Macvlan => MACVLAN,
+        NetworkDriver::Plugin(_) => NETWORK_PLUGINS,
         NetworkDriver::Bridge
         | NetworkDriver::Host
         | NetworkDriver::Null
         | NetworkDriver::Overlay
-        | NetworkDriver::Other(_) => FIRST,
+        | NetworkDriver::Unnamed => FIRST,
     }
 }
 
@@ -239,6 +260,8 @@ fn needed_for_options(task: &TaskSpec) -> FeatureLevel {
 pub fn needed_for_logs(driver: Option<&LogDriver>) -> FeatureLevel {
     if driver.is_some_and(driver::is_collector) {
         LOG_COLLECTORS
+    } else if driver.and_then(driver::plugin).is_some() {
+        LOG_PLUGINS
     } else if driver.is_none_or(driver::is_known_before_level_3) {
         FIRST
     } else {
@@ -443,6 +466,15 @@ mod tests {
             .message;
         assert!(refused.contains("needs version 0.4.0"), "{refused}");
         assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
+    }
+
+    #[test]
+    fn log_plugins_wait_for_managers_and_nodes_that_know_them() {
+        let driver = LogDriver {
+            name: "loki".into(),
+            ..LogDriver::default()
+        };
+        assert_eq!(needed_for_logs(Some(&driver)), LOG_PLUGINS);
     }
 
     #[test]

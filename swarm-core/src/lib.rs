@@ -13,7 +13,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_test`, `host_check`, `host_firewall`, `local_images` |
+//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_plugins`, `network_test`, `host_check`, `host_firewall`, `local_images`, `secret_drivers` |
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `drivers`, `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
@@ -55,9 +55,11 @@ pub mod logs;
 pub mod model;
 pub mod network_encryption;
 pub mod network_options;
+pub mod network_plugins;
 pub mod network_test;
 pub mod orchestrator;
 pub mod scheduler;
+pub mod secret_drivers;
 pub mod spec_templates;
 pub mod spelling;
 pub mod standalone;

@@ -15,6 +15,8 @@ pub const MAX_REPLICAS: u64 = 100_000;
 pub const MAX_SERVICE_BYTES: usize = MIB;
 /// Bytes of all tasks of a service. Each has a copy of the specification.
 pub const MAX_TASKS_BYTES: usize = 512 * MIB;
+/// A secret has fewer bytes than this, as in Docker.
+pub const MAX_SECRET_BYTES: usize = 500 * KIB;
 /// Bytes of the specification of a node, a network or the cluster, and of the labels of a secret or
 /// config.
 pub const MAX_OBJECT_BYTES: usize = 256 * KIB;

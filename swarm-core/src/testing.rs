@@ -454,6 +454,7 @@ pub(crate) fn file_spec(name: &str) -> FileSpec {
         },
         data: name.as_bytes().to_vec().into(),
         is_template: false,
+        driver: None,
     }
 }
 

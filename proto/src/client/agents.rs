@@ -1,6 +1,6 @@
 //! Both ends of a call from a manager to a node's agent: [`AgentsClient::call`] and
 //! [`AgentsClient::open`] for the caller, [`AgentsClient::listen`] and [`IncomingCall`] for the
-//! agent. A node also asks the leader here for the images of its tasks.
+//! agent. A node also asks the leader here for the images and secrets of its tasks.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use swarm_core::{
         VolumePass,
     },
     control::ControlError,
-    id::{NodeId, TaskId},
+    id::{FileId, NodeId, TaskId},
+    secret_drivers::SecretReply,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -132,6 +133,19 @@ impl AgentsClient {
         let opened = timeout(CALL_TIMEOUT, self.inner.fetch_volume(pass.to_wire())).await;
         let opened = opened.map_err(|_| CallFailure::Timeout)?;
         Ok(items(opened.map_err(failure)?.into_inner()))
+    }
+
+    /// The value of a secret with a driver, for one of this node's tasks.
+    pub async fn get_secret(
+        mut self,
+        task: &TaskId,
+        secret: &FileId,
+    ) -> Result<SecretReply, ControlError> {
+        let request = self.inner.get_secret(wire::GetSecretRequest {
+            task: task.to_wire(),
+            secret: secret.to_wire(),
+        });
+        read(within(CALL_TIMEOUT + AGENT_CALL_TIMEOUT, request).await?)
     }
 
     /// Sends probes between all nodes. Needs the rights of a manager.

@@ -6,6 +6,7 @@
 
 mod exec;
 mod import;
+mod plugin;
 mod policy_traffic;
 mod probes;
 mod reports;
@@ -16,6 +17,9 @@ use alloc::{string::String, vec::Vec};
 pub use exec::{CallInput, ExecRequest, STDIN_CHUNK_BYTES, STDIN_WINDOW, exec_container};
 pub use import::{
     ImportReply, ImportRequest, Survey, SurveyedContainer, SurveyedImage, SurveyedVolume,
+};
+pub use plugin::{
+    MAX_PLUGIN_REPLY_BYTES, PLUGIN_TIMEOUT, PluginCall, PluginFailure, PluginFault, PluginMethod,
 };
 pub use policy_traffic::PolicyTraffic;
 pub use probes::{
@@ -73,6 +77,9 @@ pub enum AgentRequest {
     /// when it has sent its probes after [`CallInput::StartProbes`], and [`ReplyItem::Probes`]
     /// after [`CallInput::EndProbes`].
     Probe(ProbeRequest),
+    /// Call a plugin: its JSON as [`ReplyItem::Data`], or one [`ReplyItem::PluginFailure`]. Only the
+    /// leader requests this, and only of its own agent.
+    Plugin(PluginCall),
 }
 
 impl AgentRequest {
@@ -110,13 +117,14 @@ pub enum ReplyItem {
     /// The command's exit code.
     Exited(u32),
     Image(ImageInfo),
-    /// The next bytes of a blob or of a volume.
+    /// The next bytes of a blob, of a volume or of a plugin's reply.
     Data(Vec<u8>),
     Import(ImportReply),
     Volume(VolumeCopy),
     /// The node waits for the next step of a network test.
     ProbeStep,
     Probes(ProbeObservations),
+    PluginFailure(PluginFailure),
 }
 
 /// An image that a node has.

@@ -52,7 +52,8 @@ pub fn update_file(
     let mut file = find(store, kind, id)?.clone();
     check_version(version, file.meta)?;
     let same_data = spec.data.bytes().is_empty() || spec.data == file.spec.data;
-    if spec.annotations.name != file.spec.annotations.name || !same_data {
+    let same_driver = spec.driver.is_none() || spec.driver == file.spec.driver;
+    if spec.annotations.name != file.spec.annotations.name || !same_data || !same_driver {
         let text = "only updates to Labels are allowed";
         return Err(ControlError::new(Code::InvalidArgument, text));
     }

@@ -314,6 +314,8 @@ pub struct FileInfo {
     pub data: FileData,
     /// Whether each task expands the content for itself.
     pub is_template: bool,
+    /// Whether `data` is empty, and each task [asks for its value](crate::secret_drivers).
+    pub has_driver: bool,
 }
 
 /// The difference between two assignment sets. `T` is the form of the assignments.

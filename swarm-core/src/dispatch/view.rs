@@ -5,6 +5,7 @@ use core::net::Ipv4Addr;
 
 use super::{Assignment, EndpointInfo, FileInfo, Peer, ProtectedPort, ServiceInfo, VolumeInfo};
 use crate::{
+    feature_level::SECRET_DRIVERS,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
     labels::{for_agents, policy, traffic},
     model::{
@@ -29,7 +30,11 @@ pub(super) fn tasks<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item =
 pub(super) fn files<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item = &'s StoredFile> {
     let live = store.tasks_of_node(node).filter(|task| is_live(task));
     let references = live.flat_map(|task| task.spec.container.files());
-    references.filter_map(|(kind, reference)| store.file(kind, &reference.file))
+    let files = references.filter_map(|(kind, reference)| store.file(kind, &reference.file));
+    // An agent that was downgraded must reject its task, and not start it with an empty file.
+    let description = store.node(node).and_then(|it| it.description.as_ref());
+    let knows_drivers = description.is_some_and(|it| it.feature_level >= SECRET_DRIVERS);
+    files.filter(move |file| knows_drivers || file.spec.driver.is_none())
 }
 
 /// A secret or config as a node gets it.
@@ -38,6 +43,7 @@ pub(super) fn file(file: &StoredFile) -> Assignment {
         id: file.id.clone(),
         data: file.spec.data.clone(),
         is_template: file.spec.is_template,
+        has_driver: file.spec.driver.is_some(),
     })
 }
 
@@ -85,7 +91,7 @@ pub(super) fn networks_of(store: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
     let ingress = store.ingress_network().map(|ingress| &ingress.id);
     let all = attachments.map(|attachment| &attachment.network);
     all.chain(ingress)
-        .filter(|id| store.network(id).is_some_and(is_allocated))
+        .filter(|id| store.network(id).is_some_and(Network::is_allocated))
         .cloned()
         .collect()
 }
@@ -98,13 +104,8 @@ pub(super) fn services_on(store: &Store, node: &NodeId) -> BTreeSet<ServiceId> {
         .collect()
 }
 
-/// Whether the network has a subnet or needs none, so that nodes can carry it.
-pub(super) const fn is_allocated(network: &Network) -> bool {
-    network.allocation.is_some() || network.spec.is_configured_by_nodes()
-}
-
 /// The network as nodes see it. The allocator's cursor, and with it the version, changes with each
-/// address and means nothing to them.
+/// address and means nothing to them, and so does the pool of an IPAM plugin.
 pub(super) fn network(network: &Network) -> Assignment {
     let mut network = network.clone();
     network.meta = Meta {
@@ -114,6 +115,8 @@ pub(super) fn network(network: &Network) -> Assignment {
     if let Some(allocation) = &mut network.allocation {
         allocation.next_host = 0;
     }
+    network.plugins.pool = None;
+    network.plugins.error.clear();
     Assignment::Network(network)
 }
 

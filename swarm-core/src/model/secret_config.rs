@@ -2,7 +2,7 @@
 //! Both are the same kind of object. They differ in their limits, in their default place in the
 //! container, and in whether the API shows the content.
 
-use alloc::{format, string::String, sync::Arc, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, sync::Arc, vec::Vec};
 use core::fmt;
 
 use serde::{
@@ -71,6 +71,19 @@ pub struct FileSpec {
     pub data: FileData,
     /// Whether the content is a template that each task expands for itself.
     pub is_template: bool,
+    /// The plugin that has the content of a secret. `data` is then empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub driver: Option<SecretDriver>,
+}
+
+/// A secret plugin.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SecretDriver {
+    /// The plugin's name.
+    pub name: String,
+    /// They are only shown, because Docker's protocol has no member for them.
+    pub options: BTreeMap<String, String>,
 }
 
 /// The content of a file. Clones share it. `Debug` prints only its length, because it may be

@@ -27,11 +27,18 @@ pub(super) struct Filters {
 }
 
 /// The plugins that a task needs. For built-in drivers, the node's feature level is checked.
-fn plugins(task: &Task) -> Drivers {
+fn plugins(task: &Task, draft: &Draft<'_>) -> Drivers {
     let container = &task.spec.container;
     Drivers {
+        log: (task.log_driver.iter())
+            .filter_map(crate::logs::driver::plugin)
+            .map(String::from)
+            .collect(),
+        network: (task.spec.networks.iter())
+            .filter_map(|wanted| draft.network(&wanted.network)?.spec.driver.plugin())
+            .map(String::from)
+            .collect(),
         volume: container.volume_plugins().map(String::from).collect(),
-        ..Drivers::default()
     }
 }
 
@@ -46,13 +53,16 @@ impl Filters {
             .map(|it| &it.spec.annotations.labels);
         let label = labels.and_then(feature_level::label_for_all_nodes);
         let levels = levels.chain(label.map(|_| feature_level::POLICY));
+        let files = task.spec.container.files();
+        let files = files.filter_map(|(kind, reference)| draft.file(kind, &reference.file));
+        let levels = levels.chain(files.map(|file| feature_level::needed_for_file(&file.spec)));
         let network = levels.max().unwrap_or(feature_level::FIRST);
         Self {
             service: task.service.clone(),
             constraints: Constraint::parse_all(&placement.constraints),
             reservations: task.spec.resources.reservations,
             generic: task.spec.resources.generic_reservations.clone(),
-            plugins: plugins(task),
+            plugins: plugins(task, draft),
             platforms: placement.platforms.clone(),
             image_platform: task.spec.local_image.as_ref().map(|it| it.platform.clone()),
             host_ports: super::placements::host_ports(task).cloned().collect(),

@@ -2,6 +2,7 @@
 //! no other objects.
 
 pub(crate) mod etc_files;
+mod network_plugins;
 pub(crate) mod ports;
 pub(crate) mod sizes;
 
@@ -251,11 +252,22 @@ pub(in crate::control) fn file_spec(kind: FileKind, spec: &FileSpec) -> Result<(
         ));
     }
     labels(Kind::Secret, &spec.annotations.labels)?;
+    if let Some(driver) = &spec.driver {
+        let refusal = match kind {
+            FileKind::Config => "a config cannot have a driver",
+            FileKind::Secret if driver.name.is_empty() => "secret driver must have a name",
+            FileKind::Secret if !spec.data.bytes().is_empty() => {
+                "a secret with a driver cannot have data"
+            }
+            FileKind::Secret => return sizes::object("secret driver", driver, None),
+        };
+        return Err(invalid(refusal));
+    }
     if spec.is_template {
         spec_templates::check_file(&spec.data).map_err(invalid)?;
     }
     let limit = match kind {
-        FileKind::Secret => 500 * 1024,
+        FileKind::Secret => crate::limits::MAX_SECRET_BYTES,
         FileKind::Config => 1000 * 1024,
     };
     if !(1..limit).contains(&spec.data.bytes().len()) {
@@ -405,6 +417,7 @@ pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), Control
     network_name(&spec.annotations.name)?;
     labels(Kind::Network, &spec.annotations.labels)?;
     network_driver(spec).map_err(invalid)?;
+    network_plugins::check_ipam(spec).map_err(invalid)?;
     spec.check_families().map_err(invalid)?;
     policy::check_network(spec).map_err(|error| invalid(error.to_string()))?;
     if spec.ipam.len() > 1 {
@@ -441,11 +454,12 @@ fn network_driver(spec: &NetworkSpec) -> Result<(), alloc::string::String> {
         }
         NetworkDriver::Overlay => network_options::check_network(&spec.options),
         NetworkDriver::Ipvlan | NetworkDriver::Macvlan => network_with_parent(spec),
+        NetworkDriver::Plugin(_) => network_plugins::check_driver(spec),
         NetworkDriver::Bridge
         | NetworkDriver::Host
         | NetworkDriver::Null
-        | NetworkDriver::Other(_) => Err(format!(
-            "driver {:?} is not available: swarm networks are overlay, macvlan or ipvlan networks",
+        | NetworkDriver::Unnamed => Err(format!(
+            "driver {:?} is not available: swarm networks are overlay, macvlan or ipvlan networks, or those of plugins",
             driver.name()
         )),
     }

@@ -203,6 +203,7 @@ impl Process {
                     annotations: named(name),
                     data: format!("secret-of-{name}.").into_bytes().into(),
                     is_template: false,
+                    driver: None,
                 };
                 let kind = FileKind::Secret;
                 let secret = control::create_file(store, kind, secret, now, &mut rng)?.1;
