@@ -4,7 +4,9 @@ use std::{future::pending, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use swarm_core::{
-    agent_call::{AgentRequest, CallFailure, CallInput, Connection, ExecRequest, Reply, ReplyItem},
+    agent_call::{
+        AgentRequest, CallFailure, CallInput, Connection, ExecRequest, PluginCall, Reply, ReplyItem,
+    },
     control::Code,
     feature_level,
     id::NodeId,
@@ -87,6 +89,9 @@ async fn each_failure_of_a_call_has_its_type() {
     let failure = async |reply: JoinHandle<Reply>| reply.await.unwrap().unwrap_err();
     let verify = || call(&host, &node, AgentRequest::Verify);
     assert_eq!(failure(verify()).await, CallFailure::NotConnected);
+    let to_plugin = call(&host, &node, AgentRequest::Plugin(PluginCall::default()));
+    let refused = CallFailure::Error("only the leader calls plugins".to_owned());
+    assert_eq!(failure(to_plugin).await, refused);
 
     let description = NodeDescription {
         feature_level: FeatureLevel(2),

@@ -25,6 +25,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::ReadVolume(_)
         | AgentRequest::FindImage { .. }
         | AgentRequest::Probe(_)
+        | AgentRequest::Plugin(_)
         | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),
     }
     let reply = timeout(AGENT_CALL_TIMEOUT, read(logs, &selector, request)).await;

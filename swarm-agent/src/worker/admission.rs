@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use swarm_agent_executor::{ContainerFile, ContainerId};
+use swarm_agent_executor::ContainerId;
 use swarm_agent_net::dns::SharedNames;
 use swarm_core::{
     datapath::Owner,
@@ -103,10 +103,10 @@ impl Worker {
     /// Fills in the templates of a task whose container is still to be made, and returns its
     /// secrets and configs. They are not on disk, so after a restart this node has them only when a
     /// manager has sent them again.
-    fn complete(&self, task: &mut Task) -> Result<Vec<ContainerFile>, String> {
+    fn complete(&self, task: &mut Task) -> Result<spec::Files, String> {
         let known = self.local.get(&task.id).map(|local| local.status.state);
         if known.unwrap_or(task.status.state) >= TaskState::Ready {
-            return Ok(Vec::new());
+            return Ok(spec::Files::new());
         }
         spec::complete(task, &self.host.description, &self.assignments)
     }

@@ -1,10 +1,10 @@
 //! The container of a task: what the managers describe, completed with what only this node knows.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use swarm_agent_executor::{ContainerFile, ContainerSetup, PullRequest};
 use swarm_core::{
-    dispatch::{Assignment, AssignmentKey, Assignments},
+    dispatch::{Assignment, AssignmentKey, Assignments, FileInfo},
     id::FileId,
     model::{self, NodeDescription, Task},
     spec_templates::Context,
@@ -19,6 +19,9 @@ pub(crate) use swarm_api::container::TASK_ID_LABEL as TASK_LABEL;
 
 /// Container label with the identifier of the task's service.
 pub(crate) const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
+
+/// The secrets and configs of a task.
+pub(crate) type Files = BTreeMap<FileId, FileInfo>;
 
 /// The container of a task in the network namespace at `netns`.
 pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> ContainerSetup {
@@ -54,21 +57,37 @@ pub(crate) fn complete(
     task: &mut Task,
     node: &NodeDescription,
     assigned: &Assignments,
-) -> Result<Vec<ContainerFile>, String> {
+) -> Result<Files, String> {
     task.spec.container = Context { task, node }.container()?;
-    let context = Context { task, node };
-    let find = |id: &FileId| match assigned.get(&AssignmentKey::File(id.clone())) {
-        Some(Assignment::File(file)) => Some(file),
-        Some(_) | None => None,
-    };
-    let contents = |id: &FileId| find(id).map(|file| file.data.clone());
-    let references = context.task.spec.container.files();
-    let files = references.map(|(kind, reference)| {
+    let files = task.spec.container.files().map(|(kind, reference)| {
+        match assigned.get(&AssignmentKey::File(reference.file.clone())) {
+            Some(Assignment::File(file)) => Ok((file.id.clone(), file.clone())),
+            Some(_) | None => Err(format!("{} {} was removed", kind.name(), reference.name)),
+        }
+    });
+    files.collect()
+}
+
+/// The files for a task's container, with their templates filled in.
+pub(crate) fn files(
+    task: &Task,
+    node: &NodeDescription,
+    files: &Files,
+) -> Result<Vec<ContainerFile>, String> {
+    let contents = |id: &FileId| files.get(id).map(|file| file.data.clone());
+    // An error is stored with the task, and may quote a template or a secret that it reads.
+    let has_driver = files.values().any(|file| file.has_driver);
+    let withheld = "the reason is withheld, because it may quote a value from a secret driver";
+    let files = task.spec.container.files().map(|(kind, reference)| {
         let file_name = format!("{} {}", kind.name(), reference.name);
-        let file = find(&reference.file).ok_or_else(|| format!("{file_name} was removed"))?;
+        let file = files.get(&reference.file);
+        let file = file.ok_or_else(|| format!("{file_name} was removed"))?;
         let data = if file.is_template {
-            let filled = context.file(&file.data, &contents);
-            filled.map_err(|error| format!("failed to expand templated {file_name}: {error}"))?
+            let filled = Context { task, node }.file(&file.data, &contents);
+            filled.map_err(|error| {
+                let reason = if has_driver { withheld } else { &error };
+                format!("failed to expand templated {file_name}: {reason}")
+            })?
         } else {
             file.data.clone()
         };
@@ -110,11 +129,7 @@ fn labels(task: &Task) -> [(String, String); 6] {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{
-        dispatch::{FileInfo, key_of},
-        id::ID_LEN,
-        model::FileReference,
-    };
+    use swarm_core::{dispatch::key_of, id::ID_LEN, model::FileReference};
 
     use super::*;
 
@@ -154,9 +169,11 @@ mod tests {
             id: id("c"),
             data: b"on {{env \"HOST\"}}".to_vec().into(),
             is_template: true,
+            has_driver: false,
         });
         let assigned = [(key_of(&file), file)].into();
-        let files = complete(&mut task, &node, &assigned).unwrap();
+        let found = complete(&mut task, &node, &assigned).unwrap();
+        let files = files(&task, &node, &found).unwrap();
         assert_eq!(task.spec.container.env, ["HOST=h1"]);
         let [file] = files.as_slice() else {
             panic!("{files:?}");

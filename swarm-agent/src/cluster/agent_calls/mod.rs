@@ -3,15 +3,18 @@
 mod exec;
 mod images;
 mod import;
+mod plugins;
 mod probes;
 mod volumes;
 
 use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
+use swarm_agent_plugin::Plugins;
 use swarm_core::{
     agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem},
     control::ControlError,
+    model::Role,
 };
 use swarm_proto::{
     client::{AgentsClient, ReplySender},
@@ -42,6 +45,7 @@ pub(crate) struct CallHandler {
     options: Arc<Options>,
     plane: DataPlane,
     executor: Arc<dyn Executor>,
+    plugins: Plugins,
     state: StateDir,
     leader: LeaderLink,
     reads: Arc<Semaphore>,
@@ -62,6 +66,7 @@ impl CallHandler {
             options,
             plane,
             executor: Arc::clone(&parts.executor),
+            plugins: parts.plugins.clone(),
             state: parts.state.clone(),
             leader,
             reads: Arc::new(Semaphore::new(CONCURRENT_READS)),
@@ -77,7 +82,7 @@ impl CallHandler {
         self.leader.open(Arc::clone(&identity), managers.clone());
         let stop = CancellationToken::new();
         let _when_dropped = stop.clone().drop_guard();
-        let listen = |channel| self.listen(AgentsClient::new(channel), &stop);
+        let listen = |channel| self.listen(AgentsClient::new(channel), &identity, &stop);
         leader_stream::keep_open("calls", &identity, managers, listen).await;
     }
 
@@ -85,6 +90,7 @@ impl CallHandler {
     async fn listen(
         &self,
         client: AgentsClient,
+        identity: &Identity,
         stop: &CancellationToken,
     ) -> Result<(), ControlError> {
         let mut calls = client.listen().await?;
@@ -92,9 +98,9 @@ impl CallHandler {
             if call.is_stream() {
                 call = call.through(self.leader.connect()?);
             }
-            let handler = self.clone();
-            let handle = |request, reply, input| async move {
-                let handled = handler.handle(request, reply, input).await;
+            let (handler, role) = (self.clone(), identity.this_node().role);
+            let handle = move |request, reply, input| async move {
+                let handled = handler.handle(role, request, reply, input).await;
                 handled.map_err(|error| CallFailure::Error(format!("{error:#}")))
             };
             tokio::spawn(stop.clone().run_until_cancelled_owned(async {
@@ -108,6 +114,7 @@ impl CallHandler {
 
     async fn handle(
         &self,
+        role: Role,
         request: AgentRequest,
         reply: ReplySender,
         input: mpsc::Receiver<CallInput>,
@@ -153,6 +160,10 @@ impl CallHandler {
             } => {
                 let executor = &*self.executor;
                 return images::send_blob(executor, &reference, &digest, offset, &reply).await;
+            }
+            AgentRequest::Plugin(call) => {
+                anyhow::ensure!(role == Role::Manager, "a worker calls no plugin for others");
+                return plugins::serve(&self.plugins, &call, &reply).await;
             }
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
             AgentRequest::Volumes { name } => {

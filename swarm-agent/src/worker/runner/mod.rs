@@ -4,18 +4,20 @@
 
 mod image;
 mod lifecycle;
+mod plugins;
 mod readiness;
+mod secrets;
 mod stopping;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError};
+use swarm_agent_executor::{ContainerId, Error as ExecutorError};
 use swarm_agent_net::{NetError, dns::SharedNames};
 use swarm_core::{
     datapath::Owner,
     id::NetworkId,
     model::{ContainerStatus, Network, Task, TaskState, TaskStatus},
-    worker::{Action, Outcome, conclude, has_resolver, task_endpoint, task_step},
+    worker::{Action, Outcome, conclude, has_resolver, task_step},
 };
 use swarm_proto::now;
 use tokio::{
@@ -29,7 +31,10 @@ use self::{
     image::TaskImage,
     lifecycle::{PREPARE_TIMEOUT, RETRY},
 };
-use super::{Report, WorkerContext, names, spec::container_spec};
+use super::{
+    Report, WorkerContext, names,
+    spec::{self, Files, container_spec},
+};
 use crate::{
     network::{Dns, Endpoint, NetworkError, datapath::DataPlaneError, names::HostNames},
     state::LocalTask,
@@ -50,6 +55,8 @@ pub(super) enum StepError {
     Refused(NetworkError),
     #[error("{0}")]
     Volume(String),
+    #[error("{0}")]
+    File(String),
 }
 
 impl From<NetworkError> for StepError {
@@ -59,6 +66,8 @@ impl From<NetworkError> for StepError {
             NetworkError::DataPath(error) => Self::DataPath(error),
             refusal @ (NetworkError::UnknownTasks
             | NetworkError::Parent(_)
+            | NetworkError::Plugin(_)
+            | NetworkError::NoGateway(_)
             | NetworkError::NoIpv6(_)) => Self::Refused(refusal),
         }
     }
@@ -76,7 +85,7 @@ pub(super) struct Runner {
     /// Its networks.
     pub(super) networks: BTreeMap<NetworkId, Network>,
     /// Its secrets and configs, until the container has them.
-    pub(super) files: Vec<ContainerFile>,
+    pub(super) files: Files,
     /// Why its container was made from an image that may be outdated.
     pub(super) pull_warning: Option<String>,
     /// The names that its resolver serves.
@@ -203,14 +212,21 @@ impl Runner {
         self.pull_warning = image.warning;
         let admitted = host.volumes.admit(task).await;
         admitted.map_err(StepError::Volume)?;
+        // After the pull, because a value may expire soon.
+        self.fetch_secrets().await?;
+        let files = spec::files(&self.task, &self.host.description, &self.files);
+        let files = files.map_err(StepError::File)?;
+        Box::pin(self.join_plugins()).await?;
         let netns = self.connect().await?;
         let id = self.container_id()?;
-        let own = names::own_addresses(&self.task, &self.networks, self.local.local_address);
+        // Beside other networks it is only that of the gateway service.
+        let local = (self.local.local_address).filter(|_| self.task.attachments.is_empty());
+        let own = names::own_addresses(&self.task, &self.networks, local);
         let host = HostNames::read(&self.host.description.hostname, &self.host.resolv_conf);
         let name_files = names::files(host, &self.task, &id, &own);
         let mut setup = container_spec(&self.task, netns, name_files);
         setup.spec.image = image.reference;
-        setup.files.clone_from(&self.files);
+        setup.files = files;
         match self.host.executor.create(&id, &setup).await {
             // An earlier agent made it and was killed before it could report that.
             Ok(()) | Err(ExecutorError::ContainerExists { .. }) => {}
@@ -224,18 +240,15 @@ impl Runner {
 
     /// Connects the task, and returns the path of its network namespace.
     async fn connect(&self) -> Result<PathBuf, NetworkError> {
-        let network = &self.host.network;
-        let local_network = network.addresses().network();
-        let local = self.local.local_address.map(|own| (local_network, own));
         let dns = || Dns {
             names: Arc::clone(&self.names),
             nameservers: self.task.spec.container.dns.nameservers.clone(),
         };
         let endpoint = Endpoint {
-            spec: task_endpoint(&self.task, &self.networks, local),
+            spec: self.endpoint_spec(),
             dns: has_resolver(&self.task).then(dns),
         };
-        network.connect(endpoint).await
+        self.host.network.connect(endpoint).await
     }
 
     async fn disconnect(&self) -> Result<(), NetworkError> {

@@ -542,6 +542,7 @@ impl ControlPlane for FakeControl {
             AgentRequest::Exec(_)
             | AgentRequest::ReadVolume(_)
             | AgentRequest::Probe(_)
+            | AgentRequest::Plugin(_)
             | AgentRequest::Import(_)
             | AgentRequest::ReadBlob { .. } => {
                 return Err(CallFailure::Unsupported);

@@ -1,10 +1,13 @@
 //! The service for calls to agents. `relay` connects a caller with an agent, and `images` and
 //! `volumes` make such calls for a node that needs the image of a task, or the data of a move.
-//! `network_test` makes them for probes between the nodes.
+//! `network_test` makes them for probes between the nodes, and `plugins` for the leader's own calls
+//! to plugins, such as those for `secrets`.
 
 mod images;
 mod network_test;
+mod plugins;
 mod relay;
+mod secrets;
 mod volumes;
 
 use std::sync::{Arc, atomic::AtomicUsize};
@@ -12,20 +15,20 @@ use std::sync::{Arc, atomic::AtomicUsize};
 use swarm_core::{
     agent_call::{CallFailure, VolumePass},
     ca::check_node_role,
-    id::{NodeId, TaskId},
+    id::{FileId, NodeId, TaskId},
     model::Role,
 };
 use swarm_proto::{
     Wire as _,
     client::AGENT_CALL_TIMEOUT,
-    wire::{self, agents_server::Agents, open_upload, reply_upload::Kind},
+    wire::{self, agent_request, agents_server::Agents, open_upload, reply_upload::Kind},
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-pub(crate) use self::relay::Relay;
 use self::relay::{ACCEPT_TIMEOUT, Accepted, CALL_QUEUE, Outgoing, Parts, begin, copy, respond};
+pub(crate) use self::{plugins::call_plugin, relay::Relay};
 use super::{
     agent_stream::{until_closed, until_store},
     caller, malformed, refuse,
@@ -61,6 +64,7 @@ impl Agents for AgentsApi {
     async fn call(&self, request: Request<wire::CallRequest>) -> Result<Response<Parts>, Status> {
         let running = self.manager.running().map_err(refuse)?;
         let wire::CallRequest { node, request } = request.into_inner();
+        check_relayed(request.as_ref())?;
         let node = NodeId::from_wire(node).map_err(malformed)?;
         let parts = respond(running, |running, caller| async move {
             let mut accepted = begin(&running, &node, request).await?;
@@ -84,6 +88,7 @@ impl Agents for AgentsApi {
         let Some(open_upload::Kind::Call(wire::CallRequest { node, request })) = first.kind else {
             return Err(no_call());
         };
+        check_relayed(request.as_ref())?;
         let node = NodeId::from_wire(node).map_err(malformed)?;
         let parts = respond(running, |running, caller| async move {
             let mut accepted = begin(&running, &node, request).await?;
@@ -129,6 +134,19 @@ impl Agents for AgentsApi {
         let node = caller::node_of(&request)?;
         let pass = VolumePass::from_wire(request.into_inner()).map_err(malformed)?;
         volumes::fetch(running, node, pass).map(Response::new)
+    }
+
+    async fn get_secret(
+        &self,
+        request: Request<wire::GetSecretRequest>,
+    ) -> Result<Response<wire::SecretReply>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let wire::GetSecretRequest { task, secret } = request.into_inner();
+        let task = TaskId::from_wire(task).map_err(malformed)?;
+        let secret = FileId::from_wire(secret).map_err(malformed)?;
+        let reply = secrets::get(&running, &node, &task, &secret).await;
+        Ok(Response::new(reply.map_err(refuse)?.to_wire()))
     }
 
     async fn test_network(
@@ -191,6 +209,14 @@ impl Agents for AgentsApi {
         }
         Ok(Response::new(ReceiverStream::new(inputs)))
     }
+}
+
+/// Refuses the request that only the leader may make. Its caller could read any secret of a plugin.
+fn check_relayed(request: Option<&wire::AgentRequest>) -> Result<(), Status> {
+    if let Some(agent_request::Kind::Plugin(_)) = request.and_then(|it| it.kind.as_ref()) {
+        return Err(Status::permission_denied("only the leader calls plugins"));
+    }
+    Ok(())
 }
 
 fn no_call() -> Status {

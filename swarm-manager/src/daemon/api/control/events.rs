@@ -12,7 +12,7 @@ use crate::daemon::api::refuse;
 
 pub(super) fn watch(
     api: &ControlApi,
-    request: &wire::WatchRequest,
+    request: wire::WatchRequest,
 ) -> Reply<Items<wire::ClusterEvent>> {
     let tasks = request.tasks;
     let running = api.manager.running().map_err(refuse)?;

@@ -210,6 +210,10 @@ impl Control for ControlApi {
         networks::remove(self, request.into_inner()).await
     }
 
+    async fn release_leftover(&self, request: Request<wire::PluginLeftover>) -> Reply<wire::Empty> {
+        networks::release_leftover(self, request.into_inner()).await
+    }
+
     async fn list_files(
         &self,
         request: Request<wire::FileQuery>,
@@ -299,6 +303,6 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::WatchRequest>,
     ) -> Reply<Items<wire::ClusterEvent>> {
-        events::watch(self, request.get_ref())
+        events::watch(self, request.into_inner())
     }
 }

@@ -153,6 +153,7 @@ mod tests {
             ("/swarm.v1.Agents/Call", false, false, true, true),
             ("/swarm.v1.Agents/Open", false, false, true, true),
             ("/swarm.v1.Agents/FetchBlob", false, true, true, true),
+            ("/swarm.v1.Agents/GetSecret", false, true, true, true),
             ("/swarm.v1.Agents/TestNetwork", false, false, true, true),
             ("/swarm.v1.Agents/TestNode", false, true, true, true),
             ("/swarm.v1.Control/GetCluster", false, false, true, true),
