@@ -21,7 +21,6 @@ const ONLY_VALUES: &[(&str, &str)] = &[
     ("ContainerSpec.Isolation", "default"),
     ("Driver.Name", "local"),
     ("Templating.Name", "golang"),
-    ("Ipam.Driver", "default"),
 ];
 
 /// Values that are not supported although they look like zero values or like supported ones.
@@ -93,14 +92,9 @@ const REASONS: &[(&str, &str)] = &[
     ),
     ("ContainerSpec.Isolation", WINDOWS),
     ("Privileges.CredentialSpec", WINDOWS),
-    ("FileSpec.Driver", "secret plugins cannot be used"),
     (
         "PortConfig.Protocol",
         "ports lead to tasks with TCP and UDP",
-    ),
-    (
-        "Ipam.Driver",
-        "the managers assign the addresses, and IPAM plugins cannot be used",
     ),
 ];
 
@@ -344,12 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_names_an_unsupported_setting_of_a_network_or_cluster() {
-        let dhcp = json!({"IPAM": {"Driver": "dhcp"}});
-        assert_eq!(
-            refusal::<NetworkCreate>(&dhcp).unwrap(),
-            "IPAM.Driver \"dhcp\""
-        );
+    fn the_error_names_an_unsupported_setting_of_a_cluster() {
         let external = json!({"CAConfig": {"ExternalCAs": [{"Protocol": "cfssl"}]}});
         let refused = parse::<ClusterSpec>(external.to_string().as_bytes()).unwrap_err();
         assert_eq!(

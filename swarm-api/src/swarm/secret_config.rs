@@ -11,7 +11,7 @@ use crate::{
         self,
         convert::{self, FromJson, Struct, ToJson, to_json},
     },
-    swarm::{service::Version, task_network::Driver},
+    swarm::service::Version,
 };
 
 /// The path of the list of a kind. The paths of single objects begin with it.
@@ -56,12 +56,20 @@ pub struct FileSpec {
     pub data: String,
     /// Driver that gets the content of a secret from another place.
     #[omitempty]
-    #[unsupported]
-    pub driver: Option<Driver>,
+    pub driver: Option<SecretDriver>,
     /// How each task expands the content.
     #[omitempty]
     #[core(is_template)]
     pub templating: Option<Templating>,
+}
+
+/// A secret plugin.
+#[docker(omitempty, model::SecretDriver)]
+pub struct SecretDriver {
+    /// The plugin's name.
+    pub name: String,
+    /// Options. As in Docker, the plugin does not get them.
+    pub options: BTreeMap<String, String>,
 }
 
 /// How each task expands the content. Only `golang` is supported.
@@ -154,10 +162,6 @@ mod tests {
     #[test]
     fn what_cannot_be_stored_is_refused_by_name() {
         for (spec, text) in [
-            (
-                json!({"Name": "x", "Driver": {"Name": "vault"}}),
-                "Driver is not supported: secret plugins cannot be used",
-            ),
             (
                 json!({"Name": "x", "Templating": {"Name": "jinja"}}),
                 "Templating.Name \"jinja\" is not supported yet",

@@ -79,7 +79,6 @@ const OURS: &[&str] = &[
 const REFUSED: &[&str] = &[
     "--credential-spec",
     "--disable-content-trust",
-    "--driver string            Secret driver",
     "--external-ca",
     "--help",
     "--isolation",

@@ -4,7 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use swarm_api::container::spec::ContainerSpec;
-use swarm_api::swarm::secret_config::{File, FileCreated, FileSpec, Templating, path};
+use swarm_api::swarm::secret_config::{
+    File, FileCreated, FileSpec, SecretDriver, Templating, path,
+};
 use swarm_core::model::FileKind;
 
 use super::{
@@ -92,9 +94,7 @@ const TEMPLATE_DRIVER: Flag = flag("template-driver", Kind::Text, "Template driv
 
 fn secret_flags() -> Vec<Flag> {
     vec![
-        flag("driver", Kind::Text, "Secret driver")
-            .short('d')
-            .refused("secrets are stored by the managers, and secret plugins cannot be used"),
+        flag("driver", Kind::Text, "Secret driver").short('d'),
         flag("label", Kind::Label, "Secret labels").short('l'),
         TEMPLATE_DRIVER,
     ]
@@ -108,25 +108,32 @@ fn config_flags() -> Vec<Flag> {
 }
 
 async fn create(app: &mut App, matches: &Matches, kind: FileKind) -> Outcome {
-    let Some(source) = matches.args.get(1) else {
-        return Err(CliError::refused("secret file is required"));
+    let driver = match kind {
+        FileKind::Secret => matches.text("driver"),
+        FileKind::Config => "",
     };
-    let data = content(app, source).map_err(|problem| {
-        CliError::refused(match kind {
+    let data = match (matches.args.get(1), driver) {
+        (None, "") => Err("secret file is required".to_owned()),
+        (Some(source), "") => content(app, source).map_err(|problem| match kind {
             FileKind::Secret => problem,
             FileKind::Config => format!("Error reading content from {source:?}: {problem}"),
-        })
-    })?;
+        }),
+        (None, _) => Ok(Vec::new()),
+        (Some(_), _) => Err("When using secret driver secret data must be empty".to_owned()),
+    };
     let language = matches.text("template-driver");
     let spec = FileSpec {
         name: matches.args[0].clone(),
         labels: pairs(matches.list("label")),
-        data: STANDARD.encode(data),
+        data: STANDARD.encode(data.map_err(CliError::refused)?),
+        driver: (!driver.is_empty()).then(|| SecretDriver {
+            name: driver.to_owned(),
+            ..SecretDriver::default()
+        }),
         templating: (!language.is_empty()).then(|| Templating {
             name: language.to_owned(),
             ..Templating::default()
         }),
-        ..FileSpec::default()
     };
     let route = format!("{}/create", path(kind));
     let created: FileCreated = app.client.post(&route, &[], &spec).await?;
@@ -193,12 +200,12 @@ fn pretty(file: &File, kind: FileKind) -> String {
     if !labels.is_empty() {
         labels.insert_str(0, "\nLabels:");
     }
-    let (id, name) = (&file.id, &spec.name);
+    let (id, name, driver) = (&file.id, &spec.name, driver_name(spec));
     let [created, updated] =
         [&file.created_at, &file.updated_at].map(|stamp| time::go(stamp).to_lowercase());
     match kind {
         FileKind::Secret => format!(
-            "ID:              {id}\nName:              {name}{labels}\nDriver:            \n\
+            "ID:              {id}\nName:              {name}{labels}\nDriver:            {driver}\n\
              Created at:        {created}\nUpdated at:        {updated}\n"
         ),
         FileKind::Config => {
@@ -210,6 +217,10 @@ fn pretty(file: &File, kind: FileKind) -> String {
             )
         }
     }
+}
+
+fn driver_name(spec: &FileSpec) -> &str {
+    spec.driver.as_ref().map_or("", |driver| &driver.name)
 }
 
 const SECRET_COLUMNS: Columns = Columns {
@@ -266,7 +277,7 @@ async fn ls(app: &mut App, matches: &Matches, kind: FileKind) -> Outcome {
             ("UpdatedAt", age(&file.updated_at)),
         ];
         if kind == FileKind::Secret {
-            fields.push(("Driver", String::new()));
+            fields.push(("Driver", driver_name(&file.spec).to_owned()));
         }
         let fields = fields.into_iter();
         fields

@@ -246,6 +246,7 @@ pub(super) struct Network {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Ipam {
     pub(super) driver: String,
+    pub(super) options: Texts,
     pub(super) config: Vec<Pool>,
 }
 
@@ -278,6 +279,8 @@ pub(super) struct Stored {
     file: IgnoredAny,
     content: IgnoredAny,
     environment: IgnoredAny,
+    pub(super) driver: String,
+    pub(super) driver_opts: Texts,
     pub(super) labels: Texts,
     pub(super) template_driver: String,
 }

@@ -11,7 +11,7 @@ use swarm_api::container::spec::{
 };
 use swarm_api::network::{Ipam, IpamConfig, NetworkCreate};
 use swarm_api::swarm::endpoint::EndpointSpec;
-use swarm_api::swarm::secret_config::{FileSpec, Templating};
+use swarm_api::swarm::secret_config::{FileSpec, SecretDriver, Templating};
 use swarm_api::swarm::service_spec::{
     Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec, UpdateConfig,
 };
@@ -145,8 +145,8 @@ impl Stack {
             }),
             ipam: Ipam {
                 driver: network.ipam.driver.clone(),
+                options: Some(texts(&network.ipam.options)).filter(|it| !it.is_empty()),
                 config: (!pools.is_empty()).then_some(pools),
-                ..Ipam::default()
             },
             internal: network.internal.unwrap_or_default(),
             attachable: network.attachable.unwrap_or_default(),
@@ -162,10 +162,16 @@ impl Stack {
     pub(super) fn content(&self, node: &Node) -> Result<Vec<u8>, Problem> {
         let sources = ["content", "environment", "file"].into_iter();
         let mut given = sources.filter_map(|field| Some((field, node.get(field)?)));
+        if !node.field("driver").is_empty() {
+            return given.next().map_or(Ok(Vec::new()), |(field, source)| {
+                let text = "cannot be combined with driver, whose plugin has the content";
+                Err(source.problem(text).within(field))
+            });
+        }
         let (Some((field, source)), None) = (given.next(), given.next()) else {
-            return Err(
-                node.problem("must have exactly one of file, content, environment and external")
-            );
+            return Err(node.problem(
+                "must have exactly one of file, content, environment, driver and external",
+            ));
         };
         let text = source.text().unwrap_or_default();
         let data = match field {
@@ -183,15 +189,19 @@ impl Stack {
     pub(super) fn file(&self, key: &str, node: &Node, data: &[u8]) -> Result<FileSpec, String> {
         let file: Stored = typed(node)?;
         let language = Some(file.template_driver).filter(|name| !name.is_empty());
+        let driver = SecretDriver {
+            name: file.driver,
+            options: texts(&file.driver_opts),
+        };
         Ok(FileSpec {
             name: self.name_of(key, &file.name, None),
             labels: self.labels(&file.labels),
             data: STANDARD.encode(data),
+            driver: (driver != SecretDriver::default()).then_some(driver),
             templating: language.map(|name| Templating {
                 name,
                 ..Templating::default()
             }),
-            ..FileSpec::default()
         })
     }
 

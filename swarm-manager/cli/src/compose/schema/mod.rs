@@ -407,7 +407,7 @@ const IPAM: Shape = Fields(&[
         ])),
     ),
     ("driver", TEXT),
-    ("options", ignored(&OPTIONS)),
+    ("options", OPTIONS),
 ]);
 
 const VOLUME: Shape = Short(
@@ -429,8 +429,8 @@ const STORED: Shape = Short(
     short::external,
     &Fields(&[
         ("content", TEXT),
-        ("driver", PLUGIN),
-        ("driver_opts", PLUGIN),
+        ("driver", TEXT),
+        ("driver_opts", OPTIONS),
         ("environment", TEXT),
         ("external", BOOL),
         ("file", TEXT),

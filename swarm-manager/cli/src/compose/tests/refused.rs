@@ -217,6 +217,18 @@ fn what_a_manager_would_refuse_is_found_without_one() {
             "stdin:1: secrets.s.environment: environment variable \"NONE\" is not set",
         ),
         (
+            "secrets: {s: {driver: vault, content: x}}",
+            "stdin:1: secrets.s.content: cannot be combined with driver",
+        ),
+        (
+            "secrets: {s: {driver_opts: {a: b}, content: x}}",
+            "secret driver must have a name",
+        ),
+        (
+            "configs: {c: {driver: vault}}",
+            "a config cannot have a driver",
+        ),
+        (
             "secrets: {s: }",
             "stdin:1: secrets.s must have exactly one of",
         ),
