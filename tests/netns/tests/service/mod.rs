@@ -6,6 +6,7 @@ pub(crate) mod local_images;
 pub(crate) mod no_loss;
 pub(crate) mod node_resources;
 pub(crate) mod plugin_placement;
+pub(crate) mod secret_drivers;
 pub(crate) mod secrets;
 pub(crate) mod task_failures;
 pub(crate) mod updates_and_jobs;

@@ -14,9 +14,13 @@ use crate::refusal;
 
 const SECRET: &str = "geheim-4711";
 
+pub(super) fn contains(content: &[u8], secret: &str) -> bool {
+    String::from_utf8_lossy(content).contains(secret)
+}
+
 /// Whether any file below a directory contains the secret. What is in memory, and the BPF file
 /// system, are left out.
-fn is_written(directory: &Path) -> bool {
+pub(super) fn is_written(directory: &Path, secret: &str) -> bool {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.into_iter().any(|entry| {
         let (path, name) = (entry.path(), entry.file_name());
@@ -24,11 +28,9 @@ fn is_written(directory: &Path) -> bool {
             return false;
         };
         if kind.is_dir() {
-            return name != "files" && name != "bpf" && is_written(&path);
+            return name != "files" && name != "bpf" && is_written(&path, secret);
         }
-        let secret = SECRET.as_bytes();
-        let has = |content: Vec<u8>| content.windows(secret.len()).any(|window| window == secret);
-        kind.is_file() && fs::read(&path).is_ok_and(has)
+        kind.is_file() && fs::read(&path).is_ok_and(|content| contains(&content, secret))
     })
 }
 
@@ -67,7 +69,7 @@ fn a_secret_is_only_where_its_tasks_are_and_outlives_agents_and_managers() {
         let holding: Vec<usize> = swarm.lab.hosts().iter().map(holders).collect();
         assert_eq!(holding, [0, 1, 0]);
         assert!(
-            !is_written(swarm.lab.directory()),
+            !is_written(swarm.lab.directory(), SECRET),
             "the secret is on a disk"
         );
     };
