@@ -105,6 +105,7 @@ async fn the_next_pull_continues_a_failed_or_cancelled_one() {
     assert_eq!(offsets(&front, &layer), [1, 2, 2, 2, 2, 2, 2, 2]);
     assert!(ctr(&world, "leases list").contains("gc.expire"));
     // Neither a restart nor a garbage collection loses anything.
+    drop(executor);
     executor = connect(&world, registries()).await;
     ctr(&world, "leases create --id other");
     ctr(&world, "leases delete --sync other");

@@ -135,6 +135,7 @@ async fn tags_and_digests_are_pulled_and_kept_while_the_registry_is_down() {
         (image.manifest_digest, &registry),
         (digest, &world.registry)
     );
+    drop(executor);
     let executor = connect(&world, impatient()).await;
     let unreachable = deaf_listener(&world.registry).await;
     let outcome = within(executor.pull(&by_tag)).await;
@@ -174,11 +175,13 @@ async fn tags_and_digests_are_pulled_and_kept_while_the_registry_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_images_wait_for_a_silent_registry_together_and_then_start() {
     let mut world = World::new().await;
-    let executor = world.connect().await;
+    let earlier = world.connect().await;
     let names = ["app:exit7", "app:server", "app:stubborn"];
     for name in names {
-        world.setup(&executor, name).await;
+        world.setup(&earlier, name).await;
     }
+    // It would go on recording the exits of the next one's containers, without that one's locks.
+    drop(earlier);
     world.stop_registry();
     let mut registries = registries();
     registries.timeouts.connect = Duration::from_hours(1);
