@@ -1,7 +1,7 @@
 //! Removes, measures and opens directories whose content a container controls.
 
 use std::ffi::OsStr;
-use std::fs::{self, File};
+use std::fs::{self, DirEntry, File};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
@@ -16,8 +16,9 @@ use crate::sys::random::random_hex;
 /// a stack frame.
 const MAX_DEPTH: usize = 32;
 
-/// Removes a directory with everything in it; succeeds as well if there is none. Never follows a
-/// link, and fails at a mount point: the files there belong to a share or to the host.
+/// Removes a directory with everything in it; succeeds as well if it, or a part of it, is gone
+/// already. Never follows a link, and fails at a mount point: the files there belong to a share or
+/// to the host.
 ///
 /// The standard library's `remove_dir_all` calls itself for every directory in a directory, and
 /// holds each of them open. A container can nest directories so deep that the agent's stack
@@ -27,11 +28,25 @@ pub fn remove(path: &Path) -> io::Result<()> {
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(error),
-        Ok(found) if !found.is_dir() => return fs::remove_file(path),
-        Ok(_) if is_mount_root(path)? => return Err(mounted(path.as_os_str())),
-        Ok(_) => empty(&File::open(path)?)?,
+        Ok(found) if !found.is_dir() => return unless_gone(fs::remove_file(path)),
+        Ok(_) => unless_gone(empty_unless_mounted(path))?,
     }
-    fs::remove_dir(path)
+    unless_gone(fs::remove_dir(path))
+}
+
+fn empty_unless_mounted(path: &Path) -> io::Result<()> {
+    if is_mount_root(path)? {
+        return Err(mounted(path.as_os_str()));
+    }
+    empty(&File::open(path)?)
+}
+
+/// Another process may remove an entry between its listing and its removal.
+fn unless_gone(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
 }
 
 /// Removes everything in a directory, as [`remove`] does.
@@ -44,7 +59,7 @@ pub fn empty(top: &File) -> io::Result<()> {
     removal.empty(top, 0)?;
     let mut next = 0;
     while next < removal.moved {
-        removal.remove_directory(top, removal.name(next).as_ref(), 0)?;
+        unless_gone(removal.remove_directory(top, removal.name(next).as_ref(), 0))?;
         next += 1;
     }
     Ok(())
@@ -71,15 +86,20 @@ impl Removal {
     /// Removes what is in a directory, except for moved directories: `remove` comes to them later.
     fn empty(&mut self, directory: &File, depth: usize) -> io::Result<()> {
         for entry in fs::read_dir(descriptor_path(directory))? {
-            let entry = entry?;
-            let name = entry.file_name();
-            if !entry.file_type()?.is_dir() {
-                fs::remove_file(entry.path())?;
-            } else if !name.as_encoded_bytes().starts_with(self.prefix.as_bytes()) {
-                self.remove_directory(directory, &name, depth)?;
-            }
+            unless_gone(self.remove_entry(directory, &entry?, depth))?;
         }
         Ok(())
+    }
+
+    fn remove_entry(&mut self, parent: &File, entry: &DirEntry, depth: usize) -> io::Result<()> {
+        let name = entry.file_name();
+        if !entry.file_type()?.is_dir() {
+            fs::remove_file(entry.path())
+        } else if name.as_encoded_bytes().starts_with(self.prefix.as_bytes()) {
+            Ok(())
+        } else {
+            self.remove_directory(parent, &name, depth)
+        }
     }
 
     fn remove_directory(&mut self, parent: &File, name: &OsStr, depth: usize) -> io::Result<()> {
@@ -168,6 +188,28 @@ mod tests {
         removed.unwrap().unwrap();
         assert!(!top.exists());
         remove(&top).unwrap();
+    }
+
+    /// Both list a directory before either has removed its entries.
+    #[test]
+    fn two_removals_of_one_directory_both_succeed() {
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path().join("top");
+        for number in 0..500 {
+            let inner = top.join(number.to_string());
+            fs::create_dir_all(&inner).unwrap();
+            fs::write(inner.join("file"), "").unwrap();
+        }
+        let start = std::sync::Barrier::new(2);
+        let removal = || {
+            start.wait();
+            remove(&top).unwrap();
+            assert!(!top.exists());
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(removal);
+            removal();
+        });
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use rustix::io::Errno;
 use swarm_executor_base::sys::dir_tree::{descriptor_path, subdirectory};
 
 use crate::Error;
@@ -52,17 +53,21 @@ impl Engine {
 }
 
 /// Compares the upper directory with what lies below it. The container may change it meanwhile, so
-/// no link is followed.
+/// no link is followed, and what has disappeared is left out.
 fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
     let top = File::open(upper)?;
     let mut changes = Vec::new();
     let mut directories = vec![PathBuf::from(".")];
     while let Some(directory) = directories.pop() {
-        let opened = subdirectory(&top, &directory)?;
+        let Some(opened) = unless_gone(subdirectory(&top, &directory))? else {
+            continue;
+        };
         for entry in fs::read_dir(descriptor_path(&opened))? {
             let entry = entry?;
             let path = directory.join(entry.file_name());
-            let metadata = entry.metadata()?;
+            let Some(metadata) = unless_gone(entry.metadata())? else {
+                continue;
+            };
             let kind = if is_whiteout(&metadata) {
                 ChangeKind::Deleted
             } else if exists(lower, &path) {
@@ -94,6 +99,15 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
     Ok(changes)
 }
 
+/// `None` if the entry was removed after its listing, or a file or a link has replaced a directory.
+fn unless_gone<T>(found: io::Result<T>) -> io::Result<Option<T>> {
+    found.map(Some).or_else(|error| {
+        let errno = Errno::from_io_error(&error);
+        let is_gone = matches!(errno, Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP));
+        if is_gone { Ok(None) } else { Err(error) }
+    })
+}
+
 /// Overlay file systems mark a deleted file by a character device without a number.
 fn is_whiteout(metadata: &Metadata) -> bool {
     metadata.file_type().is_char_device() && metadata.rdev() == 0
@@ -105,4 +119,39 @@ fn exists(layers: &[PathBuf], path: &Path) -> bool {
         .iter()
         .filter_map(|layer| fs::symlink_metadata(layer.join(path)).ok());
     found.next().is_some_and(|metadata| !is_whiteout(&metadata))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn changes_are_listed_while_the_container_removes_and_replaces_directories() {
+        let directory = tempfile::tempdir().unwrap();
+        let upper = directory.path();
+        fs::write(upper.join("stays"), "").unwrap();
+        let paths: Vec<_> = (0..50).map(|it| upper.join(it.to_string())).collect();
+        let container = || {
+            for path in paths.iter().cycle().take(40 * paths.len()) {
+                if path.is_symlink() {
+                    fs::remove_file(path).unwrap();
+                } else if path.exists() {
+                    fs::remove_dir(path).unwrap();
+                    symlink("/", path).unwrap();
+                } else {
+                    fs::create_dir(path).unwrap();
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            let container = scope.spawn(container);
+            while !container.is_finished() {
+                let listed = changes(upper, &[]).unwrap();
+                assert!(listed.iter().any(|it| it.path == Path::new("/stays")));
+                assert!(listed.iter().all(|it| it.path.components().count() == 2));
+            }
+        });
+    }
 }
