@@ -2,6 +2,7 @@
 
 use futures::future::join_all;
 use hyper::Method;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use swarm_agent_engine_api::Role;
 use tokio::{
@@ -157,6 +158,9 @@ async fn the_role_release_changes_only_the_image_and_replicas_of_its_own_service
 
 #[tokio::test]
 async fn clients_of_the_tls_port_starve_neither_each_other_nor_the_main_socket() {
+    // As the agent does. Both ends of these connections take twice the usual 1,024 descriptors.
+    let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
     let engine = with_web().await;
     let (greedy, other) = (engine.user(Role::View), engine.user(Role::Discover));
     let large = format!("X-Large: {}\r\n", "x".repeat(200_000));
