@@ -79,7 +79,8 @@ impl Mode {
             | NetworkDriver::Host
             | NetworkDriver::Null
             | NetworkDriver::Overlay
-            | NetworkDriver::Other(_) => None,
+            | NetworkDriver::Plugin(_)
+            | NetworkDriver::Unnamed => None,
         }
     }
 

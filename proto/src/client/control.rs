@@ -12,6 +12,7 @@ use swarm_core::{
         BanChange, BanOutcome, BanShard, Cluster, ClusterSpec, FileKind, FileSpec, Network,
         NetworkSpec, Node, NodeSpec, Service, ServiceSpec, StoredFile, Task, Version, Volume,
     },
+    network_plugins::Leftover,
     time::Timestamp,
 };
 use tonic::transport::Channel;
@@ -257,6 +258,13 @@ impl ControlClient {
     pub async fn remove_network(&self, id: &NetworkId) -> Result<(), ControlError> {
         let mut rpc = self.rpc();
         within(CALL_TIMEOUT, rpc.remove_network(by(id.as_str()))).await?;
+        Ok(())
+    }
+
+    /// Has the leader return an allocation to its plugin, unless a network has it.
+    pub async fn release_leftover(&self, leftover: &Leftover) -> Result<(), ControlError> {
+        let mut rpc = self.rpc();
+        within(CALL_TIMEOUT, rpc.release_leftover(leftover.to_wire())).await?;
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::{Ipv4Addr, Ipv6Addr};
 
-use super::{AllocationError, vni};
+use super::{AllocationError, plugins, vni};
 use crate::{
     feature_level,
     id::NetworkId,
@@ -84,7 +84,7 @@ fn gains_ipv6(draft: &Draft<'_>, network: &Network) -> bool {
 pub(crate) fn is_pending(draft: &Draft<'_>, network: &Network) -> bool {
     match network.allocation {
         Some(found) => found.ipv6.is_none() && gains_ipv6(draft, network),
-        None => !network.spec.is_configured_by_nodes(),
+        None => !network.spec.is_configured_by_nodes() && !plugins::awaits_pool(network),
     }
 }
 
@@ -114,7 +114,8 @@ pub(crate) fn allocate_network(
         return Ok(());
     }
     let subnet = choose_subnet(draft, &network)?;
-    let wanted_gateway = network.spec.ipam.first().and_then(|wanted| wanted.gateway);
+    let granted = network.plugins.pool.as_ref().and_then(|pool| pool.gateway);
+    let wanted_gateway = granted.or_else(|| network.spec.ipam.first()?.gateway);
     let (first, _last) = subnet.hosts_in(network.spec.range());
     network.allocation = Some(NetworkAllocation {
         vni: vni::take(draft, &network.spec)?,
@@ -132,19 +133,19 @@ fn choose_subnet(draft: &Draft<'_>, network: &Network) -> Result<Subnet, Allocat
         return Ok(PLACEHOLDERS);
     }
     let others = draft.networks().filter(|other| other.id != network.id);
-    if let Some(wanted) = network.spec.ipam.first() {
+    if let Some(subnet) = network.named_subnet() {
         let level = draft
             .cluster()
             .map_or(feature_level::CURRENT, |found| found.feature_level);
         let allocated = |other: &&Network| {
             let given = other.allocation.as_ref();
             !may_share(level, &network.spec, &other.spec)
-                && given.is_some_and(|given| given.subnet.overlaps(wanted.subnet))
+                && given.is_some_and(|given| given.subnet.overlaps(subnet))
         };
         return match others.into_iter().find(allocated) {
-            None => Ok(wanted.subnet),
+            None => Ok(subnet),
             Some(other) => Err(AllocationError::SubnetTaken {
-                subnet: wanted.subnet,
+                subnet,
                 other: other.id.clone(),
             }),
         };
@@ -176,6 +177,10 @@ pub(super) fn free_address(
     };
     let network = draft.network(id).ok_or_else(missing)?;
     let mut allocation = allocation_of(network)?;
+    if network.spec.ipam_plugin().is_some() {
+        let (taken, address) = plugins::take_spare(network)?;
+        return Ok((taken, attachment(id, allocation, address)));
+    }
     let subnet = allocation.subnet;
     let (first, last) = subnet.hosts_in(network.spec.range());
     let span = last.saturating_add(1).saturating_sub(first);
@@ -211,6 +216,9 @@ pub(super) fn free_address(
 }
 
 fn allocation_of(network: &Network) -> Result<NetworkAllocation, AllocationError> {
+    if network.spec.has_leader_plugins() && !network.is_allocated() {
+        return Err(plugins::waiting(network));
+    }
     network
         .allocation
         .ok_or_else(|| AllocationError::NetworkPending {
@@ -240,9 +248,8 @@ fn ipv6_of_containers(draft: &Draft<'_>, network: &Network) -> BTreeSet<Ipv6Addr
 }
 
 fn is_free(draft: &Draft<'_>, network: &Network, address: Ipv4Addr) -> bool {
-    let mut reserved = (network.spec.ipam.iter()).flat_map(|wanted| wanted.reserved.values());
     network.allocation.is_some_and(|it| it.gateway != address)
-        && !reserved.any(|one| *one == address)
+        && !network.spec.reserved().any(|one| one == address)
         && !draft.address_taken(&network.id, address)
 }
 
@@ -262,7 +269,7 @@ pub(super) fn static_address(
             subnet: subnet.into(),
         });
     }
-    if !is_free(draft, network, address) {
+    if !is_free(draft, network, address) || !plugins::is_granted(network, address) {
         let address = address.into();
         return Err(AllocationError::AddressTaken { address });
     }

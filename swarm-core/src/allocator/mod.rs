@@ -9,10 +9,12 @@ pub mod host_ports;
 mod ipam;
 mod local;
 pub mod local_networks;
+mod plugins;
 mod ports;
 mod task;
 mod vni;
 
+use alloc::string::String;
 use core::net::IpAddr;
 
 use ipnet::IpNet;
@@ -86,6 +88,14 @@ pub enum AllocationError {
     NetworkPending {
         /// The network.
         network: NetworkId,
+    },
+    /// A plugin has yet to allocate the network, or an address on it.
+    #[error("network {name}: {reason}")]
+    Plugin {
+        /// The network's name.
+        name: String,
+        /// Which plugin it is, and why its last call failed.
+        reason: String,
     },
     /// Ports are to be published but there is no ingress network.
     #[error("service needs ingress network, but no ingress network is present")]

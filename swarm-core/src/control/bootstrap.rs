@@ -69,6 +69,7 @@ pub fn bootstrap(
         },
         lock,
         removed: RemovedNodes::default(),
+        removed_networks: Vec::new(),
         default_address_pools: request.default_address_pools,
         subnet_size: request.subnet_size,
         data_path_port: request.data_path_port,
@@ -81,7 +82,7 @@ pub fn bootstrap(
         id: NetworkId::random(rng),
         meta: Meta::default(),
         spec: ingress_spec(),
-        allocation: None,
+        ..Network::default()
     };
     Ok(Transaction::new(now)
         .create(Object::Cluster(cluster))

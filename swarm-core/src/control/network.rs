@@ -10,7 +10,7 @@ use super::{
 use crate::{
     allocator::{clashing_network, pool_is_exhausted},
     id::{NetworkId, Random},
-    model::{Annotations, INGRESS_NETWORK, Meta, Network, NetworkDriver, NetworkSpec},
+    model::{Annotations, INGRESS_NETWORK, Network, NetworkDriver, NetworkSpec},
     network_options,
     store::{Conflict, Object, ObjectId, Store, Transaction, check_unused, overlap_in_ipv6},
     time::Timestamp,
@@ -58,9 +58,8 @@ pub fn create_network(
     check_subnets(store, &spec)?;
     let network = Network {
         id: NetworkId::random(rng),
-        meta: Meta::default(),
         spec,
-        allocation: None,
+        ..Network::default()
     };
     let is_ingress = |other: &&Network| other.spec.ingress || network.spec.ingress;
     if let Some(other) = store
@@ -96,7 +95,7 @@ fn check_subnets(store: &Store, spec: &NetworkSpec) -> Result<(), ControlError> 
         }
     }
     let needs_subnet = spec.ipam.is_empty() && !spec.no_ipv4 && !spec.is_configured_by_nodes();
-    if needs_subnet && pool_is_exhausted(store) {
+    if needs_subnet && spec.ipam_plugin().is_none() && pool_is_exhausted(store) {
         return Err(ControlError::new(
             Code::FailedPrecondition,
             "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network",
@@ -106,7 +105,7 @@ fn check_subnets(store: &Store, spec: &NetworkSpec) -> Result<(), ControlError> 
 }
 
 /// Removes a network that no service or standalone container uses. Tasks that are still stopping do
-/// not prevent that.
+/// not prevent that. What its plugins hold is [released afterwards](crate::network_plugins).
 pub fn remove_network(
     store: &Store,
     id: &NetworkId,
@@ -117,5 +116,11 @@ pub fn remove_network(
         .ok_or_else(|| ControlError::new(Code::NotFound, format!("network {id} not found")))?;
     check_unused(store, network)?;
     let remove = ObjectId::Network(id.clone());
-    Ok(Transaction::new(now).remove(remove, network.meta.version))
+    let transaction = Transaction::new(now).remove(remove, network.meta.version);
+    let Some(before) = (store.cluster()).filter(|_| network.spec.has_leader_plugins()) else {
+        return Ok(transaction);
+    };
+    let mut cluster = before.clone();
+    cluster.removed_networks.push(network.clone());
+    Ok(transaction.put(Object::Cluster(cluster), before.meta.version))
 }

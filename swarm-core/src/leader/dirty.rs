@@ -42,9 +42,14 @@ impl Leader {
                 self.dirty.services.extend(mounting.map(|it| it.id.clone()));
             }
             ObjectId::Volume(name) => self.note_volume(store, name),
-            ObjectId::Network(_) => {
+            ObjectId::Network(id) => {
                 self.dirty.networks = true;
                 self.dirty.addresses = true;
+                // A service without tasks also waits for its virtual IP from a plugin.
+                if (store.network(id)).is_some_and(|it| it.spec.ipam_plugin().is_some()) {
+                    let users = store.services_of_network(id).map(|it| it.id.clone());
+                    self.dirty.retries.extend(users);
+                }
             }
             // Services refer only to existing files, and no controller reads the bans.
             ObjectId::File(..) | ObjectId::Bans(_) | ObjectId::User(_) => {}

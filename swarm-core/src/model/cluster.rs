@@ -6,7 +6,7 @@ use core::{net::Ipv4Addr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Annotations, FIRST_VNI, LogDriver, Meta, UserRoot};
+use super::{Annotations, FIRST_VNI, LogDriver, Meta, Network, UserRoot};
 use crate::{
     autolock::ManagerLock,
     id::ClusterId,
@@ -52,6 +52,9 @@ pub struct Cluster {
     pub lock: ManagerLock,
     /// Removed nodes whose certificates may still be valid.
     pub removed: RemovedNodes,
+    /// Removed networks for which plugins still hold something, see [`crate::network_plugins`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed_networks: Vec<Network>,
     /// Pools that overlay subnets are allocated from, in order of use. Empty means
     /// [`DEFAULT_ADDRESS_POOL`].
     pub default_address_pools: Vec<Subnet>,
@@ -93,6 +96,7 @@ impl Default for Cluster {
             user_root: None,
             lock: ManagerLock::default(),
             removed: RemovedNodes::default(),
+            removed_networks: Vec::new(),
             default_address_pools: Vec::new(),
             subnet_size: DEFAULT_SUBNET_SIZE,
             data_path_port: DEFAULT_DATA_PATH_PORT,

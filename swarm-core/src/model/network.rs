@@ -1,6 +1,11 @@
 //! A network and what attaches to it.
 
-use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 use core::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -30,6 +35,72 @@ pub struct Network {
     /// VNI, subnet and gateway. `None` until the allocator has chosen them, and for a network
     /// that [each node configures](NetworkSpec::config_from).
     pub allocation: Option<NetworkAllocation>,
+    /// What plugins on the leader have allocated for it.
+    #[serde(skip_serializing_if = "PluginState::is_empty")]
+    pub plugins: PluginState,
+}
+
+impl Network {
+    /// Whether it has all that nodes need to carry it.
+    pub const fn is_allocated(&self) -> bool {
+        let awaits_driver = self.spec.has_global_driver && self.plugins.driver.is_none();
+        (self.allocation.is_some() || self.spec.is_configured_by_nodes()) && !awaits_driver
+    }
+
+    /// The subnet that its IPAM plugin has given it, or else the one that the user has asked for.
+    pub fn named_subnet(&self) -> Option<Subnet> {
+        let given = self.plugins.pool.as_ref().map(|it| it.subnet);
+        given.or_else(|| Some(self.spec.ipam.first()?.subnet))
+    }
+
+    /// The options that its driver gets on the nodes.
+    pub fn driver_options(&self) -> &BTreeMap<String, String> {
+        let state = self.plugins.driver.as_ref();
+        state.map_or(&self.spec.options, |it| &it.options)
+    }
+}
+
+/// What the plugins of a network have allocated, see [`crate::network_plugins`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PluginState {
+    /// The pool of the IPAM plugin.
+    pub pool: Option<PluginPool>,
+    /// The reply of a network plugin with global scope.
+    pub driver: Option<DriverState>,
+    /// Why the last call failed, or empty.
+    pub error: String,
+}
+
+impl PluginState {
+    /// Whether no plugin has replied.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// A pool of an IPAM plugin, and the addresses that it has granted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PluginPool {
+    /// The plugin's identifier for it.
+    pub id: String,
+    /// Its subnet.
+    pub subnet: Subnet,
+    /// Its gateway, once the plugin has replied to the request for it.
+    pub gateway: Option<Ipv4Addr>,
+    /// All addresses that are granted and not yet released.
+    pub granted: BTreeSet<Ipv4Addr>,
+    /// The one of them that the next task or service gets.
+    pub spare: Option<Ipv4Addr>,
+}
+
+/// What a network plugin on the leader passes to its instances on the nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DriverState {
+    /// The options of the network on the nodes.
+    pub options: BTreeMap<String, String>,
 }
 
 /// The user's specification of a network.
@@ -40,6 +111,9 @@ pub struct NetworkSpec {
     pub annotations: Annotations,
     /// Driver.
     pub driver: NetworkDriver,
+    /// Whether the driver is a plugin with global scope, which the leader calls too.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub has_global_driver: bool,
     /// Driver options (`-o k=v`).
     pub options: BTreeMap<String, String>,
     /// Whether the network has no route to the outside.
@@ -50,7 +124,10 @@ pub struct NetworkSpec {
     pub ingress: bool,
     /// Requested subnets. If empty, the allocator chooses one.
     pub ipam: Vec<IpamConfig>,
-    /// Options of the IPAM driver (`--ipam-opt`). They are only shown.
+    /// The IPAM plugin that allocates the addresses, or empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub ipam_driver: String,
+    /// Options of the IPAM plugin (`--ipam-opt`). Without one they are only shown.
     pub ipam_options: BTreeMap<String, String>,
     /// The name of the config-only network from which each node takes the options and the subnet,
     /// or empty. The nodes then allocate the addresses.
@@ -79,6 +156,21 @@ pub struct IpamConfig {
 }
 
 impl NetworkSpec {
+    /// The name of its IPAM plugin.
+    pub fn ipam_plugin(&self) -> Option<&str> {
+        Some(self.ipam_driver.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Whether the leader calls plugins for it, if it is a network of the swarm.
+    pub const fn has_leader_plugins(&self) -> bool {
+        self.has_global_driver || !self.ipam_driver.is_empty()
+    }
+
+    /// The IPv4 addresses that are never allocated.
+    pub fn reserved(&self) -> impl Iterator<Item = Ipv4Addr> {
+        (self.ipam.iter()).flat_map(|it| it.reserved.values().copied())
+    }
+
     /// Whether each node allocates the addresses of its own containers.
     pub const fn is_configured_by_nodes(&self) -> bool {
         !self.config_from.is_empty()

@@ -6,7 +6,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The driver of a network. It is stored and sent as its name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub enum NetworkDriver {
     /// A subnet of one node, whose gateway is the host.
@@ -21,8 +21,11 @@ pub enum NetworkDriver {
     Null,
     /// VXLAN between the nodes.
     Overlay,
-    /// Any other name, or none. No network can be created with it.
-    Other(String),
+    /// A network plugin, which makes the interfaces itself.
+    Plugin(String),
+    /// The empty name, as earlier releases read a missing one. No network can be created with it.
+    #[default]
+    Unnamed,
 }
 
 /// Where the networks of a driver can exist.
@@ -56,15 +59,21 @@ impl NetworkDriver {
             Self::Macvlan => "macvlan",
             Self::Null => "null",
             Self::Overlay => "overlay",
-            Self::Other(name) => name,
+            Self::Plugin(name) => name,
+            Self::Unnamed => "",
         }
+    }
+
+    /// Its name, if it is a plugin.
+    pub fn plugin(&self) -> Option<&str> {
+        matches!(self, Self::Plugin(_)).then(|| self.name())
     }
 
     /// Where its networks can exist.
     pub const fn scopes(&self) -> Scopes {
         match self {
-            Self::Bridge | Self::Host | Self::Null | Self::Other(_) => Scopes::Local,
-            Self::Ipvlan | Self::Macvlan => Scopes::Both,
+            Self::Bridge | Self::Host | Self::Null | Self::Unnamed => Scopes::Local,
+            Self::Ipvlan | Self::Macvlan | Self::Plugin(_) => Scopes::Both,
             Self::Overlay => Scopes::Swarm,
         }
     }
@@ -73,7 +82,12 @@ impl NetworkDriver {
     pub const fn has_veths(&self) -> bool {
         match self {
             Self::Bridge | Self::Overlay => true,
-            Self::Host | Self::Ipvlan | Self::Macvlan | Self::Null | Self::Other(_) => false,
+            Self::Host
+            | Self::Ipvlan
+            | Self::Macvlan
+            | Self::Null
+            | Self::Plugin(_)
+            | Self::Unnamed => false,
         }
     }
 
@@ -81,8 +95,8 @@ impl NetworkDriver {
     /// VIPs, published ports, policies or encryption.
     pub const fn bypasses_data_path(&self) -> bool {
         match self {
-            Self::Ipvlan | Self::Macvlan => true,
-            Self::Bridge | Self::Host | Self::Null | Self::Overlay | Self::Other(_) => false,
+            Self::Ipvlan | Self::Macvlan | Self::Plugin(_) => true,
+            Self::Bridge | Self::Host | Self::Null | Self::Overlay | Self::Unnamed => false,
         }
     }
 
@@ -90,7 +104,12 @@ impl NetworkDriver {
     pub const fn has_parent(&self) -> bool {
         match self {
             Self::Ipvlan | Self::Macvlan => true,
-            Self::Bridge | Self::Host | Self::Null | Self::Overlay | Self::Other(_) => false,
+            Self::Bridge
+            | Self::Host
+            | Self::Null
+            | Self::Overlay
+            | Self::Plugin(_)
+            | Self::Unnamed => false,
         }
     }
 
@@ -103,7 +122,8 @@ impl NetworkDriver {
             | Self::Macvlan
             | Self::Null
             | Self::Overlay
-            | Self::Other(_) => false,
+            | Self::Plugin(_)
+            | Self::Unnamed => false,
         }
     }
 
@@ -116,22 +136,16 @@ impl NetworkDriver {
             | Self::Ipvlan
             | Self::Macvlan
             | Self::Null
-            | Self::Other(_) => false,
+            | Self::Plugin(_)
+            | Self::Unnamed => false,
         }
-    }
-}
-
-impl Default for NetworkDriver {
-    /// The empty name, as earlier releases read a missing one.
-    fn default() -> Self {
-        Self::Other(String::new())
     }
 }
 
 impl From<&str> for NetworkDriver {
     fn from(name: &str) -> Self {
-        let known = Self::BUILT_IN.into_iter().find(|it| it.name() == name);
-        known.unwrap_or_else(|| Self::Other(name.into()))
+        let mut known = Self::BUILT_IN.into_iter().chain([Self::Unnamed]);
+        (known.find(|it| it.name() == name)).unwrap_or_else(|| Self::Plugin(name.into()))
     }
 }
 
@@ -168,7 +182,7 @@ mod tests {
             ("macvlan", NetworkDriver::Macvlan),
             ("null", NetworkDriver::Null),
             ("overlay", NetworkDriver::Overlay),
-            ("weave", NetworkDriver::Other("weave".into())),
+            ("weave", NetworkDriver::Plugin("weave".into())),
             ("", NetworkDriver::default()),
         ] {
             let read: Result<_, Error> = NetworkDriver::deserialize(name.into_deserializer());

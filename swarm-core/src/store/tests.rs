@@ -15,7 +15,7 @@ fn network(name: &str) -> Network {
         id: id(name),
         meta: Meta::default(),
         spec: network_spec(name),
-        allocation: None,
+        ..Network::default()
     }
 }
 

@@ -203,7 +203,7 @@ impl<T: Clone + PartialEq> Feed<T> {
 
     fn note_network(&mut self, store: &Store, id: &NetworkId) {
         let (index, digest) = (store.index(), self.hasher());
-        let found = store.network(id).filter(|found| view::is_allocated(found));
+        let found = store.network(id).filter(|found| found.is_allocated());
         let Some(network) = found else {
             if self.networks.remove(id).is_some() {
                 self.all_touched = index;

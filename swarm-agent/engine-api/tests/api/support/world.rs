@@ -228,6 +228,7 @@ impl State {
             },
             lock: swarm_core::autolock::ManagerLock::default(),
             removed: swarm_core::ca::RemovedNodes::default(),
+            removed_networks: Vec::new(),
             default_address_pools: Vec::new(),
             subnet_size: 24,
             data_path_port: 4789,
@@ -268,6 +269,7 @@ impl State {
                 next_host: 2,
                 ipv6: None,
             }),
+            ..Network::default()
         };
         let id = network.id.clone();
         self.networks.insert(id.clone(), network);
@@ -382,6 +384,7 @@ impl State {
                         mac_address: "02:42:0a:00:00:0b".to_owned(),
                         aliases: Vec::new(),
                         ipv6: None,
+                        plugin_endpoint: None,
                     })
                     .collect(),
                 ..Container::default()

@@ -46,7 +46,7 @@ pub(crate) fn store_of(bytes: usize) -> Store {
                 },
                 ..NetworkSpec::default()
             },
-            allocation: None,
+            ..Network::default()
         };
         let create = Transaction::new(Timestamp(1)).create(Object::Network(network));
         store.apply(index, create).unwrap();

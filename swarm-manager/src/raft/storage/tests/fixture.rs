@@ -73,7 +73,7 @@ fn network(index: u64) -> Network {
             },
             ..NetworkSpec::default()
         },
-        allocation: None,
+        ..Network::default()
     }
 }
 
