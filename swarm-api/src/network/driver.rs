@@ -20,8 +20,23 @@ impl NetworkCreate {
         self.config_from.as_ref().map_or("", |it| &it.network)
     }
 
+    /// Follows a plugin whose scope is global: on a node of a swarm, the network is the swarm's.
+    pub fn take_global_scope(&mut self, is_in_swarm: bool) -> Result<(), HttpError> {
+        if self.scope == "local" {
+            let text = format!(
+                "cannot downgrade network scope for {} networks",
+                self.driver
+            );
+            return Err(HttpError::new(403, text));
+        }
+        if is_in_swarm {
+            "swarm".clone_into(&mut self.scope);
+        }
+        Ok(())
+    }
+
     /// The driver that the network gets.
-    pub(super) fn driver(&self) -> NetworkDriver {
+    pub fn driver(&self) -> NetworkDriver {
         match self.driver.as_str() {
             _ if self.config_only => NetworkDriver::Null,
             "" => NetworkDriver::Bridge,
@@ -63,23 +78,23 @@ impl NetworkCreate {
 /// Docker takes every other name for that of a plugin.
 pub(super) fn check_name(name: &str) -> Result<(), HttpError> {
     let (status, text) = match NetworkDriver::from(name) {
-        NetworkDriver::Bridge
-        | NetworkDriver::Ipvlan
-        | NetworkDriver::Macvlan
-        | NetworkDriver::Overlay => return Ok(()),
         NetworkDriver::Host | NetworkDriver::Null => (
             403,
             format!("only one instance of \"{name}\" network is allowed"),
         ),
-        NetworkDriver::Other(_) if name.is_empty() => return Ok(()),
-        NetworkDriver::Other(_) if name == "none" => {
+        NetworkDriver::Plugin(_) if name == "none" => {
             let known = "bridge, ipvlan, macvlan and overlay";
             (
                 501,
                 format!("Driver \"none\" is not supported: there are {known}"),
             )
         }
-        NetworkDriver::Other(_) => (404, format!("plugin \"{name}\" not found")),
+        NetworkDriver::Bridge
+        | NetworkDriver::Ipvlan
+        | NetworkDriver::Macvlan
+        | NetworkDriver::Overlay
+        | NetworkDriver::Plugin(_)
+        | NetworkDriver::Unnamed => return Ok(()),
     };
     Err(HttpError::new(status, text))
 }

@@ -9,6 +9,14 @@ use swarm_core::model::{self, NetworkAllocation, NetworkSpec, Subnet};
 use super::IpamConfig;
 use crate::HttpError;
 
+/// Docker's name for its built-in IPAM driver.
+pub const DEFAULT_IPAM: &str = "default";
+
+/// The name of a network's IPAM driver.
+pub(crate) fn driver(spec: &NetworkSpec) -> &str {
+    spec.ipam_plugin().unwrap_or(DEFAULT_IPAM)
+}
+
 /// An entry of a request with subnets `N` and addresses `A`.
 struct Parsed<N, A> {
     subnet: N,
@@ -116,7 +124,7 @@ pub(crate) fn pools(allocation: NetworkAllocation, spec: &NetworkSpec) -> Vec<Ip
     let ipv4 = (!spec.no_ipv4).then(|| {
         entry(
             allocation.subnet,
-            Some(&allocation.gateway),
+            Some(&allocation.gateway).filter(|it| !it.is_unspecified()),
             spec.range(),
             reserved,
         )
@@ -125,7 +133,7 @@ pub(crate) fn pools(allocation: NetworkAllocation, spec: &NetworkSpec) -> Vec<Ip
     let ipv6 = allocation.ipv6.map(|it| {
         entry(
             it.subnet,
-            Some(&it.gateway),
+            Some(&it.gateway).filter(|it| !it.is_unspecified()),
             wanted.and_then(|it| it.range),
             wanted.map(|it| &it.reserved),
         )

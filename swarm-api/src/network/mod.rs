@@ -71,9 +71,9 @@ pub struct NetworkCreate {
 /// IP address management.
 #[docker]
 pub struct Ipam {
-    /// Driver: `default`.
+    /// Driver: `default`, or a plugin.
     pub driver: String,
-    /// Driver options, which have no effect. `null` if there are none.
+    /// Options for a plugin. `null` if there are none.
     pub options: Option<BTreeMap<String, String>>,
     /// Subnets. `null` if there are none.
     pub config: Option<Vec<IpamConfig>>,
@@ -133,6 +133,10 @@ impl NetworkCreate {
             driver: self.driver(),
             config_from: self.config_name().to_owned(),
             ipam,
+            ipam_driver: match self.ipam.driver.as_str() {
+                DEFAULT_IPAM => String::new(),
+                plugin => plugin.to_owned(),
+            },
             ipam_options: self.ipam.options.take().unwrap_or_default(),
             ipv6,
             disabled_ipv6,
@@ -304,8 +308,9 @@ impl NetworkResource {
     pub fn from_core(network: &model::Network, containers: &[Container]) -> Self {
         let mut shown: Self = to_json(network);
         let mut options = network.spec.options.clone();
+        options.extend(network.driver_options().clone());
         // Docker shows no driver until the network has been allocated.
-        if network.allocation.is_some() || network.spec.is_configured_by_nodes() {
+        if network.is_allocated() {
             shown.driver = network.spec.driver.to_string();
         }
         if let Some(allocation) = network.allocation {
@@ -316,7 +321,7 @@ impl NetworkResource {
         }
         shown.ipam.options = ipam_options(&network.spec);
         (shown.config_from.network).clone_from(&network.spec.config_from);
-        shown.ipam.driver = String::from("default");
+        ipam::driver(&network.spec).clone_into(&mut shown.ipam.driver);
         shown.enable_ipv4 = !network.spec.no_ipv4;
         shown.enable_ipv6 =
             network.spec.ipv6.is_some() || network.allocation.is_some_and(|it| it.ipv6.is_some());
@@ -338,7 +343,7 @@ impl NetworkResource {
             enable_ipv4: !spec.no_ipv4,
             enable_ipv6: spec.ipv6.is_some(),
             ipam: Ipam {
-                driver: String::from("default"),
+                driver: ipam::driver(spec).to_owned(),
                 options: ipam_options(spec),
                 config: network.allocation.map(|found| ipam::pools(found, spec)),
             },
@@ -452,7 +457,7 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
             .find(|attachment| attachment.network_id == network)?;
         let entry = NetworkContainer {
             name: container.name.clone(),
-            endpoint_id: endpoint_id(&container.name, network),
+            endpoint_id: attachment.endpoint_id(&container.name),
             mac_address: attachment.mac_address.clone(),
             ipv4_address: attachment
                 .ipv4()
@@ -482,4 +487,4 @@ pub mod local;
 mod tests;
 mod warnings;
 
-pub use self::warnings::warnings;
+pub use self::{ipam::DEFAULT_IPAM, warnings::warnings};

@@ -140,21 +140,33 @@ fn an_ipvlan_network_has_either_scope_and_ignores_the_options_of_macvlan() {
 }
 
 #[test]
-fn other_drivers_are_refused_as_unsupported_or_as_missing_plugins() {
-    for (driver, status, text) in [
-        (
-            "none",
-            501,
-            "Driver \"none\" is not supported: there are bridge, ipvlan, macvlan and overlay",
-        ),
-        ("weave", 404, "plugin \"weave\" not found"),
+fn other_drivers_are_plugins_whose_scope_decides_where_the_network_is() {
+    let read =
+        |fields: &str| NetworkCreate::from_json(format!(r#"{{"Name":"n",{fields}}}"#).as_bytes());
+    assert_eq!(
+        read(r#""Driver":"none""#).unwrap_err().to_string(),
+        "Driver \"none\" is not supported: there are bridge, ipvlan, macvlan and overlay"
+    );
+    for (scope, is_in_swarm, is_local) in [
+        ("", false, Ok(true)),
+        ("", true, Ok(false)),
+        ("swarm", false, Ok(false)),
+        ("local", true, Err(403)),
     ] {
-        let body = format!(r#"{{"Name":"n","Driver":"{driver}"}}"#);
-        let refusal = NetworkCreate::from_json(body.as_bytes()).unwrap_err();
-        assert_eq!(
-            (refusal.status(), refusal.to_string().as_str()),
-            (status, text)
-        );
+        let mut request = read(&format!(r#""Driver":"weave","Scope":"{scope}""#)).unwrap();
+        assert_eq!(request.is_local(), scope != "swarm");
+        let taken = request.take_global_scope(is_in_swarm);
+        let taken = taken.map_err(|error| error.status());
+        assert_eq!(taken.map(|()| request.is_local()), is_local, "{scope}");
+    }
+    for (name, plugin) in [("default", None), ("", None), ("dhcp", Some("dhcp"))] {
+        let request = read(&format!(
+            r#""IPAM":{{"Driver":"{name}","Options":{{"a":"b"}}}}"#
+        ));
+        let spec = request.unwrap().into_core().unwrap();
+        assert_eq!(spec.ipam_plugin(), plugin);
+        assert_eq!(warnings(&spec).is_empty(), plugin.is_some());
+        assert_eq!(ipam::driver(&spec), plugin.unwrap_or("default"));
     }
 }
 
@@ -231,7 +243,7 @@ fn settings_without_an_effect_are_kept_and_named() {
 
 #[test]
 fn options_of_the_ipam_driver_come_back_and_are_named_in_a_warning() {
-    let warning = "IPAM.Options has no effect: the only IPAM driver has no options";
+    let warning = "IPAM.Options has no effect: the default IPAM driver has no options";
     for (sent, expected, warning) in [
         (r#"{"a":"b"}"#, serde_json::json!({"a": "b"}), warning),
         ("{}", serde_json::Value::Null, ""),

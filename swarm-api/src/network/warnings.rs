@@ -8,7 +8,7 @@ use swarm_core::{
 };
 
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";
-const IPAM_OPTIONS: &str = "IPAM.Options has no effect: the only IPAM driver has no options";
+const IPAM_OPTIONS: &str = "IPAM.Options has no effect: the default IPAM driver has no options";
 
 /// For `Warning` in the reply.
 pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
@@ -20,7 +20,10 @@ pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
         NetworkDriver::Bridge => {
             resembles_encrypted(name) || name.starts_with("com.docker.") && !is_bridge_option(name)
         }
-        NetworkDriver::Host | NetworkDriver::Null | NetworkDriver::Other(_) => false,
+        NetworkDriver::Host
+        | NetworkDriver::Null
+        | NetworkDriver::Plugin(_)
+        | NetworkDriver::Unnamed => false,
     };
     let options = spec.options.keys().filter(|name| is_ignored(name));
     let options = options.map(|name| match (driver, name.as_str()) {
@@ -31,6 +34,7 @@ pub fn warnings(spec: &NetworkSpec) -> Vec<String> {
     });
     let subnet = spec.disabled_ipv6.as_ref().and_then(|it| it.subnet);
     let subnet = subnet.map(|it| format!("subnet {it} has no effect: IPv6 is not enabled"));
-    let of_ipam = (!spec.ipam_options.is_empty()).then(|| IPAM_OPTIONS.to_owned());
+    let is_unused = !spec.ipam_options.is_empty() && spec.ipam_plugin().is_none();
+    let of_ipam = is_unused.then(|| IPAM_OPTIONS.to_owned());
     options.chain(subnet).chain(of_ipam).collect()
 }

@@ -108,12 +108,16 @@ impl SwarmNetwork {
         if let Some(allocation) = network.allocation {
             shown.driver_state = Driver {
                 name: network.spec.driver.to_string(),
-                options: BTreeMap::from([(VNI_OPTION.to_owned(), allocation.vni.to_string())]),
+                options: if network.spec.driver.plugin().is_some() {
+                    network.driver_options().clone()
+                } else {
+                    BTreeMap::from([(VNI_OPTION.to_owned(), allocation.vni.to_string())])
+                },
             };
             shown.ipam_options = Some(SwarmIpam {
                 driver: Driver {
                     options: network.spec.ipam_options.clone(),
-                    ..Driver::plain("default")
+                    ..Driver::plain(ipam::driver(&network.spec))
                 },
                 configs: ipam::pools(allocation, &network.spec),
             });
@@ -149,7 +153,7 @@ impl SwarmNetworkSpec {
         self.ipam_options = Some(SwarmIpam {
             driver: Driver {
                 options: spec.ipam_options.clone(),
-                ..driver("default")
+                ..driver(ipam::driver(spec))
             },
             configs: ipv4.chain(ipv6).collect(),
         });

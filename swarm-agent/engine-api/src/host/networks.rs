@@ -18,6 +18,9 @@ pub trait Networks: Send + Sync + 'static {
     /// Networks of this node alone.
     async fn local_networks(&self) -> Result<Vec<NetworkRecord>, HostError>;
 
+    /// Whether a network plugin has the scope `global`. Fails with status 404 if this node lacks it.
+    async fn is_global_plugin(&self, name: &str) -> Result<bool, HostError>;
+
     /// Creates a network of this node alone, and returns its identifier.
     async fn create_network(&self, spec: NetworkSpec) -> Result<String, HostError>;
 

@@ -239,7 +239,8 @@ async fn inspect_swarm(
 
 async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
-    let request = NetworkCreate::from_json(&body)?;
+    let mut request = NetworkCreate::from_json(&body)?;
+    let has_global_driver = follow_plugin(&api, &mut request).await?;
     if request.is_local() {
         return create_local(&api, request).await;
     }
@@ -255,7 +256,8 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
         let config = find_config(&local, request.config_name());
         config.map_err(|missing| HttpError::new(404, missing.to_string()))?;
     }
-    let spec = request.into_core()?;
+    let mut spec = request.into_core()?;
+    spec.has_global_driver = has_global_driver;
     let services = labels::selectable(&api, &spec.annotations.labels).await?;
     let mut warnings = review::network_warnings(&spec.annotations, &services);
     warnings.extend(network::warnings(&spec));
@@ -267,6 +269,21 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
         }
     })?;
     reply_created(id.to_string(), &name, &warnings)
+}
+
+/// Gives the request the scope of its driver, if that is a plugin with global scope. Returns whether
+/// it is.
+async fn follow_plugin(api: &Api, request: &mut NetworkCreate) -> Result<bool, ApiError> {
+    let driver = request.driver();
+    let Some(plugin) = driver.plugin() else {
+        return Ok(false);
+    };
+    let is_global = api.networks.is_global_plugin(plugin).await?;
+    if is_global {
+        let role = preconditions::check_manager(&api.swarm.membership().await);
+        request.take_global_scope(!matches!(role, Err(NotManager::NoSwarm)))?;
+    }
+    Ok(is_global)
 }
 
 async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {

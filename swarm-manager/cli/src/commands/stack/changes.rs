@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 use swarm_api::network::{NetworkCreate, NetworkResource};
+use swarm_core::model::NetworkDriver;
 
 /// The option that the managers add to every network.
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
@@ -20,7 +21,12 @@ pub(super) fn between(old: &Value, new: &Value) -> Vec<String> {
 /// the file leaves out are the swarm's choice.
 pub(super) fn of_network(known: &NetworkResource, wanted: &NetworkCreate) -> Vec<&'static str> {
     let mut options = known.options.clone().unwrap_or_default();
-    options.retain(|name, _| name != VNI_OPTION || wanted.options.contains_key(name));
+    // A plugin adds options of its own.
+    let is_plugin = NetworkDriver::from(known.driver.as_str())
+        .plugin()
+        .is_some();
+    options
+        .retain(|name, _| (name != VNI_OPTION && !is_plugin) || wanted.options.contains_key(name));
     let pools = known.ipam.config.as_deref().unwrap_or_default();
     let fits = |wanted: &str, known: &str| wanted.is_empty() || wanted == known;
     let has_pools = wanted.ipam.config.iter().flatten().all(|pool| {

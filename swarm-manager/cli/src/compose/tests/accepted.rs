@@ -223,18 +223,17 @@ fn what_a_swarm_does_not_honour_is_named() {
 }
 
 #[test]
-fn limits_of_windows_and_options_of_ipam_are_named_and_not_refused() {
+fn limits_of_windows_are_named_and_options_of_ipam_are_passed_on() {
     let text = web("cpu_count: 2\ncpu_percent: 50\nnetworks: [n]");
     let text = text.replace(
         "{n: }",
         "{n: {ipam: {options: {a: b}}, driver_opts: {c: d}}}",
     );
     let (plan, notes) = planned(&text).unwrap();
-    let expected = [
-        "Ignoring unsupported options: cpu_count, cpu_percent\n",
-        "Ignoring unsupported options of networks.n.ipam: options\n",
-    ];
+    let expected = ["Ignoring unsupported options: cpu_count, cpu_percent\n"];
     assert_eq!(notes, expected);
+    let ipam = &plan.networks[0].spec.ipam;
+    assert_eq!(ipam.options.as_ref().unwrap()["a"], "b");
     assert_eq!(plan.networks[0].spec.options["c"], "d");
 }
 

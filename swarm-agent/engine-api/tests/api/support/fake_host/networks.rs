@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use swarm_agent_engine_api::Networks;
+use swarm_api::HttpError;
 use swarm_core::{
     allocator::local_networks::NetworkRecord,
     model::{Network, NetworkSpec},
@@ -23,6 +24,10 @@ impl Networks for FakeHost {
             _ => "b0".repeat(32),
         };
         Ok(NetworkRecord::predefined(id, Timestamp(1_795_359_157_000_000_000)).into())
+    }
+
+    async fn is_global_plugin(&self, name: &str) -> Result<bool> {
+        Err(HttpError::new(404, format!("plugin \"{name}\" not found")).into())
     }
 
     async fn create_network(&self, spec: NetworkSpec) -> Result<String> {
