@@ -57,6 +57,7 @@ use crate::{
             dispatcher::Rounds,
             listener::{Remote, accept_remote},
             logs::Broker,
+            network_plugins,
         },
         autolock::NodeKeyChannel,
     },
@@ -186,6 +187,7 @@ pub(crate) struct Running {
     pub(crate) logs: Broker,
     pub(crate) agents: Relay,
     pub(crate) rounds: Arc<Rounds>,
+    network_plugins: network_plugins::Workers,
     pub(crate) stop: CancellationToken,
 }
 
@@ -488,6 +490,7 @@ impl Manager {
             logs: Broker::default(),
             agents: Relay::default(),
             rounds,
+            network_plugins: network_plugins::Workers::default(),
             stop: stop.clone(),
         });
         self.running.store(Some(Arc::clone(&running)));
@@ -515,6 +518,8 @@ impl Manager {
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(compaction));
         let keep = autolock::keep(Arc::clone(self), Arc::clone(running));
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(keep));
+        let plugins = network_plugins::run(Arc::clone(running));
+        tokio::spawn(running.stop.clone().run_until_cancelled_owned(plugins));
         let (manager, raft) = (Arc::clone(self), running.raft.clone());
         let watch = async move {
             manager.fail(raft.until_failed().await);

@@ -2,7 +2,7 @@
 //! without a certificate. `middleware` identifies the `caller` of every call, authorizes it, and
 //! forwards it to the leader if necessary. Then one of the services converts the messages and calls
 //! core: `agents`, `ca`, `control`, `dispatcher`, `local`, `logs` or `raft`, as in
-//! `proto/swarm/v1`.
+//! `proto/swarm/v1`. `network_plugins` makes the leader's own calls about networks.
 
 pub(crate) mod agent_calls;
 mod agent_stream;
@@ -14,6 +14,7 @@ pub(crate) mod listener;
 pub(crate) mod local;
 pub(crate) mod logs;
 pub(crate) mod middleware;
+pub(crate) mod network_plugins;
 mod quota;
 pub(crate) mod raft;
 

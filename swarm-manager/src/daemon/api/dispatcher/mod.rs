@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::rounds::Rounds;
 use self::session::{Session, heartbeat_times};
-use super::{caller, malformed, refuse};
+use super::{caller, malformed, network_plugins, refuse};
 use crate::{clock::SystemRandom, daemon::Manager};
 
 /// Number of messages that may wait for a slow agent.
@@ -80,7 +80,7 @@ impl Dispatcher for DispatcherApi {
         let container = request.container.clone();
         // A request that changes nothing is not committed, so a deposed leader could grant it.
         running.raft.linearize().await.map_err(refuse)?;
-        let attached = running.drive.attach(node.clone(), request).await;
+        let attached = network_plugins::attach(&running, node.clone(), request).await;
         attached.map_err(refuse)?;
         let (attached, index) = {
             let store = running.raft.store().read();
