@@ -10,12 +10,14 @@
 //! | `service`, `objects` | one service; networks, secrets, configs and node labels |
 //! | `task_volumes` | anonymous volumes, and those of slots |
 //! | `plugin_volumes` | the volumes of plugins |
+//! | `plugins` | the other plugins that networks, secrets and services need |
 //! | `world`, `parking` | what was read; how a service is kept from running |
 
 mod objects;
 pub(crate) mod parking;
 mod plan;
 mod plugin_volumes;
+mod plugins;
 pub(crate) mod report;
 mod service;
 mod task_volumes;

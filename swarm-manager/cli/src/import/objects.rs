@@ -7,6 +7,7 @@ use swarm_api::swarm::secret_config::{File, FileSpec};
 use swarm_core::labels::table::IMPORT_ID;
 use swarm_core::model::{FileKind, Labels};
 
+use super::plugins;
 use super::world::{Engine, Host, World};
 
 /// Our nodes have no engine labels, so Docker's become node labels with this prefix.
@@ -41,7 +42,7 @@ pub(super) fn networks_and_files(world: &World) -> Vec<Object> {
     };
     for it in &world.docker.networks {
         if !it.ingress && local::find(&it.name).is_none() {
-            add("network", &it.name, network(it, &world.own));
+            add("network", &it.name, network(it, world));
         }
     }
     for kind in [FileKind::Secret, FileKind::Config] {
@@ -57,8 +58,10 @@ fn subnets(network: &NetworkResource) -> Vec<IpNet> {
     pools.filter_map(|pool| pool.subnet.parse().ok()).collect()
 }
 
-fn network(docker: &NetworkResource, own: &Engine) -> Result<Option<Action>, String> {
-    let mut options = docker.options.clone().unwrap_or_default();
+fn network(docker: &NetworkResource, world: &World) -> Result<Option<Action>, String> {
+    let own = &world.own;
+    let given = plugins::given_options(docker, &world.docker).or(docker.options.as_ref());
+    let mut options = given.cloned().unwrap_or_default();
     options.remove(VNI_OPTION);
     let mut request = NetworkCreate {
         name: docker.name.clone(),
@@ -87,12 +90,14 @@ fn network(docker: &NetworkResource, own: &Engine) -> Result<Option<Action>, Str
         .filter(|_| has_own_addresses)
         .collect::<Vec<_>>();
     if let Some(found) = own.network(&docker.name) {
-        let facts = |it: &NetworkResource| (it.driver.clone(), it.internal, it.attachable);
-        let is_same =
-            facts(found) == facts(docker) && wanted.iter().all(|it| subnets(found).contains(it));
+        let facts = |it: &NetworkResource| (it.internal, it.attachable);
+        let is_same = plugins::have_same_drivers(found, docker)
+            && facts(found) == facts(docker)
+            && wanted.iter().all(|it| subnets(found).contains(it));
         let differs = "this swarm has a network of that name with other settings: remove it";
         return is_same.then_some(None).ok_or_else(|| differs.to_owned());
     }
+    plugins::check_network(docker, world)?;
     for other in &own.networks {
         let overlaps = |a: &&IpNet| {
             subnets(other)
@@ -121,7 +126,10 @@ fn file(kind: FileKind, docker: &File, own: &Engine) -> Result<Option<Action>, S
     }
     match found {
         None => Ok(Some(Action::CreateFile(kind, docker.id.clone(), spec))),
-        Some(found) if (&found.data, &found.templating) != (&spec.data, &spec.templating) => {
+        Some(found)
+            if (&found.data, &found.templating, &found.driver)
+                != (&spec.data, &spec.templating, &spec.driver) =>
+        {
             Err("this swarm has one of that name with other content".to_owned())
         }
         Some(found) if kind == FileKind::Config || found.labels == spec.labels => Ok(None),

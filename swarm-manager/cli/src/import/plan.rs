@@ -369,6 +369,7 @@ fn notes(world: &World, chosen: &[Candidate]) -> Vec<String> {
             ));
         }
     }
+    notes.extend(super::plugins::notes(&world.docker));
     for Host { name, survey, .. } in &world.hosts {
         let settings = survey.settings.iter();
         notes.extend(settings.map(|it| format!("node {name}: only dockerd has the option {it}")));

@@ -1,8 +1,8 @@
 //! The volumes of plugins. Their data stays where it is: each engine only records their names.
 
-use swarm_api::swarm::node::Node;
-use swarm_core::model::{VolumeDriver, is_plugin_named};
+use swarm_core::model::VolumeDriver;
 
+use super::plugins::has_plugin;
 use super::service::{Candidate, mounts};
 use super::world::World;
 
@@ -13,7 +13,7 @@ pub(super) fn take_along(service: &mut Candidate, world: &World) {
         let found = hosts.filter_map(|host| Some((host, host.volume(&name)?.plugin()?)));
         for (index, (host, plugin)) in found.enumerate() {
             let mut nodes = world.own.nodes.iter();
-            if !nodes.any(|node| node.id == host.id && has_plugin(node, plugin)) {
+            if !nodes.any(|node| node.id == host.id && has_plugin(node, "Volume", plugin)) {
                 let node = &host.name;
                 service.refusals.push(format!(
                     "its volume {name} needs the plugin {plugin}, which this swarm lacks on {node}"
@@ -30,7 +30,13 @@ pub(super) fn take_along(service: &mut Candidate, world: &World) {
     for plugin in drivers.iter().filter_map(VolumeDriver::plugin) {
         let text = format!("needs the plugin {plugin}");
         let is_refused = service.refusals.iter().any(|it| it.contains(&text));
-        if !is_refused && !world.own.nodes.iter().any(|it| has_plugin(it, plugin)) {
+        if !is_refused
+            && !world
+                .own
+                .nodes
+                .iter()
+                .any(|it| has_plugin(it, "Volume", plugin))
+        {
             (service.refusals).push(format!("it {text}, which no node of this swarm has"));
         }
     }
@@ -50,9 +56,4 @@ fn name_plugin(service: &mut Candidate, volume: &str, plugin: &str) {
             plugin.clone_into(&mut driver.name);
         }
     }
-}
-
-fn has_plugin(node: &Node, name: &str) -> bool {
-    let mut plugins = node.description.engine.plugins.iter();
-    plugins.any(|it| it.kind == "Volume" && is_plugin_named(&it.name, name))
 }

@@ -17,7 +17,7 @@ use swarm_core::model::FileKind;
 use super::objects::ENGINE_PREFIX;
 use super::parking::{self, LABEL, NOWHERE, Record};
 use super::world::{Engine, Host, World, has_stopped};
-use super::{plugin_volumes, task_volumes};
+use super::{plugin_volumes, plugins, task_volumes};
 use crate::compose::NAMESPACE;
 
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
@@ -197,6 +197,7 @@ impl Candidate {
         it.translate_binds(world);
         it.check_templates(world, service);
         plugin_volumes::take_along(&mut it, world);
+        plugins::check_service(&mut it, world);
         it.find_volumes(world);
         it.find_anonymous(world);
         it.pin(world);

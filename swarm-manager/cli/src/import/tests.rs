@@ -5,6 +5,8 @@ use swarm_core::import::{Phase, Verdict};
 
 use super::*;
 
+mod plugins;
+
 fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> T {
     parse_response(value.to_string().as_bytes()).unwrap()
 }
