@@ -9,11 +9,14 @@ use swarm_common::{
     mac,
 };
 
-use super::facts::{LocalInterface, Owner, StandaloneSettings};
+use super::{
+    facts::{LocalInterface, Owner, StandaloneSettings},
+    grant::{Grant, PluginLink},
+};
 use crate::{
     dispatch::{self, Assignment, AssignmentKey, Assignments},
     id::NetworkId,
-    model::{Ipv6Cidr, Ipv6Link, MIN_IPV6_MTU, Subnet, addresses, is_placeholder},
+    model::{Ipv6Cidr, Ipv6Link, MIN_IPV6_MTU, PLACEHOLDERS, Subnet, addresses, is_placeholder},
     sub_interface::Parent,
 };
 
@@ -96,8 +99,10 @@ pub struct InterfaceSpec {
     pub max_mtu: Option<u32>,
     /// `None` for a task.
     pub standalone: Option<StandaloneSettings>,
-    /// `None` for a veth, whose packets pass the data path.
+    /// `None` unless it is a macvlan or ipvlan interface.
     pub parent: Option<Parent>,
+    /// `None` on a network without plugins. See [`Self::set_grant`].
+    pub grant: Option<Grant>,
     /// `None` without IPv6.
     pub ipv6: Option<Ipv6Link>,
 }
@@ -115,7 +120,13 @@ impl EndpointSpec {
     pub fn default_gateways(&self, index: usize) -> Vec<IpAddr> {
         let families: [fn(&InterfaceSpec) -> Option<IpAddr>; 2] = [
             |it| it.gateway.filter(|it| !is_placeholder(*it)).map(IpAddr::V4),
-            |it| Some(it.ipv6?.gateway.into()),
+            |it| match it.link() {
+                Some(link) => {
+                    let named = link.gateways.iter().copied().find(IpAddr::is_ipv6);
+                    it.ipv6.and(named)
+                }
+                None => Some(it.ipv6?.gateway.into()),
+            },
         ];
         let of_family = families.into_iter().filter_map(|gateway| {
             let all = self.interfaces.iter().enumerate();
@@ -143,7 +154,7 @@ impl EndpointSpec {
             } else {
                 continue;
             };
-            if is_placeholder(interface.address) {
+            if is_placeholder(interface.address) && interface.ipv6.is_some() {
                 return Err(reason);
             }
             interface.ipv6 = None;
@@ -167,8 +178,55 @@ impl InterfaceSpec {
             max_mtu: None,
             standalone: None,
             parent: None,
+            grant: None,
             ipv6: None,
         }
+    }
+
+    /// Takes what plugins have given it. A network plugin decides on its routes as well.
+    pub fn set_grant(&mut self, grant: Grant) {
+        self.address = grant.address;
+        if let Some(link) = &grant.link {
+            let (mut gateway, mut ipv6_gateway) = (None, Ipv6Addr::UNSPECIFIED);
+            for named in &link.gateways {
+                match named {
+                    IpAddr::V4(it) => gateway = Some(*it),
+                    IpAddr::V6(it) => ipv6_gateway = *it,
+                }
+            }
+            let has_ipv6_route = grant.ipv6.is_some() && link.gateways.iter().any(IpAddr::is_ipv6);
+            self.gateway = gateway.or_else(|| has_ipv6_route.then_some(PLACEHOLDERS.address));
+            (self.subnet.address, self.subnet.prefix_len) = (grant.address, grant.prefix_len);
+            self.subnet.address = self.subnet.host(0);
+            self.ipv6 = grant.ipv6.map(|it| Ipv6Link {
+                address: it.address,
+                subnet: it.net().into(),
+                gateway: ipv6_gateway,
+            });
+        } else if let (Some(own), Some(granted)) = (&mut self.ipv6, grant.ipv6) {
+            own.address = granted.address;
+        }
+        self.grant = Some(grant);
+    }
+
+    /// What a network plugin has made of it.
+    pub fn link(&self) -> Option<&PluginLink> {
+        self.grant.as_ref()?.link.as_ref()
+    }
+
+    /// Whether it is one of our veths, whose packets pass the data path.
+    pub fn is_veth(&self) -> bool {
+        self.parent.is_none() && self.link().is_none()
+    }
+
+    /// Whether a default route can lead through it.
+    pub const fn can_route(&self) -> bool {
+        self.has_egress && self.gateway.is_some()
+    }
+
+    /// Whether its plugin lets the container have the [gateway service](super::GATEWAY_PREFIX).
+    pub fn allows_gateway(&self) -> bool {
+        self.has_egress && self.link().is_some_and(|it| !it.disables_gateway)
     }
 
     /// The name of a container's interface unless the user has chosen one.
@@ -201,6 +259,8 @@ impl InterfaceSpec {
         let ipv6 = ipv6
             .into_iter()
             .flatten()
+            // The kernel gives a plugin's interface its link-local address.
+            .take(if self.link().is_some() { 1 } else { 2 })
             .map(|(it, bits)| (it.into(), bits));
         ipv4.map(|(it, bits)| (it.into(), bits))
             .chain(ipv6)
@@ -222,8 +282,8 @@ impl InterfaceSpec {
 
     /// Its MTU on a host whose containers have `mtu`, see [`container_mtu`].
     pub fn mtu(&self, mtu: u32) -> u32 {
-        if self.parent.is_some() {
-            return self.max_mtu.unwrap_or(u32::MAX); // the parent's is the limit
+        if !self.is_veth() {
+            return self.max_mtu.unwrap_or(u32::MAX); // the parent or the plugin sets the limit
         }
         if self.network.is_none() && self.standalone.is_some() {
             return self.max_mtu.unwrap_or(mtu + VXLAN_OVERHEAD); // nothing is encapsulated

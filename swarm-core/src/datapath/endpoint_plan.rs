@@ -81,6 +81,15 @@ fn is_isolated(view: &View<'_>, owner: &Owner) -> bool {
     attachments.any(|it| view.policies.isolates(&it.network))
 }
 
+/// Whether an interface is a task's [gateway service](super::GATEWAY_PREFIX).
+fn is_gateway_service(view: &View<'_>, interface: &LocalInterface) -> bool {
+    let Owner::Task(id) = &interface.owner else {
+        return false;
+    };
+    let has_networks = || (view.tasks.get(id)).is_some_and(|it| !it.attachments.is_empty());
+    interface.network.is_none() && has_networks()
+}
+
 pub(super) fn local_endpoint(
     view: &View<'_>,
     interface: &LocalInterface,
@@ -91,7 +100,8 @@ pub(super) fn local_endpoint(
     let flags = flag(is_host, ENDPOINT_HOST) | router(interface.has_net_admin, vni);
     let [identity, policy, egress_policy] = policies(view, interface);
     // Members of an isolated network must not meet on the ingress network instead.
-    let is_restricted = vni == INGRESS_VNI && is_isolated(view, &interface.owner);
+    let is_restricted = (vni == INGRESS_VNI && is_isolated(view, &interface.owner))
+        || is_gateway_service(view, interface);
     let addr = Addr::from(interface.address);
     let chosen = interface.standalone.as_ref().and_then(|own| own.mac);
     let mac = chosen.unwrap_or_else(|| mac::of(interface.address.octets()));

@@ -9,6 +9,7 @@ mod ejections;
 mod endpoint;
 mod endpoint_plan;
 mod facts;
+mod grant;
 mod maglev;
 mod maintenance;
 mod names;
@@ -28,6 +29,7 @@ pub use endpoint::{
     EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface, link_local,
 };
 pub use facts::{HostNetwork, LocalFacts, LocalInterface, Nic, Owner, StandaloneSettings};
+pub use grant::{GATEWAY_PREFIX, Grant, PluginLink, StaticRoute};
 pub use maglev::{Weighting, maglev};
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NameChanges, NetworkNames, TaskNames, names, standalone_names};

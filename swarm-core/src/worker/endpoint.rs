@@ -1,13 +1,13 @@
 //! The network of a task: its interfaces, its default route, and whether it has a resolver.
 
-use alloc::{borrow::ToOwned as _, collections::BTreeMap, string::String, vec::Vec};
+use alloc::{borrow::ToOwned as _, collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
 use swarm_common::maps::is_encrypted;
 
 use crate::{
     allocator::LocalNetwork,
-    datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner},
+    datapath::{EndpointSpec, GATEWAY_PREFIX, Grant, InterfaceSpec, NetworkMode, Owner},
     id::NetworkId,
     model::{Attachment, Network, NodeNetwork, Subnet, Task},
     network_options,
@@ -29,22 +29,49 @@ pub fn needs_local_address(task: &Task) -> bool {
     task.attachments.is_empty() && has_resolver(task)
 }
 
-/// The network of a task: one interface for each attachment, or else one with its `local` address.
+/// Whether a task with these interfaces gets the [gateway service](GATEWAY_PREFIX). Its host-mode
+/// ports need a route through the data path.
+pub fn needs_gateway(task: &Task, interfaces: &[InterfaceSpec]) -> bool {
+    let has_ports = task.host_ports().next().is_some();
+    let is_enough = |it: &InterfaceSpec| it.can_route() && (!has_ports || it.is_veth());
+    interfaces.iter().any(InterfaceSpec::allows_gateway) && !interfaces.iter().any(is_enough)
+}
+
+/// The network of a task: one interface for each attachment, and one with its `local` address if it
+/// has no other or [needs a gateway](needs_gateway). `grants` are those of network plugins, by the
+/// network's identifier.
 pub fn task_endpoint(
     task: &Task,
     networks: &BTreeMap<NetworkId, Network>,
     local: Option<(LocalNetwork, Ipv4Addr)>,
+    grants: &BTreeMap<String, Grant>,
 ) -> EndpointSpec {
     let mut interfaces = overlay_interfaces(task, networks);
+    for (index, interface) in interfaces.iter_mut().enumerate() {
+        if let Some(grant) = (interface.network.as_ref()).and_then(|id| grants.get(id.as_str())) {
+            let has_default_name = interface.name == InterfaceSpec::default_name(index);
+            if let Some(link) = grant.link.as_ref().filter(|_| has_default_name) {
+                interface.name = format!("{}{index}", link.prefix);
+            }
+            interface.set_grant(grant.clone());
+        }
+    }
     if let Some((
         LocalNetwork {
             subnet, gateway, ..
         },
         address,
     )) = local
-        && interfaces.is_empty()
+        && (interfaces.is_empty() || needs_gateway(task, &interfaces))
     {
-        interfaces.push(InterfaceSpec::local(address, subnet, gateway));
+        let mut own = InterfaceSpec::local(address, subnet, gateway);
+        if !interfaces.is_empty() {
+            own.name = format!("{GATEWAY_PREFIX}0");
+        }
+        interfaces.push(own);
+    }
+    if !grants.is_empty() {
+        choose_default_route(task, &mut interfaces);
     }
     let mut sysctls = task.spec.container.sysctls.clone();
     sysctls.retain(|name, _| name.starts_with("net."));
@@ -63,6 +90,18 @@ pub fn task_endpoint(
         interfaces,
         sysctls,
         has_net_admin: task.spec.container.has_net_admin(),
+    }
+}
+
+/// A network plugin may have named no gateway.
+fn choose_default_route(task: &Task, interfaces: &mut [InterfaceSpec]) {
+    let has_ports = task.host_ports().next().is_some();
+    for interface in interfaces.iter_mut() {
+        interface.has_default_route = false;
+    }
+    let usable = interfaces.iter_mut().filter(|it| it.can_route());
+    if let Some(best) = usable.min_by_key(|it| has_ports && !it.is_veth()) {
+        best.has_default_route = true;
     }
 }
 
@@ -105,6 +144,7 @@ fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> V
             is_encrypted: allocation.is_some_and(|allocation| is_encrypted(allocation.vni)),
             max_mtu: network(attached).and_then(|found| network_options::mtu(&found.spec.options)),
             standalone: None,
+            grant: None,
             parent: network(attached).and_then(|found| Parent::of(found.id.as_str(), &found.spec)),
         }
     };
@@ -117,6 +157,7 @@ mod tests {
 
     use super::*;
     use crate::{
+        datapath::PluginLink,
         id::ID_LEN,
         model::{NetworkAllocation, NetworkAttachmentConfig},
     };
@@ -161,12 +202,49 @@ mod tests {
                 ..Task::default()
             };
             let networks = both.map(|(network, _)| (network.id.clone(), network));
-            let spec = task_endpoint(&task, &networks.into(), None);
+            let spec = task_endpoint(&task, &networks.into(), None, &BTreeMap::new());
             let gateways = spec.interfaces.iter().map(InterfaceSpec::default_gateway);
             assert_eq!(gateways.collect::<Vec<_>>(), expected, "{internal:?}");
             assert_eq!(spec.has_egress(), internal != [true, true]);
             assert!(spec.interfaces.iter().all(|it| it.mtu(1410) == 1410));
             assert_eq!(spec.interfaces[1].subnet, "10.0.2.0/24".parse().unwrap());
+        }
+    }
+
+    #[test]
+    fn a_task_gets_the_gateway_service_only_if_its_plugin_names_no_gateway() {
+        let (network, attachment) = network("a", 1, false);
+        let (id, networks) = (network.id.clone(), [(network.id.clone(), network)].into());
+        let local = Some((LocalNetwork::DEFAULT, Ipv4Addr::new(172, 17, 0, 2)));
+        let named = Ipv4Addr::new(10, 0, 1, 9);
+        let served = vec![("v0", None), ("gw0", Some(LocalNetwork::DEFAULT.gateway))];
+        for (gateways, expected) in [
+            (vec![named.into()], vec![("v0", Some(named))]),
+            (vec![], served),
+        ] {
+            let grant = Grant {
+                link: Some(PluginLink {
+                    prefix: "v".into(),
+                    gateways,
+                    ..PluginLink::default()
+                }),
+                ..Grant::default()
+            };
+            let task = Task {
+                attachments: vec![attachment.clone()],
+                ..Task::default()
+            };
+            let spec = task_endpoint(
+                &task,
+                &networks,
+                local,
+                &[(id.as_str().into(), grant)].into(),
+            );
+            let all = spec
+                .interfaces
+                .iter()
+                .map(|it| (it.name.as_str(), it.default_gateway()));
+            assert_eq!(all.collect::<Vec<_>>(), expected);
         }
     }
 
@@ -193,7 +271,8 @@ mod tests {
         }];
         for (wanted, expected) in [("1280", 1280), ("9000", 1450)] {
             short.spec.options = [(network_options::MTU.into(), wanted.into())].into();
-            let spec = task_endpoint(&task, &[(short.id.clone(), short.clone())].into(), None);
+            let networks = [(short.id.clone(), short.clone())].into();
+            let spec = task_endpoint(&task, &networks, None, &BTreeMap::new());
             assert_eq!(spec.interfaces[0].mtu(1450), expected);
             assert_eq!(spec.interfaces[0].name, "lan");
             assert_eq!(spec.sysctls["net.ipv4.conf.lan.forwarding"], "1");

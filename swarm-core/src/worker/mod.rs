@@ -10,7 +10,9 @@ mod socket_drain;
 mod strays;
 mod task_step;
 
-pub use endpoint::{has_resolver, needs_local_address, task_endpoint, uses_host_network};
+pub use endpoint::{
+    has_resolver, needs_gateway, needs_local_address, task_endpoint, uses_host_network,
+};
 pub use health::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };

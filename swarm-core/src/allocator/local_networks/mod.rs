@@ -3,6 +3,7 @@
 
 mod config_only;
 mod options;
+mod plugin_pools;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use swarm_common::maps::{GATEWAY_VNI, LOCAL_VNI};
 pub use self::{
     config_only::{ConfigPools, PoolLease, find_config, inherit},
     options::{IFACE_PREFIX, families, is_bridge_option},
+    plugin_pools::{NULL_IPAM, allocate_in},
 };
 use super::{
     LocalNetwork,
@@ -222,6 +224,8 @@ impl NetworkRecord {
             Some("a MAC address is not supported in the mode passthru: the parent's is used")
         } else if self.spec.driver.shares_mac() && config.mac.is_some() {
             Some("ipvlan interfaces do not support custom mac address assignment")
+        } else if self.spec.ipam_driver == NULL_IPAM && config.static_addresses().next().is_some() {
+            Some("a static address is not supported with the IPAM driver null")
         } else if self.spec.driver == NetworkDriver::Overlay && !config.link_local.is_empty() {
             Some("link-local addresses are not supported on overlay networks")
         } else {
@@ -316,35 +320,45 @@ pub struct HostSubnets {
     pub routed: Vec<Subnet>,
 }
 
-/// Checks the specification of a new network beside the `existing` ones, and chooses what it
-/// leaves open. `id` is its identifier.
-pub fn allocate(
-    id: &str,
-    spec: &NetworkSpec,
-    existing: &[NetworkRecord],
-    host: &HostSubnets,
-) -> Result<NetworkAllocation, Refusal> {
+/// Checks the specification of the new network `id` beside the `existing` ones, apart from its
+/// subnets.
+pub fn check(id: &str, spec: &NetworkSpec, existing: &[NetworkRecord]) -> Result<(), Refusal> {
     let name = &spec.annotations.name;
     if existing.iter().any(|other| other.name() == name) {
         return Err(Refusal::NameTaken(name.clone()));
     }
     check_options(id, spec, existing)
         .and_then(|()| spec.check_families())
+        .and_then(|()| plugin_pools::check_ipam_driver(spec))
         .map_err(Refusal::Invalid)?;
-    policy::check_network(spec).map_err(|error| Refusal::Invalid(format!("{error}")))?;
+    policy::check_network(spec).map_err(|error| Refusal::Invalid(format!("{error}")))
+}
+
+/// [Checks](check) the specification of a new network, and chooses what it leaves open. Another
+/// network's pool of all addresses, which plugins use for "none", is not in its way.
+pub fn allocate(
+    id: &str,
+    spec: &NetworkSpec,
+    existing: &[NetworkRecord],
+    host: &HostSubnets,
+) -> Result<NetworkAllocation, Refusal> {
+    check(id, spec, existing)?;
     let ipv6 = spec.ipv6.as_ref().map(|config| config.allocate(seed(id)));
     let is_in_the_way = |other: &NetworkRecord| {
         let both = ipv6.zip(other.allocation.and_then(|it| it.ipv6));
         let can_divide = spec.driver.has_parent() && other.spec.driver.has_parent();
         both.is_some_and(|(a, b)| {
-            a.subnet.overlaps(b.subnet) && (!can_divide || a.range.overlaps(b.range))
+            b.subnet.prefix_len > 0
+                && a.subnet.overlaps(b.subnet)
+                && (!can_divide || a.range.overlaps(b.range))
         })
     };
     if existing.iter().any(is_in_the_way) {
         return Err(Refusal::Forbidden(OVERLAP.to_owned()));
     }
     let others: Vec<NetworkAllocation> = existing.iter().filter_map(|it| it.allocation).collect();
-    let taken: Vec<Subnet> = others.iter().map(|other| other.subnet).collect();
+    let taken = others.iter().map(|other| other.subnet);
+    let taken: Vec<Subnet> = taken.filter(|it| it.prefix_len > 0).collect();
     let (subnet, gateway) = match spec.ipam.as_slice() {
         [] if spec.no_ipv4 => (PLACEHOLDERS, None),
         [] => (free_subnet(&taken, host)?, None),
@@ -377,7 +391,7 @@ pub fn allocate(
 /// The options of a config-only network are checked when a network with a driver takes them.
 fn check_options(id: &str, spec: &NetworkSpec, existing: &[NetworkRecord]) -> Result<(), String> {
     match &spec.driver {
-        NetworkDriver::Null => Ok(()),
+        NetworkDriver::Null | NetworkDriver::Plugin(_) => Ok(()),
         NetworkDriver::Bridge => options::check(&spec.options),
         NetworkDriver::Ipvlan | NetworkDriver::Macvlan => {
             sub_interface::check_options(spec)?;
@@ -389,7 +403,7 @@ fn check_options(id: &str, spec: &NetworkSpec, existing: &[NetworkRecord]) -> Re
                 })
             })
         }
-        NetworkDriver::Host | NetworkDriver::Overlay | NetworkDriver::Other(_) => Err(format!(
+        NetworkDriver::Host | NetworkDriver::Overlay | NetworkDriver::Unnamed => Err(format!(
             "a local network cannot have the driver {}",
             spec.driver
         )),
@@ -410,6 +424,7 @@ fn in_the_way(spec: &NetworkSpec, existing: &[NetworkRecord]) -> Vec<Subnet> {
             spec.driver != NetworkDriver::Null && !it.is_config_only() && !is_apart(&it.spec)
         })
         .filter_map(|it| Some(it.allocation?.subnet))
+        .filter(|it| it.prefix_len > 0)
         .collect()
 }
 

@@ -13,9 +13,9 @@ use swarm_common::maps::is_encrypted;
 
 use crate::{
     allocator::local_networks::{self, HOST_NETWORK, NetworkRecord},
-    datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner, StandaloneSettings},
+    datapath::{EndpointSpec, Grant, InterfaceSpec, NetworkMode, Owner, StandaloneSettings},
     labels::traffic::Rules,
-    model::{Attachment, Network},
+    model::{Attachment, Network, is_placeholder},
     network_options,
     standalone::networking::{
         BoundPort, Connected, ConnectedEndpoint, ConnectedInterface, EndpointConfig,
@@ -85,6 +85,22 @@ impl Lease {
         lease
     }
 
+    /// The same lease with what plugins have given it.
+    pub fn with_grant(mut self, grant: Grant) -> Self {
+        if let Some(link) = &grant.link {
+            self.name_prefix = Some(link.prefix.clone());
+        }
+        if let Some(interface) = &mut self.interface {
+            interface.set_grant(grant);
+        }
+        self
+    }
+
+    /// What plugins have given it.
+    pub fn grant(&self) -> Option<&Grant> {
+        self.interface.as_ref()?.grant.as_ref()
+    }
+
     /// What the managers hold for this lease; `None` on a local network.
     pub fn attachment(&self) -> Option<Attachment> {
         let (network, interface) = (self.swarm_network.as_ref()?, self.interface.as_ref()?);
@@ -96,7 +112,9 @@ impl Lease {
         if !network.spec.is_configured_by_nodes() {
             attachment.address = interface.address;
             attachment.prefix_len = interface.subnet.prefix_len;
-            attachment.ipv6 = interface.ipv6.map(|it| it.cidr());
+            // A network plugin may have added one.
+            let has_ipv6 = network.allocation.is_some_and(|it| it.ipv6.is_some());
+            attachment.ipv6 = interface.ipv6.filter(|_| has_ipv6).map(|it| it.cidr());
         }
         Some(attachment)
     }
@@ -106,7 +124,7 @@ impl Lease {
     }
 
     fn bypasses_data_path(&self) -> bool {
-        self.mode().is_some()
+        self.interface.as_ref().is_some_and(|it| !it.is_veth())
     }
 
     /// The container's address on the network.
@@ -126,6 +144,12 @@ impl Lease {
 /// ports lead to it.
 pub fn has_egress(leases: &[Lease]) -> bool {
     egress(leases, true).is_some_and(|index| !leases[index].bypasses_data_path())
+}
+
+/// Whether a container with these leases gets the [gateway service](crate::datapath::GATEWAY_PREFIX).
+pub fn needs_gateway(leases: &[Lease]) -> bool {
+    let mut interfaces = leases.iter().filter_map(|lease| lease.interface.as_ref());
+    interfaces.any(InterfaceSpec::allows_gateway) && egress(leases, false).is_none()
 }
 
 /// Which lease has the default route. Published ports need it in the data path.
@@ -171,9 +195,10 @@ pub fn arrange(
             continue;
         };
         interface.has_default_route = egress == Some(index);
+        let granted_mac = interface.grant.as_ref().and_then(|it| it.mac);
         let settings = interface.standalone.get_or_insert_default();
         settings.allowed.clone_from(allowed);
-        settings.mac = lease.config.mac;
+        settings.mac = lease.config.mac.or(granted_mac);
         settings.link_local.clone_from(&lease.config.link_local);
         settings.ports = if egress == Some(index) {
             ports.to_vec()
@@ -218,9 +243,15 @@ pub fn connected(leases: &[Lease], ports: &[BoundPort]) -> Connected {
             address: interface.address,
             prefix_len: interface.subnet.prefix_len,
             gateway: (lease.egress_gateway())
-                .filter(|_| !lease.mode().is_some_and(Mode::is_routed)),
+                .filter(|_| !lease.mode().is_some_and(Mode::is_routed))
+                .filter(|it| {
+                    interface.link().is_none() || !(it.is_unspecified() || is_placeholder(*it))
+                }),
             mac: match lease.mode() {
                 Some(Mode::Ipvlan(..)) => ConnectedInterface::PARENTS_MAC,
+                None if interface.link().is_some() => {
+                    (lease.grant().and_then(|it| it.mac)).unwrap_or(ConnectedInterface::PARENTS_MAC)
+                }
                 Some(Mode::Macvlan(_)) | None => interface.mac(),
             },
             ipv6: interface.ipv6,

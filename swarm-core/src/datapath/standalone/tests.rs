@@ -12,7 +12,7 @@ use swarm_common::{
 use super::*;
 use crate::{
     allocator::local_networks::NetworkRecord,
-    datapath::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, plan},
+    datapath::{DesiredMaps, Grant, HostNetwork, LocalFacts, LocalInterface, PluginLink, plan},
     dispatch::Assignments,
     id::NodeId,
     labels::traffic::Rules,
@@ -69,6 +69,42 @@ fn arranged(leases: &mut [Lease]) -> Vec<String> {
         format!("{} {}{route} {ports}", it.name, it.address)
     });
     shown.collect()
+}
+
+#[test]
+fn a_plugin_decides_on_its_interface_and_on_the_gateway_service() {
+    let joined = |gateways: &[&str], disables_gateway, internal| {
+        let mut record = network(1);
+        record.spec.internal = internal;
+        lease(&record, 2).with_grant(Grant {
+            address: [192, 0, 2, 7].into(),
+            prefix_len: 32,
+            link: Some(PluginLink {
+                prefix: "cali".into(),
+                gateways: gateways.iter().map(|it| it.parse().unwrap()).collect(),
+                disables_gateway,
+                ..PluginLink::default()
+            }),
+            ..Grant::default()
+        })
+    };
+    let routed = joined(&["169.254.1.1"], false, false);
+    for (leases, expected) in [
+        (vec![joined(&[], false, false)], true),
+        (vec![joined(&["fe80::1"], false, false)], true),
+        (vec![joined(&[], true, false)], false),
+        (vec![joined(&[], false, true)], false),
+        (
+            vec![joined(&[], false, false), lease(&network(2), 2)],
+            false,
+        ),
+        (vec![routed.clone()], false),
+    ] {
+        assert_eq!(needs_gateway(&leases), expected, "{leases:?}");
+    }
+    assert!(!has_egress(core::slice::from_ref(&routed)));
+    let both = arranged(&mut [routed, lease(&network(2), 2)]);
+    assert_eq!(both, ["cali0 192.0.2.7 0", "eth0 10.2.0.2* 1"]);
 }
 
 #[test]
@@ -174,6 +210,7 @@ fn planned_for(allowed: &Rules, ports: &[BoundPort], foreign: &[Subnet]) -> Desi
         secure: BTreeMap::new(),
         allowed_sources: None,
         floating: BTreeMap::new(),
+        sub_interfaces: Vec::new(),
     };
     plan(&Assignments::new(), &facts)
 }
