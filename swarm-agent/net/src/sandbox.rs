@@ -1,5 +1,5 @@
-//! The network of a task: a namespace, one veth pair or sub-interface (macvlan, ipvlan) per
-//! attachment, addresses and routes.
+//! The network of a task: a namespace, one veth pair, sub-interface (macvlan, ipvlan) or interface
+//! of a plugin per attachment, addresses and routes.
 //!
 //! The state is only in the kernel. A namespace is found by the task's name, and an interface on
 //! the host by a hash of that name. A restarted agent therefore continues with the existing ones.
@@ -17,6 +17,7 @@ pub use crate::ifname::host_ifname;
 use crate::ifname::is_task_interface;
 use crate::netlink::Netlink;
 use crate::netlink::link::{Link, Mac, VethPair};
+use crate::netlink::plugin_link::PluginLink;
 use crate::netlink::sub_interface::{SubInterface, SubLink};
 use crate::netns::{Netns, NetnsDir};
 use crate::{sysctl, vxlan};
@@ -44,11 +45,17 @@ pub struct Attachment {
     pub mtu: u32,
     /// Gateways of default routes. For each IP family at most one attachment should have one.
     pub default_gateways: Vec<IpAddr>,
-    /// `None` for a veth.
+    /// Without this and `plugin_link`, it is a veth.
     pub sub_interface: Option<SubInterface>,
+    /// It keeps its MTU, and has its own MAC address in place of `mac`.
+    pub plugin_link: Option<PluginLink>,
 }
 
 impl Attachment {
+    const fn is_veth(&self) -> bool {
+        self.sub_interface.is_none() && self.plugin_link.is_none()
+    }
+
     fn ipv4(&self) -> Option<(Ipv4Addr, u8)> {
         (self.addresses.iter()).find_map(|(address, bits)| Some((as_ipv4(address)?, *bits)))
     }
@@ -84,7 +91,7 @@ pub struct AppliedInterface {
     /// Index of the interface inside the task.
     pub task_ifindex: u32,
     /// Name and index of the other end in the host's namespace. The eBPF program for tasks is
-    /// attached to it. A sub-interface has none: the name is empty and the index 0.
+    /// attached to it. Only a veth has one: otherwise the name is empty and the index 0.
     pub host_ifname: String,
     pub host_ifindex: u32,
     /// See [`Link::peer_netns_id`].
@@ -143,7 +150,8 @@ impl Sandboxes {
                 continue;
             };
             let task = Netlink::open_in(&namespace).await?;
-            for link in task.links().await?.iter().filter(|link| link.is_veth) {
+            let is_ours = |link: &&Link| link.is_veth && !link.is_lent();
+            for link in task.links().await?.iter().filter(is_ours) {
                 task.set_gso_max_size(link, bytes).await?;
             }
         }
@@ -269,6 +277,16 @@ impl Sandboxes {
         namespace: &Netns,
         task: &Netlink,
     ) -> Result<AppliedInterface, NetError> {
+        if let Some(wanted) = &attachment.plugin_link {
+            let link = self
+                .host
+                .lend_link(wanted, &attachment.ifname, namespace, task);
+            let link = link.await?;
+            if !(sandbox.is_self_managed && link.as_ref().is_some_and(|it| it.up)) {
+                set_up_plugin_link(task, namespace, link.as_ref(), attachment).await?;
+            }
+            return Ok(AppliedInterface::of_plugin(attachment, link.as_ref()));
+        }
         let host_ifname = host_ifname(&sandbox.name, &attachment.ifname);
         if let Some(on) = &attachment.sub_interface {
             let wanted = SubLink {
@@ -332,7 +350,11 @@ impl Sandboxes {
         let Some(before) = former.attachments.iter().find(is_same) else {
             return Ok(None);
         };
-        let found = if attachment.sub_interface.is_some() {
+        let found = if let Some(wanted) = &attachment.plugin_link {
+            let link = task.lent_link(&wanted.endpoint).await?;
+            (link.is_some() || wanted.source.is_empty())
+                .then(|| AppliedInterface::of_plugin(attachment, link.as_ref()))
+        } else if attachment.sub_interface.is_some() {
             let link = task.link_by_name(&attachment.ifname).await?;
             link.as_ref().map(AppliedInterface::without_host_end)
         } else {
@@ -376,6 +398,17 @@ impl Sandboxes {
 }
 
 impl AppliedInterface {
+    /// The index is 0 if the plugin has no interface to move.
+    fn of_plugin(attachment: &Attachment, link: Option<&Link>) -> Self {
+        Self {
+            ifname: attachment.ifname.clone(),
+            task_ifindex: link.map_or(0, |it| it.index),
+            host_ifname: String::new(),
+            host_ifindex: 0,
+            netns_id: None,
+        }
+    }
+
     fn without_host_end(link: &Link) -> Self {
         Self {
             ifname: link.name.clone(),
@@ -404,24 +437,42 @@ async fn set_up_sub_interface(
     Ok(AppliedInterface::without_host_end(link))
 }
 
-/// Beside sub-interfaces, the replies of published ports need routes of their own.
+/// An interface that is up keeps its addresses, which its plugin may have renewed.
+async fn set_up_plugin_link(
+    task: &Netlink,
+    namespace: &Netns,
+    link: Option<&Link>,
+    attachment: &Attachment,
+) -> Result<(), NetError> {
+    if let Some(link) = link.filter(|it| !it.up) {
+        sysctl::write_in(namespace, vec![sysctl::arp_notify(&link.name)]).await?;
+        if !attachment.addresses.iter().any(|it| it.0.is_ipv6()) {
+            set_ipv6(namespace, attachment).await?;
+        }
+        (task.ensure_only_addresses(link.index, &attachment.addresses)).await?;
+        task.set_up(&link.name).await?;
+    }
+    let ifindex = link.map(|it| it.index);
+    for (to, via) in attachment.plugin_link.iter().flat_map(|it| &it.routes) {
+        task.ensure_route(*to, *via, ifindex).await?;
+    }
+    (task.ensure_plugin_gateways(&attachment.default_gateways, ifindex)).await
+}
+
+/// Beside other interfaces than veths, the replies of published ports need routes of their own.
 async fn route_replies(
     task: &Netlink,
     wanted: &TaskSandbox,
     applied: &[AppliedInterface],
 ) -> Result<(), NetError> {
-    let mut veths =
-        (wanted.attachments.iter().zip(applied)).filter(|it| it.0.sub_interface.is_none());
+    let mut veths = (wanted.attachments.iter().zip(applied)).filter(|it| it.0.is_veth());
     let egress = veths.find_map(|(veth, applied)| {
         Some((veth.ipv4()?.0, (veth.ipv4_gateway()?, applied.task_ifindex)))
     });
     let Some((own, via)) = egress else {
         return Ok(());
     };
-    let others = wanted
-        .attachments
-        .iter()
-        .filter(|it| it.sub_interface.is_some());
+    let others = wanted.attachments.iter().filter(|it| !it.is_veth());
     for subnet in others.filter_map(Attachment::ipv4) {
         task.ensure_reply_route(subnet, own, via).await?;
     }
@@ -459,6 +510,13 @@ async fn is_complete(
 }
 
 async fn set_route(task: &Netlink, ifindex: u32, attachment: &Attachment) -> Result<(), NetError> {
+    if attachment.plugin_link.is_some() {
+        let (gateways, ifindex) = (
+            &attachment.default_gateways,
+            (ifindex != 0).then_some(ifindex),
+        );
+        return task.ensure_plugin_gateways(gateways, ifindex).await;
+    }
     let is_routed = (attachment.sub_interface.as_ref()).is_some_and(|it| it.mode.is_routed());
     for gateway in &attachment.default_gateways {
         if is_routed {

@@ -24,6 +24,7 @@ fn attachment(ifname: &str, address: [u8; 4], gateway: Option<[u8; 4]>) -> Attac
         addresses: vec![(address.into(), 24)],
         mac: Mac::of(address),
         sub_interface: None,
+        plugin_link: None,
         mtu: 1450,
         default_gateways: Vec::from_iter(gateway.map(Into::into)),
     }

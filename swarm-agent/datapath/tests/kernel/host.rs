@@ -114,6 +114,7 @@ impl Host {
                 ifname: "eth0".to_owned(),
                 addresses: vec![(address.into(), 24)],
                 sub_interface: None,
+                plugin_link: None,
                 mac: Mac::of(address),
                 mtu: 1450,
                 default_gateways: vec![[10, 0, 1, 1].into()],

@@ -9,6 +9,7 @@
 pub mod addr;
 pub mod link;
 pub(crate) mod monitor;
+pub mod plugin_link;
 pub mod route;
 pub mod rules;
 pub mod sock_diag;

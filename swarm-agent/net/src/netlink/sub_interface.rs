@@ -169,7 +169,7 @@ impl Netlink {
         marked.map_err(failed("configure link", name))
     }
 
-    async fn existing_link(&self, name: &str) -> Result<Link, NetError> {
+    pub(super) async fn existing_link(&self, name: &str) -> Result<Link, NetError> {
         let link = self.link_by_name(name).await?;
         link.ok_or_else(|| NetError::NoLink { name: name.into() })
     }
