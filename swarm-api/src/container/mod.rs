@@ -192,9 +192,17 @@ pub struct ContainerNetwork {
     pub aliases: Vec<String>,
     /// `None` without IPv6.
     pub ipv6: Option<swarm_core::model::Ipv6Link>,
+    /// The identifier by which the network's plugins know the attachment.
+    pub plugin_endpoint: Option<String>,
 }
 
 impl ContainerNetwork {
+    /// The identifier of the attachment.
+    pub(crate) fn endpoint_id(&self, container_name: &str) -> String {
+        let computed = || endpoint_id(container_name, &self.network_id);
+        self.plugin_endpoint.clone().unwrap_or_else(computed)
+    }
+
     /// Its IPv4 address, unless the network has only IPv6.
     pub fn ipv4(&self) -> Option<Ipv4Addr> {
         Some(self.address).filter(|it| !swarm_core::model::is_placeholder(*it))

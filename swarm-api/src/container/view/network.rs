@@ -164,12 +164,13 @@ fn wanted(config: &EndpointConfig) -> Value {
 
 /// The fields about a container's address on a network.
 fn address(container: &Container, network: &ContainerNetwork) -> Value {
+    let ipv6_gateway = network.gateway.and(network.ipv6).map(|it| it.gateway);
     json!({
-        "EndpointID": endpoint_id(&container.name, &network.network_id),
+        "EndpointID": network.endpoint_id(&container.name),
         "Gateway": text(network.ipv4().and(network.gateway)),
         "IPAddress": text(network.ipv4()),
         "IPPrefixLen": network.ipv4().map_or(0, |_| network.prefix_len),
-        "IPv6Gateway": text(network.gateway.and(network.ipv6).map(|it| it.gateway)),
+        "IPv6Gateway": text(ipv6_gateway.filter(|it| !it.is_unspecified())),
         "GlobalIPv6Address": text(network.ipv6.map(|it| it.address)),
         "GlobalIPv6PrefixLen": network.ipv6.map_or(0, |it| it.subnet.prefix_len),
         "MacAddress": network.mac_address,

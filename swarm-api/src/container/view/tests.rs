@@ -142,6 +142,7 @@ fn a_running_standalone_container_shows_its_endpoints_and_ports() {
         mac_address: String::new(),
         aliases: Vec::new(),
         ipv6: None,
+        plugin_endpoint: None,
     });
     let settings =
         |minor| inspect(&container, ApiVersion { major: 1, minor })["NetworkSettings"].take();
