@@ -59,7 +59,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     make_dir(&options.run_dir, 0o711)?;
     let (socket, listeners) = (options.api_socket(), claim.open(&options).await?);
     let netlink = Netlink::open()?;
-    let network = Network::new(&options, netlink.clone(), Standby::start(&options))?;
+    let standby = Standby::start(&options);
+    let network = Network::new(&options, netlink.clone(), standby, plugins.clone())?;
     tokio::spawn(plugins.clone().follow());
     let runner = executor.plugin_runner()?;
     let parts = Parts {
@@ -78,7 +79,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     // Before the containers, whose volumes need them.
     let directory = std::path::absolute(parts.options.state_dir.join("plugins"))?;
     let (callable, executor) = (parts.plugins.clone(), Arc::clone(&parts.executor));
-    let managed = ManagedPlugins::resume(directory, runner, callable, executor).await;
+    let networks = Arc::clone(parts.network.plugins());
+    let managed = ManagedPlugins::resume(directory, runner, callable, executor, networks).await;
     let host = LocalHost::resume(parts).await?;
     let maintenance = crate::engine::admin::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");

@@ -80,7 +80,8 @@ pub(crate) fn isolate() {
 /// A network whose standby resolver has no process.
 pub(crate) fn network(options: &Options) -> Network {
     let standby = Standby::with_process(&options.run_dir, None);
-    Network::new(options, Netlink::open().unwrap(), standby).unwrap()
+    let plugins = swarm_agent_plugin::Plugins::default();
+    Network::new(options, Netlink::open().unwrap(), standby, plugins).unwrap()
 }
 
 pub(crate) fn parts(dir: &Path) -> Parts {

@@ -54,6 +54,7 @@ impl Node for LocalHost {
             ..EndpointConfig::default()
         };
         let client = Client {
+            exposed: Vec::new(),
             has_net_admin: false,
             allowed: Rules::default(),
             name: id.to_string(),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, Networks};
 use swarm_agent_net::Mac;
-use swarm_api::container::{Container, ContainerNetwork, ContainerState};
+use swarm_api::container::{Container, ContainerNetwork, ContainerState, TASK_ID_LABEL};
 use swarm_core::{
     allocator::local_networks::NetworkRecord,
     datapath::Owner,
@@ -27,6 +27,10 @@ impl Networks for LocalHost {
         Ok(self.networks.list())
     }
 
+    async fn is_global_plugin(&self, name: &str) -> Result<bool, HostError> {
+        self.networks.is_global_plugin(name).await
+    }
+
     async fn create_network(&self, spec: NetworkSpec) -> Result<String, HostError> {
         let networks = Arc::clone(&self.networks);
         let created = tokio::spawn(async move { networks.create(spec).await }).await;
@@ -41,6 +45,23 @@ impl Networks for LocalHost {
 }
 
 impl LocalHost {
+    /// Adds the identifiers by which plugins know a container, and look for it in the Engine API.
+    pub(super) fn with_plugin_endpoints(&self, mut container: Container) -> Container {
+        let task = container.labels.get(TASK_ID_LABEL);
+        let owner = task.filter(|_| container.standalone.is_none());
+        let plugins = self.member.parts().network.plugins();
+        let mut grants = plugins.grants(owner.unwrap_or(&container.id));
+        for network in &mut container.networks {
+            if let Some(grant) = grants.remove(&network.network_id) {
+                network.plugin_endpoint = Some(grant.endpoint);
+                if let Some(mac) = grant.mac {
+                    network.mac_address = Mac(mac).to_string();
+                }
+            }
+        }
+        container
+    }
+
     /// The attachment to `bridge` of a running container that has an address there.
     pub(super) fn on_bridge(
         &self,
@@ -59,6 +80,7 @@ impl LocalHost {
             mac_address: Mac::of(address).to_string(),
             aliases: Vec::new(),
             ipv6: None,
+            plugin_endpoint: None,
         })
     }
 }

@@ -64,9 +64,8 @@ impl Announcer {
     /// Follows a connected container.
     pub(super) fn watch(&self, spec: &EndpointSpec, applied: &AppliedSandbox) {
         let all = spec.interfaces.iter().zip(&applied.interfaces);
-        let matters = |it: &InterfaceSpec| {
-            it.parent.is_none() && (it.network.is_some() || spec.has_net_admin)
-        };
+        let matters =
+            |it: &InterfaceSpec| it.is_veth() && (it.network.is_some() || spec.has_net_admin);
         let veths = all
             .filter(|(it, _)| matters(it))
             .map(|(interface, veth)| Watched {

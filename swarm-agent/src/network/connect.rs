@@ -8,18 +8,21 @@ use std::{
 };
 
 use swarm_agent_net::{
-    AppliedSandbox, Attachment, Mac, NetError, TaskSandbox,
+    AppliedSandbox, Attachment, Mac, NetError, NetnsDir, TaskSandbox,
     dns::{Resolver, Servers, SharedNames},
+    netlink::plugin_link::PluginLink,
     netns::Netns,
     sysctl,
 };
 use swarm_core::{
-    datapath::{EndpointSpec, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu},
+    datapath::{
+        EndpointSpec, Grant, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu,
+    },
     sub_interface::Parent,
 };
 use tracing::{debug, warn};
 
-use super::{Network, NetworkError, lock, parents};
+use super::{Network, NetworkError, datapath::Attached, lock, parents, plugins::Begun};
 
 /// How long the kernel has to remove the veths of a released namespace by itself.
 const RELEASE_DELAY: Duration = Duration::from_millis(500);
@@ -68,7 +71,22 @@ impl Network {
         for parent in interfaces.filter_map(|it| it.parent.as_ref()) {
             self.ensure_parent(parent).await?;
         }
-        self.attach(endpoint, former.as_ref(), wanted).await
+        let (owner, interfaces) = (owner.clone(), endpoint.spec.interfaces.clone());
+        let namespace = self.attach(endpoint, former.as_ref(), wanted).await?;
+        self.plugins.complete(&owner, &interfaces).await?;
+        Ok(namespace)
+    }
+
+    /// Gets what plugins have for one interface of [`Self::connect`]. They may enter the owner's
+    /// namespace, so this makes it. [`Self::disconnect`] undoes both.
+    pub(crate) async fn attach_plugins(
+        &self,
+        owner: &Owner,
+        begun: Begun,
+    ) -> Result<Grant, NetworkError> {
+        self.register(owner).await?;
+        NetnsDir::open(self.options.namespaces_dir())?.ensure(owner.name())?;
+        Ok(self.plugins.attach(begun).await?)
     }
 
     /// Takes over a running standalone container without changing its namespace or loading the
@@ -97,9 +115,13 @@ impl Network {
             && let Some(known) = lock(&self.endpoints).get_mut(&spec.owner)
         {
             let veths = applied.interfaces.iter().map(|veth| veth.host_ifindex);
-            known.applied = Some((wanted, veths.collect()));
+            known.applied = Some((wanted, veths.filter(|index| *index != 0).collect()));
         }
-        let interfaces = local_interfaces(&spec, &applied);
+        let bypassing = spec.interfaces.iter().filter(|it| !it.is_veth());
+        let interfaces = Attached {
+            sub_interfaces: bypassing.flat_map(InterfaceSpec::addresses).collect(),
+            veths: local_interfaces(&spec, &applied),
+        };
         self.plane.attach(spec.owner.clone(), interfaces).await?;
         self.announcer.watch(&spec, &applied);
         if let Some(dns) = dns {
@@ -111,6 +133,7 @@ impl Network {
     /// Disconnects a container and releases its node-local address. Succeeds if it is not
     /// connected.
     pub(crate) async fn disconnect(&self, owner: &Owner) -> Result<(), NetworkError> {
+        self.plugins.release(owner, &[]).await;
         let known = lock(&self.endpoints).remove(owner).unwrap_or_default();
         if let Some((resolver, _)) = known.resolver {
             resolver.stop().await;
@@ -168,6 +191,7 @@ impl Network {
         };
         let is_used = |name: &str| lock(&self.endpoints).keys().any(|it| it.name() == name);
         names.retain(|name| !keep(name) && !is_used(name));
+        self.plugins.abandon(&names).await;
         let mut problems = Vec::new();
         for name in names {
             if let Err(error) = sandboxes.remove(&name).await {
@@ -258,6 +282,7 @@ fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
         mtu: interface.mtu(mtu),
         default_gateways: spec.default_gateways(index),
         sub_interface: interface.parent.as_ref().map(parents::of_sandbox),
+        plugin_link: plugin_link(interface),
     };
     TaskSandbox {
         name: spec.owner.name().to_owned(),
@@ -267,10 +292,22 @@ fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
     }
 }
 
+fn plugin_link(interface: &InterfaceSpec) -> Option<PluginLink> {
+    let (grant, link) = (interface.grant.as_ref()?, interface.link()?);
+    let routes = link.routes.iter().map(|it| (it.to, it.via));
+    let usable = routes.filter(|((to, _), _)| to.is_ipv4() || interface.ipv6.is_some());
+    Some(PluginLink {
+        endpoint: grant.endpoint.clone(),
+        source: link.source.clone(),
+        mac: grant.mac.map(Mac),
+        routes: usable.collect(),
+    })
+}
+
 /// The interfaces as the plan of the data path needs them.
 fn local_interfaces(spec: &EndpointSpec, applied: &AppliedSandbox) -> Vec<LocalInterface> {
     let both = spec.interfaces.iter().zip(&applied.interfaces);
-    let veths = both.filter(|(interface, _)| interface.parent.is_none());
+    let veths = both.filter(|(interface, _)| interface.is_veth());
     let known = veths.filter_map(|(interface, veth)| {
         Some(LocalInterface {
             owner: spec.owner.clone(),

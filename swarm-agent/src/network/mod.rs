@@ -5,6 +5,7 @@
 //!   connect, disconnect   one container, a task's or any other               connect
 //!   adopt, resume         standalone containers of an earlier agent          standalone
 //!   join, assign, leave   the overlay state of a swarm, beside the above     overlay
+//!   attach_plugins        a container's endpoint at a plugin, before connect  plugins
 //!   open_probes           the interfaces of a network test                   probes
 //! ```
 //!
@@ -26,6 +27,7 @@ pub(crate) mod names;
 mod nics;
 mod overlay;
 mod parents;
+pub(crate) mod plugins;
 pub(crate) mod probes;
 mod standalone;
 #[cfg(test)]
@@ -40,6 +42,7 @@ use std::{
 };
 
 use swarm_agent_net::{NetError, Netlink, Sandboxes};
+use swarm_agent_plugin::Plugins;
 use swarm_core::{
     allocator::{LocalAllocator, LocalNetwork, local_networks::ConfigPools},
     datapath::Owner,
@@ -49,8 +52,14 @@ use swarm_core::{
 use tokio::sync::watch;
 
 use self::{
-    announcements::Announcer, bans::Bans, connect::Connection, datapath::DataPlaneError,
-    dns_standby::Standby, gateway::Gateway, load::Loaded,
+    announcements::Announcer,
+    bans::Bans,
+    connect::Connection,
+    datapath::DataPlaneError,
+    dns_standby::Standby,
+    gateway::Gateway,
+    load::Loaded,
+    plugins::{NetworkPlugins, PluginError},
 };
 pub(crate) use self::{
     connect::{Dns, Endpoint},
@@ -70,6 +79,12 @@ pub(crate) enum NetworkError {
     /// The parent interface of a macvlan or ipvlan network.
     #[error("{0}")]
     Parent(String),
+    /// A network or IPAM plugin.
+    #[error(transparent)]
+    Plugin(#[from] PluginError),
+    /// The node-local network is full.
+    #[error("a network plugin names no gateway, and the task gets no other: {0}")]
+    NoGateway(String),
     /// An interface has no other addresses.
     #[error("a network of the container has only IPv6, but {0}")]
     NoIpv6(&'static str),
@@ -88,6 +103,7 @@ pub(crate) struct Network {
     plane: DataPlane,
     bans: Bans,
     standby: Standby,
+    plugins: Arc<NetworkPlugins>,
     /// Opened at the first use, because that creates a directory.
     sandboxes: OnceLock<Sandboxes>,
     /// The connected containers with their resolvers. Entries are added only while `loaded` is
@@ -107,12 +123,18 @@ pub(crate) struct Network {
 
 impl Network {
     /// A network without containers or overlay. It changes nothing on the host.
-    pub(crate) fn new(options: &Options, netlink: Netlink, standby: Standby) -> io::Result<Self> {
+    pub(crate) fn new(
+        options: &Options,
+        netlink: Netlink,
+        standby: Standby,
+        plugins: Plugins,
+    ) -> io::Result<Self> {
         let plane = DataPlane::start(options.datapath_verify_period())?;
         let bans = Bans::open(StateDir::at(&options.state_dir), plane.clone());
         Ok(Self {
             bans: bans.map_err(io::Error::other)?,
             gateway: Gateway::new(netlink.clone(), plane.clone()),
+            plugins: Arc::new(NetworkPlugins::open(options, plugins, netlink.clone())?),
             announcer: Announcer::default(),
             assignments: watch::Sender::default(),
             has_unknown_tasks: AtomicBool::default(),
@@ -142,6 +164,11 @@ impl Network {
     /// The resolver that takes over while no agent runs.
     pub(crate) const fn standby(&self) -> &Standby {
         &self.standby
+    }
+
+    /// What network and IPAM plugins hold. [`Self::disconnect`] releases an owner's.
+    pub(crate) const fn plugins(&self) -> &Arc<NetworkPlugins> {
+        &self.plugins
     }
 
     /// The leases of the node-local network. [`Self::disconnect`] ends an owner's.

@@ -17,6 +17,7 @@ impl Network {
         node: &NodeState,
         underlay: &Underlay,
     ) -> Result<(), NetworkError> {
+        (self.plugins).set_node(Some((node.data_path_addr, underlay.address)));
         let mut slot = self.loaded.lock().await;
         self.load(&mut slot, underlay, Some(node)).await.map(drop)
     }
@@ -38,6 +39,7 @@ impl Network {
     /// Removes the overlay state and the tasks' endpoints, also those of an earlier agent. Other
     /// containers stay connected. Can be repeated, and returns what could not be removed.
     pub(crate) async fn leave(&self) -> Vec<String> {
+        self.plugins.set_node(None);
         let mut problems = self.leave_overlay().await;
         problems.extend(self.bans.leave().await.err().map(|error| error.message));
         problems

@@ -51,6 +51,7 @@ impl ManagedPlugins {
             return Err(conflict(text));
         }
         self.check_unused(&plugin, force)?;
+        self.check_no_logs(&plugin, force).await?;
         self.switch_off(&mut supervisor, &plugin).await
     }
 
@@ -69,6 +70,7 @@ impl ManagedPlugins {
         let (mut supervisor, plugin) = self.lock(id).await?;
         let name = &plugin.record.name;
         self.check_unused(&plugin, force)?;
+        self.check_no_logs(&plugin, force).await?;
         match (plugin.record.enabled, force) {
             (true, false) => return Err(conflict(format!("plugin {name} is enabled"))),
             (true, true) => self.switch_off(&mut supervisor, &plugin).await?,
@@ -211,6 +213,12 @@ impl ManagedPlugins {
 
     fn check_unused(&self, plugin: &Stored, force: bool) -> Result<(), HttpError> {
         let name = &plugin.record.name;
+        let networks = self.networks.networks_of(name).join(", ");
+        if !force && !networks.is_empty() {
+            return Err(conflict(format!(
+                "plugin {name} is in use by these networks: {networks}"
+            )));
+        }
         let volumes = self.executor.volumes_of_plugin(name).join(", ");
         if force || volumes.is_empty() {
             return Ok(());

@@ -8,11 +8,13 @@
 //! |---|---|
 //! | `install` | create, pull, upgrade and push |
 //! | `lifecycle` | enable, disable, set and remove; restarts |
+//! | `log_users` | the containers that keep a log plugin in use |
 //! | `describe`, `store` | what follows from a plugin's files; the files |
 
 mod describe;
 mod install;
 mod lifecycle;
+mod log_users;
 mod store;
 
 use std::{
@@ -32,6 +34,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use self::store::{Store, Stored};
+use crate::network::plugins::NetworkPlugins;
 
 /// The task that restarts a plugin. Its lock is held while the plugin is changed or started.
 type Supervisor = Option<AbortOnDropHandle<()>>;
@@ -49,6 +52,8 @@ pub(crate) struct ManagedPlugins {
     callable: Plugins,
     /// Knows the volumes that use a plugin.
     executor: Arc<dyn Executor>,
+    /// Knows the networks that do.
+    networks: Arc<NetworkPlugins>,
     /// By identifier.
     entries: Mutex<BTreeMap<String, Entry>>,
     /// Held while a name is taken.
@@ -63,6 +68,7 @@ impl ManagedPlugins {
         runner: PluginRunner,
         callable: Plugins,
         executor: Arc<dyn Executor>,
+        networks: Arc<NetworkPlugins>,
     ) -> Arc<Self> {
         let (store, found) = Store::open(directory);
         let plugins = Arc::new(Self {
@@ -70,6 +76,7 @@ impl ManagedPlugins {
             runner,
             callable,
             executor,
+            networks,
             entries: Mutex::default(),
             naming: Mutex::default(),
             shutting_down: CancellationToken::new(),

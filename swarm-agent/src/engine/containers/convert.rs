@@ -129,13 +129,16 @@ fn attachments(task: &Task, networks: &BTreeMap<String, Network>) -> Vec<Contain
                 .and_then(|network| network.allocation)
                 .map(|allocation| allocation.gateway)
                 .filter(|_| index == 0 && !is_routed),
-            mac_address: if network.is_some_and(|it| it.spec.driver.shares_mac()) {
+            mac_address: if network
+                .is_some_and(|it| it.spec.driver.shares_mac() || it.spec.driver.plugin().is_some())
+            {
                 String::new()
             } else {
                 Mac::of(attached.address).to_string()
             },
             aliases: attached.aliases.clone(),
             ipv6: network.and_then(|it| attached.ipv6_link(it)),
+            plugin_endpoint: None,
         }
     };
     task.attachments

@@ -53,7 +53,7 @@ impl LocalHost {
         let (tasks, networks) = self.assigned();
         let describe = |found: executor::Container| {
             if let Some(entry) = self.containers.get(&found.id) {
-                return standalone::container(found, &entry);
+                return self.with_plugin_endpoints(standalone::container(found, &entry));
             }
             let label = found.spec.labels.get(swarm_api::container::TASK_ID_LABEL);
             let task = label.and_then(|id| tasks.get(id));
@@ -66,7 +66,7 @@ impl LocalHost {
                 let name = shown.node_network.api_name();
                 shown.network_ids = [(name.to_owned(), self.network_id(name))].into();
             }
-            shown
+            self.with_plugin_endpoints(shown)
         };
         all.into_iter().map(describe).collect()
     }

@@ -80,6 +80,7 @@ fn network((endpoint, wanted): (&ConnectedEndpoint, &EndpointConfig)) -> Option<
         },
         aliases: wanted.aliases.clone(),
         ipv6: interface.ipv6,
+        plugin_endpoint: None,
     })
 }
 

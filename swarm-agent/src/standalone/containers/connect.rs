@@ -6,7 +6,7 @@ use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{ContainerId, Status};
 use swarm_core::{
     labels::traffic::{InvalidRule, Rules},
-    standalone::networking::Connected,
+    standalone::{networking::Connected, parse_port},
 };
 use tracing::warn;
 
@@ -111,7 +111,10 @@ impl Containers {
 pub(super) fn client(entry: &Entry, record: &Record) -> Client {
     let mut spec = entry.made.spec.clone();
     spec.sysctls.extend(entry.made.netns_sysctls.clone());
+    let of_image = entry.made.effective.exposed_ports.iter();
+    let exposed = of_image.chain(record.request.exposed_ports.keys());
     Client {
+        exposed: exposed.filter_map(|it| parse_port(it)).collect(),
         id: entry.id().clone(),
         name: record.name.clone(),
         has_net_admin: spec.has_net_admin() || record.request.host_config.privileged,

@@ -84,7 +84,7 @@ impl Containers {
         }
     }
 
-    /// Takes the container's lock. A start that has it gives up on a volume plugin that hangs.
+    /// Takes the container's lock. A start that has it gives up on a plugin that hangs.
     pub(super) async fn lock_to_stop<'a>(
         &self,
         entry: &'a Entry,
@@ -92,6 +92,7 @@ impl Containers {
         tokio::select! {
             locked = entry.lock() => locked,
             never = self.executor.interrupt_start(entry.id()) => match never {},
+            never = self.networks.interrupt(entry.id()) => match never {},
         }
     }
 

@@ -1,7 +1,12 @@
 //! Connects a container, changes its networks while it runs, and disconnects it. Calls for one
 //! container come one after the other and are not cancelled. Those for different ones overlap.
 
-use std::{collections::BTreeSet, net::Ipv4Addr, path::Path, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr},
+    path::Path,
+    sync::Arc,
+};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
@@ -17,7 +22,7 @@ use swarm_core::{
 };
 use tracing::{error, warn};
 
-use super::{Attached, Client, Connection, Networks, State, ports::Port, refused};
+use super::{Attached, Client, Connection, Networks, State, plugins, ports::Port, refused};
 use crate::{
     cluster::membership::failed,
     network::{Dns, Endpoint, NetworkError},
@@ -28,8 +33,25 @@ pub(super) fn owner(id: &ContainerId) -> Owner {
     Owner::Container(id.to_string())
 }
 
-fn not_connected(error: &NetworkError) -> HostError {
-    failed("failed to set up container networking", error)
+/// After status 503 a restart policy tries again without counting an attempt.
+pub(super) fn not_connected(error: &NetworkError) -> HostError {
+    const WHAT: &str = "failed to set up container networking";
+    if matches!(error, NetworkError::Plugin(it) if it.is_absent()) {
+        return HttpError::new(503, format!("{WHAT}: {error}")).into();
+    }
+    failed(WHAT, error)
+}
+
+/// The lease from `before` that a container keeps on a local network.
+pub(super) fn kept<'a>(
+    network: &NetworkRecord,
+    config: &EndpointConfig,
+    before: &'a [Lease],
+) -> Option<&'a Lease> {
+    before.iter().find(|lease| {
+        lease.network_id == network.id
+            && (lease.config.address, lease.config.ipv6) == (config.address, config.ipv6)
+    })
 }
 
 /// Whether one of the leases is on a predefined network.
@@ -53,6 +75,14 @@ impl Networks {
                     warn!(container = %client.id, %error, "cannot undo a failed connect");
                 }
             }
+        }
+        let kept =
+            (self.state().containers.get(&client.id)).map(|it| plugins::endpoints(&it.leases));
+        if let Some(kept) = kept {
+            self.network
+                .plugins()
+                .release(&owner(&client.id), &kept)
+                .await;
         }
         self.try_report(&client.id).await;
         changed
@@ -99,6 +129,7 @@ impl Networks {
     pub(crate) async fn restore(&self, running: Vec<(Client, Connected)>) {
         self.update_gateways().await;
         let endpoints = self.remember(running);
+        self.resume_plugins();
         for endpoint in endpoints {
             let container = endpoint.spec.owner.name().to_owned();
             if let Err(error) = self.network.adopt(endpoint).await {
@@ -143,7 +174,8 @@ impl Networks {
         endpoint: &ConnectedEndpoint,
     ) -> Option<Lease> {
         if let Some(network) = &endpoint.swarm_network {
-            return Some(self.restore_swarm_lease(client, network, endpoint.interface.as_ref()?));
+            let lease = self.restore_swarm_lease(client, network, endpoint.interface.as_ref()?);
+            return self.restore_grant(client, lease, &network.spec);
         }
         let find = |reference| local_networks::find(&state.records, reference);
         // The identifier of a predefined network changes with the machine's.
@@ -163,7 +195,7 @@ impl Networks {
                 self.network.pools().restore(&owner(&client.id), lease);
             }
         }
-        Some(lease)
+        self.restore_grant(client, lease, &record.spec)
     }
 
     async fn change(
@@ -172,33 +204,36 @@ impl Networks {
         former: Option<&Connection>,
     ) -> Result<Attached, HostError> {
         let before = former.map_or(&[][..], |it| &it.leases);
-        let of_swarm = self.swarm_leases(client, before).await?;
+        let mut obtained = self.swarm_leases(client, before).await?;
         // Before `reserve`, because a port may be published at a gateway's address.
         let registered = self.network.register(&owner(&client.id)).await;
         registered.map_err(|error| not_connected(&error))?;
-        let (endpoint, attached) = self.reserve(client, former, &of_swarm)?;
+        Box::pin(self.plugin_leases(client, before, &mut obtained)).await?;
+        let (endpoint, attached) = self.reserve(client, former, &obtained)?;
         let connected = self.network.connect(endpoint).await;
         connected.map_err(|error| not_connected(&error))?;
         Ok(attached)
     }
 
-    /// Gives the container its addresses, ports and names.
+    /// Gives the container its addresses, ports and names. The `obtained` leases are from the
+    /// managers and from plugins.
     fn reserve(
         &self,
         client: &Client,
         former: Option<&Connection>,
-        of_swarm: &[Lease],
+        obtained: &[Lease],
     ) -> Result<(Endpoint, Attached), HostError> {
         let mut state = self.state();
         let before = former.map(|it| it.leases.clone()).unwrap_or_default();
         let configs = client.networking.endpoints.iter();
         let leases = configs.map(
-            |config| match of_swarm.iter().find(|it| it.config == *config) {
+            |config| match obtained.iter().find(|it| it.config == *config) {
                 Some(lease) => Ok(lease.clone()),
                 None => self.lease(&state, client, config, &before),
             },
         );
-        let leases = leases.collect::<Result<Vec<Lease>, _>>()?;
+        let mut leases = leases.collect::<Result<Vec<Lease>, _>>()?;
+        self.add_gateway(&state, client, &before, &mut leases)?;
         if former.is_some() && is_on(&before, HOST_NETWORK) != is_on(&leases, HOST_NETWORK) {
             let text =
                 "a running container cannot be connected to or disconnected from the host network";
@@ -229,7 +264,7 @@ impl Networks {
     }
 
     /// The container's lease on a local network: that from `before`, or a new one.
-    fn lease(
+    pub(super) fn lease(
         &self,
         state: &State,
         client: &Client,
@@ -239,15 +274,15 @@ impl Networks {
         let Some(record) = local_networks::find(&state.records, &config.network) else {
             return Err(HttpError::no_such_network(&config.network).into());
         };
-        let is_kept = |lease: &&Lease| {
-            lease.network_id == record.id
-                && (lease.config.address, lease.config.ipv6) == (config.address, config.ipv6)
-        };
-        if let Some(kept) = before.iter().find(is_kept) {
+        if let Some(kept) = kept(record, config, before) {
             return Ok(Lease {
                 config: config.clone(),
                 ..kept.clone()
             });
+        }
+        if record.has_plugins() {
+            // It did not exist yet when the plugins were called.
+            return Err(HttpError::no_such_network(&config.network).into());
         }
         let address = match record.allocation {
             Some(_) => Some(self.address(state, client, record, config)?),
@@ -256,7 +291,7 @@ impl Networks {
         Ok(Lease::local(record, config, address))
     }
 
-    fn address(
+    pub(super) fn address(
         &self,
         state: &State,
         client: &Client,
@@ -280,7 +315,9 @@ impl Networks {
         let taken = interfaces.flat_map(|it| it.addresses().chain([it.address.into()]));
         let requested = state.requested.iter().copied();
         let of_others = requested.filter(|it| config.static_addresses().all(|own| own != *it));
-        let taken = taken.chain(of_others).collect();
+        let asked: Vec<IpAddr> = config.static_addresses().collect();
+        let of_plugins = self.network.plugins().taken_on(&record.id, &asked);
+        let taken = taken.chain(of_others).chain(of_plugins).collect();
         let leased = record.lease((config.address, config.ipv6), &taken);
         leased.map_err(refused)
     }
@@ -288,6 +325,13 @@ impl Networks {
     /// Completes the container's interfaces, and returns what `network` needs.
     fn endpoint(&self, connection: &mut Connection) -> Endpoint {
         let Connection { client, leases, .. } = connection;
+        for (index, lease) in leases.iter_mut().enumerate() {
+            let settings = (lease.interface.as_mut()).and_then(|it| it.standalone.as_mut());
+            // No other container reaches one through its gateway service.
+            if let Some(settings) = settings.filter(|_| lease.network_name == BRIDGE_NETWORK) {
+                settings.is_isolated = index >= client.networking.endpoints.len();
+            }
+        }
         let (id, sysctls) = (client.id.as_str(), &client.spec.sysctls);
         let spec = standalone::arrange(
             id,

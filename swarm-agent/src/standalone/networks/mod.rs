@@ -6,11 +6,13 @@
 //! | `records` | the local networks and their files |
 //! | `connect` | a container's leases, from its start to its exit |
 //! | `swarm` | its addresses on attachable networks, which the managers hold |
+//! | `plugins` | networks and leases that network or IPAM plugins have a part in |
 //! | `ports` | its published ports |
 //! | `names` | its name files and the table of its resolver |
 
 mod connect;
 mod names;
+mod plugins;
 mod ports;
 mod records;
 mod swarm;
@@ -35,7 +37,7 @@ use swarm_core::{
     datapath::standalone::Lease,
     dispatch::{Assignment, Assignments},
     labels::traffic::Rules,
-    model::{ContainerSpec, NetworkDriver},
+    model::{ContainerSpec, NetworkDriver, Protocol},
     standalone::networking::{Connected, Networking},
 };
 
@@ -57,6 +59,8 @@ pub(crate) struct Client {
     pub(crate) spec: ContainerSpec,
     pub(crate) domain_name: String,
     pub(crate) networking: Networking,
+    /// The ports that it or its image exposes.
+    pub(crate) exposed: Vec<(u16, Protocol)>,
     pub(crate) has_net_admin: bool,
     /// The sources that reach its published ports.
     pub(crate) allowed: Rules,
@@ -77,7 +81,7 @@ pub(crate) struct Networks {
     options: Options,
     hostname: String,
     state: Mutex<State>,
-    /// Held while a network is created or removed.
+    /// Held while the file and the parent of a network are created or removed.
     changing: tokio::sync::Mutex<()>,
     /// From [`Self::resume`] on.
     member: OnceLock<Arc<Member>>,
@@ -88,6 +92,8 @@ pub(crate) struct Networks {
 struct State {
     /// The predefined ones first.
     records: Vec<NetworkRecord>,
+    /// Those that are being created. Their names and subnets are taken.
+    pending: Vec<NetworkRecord>,
     containers: BTreeMap<ContainerId, Connection>,
     /// See [`Networks::set_requested`].
     requested: BTreeSet<IpAddr>,
@@ -101,6 +107,7 @@ struct State {
 #[derive(Clone, Debug)]
 struct Connection {
     client: Client,
+    /// One for each of its networks, and then that of the gateway service if it has one.
     leases: Vec<Lease>,
     /// During a change, the leases from before it. Their addresses are still in use.
     former: Vec<Lease>,

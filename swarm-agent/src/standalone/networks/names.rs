@@ -81,7 +81,8 @@ impl Networks {
                 None => {}
             }
         }
-        let interfaces = leases.iter().filter_map(|lease| lease.interface.as_ref());
+        let named = leases.iter().take(client.networking.endpoints.len());
+        let interfaces = named.filter_map(|lease| lease.interface.as_ref());
         let own: Vec<IpAddr> = interfaces.flat_map(InterfaceSpec::addresses).collect();
         let placement = Placement {
             on_host,

@@ -9,15 +9,17 @@ use anyhow::Context as _;
 use swarm_agent_engine_api::HostError;
 use swarm_api::HttpError;
 use swarm_core::{
-    allocator::local_networks::{self, NetworkRecord},
+    allocator::local_networks::{self, HostSubnets, NetworkRecord},
     model::NetworkSpec,
     sub_interface::PARENT,
 };
 use swarm_disk::Survives;
 use tracing::warn;
 
-use super::{Networks, refused};
-use crate::{cluster::membership::failed, config::Options};
+use super::{Networks, plugins, refused};
+use crate::{cluster::membership::failed, config::Options, network::plugins::Offer};
+
+const CREATING: &str = "creating the network";
 
 fn directory(options: &Options) -> PathBuf {
     options.state_dir.join("networks")
@@ -72,48 +74,84 @@ impl Networks {
 
     /// Creates a local network, and returns its identifier. Must not be cancelled.
     pub(crate) async fn create(&self, mut spec: NetworkSpec) -> Result<String, HostError> {
-        const WHAT: &str = "creating the network";
-        let _alone = self.changing.lock().await;
         let host = self.network.host_subnets().await;
-        let host = host.map_err(|error| failed(WHAT, &error))?;
+        let host = host.map_err(|error| failed(CREATING, &error))?;
         local_networks::inherit(&mut spec, &self.list()).map_err(refused)?;
 
         let mut id = [0; 32];
         getrandom::fill(&mut id)
-            .map_err(|error| failed(WHAT, &io::Error::other(error.to_string())))?;
-        let id = hex::encode(id);
-        let allocation =
-            local_networks::allocate(&id, &spec, &self.list(), &host).map_err(refused)?;
-        let record = NetworkRecord {
-            id: id.clone(),
+            .map_err(|error| failed(CREATING, &io::Error::other(error.to_string())))?;
+        let mut record = NetworkRecord {
+            id: hex::encode(id),
             created_at: swarm_proto::now(),
             spec,
-            allocation: Some(allocation),
+            allocation: None,
         };
+        let created = self.make(&mut record, &host).await;
+        self.state().pending.retain(|it| it.id != record.id);
+        if created.is_err() && record.has_plugins() {
+            self.network.plugins().remove_network(&record.id).await;
+        }
+        created.map(|()| record.id)
+    }
+
+    async fn make(&self, record: &mut NetworkRecord, host: &HostSubnets) -> Result<(), HostError> {
+        let offer = self.offer(record, host).await?;
+        self.reserve_subnets(record, host, &offer)?;
+        if record.has_plugins() {
+            let created = self.network.plugins().create_network(record).await;
+            created.map_err(|error| plugins::not_created(&error))?;
+        }
+        let _alone = self.changing.lock().await;
         if let Some(parent) = record.parent() {
             let ensured = self.network.ensure_parent(&parent).await;
             ensured.map_err(|error| HttpError::invalid(error.to_string()))?;
         }
-        if let Err(error) = self.on_disk(write, &record).await {
-            self.release_parent(&record).await;
-            return Err(failed(WHAT, &error));
+        if let Err(error) = self.on_disk(write, record).await {
+            self.release_parent(record).await;
+            return Err(failed(CREATING, &error));
         }
-        self.state().records.push(record);
+        self.state().records.push(record.clone());
         self.update_gateways().await;
-        Ok(id)
+        Ok(())
+    }
+
+    /// Gives a new network its allocation, and counts it as pending.
+    fn reserve_subnets(
+        &self,
+        record: &mut NetworkRecord,
+        host: &HostSubnets,
+        offer: &Offer,
+    ) -> Result<(), HostError> {
+        let mut state = self.state();
+        if record.spec.is_configured_by_nodes() {
+            local_networks::find_config(&state.records, &record.spec.config_from)
+                .map_err(refused)?;
+        }
+        let existing = [state.records.as_slice(), &state.pending].concat();
+        let found = plugins::allocate(&record.id, &record.spec, &existing, host, offer);
+        record.allocation = Some(found.map_err(refused)?);
+        state.pending.push(record.clone());
+        Ok(())
     }
 
     /// Removes a user-defined network without running containers. Must not be cancelled.
     pub(crate) async fn remove(&self, id: &str) -> Result<(), HostError> {
-        let _alone = self.changing.lock().await;
+        let alone = self.changing.lock().await;
         let record = self.take_unused(id)?;
+        let has_plugins = record.has_plugins();
         let deleted = self.on_disk(delete, &record).await;
         match deleted {
             Ok(()) => self.release_parent(&record).await,
             Err(_) => self.state().records.push(record),
         }
         self.update_gateways().await;
-        deleted.map_err(|error| failed("removing the network", &error))
+        drop(alone);
+        deleted.map_err(|error| failed("removing the network", &error))?;
+        if has_plugins {
+            self.network.plugins().remove_network(id).await;
+        }
+        Ok(())
     }
 
     /// Removes the VLAN or dummy interface of a network that is gone, unless another one has it.
@@ -135,10 +173,18 @@ impl Networks {
         let mut state = self.state();
         let position = state.records.iter().position(|record| record.id == id);
         let position = position.ok_or_else(|| HttpError::no_such_network(id))?;
-        let active: Vec<String> = (state.containers.values())
-            .filter(|container| container.leases_on(id).next().is_some())
-            .map(|it| format!("name:{:?} id:{:?}", it.client.name, it.client.id.short()))
-            .collect();
+        let mut joining = self.network.plugins().owners_on(id);
+        let mut active = Vec::new();
+        for it in state.containers.values() {
+            if joining.remove(it.client.id.as_str()) || it.leases_on(id).next().is_some() {
+                active.push(format!(
+                    "name:{:?} id:{:?}",
+                    it.client.name,
+                    it.client.id.short()
+                ));
+            }
+        }
+        active.extend(joining.iter().map(|id| format!("id:\"{id:.12}\"")));
         let (name, mut pools) = (state.records[position].name(), self.network.pools());
         let reason = if !active.is_empty() {
             format!(
@@ -146,7 +192,7 @@ impl Networks {
                 active.join(", ")
             )
         } else if pools.leased(name).next().is_some()
-            || state.records.iter().any(|it| it.spec.config_from == name)
+            || (state.records.iter().chain(&state.pending)).any(|it| it.spec.config_from == name)
         {
             format!("configuration network {name:?} is in use")
         } else {
