@@ -77,6 +77,15 @@ impl Dockerd {
         Ok(dockerd)
     }
 
+    /// Makes it find the plugin that listens at `socket`, which is `NAME.sock`.
+    pub fn add_plugin(&self, socket: &Path) -> anyhow::Result<()> {
+        let directory = PathBuf::from(format!("/proc/{}/root/run", self.process.id()));
+        let directory = directory.join("docker/plugins");
+        fs::create_dir_all(&directory)?;
+        let name = socket.file_name().context("a socket has a name")?;
+        Ok(std::os::unix::fs::symlink(socket, directory.join(name))?)
+    }
+
     /// Starts one on every host of a lab, and makes them a swarm whose manager is host 1.
     pub fn swarm(lab: &Lab, binary: &Path) -> anyhow::Result<Vec<Self>> {
         let start = |host| Self::start(host, binary, lab.registry());

@@ -4,6 +4,7 @@
 pub mod api;
 pub mod load;
 pub mod names;
+pub mod network_plugin;
 mod programmed;
 pub mod pty;
 

@@ -24,6 +24,7 @@ const TOOLS: &[(Need, Package)] = &[
     (Need::Lint, plain("biome", "2.4.10")),
     (Need::Lint, plain("cargo-deny", "0.19.0")),
     (Need::Lint, plain("cargo-machete", "0.9.1")),
+    (Need::Lint, plain("ruff", "0.16.9")),
     (Need::Lint, plain("taplo", "0.10.0")),
     (Need::Lint, plain("typos", "1.47.0")),
 ];

@@ -8,7 +8,8 @@ use crate::{
 };
 
 /// `python-with-NAME` on the tests' `PATH` runs Python with the packages.
-const ENVIRONMENTS: [(&str, &str); 3] = [
+const ENVIRONMENTS: [(&str, &str); 4] = [
+    ("docker-plugin", "docker-plugin-api==0.4 flask==3.1.3"),
     ("moto", "moto==5.2.7 flask==3.1.3 flask-cors==6.0.5"),
     ("testcontainers", "testcontainers==4.15.0 docker==7.1.0"),
     // This release has community.docker 4.8.5.

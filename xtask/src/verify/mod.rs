@@ -36,6 +36,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
             passes(process::command("shellcheck").args(shell_scripts()?))?,
         ),
         ("JavaScript", tool("biome ci --error-on-warnings")?),
+        ("Python", tool("ruff check --no-cache")?),
+        ("Python formatting", tool("ruff format --check --no-cache")?),
         ("shared builds", shared_builds::check()?),
         ("import cycles", import_cycles::check()?),
         ("Markdown pages", markdown::check()?),

@@ -9,6 +9,7 @@ mod ipvlan;
 mod lifecycle;
 mod macvlan;
 mod managed_plugins;
+mod network_plugins;
 mod networks;
 mod overlay;
 mod settings;
