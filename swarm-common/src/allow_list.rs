@@ -42,6 +42,9 @@ pub const TASK_SUBNETS: u32 = 0;
 /// The list of the subnets that the host routes through `swlocal0`. Masqueraded packets must not
 /// follow those routes.
 pub const ROUTED_SUBNETS: u32 = IPV6_LIST - 1;
+/// The list of the addresses that containers of this node have on sub-interfaces. With ipvlan,
+/// frames for them have the node's MAC address.
+pub const SUB_INTERFACES: u32 = ROUTED_SUBNETS - 1;
 /// Bits of a whole client: four bytes of list number, sixteen of address.
 pub const CLIENT_BITS: u32 = 160;
 

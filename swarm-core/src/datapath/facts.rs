@@ -30,6 +30,8 @@ pub struct LocalFacts {
     pub allowed_sources: Option<Vec<IpNet>>,
     /// The addresses that containers have added, by the index of their veth.
     pub floating: BTreeMap<u32, Vec<FloatingAddress>>,
+    /// The addresses that containers have on macvlan and ipvlan interfaces.
+    pub sub_interfaces: Vec<IpAddr>,
 }
 
 /// The host's network outside the overlay.

@@ -27,6 +27,7 @@ use core::mem::take;
 
 use swarm_common::{
     Addr,
+    allow_list::{AllowedKey, AllowedValue, SUB_INTERFACES},
     maps::{
         ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, EndpointKey, LocalAddressKey, LocalAddressValue,
         NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO, PEER_POLICY,
@@ -145,6 +146,7 @@ impl Planner {
         peers(view, maps);
         plan_nodes(view, maps);
         host_network(&view.facts.network, maps);
+        sub_interfaces(view.facts, maps);
         plan_ipsec(&view.facts.network.ipsec, maps);
 
         self.frontends = frontends(view, &tables, &meshed, maps);
@@ -283,6 +285,14 @@ fn peers(view: &View<'_>, maps: &mut DesiredMaps) {
             secure_ifindex: secure.copied().unwrap_or_default(),
         };
         maps.peers.insert(PeerKey { node }, value);
+    }
+}
+
+fn sub_interfaces(facts: &LocalFacts, maps: &mut DesiredMaps) {
+    for address in &facts.sub_interfaces {
+        let bits = if address.is_ipv4() { 32 } else { 128 };
+        let key = AllowedKey::subnet(SUB_INTERFACES, Addr::from(*address), bits);
+        maps.allowed.insert(key, AllowedValue::default());
     }
 }
 

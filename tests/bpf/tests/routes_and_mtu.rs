@@ -11,6 +11,8 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use swarm_common::Addr;
+use swarm_common::allow_list::{AllowedKey, SUB_INTERFACES};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_tests_bpf::cluster::{Cluster, attach};
 use swarm_tests_bpf::netns::{Netns, veth};
@@ -184,6 +186,44 @@ fn a_published_port_replies_on_every_interface() {
         .collect();
     let expected = ["far 198.51.100.9", "two 198.51.100.9"];
     assert!(seen.iter().eq(expected), "{seen:?}");
+}
+
+/// A rule for arriving packets stands for ipvlan, which takes them without a route of the node.
+#[test]
+fn a_published_port_does_not_hide_that_of_a_container_with_the_nodes_mac_address() {
+    let mut cluster = Cluster::new("v").unwrap();
+    let container = second_network(&mut cluster);
+    let (own, link, node) = (dotted(INTERNET), dotted(OFFICE), dotted(NODE_A));
+    let forwards = cluster.a.run(|| {
+        for name in ["all", "under1"] {
+            fs::write(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"), "0")?;
+        }
+        Ok(fs::write("/proc/sys/net/ipv4/ip_forward", "1")?)
+    });
+    forwards.unwrap();
+    for (netns, words) in [
+        (&container, format!("address add {own}/32 dev eth0")),
+        (
+            &container,
+            format!("route add default via {}", dotted(SECOND)),
+        ),
+        (&cluster.client, format!("route add {own} via {node}")),
+        (&cluster.a, "route del default".to_owned()),
+        (&cluster.a, format!("route add {own} via {link} table 7")),
+        (&cluster.a, format!("rule add iif under0 to {own} table 7")),
+    ] {
+        ip(netns, &words);
+    }
+    serve(&container, PUBLISHED, "container").unwrap();
+    serve(&cluster.two, TARGET, "task").unwrap();
+    serve(&cluster.far, TARGET, "task").unwrap();
+    let to = at(INTERNET, PUBLISHED).into();
+    let unlisted = ask(&cluster.client, to).unwrap();
+    assert_eq!(unlisted, format!("task {}", dotted(CLIENT)));
+    let listed = AllowedKey::subnet(SUB_INTERFACES, Addr::v4(INTERNET), 32);
+    cluster.node_a.add_to_list(listed).unwrap();
+    let seen = ask(&cluster.client, to).unwrap();
+    assert_eq!(seen, format!("container {}", dotted(CLIENT)));
 }
 
 #[test]

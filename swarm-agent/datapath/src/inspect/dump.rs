@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use swarm_common::allow_list::{AllowedClient, ROUTED_SUBNETS, TASK_SUBNETS};
+use swarm_common::allow_list::{AllowedClient, ROUTED_SUBNETS, SUB_INTERFACES, TASK_SUBNETS};
 use swarm_common::maps::{
     ENDPOINT_DRAINING, ENDPOINT_HOST, IPSEC_IN, IpsecEnds, NIC_UNTRUSTED, PublishedKey,
     PublishedValue, Traffic,
@@ -154,6 +154,8 @@ impl Dump<'_> {
                 )?;
             } else if list == ROUTED_SUBNETS {
                 writeln!(f, "  {addr}/{bits} is routed by the host, for itself only")?;
+            } else if list == SUB_INTERFACES {
+                writeln!(f, "  {addr} is a container's, on a sub-interface")?;
             } else {
                 writeln!(f, "  {list:>10} {addr}/{bits}")?;
             }

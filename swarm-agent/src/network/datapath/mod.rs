@@ -45,10 +45,27 @@ pub(crate) enum DataPlaneError {
 
 type Reply = oneshot::Sender<Result<(), DataPlaneError>>;
 
+/// The interfaces of an owner.
+#[derive(Debug, Default)]
+pub(crate) struct Attached {
+    pub(crate) veths: Vec<LocalInterface>,
+    /// Its addresses on macvlan and ipvlan interfaces.
+    pub(crate) sub_interfaces: Vec<IpAddr>,
+}
+
+impl From<Vec<LocalInterface>> for Attached {
+    fn from(veths: Vec<LocalInterface>) -> Self {
+        Self {
+            veths,
+            sub_interfaces: Vec::new(),
+        }
+    }
+}
+
 /// A change that the next plan takes into account.
 #[derive(Debug)]
 enum Change {
-    Attach(Owner, Vec<LocalInterface>),
+    Attach(Owner, Attached),
     Detach(Owner),
     Assign(Arc<Assignments>),
     Network(HostNetwork),
@@ -201,9 +218,9 @@ impl DataPlane {
     pub(crate) async fn attach(
         &self,
         owner: Owner,
-        interfaces: Vec<LocalInterface>,
+        interfaces: impl Into<Attached> + Send,
     ) -> Result<(), DataPlaneError> {
-        self.change(Change::Attach(owner, interfaces)).await
+        self.change(Change::Attach(owner, interfaces.into())).await
     }
 
     /// Removes the programs' links to interfaces that no longer exist.

@@ -23,11 +23,11 @@ use swarm_core::{
 };
 use tracing::{error, warn};
 
-use super::{Change, DataPlaneError, Outputs, Reply, Request, respond};
+use super::{Attached, Change, DataPlaneError, Outputs, Reply, Request, respond};
 
 /// Serves requests until all handles are dropped. This loop has those without loaded programs.
 pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: Duration) {
-    let mut known: BTreeMap<Owner, Vec<LocalInterface>> = BTreeMap::new();
+    let mut known: BTreeMap<Owner, Attached> = BTreeMap::new();
     for request in inbox {
         match request {
             Request::Load(settings, reply) => match Plane::open(*settings, outputs) {
@@ -63,7 +63,7 @@ pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: D
 struct Plane {
     datapath: DataPath,
     facts: LocalFacts,
-    interfaces: BTreeMap<Owner, Vec<LocalInterface>>,
+    interfaces: BTreeMap<Owner, Attached>,
     /// The network tests that run, by the node's number in each.
     tests: BTreeMap<u16, Fixture>,
     /// `None` until the first ones arrive. Nothing is planned before that, because an empty plan
@@ -103,7 +103,7 @@ impl Plane {
     }
 
     /// Takes the interfaces of containers that an earlier agent has connected.
-    fn adopt(&mut self, known: BTreeMap<Owner, Vec<LocalInterface>>) {
+    fn adopt(&mut self, known: BTreeMap<Owner, Attached>) {
         for (owner, interfaces) in known {
             if let Err(error) = self.attach(owner, interfaces) {
                 warn!(%error, "cannot attach the program to a running container; it has no network");
@@ -380,7 +380,9 @@ impl Plane {
     }
 
     fn list_interfaces(&mut self) {
-        self.facts.interfaces = self.interfaces.values().flatten().cloned().collect();
+        let all = self.interfaces.values();
+        self.facts.interfaces = all.clone().flat_map(|it| &it.veths).cloned().collect();
+        self.facts.sub_interfaces = all.flat_map(|it| &it.sub_interfaces).copied().collect();
     }
 
     fn with_tests(&self, mut maps: DesiredMaps) -> DesiredMaps {
@@ -390,22 +392,18 @@ impl Plane {
         maps
     }
 
-    fn attach(
-        &mut self,
-        owner: Owner,
-        interfaces: Vec<LocalInterface>,
-    ) -> Result<(), DataPathError> {
-        let present = indexes(&interfaces);
+    fn attach(&mut self, owner: Owner, interfaces: Attached) -> Result<(), DataPathError> {
+        let present = indexes(&interfaces.veths);
         for ifindex in &present {
             self.datapath.attach_task_interface(*ifindex)?;
         }
         let former = self.interfaces.insert(owner, interfaces);
-        self.detach_programs(&(&indexes(&former.unwrap_or_default()) - &present));
+        self.detach_programs(&(&indexes(&former.unwrap_or_default().veths) - &present));
         Ok(())
     }
 
     fn detach(&mut self, owner: &Owner) {
-        let former = self.interfaces.remove(owner).unwrap_or_default();
+        let former = self.interfaces.remove(owner).unwrap_or_default().veths;
         if matches!(owner, Owner::Container(_)) {
             self.is_sweep_due |= !former.is_empty();
         } else {

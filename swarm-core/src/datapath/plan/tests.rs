@@ -60,6 +60,7 @@ fn network(letter: char, vni: u32, third: u8, ingress: bool) -> (AssignmentKey, 
             next_host: 2,
             ipv6: None,
         }),
+        ..Network::default()
     };
     (
         AssignmentKey::Network(id(letter)),
@@ -230,6 +231,7 @@ fn facts() -> LocalFacts {
         secure: BTreeMap::new(),
         allowed_sources: None,
         floating: BTreeMap::new(),
+        sub_interfaces: Vec::new(),
     }
 }
 

@@ -16,6 +16,7 @@ mod decap;
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
+use swarm_common::allow_list::SUB_INTERFACES;
 use swarm_common::hdr::ipproto;
 use swarm_common::maps::MASQUERADE_VNI;
 use swarm_common::verdict::{DropReason, Program, Verdict};
@@ -136,11 +137,13 @@ fn is_of_vlan(packet: Packet) -> Result<bool, DropReason> {
 
 /// Whether a packet is for a published port at an address that the node has got so lately that the
 /// agent's table does not have it. The node's stack would refuse it. The loopback addresses are the
-/// node's, too, but only for its own processes.
+/// node's, too, but only for its own processes. The FIB lookup does not tell an own address from one
+/// without a route, which that of an ipvlan container may be.
 #[inline(always)]
 fn is_for_new_address(packet: Packet, parsed: &Parsed) -> bool {
     maps::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
         && !parsed.tuple.dst.is_loopback()
         && packet.is_for_host()
         && route::is_own(packet, &parsed.tuple.dst)
+        && !maps::is_on_list(SUB_INTERFACES, &parsed.tuple.dst)
 }

@@ -58,8 +58,9 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     let outcome = switched(run, swarm, &sides).and_then(|()| routed(run, swarm, &sides));
     run.report.check("the networks are removed", || {
         let remove = "docker rm --force one; docker network rm routed config";
+        let of_swarm = swarm.manager.sh("docker network rm lan");
         swarm.both(|machine| machine.sh(remove))?;
-        swarm.manager.sh("docker network rm lan").map(drop)
+        of_swarm.map(drop)
     });
     outcome
 }
@@ -113,6 +114,13 @@ fn routed(run: &Run, swarm: &Swarm, sides: &[Side<'_>; 2]) -> Result<(), Aborted
             let route = format!("route replace {to} via {via}");
             netns::run(run.lab.client().command("ip").args(route.split(' ')))?;
             side.is_reached(run, to)
+        });
+        report.check(&format!("{mode}: also if the host has no route"), || {
+            // The lookup ends as if there were no default route.
+            side.machine.sh(&format!("ip route add throw {to}"))?;
+            let reached = side.is_reached(run, to);
+            side.machine.sh(&format!("ip route del throw {to}"))?;
+            reached
         });
     }
     Ok(())

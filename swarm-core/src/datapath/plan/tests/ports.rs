@@ -1,5 +1,7 @@
 //! Host-mode ports, port ranges and allow-lists.
 
+use swarm_common::allow_list::{AllowedKey, SUB_INTERFACES};
+
 use super::*;
 
 #[test]
@@ -13,6 +15,18 @@ fn other_tasks_do_not_get_around_the_list_of_a_host_mode_port() {
         };
         assert!(!is_guarded(&[]));
         assert!(is_guarded(&[("swarm.traffic.allow.32767", "192.0.2.0/24")]));
+    }
+}
+
+#[test]
+fn the_addresses_of_sub_interfaces_are_listed_one_by_one() {
+    let addresses = ["192.0.2.9", "2001:db8::9"].map(|it| it.parse::<IpAddr>().unwrap());
+    let mut facts = facts();
+    facts.sub_interfaces = addresses.into();
+    let maps = plan(&labelled(&[]), &facts);
+    for (address, bits) in addresses.into_iter().zip([32, 128]) {
+        let key = AllowedKey::subnet(SUB_INTERFACES, address.into(), bits);
+        assert!(maps.allowed.contains_key(&key), "{address}");
     }
 }
 
