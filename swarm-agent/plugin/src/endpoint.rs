@@ -2,9 +2,12 @@
 
 use std::{
     fmt,
-    fs::OpenOptions,
+    fs::{File, OpenOptions},
     io::{self, ErrorKind},
-    os::{fd::AsRawFd as _, unix::fs::OpenOptionsExt as _},
+    os::{
+        fd::AsRawFd as _,
+        unix::{fs::OpenOptionsExt as _, net::UnixDatagram},
+    },
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -12,7 +15,7 @@ use std::{
 
 use rustls::ClientConfig;
 use swarm_http::{Socket, connect};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// How long a plugin that restarts may refuse connections before a call fails.
 const RESTART_TIME: Duration = Duration::from_secs(3);
@@ -60,10 +63,31 @@ impl Endpoint {
         }
     }
 
+    /// Whether nothing listens there any more. It sends no request.
+    pub(crate) async fn is_gone(&self) -> bool {
+        match self {
+            Self::Unix(path) => {
+                // A stream socket that is open gives EPROTOTYPE, and its process notices nothing.
+                let probe = shortened(path)
+                    .and_then(|(_open, short)| UnixDatagram::unbound()?.connect(short));
+                probe.is_err_and(|it| {
+                    matches!(
+                        it.kind(),
+                        ErrorKind::NotFound | ErrorKind::ConnectionRefused
+                    )
+                })
+            }
+            Self::Tcp { .. } => {
+                !matches!(timeout(RESTART_TIME, self.connect_once()).await, Ok(Ok(_)))
+            }
+        }
+    }
+
     async fn connect_once(&self) -> io::Result<Socket> {
         match self {
             Self::Unix(path) if path.as_os_str().len() > MAX_SOCKET_PATH => {
-                connect_long(path).await
+                let (_open, short) = shortened(path)?;
+                connect::unix(&short).await
             }
             Self::Unix(path) => connect::unix(path).await,
             Self::Tcp { host, port, tls } => {
@@ -73,14 +97,15 @@ impl Endpoint {
     }
 }
 
-/// A managed plugin's directory has its ID, which leaves little room for the rest of the path.
-async fn connect_long(path: &Path) -> io::Result<Socket> {
+/// A managed plugin's directory has its ID, which leaves little room for the rest of the path. The
+/// short one is valid while the file is open.
+fn shortened(path: &Path) -> io::Result<(File, PathBuf)> {
     let socket = OpenOptions::new()
         .read(true)
         .custom_flags(nix::libc::O_PATH)
         .open(path)?;
     let short = PathBuf::from(format!("/proc/self/fd/{}", socket.as_raw_fd()));
-    connect::unix(&short).await
+    Ok((socket, short))
 }
 
 impl fmt::Display for Endpoint {

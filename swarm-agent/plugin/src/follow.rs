@@ -10,7 +10,7 @@ use tracing::warn;
 use crate::{Plugins, discovery::PluginFile};
 
 const SCAN_PERIOD: Duration = Duration::from_secs(2);
-/// The pause after a failed activation.
+/// The pause after a failed activation, and between two looks at whether a plugin still listens.
 const RETRY_PERIOD: Duration = Duration::from_secs(5);
 
 impl Plugins {
@@ -35,16 +35,22 @@ impl Plugins {
     }
 }
 
-/// Activates a plugin, and again after a call has not reached it. A plugin that works gets no
-/// further requests.
+/// Activates a plugin, and again after it has ceased to listen: one that is killed leaves its file.
+/// A plugin that works gets no further requests.
 async fn keep_activated(plugins: Plugins, name: String, file: PluginFile) {
     let mut logged = None;
     loop {
-        let error = plugins.activate(&name, &file).await.err();
-        if let Some(error) = error.as_ref().filter(|_| error != logged) {
+        let activated = plugins.activate(&name, &file).await;
+        let error = activated.as_ref().err();
+        if let Some(error) = error.filter(|_| error != logged.as_ref()) {
             warn!(%error, "cannot activate a plugin; this node gets no tasks that need it");
         }
-        logged = error;
+        logged = error.cloned();
         sleep(RETRY_PERIOD).await;
+        if let Ok(activated) = activated
+            && activated.endpoint.is_gone().await
+        {
+            plugins.deactivate(|other| other == name);
+        }
     }
 }

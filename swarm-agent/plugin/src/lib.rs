@@ -8,7 +8,10 @@ mod discovery;
 mod endpoint;
 mod error;
 mod follow;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod kind;
+mod location;
 mod managed;
 mod plugin;
 mod registry;
@@ -19,6 +22,7 @@ pub use self::{
     discovery::Directories,
     error::Error,
     kind::Kind,
+    location::{LOG_DIRECTORY, Location, log_directory_in},
     managed::{Managed, PathMap, Propagated},
     plugin::Plugin,
     registry::{ACTIVATION_TIMEOUT, Plugins},

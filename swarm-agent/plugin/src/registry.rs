@@ -39,13 +39,15 @@ struct Shared {
 struct Known {
     managed: BTreeMap<String, Managed>,
     activated: BTreeMap<String, Activated>,
+    /// What each socket plugin provided at its last activation, however long ago.
+    provided: BTreeMap<String, Vec<Kind>>,
 }
 
 /// A socket plugin that has said what it provides.
 #[derive(Clone, Debug)]
 pub(crate) struct Activated {
     file: PluginFile,
-    endpoint: Endpoint,
+    pub(crate) endpoint: Endpoint,
     kinds: Vec<Kind>,
 }
 
@@ -119,6 +121,18 @@ impl Plugins {
         all
     }
 
+    /// The names of the socket plugins of a kind that have ceased to reply and have left their file.
+    pub fn dead(&self, kind: Kind) -> Vec<String> {
+        let known = self.known();
+        let is_up =
+            |name: &str| known.activated.contains_key(name) || known.find_managed(name).is_some();
+        let down = (known.provided.iter()).filter(|(name, it)| it.contains(&kind) && !is_up(name));
+        let mut names: Vec<_> = down.map(|(name, _)| name.clone()).collect();
+        drop(known);
+        names.retain(|name| self.directories().find(name).is_some());
+        names
+    }
+
     /// The names of the plugins that can be used, whenever they change.
     pub fn available(&self) -> watch::Receiver<Drivers> {
         self.0.available.subscribe()
@@ -153,6 +167,7 @@ impl Plugins {
         match &result {
             Ok(activated) => self.change(|known| {
                 known.activated.insert(name.to_owned(), activated.clone());
+                (known.provided).insert(name.to_owned(), activated.kinds.clone());
             }),
             Err(_) => self.deactivate(|other| other == name),
         }
@@ -230,7 +245,9 @@ fn names<'a>(plugins: impl Iterator<Item = (&'a String, &'a Vec<Kind>)>) -> Driv
     let mut drivers = Drivers::default();
     for (name, kinds) in plugins {
         for kind in kinds {
-            kind.list(&mut drivers).push(name.clone());
+            if let Some(list) = kind.list(&mut drivers) {
+                list.push(name.clone());
+            }
         }
     }
     drivers

@@ -1,6 +1,6 @@
 //! Reads a socket plugin's address from its file.
 
-use std::{fs, sync::Arc};
+use std::{fs, net::Ipv6Addr, path::PathBuf, sync::Arc};
 
 use hyper::Uri;
 use rustls::ClientConfig;
@@ -25,7 +25,7 @@ struct Spec {
 /// Paths of PEM files. An empty one stands for none.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct TlsFiles {
+pub(crate) struct TlsFiles {
     #[serde(rename = "cafile")]
     ca: String,
     #[serde(rename = "certfile")]
@@ -36,23 +36,44 @@ struct TlsFiles {
     skip_verify: bool,
 }
 
+/// Where a file says that its plugin listens.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Address {
+    Unix(PathBuf),
+    Tcp {
+        host: String,
+        port: u16,
+        is_tls: bool,
+    },
+}
+
 /// The error is the reason why the file is unusable.
 pub(crate) fn endpoint(file: &PluginFile) -> Result<Endpoint, String> {
     let text = || fs::read_to_string(&file.path).map_err(|error| error.to_string());
-    match file.format {
-        Format::Socket => Ok(Endpoint::Unix(file.path.clone())),
-        Format::Spec => parse(text()?.trim(), None),
-        Format::Json => {
-            let spec = serde_json::from_str(&text()?).map(lower_keys);
-            let spec = spec.and_then(Spec::deserialize);
-            let Spec { addr, tls } = spec.map_err(|error| error.to_string())?;
-            if tls.is_some() && !addr.starts_with("https://") {
-                let file = file.path.display();
-                warn!(%file, "ignoring TLSConfig, as dockerd does: only https:// uses TLS");
-            }
-            parse(&addr, tls.as_ref())
-        }
+    let (address, files) = match file.format {
+        Format::Socket => (Address::Unix(file.path.clone()), None),
+        Format::Spec => (parse(text()?.trim())?, None),
+        Format::Json => parse_json(&text()?)?,
+    };
+    if files.is_some() && !matches!(address, Address::Tcp { is_tls: true, .. }) {
+        let file = file.path.display();
+        warn!(%file, "ignoring TLSConfig, as dockerd does: only https:// uses TLS");
     }
+    Ok(match address {
+        Address::Unix(path) => Endpoint::Unix(path),
+        Address::Tcp { host, port, is_tls } => {
+            let tls = is_tls.then(|| tls_config(files.as_ref())).transpose()?;
+            let tls = tls.map(Arc::new);
+            Endpoint::Tcp { host, port, tls }
+        }
+    })
+}
+
+pub(crate) fn parse_json(text: &str) -> Result<(Address, Option<TlsFiles>), String> {
+    let spec = serde_json::from_str(text).map(lower_keys);
+    let spec = spec.and_then(Spec::deserialize);
+    let Spec { addr, tls } = spec.map_err(|error| error.to_string())?;
+    Ok((parse(&addr)?, tls))
 }
 
 /// Go reads keys in any case. It also takes `null` for a missing member.
@@ -67,29 +88,36 @@ fn lower_keys(value: Value) -> Value {
 }
 
 /// The path of a TCP address is ignored, as in Docker.
-fn parse(address: &str, files: Option<&TlsFiles>) -> Result<Endpoint, String> {
+pub(crate) fn parse(address: &str) -> Result<Address, String> {
     let invalid = || {
         format!("{address:?} is not unix:///PATH, or tcp://, http:// or https:// with HOST:PORT")
     };
     if let Some(path) = address.strip_prefix("unix://") {
-        let socket = path.starts_with('/').then(|| Endpoint::Unix(path.into()));
+        let socket = path.starts_with('/').then(|| Address::Unix(path.into()));
         return socket.ok_or_else(invalid);
     }
     let url: Uri = address.parse().map_err(|_| invalid())?;
-    let (port, tls) = match url.scheme_str() {
-        Some("tcp" | "http") => (80, None),
-        Some("https") => (443, Some(Arc::new(tls_config(files)?))),
+    let (usual_port, is_tls) = match url.scheme_str() {
+        Some("tcp" | "http") => (80, false),
+        Some("https") => (443, true),
         Some(_) | None => return Err(invalid()),
     };
-    let host = url.host().filter(|it| !it.is_empty()).ok_or_else(invalid)?;
-    // `Uri` takes a port that is no number for a missing one.
-    let has_port = url.authority().is_some_and(|it| it.as_str() != host);
-    let port = url.port_u16().or_else(|| (!has_port).then_some(port));
-    Ok(Endpoint::Tcp {
-        host: host.to_owned(),
-        port: port.ok_or_else(invalid)?,
-        tls,
-    })
+    let host = url.host().filter(|it| is_host(it)).ok_or_else(invalid)?;
+    let port = url.port_u16().unwrap_or(usual_port);
+    // `Uri` skips a port that is no number, a user, and what follows the bracket of an IPv6 address.
+    let authority = url.authority().ok_or_else(invalid)?.as_str();
+    if authority != host && authority != format!("{host}:{port}") {
+        return Err(invalid());
+    }
+    let host = host.to_owned();
+    Ok(Address::Tcp { host, port, is_tls })
+}
+
+fn is_host(text: &str) -> bool {
+    let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+    let bracketed = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    bracketed.is_some_and(|it| it.parse::<Ipv6Addr>().is_ok())
+        || (!text.is_empty() && text.chars().all(is_of_name))
 }
 
 /// As in Docker, a `TLSConfig` without a CA accepts any server.
@@ -120,15 +148,19 @@ mod tests {
 
     #[test]
     fn addresses_are_dockers() {
-        let shown = |address| parse(address, None).map(|it| it.to_string());
-        for (address, endpoint) in [
-            ("unix:///run/a b.sock", "/run/a b.sock"),
-            ("tcp://127.0.0.1:8080", "127.0.0.1:8080"),
-            ("tcp://[::1]:8080", "[::1]:8080"),
-            ("http://localhost/plugin", "localhost:80"),
-            ("https://localhost", "localhost:443"),
+        let tcp = |host: &str, port, is_tls| Address::Tcp {
+            host: host.to_owned(),
+            port,
+            is_tls,
+        };
+        for (text, address) in [
+            ("unix:///run/a b", Address::Unix("/run/a b".into())),
+            ("tcp://127.0.0.1:8080", tcp("127.0.0.1", 8080, false)),
+            ("tcp://[::1]:8080", tcp("[::1]", 8080, false)),
+            ("http://localhost/plugin", tcp("localhost", 80, false)),
+            ("https://localhost", tcp("localhost", 443, true)),
         ] {
-            assert_eq!(shown(address).as_deref(), Ok(endpoint));
+            assert_eq!(parse(text), Ok(address));
         }
         for wrong in [
             "",
@@ -138,8 +170,11 @@ mod tests {
             "ftp://localhost",
             "tcp://:80",
             "tcp://localhost:70000",
+            "tcp://[]:80",
+            "tcp://[::1]x:80",
+            "tcp://user@localhost:80",
         ] {
-            assert!(shown(wrong).unwrap_err().contains("is not unix"), "{wrong}");
+            assert!(parse(wrong).unwrap_err().contains("is not unix"), "{wrong}");
         }
     }
 }

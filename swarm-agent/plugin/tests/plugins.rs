@@ -228,15 +228,31 @@ async fn the_list_follows_plugins_that_come_die_and_go() {
     host.until_available(&["c"]).await;
 
     // A plugin that is killed leaves its socket.
+    let plugin = host.plugins.all(Kind::Volume).remove(0);
     drop(other);
     drop(UnixListener::bind(host.path("other")).unwrap());
-    let plugin = host.plugins.all(Kind::Volume).remove(0);
     let error = plugin.call::<_, Value>("Who", &(), Duration::from_millis(500));
     assert!(matches!(error.await, Err(Error::Unreachable { .. })));
     assert_eq!(host.plugins.available().borrow().volume, [""; 0]);
     fs::remove_file(host.path("other")).unwrap();
     let _restarted = host.serve("other");
     host.until_available(&["c"]).await;
+}
+
+#[tokio::test]
+async fn a_killed_plugin_is_no_longer_listed_although_no_call_fails() {
+    let host = Host::new();
+    let lives = host.serve("run/lives.sock");
+    let killed = host.serve("killed");
+    fs::rename(host.path("killed"), host.path("run/killed.sock")).unwrap();
+    tokio::spawn(host.plugins.clone().follow());
+    host.until_available(&["killed", "lives"]).await;
+    drop(killed);
+    host.until_available(&["lives"]).await;
+    assert_eq!(host.plugins.dead(Kind::Volume), ["killed"]);
+    fs::remove_file(host.path("run/killed.sock")).unwrap();
+    assert_eq!(host.plugins.dead(Kind::Volume), [""; 0]);
+    assert_eq!(lives.calls(), []);
 }
 
 #[tokio::test]

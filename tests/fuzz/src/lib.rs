@@ -1,5 +1,6 @@
 //! What must hold for any input of a parser, beside that it ends without a panic. Each function is
-//! a fuzz target; those of the command line's private parsers are in `swarm_manager_cli::fuzz`.
+//! a fuzz target; those of private parsers are in `swarm_manager_cli::fuzz` and
+//! `swarm_agent_plugin::fuzz`.
 
 // The manager is a binary, which no crate can depend on.
 #[path = "../../../swarm-manager/src/raft/storage/journal/record.rs"]

@@ -1,0 +1,1 @@
+unix:///run/a.sock
