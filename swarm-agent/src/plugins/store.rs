@@ -30,7 +30,8 @@ const VERSIONS: &str = "versions";
 const TEMPORARY: &str = "tmp";
 
 /// `plugin.json`.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Record {
     pub(super) name: String,
     /// Where it was pulled from, or its name.
@@ -219,7 +220,32 @@ fn discard(path: &Path) {
 
 #[cfg(test)]
 mod tests {
+    use swarm_samples::{copy_release, distinct_samples, lost_from, releases_and_present};
+
     use super::*;
+
+    #[test]
+    fn the_managed_plugin_of_every_release_keeps_its_record() {
+        let write = |directory: &Path| {
+            let (store, _) = Store::open(directory.to_owned());
+            let draft = store.draft()?;
+            fs::write(draft.version_directory().join("config.json"), "{}")?;
+            let record = Record {
+                version: draft.version(),
+                ..distinct_samples().unwrap().remove(0)
+            };
+            store.install(&draft, &record).map(drop)
+        };
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("plugins", present.path(), write).unwrap() {
+            let copy = tempfile::tempdir().unwrap();
+            copy_release(&release, copy.path()).unwrap();
+            let (_, found) = Store::open(copy.path().to_owned());
+            assert_eq!(found.len(), 1);
+            let file = found[0].directory.join(RECORD);
+            assert_eq!(lost_from(&file, &found[0].record).unwrap(), None);
+        }
+    }
 
     #[test]
     fn an_interrupted_install_or_upgrade_of_a_plugin_leaves_the_old_state() {

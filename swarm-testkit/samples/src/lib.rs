@@ -10,7 +10,7 @@ mod releases;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use releases::{copy_release, lost, lost_from, releases};
+pub use releases::{copy_release, lost, lost_from, releases, releases_and_present};
 
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer as _, MapAccess,

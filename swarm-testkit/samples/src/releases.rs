@@ -19,6 +19,27 @@ pub fn releases(
     part: &str,
     write: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<Vec<PathBuf>> {
+    let found = released(part, write)?;
+    if found.is_empty() {
+        return Err(io::Error::other("there are no files of any release"));
+    }
+    Ok(found)
+}
+
+/// The same for a part that no release may have yet. The last directory is `present`, an empty one
+/// that gets what today's code writes.
+pub fn releases_and_present(
+    part: &str,
+    present: &Path,
+    write: impl Fn(&Path) -> io::Result<()>,
+) -> io::Result<Vec<PathBuf>> {
+    let mut found = released(part, &write)?;
+    write(present)?;
+    found.push(present.to_owned());
+    Ok(found)
+}
+
+fn released(part: &str, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<Vec<PathBuf>> {
     let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../releases");
     if env::var_os(WRITE).is_some() {
         let new = all.join(env!("CARGO_PKG_VERSION"));
@@ -35,11 +56,7 @@ pub fn releases(
         }
     }
     found.sort();
-    let found: Vec<_> = found.into_iter().skip_while(|it| !it.exists()).collect();
-    if found.is_empty() {
-        return Err(io::Error::other("there are no files of any release"));
-    }
-    Ok(found)
+    Ok(found.into_iter().skip_while(|it| !it.exists()).collect())
 }
 
 fn named(path: &Path, error: &io::Error) -> io::Error {

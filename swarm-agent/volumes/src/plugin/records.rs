@@ -129,7 +129,23 @@ fn is_damage(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use swarm_samples::{distinct_samples, lost_from, releases_and_present};
+
     use super::*;
+
+    #[test]
+    fn the_plugin_volumes_of_every_release_keep_their_records_and_leases() {
+        let write = |directory: &Path| {
+            let sample: Stored = distinct_samples().unwrap().remove(0);
+            let records = Records::open(directory.join(FILE)).unwrap();
+            (records.change(|stored| *stored = sample)).map_err(io::Error::other)
+        };
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("plugin-volumes", present.path(), write).unwrap() {
+            let file = release.join(FILE);
+            assert_eq!(lost_from(&file, &read(&file).unwrap()).unwrap(), None);
+        }
+    }
 
     #[test]
     fn records_outlive_the_agent_and_a_damaged_file_is_set_aside() {
