@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use oci_spec::runtime::Mount;
+use rustix::fs::{AtFlags, FileType, StatxFlags, statx};
 use swarm_executor_base::sys::dir_tree::descriptor_path;
 use swarm_executor_base::sys::mount_table::is_mount_point;
 use swarm_executor_base::sys::mounts::unmount;
@@ -101,8 +102,11 @@ impl SecretsTmpfs {
         found: &File,
     ) -> Result<(), Error> {
         let place = self.subpath_mount(id, number);
-        let held = found.metadata().and_then(|metadata| {
-            if metadata.is_dir() {
+        // Without a request to the file system, which may be a plugin's and frozen.
+        let cached = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
+        let status = statx(found, "", cached, StatxFlags::TYPE).map_err(io::Error::from);
+        let held = status.and_then(|status| {
+            if FileType::from_raw_mode(status.stx_mode.into()) == FileType::Directory {
                 fs::create_dir(&place)?;
             } else {
                 File::create_new(&place)?;

@@ -112,7 +112,7 @@ impl LocalHost {
         let Some(plugins) = self.executor().plugin_volumes() else {
             return Ok(None);
         };
-        let found = plugins.plugin_of(name, &mut Vec::new()).await;
+        let found = plugins.plugin_of(name).await;
         Ok(found.map_err(volume_error)?.map(|plugin| (plugins, plugin)))
     }
 }

@@ -264,8 +264,11 @@ impl Volume {
     /// without a source, a copy that a crash has interrupted is finished.
     pub fn fill(&self, directory: &fs::File, source: Option<&fs::File>) -> std::io::Result<()> {
         // Containers that are created together wait here until the content is whole.
-        let lock = fs::File::open(self.directory())?;
-        lock.lock()?;
+        // Those with a plugin's volume have waited in `PluginVolumes::work_in`.
+        let is_local = self.driver.is_local();
+        let lock = is_local.then(|| fs::File::open(self.directory()));
+        let lock = lock.transpose()?;
+        lock.as_ref().map_or(Ok(()), fs::File::lock)?;
         populate::fill(directory, source, self.created_at.0)
     }
 

@@ -5,10 +5,12 @@
 //! |---|---|
 //! | `search` | questions to all plugins: their volumes, and who has a name |
 //! | `mounts` | `Mount` and `Unmount`, also across crashes |
+//! | `file_system` | what a plugin has mounted, which may freeze |
 //! | `protocol`, `records` | the calls; the node's file |
 //!
 //! No lock but that of one volume is held during a call.
 
+mod file_system;
 mod mounts;
 mod protocol;
 pub(crate) mod records;
@@ -25,7 +27,8 @@ use swarm_executor_base::sys::{keyed_lock::KeyedLock, time};
 use swarm_executor_base::{ContainerId, Error};
 use tokio::sync::OwnedMutexGuard;
 
-pub use self::mounts::{Holder, Source};
+pub use self::file_system::Source;
+pub use self::mounts::Holder;
 use self::protocol::{Described, Driver, LONG_TIMEOUT, is_refusal};
 use self::records::{Record, Records};
 use crate::{Volume, VolumeStore, check_name};
@@ -52,6 +55,10 @@ struct Shared {
     records: Records,
     /// By volume. Calls that change a volume exclude each other.
     locks: KeyedLock,
+    /// By volume: held by the thread that opens or probes its file system.
+    probes: KeyedLock,
+    /// By volume: held by the thread that fills it.
+    work: KeyedLock,
     /// By plugin: whether its scope is `global`.
     scopes: Mutex<BTreeMap<String, bool>>,
     /// The plugins that owe the reply to an `Unmount`.
@@ -66,6 +73,8 @@ impl PluginVolumes {
             local,
             records: Records::open(state_dir.join(records::FILE))?,
             locks: KeyedLock::default(),
+            probes: KeyedLock::default(),
+            work: KeyedLock::default(),
             scopes: Mutex::default(),
             slow: Mutex::default(),
         })))

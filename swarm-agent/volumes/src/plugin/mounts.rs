@@ -4,15 +4,11 @@
 //! A volume's outstanding `Unmount`s precede its next `Mount`. After a reboot, a plugin that only
 //! counts would otherwise take the volume from the new container.
 
-use std::fs::File;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{collections::BTreeMap, io};
 
 use futures::future::join_all;
-use nix::mount::{MsFlags, mount};
 use swarm_agent_plugin::{Error as CallError, Kind};
-use swarm_executor_base::sys::{dir_tree::descriptor_path, random::random_hex};
+use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::{ContainerId, Error};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -20,36 +16,15 @@ use tokio::time::{sleep, timeout};
 
 use super::protocol::{Driver, is_refusal};
 use super::records::Lease;
-use super::{PluginVolumes, error_of, failure, locked, lookup};
-use crate::Volume;
+use super::{PluginVolumes, Source, error_of, failure, locked, lookup};
 
 /// How long a start waits for a plugin that is not up, as dockerd does. After a boot it may come
 /// later than the agent.
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the file system that a plugin has mounted may take to respond.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the end of a container waits for `Unmount`, which then goes on by itself.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LAST_PAUSE: Duration = Duration::from_secs(30);
-
-/// The directory that a plugin has mounted.
-#[derive(Debug)]
-pub struct Source(File);
-
-impl Source {
-    /// Binds it on a directory, and returns that as a volume.
-    pub fn bind(&self, point: PathBuf) -> Result<Volume, Error> {
-        const NONE: Option<&str> = None;
-        let (source, tree) = (descriptor_path(&self.0), MsFlags::MS_REC);
-        let bound = mount(Some(&source), &point, NONE, MsFlags::MS_BIND | tree, NONE);
-        // Or the end of this mount would also unmount what the plugin has below its own.
-        bound
-            .and_then(|()| mount(NONE, &point, NONE, MsFlags::MS_SLAVE | tree, NONE))
-            .map_err(|errno| Error::file("mount a volume on", &point)(errno.into()))?;
-        Ok(Volume::unnamed(point, &BTreeMap::new()))
-    }
-}
 
 /// Holds mounts for a copy of a container's files, until it is dropped.
 #[derive(Debug)]
@@ -114,10 +89,7 @@ impl PluginVolumes {
         let ended = mounting.await;
         let mounted = ended.map_err(|error| error_of("mount", name, error))?;
         let path = mounted.map_err(&failed)?;
-        open(&path).await.map(Source).map_err(|error| {
-            let reason = format!("plugin {plugin}: cannot open {}: {error}", path.display());
-            error_of("mount", name, reason)
-        })
+        self.open_source(plugin, name, &path).await
     }
 
     /// Ends the mounts of a holder. Waits for a short time, and not for a plugin that is late
@@ -210,15 +182,4 @@ impl PluginVolumes {
         let records = &self.0.records;
         records.note(|stored| drop(stored.mounts.remove(id)));
     }
-}
-
-/// Opens a directory whose file system may not respond.
-async fn open(path: &Path) -> io::Result<File> {
-    // With the dot it fails for anything else, and never waits for the writer of a FIFO.
-    let path = path.join(".");
-    let (sender, opened) = oneshot::channel();
-    // Not a thread of the runtime, whose end would wait for it.
-    std::thread::Builder::new().spawn(move || drop(sender.send(File::open(path))))?;
-    let replied = timeout(OPEN_TIMEOUT, opened).await?;
-    replied.map_err(io::Error::other)?
 }

@@ -131,7 +131,14 @@ fn a_failing_plugin_never_becomes_a_directory_and_a_crash_leaks_no_mount() {
     }
     mock.fail("Get", refuse);
     assert_refused(host, "volume rm --force data", "volume is in use");
+    mock.fail("List", refuse);
+    let (new, unknown) = (
+        format!("create -v new:/a {image}"),
+        "cannot tell whether the plugin mock has this volume",
+    );
+    assert_refused(host, &new, unknown);
     mock.stop();
+    assert_refused(host, &new, unknown);
     assert_refused(
         host,
         &format!("create -v data:/a {image}"),
@@ -182,11 +189,14 @@ fn a_plugin_that_hangs_blocks_no_stop_no_listing_and_no_other_container() {
     for method in ["Mount", "Unmount", "List"] {
         mock.fail(method, || Reply::Hang);
     }
+    run(host, "volume create --driver=local own").unwrap();
     let mount = "--mount=src=task,dst=/a,volume-driver=mock";
     swarm
         .run(&format!("service create -d --name=db {mount} {image}"))
         .unwrap();
     thread::scope(|scope| {
+        let new = format!("create -v new:/a {image}");
+        scope.spawn(move || assert_refused(host, &new, "no reply within 15s"));
         let start = scope.spawn(|| refusal(host, "start starts"));
         mock.until_has(3, 3);
         let others = [

@@ -10,6 +10,7 @@ use containerd_client::services::v1::{Container as Stored, CreateContainerReques
 use containerd_client::types;
 use oci_spec::runtime::Spec;
 use prost_types::Any;
+use swarm_agent_logs::collector::plugin as log_plugin;
 use swarm_agent_logs::forward::check_logger;
 use swarm_agent_volumes::copy::copy_tree;
 use swarm_agent_volumes::{VolumeStore, check_options};
@@ -21,10 +22,10 @@ use swarm_executor_base::sys::{mount_table, time};
 use tokio::sync::broadcast;
 use tonic::Code;
 
+use super::fill::{COPY, fill};
 use super::init_files;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
-use super::volume_mounts::{COPY, fill};
 use crate::Error;
 use crate::container_dir::{ContainerDir, write_file};
 use crate::containerd::image::content::KEEPS_IMAGE;
@@ -53,8 +54,9 @@ impl Engine {
     ) -> Result<(), Error> {
         setup.log_driver = with_default(setup.log_driver.take(), self.config.log_driver.as_ref());
         let mut image = self.runnable_image(&setup.spec.image).await?;
-        let mut completed = self.complete_setup(&mut setup, &mut image.defaults)?;
-        let of_plugins = self.create_plugin_volumes(id, &mut setup.spec, &mut completed);
+        log_plugin::check(&self.config.plugins, setup.log_driver.as_ref()).await?;
+        let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
+        let of_plugins = self.create_plugin_volumes(id, &mut setup.spec, &completed);
         let of_plugins = of_plugins.await?;
         let _creating = self.containers.lock(id.as_str()).await;
         let mounted = self.mounted_volumes(&setup.spec)?;

@@ -9,6 +9,7 @@
 //! | `record`, `list` | what is stored about a container, and its state |
 //! | `exec`, `health` | exec processes and health checks |
 //! | `volume_mounts`, `anonymous_volumes` | volumes during a run; those that outlive their task |
+//! | `plugin_volumes` | the volumes of plugins |
 //! | `storage`, `files` | disk usage; `docker cp` |
 //! | `diff`, `commit` | `docker diff`; `docker commit` |
 
@@ -19,6 +20,7 @@ pub(crate) mod create;
 pub(crate) mod diff;
 pub(crate) mod exec;
 pub(crate) mod files;
+mod fill;
 pub(crate) mod health;
 mod init_files;
 pub(crate) mod lifecycle;

@@ -7,20 +7,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use swarm_agent_volumes::Kept;
-use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeDriver, VolumeMount};
+use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeMount};
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::time;
 use tokio::sync::OwnedMutexGuard;
 
+use super::fill::fill;
 use super::plugin_volumes::Sources;
 use super::rootfs::{Mounted, Root};
 use crate::containerd::{Engine, joined};
 use crate::executor::{Container, Status};
 use crate::spec::{ContainerId, uses_volume};
 use crate::{Error, Volume};
-
-/// The operation in an error of filling a volume.
-pub(super) const COPY: &str = "copy the image's content to";
 
 /// The containers that are being started. They do not run yet, but the runtime would bind an empty
 /// mount point if their volumes were unmounted.
@@ -113,18 +111,9 @@ impl Engine {
         sources: Sources,
     ) -> Result<(), Error> {
         let unfilled = self.directories.directory(id).unfilled();
-        let snapshot = if unfilled.exists() {
-            Some(self.snapshot_mounts(id).await?)
-        } else {
-            None
-        };
-        blocking(|| {
+        let image = self.image_to_fill_from(id).await?;
+        blocking(move || {
             self.secrets.unmount_volumes(id)?;
-            let image = snapshot.map(|snapshot| {
-                self.secrets.ensure(id)?;
-                Mounted::new(&snapshot, &self.secrets.image_mount(id))
-            });
-            let image = image.transpose()?;
             let root = image.as_ref().map(Mounted::root).transpose()?;
             for (number, mount) in spec.mounts.iter().enumerate() {
                 self.make_mount_source(id, number, mount, root.as_ref(), &sources)?;
@@ -133,7 +122,22 @@ impl Engine {
         })
     }
 
-    /// A volume that is mounted now is filled from `image`, if there is one.
+    /// The container's root file system, if its volumes have not been filled yet.
+    pub(super) async fn image_to_fill_from(
+        &self,
+        id: &ContainerId,
+    ) -> Result<Option<Mounted>, Error> {
+        if !self.directories.directory(id).unfilled().exists() {
+            return Ok(None);
+        }
+        let snapshot = self.snapshot_mounts(id).await?;
+        blocking(|| {
+            self.secrets.ensure(id)?;
+            Mounted::new(&snapshot, &self.secrets.image_mount(id)).map(Some)
+        })
+    }
+
+    /// A local volume that is mounted now is filled from `image`, if there is one.
     fn make_mount_source(
         &self,
         id: &ContainerId,
@@ -150,18 +154,16 @@ impl Engine {
             }
             MountKind::Bind(_) | MountKind::Tmpfs(_) => return Ok(()),
         };
-        let volume = match wanted.driver {
-            VolumeDriver::Local => self.volume_of(id, number, wanted)?,
-            VolumeDriver::Plugin(_) => {
-                let name = wanted.source.clone();
-                let source = sources.get(&name).ok_or(Error::NoSuchVolume { name })?;
-                source.bind(self.new_mount_point(id, number)?)?
-            }
-        };
+        if !wanted.driver.is_local() {
+            let name = wanted.source.clone();
+            let (source, subpath) = sources.get(&number).ok_or(Error::NoSuchVolume { name })?;
+            source.bind(self.new_mount_point(id, number)?)?;
+            let bind = |found| self.secrets.mount_subpath(id, number, found);
+            return subpath.as_ref().map_or(Ok(()), bind);
+        }
+        let volume = self.volume_of(id, number, wanted)?;
         if volume.needs_mount() {
             volume.mount()?;
-        }
-        if volume.needs_mount() || !wanted.driver.is_local() {
             image.map_or(Ok(()), |image| fill(&volume, mount, wanted, image))?;
         }
         if !wanted.subpath.is_empty() {
@@ -270,22 +272,4 @@ impl Engine {
             }
         }
     }
-}
-
-/// Gives the part of a volume that a container sees what the image has there, if it is empty.
-pub(super) fn fill(
-    volume: &Volume,
-    mount: &Mount,
-    wanted: &VolumeMount,
-    image: &Root,
-) -> Result<(), Error> {
-    let data = Root::open(&volume.mountpoint)?;
-    let part = Some(wanted.subpath.as_str()).filter(|part| !part.is_empty());
-    let filled = || {
-        let source = (!wanted.no_copy).then(|| image.directory(&mount.target));
-        let source = source.transpose()?.flatten();
-        let seen = data.directory(part.unwrap_or("."))?;
-        seen.map_or(Ok(()), |seen| volume.fill(&seen, source.as_ref()))
-    };
-    filled().map_err(Error::file(COPY, &volume.mountpoint))
 }

@@ -2,16 +2,19 @@
 //! plugin into the mount. Its start has them mounted, and binds them in the container's tmpfs: the
 //! runtime specification names that place, where nothing is if a plugin has failed.
 
+mod file_systems;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes, Source};
+use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
 use swarm_core::model::{ContainerSpec, MountKind, VolumeDriver, VolumeMount};
 use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_executor_base::sys::{blocking::blocking, random::random_hex};
 use tokio::sync::OwnedMutexGuard;
 
+pub(super) use self::file_systems::Sources;
 use super::standalone::Completed;
 use crate::Error;
 use crate::containerd::{Engine, tolerate};
@@ -20,9 +23,6 @@ use crate::spec::ContainerId;
 
 /// How long a stop lets a start wait for a plugin.
 const INTERRUPT_DELAY: Duration = Duration::from_secs(2);
-
-/// What plugins have mounted for a container, by volume.
-pub(super) type Sources = BTreeMap<String, Source>;
 
 /// The anonymous volumes of a new container. They are removed unless it comes about.
 pub(super) struct NewVolumes(PluginVolumes, Vec<String>);
@@ -45,7 +45,7 @@ impl Engine {
         &self,
         id: &ContainerId,
         spec: &mut ContainerSpec,
-        completed: &mut Completed,
+        completed: &Completed,
     ) -> Result<NewVolumes, Error> {
         let mut new = NewVolumes(self.plugin_volumes.clone(), Vec::new());
         for mount in &mut spec.mounts {
@@ -85,7 +85,7 @@ impl Engine {
     async fn plugin_of(
         &self,
         wanted: &VolumeMount,
-        completed: &mut Completed,
+        completed: &Completed,
     ) -> Result<Option<String>, Error> {
         let name = &wanted.source;
         let is_anonymous = name.is_empty() || completed.volumes.contains(name);
@@ -93,10 +93,7 @@ impl Engine {
             VolumeDriver::Plugin(plugin) => Ok(Some(plugin.clone())),
             // Such options are the local driver's.
             VolumeDriver::Local if is_anonymous || !wanted.options.is_empty() => Ok(None),
-            VolumeDriver::Local => {
-                let warnings = &mut completed.warnings;
-                self.plugin_volumes.plugin_of(name, warnings).await
-            }
+            VolumeDriver::Local => self.plugin_volumes.plugin_of(name).await,
         }
     }
 
@@ -110,10 +107,10 @@ impl Engine {
     ) -> Result<Sources, Error> {
         let mounts = spec.plugin_mounts();
         let wanted: BTreeSet<_> = mounts.map(|(plugin, it)| (plugin, &it.source)).collect();
-        let mut sources = Sources::new();
         if wanted.is_empty() {
-            return Ok(sources);
+            return Ok(Sources::new());
         }
+        let mut mounted = BTreeMap::new();
         // A start during which containerd was lost has left its mounts.
         blocking(|| self.secrets.unmount_volumes(id))?;
         self.plugin_volumes.release(id.as_str()).await;
@@ -127,9 +124,9 @@ impl Engine {
                     is_absent: false,
                 }),
             };
-            sources.insert(name.clone(), source);
+            mounted.insert(name.clone(), source);
         }
-        Ok(sources)
+        Box::pin(self.prepare_sources(id, spec, &mounted)).await
     }
 
     /// A warning for each volume that was made with other options than the container names.
@@ -154,7 +151,7 @@ impl Engine {
         }
     }
 
-    async fn interrupted(&self, id: &ContainerId) {
+    pub(super) async fn interrupted(&self, id: &ContainerId) {
         let mut interrupts = self.interrupts.subscribe();
         while !interrupts.recv().await.is_ok_and(|it| it == *id) {}
     }
