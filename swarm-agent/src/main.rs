@@ -33,7 +33,6 @@ mod worker;
 
 use std::{
     os::unix::process::CommandExt as _,
-    path::PathBuf,
     process::{self, ExitCode},
 };
 
@@ -98,11 +97,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
 fn exec_self() -> anyhow::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
-    // If its file was replaced, this is the new binary. If it was removed, the old one is still
-    // there.
-    let file = std::env::current_exe().ok().filter(|file| file.exists());
-    let file = file.unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
-    let error = process::Command::new(file)
+    let error = process::Command::new(swarm_executor_base::sys::own_binary::path())
         .arg0(name)
         .args(arguments)
         .exec();

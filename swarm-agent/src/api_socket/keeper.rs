@@ -146,7 +146,7 @@ fn spawn(place: &Place, listener: &UnixListener) -> io::Result<UnixStream> {
     let control = UnixListener::bind(path)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
     let attached = UnixStream::connect(path)?;
-    Command::new(std::env::current_exe()?)
+    Command::new(swarm_executor_base::sys::own_binary::path())
         .arg("--run-dir")
         .arg(&place.directory)
         .arg("keep-socket")

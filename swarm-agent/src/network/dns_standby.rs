@@ -141,7 +141,7 @@ fn socket(run_dir: &Path) -> PathBuf {
 /// Starts the process apart from the agent's process group, so that Ctrl-C in a terminal does not
 /// end it.
 fn spawn(options: &Options) -> io::Result<Child> {
-    Command::new(std::env::current_exe()?)
+    Command::new(swarm_executor_base::sys::own_binary::path())
         .arg("--run-dir")
         .arg(&options.run_dir)
         .args(["--log", &options.log, "dns-standby"])

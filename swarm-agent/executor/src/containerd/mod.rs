@@ -104,7 +104,7 @@ pub struct ContainerdConfig {
     /// Log rotation of containers without settings of their own.
     pub log: LogRotation,
     pub images: ImageRetention,
-    /// Finds volume plugins.
+    /// Finds volume plugins and log plugins.
     pub plugins: Plugins,
 }
 
@@ -130,7 +130,7 @@ impl ContainerdConfig {
             apparmor: true,
             cdi_spec_dirs: Vec::new(),
             registries: Registries::default(),
-            log_shim: std::env::current_exe().unwrap_or_default(),
+            log_shim: swarm_executor_base::sys::own_binary::path(),
             init_binary: None,
             log_driver: None,
             log: LogRotation::default(),
@@ -165,7 +165,7 @@ struct Engine {
     directories: ContainerDirs,
     volumes: VolumeStore,
     plugin_volumes: PluginVolumes,
-    /// The containers that are to stop waiting for a volume plugin.
+    /// The containers that are to stop waiting for a plugin.
     interrupts: broadcast::Sender<ContainerId>,
     /// Secrets and configs.
     secrets: SecretsTmpfs,

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use swarm_testkit::{
     lab::{Lab, Plan, find_binary},
@@ -85,6 +85,17 @@ fn pids(lab: &Lab) -> Vec<String> {
     pids.map(str::to_owned).collect()
 }
 
+/// Returns the next process of the only plugin.
+#[track_caller]
+fn kill_until_restarted(lab: &Lab, pid: &str) -> String {
+    sh(lab, &format!("kill -9 {pid}"));
+    let next = wait::until("the plugin's restart", CONVERGE_TIMEOUT, || {
+        let next = pids(lab).into_iter().find(|other| other != pid);
+        next.context("it does not run")
+    });
+    next.unwrap_or_else(|error| panic!("{error:#}\n{}", lab.host(1).log_tail()))
+}
+
 #[track_caller]
 fn assert_nothing_is_left(lab: &Lab) {
     let directory = lab.host(1).state_dir().join("plugins");
@@ -162,11 +173,13 @@ fn a_managed_plugin_outlives_the_agent_and_is_back_after_a_crash_and_a_power_cut
     eventually(&lab, "grep two data/files/b");
     assert_eq!(pids(&lab), first);
 
+    let second = kill_until_restarted(&lab, &first[0]);
+    // A shim that is stopped does not report the exit.
+    let shim = format!("$(awk '/^PPid/ {{print $2}}' /proc/{second}/status)");
+    eventually(&lab, "docker volume inspect files");
+    sh(&lab, &format!("kill -STOP {shim}"));
+    kill_until_restarted(&lab, &second);
     // As in Docker, a container has to be restarted to get a new mount of FUSE.
-    sh(&lab, &format!("kill -9 {}", first[0]));
-    let is_new = || pids(&lab).iter().any(|pid| *pid != first[0]);
-    let restarted = wait::until_true("the plugin's restart", CONVERGE_TIMEOUT, is_new);
-    assert!(restarted.is_ok(), "{}", lab.host(1).log_tail());
     let read = "docker exec keeper cat /files/a /files/b";
     eventually(&lab, "docker volume inspect files && docker restart keeper");
     assert_eq!(sh(&lab, read), "one\ntwo");
@@ -208,7 +221,7 @@ fn our_client_manages_plugins_and_a_failure_leaves_nothing_half_done() {
     configure(&lab, &config);
     sh(&lab, "ours plugin create --compress $R/a:1 plugin");
     prints(&lab, "! ours plugin create $R/a:1 plugin", "already exists");
-    config["Interface"]["Types"][0] = json!("docker.logdriver/1.0");
+    config["Interface"]["Types"][0] = json!("docker.authz/1.0");
     config["IpcHost"] = json!(true);
     configure(&lab, &config);
     sh(&lab, "ours plugin create $R/a:2 plugin");
@@ -229,7 +242,7 @@ fn our_client_manages_plugins_and_a_failure_leaves_nothing_half_done() {
         (&format!("{install} $R/a:1 OTHER=1"), "\"OTHER\" not found"),
         (
             &format!("{install} $R/a:2"),
-            "docker.logdriver/1.0 are not supported",
+            "docker.authz/1.0 are not supported",
         ),
         (&format!("{install} $R/a:3"), "manifest unknown"),
         (&format!("{install} $WEB"), "is not a plugin"),

@@ -1,5 +1,5 @@
 //! Helpers without knowledge of containers: directory trees, blocking calls, decompression, locks,
-//! mounts, the clock and random names.
+//! mounts, this binary, the clock and random names.
 
 pub mod blocking;
 pub mod damaged_file;
@@ -8,5 +8,6 @@ pub mod dir_tree;
 pub mod keyed_lock;
 pub mod mount_table;
 pub mod mounts;
+pub mod own_binary;
 pub mod random;
 pub mod time;

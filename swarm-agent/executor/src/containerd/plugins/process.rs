@@ -5,6 +5,7 @@
 //! has left in containerd, its shim or runc therefore cannot collide with the next one.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -20,6 +21,7 @@ use containerd_client::types::v1::Status;
 use nix::mount::{MsFlags, mount};
 use prost_types::Any;
 use swarm_agent_logs::{collector::Environment, forward::Origin, shim::LogShimConfig};
+use swarm_agent_plugin::{LOG_DIRECTORY, log_directory_in};
 use swarm_core::logs::driver::LogTarget;
 use swarm_core::standalone::runtime::Device;
 use swarm_executor_base::sys::blocking::blocking;
@@ -41,6 +43,10 @@ const LABEL: &str = "swarm.plugin";
 const SOCKET_DIRECTORY: &str = "/run/docker/plugins";
 /// How long a plugin has for each of SIGTERM and SIGKILL, as in Docker.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a start may take, with the end of the run before.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
+/// How long a shim has, at least, to report that its plugin has exited.
+const EXIT_POLL: Duration = Duration::from_secs(3);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const SOCKET_POLL: Duration = Duration::from_millis(20);
 const LOG_ROTATION: LogRotation = LogRotation {
@@ -123,6 +129,17 @@ impl PluginRunner {
 
     /// Starts a plugin, after it has ended what is left of an earlier run.
     pub async fn start(&self, id: &ContainerId, process: &PluginProcess) -> Result<(), Error> {
+        let starting = Box::pin(self.start_run(id, process));
+        let Ok(started) = timeout(START_TIMEOUT, starting).await else {
+            self.kill_shims(id).await;
+            let late =
+                tonic::Status::deadline_exceeded(format!("no reply within {START_TIMEOUT:?}"));
+            return Err(self.api.failed("start task")(late));
+        };
+        started
+    }
+
+    async fn start_run(&self, id: &ContainerId, process: &PluginProcess) -> Result<(), Error> {
         self.end_runs(id).await?;
         let cgroups_path = self.engine.cgroups_path(id);
         let spec = self.spec(id, process, &cgroups_path)?;
@@ -173,12 +190,40 @@ impl PluginRunner {
 
     /// Returns when the plugin has no process, with the exit code if containerd has it.
     pub async fn wait(&self, id: &ContainerId) -> Option<u32> {
-        loop {
-            match self.wait_for_last_run(id).await {
-                Ok(code) => return code,
-                // containerd is being restarted, or is cleaning up after a shim that died.
-                Err(_) => sleep(RECONNECT_DELAY).await,
+        let exiting = async {
+            loop {
+                match self.wait_for_last_run(id).await {
+                    Ok(code) => return code,
+                    // containerd is being restarted, or is cleaning up after a shim that died.
+                    Err(_) => sleep(RECONNECT_DELAY).await,
+                }
             }
+        };
+        tokio::select! {
+            code = exiting => code,
+            never = self.kill_silent_shims(id) => match never {},
+        }
+    }
+
+    /// containerd reports the exit in the place of a shim that is killed.
+    async fn kill_silent_shims(&self, id: &ContainerId) -> Infallible {
+        let cgroups_path = self.engine.cgroups_path(id);
+        // Another runtime may keep its processes elsewhere.
+        while cgroup::is_empty(&cgroups_path) {
+            sleep(EXIT_POLL).await;
+        }
+        loop {
+            let was_empty = cgroup::is_empty(&cgroups_path);
+            sleep(EXIT_POLL).await;
+            if was_empty && cgroup::is_empty(&cgroups_path) {
+                self.kill_shims(id).await;
+            }
+        }
+    }
+
+    async fn kill_shims(&self, id: &ContainerId) {
+        for run in self.runs(id).await.unwrap_or_default() {
+            shims::kill_stuck(&self.engine.config.socket, &self.namespace, &run);
         }
     }
 
@@ -208,6 +253,8 @@ impl PluginRunner {
         }
         let sockets = self.socket_directory(id);
         mounts.push(oci::mounts::bind(&sockets, SOCKET_DIRECTORY, &["rbind"]));
+        let fifos = log_directory_in(&sockets);
+        mounts.push(oci::mounts::bind(&fifos, LOG_DIRECTORY, &["rbind"]));
         let mut nodes = Vec::new();
         for path in &process.devices {
             nodes.extend(devices::of_user(&Device {
@@ -240,7 +287,7 @@ impl PluginRunner {
         let created = DirBuilder::new()
             .recursive(true)
             .mode(0o700)
-            .create(&sockets);
+            .create(log_directory_in(&sockets));
         created.map_err(Error::file("create", &sockets))?;
         if let Some((host, _)) = &process.propagated {
             share(host).map_err(Error::file("mount", host))?;
@@ -257,9 +304,14 @@ impl PluginRunner {
             streams: None,
             reads_fifos: false,
             environment: Environment::default(),
+            plugin: None,
         };
         let json = serde_json::to_vec(&config).map_err(io::Error::from);
-        let written = json.and_then(|json| fs::write(&path, json));
+        // A restart must not need room on the disk.
+        let written = json.and_then(|json| match fs::read(&path) {
+            Ok(present) if present == json => Ok(()),
+            Ok(_) | Err(_) => fs::write(&path, json),
+        });
         written.map_err(Error::file("write", &path))?;
         Ok(logger_uri(&self.engine.config.log_shim, &path))
     }
