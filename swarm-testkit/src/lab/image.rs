@@ -84,6 +84,9 @@ impl Layer {
     }
 }
 
+const IMAGE_CONFIGURATION: &str = "application/vnd.oci.image.config.v1+json";
+const PLUGIN_CONFIGURATION: &str = "application/vnd.docker.plugin.v1+json";
+
 /// An image of one layer.
 #[derive(Debug)]
 pub(super) struct Image<'a> {
@@ -95,7 +98,18 @@ pub(super) struct Image<'a> {
 impl<'a> Image<'a> {
     pub(super) fn new(Layer(layer): &'a Layer, start: &Start<'_>) -> Self {
         let configuration = Blob::new(configuration(layer, start).into_bytes());
-        let manifest = manifest(&configuration, layer);
+        Self::of(layer, configuration, IMAGE_CONFIGURATION)
+    }
+
+    /// A managed plugin with this `config.json`.
+    pub(super) fn plugin(Layer(layer): &'a Layer, mut config: serde_json::Value) -> Self {
+        config["rootfs"] = serde_json::json!({"type": "layers", "diff_ids": [layer.digest]});
+        let configuration = Blob::new(config.to_string().into_bytes());
+        Self::of(layer, configuration, PLUGIN_CONFIGURATION)
+    }
+
+    fn of(layer: &'a Blob, configuration: Blob, kind: &str) -> Self {
+        let manifest = manifest(&configuration, kind, layer);
         Self {
             layer,
             configuration,
@@ -194,9 +208,9 @@ fn configuration(layer: &Blob, start: &Start<'_>) -> String {
     )
 }
 
-fn manifest(configuration: &Blob, layer: &Blob) -> String {
+fn manifest(configuration: &Blob, kind: &str, layer: &Blob) -> String {
     format!(
-        r#"{{"schemaVersion":2,"mediaType":"{MANIFEST}","config":{{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"{}","size":{}}},"layers":[{{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"{}","size":{}}}]}}"#,
+        r#"{{"schemaVersion":2,"mediaType":"{MANIFEST}","config":{{"mediaType":"{kind}","digest":"{}","size":{}}},"layers":[{{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"{}","size":{}}}]}}"#,
         configuration.digest,
         configuration.bytes.len(),
         layer.digest,

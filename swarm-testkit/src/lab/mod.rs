@@ -220,6 +220,17 @@ impl Lab {
             .push(repository, tag, &Image::new(layer, start))
     }
 
+    /// Makes a managed plugin `REPOSITORY:latest` in the lab's registry, from its `config.json`.
+    pub fn push_plugin(
+        &self,
+        repository: &str,
+        layer: &Layer,
+        config: serde_json::Value,
+    ) -> anyhow::Result<()> {
+        let plugin = Image::plugin(layer, config);
+        self.registry.push(repository, "latest", &plugin)
+    }
+
     /// `HOST:PORT` of the registry.
     pub fn registry(&self) -> &str {
         self.registry.address()

@@ -12,6 +12,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use serde_json::json;
 use swarm_testkit::{
     lab::{self, Dockerd, Lab, Layer, Plan, Start, Underlay},
     netns, wait,
@@ -65,6 +66,7 @@ pub(crate) fn run(
         manager,
     })?;
     push_images(&lab)?;
+    push_plugin(&lab)?;
     serve_registry_on_loopback(&lab)?;
     let dockerd = dockerd.map(|binary| Dockerd::start(lab.host(1), binary, lab.registry()));
     let dockerd = dockerd.transpose()?;
@@ -112,6 +114,21 @@ fn push_images(lab: &Lab) -> anyhow::Result<()> {
         lab.push(name, &layer, &start)?;
     }
     Ok(())
+}
+
+/// docker-py's tests install `vieux/sshfs`, and set its variable `DEBUG`. It is rclone here.
+fn push_plugin(lab: &Lab) -> anyhow::Result<()> {
+    let (root, rclone) = (lab.directory().join("sshfs"), lab::find_binary("rclone")?);
+    fs::create_dir(&root)?;
+    lab::copy_with_libraries(&root, vec![rclone.clone()])?;
+    let config = json!({
+        "Entrypoint": [rclone, "serve", "docker", "--base-dir=/mnt", "--cache-dir=/cache"],
+        "Env": [{"Name": "DEBUG", "Settable": ["value"], "Value": "0"}],
+        "Interface": {"Socket": "rclone.sock", "Types": ["docker.volumedriver/1.0"]},
+        "Linux": {"Capabilities": ["CAP_SYS_ADMIN"], "Devices": [{"Path": "/dev/fuse"}]},
+        "PropagatedMount": "/mnt",
+    });
+    lab.push_plugin("vieux/sshfs", &Layer::of(&root)?, config)
 }
 
 /// Starts a second server on the files of the lab's registry. It ends with the lab.
