@@ -2,6 +2,7 @@
 //! IPVS, so nothing here goes through Docker's routing mesh; `tests/machines` does that.
 
 mod moving;
+mod plugin_networks;
 mod plugin_volumes;
 mod ports;
 mod refusals;
