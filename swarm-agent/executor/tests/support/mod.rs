@@ -302,18 +302,22 @@ async fn remove_all(config: ContainerdConfig) -> Result<(), swarm_agent_executor
 }
 
 fn start_registry(directory: &Path) -> (Daemon, String) {
+    // An address of this process's own, so that no other test takes the port of a stopped registry.
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    let address = format!("127.{}.{middle}.{low}", high + 1);
     let config = format!(
         "version: 0.1\nlog: {{ level: info }}\nstorage: {{ filesystem: {{ rootdirectory: {}/registry }} }}\n\
-         http: {{ addr: '127.0.0.1:0' }}\n",
+         http: {{ addr: '{address}:0' }}\n",
         directory.display()
     );
     let path = directory.join("registry.yml");
     std::fs::write(&path, config).unwrap();
     let mut command = Command::new("docker-registry");
-    let (daemon, line) = Daemon::start(command.arg("serve").arg(path), "listening on 127.0.0.1:");
-    let port = line.split("listening on 127.0.0.1:").nth(1).unwrap();
+    let listening = format!("listening on {address}:");
+    let (daemon, line) = Daemon::start(command.arg("serve").arg(path), &listening);
+    let port = line.split(&listening).nth(1).unwrap();
     let port: String = port.chars().take_while(char::is_ascii_digit).collect();
-    (daemon, format!("127.0.0.1:{port}"))
+    (daemon, format!("{address}:{port}"))
 }
 
 /// A gzipped layer and its diff ID.
