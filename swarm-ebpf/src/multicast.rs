@@ -55,7 +55,9 @@ pub fn from_task(packet: Packet, parsed: &Parsed, sender: &InterfaceValue) -> Ou
         return Err(DropReason::MulticastRate);
     }
     if position == 0 {
-        rate_limit::admits_multicast(ifindex, to_local(packet, parsed, vni)?);
+        if !policy::is_isolated(sender) {
+            rate_limit::admits_multicast(ifindex, to_local(packet, parsed, vni)?);
+        }
         if sender.flags & HOST_ROUTED != 0
             && let Some(host) = maps::gateway_endpoint()
         {

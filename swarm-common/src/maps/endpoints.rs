@@ -64,6 +64,9 @@ pub const ENDPOINT_IPV6_ONLY: u32 = 128;
 /// [`InterfaceValue::flags`]: its container has that capability, and may have tunnels to the outside.
 pub const NET_ADMIN: u32 = 256;
 
+/// [`InterfaceValue::flags`]: it sends only replies to the other containers of its network.
+pub const ISOLATED: u32 = 512;
+
 /// [`InterfaceValue::flags`]: the network is internal. Packets reach its endpoints and VIPs, and
 /// nothing else.
 pub const INTERNAL: u32 = 2;
@@ -103,7 +106,7 @@ impl InterfaceKey {
 pub struct InterfaceValue {
     /// The network it is attached to.
     pub vni: u32,
-    /// [`ENDPOINT_HOST`], [`INTERNAL`], [`HOST_ROUTED`], [`ROUTER`], [`NET_ADMIN`].
+    /// [`ENDPOINT_HOST`], [`INTERNAL`], [`HOST_ROUTED`], [`ROUTER`], [`NET_ADMIN`], [`ISOLATED`].
     pub flags: u32,
     /// The address of the attachment.
     pub addr: Addr,

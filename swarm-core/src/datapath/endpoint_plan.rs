@@ -9,8 +9,8 @@ use swarm_common::{
     mac,
     maps::{
         ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED, EndpointKey,
-        EndpointValue, INGRESS_VNI, INTERNAL, InterfaceKey, InterfaceValue, LOCAL_VNI, NET_ADMIN,
-        PEER_NODES, PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
+        EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, LOCAL_VNI,
+        NET_ADMIN, PEER_NODES, PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
     },
 };
 
@@ -81,10 +81,12 @@ fn is_isolated(view: &View<'_>, owner: &Owner) -> bool {
     attachments.any(|it| view.policies.isolates(&it.network))
 }
 
-/// Whether an interface is a task's [gateway service](super::GATEWAY_PREFIX).
-fn is_gateway_service(view: &View<'_>, interface: &LocalInterface) -> bool {
+/// Whether an interface has no connections with the other containers of its local network: it is a
+/// [gateway service](super::GATEWAY_PREFIX), or the network forbids them.
+fn is_alone(view: &View<'_>, interface: &LocalInterface) -> bool {
     let Owner::Task(id) = &interface.owner else {
-        return false;
+        let settings = interface.standalone.as_ref();
+        return interface.network.is_none() && settings.is_some_and(|it| it.is_isolated);
     };
     let has_networks = || (view.tasks.get(id)).is_some_and(|it| !it.attachments.is_empty());
     interface.network.is_none() && has_networks()
@@ -100,8 +102,8 @@ pub(super) fn local_endpoint(
     let flags = flag(is_host, ENDPOINT_HOST) | router(interface.has_net_admin, vni);
     let [identity, policy, egress_policy] = policies(view, interface);
     // Members of an isolated network must not meet on the ingress network instead.
-    let is_restricted = (vni == INGRESS_VNI && is_isolated(view, &interface.owner))
-        || is_gateway_service(view, interface);
+    let is_restricted = vni == INGRESS_VNI && is_isolated(view, &interface.owner);
+    let is_alone = is_alone(view, interface);
     let addr = Addr::from(interface.address);
     let chosen = interface.standalone.as_ref().and_then(|own| own.mac);
     let mac = chosen.unwrap_or_else(|| mac::of(interface.address.octets()));
@@ -110,7 +112,7 @@ pub(super) fn local_endpoint(
         ifindex,
         flags: flags
             | flag(policy | egress_policy != 0, ENDPOINT_PROTECTED)
-            | flag(is_restricted, ENDPOINT_RESTRICTED)
+            | flag(is_restricted || is_alone, ENDPOINT_RESTRICTED)
             | family(interface.address),
         mac,
         identity,
@@ -122,6 +124,7 @@ pub(super) fn local_endpoint(
         vni,
         flags: flags
             | flag(view.is_internal(interface), INTERNAL)
+            | flag(is_alone, ISOLATED)
             | flag(interface.has_net_admin, NET_ADMIN),
         addr,
         gateway: Addr::from(interface.gateway),

@@ -170,7 +170,7 @@ pub struct StandaloneSettings {
     pub vni: u32,
     /// Whether its network has no route to the outside.
     pub is_internal: bool,
-    /// Whether the other containers of its network may send it only replies.
+    /// Whether it and the other containers of its network may send each other only replies.
     pub is_isolated: bool,
     /// The sources of what it sends to the outside, at most one of each family.
     pub snat_addresses: Vec<IpAddr>,

@@ -133,13 +133,15 @@ fn container(
             } else {
                 interface.address.into()
             };
-            let (vni, routed) = (GATEWAY_VNI, EndpointValue { other, ..endpoint });
+            // The host reaches an isolated container, too.
+            let (vni, flags) = (GATEWAY_VNI, endpoint.flags & !ENDPOINT_RESTRICTED);
+            let routed = EndpointValue {
+                flags,
+                other,
+                ..endpoint
+            };
             maps.endpoints.insert(EndpointKey { vni, addr }, routed);
         }
-    }
-    if settings.is_isolated {
-        endpoint.flags |= ENDPOINT_RESTRICTED;
-        maps.endpoints.insert(EndpointKey { vni, addr }, endpoint);
     }
     endpoint.other = Addr::NONE;
     for addr in settings.link_local.iter().copied().map(Addr::from) {

@@ -3,8 +3,8 @@
 use swarm_common::allow_list::ROUTED_SUBNETS;
 use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
-    ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointValue, INGRESS_VNI, INTERNAL, InterfaceValue,
-    PublishedValue,
+    ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED,
+    InterfaceValue, PublishedValue,
 };
 use swarm_common::verdict::DropReason;
 use swarm_common::{Addr, notifications};
@@ -61,6 +61,21 @@ pub fn is_restricted(endpoint: &EndpointValue) -> bool {
 #[inline(always)]
 pub fn check_task_to_endpoint(parsed: &Parsed, endpoint: &EndpointValue) -> Result<(), DropReason> {
     if is_restricted(endpoint) && !parsed.is_reply() {
+        return Err(DropReason::NotAllowed);
+    }
+    Ok(())
+}
+
+/// Whether an interface opens no connections to the other containers of its network.
+#[inline(always)]
+pub fn is_isolated(sender: &InterfaceValue) -> bool {
+    sender.flags & ISOLATED != 0
+}
+
+/// An isolated interface sends only replies to other containers.
+#[inline(always)]
+pub fn check_isolation(parsed: &Parsed, sender: &InterfaceValue) -> Result<(), DropReason> {
+    if is_isolated(sender) && !parsed.is_reply() {
         return Err(DropReason::NotAllowed);
     }
     Ok(())

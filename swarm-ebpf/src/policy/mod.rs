@@ -23,9 +23,9 @@ mod vxlan;
 #[cfg(target_arch = "bpf")]
 pub use self::access::is_allowed;
 pub use self::access::{
-    check_allow_list, check_leaving_network, check_masquerade_destination, check_multicast,
-    check_task_to_endpoint, check_unsolicited_to_node, check_vip_backend, is_allowed_from_own_node,
-    is_left_to_ipsec, is_restricted,
+    check_allow_list, check_isolation, check_leaving_network, check_masquerade_destination,
+    check_multicast, check_task_to_endpoint, check_unsolicited_to_node, check_vip_backend,
+    is_allowed_from_own_node, is_isolated, is_left_to_ipsec, is_restricted,
 };
 pub use self::bans::check_bans;
 pub use self::csum_offload::{check_csum_offload, check_csum_offload_of};

@@ -251,10 +251,12 @@ fn to_endpoint(
         vip::from_node(packet, parsed, vni)?;
     } else {
         policy::check_task_to_endpoint(parsed, endpoint)?;
+        policy::check_isolation(parsed, interface)?;
     }
-    // The caches skip conntrack and the check above. So they are not for the node's own packets, or
-    // for restricted endpoints.
-    let is_untracked = !is_own && !policy::is_restricted(endpoint);
+    // The caches skip conntrack and the checks above. So they are not for the node's own packets, for
+    // restricted endpoints or for isolated senders.
+    let is_untracked =
+        !is_own && !policy::is_restricted(endpoint) && !policy::is_isolated(interface);
     if is_untracked {
         flow_notes::untracked();
     }

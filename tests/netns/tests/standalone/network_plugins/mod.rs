@@ -229,6 +229,15 @@ fn a_task_on_a_configured_network_has_a_gateway_and_outlives_the_agent() {
     for gateway_service in ["172.17.0.2", "172.17.0.3"] {
         docker(host, &format!("exec other ping -c1 -W1 {gateway_service}")).unwrap_err();
     }
+    let connect = ["busybox", "nc", "-w1", "172.17.0.4", "80"];
+    until_page(host.netns(), ([172, 17, 0, 4], 80)).unwrap();
+    for refused in [
+        docker(host, &format!("exec box {}", connect.join(" "))),
+        task.exec(&connect),
+    ] {
+        let error = format!("{:#}", refused.unwrap_err());
+        assert!(error.contains("timed out"), "{error}");
+    }
 
     swarm.lab.host_mut(1).kill_agent().unwrap();
     swarm.lab.host_mut(1).spawn_agent().unwrap();
