@@ -204,3 +204,50 @@ impl Ledger {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use swarm_core::datapath::{PluginLink, StaticRoute};
+    use swarm_samples::{copy_release, lost_from, releases_and_present};
+
+    use super::*;
+
+    const FILE: &str = "network-plugins.json";
+
+    /// It has every field. The generator of samples cannot make the JSON of `sandbox_options`.
+    fn sample() -> Entries {
+        let subnet = (IpAddr::from([10, 66, 0, 0]), 24);
+        let network = NetworkEntry {
+            pools: vec![Pool::new("local", subnet)],
+            ..NetworkEntry::default()
+        };
+        let mut endpoint = EndpointEntry::default();
+        endpoint.grant.link = Some(PluginLink {
+            routes: vec![StaticRoute {
+                to: subnet,
+                via: None,
+            }],
+            ..PluginLink::default()
+        });
+        Entries {
+            networks: [("network".to_owned(), network)].into(),
+            endpoints: [("endpoint".to_owned(), endpoint)].into(),
+        }
+    }
+
+    #[test]
+    fn the_ledger_of_every_release_keeps_its_entries() {
+        let write =
+            |directory: &Path| fs::write(directory.join(FILE), serde_json::to_vec(&sample())?);
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("network-plugins", present.path(), write).unwrap() {
+            let copy = tempfile::tempdir().unwrap();
+            copy_release(&release, copy.path()).unwrap();
+            let ledger = Ledger::open(copy.path().join(FILE)).unwrap();
+            let lost = ledger.read(|entries| lost_from(&release.join(FILE), entries));
+            assert_eq!(lost.unwrap(), None);
+        }
+    }
+}
