@@ -191,7 +191,10 @@ impl DataPath {
         fib_lookup::enable_fib_lookup();
         self.xdp_warnings.clear();
         for nic in self.config.nics.clone() {
-            if let Err(error) = self.attach_nic(nic) {
+            // A plugin's veth is on the host only until its container takes it.
+            if let Err(error) = self.attach_nic(nic)
+                && links::interface_name(nic.ifindex).is_ok()
+            {
                 tracing::warn!(%error, ifindex = nic.ifindex, "cannot attach the ingress program; tasks are unreachable through this interface");
             }
         }
