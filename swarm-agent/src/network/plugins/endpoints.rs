@@ -21,6 +21,7 @@ use super::{
     ledger::{EndpointEntry, Entries, Pool},
     protocol::call,
 };
+use crate::network::lock;
 
 /// How long an endpoint waits for the release of an earlier one with its address.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -248,15 +249,29 @@ impl NetworkPlugins {
         (self.ledger).change_endpoint(id, |it| it.is_joined = !is_refused(&reply));
         let reply = reply?;
         let link = driver::read_link(&reply)?;
-        let source = &link.source;
-        if !source.is_empty() && self.netlink.link_by_name(source).await?.is_none() {
-            let reason = format!("the host has no interface {source}");
+        if let Some(reason) = self.refuse_source(&link.source).await? {
             return Err(reply.invalid(reason).into());
         }
         // The next agent needs the name to move the interface back.
         self.intend(id, |it| it.grant.link = Some(link))
             .await
             .map(drop)
+    }
+
+    /// Why a container cannot get this interface, which would lose its addresses. A new one may have
+    /// an IPv6 address from a router, so of those only the node's counts.
+    async fn refuse_source(&self, source: &str) -> Result<Option<String>, PluginError> {
+        if source.is_empty() {
+            return Ok(None);
+        }
+        let Some(link) = self.netlink.link_by_name(source).await? else {
+            return Ok(Some(format!("the host has no interface {source}")));
+        };
+        let node = lock(&self.node).map(|(_, bound)| bound);
+        let all = self.netlink.addresses().await?;
+        let mut own = all.iter().filter(|it| it.ifindex == link.index);
+        let is_used = link.up && own.any(|it| it.address.is_ipv4() || node == Some(it.address));
+        Ok(is_used.then(|| format!("the host uses its interface {source}")))
     }
 
     /// Tells the plugins that these interfaces of a container are set up, and which of them has its

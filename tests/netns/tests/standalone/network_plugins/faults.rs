@@ -132,11 +132,13 @@ fn a_failed_step_is_undone_and_a_plugin_that_hangs_blocks_nothing_else() {
     run(host, CREATE);
     run(host, &format!("create --name web --network net {image}"));
     let missing = Reply::Json(json!({"InterfaceName": {"SrcName": "nonesuch"}}));
+    let uplink = Reply::Json(json!({"InterfaceName": {"SrcName": "eth0"}}));
     let changed = Reply::Json(json!({"Interface": {"Address": "10.5.0.77/24"}}));
     for (method, reply, reason) in [
         ("CreateEndpoint", changed, "Address is 10.5.0.2/24, not"),
         ("Join", refusal(), "NetworkDriver.Join: no way"),
         ("Join", missing, "the host has no interface nonesuch"),
+        ("Join", uplink, "the host uses its interface eth0"),
     ] {
         mock.fail(method, reply);
         assert_refused(host, "start web", reason);
