@@ -26,6 +26,12 @@ impl Runner {
     /// known whether the container runs, so this tries again until it responds. `None` if the
     /// managers want the task to stop meanwhile.
     pub(super) async fn start(&mut self) -> Option<Outcome> {
+        if self.lacks_endpoint() {
+            let outcome = self.unless_stopped(Self::rejoin).await?;
+            if matches!(outcome, Outcome::Failed(_)) {
+                return Some(outcome);
+            }
+        }
         let mut pauses = RETRY;
         loop {
             let admitted = self.host.volumes.admit(&self.task).await;

@@ -102,8 +102,10 @@ impl Runner {
     /// Connects a task that an earlier agent started to the data path.
     pub(super) async fn adopt(&self) {
         let state = self.local.status.state;
+        let is_left_to_start = state < TaskState::Running && self.lacks_endpoint();
         if state >= TaskState::Ready
             && !state.is_terminal()
+            && !is_left_to_start
             && let Err(error) = self.connect().await
         {
             warn!(task = %self.task.id, %error, "cannot reconnect an adopted task");

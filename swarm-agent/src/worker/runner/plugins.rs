@@ -3,7 +3,7 @@
 use swarm_core::{
     datapath::EndpointSpec,
     standalone::networking::EndpointConfig,
-    worker::{needs_gateway, task_endpoint},
+    worker::{Outcome, needs_gateway, task_endpoint},
 };
 
 use super::Runner;
@@ -20,6 +20,26 @@ impl Runner {
         let local = self.local.local_address.map(|own| (local_network, own));
         let grants = network.plugins().grants(self.task.id.as_str());
         task_endpoint(&self.task, &self.networks, local, &grants)
+    }
+
+    /// Whether the task has no endpoint at one of its plugins. A reboot ends those of a task that
+    /// waits for its start.
+    pub(super) fn lacks_endpoint(&self) -> bool {
+        let grants = self.host.network.plugins().grants(self.task.id.as_str());
+        let mut all = self.networks.values();
+        all.any(|it| it.spec.driver.plugin().is_some() && !grants.contains_key(it.id.as_str()))
+    }
+
+    /// Connects a prepared task that [lacks an endpoint](Self::lacks_endpoint).
+    pub(super) async fn rejoin(&mut self) -> Outcome {
+        let mut joined = Box::pin(self.join_plugins()).await;
+        if joined.is_ok() {
+            joined = Box::pin(self.connect()).await.map(drop);
+        }
+        match joined {
+            Ok(()) => Outcome::Done,
+            Err(error) => Outcome::Failed(error.to_string()),
+        }
     }
 
     /// Gets the endpoints that the task lacks, and then its address for the gateway service.
