@@ -325,13 +325,7 @@ impl Networks {
     /// Completes the container's interfaces, and returns what `network` needs.
     fn endpoint(&self, connection: &mut Connection) -> Endpoint {
         let Connection { client, leases, .. } = connection;
-        for (index, lease) in leases.iter_mut().enumerate() {
-            let settings = (lease.interface.as_mut()).and_then(|it| it.standalone.as_mut());
-            // No other container reaches one through its gateway service.
-            if let Some(settings) = settings.filter(|_| lease.network_name == BRIDGE_NETWORK) {
-                settings.is_isolated = index >= client.networking.endpoints.len();
-            }
-        }
+        standalone::isolate_gateway(leases, &client.networking.endpoints);
         let (id, sysctls) = (client.id.as_str(), &client.spec.sysctls);
         let spec = standalone::arrange(
             id,

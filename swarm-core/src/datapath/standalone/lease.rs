@@ -12,8 +12,10 @@ use core::{cmp::Reverse, net::Ipv4Addr};
 use swarm_common::maps::is_encrypted;
 
 use crate::{
-    allocator::local_networks::{self, HOST_NETWORK, NetworkRecord},
-    datapath::{EndpointSpec, Grant, InterfaceSpec, NetworkMode, Owner, StandaloneSettings},
+    allocator::local_networks::{self, BRIDGE_NETWORK, HOST_NETWORK, NetworkRecord},
+    datapath::{
+        EndpointSpec, GATEWAY_PREFIX, Grant, InterfaceSpec, NetworkMode, Owner, StandaloneSettings,
+    },
     labels::traffic::Rules,
     model::{Attachment, Network, is_placeholder},
     network_options,
@@ -146,10 +148,29 @@ pub fn has_egress(leases: &[Lease]) -> bool {
     egress(leases, true).is_some_and(|index| !leases[index].bypasses_data_path())
 }
 
-/// Whether a container with these leases gets the [gateway service](crate::datapath::GATEWAY_PREFIX).
+/// Whether a container with these leases gets the [gateway service](GATEWAY_PREFIX).
 pub fn needs_gateway(leases: &[Lease]) -> bool {
     let mut interfaces = leases.iter().filter_map(|lease| lease.interface.as_ref());
     interfaces.any(InterfaceSpec::allows_gateway) && egress(leases, false).is_none()
+}
+
+/// Keeps the gateway service apart from the containers on `bridge`. It is the lease there that the
+/// container has not `asked` for.
+pub fn isolate_gateway(leases: &mut [Lease], asked: &[EndpointConfig]) {
+    let all = leases.iter_mut().enumerate();
+    for (index, lease) in all.filter(|(_, it)| it.network_name == BRIDGE_NETWORK) {
+        let is_named = |it: &EndpointConfig| {
+            it.network == BRIDGE_NETWORK || lease.network_id.starts_with(&it.network)
+        };
+        let is_asked_for = asked.iter().any(is_named);
+        let Some(interface) = &mut lease.interface else {
+            continue;
+        };
+        // It follows the container's own leases, unless one of those could not be restored.
+        let is_gateway =
+            index >= asked.len() || (!is_asked_for && interface.name.starts_with(GATEWAY_PREFIX));
+        interface.standalone.get_or_insert_default().is_isolated = is_gateway;
+    }
 }
 
 /// Which lease has the default route. Published ports need it in the data path.

@@ -10,7 +10,7 @@ mod names;
 #[cfg(test)]
 mod tests;
 
-pub use lease::{Lease, arrange, connected, has_egress, needs_gateway};
+pub use lease::{Lease, arrange, connected, has_egress, isolate_gateway, needs_gateway};
 pub use names::{Named, local_names, swarm_names};
 
 pub use super::standalone_plan::gateway_interfaces;

@@ -108,6 +108,25 @@ fn a_plugin_decides_on_its_interface_and_on_the_gateway_service() {
 }
 
 #[test]
+fn the_gateway_service_is_isolated_also_without_its_plugins_lease() {
+    let is_isolated = |name: &str, asked: &str| {
+        let mut leases = [lease(&network(1), 2)];
+        leases[0].network_name = "bridge".into();
+        leases[0].interface.as_mut().unwrap().name = name.into();
+        let asked = EndpointConfig {
+            network: asked.into(),
+            ..EndpointConfig::default()
+        };
+        isolate_gateway(&mut leases, &[asked]);
+        let [Lease { interface, .. }] = leases;
+        interface.unwrap().standalone.unwrap().is_isolated
+    };
+    assert!(is_isolated("gw0", "lan"));
+    assert!(!is_isolated("gw0", "bridge"));
+    assert!(!is_isolated("eth0", "default"));
+}
+
+#[test]
 fn interfaces_keep_their_names_and_ports_follow_the_default_route() {
     let mut internal = network(1);
     internal.spec.internal = true;

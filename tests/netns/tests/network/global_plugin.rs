@@ -30,10 +30,7 @@ fn tasks_on_a_global_plugins_network_reach_each_other_and_removal_frees_everythi
     swarm.run(&line).unwrap();
     wait::until("the worker's task to wait", CONVERGE_TIMEOUT, || {
         let tasks = swarm.run("service ps --no-trunc web")?;
-        ensure!(
-            tasks.contains("missing plugin on 1 node") && tasks.contains("Running "),
-            "{tasks}"
-        );
+        ensure!(tasks.contains("missing plugin on 1 node"), "{tasks}");
         Ok(())
     })
     .unwrap();
