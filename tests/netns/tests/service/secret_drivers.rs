@@ -233,9 +233,10 @@ fn a_value_outlives_the_plugin_the_agent_and_the_leader_and_new_tasks_wait_for_t
     until_task(swarm.manager(), "late", "Preparing", &waits);
 
     let manager = swarm.lab.host(old).manager_pid().unwrap();
+    // First, because a task is rejected if the leader's agent dies during its call.
+    swarm.lab.host_mut(node).kill_agent().unwrap();
     swarm.lab.host_mut(old).kill_agent().unwrap();
     kill(Pid::from_raw(manager), Signal::SIGKILL).unwrap();
-    swarm.lab.host_mut(node).kill_agent().unwrap();
     swarm.lab.host_mut(node).spawn_agent().unwrap();
     leader(&swarm, Some(old));
     assert_eq!(read(&running, "key"), value);
