@@ -32,7 +32,8 @@ impl Volumes for LocalHost {
         if let Some(local) = self.local_volume(name).await? {
             return Ok(Some(local));
         }
-        let Some((plugins, plugin)) = self.plugin_of(name).await? else {
+        // `docker inspect` tries every name as a volume's, and gives up at an error.
+        let Ok(Some((plugins, plugin))) = self.plugin_of(name).await else {
             return Ok(None);
         };
         let found = plugins.inspect(&plugin, name).await;

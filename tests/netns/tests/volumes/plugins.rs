@@ -137,6 +137,7 @@ fn a_failing_plugin_never_becomes_a_directory_and_a_crash_leaks_no_mount() {
         "cannot tell whether the plugin mock has this volume",
     );
     assert_refused(host, &new, unknown);
+    assert_refused(host, "volume inspect new", "no such volume");
     mock.stop();
     assert_refused(host, &new, unknown);
     assert_refused(
