@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use serde_json::json;
 use swarm_agent_net::{NetnsDir, netlink::plugin_link};
-use swarm_agent_plugin::{Error, Kind};
+use swarm_agent_plugin::{Error, Kind, ORPHANED_CALL_TIMEOUT};
 use swarm_core::datapath::Owner;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -40,11 +40,19 @@ impl Backoff {
     }
 }
 
+/// Lets a plugin finish the call that the earlier agent may have been waiting for.
+async fn after_orphaned_call(is_interrupted: bool, undoing: impl Future<Output = ()>) {
+    if is_interrupted {
+        sleep(ORPHANED_CALL_TIMEOUT).await;
+    }
+    undoing.await;
+}
+
 impl NetworkPlugins {
     /// Releases what an earlier agent has left: all but the `local` networks, the endpoints that
     /// running containers have (`kept`), and those of tasks that still have their namespaces.
     pub(crate) fn resume(self: &Arc<Self>, local: &BTreeSet<String>, kept: &BTreeSet<String>) {
-        let mut earlier = Vec::new();
+        let (mut endpoints, mut networks) = (Vec::new(), Vec::new());
         let has_namespace = |owner: &str| {
             let found = NetnsDir::open(&self.namespaces).and_then(|all| all.find(owner));
             !matches!(found, Ok(None))
@@ -53,21 +61,24 @@ impl NetworkPlugins {
             for (id, it) in &mut all.endpoints {
                 let is_live = kept.contains(id) || (it.is_task && has_namespace(&it.owner));
                 it.is_released |= !is_live || !it.is_complete;
-                earlier.extend(it.is_released.then(|| id.clone()));
+                endpoints.extend(it.is_released.then(|| (id.clone(), !it.is_complete)));
             }
             let owned = all.endpoints.values().filter(|it| !it.is_released);
             let used: BTreeSet<&String> = owned.map(|it| &it.network).collect();
             for (id, it) in &mut all.networks {
+                networks.push((id.clone(), it.is_created && !it.is_ready));
                 it.is_removed = !it.is_swarm && !local.contains(id);
                 // After a reboot the plugin has to make it again.
                 it.is_ready &= !it.is_swarm || used.contains(id);
             }
         });
-        for id in earlier {
-            tokio::spawn(Arc::clone(self).end_endpoint(id));
+        for (id, is_interrupted) in endpoints {
+            let ending = Arc::clone(self).end_endpoint(id);
+            tokio::spawn(after_orphaned_call(is_interrupted, ending));
         }
-        for id in self.ledger.read(|all| all.networks.clone()).into_keys() {
-            tokio::spawn(Arc::clone(self).end_network(id, true));
+        for (id, is_interrupted) in networks {
+            let ending = Arc::clone(self).end_network(id, true);
+            tokio::spawn(after_orphaned_call(is_interrupted, ending));
         }
     }
 

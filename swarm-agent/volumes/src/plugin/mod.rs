@@ -63,6 +63,7 @@ struct Shared {
     scopes: Mutex<BTreeMap<String, bool>>,
     /// The plugins that owe the reply to an `Unmount`.
     slow: Mutex<BTreeSet<String>>,
+    opened: tokio::time::Instant,
 }
 
 impl PluginVolumes {
@@ -77,6 +78,7 @@ impl PluginVolumes {
             work: KeyedLock::default(),
             scopes: Mutex::default(),
             slow: Mutex::default(),
+            opened: tokio::time::Instant::now(),
         })))
     }
 

@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_agent_plugin::{Error as CallError, Kind};
+use swarm_agent_plugin::{Error as CallError, Kind, ORPHANED_CALL_TIMEOUT};
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::{ContainerId, Error};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use super::protocol::{Driver, is_refusal};
 use super::records::Lease;
@@ -73,6 +73,7 @@ impl PluginVolumes {
             volume: name.to_owned(),
             holder: holder.to_owned(),
             is_released: false,
+            is_in_flight: true,
         };
         let records = &self.0.records;
         records.change(|stored| drop(stored.mounts.insert(id.clone(), lease.clone())))?;
@@ -82,6 +83,12 @@ impl PluginVolumes {
             let mounted = driver.mount(&lease.volume, &id).await;
             if (mounted.as_ref()).is_err_and(|error| error.is_absent() || is_refusal(error)) {
                 volumes.end_lease(&id);
+            } else {
+                volumes.0.records.note(|stored| {
+                    if let Some(lease) = stored.mounts.get_mut(&id) {
+                        lease.is_in_flight = false;
+                    }
+                });
             }
             drop(alone);
             mounted
@@ -159,6 +166,10 @@ impl PluginVolumes {
     pub(super) async fn unmount_released(&self, name: &str) -> Result<(), CallError> {
         let is_due = |lease: &Lease| lease.volume == name && lease.is_released;
         for (id, lease) in self.0.records.leases(is_due) {
+            // A second `Unmount` is no remedy: it would throw off a plugin that only counts.
+            if lease.is_in_flight {
+                sleep_until(self.0.opened + ORPHANED_CALL_TIMEOUT).await;
+            }
             let driver = Driver(self.0.plugins.get(&lease.plugin, Kind::Volume).await?);
             // dockerd asks first, too. Whatever the reply is, the mount must end.
             match driver.get(name).await {

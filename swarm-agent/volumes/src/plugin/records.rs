@@ -44,6 +44,8 @@ pub(super) struct Lease {
     pub(super) holder: String,
     /// Whether the holder has ended, so that only the `Unmount` is missing.
     pub(super) is_released: bool,
+    /// Whether the `Mount` is in progress, or was when the agent crashed.
+    pub(super) is_in_flight: bool,
 }
 
 #[derive(Debug)]

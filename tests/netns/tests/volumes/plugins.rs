@@ -1,6 +1,6 @@
 //! Volume plugins, with a mock: the calls that it gets, and what its faults do.
 
-use std::thread;
+use std::{thread, time::Instant};
 
 use serde_json::json;
 use swarm_testkit::{
@@ -163,9 +163,12 @@ fn a_failing_plugin_never_becomes_a_directory_and_a_crash_leaks_no_mount() {
     let ends = nix::unistd::Pid::from_raw(ends.parse().unwrap());
     nix::sys::signal::kill(ends, nix::sys::signal::SIGKILL).unwrap();
     mock.stop();
+    let crashed = Instant::now();
     swarm.lab.host_mut(1).spawn_agent().unwrap();
     mock.restart();
     mock.until_has(1, 1);
+    // The `Unmount` has not overtaken a slow `Mount`.
+    assert!(crashed.elapsed().as_secs() >= 20);
     let host = swarm.manager();
     run(host, "rm -f stays ends web").unwrap();
     mock.until_has(0, 1);

@@ -5,6 +5,7 @@ use std::{
     fs,
     sync::{Arc, Mutex},
     thread,
+    time::Instant,
 };
 
 use anyhow::ensure;
@@ -195,9 +196,12 @@ fn what_a_crash_leaves_is_released_when_the_plugin_is_back() {
         client.wait().unwrap();
         drop(plugin);
         mock.recover();
+        let crashed = Instant::now();
         lab.host_mut(1).spawn_agent().unwrap();
         plugin = mock.serve(lab.host(1));
         mock.until_holds(after);
+        // The release has not overtaken a slow request.
+        assert!(method == "Leave" || crashed.elapsed().as_secs() >= 20);
     }
     run(lab.host(1), "network rm net");
     mock.until_holds(0);
