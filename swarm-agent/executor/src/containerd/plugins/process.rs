@@ -38,6 +38,8 @@ use crate::containerd::{ContainerdExecutor, Engine, cgroup, shims};
 use crate::host::devices;
 use crate::{ContainerId, Error, LogRotation, Registries, SIGKILL, SIGTERM, oci};
 
+/// Every host with dockerd has it, so plugins such as sshfs mount it for their state.
+const DOCKERS_DIRECTORY: &str = "/var/lib/docker/plugins";
 const LABEL: &str = "swarm.plugin";
 /// Where a plugin makes its socket.
 const SOCKET_DIRECTORY: &str = "/run/docker/plugins";
@@ -289,6 +291,8 @@ impl PluginRunner {
             .mode(0o700)
             .create(log_directory_in(&sockets));
         created.map_err(Error::file("create", &sockets))?;
+        make_if_mounted(Path::new(DOCKERS_DIRECTORY), &process.mounts)
+            .map_err(Error::file("create", DOCKERS_DIRECTORY))?;
         if let Some((host, _)) = &process.propagated {
             share(host).map_err(Error::file("mount", host))?;
         }
@@ -395,6 +399,13 @@ impl PluginRunner {
     }
 }
 
+fn make_if_mounted(directory: &Path, mounts: &[PluginMount]) -> io::Result<()> {
+    if mounts.iter().any(|it| it.source == directory) {
+        (DirBuilder::new().recursive(true).mode(0o700)).create(directory)?;
+    }
+    Ok(())
+}
+
 /// Makes a directory a shared mount of its own: runc makes the mount that a root is on private.
 ///
 /// After a crash the plugin's mounts of the kernel's file systems still work, and stay. Those of
@@ -425,4 +436,25 @@ fn unmount_below(directory: &Path) -> io::Result<()> {
         }
     }
     Err(io::ErrorKind::ResourceBusy.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dockers_directory_is_made_only_for_a_plugin_that_mounts_it() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("docker/plugins");
+        for (source, is_made) in [("docker/other", false), ("docker/plugins/", true)] {
+            let mount = PluginMount {
+                source: root.path().join(source),
+                target: "/mnt/state".into(),
+                kind: "bind".into(),
+                options: Vec::new(),
+            };
+            make_if_mounted(&directory, &[mount]).unwrap();
+            assert_eq!(directory.exists(), is_made, "{source}");
+        }
+    }
 }
