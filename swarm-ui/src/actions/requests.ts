@@ -1,0 +1,47 @@
+// Reads an object, changes it and posts it back, as the command line does.
+
+import { ApiError, get, getExact, post, query } from "../api/client.ts";
+import type { Distribution, Service, Session, SwarmNode } from "../api/types.ts";
+import { invalidate } from "../data/poll.ts";
+import { type Change, isUnchanged, update } from "../model/changes.ts";
+import { withTag } from "../model/image.ts";
+import { seesWhole } from "../model/roles.ts";
+
+/** Somebody else has changed the service since the user saw it. */
+export class Overtaken extends ApiError {
+  constructor(readonly now: Service) {
+    super(409, "the service was changed meanwhile, so nothing was done. Look at it again before you confirm.");
+  }
+}
+
+export function readService(id: string): Promise<Service> {
+  return getExact(`/services/${id}?insertDefaults=false`);
+}
+
+function unpinned(image: string): string {
+  return `image ${image} could not be accessed on a registry to record its digest. Each node will access it independently, possibly leading to different nodes running different versions of the image.`;
+}
+
+/** Returns the warnings. No registry credentials are sent, so the service keeps its own. */
+export async function changeService(shown: Service, change: Change): Promise<string[]> {
+  const image = change.kind === "image" ? withTag(change.image) : undefined;
+  const found = image ? await get<Distribution>(`/distribution/${image}/json`).catch(() => undefined) : undefined;
+  if (!seesWhole(await get<Session>("/swarm.v1/ui/session"), shown.ID)) {
+    throw new ApiError(403, "this session may not change the service");
+  }
+  const now = await readService(shown.ID);
+  if (!isUnchanged(shown, now)) throw new Overtaken(now);
+  // The leader refuses the request if the service has another version by then.
+  const request = update(now, change, found);
+  const path = `/services/${now.ID}/update${query(request.query)}`;
+  const reply = await post<{ Warnings?: string[] | null } | null>(path, request.spec);
+  invalidate("/services", "/tasks");
+  return [...(reply?.Warnings ?? []), ...(image && !found ? [unpinned(image)] : [])];
+}
+
+export async function setAvailability(id: string, availability: string): Promise<string[]> {
+  const { Spec, Version } = await getExact<SwarmNode>(`/nodes/${id}`);
+  await post(`/nodes/${id}/update?version=${Version.Index}`, { ...Spec, Availability: availability });
+  invalidate("/nodes", "/tasks");
+  return [];
+}

@@ -1,0 +1,72 @@
+// The changes that the page can make, each with the command that does the same.
+
+import { stringifyExact } from "../api/json.ts";
+import type { Distribution, Service, ServiceSpec } from "../api/types.ts";
+import { withDigest, withTag } from "./image.ts";
+
+export type Change = { kind: "scale"; replicas: string } | { kind: "image"; image: string } | { kind: "rollback" };
+
+export interface Update {
+  query: Record<string, string>;
+  spec: ServiceSpec;
+}
+
+function quoted(word: string): string {
+  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+}
+
+export function commandLine(...words: string[]): string {
+  return ["swarm-manager", ...words.map(quoted)].join(" ");
+}
+
+export function command(name: string, change: Change): string {
+  switch (change.kind) {
+    case "scale":
+      return commandLine("service", "scale", `${name}=${change.replicas}`);
+    case "image":
+      return commandLine("service", "update", "--image", change.image, name);
+    case "rollback":
+      return commandLine("service", "rollback", name);
+  }
+}
+
+export function isReplicas(text: string): boolean {
+  return /^\d{1,15}$/.test(text);
+}
+
+function scaled(spec: ServiceSpec, replicas: number): ServiceSpec {
+  const { Replicated, ReplicatedJob } = spec.Mode;
+  if (Replicated) return { ...spec, Mode: { Replicated: { ...Replicated, Replicas: replicas } } };
+  if (!ReplicatedJob) throw new Error("scale can only be used with replicated or replicated-job mode");
+  const job = { MaxConcurrent: replicas, ...ReplicatedJob, TotalCompletions: replicas };
+  return { ...spec, Mode: { ReplicatedJob: job } };
+}
+
+function withImage(spec: ServiceSpec, image: string, found: Distribution | undefined): ServiceSpec {
+  const task = { ...spec.TaskTemplate };
+  task.ContainerSpec = { ...task.ContainerSpec, Image: withDigest(withTag(image), found?.Descriptor.digest) };
+  // "arm" stands for several variants, and the registry does not say which, so any CPU is taken.
+  const platforms = found?.Platforms?.map(({ architecture, os }) =>
+    architecture === "arm" ? { OS: os } : { Architecture: architecture, OS: os },
+  );
+  if (platforms?.length) task.Placement = { ...task.Placement, Platforms: platforms };
+  return { ...spec, TaskTemplate: task };
+}
+
+/** The request for a change. `found` is what the registry knows about the new image, if it replied. */
+export function update({ Spec, Version }: Service, change: Change, found?: Distribution): Update {
+  const version = String(Version.Index);
+  switch (change.kind) {
+    case "scale":
+      return { query: { version }, spec: scaled(Spec, Number(change.replicas)) };
+    case "image":
+      return { query: { version, registryAuthFrom: "spec" }, spec: withImage(Spec, change.image, found) };
+    case "rollback":
+      return { query: { version, rollback: "previous" }, spec: Spec };
+  }
+}
+
+/** Whether the user has decided on the service as it is now. Its version also changes as a rollout goes on. */
+export function isUnchanged(shown: Service, now: Service): boolean {
+  return stringifyExact([shown.Spec, shown.PreviousSpec]) === stringifyExact([now.Spec, now.PreviousSpec]);
+}

@@ -1,0 +1,31 @@
+// What a node's record says about it.
+
+import type { SwarmNode } from "../api/types.ts";
+import { natural, sentence } from "./format.ts";
+import type { State } from "./tone.ts";
+
+export function hostname(node: SwarmNode): string {
+  return node.Description?.Hostname || node.ID.slice(0, 12);
+}
+
+/** How a command or a link names a node: by its hostname, unless another node has it too. */
+export function reference(node: SwarmNode, nodes: readonly SwarmNode[]): string {
+  const name = node.Description?.Hostname;
+  return name && !nodes.some((it) => it.ID !== node.ID && hostname(it) === name) ? name : node.ID;
+}
+
+export function nodeState({ Status, Spec, ManagerStatus }: SwarmNode): State {
+  if (Status.State !== "ready")
+    return { tone: Status.State === "down" ? "bad" : "warn", label: sentence(Status.State) };
+  if (ManagerStatus?.Reachability === "unreachable") return { tone: "warn", label: "Unreachable" };
+  if (Spec.Availability === "active") return { tone: "ok", label: "Ready" };
+  return { tone: "idle", label: Spec.Availability === "drain" ? "Drained" : "Paused" };
+}
+
+export function nodeRole(node: SwarmNode): string {
+  return node.ManagerStatus?.Leader ? "Leader" : sentence(node.Spec.Role);
+}
+
+export function byHostname(nodes: readonly SwarmNode[]): SwarmNode[] {
+  return nodes.toSorted((one, other) => natural(hostname(one), hostname(other)));
+}

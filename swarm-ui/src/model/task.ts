@@ -1,0 +1,92 @@
+// Tasks: their names and states, which of them matter now, and why one waits.
+
+import type { Task } from "../api/types.ts";
+import { natural, sentence } from "./format.ts";
+import type { State, Tone } from "./tone.ts";
+
+const ENDED: Record<string, Tone> = {
+  complete: "idle",
+  shutdown: "idle",
+  remove: "idle",
+  failed: "bad",
+  rejected: "bad",
+  orphaned: "warn",
+};
+
+export function hasEnded(task: Task): boolean {
+  return task.Status.State in ENDED;
+}
+
+export function isWanted(task: Task): boolean {
+  return task.DesiredState !== "shutdown" && task.DesiredState !== "remove";
+}
+
+export function isRunning(task: Task): boolean {
+  return task.Status.State === "running";
+}
+
+/** A global service's tasks are named after their node. */
+export function taskName(task: Task, service: string | undefined, hostname: string | undefined): string {
+  if (!service) return task.ID.slice(0, 12);
+  return `${service}.${task.Slot || hostname || (task.NodeID ?? task.ID).slice(0, 12)}`;
+}
+
+export function taskState(task: Task): State {
+  const { State: state, Err: error } = task.Status;
+  const label = sentence(state);
+  const ended = ENDED[state];
+  if (ended) return { tone: ended, label };
+  if (!isWanted(task)) return { tone: "busy", label: "Stopping" };
+  if (error) return { tone: "warn", label };
+  return { tone: isRunning(task) ? "ok" : "busy", label };
+}
+
+function slotOf(task: Task): string {
+  return `${task.ServiceID}.${task.Slot || task.NodeID}`;
+}
+
+/** The tasks of each slot, the newest first. */
+export function bySlot(tasks: readonly Task[]): Task[][] {
+  const slots = new Map<string, Task[]>();
+  for (const task of tasks.toSorted((one, other) => Date.parse(other.CreatedAt) - Date.parse(one.CreatedAt))) {
+    const slot = slots.get(slotOf(task));
+    if (slot) slot.push(task);
+    else slots.set(slotOf(task), [task]);
+  }
+  return [...slots].sort(([one], [other]) => natural(one, other)).map(([, slot]) => slot);
+}
+
+/** The tasks that have not ended, and `withLast` also one that has failed or completed and was not replaced. */
+export function currentOf(slot: readonly Task[], withLast: boolean): Task[] {
+  const isLast = (task: Task): boolean => task === slot[0] && !["shutdown", "remove"].includes(task.Status.State);
+  return slot.filter((task) => !hasEnded(task) || (withLast && isLast(task)));
+}
+
+/** Why a task does not simply run. `slot` has the tasks of its slot, the newest first. */
+export function explanation(task: Task, slot: readonly Task[]): string | undefined {
+  if (task.Status.Err) return sentence(task.Status.Err);
+  if (hasEnded(task) || isRunning(task) || !isWanted(task)) return undefined;
+  const earlier = slot[slot.findIndex((it) => it.ID === task.ID) + 1];
+  if (earlier && ENDED[earlier.Status.State] === "bad") {
+    const waits = task.DesiredState === "ready" ? "Waits for the restart delay. " : "";
+    const { State: state, Err: error } = earlier.Status;
+    return `${waits}The previous task ${state === "failed" ? state : `was ${state}`}${error ? `: ${error}` : "."}`;
+  }
+  if (task.DesiredState === "ready" && earlier && !hasEnded(earlier)) return "Waits for the previous task to stop.";
+  return task.Status.State === "pending" ? "Waits for a node." : undefined;
+}
+
+/** How far a rollout is. `upToDate` has the IDs of the tasks with the present specification. */
+export function progress(
+  tasks: readonly Task[],
+  upToDate: ReadonlySet<string>,
+  desired: number,
+): (State & { count: number })[] {
+  const running = tasks.filter((it) => isRunning(it) && isWanted(it));
+  const fresh = running.filter((it) => upToDate.has(it.ID)).length;
+  return [
+    { tone: "ok", label: "up to date", count: fresh },
+    { tone: "busy", label: "on an earlier specification", count: running.length - fresh },
+    { tone: "warn", label: "not running", count: Math.max(desired - running.length, 0) },
+  ];
+}

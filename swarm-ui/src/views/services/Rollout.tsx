@@ -1,0 +1,125 @@
+// A service's last update: how far it is, and what it has changed. And the whole specification.
+
+import type { JSX } from "preact";
+import { parseExact, stringifyExact } from "../../api/json.ts";
+import type { Service, Task } from "../../api/types.ts";
+import { type Loaded, usePoll } from "../../data/poll.ts";
+import { useSession } from "../../data/session.ts";
+import { useTasks } from "../../data/swarm.ts";
+import { commandLine } from "../../model/changes.ts";
+import { duration, plural, sentence } from "../../model/format.ts";
+import { seesWhole } from "../../model/roles.ts";
+import { isJob, replicas, updateState } from "../../model/service.ts";
+import { progress } from "../../model/task.ts";
+import { Command, CopyButton } from "../../ui/Command.tsx";
+import { Diff } from "../../ui/Diff.tsx";
+import { Card, Facts } from "../../ui/Page.tsx";
+import { Await, Empty } from "../../ui/States.tsx";
+import { Status } from "../../ui/Status.tsx";
+import { Ago } from "../../ui/Time.tsx";
+import { TimelineCard } from "../parts/Timeline.tsx";
+
+function useExact(service: Service): Loaded<Service> {
+  return usePoll(`/services/${service.ID}`, 10_000, parseExact);
+}
+
+function Redacted({ service }: { service: Service }): JSX.Element | null {
+  const session = useSession();
+  if (seesWhole(session, service.ID)) return null;
+  return (
+    <p class="card-note">
+      The role {session.Role} does not see this service's environment, command, mounts, health check and secrets.
+    </p>
+  );
+}
+
+function Progress({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }): JSX.Element {
+  const fresh = useTasks({ service: [service.ID], "_up-to-date": ["true"] });
+  const bar = (all: Task[], upToDate: Task[]): JSX.Element => {
+    const parts = progress(all, new Set(upToDate.map((it) => it.ID)), replicas(service).desired);
+    return (
+      <div class="progress">
+        <div class="progress-bar" aria-hidden="true">
+          {parts.map(
+            ({ tone, label, count }) =>
+              count > 0 && <i key={label} class={`tone-${tone}`} style={{ flexGrow: count }} />,
+          )}
+        </div>
+        <ul>
+          {parts.map(({ tone, label, count }) => (
+            <li key={label} class={`tone-${tone}`}>
+              <strong class="num">{count}</strong> {label}
+            </li>
+          ))}
+        </ul>
+      </div>
+    );
+  };
+  return (
+    <Await loaded={tasks.data ? fresh : tasks} what="the tasks">
+      {(upToDate) => bar(tasks.data ?? [], upToDate)}
+    </Await>
+  );
+}
+
+function strategy({ Spec: { UpdateConfig } }: Service): string {
+  const { Parallelism = UpdateConfig ? 0 : 1, Order, Delay, FailureAction } = UpdateConfig ?? {};
+  const pace = Parallelism ? `${plural(Parallelism, "task")} at a time` : "All tasks at once";
+  const delay = Delay ? `, ${duration(Delay / 1e6)} apart` : "";
+  return `${pace}${delay}, ${Order || "stop-first"}; on failure: ${FailureAction || "pause"}`;
+}
+
+export function Rollout({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }): JSX.Element {
+  const { tone, label } = updateState(service) ?? { tone: "idle", label: "No update is under way" };
+  const { StartedAt, CompletedAt, Message } = service.UpdateStatus ?? {};
+  const difference = ({ Spec, PreviousSpec }: Service): JSX.Element => {
+    if (!PreviousSpec) return <Empty icon="undo" title="The service has not been changed since it was created" />;
+    return <Diff before={PreviousSpec} after={Spec} />;
+  };
+  return (
+    <div class="columns">
+      <div class="column">
+        <Card title="Rollout" actions={<Status tone={tone}>{label}</Status>}>
+          {!isJob(service) && <Progress service={service} tasks={tasks} />}
+          <Facts
+            items={[
+              ["Message", Message && sentence(Message)],
+              ["Started", StartedAt && <Ago time={StartedAt} />],
+              ["Took", StartedAt && CompletedAt && duration(Date.parse(CompletedAt) - Date.parse(StartedAt))],
+              ["Strategy", isJob(service) ? "A job runs again after each change." : strategy(service)],
+            ]}
+          />
+        </Card>
+        <Card title="Difference" note="from the previous specification to the present one" flush>
+          <Await loaded={useExact(service)} what="the specification">
+            {difference}
+          </Await>
+          <Redacted service={service} />
+        </Card>
+      </div>
+      <TimelineCard title="History" id={service.ID} limit={12} />
+    </div>
+  );
+}
+
+export function Specification({ service }: { service: Service }): JSX.Element {
+  const loaded = useExact(service);
+  const text = loaded.data ? stringifyExact(loaded.data.Spec, 2) : "";
+  return (
+    <>
+      <Card title="Specification" actions={text && <CopyButton text={text} label="Copy the specification" />} flush>
+        <Await loaded={loaded} what="the specification">
+          {() => (
+            <pre class="json">
+              {text
+                .split(/^( *"(?:[^"\\]|\\.)*":)/m)
+                .map((part, at) => (at % 2 ? <span key={part + String(at)}>{part}</span> : part))}
+            </pre>
+          )}
+        </Await>
+        <Redacted service={service} />
+      </Card>
+      <Command text={commandLine("service", "inspect", service.Spec.Name)} />
+    </>
+  );
+}
