@@ -88,6 +88,7 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
   );
   // The dialog does not follow the service: the user confirms a change of what it shows.
   const [shown, setShown] = useState<Loaded<Service>>({});
+  const [earlier, setEarlier] = useState<Service>();
   useEffect(() => {
     readService(service.ID).then(
       (data) => setShown({ data }),
@@ -100,7 +101,10 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
     try {
       return shown.data ? await changeService(shown.data, change) : [];
     } catch (error) {
-      if (error instanceof Overtaken) setShown({ data: error.now });
+      if (error instanceof Overtaken) {
+        setEarlier(shown.data);
+        setShown({ data: error.now });
+      }
       throw error;
     }
   };
@@ -118,6 +122,14 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
       <Await loaded={shown} what="the service">
         {(it) => <Consequence service={it} change={change} />}
       </Await>
+      {earlier && (
+        <div class="labelled">
+          <span>Changed meanwhile</span>
+          <div class="framed">
+            <Diff before={earlier.Spec} after={shown.data?.Spec} />
+          </div>
+        </div>
+      )}
     </Confirm>
   );
 }

@@ -10,7 +10,7 @@ import { seesWhole } from "../model/roles.ts";
 /** Somebody else has changed the service since the user saw it. */
 export class Overtaken extends ApiError {
   constructor(readonly now: Service) {
-    super(409, "the service was changed meanwhile, so nothing was done. Look at it again before you confirm.");
+    super(409, "the service was changed meanwhile, so nothing was done. Confirm again to go on from its new state.");
   }
 }
 
