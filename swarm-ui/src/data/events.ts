@@ -65,7 +65,7 @@ export function followEvents(): () => void {
       if (connection.value.state === "lost") invalidate("/");
       connection.set({ state: "live", since: Date.now() });
       clearTimeout(flushTimer);
-      flushTimer = setTimeout(flush, 3 * BATCH_MS);
+      flushTimer = setTimeout(flush, BATCH_MS);
       if (!withTasks) timer = setTimeout(() => connect(true), WITHOUT_TASKS_MS);
     };
     const data = (bytes: Uint8Array): void => {

@@ -38,8 +38,12 @@ export function isNotable(event: SwarmEvent): boolean {
 function change(member: string, before: string, after: string): [text: string, tone?: Tone] {
   if (member === "updatestate") return UPDATES[after] ?? [""];
   if (member === "message") return [after, after ? "warn" : undefined];
-  if (member === "state") return [`is ${after}`, after === "ready" ? "ok" : after === "down" ? "bad" : "warn"];
-  if (member === "node") return [after ? `is at home on ${after}` : "has no home"];
+  if (member === "state")
+    return [
+      after === "down" ? "went down" : `became ${after}`,
+      after === "ready" ? "ok" : after === "down" ? "bad" : "warn",
+    ];
+  if (member === "node") return [after ? `has its home on ${after}` : "has no home"];
   if (member === "replicas") return [`scaled from ${before} to ${after}`];
   if (member === "image") {
     const [from, to] = [shortImage(before), shortImage(after)];

@@ -33,7 +33,8 @@ export function taskName(task: Task, service: string | undefined, hostname: stri
 
 export function taskState(task: Task): State {
   const { State: state, Err: error } = task.Status;
-  const label = sentence(state);
+  // A node that is "ready" works, but such a task only waits for its turn.
+  const label = state === "ready" ? "Waiting" : sentence(state);
   const ended = ENDED[state];
   if (ended) return { tone: ended, label };
   if (!isWanted(task)) return { tone: "busy", label: "Stopping" };

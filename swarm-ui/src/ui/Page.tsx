@@ -1,7 +1,7 @@
 // The parts that every view is made of.
 
 import type { ComponentChildren, JSX } from "preact";
-import { useEffect, useId, useRef } from "preact/hooks";
+import { useEffect, useId } from "preact/hooks";
 import { Icon } from "./Icon.tsx";
 
 interface HeaderProps {
@@ -91,14 +91,8 @@ interface TabsProps {
 }
 
 export function Tabs({ label, current, tabs }: TabsProps): JSX.Element {
-  const bar = useRef<HTMLElement>(null);
-  // On a phone the last tabs are beyond the edge.
-  useEffect(() => {
-    const at = tabs.findIndex((it) => it.id === current);
-    bar.current?.scrollTo(at < tabs.length / 2 ? 0 : bar.current.scrollWidth, 0);
-  }, [current]);
   return (
-    <nav ref={bar} class="tabs" aria-label={label}>
+    <nav class="tabs" aria-label={label}>
       {tabs.map(({ id, text, to, isLocked }) => (
         <a key={id} href={to} aria-current={id === current ? "page" : undefined}>
           {text}
