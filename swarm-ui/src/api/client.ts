@@ -21,7 +21,7 @@ export class ApiError extends Error {
   /** Reads the body of an error response. */
   static ofResponse(status: number, body: string): ApiError {
     try {
-      return new ApiError(status, String(JSON.parse(body).message));
+      return new ApiError(status, String(JSON.parse(body).message).replace(/rpc error: code = \w+ desc = /, ""));
     } catch {
       return new ApiError(status, body.trim() || `status ${status}`);
     }

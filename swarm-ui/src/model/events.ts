@@ -15,10 +15,10 @@ export interface Story {
 
 const UPDATES: Record<string, [string, Tone]> = {
   updating: ["update started", "busy"],
-  paused: ["update paused", "bad"],
+  paused: ["update paused", "warn"],
   completed: ["update completed", "ok"],
   rollback_started: ["rollback started", "warn"],
-  rollback_paused: ["rollback paused", "bad"],
+  rollback_paused: ["rollback paused", "warn"],
   rollback_completed: ["rollback completed", "ok"],
 };
 

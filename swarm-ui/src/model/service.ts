@@ -38,10 +38,10 @@ export function replicas(service: Service): { running: number; desired: number }
 
 const UPDATES: Record<string, State> = {
   updating: { tone: "busy", label: "Updating" },
-  paused: { tone: "bad", label: "Update paused" },
+  paused: { tone: "warn", label: "Update paused" },
   completed: { tone: "ok", label: "Update completed" },
   rollback_started: { tone: "busy", label: "Rolling back" },
-  rollback_paused: { tone: "bad", label: "Rollback paused" },
+  rollback_paused: { tone: "warn", label: "Rollback paused" },
   rollback_completed: { tone: "ok", label: "Rolled back" },
 };
 
@@ -52,9 +52,8 @@ export function updateState(service: Service): State | undefined {
 const STARTING: State = { tone: "busy", label: "Starting" };
 
 const WARNINGS: Record<string, string> = {
-  "rolled-back": "Rolled back",
   ejected: "Task ejected",
-  "port-conflict": "Port conflict",
+  "crash-loop": "Crashing",
   "without-data": "Without data",
 };
 
@@ -84,7 +83,7 @@ export function health(service: Service, problems?: readonly Problem[]): State {
     return isTroubled(state) && !service.UpdateStatus?.State?.endsWith("paused") ? STARTING : state;
   const tone = problems.some((it) => it.Severity === "error") ? "bad" : "warn";
   if (isJob(service) && problems.some((it) => it.Kind === "job-failed")) return { tone, label: "Failed" };
-  if (isTroubled(state)) return state;
+  if (isTroubled(state)) return tone === "bad" ? { ...state, tone } : state;
   return { tone, label: state.tone === "busy" ? state.label : (WARNINGS[problems[0]?.Kind ?? ""] ?? "Warning") };
 }
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Problem, Service, VolumeHome } from "../api/types.ts";
+import { byCause } from "./problems.ts";
 import { service, spec, task } from "./samples.ts";
 import { health } from "./service.ts";
 import { bySlot, currentOf, explanation, progress } from "./task.ts";
@@ -24,8 +25,22 @@ test("a service's state agrees with the list of problems", () => {
   assert.equal(stateOf(0, 2, ["missing-replicas"]), "bad Down");
   assert.equal(stateOf(2, 2, ["ejected"]), "warn Task ejected");
   assert.equal(stateOf(2, 2, ["of-a-later-release"]), "warn Warning");
-  assert.equal(stateOf(2, 2, [], { UpdateStatus: { State: "paused" } }), "bad Update paused");
+  assert.equal(stateOf(2, 2, [], { UpdateStatus: { State: "paused" } }), "warn Update paused");
   assert.equal(stateOf(0, 1, ["job-failed"], { Spec: spec({ Mode: { ReplicatedJob: {} } }) }), "warn Failed");
+});
+
+test("problems of one object with one cause are listed once", () => {
+  const problem = (ID: string, Kind: string, Cause: string) => ({ ID, Kind, Summary: Kind, Cause }) as Problem;
+  const all = [
+    problem("a", "missing", "x"),
+    problem("b", "missing", "x"),
+    problem("a", "update-paused", "x"),
+    problem("a", "c", ""),
+    problem("a", "d", ""),
+  ];
+  const [first, ...rest] = byCause(all);
+  assert.deepEqual(first, { ID: "a", Kind: "update-paused", Summary: "missing, and update-paused", Cause: "x" });
+  assert.deepEqual(rest, [all[1], all[3], all[4]]);
 });
 
 test("the current tasks say why they wait", () => {

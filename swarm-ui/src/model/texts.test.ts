@@ -21,7 +21,7 @@ test("an event says what has changed, and who did it", () => {
   assert.deepEqual(story(event("update", { "updatestate.new": "paused" })), {
     name: "web",
     text: "update paused",
-    tone: "bad",
+    tone: "warn",
   });
   assert.equal(story(event("create", {}, "node")).text, "joined");
   const names = ["jo", "uid:0@node1", "uid:1000@node1", "system:swarm", ""];

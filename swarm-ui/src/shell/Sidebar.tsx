@@ -8,6 +8,7 @@ import { connection } from "../data/events.ts";
 import { logOut, useSession } from "../data/session.ts";
 import { useInfo, useProblems } from "../data/swarm.ts";
 import { toggleTheme, useTheme } from "../data/theme.ts";
+import { byCause } from "../model/problems.ts";
 import { useRoute } from "../router.ts";
 import { Icon, type IconName } from "../ui/Icon.tsx";
 import { Logo } from "./Login.tsx";
@@ -30,7 +31,7 @@ function Tool({ icon, label, onClick }: { icon: IconName; label: string; onClick
 }
 
 function ProblemCount(): JSX.Element | null {
-  const problems = useProblems().data?.Problems ?? [];
+  const problems = byCause(useProblems().data?.Problems ?? []);
   const tone = problems.some((it) => it.Severity === "error") ? "bad" : "warn";
   if (problems.length === 0) return null;
   return (

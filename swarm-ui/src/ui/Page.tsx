@@ -60,7 +60,7 @@ export function Card({ title, note, actions, flush, children }: CardProps): JSX.
       {title && (
         <div class="card-header">
           <h2 id={id}>{title}</h2>
-          {note !== undefined && <span class="muted num">{note}</span>}
+          {note !== undefined && <span class="muted">{note}</span>}
           {actions && <div class="card-actions">{actions}</div>}
         </div>
       )}

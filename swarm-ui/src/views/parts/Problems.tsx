@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import type { Problem } from "../../api/types.ts";
 import { useProblems } from "../../data/swarm.ts";
 import { sentence } from "../../model/format.ts";
+import { byCause } from "../../model/problems.ts";
 import { href } from "../../router.ts";
 import { Card } from "../../ui/Page.tsx";
 import { Await, Notice } from "../../ui/States.tsx";
@@ -19,7 +20,7 @@ const keyOf = (it: Problem): string => `${it.Kind} ${it.ID} ${it.Summary}`;
 
 /** Where to go on looking. */
 function lead({ Kind, Name, TaskID }: Problem): JSX.Element | undefined {
-  if (Kind === "update-paused" || Kind === "rolled-back") return <a href={href.service(Name, "rollout")}>Rollout</a>;
+  if (Kind === "update-paused") return <a href={href.service(Name, "rollout")}>Rollout</a>;
   return TaskID ? <a href={href.task(TaskID)}>Task</a> : undefined;
 }
 
@@ -82,14 +83,15 @@ function AllClear({ isStale }: { isStale: boolean }): JSX.Element {
 
 export function ProblemsCard(): JSX.Element {
   const loaded = useProblems();
+  const problems = byCause(loaded.data?.Problems ?? []);
   return (
-    <Card title="Problems" note={loaded.data?.Problems.length || undefined} flush>
+    <Card title="Problems" note={problems.length || undefined} flush>
       <Await loaded={loaded} what="the problems">
-        {({ Problems, Warning }) => (
+        {({ Warning }) => (
           <>
             {Warning && <p class="card-note">{sentence(Warning)}</p>}
-            {Problems.length > 0 && <List problems={Problems} />}
-            {Problems.length === 0 && !Warning && <AllClear isStale={Boolean(loaded.error)} />}
+            {problems.length > 0 && <List problems={problems} />}
+            {problems.length === 0 && !Warning && <AllClear isStale={Boolean(loaded.error)} />}
           </>
         )}
       </Await>
@@ -98,7 +100,7 @@ export function ProblemsCard(): JSX.Element {
 }
 
 export function ProblemsOf({ ids }: { ids: readonly string[] }): JSX.Element | null {
-  const problems = useProblems().data?.Problems.filter((it) => ids.includes(it.ID)) ?? [];
+  const problems = byCause(useProblems().data?.Problems ?? []).filter((it) => ids.includes(it.ID));
   if (problems.length === 0) return null;
   return (
     <div class="notices">
