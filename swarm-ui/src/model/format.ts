@@ -26,7 +26,7 @@ export function count(value: number): string {
 
 export function percent(fraction: number): string {
   const value = fraction * 100;
-  return `${value.toFixed(value > 0 && value < 9.95 ? 1 : 0)}%`;
+  return `${value.toFixed(value >= 0.05 && value < 9.95 ? 1 : 0)}%`;
 }
 
 export function plural(value: number, noun: string, nouns = `${noun}s`): string {
