@@ -95,7 +95,7 @@ export function NodeView({ name }: { name: string }): JSX.Element {
           </>
         }
       >
-        <NodeAction node={node} />
+        <NodeAction key={node.ID} node={node} />
       </PageHeader>
       <ProblemsOf ids={[node.ID]} />
       <Body node={node} />

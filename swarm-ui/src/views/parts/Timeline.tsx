@@ -4,8 +4,10 @@ import type { JSX } from "preact";
 import type { SwarmEvent } from "../../api/types.ts";
 import { useCell } from "../../data/cell.ts";
 import { events } from "../../data/events.ts";
+import { useNodes } from "../../data/swarm.ts";
 import { author, story } from "../../model/events.ts";
 import { sentence } from "../../model/format.ts";
+import { hostname } from "../../model/node.ts";
 import { Card } from "../../ui/Page.tsx";
 import { Await, Empty } from "../../ui/States.tsx";
 import { Ago } from "../../ui/Time.tsx";
@@ -16,7 +18,9 @@ export function eventKey(event: SwarmEvent): string {
 }
 
 export function EventObject({ event }: { event: SwarmEvent }): JSX.Element {
-  const { name } = story(event);
+  // A node reports its name only after it has joined.
+  const joined = useNodes().data?.find((it) => it.ID === event.Actor.ID && !event.Actor.Attributes?.name);
+  const name = joined ? hostname(joined) : story(event).name;
   const to = event.Action !== "remove" && objectLink(event.Type, event.Actor.ID, name);
   return to ? (
     <a class="name" href={to}>
