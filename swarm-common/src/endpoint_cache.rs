@@ -59,6 +59,8 @@ pub struct PathOut {
     pub mac: [u8; 6],
     /// Not zero if the sender has a policy, which must know the flows that it begins.
     pub has_policy: u16,
+    /// [`EndpointValue::party`] of the sender and of the destination.
+    pub parties: [u32; 2],
 }
 
 impl PathOut {
@@ -95,6 +97,8 @@ pub struct PathIn {
     pub ifindex: u32,
     /// [`EndpointValue::identity`] of the source, for the destination's policy.
     pub peer: u32,
+    /// [`EndpointValue::party`] of the source.
+    pub party: u32,
 }
 
 impl PathIn {

@@ -22,6 +22,10 @@ use crate::maps::{
     VerdictCount, VerdictKey, VipClient,
 };
 use crate::maps::{
+    EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey, RTT_BUCKETS,
+    Retransmits,
+};
+use crate::maps::{
     EjectionKey, Ejections, IPSEC_SELECTORS, IpsecEnds, IpsecKey, IpsecSelector, IpsecValue, MARKS,
     Mark, NodeKey, NodePort, NodeValue, Watched,
 };
@@ -65,19 +69,19 @@ layout! { LAYOUT:
     EndpointKey { vni: u32 = 0, addr: Addr = 4 } = 20;
     EndpointValue {
         node: Addr = 0, ifindex: u32 = 16, flags: u32 = 20, mac: [u8; 6] = 24, pad: [u8; 2] = 30, identity: u32 = 32,
-        other: Addr = 36,
-    } = 52;
+        other: Addr = 36, party: u32 = 52,
+    } = 56;
     InterfaceKey { ifindex: u32 = 0, version: u32 = 4 } = 8;
     InterfaceValue {
         vni: u32 = 0, flags: u32 = 4, addr: Addr = 8, gateway: Addr = 24, netmask: Addr = 40,
         mac: [u8; 6] = 56, pad: [u8; 2] = 62, ingress_ports: u32 = 64, host_ports: u32 = 68, name_be: u32 = 72,
         identity: u32 = 76, policy: u32 = 80, egress_policy: u32 = 84, netns_id: u32 = 88,
-        snat_addr: Addr = 92,
-    } = 108;
+        snat_addr: Addr = 92, party: u32 = 108,
+    } = 112;
     SourceKey { ifindex: u32 = 0, addr: Addr = 4 } = 20;
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
-    ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8 } = 12;
+    ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8, party: u32 = 12 } = 16;
     SocketLbKey { netns: u64 = 0, position: u32 = 8, pad: u32 = 12 } = 16;
     SocketLbValue { vni: u32 = 0, client: Addr = 4 } = 20;
     SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54, client: Addr = 56, vni: u32 = 72, service: u32 = 76, opened_s: u32 = 80, proto: u8 = 84, is_replied: u8 = 85, has_sent: u8 = 86, is_host: u8 = 87, backend_be: u32 = 88 } = 92;
@@ -90,8 +94,8 @@ layout! { LAYOUT:
     PublishedValue {
         service: u32 = 0, target_port_be: u16 = 4, alias_port_be: u16 = 6, backend_count: u32 = 8,
         flags: u32 = 12,
-        allow_list: u32 = 16, policy: u32 = 20,
-    } = 24;
+        allow_list: u32 = 16, policy: u32 = 20, party: u32 = 24,
+    } = 28;
     QuotaKey { kind: u32 = 0, vni: u32 = 4, addr: Addr = 8 } = 24;
     QuotaUsage { flows: u32 = 0 } = 4;
     AllowedClient { list: u32 = 0, addr: Addr = 4 } = 20;
@@ -105,7 +109,7 @@ layout! { LAYOUT:
     PeerValue { flags: u32 = 0, secure_ifindex: u32 = 4 } = 8;
     NodePort { addr: Addr = 0, port_be: u16 = 16, proto: u8 = 18, pad: u8 = 19 } = 20;
     NodeKey { prefix_len: u32 = 0, at: NodePort = 4 } = 24;
-    NodeValue { flags: u32 = 0, policy: u32 = 4, target_port_be: u16 = 8, pad: u16 = 10 } = 12;
+    NodeValue { flags: u32 = 0, policy: u32 = 4, target_port_be: u16 = 8, pad: u16 = 10, party: u32 = 12 } = 16;
     IpsecEnds { direction: u32 = 0, local: Addr = 4, remote: Addr = 20 } = 36;
     IpsecKey { prefix_len: u32 = 0, ends: IpsecEnds = 4 } = 40;
     IpsecSelector {
@@ -131,12 +135,12 @@ layout! { LAYOUT:
     Stamp { generation: u64 = 0, moment: u64 = 8 } = 16;
     PathOut {
         stamp: Stamp = 0, src: Addr = 16, dst: Addr = 32, ifindex: u32 = 48, vni: u32 = 52, node: Addr = 56,
-        mac: [u8; 6] = 72, has_policy: u16 = 78,
-    } = 80;
+        mac: [u8; 6] = 72, has_policy: u16 = 78, parties: [u32; 2] = 80,
+    } = 88;
     PathIn {
         stamp: Stamp = 0, node: Addr = 16, src: Addr = 32, dst: Addr = 48, vni: u32 = 64,
-        endpoint: EndpointValue = 68, ifindex: u32 = 120, peer: u32 = 124,
-    } = 128;
+        endpoint: EndpointValue = 68, ifindex: u32 = 124, peer: u32 = 128, party: u32 = 132,
+    } = 136;
     HostFlowKey { cookie: u64 = 0, addr: Addr = 8, port_be: u16 = 24, proto: u8 = 26, pad: [u8; 5] = 27 } = 32;
     HostFlowValue { addr: Addr = 0, port_be: u16 = 16, pad: u16 = 18 } = 20;
     ServiceStatsKey { service: u32 = 0, backend_be: u32 = 4 } = 8;
@@ -144,6 +148,17 @@ layout! { LAYOUT:
         packets: u64 = 0, bytes: u64 = 8, new_flows: u64 = 16, no_backend: u64 = 24, requests: u64 = 32, handshakes: u64 = 40,
         handshake_ns: u64 = 48, ejections: u64 = 56,
     } = 64;
+    EdgeKey { source: u32 = 0, destination: u32 = 4, port_be: u16 = 8, proto: u8 = 10, is_other_ports: u8 = 11 } = 12;
+    EdgeCounts {
+        connections: u64 = 0, sent_bytes: u64 = 8, received_bytes: u64 = 16, resets: u64 = 24, retransmissions: u64 = 32,
+        rtt_sum_us: u64 = 40, rtt: [u32; RTT_BUCKETS] = 48,
+    } = 112;
+    EdgeDropKey { edge: EdgeKey = 0, reason: u32 = 12 } = 16;
+    EdgeDrops { packets: u64 = 0 } = 8;
+    EdgeQuotaKey { source: u32 = 0, destination: u32 = 4 } = 8;
+    EdgeQuota { edges: u32 = 0 } = 4;
+    EdgeFlow { client: u32 = 0, seen_s: u32 = 4, sport_be: u16 = 8, dport_be: u16 = 10 } = 12;
+    Retransmits { counted: u32 = 0 } = 4;
     EjectionKey { service: u32 = 0, port_be: u16 = 4, is_v6: u8 = 6, pad: u8 = 7 } = 8;
     Mark { backend_be: u32 = 0, tried_ms: u32 = 4, checked_ms: u32 = 8, state: u8 = 12, unanswered: u8 = 13, pad: u16 = 14 } = 16;
     Ejections { backend_count: u32 = 0, marked_ms: u32 = 4, closed_ms: u32 = 8, marks: [Mark; MARKS] = 12 } = 268;

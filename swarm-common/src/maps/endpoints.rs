@@ -34,6 +34,8 @@ pub struct EndpointValue {
     /// Its address in the other IP family, or [`Addr::NONE`]. Every endpoint has an IPv4 address,
     /// by which backends and MAC addresses name it.
     pub other: Addr,
+    /// Who it is in the traffic matrix. With [`ENDPOINT_HOST`] it has [`super::PARTY_NODE`].
+    pub party: u32,
 }
 
 /// [`EndpointValue::flags`], [`InterfaceValue::flags`]: a node's own attachment, not a task's. That
@@ -134,6 +136,8 @@ pub struct InterfaceValue {
     pub netns_id: u32,
     /// The source of what it sends to the outside; [`Addr::NONE`] for that of the route.
     pub snat_addr: Addr,
+    /// [`EndpointValue::party`].
+    pub party: u32,
 }
 
 /// `sources` key: a further address the task behind a veth owns (on its other attachments).

@@ -12,6 +12,7 @@
 pub mod capacity;
 mod conntrack;
 mod counters;
+mod edges;
 mod ejections;
 mod endpoints;
 mod ipsec;
@@ -30,6 +31,11 @@ pub use conntrack::{
     FLOW_REPLY, FLOW_RST, FlowKey, FlowValue, HostFlowKey, HostFlowValue, QuotaKey, QuotaUsage,
 };
 pub use counters::{Counter, DropCount, Event, LruCounters, ServiceStats, ServiceStatsKey};
+pub use edges::{
+    EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeLimits, EdgeQuota, EdgeQuotaKey,
+    FIRST_PARTY, OTHER_PROTOCOLS, PARTY_MULTICAST, PARTY_NODE, PARTY_OUTSIDE, PARTY_UNKNOWN,
+    RTT_BOUNDS_US, RTT_BUCKETS, Retransmits, is_container_party, is_node_party, rtt_bucket,
+};
 pub use ejections::{
     EjectionKey, Ejections, MARK_REFUSED, MARK_REFUSING, MARK_SILENT, MARK_SUSPECT, MARKS, Mark,
 };

@@ -90,6 +90,18 @@ pub const EJECTIONS: &str = "ejections";
 pub const POLICY_FLOWS: &str = "policy_flows";
 /// `LruHash<VerdictKey, VerdictCount>`: what the policies have admitted and dropped. Programs.
 pub const POLICY_VERDICTS: &str = "policy_verdicts";
+/// `PerCpuHash<EdgeKey, EdgeCounts>`: the traffic matrix. Programs; the agent removes idle edges.
+pub const EDGES: &str = "edges";
+/// `PerCpuHash<EdgeDropKey, EdgeDrops>`: the drops of each edge. Programs; the agent removes them.
+pub const EDGE_DROPS: &str = "edge_drops";
+/// `PerCpuArray<Counter>`, one entry: the packets for which those maps had no room. Programs.
+pub const EDGE_OVERFLOW: &str = "edge_overflow";
+/// `Hash<EdgeQuotaKey, EdgeQuota>`: how many edges each party has. Programs; the agent corrects it.
+pub const EDGE_QUOTAS: &str = "edge_quotas";
+/// `LruHash<u64, EdgeFlow>`: which end has begun each flow other than TCP's. Programs.
+pub const EDGE_FLOWS: &str = "edge_flows";
+/// `SkStorage<Retransmits>`: how many retransmissions of a socket are counted. Programs.
+pub const RETRANSMITS: &str = "retransmits";
 /// Ring buffer of [`super::Announcement`]. Programs.
 pub const ANNOUNCEMENTS: &str = "announcements";
 /// `PerCpuArray<DropCount>`, index [`crate::verdict::DropReason`]. Programs.
@@ -158,7 +170,7 @@ pub const FLOWS: [&str; 6] = [
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
 /// Every map, in the order above. The loader pins these and the alternate copies.
-pub const ALL: [&str; 50] = [
+pub const ALL: [&str; 56] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -200,6 +212,12 @@ pub const ALL: [&str; 50] = [
     EJECTIONS,
     POLICY_FLOWS,
     POLICY_VERDICTS,
+    EDGES,
+    EDGE_DROPS,
+    EDGE_OVERFLOW,
+    EDGE_QUOTAS,
+    EDGE_FLOWS,
+    RETRANSMITS,
     ANNOUNCEMENTS,
     DROPS,
     COUNTERS,

@@ -47,6 +47,8 @@ pub struct NodeValue {
     pub target_port_be: u16,
     /// Zero.
     pub pad: u16,
+    /// The [party](super::EndpointValue::party) of the node, or of the port's tasks.
+    pub party: u32,
 }
 
 /// [`NodeValue::flags`]: the node has this map too, and judges what it sends or forwards to the

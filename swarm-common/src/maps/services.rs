@@ -32,6 +32,8 @@ pub struct ServiceValue {
     pub backend_count: u32,
     /// [`CLIENT_AFFINITY`], [`PER_PACKET`].
     pub flags: u32,
+    /// The [party](super::EndpointValue::party) of its backends.
+    pub party: u32,
 }
 
 /// [`ServiceValue::flags`], [`PublishedValue::flags`]: all flows of a client's address go to the
@@ -127,6 +129,8 @@ pub struct PublishedValue {
     pub allow_list: u32,
     /// The [policy](super::InterfaceValue::policy) of its backends.
     pub policy: u32,
+    /// The [party](super::EndpointValue::party) of its backends.
+    pub party: u32,
 }
 
 /// [`PublishedValue::flags`]: only this node publishes the port.
