@@ -24,6 +24,7 @@
 //! |---|---|
 //! | `programs` | the entry points, one file for each hook |
 //! | `flow_cache` | the fast path: repeats what was done with a flow's last packet |
+//! | `matrix` | counts packets by the parties at their ends |
 //! | `nat`, `socket_lb`, `multicast` | VIPs, the routing mesh and masquerading, per packet and per socket; copies for groups |
 //! | `forward` | delivery, VXLAN encapsulation, path MTU, caches of endpoints and of XDP |
 //! | `policy` | access checks, anti-spoofing, and the rules between services |
@@ -76,6 +77,7 @@ mod global;
 mod ip;
 mod lb;
 pub mod maps;
+mod matrix;
 mod multicast;
 mod nat;
 mod observe;

@@ -9,12 +9,15 @@
 
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::EthHdr;
-use swarm_common::maps::{ENDPOINT_PROTECTED, HOST_ROUTED, InterfaceValue, LOCAL_MEMBERS};
+use swarm_common::maps::{
+    ENDPOINT_PROTECTED, HOST_ROUTED, InterfaceValue, LOCAL_MEMBERS, PARTY_MULTICAST,
+};
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
 use crate::forward::encap::{self, Tunnel};
 use crate::global::{Outcome, global};
+use crate::observe::ends;
 use crate::packet::{Bytes, Packet, Parsed};
 use crate::{ip, maps, policy, rate_limit};
 
@@ -50,6 +53,11 @@ pub fn from_task(packet: Packet, parsed: &Parsed, sender: &InterfaceValue) -> Ou
         0
     };
     packet.set_mark(0);
+    if position == 0 {
+        ends::destination(PARTY_MULTICAST, 0);
+    } else {
+        ends::clear(); // the first copy was counted
+    }
     // A packet that has begun its way reaches all nodes.
     if !rate_limit::admits_multicast(ifindex, 1) && position == 0 {
         return Err(DropReason::MulticastRate);

@@ -42,6 +42,8 @@ pub enum Slot {
     XdpKey,
     /// What the slow path has done, for the flow cache.
     FlowNotes,
+    /// The packet's two ends, for the traffic matrix.
+    Ends,
     /// The key of a lookup in a trie, written directly before it.
     TrieKey,
     /// For the duration of one function that calls no other with this slot.

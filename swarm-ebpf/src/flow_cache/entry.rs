@@ -12,6 +12,7 @@ use crate::forward::flow_notes::Egress;
 use crate::forward::packet_key::PacketKey;
 use crate::ip::{self, Family};
 use crate::maps;
+use crate::observe::ends::Tally;
 use crate::route::Route;
 use crate::scratch::{self, Slot};
 
@@ -110,6 +111,8 @@ pub struct Entry {
     pub known_vip_use: u32,
     /// The backend that the packets are counted for; service 0 if none.
     pub backend: ServiceStatsKey,
+    /// The edge of the traffic matrix that they are counted for.
+    pub tally: Tally,
     /// The beginning of the last packet as it left: its Ethernet header, and with
     /// [`Egress::Node`] the outer headers.
     pub headers: Headers,
@@ -154,6 +157,9 @@ pub struct Arrived {
     pub may_be_learned: bool,
     pub is_request: bool,
     pub ip_len: u16,
+    pub tcp_flags: u8,
+    /// Length of the IP header and the transport header.
+    pub headers_len: u8,
 }
 
 #[inline(always)]

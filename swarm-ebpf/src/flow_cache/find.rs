@@ -119,6 +119,8 @@ fn look_up<F: Family, const FROM_TASK: bool>(
         return None;
     }
     (arrived.ip_len, arrived.is_request) = (header.len, segment.is_request);
+    arrived.tcp_flags = segment.flags;
+    arrived.headers_len = F::HEADER_LEN as u8 + segment.header_len;
     arrived.stamp = endpoint_cache::flow_stamp();
     let index = entry::index::<F>(key);
     let entry = entry::at(index)?;

@@ -12,6 +12,7 @@ use crate::forward::flow_notes::{self, Egress, Notes};
 use crate::forward::packet_key::PacketKey;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
+use crate::observe::ends;
 use crate::packet::{Bytes, Inner, L3, Packet};
 use crate::{config, conntrack, maps, route, scratch};
 
@@ -45,6 +46,7 @@ fn insert(packet: Packet, verdict: Verdict) -> Option<()> {
     (entry.stamp, entry.is_closing) = (arrived.stamp, false);
     (entry.verdict, entry.tracking) = (verdict, tracking);
     (entry.ifindex, entry.backend) = (notes.ifindex, notes.backend);
+    scratch::copy(&mut entry.tally, &ends::get()?.tally);
     (entry.is_translated, entry.hops) = (false, 0);
     if tracking == Tracking::None {
         entry.known_vip_use = entry.vip_use(notes.egress);

@@ -8,9 +8,9 @@ use crate::forward::encap;
 use crate::forward::flow_notes::Egress;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
-use crate::observe::{counters, service_stats};
+use crate::observe::{counters, ends, service_stats};
 use crate::packet::{Bytes, CsumChange, Inner, Packet};
-use crate::{config, route};
+use crate::{config, matrix, route};
 
 /// Returns `false` if the packet is unchanged, because the kernel has refused to add the outer
 /// headers.
@@ -41,6 +41,18 @@ pub fn send(packet: Packet, is_from_task: bool, index: u32) -> Result<bool, Drop
     }
     if entry.backend.service != 0 {
         service_stats::packet(entry.backend, length, false, arrived.is_request);
+    }
+    if entry.tally.is_counted {
+        let outer_len = u32::from(entry.key.is_encapsulated) * ip::encap_len() as u32;
+        let headers_len = arrived.headers_len.into();
+        let payload = ends::payload(length.wrapping_sub(outer_len), arrived.ip_len, headers_len);
+        matrix::count_cached(
+            packet,
+            is_from_task,
+            &entry.tally,
+            payload,
+            arrived.tcp_flags,
+        );
     }
     let program = if is_from_task {
         Program::TaskIngress

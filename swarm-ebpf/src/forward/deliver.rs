@@ -7,6 +7,7 @@ use swarm_common::verdict::{DropReason, Verdict};
 use super::flow_notes::{self, Egress};
 use super::path_mtu;
 use crate::global::{Outcome, global};
+use crate::observe::ends;
 use crate::packet::{Bytes, Packet, Parsed};
 use crate::reply::reject;
 use crate::{conntrack, ip, maps, policy, route};
@@ -20,6 +21,7 @@ pub fn local(packet: Packet, parsed: &Parsed, endpoint: &EndpointValue, sent: Ve
         ether_type_be: ip::ether_type_be(parsed.is_v6),
     };
     packet.store(0, &header)?;
+    ends::destination(endpoint.party, endpoint.ifindex);
     if endpoint.flags & ENDPOINT_PROTECTED != 0
         && let Err(reason) = policy::check_incoming(packet, parsed, endpoint.ifindex)
     {

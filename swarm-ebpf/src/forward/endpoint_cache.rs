@@ -9,6 +9,7 @@ use swarm_common::maps::{EndpointValue, InterfaceValue};
 
 use crate::global::global;
 use crate::maps::{self, PATHS_IN, PATHS_OUT};
+use crate::observe::ends;
 use crate::packet::Parsed;
 use crate::scratch;
 
@@ -59,6 +60,7 @@ pub fn insert_out(
         slot.dst = tuple.dst;
         slot.node = endpoint.node;
         slot.mac = endpoint.mac;
+        slot.parties = [sender.party, endpoint.party];
     }
 }
 
@@ -80,9 +82,9 @@ pub fn insert_in(
     endpoint: &EndpointValue,
 ) {
     let tuple = &parsed.tuple;
-    if let Some(slot) = slot_in(vni, tuple) {
+    if let (Some(slot), Some(ends)) = (slot_in(vni, tuple), ends::get()) {
         (slot.stamp, slot.ifindex, slot.vni) = (*stamp, ifindex, vni);
-        slot.peer = parsed.peer;
+        (slot.peer, slot.party) = (parsed.peer, ends.source);
         slot.node = *node;
         slot.src = tuple.src;
         slot.dst = tuple.dst;

@@ -8,17 +8,19 @@ use crate::packet::{Bytes, Parsed, Segment};
 /// Both ports of a TCP or UDP header as they lie in the packet, and what else conntrack needs.
 #[inline(always)]
 pub fn peek_transport(bytes: impl Bytes, l4: usize, proto: u8) -> Option<(u32, Segment)> {
-    let (ports_be, seq, acked, flags) = match proto {
+    let (ports_be, seq, acked, flags, header_len) = match proto {
         ipproto::TCP => {
             let [ports_be, seq, acked, word, _] = bytes.load_words(l4)?;
-            (ports_be, seq, acked, word.to_ne_bytes()[1])
+            let [data_offset, flags, ..] = word.to_ne_bytes();
+            (ports_be, seq, acked, flags, (data_offset >> 4) * 4)
         }
-        ipproto::UDP => (bytes.load_words::<2>(l4)?[0], 0, 0, 0),
+        ipproto::UDP => (bytes.load_words::<2>(l4)?[0], 0, 0, 0, udp::LEN as u8),
         _ => return None,
     };
     let segment = Segment {
         flags: flags & (tcp::FIN | tcp::SYN | tcp::RST | tcp::ACK),
         is_request: proto == ipproto::UDP || flags & tcp::PSH != 0,
+        header_len,
         seq: u32::from_be(seq),
         acked: u32::from_be(acked),
     };
@@ -32,6 +34,7 @@ pub fn parse(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
     (parsed.tuple.sport_be, parsed.tuple.dport_be) = (0, 0);
     (parsed.tcp_flags, parsed.seq, parsed.acked) = (0, 0, 0);
     (parsed.is_request, parsed.icmp_kind) = (proto != ipproto::TCP, 255);
+    parsed.header_len = 0;
     if parsed.is_later_fragment || ipproto::is_portless(proto) {
         return Ok(());
     }
@@ -41,6 +44,12 @@ pub fn parse(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
             icmpv6::as_icmp(header.kind)
         } else {
             header.kind
+        };
+        parsed.header_len = icmp::LEN as u8;
+        parsed.is_unreachable = if parsed.is_v6 {
+            header.kind == icmpv6::UNREACHABLE
+        } else {
+            header.kind == icmp::UNREACHABLE && header.code != icmp::FRAG_NEEDED
         };
         if parsed.is_echo() {
             (parsed.tuple.sport_be, parsed.tuple.dport_be) = (header.id_be, header.id_be);
@@ -54,6 +63,7 @@ pub fn parse(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
         (u16::from_ne_bytes([a, b]), u16::from_ne_bytes([c, d]));
     (parsed.tcp_flags, parsed.is_request) = (segment.flags, segment.is_request);
     (parsed.seq, parsed.acked) = (segment.seq, segment.acked);
+    parsed.header_len = segment.header_len;
     Ok(())
 }
 

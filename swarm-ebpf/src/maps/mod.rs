@@ -23,7 +23,7 @@ pub(crate) use self::hash::{insert_lru, read};
 pub(crate) use self::lookup::{
     is_on_list, is_peer, is_wireguard, member, nic, peer, peer_has, service_at, source,
 };
-pub(crate) use self::nodes::{node, node_port};
+pub(crate) use self::nodes::{node, node_entry, node_port};
 pub(crate) use self::ports::{
     copy_published_at, is_published, port_on, published_at, published_port,
 };
@@ -41,6 +41,9 @@ use swarm_common::maps::{
     HostFlowKey, HostFlowValue, LruCounters, PolicyFlow, QuotaKey, QuotaUsage, ServiceStats,
     ServiceStatsKey, SocketLbRecord, Step, Traced, VerdictCount, VerdictKey, VipClient, Watched,
     capacity,
+};
+use swarm_common::maps::{
+    EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey,
 };
 use swarm_common::verdict;
 
@@ -125,6 +128,24 @@ pub static SERVICE_STATS: PerCpuHashMap<
     { capacity::SERVICE_STATS },
     SPARSE,
 > = PerCpuHashMap::new();
+
+#[btf_map(name = "edges")]
+pub static EDGES: PerCpuHashMap<EdgeKey, EdgeCounts, { capacity::EDGES }, SPARSE> =
+    PerCpuHashMap::new();
+
+#[btf_map(name = "edge_drops")]
+pub static EDGE_DROPS: PerCpuHashMap<EdgeDropKey, EdgeDrops, { capacity::EDGES }, SPARSE> =
+    PerCpuHashMap::new();
+
+#[btf_map(name = "edge_overflow")]
+pub static EDGE_OVERFLOW: PerCpuArray<Counter, 1> = PerCpuArray::new();
+
+#[btf_map(name = "edge_quotas")]
+pub static EDGE_QUOTAS: HashMap<EdgeQuotaKey, EdgeQuota, { capacity::EDGE_QUOTAS }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "edge_flows")]
+pub static EDGE_FLOWS: LruHashMap<u64, EdgeFlow, { capacity::EDGE_FLOWS }> = LruHashMap::new();
 
 #[btf_map(name = "ejections")]
 pub static EJECTIONS: LruHashMap<EjectionKey, Ejections, { capacity::EJECTIONS }> =

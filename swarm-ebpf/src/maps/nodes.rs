@@ -8,8 +8,9 @@ use super::Side;
 use crate::global::global;
 use crate::scratch::{self, Slot};
 
+/// The entry of a port at an address, or else that of the address.
 #[inline(always)]
-fn find(addr: &Addr, proto: u8, port_be: u16) -> Option<&'static NodeValue> {
+pub fn node_entry(addr: &Addr, proto: u8, port_be: u16) -> Option<&'static NodeValue> {
     let key: &mut NodeKey = scratch::get(Slot::TrieKey)?;
     scratch::copy(&mut key.at.addr, addr);
     (key.prefix_len, key.at.pad) = (NodePort::BITS, 0);
@@ -21,19 +22,19 @@ fn find(addr: &Addr, proto: u8, port_be: u16) -> Option<&'static NodeValue> {
 /// The flags of the node with an address; `None` if it is no node's.
 #[global(find_node)]
 pub fn node(addr: &Addr) -> Option<u32> {
-    Some(find(addr, 0, 0)?.flags)
+    Some(node_entry(addr, 0, 0)?.flags)
 }
 
 /// Copies the entry of a port at an address, or that of the address if the port has no policy.
 /// Returns `false` if the address is no node's.
 #[global(find_node_port)]
 pub fn node_port(addr: &Addr, proto: u8, port_be: u16, place: &mut NodeValue) -> bool {
-    let Some(found) = find(addr, proto, port_be) else {
+    let Some(found) = node_entry(addr, proto, port_be) else {
         return false;
     };
     scratch::copy(place, found);
     if place.policy == 0
-        && let Some(of_mesh) = find(&Addr::NONE, proto, port_be)
+        && let Some(of_mesh) = node_entry(&Addr::NONE, proto, port_be)
     {
         scratch::copy(place, of_mesh);
     }

@@ -33,7 +33,7 @@ use crate::forward::{deliver, encap};
 use crate::global::{Outcome, global};
 use crate::lb::{self, Search, failover};
 use crate::maps::{Endpoint, HOST_GATEWAY};
-use crate::observe::service_stats;
+use crate::observe::{ends, service_stats};
 use crate::packet::{Packet, Parsed};
 use crate::{config, maps, policy};
 
@@ -233,6 +233,7 @@ pub fn deliver(packet: Packet, parsed: &mut Parsed, vni: u32, to: &Endpoint) -> 
         parsed.peer = PEER_NODES;
         return deliver::local(packet, parsed, to, Verdict::OwnNode);
     }
+    ends::destination(to.party, 0);
     encap::to_node(packet, parsed, vni, &to.node, &to.mac)?;
     Ok(Verdict::OwnNode)
 }

@@ -15,7 +15,7 @@ use crate::conntrack::{self, Kind, Nat, Scratch, Vip};
 use crate::global::{Outcome, global};
 use crate::lb::{self, Search, failover};
 use crate::maps::{self, Endpoint};
-use crate::observe::service_stats;
+use crate::observe::{ends, service_stats};
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::reply::reject;
@@ -197,6 +197,7 @@ fn prepare_returned(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<boo
     let client = client.and_then(|client| maps::sender(client.ifindex, parsed.is_v6));
     let client = client.ok_or(DropReason::NoFlow)?;
     parsed.peer = client.identity;
+    ends::source(client.party);
     let mut service = ServiceValue::default();
     if has_flow && maps::service_at(vni, &key.dst, &mut service) {
         let hash = lb::hash_vip(&parsed.tuple, service.flags);

@@ -24,7 +24,7 @@ use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
 use crate::lb::{self, Search, failover};
 use crate::maps::Endpoint;
-use crate::observe::service_stats;
+use crate::observe::{ends, service_stats};
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::reply::reject;
@@ -84,6 +84,7 @@ fn send(packet: Packet, parsed: &Parsed, backend: &Endpoint) -> Outcome {
     if backend.is_local() {
         return deliver::local(packet, parsed, backend, Verdict::VipLocal);
     }
+    ends::destination(backend.party, 0);
     encap::to_node(packet, parsed, backend.key.vni, &backend.node, &backend.mac)?;
     Ok(Verdict::VipRemote)
 }

@@ -25,6 +25,10 @@ pub struct Parsed {
     pub acked: u32,
     /// ICMP type, in the numbering of ICMP for IPv4; 255 for other protocols.
     pub icmp_kind: u8,
+    /// If it is an ICMP error: it reports an unreachable destination, not a packet that is too long.
+    pub is_unreachable: bool,
+    /// Length of the transport header; 0 if the packet has none that the programs know.
+    pub header_len: u8,
     /// One of several fragments.
     pub fragment: bool,
     /// A fragment that is not the first, and has no transport header.
@@ -62,6 +66,7 @@ impl Parsed {
         Segment {
             flags: self.tcp_flags,
             is_request: self.is_request,
+            header_len: self.header_len,
             seq: self.seq,
             acked: self.acked,
         }
@@ -138,6 +143,8 @@ pub struct Segment {
     pub flags: u8,
     /// See [`Parsed::is_request`].
     pub is_request: bool,
+    /// See [`Parsed::header_len`].
+    pub header_len: u8,
     pub seq: u32,
     pub acked: u32,
 }

@@ -8,6 +8,7 @@ use swarm_common::maps::{PeerKey, ROUTER, is_encrypted};
 use swarm_common::verdict::DropReason;
 
 use crate::global::global;
+use crate::observe::ends;
 use crate::packet::{Packet, Parsed};
 use crate::socket::SockAddr;
 use crate::{config, maps, route};
@@ -64,6 +65,7 @@ pub fn check_inner_source(vni: u32, parsed: &mut Parsed, node: &Addr) -> Result<
         return Err(DropReason::ForeignSource);
     }
     parsed.peer = source.identity;
+    ends::source(source.party);
     Ok(flags)
 }
 

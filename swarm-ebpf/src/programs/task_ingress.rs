@@ -34,11 +34,11 @@ use crate::global::{Outcome, global};
 use crate::lb::Search;
 use crate::maps::Endpoint;
 use crate::nat::{masquerade, mesh, moved, related_dispatch, vip};
-use crate::observe::{counters, trace};
+use crate::observe::{counters, ends, trace};
 use crate::packet::{Bytes, L3, Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::reply::{echo, neighbour, reject};
-use crate::{flow_cache, ip, maps, multicast, policy, socket_lb};
+use crate::{flow_cache, ip, maps, matrix, multicast, policy, socket_lb};
 
 #[classifier]
 #[inline(always)]
@@ -50,7 +50,9 @@ pub fn tc_task_ingress(context: TcContext) -> i32 {
     }
     let length = packet.len();
     trace::enter(packet, Program::TaskIngress);
+    ends::clear();
     let outcome = handle(packet);
+    matrix::count(packet, Program::TaskIngress, outcome);
     flow_cache::learn(packet, outcome);
     trace::leave(packet, Program::TaskIngress, length, outcome);
     counters::finish(packet, Program::TaskIngress, length, outcome)
@@ -71,6 +73,7 @@ fn handle(packet: Packet) -> Outcome {
     if neighbour::is_discovery(parsed) {
         return neighbour::discovery(packet, parsed, sender(packet, true)?);
     }
+    ends::from_task(packet, parsed);
     policy::check_icmp_error(packet, parsed)?;
     socket_lb::count_packet(packet, parsed);
     let stamp = endpoint_cache::stamp();
@@ -81,6 +84,7 @@ fn handle(packet: Packet) -> Outcome {
     }
     let interface = sender(packet, parsed.is_v6)?;
     parsed.peer = interface.identity;
+    ends::source(interface.party);
     if host_route::is_from_host(parsed, interface) {
         if multicast::from_host(packet, parsed) {
             return Ok(Verdict::MulticastLocal);
@@ -111,6 +115,8 @@ fn handle(packet: Packet) -> Outcome {
 fn follow_cached_path(packet: Packet, parsed: &Parsed, stamp: &Stamp) -> Option<Outcome> {
     let path = endpoint_cache::find_out(stamp, packet.ifindex(), &parsed.tuple)?;
     flow_notes::untracked();
+    ends::source(path.parties[0]);
+    ends::destination(path.parties[1], 0);
     if path.has_policy != 0 {
         policy::note_outgoing(parsed, path.vni);
     }
@@ -279,6 +285,7 @@ fn send(
     if endpoint.is_local() {
         return vip::deliver(packet, parsed, interface.vni, endpoint);
     }
+    ends::destination(endpoint.party, 0);
     encap::from_task(packet, parsed, interface.vni, &endpoint.node, &endpoint.mac)
 }
 

@@ -11,6 +11,7 @@ use swarm_common::verdict::{DropReason, Verdict};
 
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family, icmp_error};
+use crate::observe::ends;
 use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
 use crate::rate_limit::{self, Sender};
 
@@ -58,6 +59,7 @@ fn reject(
     code: u8,
     reason: DropReason,
 ) -> Result<(), DropReason> {
+    ends::rejected(reason);
     if parsed.tcp_flags & tcp::RST != 0 {
         return Err(reason);
     }

@@ -4,5 +4,6 @@
 pub mod sk_lookup;
 mod sock_addr;
 pub mod state;
+pub mod tcp;
 
 pub use self::sock_addr::SockAddr;

@@ -16,6 +16,7 @@ use crate::forward::{endpoint_cache, flow_notes};
 use crate::global::{Outcome, global};
 use crate::nat::mesh::probe;
 use crate::nat::{handoff, mesh, vip};
+use crate::observe::ends;
 use crate::packet::{Bytes, L3, Packet, Parsed};
 use crate::scratch::{self, Slot};
 use crate::{config, ip, maps, multicast, policy};
@@ -44,6 +45,7 @@ pub(super) fn decapsulate(packet: Packet, parsed: &mut Parsed) -> Outcome {
     {
         flow_notes::untracked();
         parsed.peer = path.peer;
+        ends::source(path.party);
         return to_endpoint(packet, parsed, vni, &path.endpoint);
     }
     // Before anything else is said about what an off-path sender sends.
@@ -91,6 +93,7 @@ fn parse_tunnel(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel) -> Resul
     ip::parse_inner(packet, parsed)?;
     from.mac = packet.load(inner)?;
     parsed.src_mac = packet.load(inner + 6)?;
+    ends::from_underlay(packet.len().wrapping_sub(inner as u32), parsed, vni);
     Ok(vni)
 }
 
@@ -122,6 +125,7 @@ fn parse_decapsulated(
     policy::check_decapsulated(packet, &from.node, local)?;
     ip::parse(packet, parsed)?;
     (from.mac, parsed.src_mac) = (packet.load(0)?, packet.load(6)?);
+    ends::from_underlay(packet.len(), parsed, vni);
     Ok(vni)
 }
 

@@ -27,10 +27,10 @@ use crate::forward::fragment;
 use crate::global::Outcome;
 use crate::lb::Search;
 use crate::nat::{masquerade, mesh, related_dispatch};
-use crate::observe::{counters, trace};
+use crate::observe::{counters, ends, trace};
 use crate::packet::{Packet, Parsed};
 use crate::reply::reject;
-use crate::{config, flow_cache, ip, maps, policy, route};
+use crate::{config, flow_cache, ip, maps, matrix, policy, route};
 
 #[classifier]
 #[inline(always)]
@@ -42,7 +42,9 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
     }
     let length = packet.len();
     trace::enter(packet, Program::UnderlayIngress);
+    ends::clear();
     let outcome = handle(packet);
+    matrix::count(packet, Program::UnderlayIngress, outcome);
     flow_cache::learn(packet, outcome);
     trace::leave(packet, Program::UnderlayIngress, length, outcome);
     counters::finish(packet, Program::UnderlayIngress, length, outcome)
@@ -96,6 +98,7 @@ fn to_address(packet: Packet, parsed: &mut Parsed) -> Outcome {
     if let Some(outcome) = mesh::follow_decision(packet, parsed) {
         return outcome;
     }
+    ends::from_underlay(packet.len(), parsed, MASQUERADE_VNI);
     if maps::is_local_address(&parsed.tuple.dst) {
         if parsed.is_related() {
             return related_dispatch::from_outside(packet, parsed);

@@ -1,0 +1,289 @@
+//! Which end of a packet is the server, and which packets begin a connection.
+//!
+//! A translation knows the direction. Between endpoints, TCP keeps nothing for a connection: its
+//! SYN+ACK makes the edge, and later segments find it by either port. The flows of other protocols
+//! are in `edge_flows`. Without both, as after an upgrade, the listeners and the ports decide.
+
+use aya_ebpf::btf_maps::Array;
+use aya_ebpf::macros::btf_map;
+use swarm_common::Addr;
+use swarm_common::config::FIRST_UNPRIVILEGED_PORT;
+use swarm_common::hdr::{icmp, ipproto, tcp};
+use swarm_common::maps::{ENDPOINT_HOST, EdgeCounts, EdgeFlow, EdgeKey};
+
+use super::edges;
+use crate::conntrack;
+use crate::global::{Argument, global};
+use crate::maps::{self, EDGE_FLOWS};
+use crate::observe::ends::Ends;
+use crate::packet::{Packet, Parsed};
+use crate::scratch::{self, Slot};
+use crate::socket::sk_lookup::Query;
+
+/// Seconds without a packet after which a flow other than TCP's counts again, as in conntrack.
+const TIMEOUT_S: u32 = 180;
+/// The lowest source port that Linux gives to a connection by default.
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
+/// 2^64 divided by the golden ratio, made odd.
+const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// Slots for accepted connections (a power of two).
+const SLOTS: usize = 16_384;
+
+/// The clients and sequence numbers of the latest SYN+ACKs. All CPUs share it.
+#[btf_map(name = "accepted")]
+static ACCEPTED: Array<u64, SLOTS> = Array::new();
+
+/// What is known about the direction of a packet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    Unknown,
+    /// From the client.
+    Request,
+    /// From the server.
+    Reply,
+}
+
+impl Argument for Direction {
+    type Raw = u32;
+
+    #[inline(always)]
+    fn into_raw(self) -> u32 {
+        self as u32
+    }
+
+    #[inline(always)]
+    fn from_raw(raw: u32) -> Option<Self> {
+        Some(match raw {
+            0 => Self::Unknown,
+            1 => Self::Request,
+            _ => Self::Reply,
+        })
+    }
+}
+
+/// A hash of one end of a flow. The party tells equal addresses of two networks apart.
+#[inline(always)]
+fn hash(addr: &Addr, party: u32, port: u32) -> u32 {
+    let word = (u64::from(addr.fold()) << 32 | u64::from(port)).wrapping_mul(GOLDEN);
+    ((word ^ word >> 32 ^ u64::from(party)).wrapping_mul(GOLDEN) >> 32) as u32
+}
+
+#[inline(always)]
+fn hashes(ends: &Ends) -> [u32; 2] {
+    let tuple = &ends.tuple;
+    let port = |port_be: u16| u32::from(tuple.proto) << 16 | u32::from(port_be);
+    [
+        hash(&tuple.src, ends.source, port(tuple.sport_be)),
+        hash(&tuple.dst, ends.destination, port(tuple.dport_be)),
+    ]
+}
+
+/// The same for both directions.
+#[inline(always)]
+fn flow_key([one, other]: [u32; 2]) -> u64 {
+    u64::from(one.min(other)) << 32 | u64::from(one.max(other))
+}
+
+#[inline(always)]
+fn flow(key: u64) -> Option<&'static mut EdgeFlow> {
+    // SAFETY: plain data. An element that is given to another key meanwhile miscounts one flow.
+    EDGE_FLOWS.get_ptr_mut(&key).map(|it| unsafe { &mut *it })
+}
+
+/// Keeps the ports of a first fragment, or gives them to a later one. A fragment that overtakes the
+/// first has port 0.
+#[global(share_fragment_ports)]
+pub fn share_ports(ends: &mut Ends, parsed: &Parsed) {
+    let tuple = &mut ends.tuple;
+    let key = flow_key([
+        hash(&tuple.src, ends.source, parsed.id_be),
+        hash(&tuple.dst, ends.destination, !u32::from(tuple.proto)),
+    ]);
+    if !parsed.is_later_fragment {
+        let first = EdgeFlow {
+            sport_be: tuple.sport_be,
+            dport_be: tuple.dport_be,
+            ..EdgeFlow::default()
+        };
+        // A full map evicts.
+        let _full = maps::insert_lru(&EDGE_FLOWS, &key, &first, 0);
+    } else if let Some(first) = flow(key) {
+        (tuple.sport_be, tuple.dport_be) = (first.sport_be, first.dport_be);
+    }
+}
+
+/// Writes the edge of a packet in one direction into its notes.
+#[inline(always)]
+fn set_edge(ends: &mut Ends, is_reply: bool) {
+    let tuple = &ends.tuple;
+    let (source, destination, port_be) = if is_reply {
+        (ends.destination, ends.source, tuple.sport_be)
+    } else {
+        (ends.source, ends.destination, tuple.dport_be)
+    };
+    let is_icmp = ipproto::is_icmp(tuple.proto);
+    ends.tally.is_reply = is_reply;
+    ends.tally.edge = EdgeKey {
+        source,
+        destination,
+        port_be: if is_icmp { 0 } else { port_be },
+        proto: if is_icmp { ipproto::ICMP } else { tuple.proto },
+        is_other_ports: 0,
+    };
+}
+
+/// What a packet's own headers say.
+#[inline(always)]
+fn by_headers(parsed: &Parsed) -> Direction {
+    // Only the refusal of a SYN has no sequence number (RFC 9293 section 3.10.7.1).
+    let is_refusal = parsed.tcp_flags == tcp::RST | tcp::ACK && parsed.seq == 0;
+    if tcp::is_syn(parsed.tcp_flags) || parsed.icmp_kind == icmp::ECHO_REQUEST {
+        Direction::Request
+    } else if parsed.tcp_flags & tcp::SYN != 0 || is_refusal || parsed.icmp_kind == icmp::ECHO_REPLY
+    {
+        Direction::Reply
+    } else {
+        Direction::Unknown
+    }
+}
+
+/// Refreshes or makes the flow of a packet that is not TCP, and whose edge is written. Returns whether
+/// it counts as a connection.
+#[global(note_edge_flow)]
+pub fn note_flow(ends: &mut Ends) -> bool {
+    let ([src, dst], is_reply) = (hashes(ends), ends.tally.is_reply);
+    let (key, seen_s) = (flow_key([src, dst]), conntrack::now_s());
+    if let Some(flow) = flow(key) {
+        let is_expired = seen_s.saturating_sub(flow.seen_s) > TIMEOUT_S;
+        flow.seen_s = seen_s;
+        return is_expired && !is_reply;
+    }
+    let flow = EdgeFlow {
+        client: if is_reply { dst } else { src },
+        seen_s,
+        ..EdgeFlow::default()
+    };
+    // A full map evicts. Of two CPUs with a new flow, one makes it (`BPF_NOEXIST`).
+    maps::insert_lru(&EDGE_FLOWS, &key, &flow, 1).is_ok() && !is_reply
+}
+
+/// A scan may have left an edge to the client's port, so the likelier edge is looked up first.
+#[inline(always)]
+fn is_likely_reply(ends: &Ends) -> bool {
+    u16::from_be(ends.tuple.sport_be) < u16::from_be(ends.tuple.dport_be)
+}
+
+/// Does what [`orient`] does for most packets, with one lookup. `None` unless that finds the edge.
+#[inline(always)]
+pub fn orient_at_once(
+    ends: &mut Ends,
+    parsed: &Parsed,
+    direction: Direction,
+) -> Option<&'static mut EdgeCounts> {
+    let is_reply = match direction {
+        Direction::Unknown if parsed.tcp_flags & (tcp::ACK | tcp::RST) != tcp::ACK => return None,
+        Direction::Unknown => parsed.tcp_flags & tcp::SYN != 0 || is_likely_reply(ends),
+        Direction::Request | Direction::Reply => direction == Direction::Reply,
+    };
+    set_edge(ends, is_reply);
+    edges::find(&ends.tally.edge)
+}
+
+/// Writes the edge of a packet into its notes.
+#[global(find_packet_edge)]
+pub fn orient(
+    packet: Packet,
+    ends: &mut Ends,
+    parsed: &Parsed,
+    direction: Direction,
+    is_from_task: bool,
+) {
+    let direction = match direction {
+        Direction::Unknown => by_headers(parsed),
+        Direction::Request | Direction::Reply => direction,
+    };
+    if direction != Direction::Unknown {
+        return set_edge(ends, direction == Direction::Reply);
+    }
+    if ends.tuple.proto != ipproto::TCP
+        && let [src, dst] = hashes(ends)
+        && let Some(flow) = flow(flow_key([src, dst]))
+    {
+        return set_edge(ends, flow.client != src);
+    }
+    let is_likely_reply = is_likely_reply(ends);
+    for is_reply in [is_likely_reply, !is_likely_reply] {
+        set_edge(ends, is_reply);
+        if edges::exists(&ends.tally) {
+            return;
+        }
+    }
+    let is_reply = parsed.is_error() || seems_reply(packet, ends, is_from_task);
+    set_edge(ends, is_reply);
+}
+
+/// Judges a packet of an unknown flow on an unknown edge.
+#[global]
+fn seems_reply(packet: Packet, ends: &Ends, is_from_task: bool) -> bool {
+    let tuple = &ends.tuple;
+    let is_tcp = tuple.proto == ipproto::TCP;
+    let [sport, dport] = [tuple.sport_be, tuple.dport_be].map(u16::from_be);
+    if is_from_task {
+        if is_tcp
+            && listens(
+                packet,
+                packet.ifindex(),
+                &tuple.src,
+                tuple.proto,
+                tuple.sport_be,
+            )
+        {
+            return true;
+        }
+    } else if (is_tcp || sport >= FIRST_UNPRIVILEGED_PORT)
+        && listens(
+            packet,
+            ends.receiver,
+            &tuple.dst,
+            tuple.proto,
+            tuple.dport_be,
+        )
+    {
+        // The clients of a VIP on other nodes have ports below the ephemeral ones.
+        return false;
+    }
+    let divides = |limit| sport < limit && limit <= dport;
+    divides(FIRST_UNPRIVILEGED_PORT) || divides(FIRST_EPHEMERAL_PORT)
+}
+
+/// Whether a socket behind a veth has a port, and is not connected.
+#[global(has_unconnected_socket)]
+fn listens(packet: Packet, ifindex: u32, addr: &Addr, proto: u8, port_be: u16) -> bool {
+    let owner = maps::interface(ifindex, !addr.is_v4()).filter(|_| ifindex != 0);
+    let (Some(owner), Some(query)) = (owner, scratch::get::<Query>(Slot::Temporary)) else {
+        return false;
+    };
+    let query = query.set([addr, addr], (0, port_be));
+    if owner.flags & ENDPOINT_HOST != 0 {
+        return query.is_received(packet.context(), proto);
+    }
+    query.is_received_in(packet.context(), proto, owner.netns_id)
+}
+
+/// Whether a SYN+ACK is the first one of its connection. A repeated one acknowledges the
+/// same number, also if it comes from another backend.
+#[inline(always)]
+pub fn accepts(ends: &Ends, parsed: &Parsed) -> bool {
+    let client = hash(
+        &ends.tuple.dst,
+        ends.destination,
+        ends.tuple.dport_be.into(),
+    );
+    let connection = u64::from(client) << 32 | u64::from(parsed.acked);
+    let index = connection.wrapping_mul(GOLDEN) >> (64 - SLOTS.ilog2());
+    ACCEPTED.get_ptr_mut(index as u32).is_some_and(|slot| {
+        // SAFETY: plain data. Of two CPUs that write at once, one connection is remembered.
+        unsafe { slot.replace(connection) != connection }
+    })
+}

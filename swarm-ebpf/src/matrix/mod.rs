@@ -1,0 +1,244 @@
+//! The traffic matrix: counts each packet for the edge from its client's party to its server's.
+//!
+//! | the two ends | the node that counts |
+//! |---|---|
+//! | two containers | that of each packet's sender; for the connection, that of the client |
+//! | a container and the outside or a node | that of the container |
+//! | a client on a node, and a published port that it reaches through the ingress network | that of the client |
+//!
+//! A drop counts where it happens. Nothing here changes a packet or its verdict.
+//!
+//! - `parties`: the ends that the slow path has not noted (`observe::ends`);
+//! - `direction`: which of them is the server, and what begins a connection;
+//! - `edges`: the maps and their limits.
+
+mod direction;
+mod edges;
+mod parties;
+
+use swarm_common::hdr::{ipproto, tcp};
+use swarm_common::maps::{EdgeCounts, PARTY_OUTSIDE, is_container_party, is_node_party};
+use swarm_common::verdict::{DropReason, Program, Verdict};
+
+use self::direction::Direction;
+use crate::global::{Outcome, global};
+use crate::observe::ends::{self, Ends, Tally};
+use crate::packet::{Packet, Parsed};
+use crate::socket::tcp::TcpSocket;
+use crate::{conntrack, scratch};
+
+/// Counts a packet that the slow path has handled.
+#[inline(always)]
+pub fn count(packet: Packet, program: Program, outcome: Outcome) {
+    let is_from_task = program == Program::TaskIngress;
+    match outcome {
+        Ok(Verdict::Pass | Verdict::PublishedForward) => {}
+        Ok(verdict @ (Verdict::Refused | Verdict::Unreachable | Verdict::PolicyReset)) => {
+            count_drop(packet, is_from_task, verdict, DropReason::NoBackend);
+        }
+        Ok(verdict) => count_sent(packet, is_from_task, verdict),
+        Err(reason) => count_drop(packet, is_from_task, Verdict::Drop, reason),
+    }
+}
+
+/// Counts a packet that has followed the flow cache.
+#[inline(always)]
+pub fn count_cached(packet: Packet, is_from_task: bool, tally: &Tally, payload: u32, flags: u8) {
+    if payload == 0 && flags & (tcp::FIN | tcp::RST) == 0 {
+        return;
+    }
+    // Only TCP has flags.
+    let retransmissions = TcpSocket::of(packet, is_from_task && flags != 0).retransmissions;
+    let is_reset = flags & tcp::RST != 0;
+    if (payload | retransmissions != 0 || is_reset)
+        && let Some(counts) = edges::counts(&tally.edge, payload)
+    {
+        add(counts, tally, payload, is_reset, retransmissions);
+    }
+}
+
+#[inline(always)]
+fn add(counts: &mut EdgeCounts, tally: &Tally, payload: u32, is_reset: bool, retransmissions: u32) {
+    if tally.is_reply {
+        counts.received_bytes += u64::from(payload);
+    } else {
+        counts.sent_bytes += u64::from(payload);
+    }
+    counts.resets += u64::from(is_reset);
+    counts.retransmissions += u64::from(retransmissions);
+}
+
+#[inline(always)]
+fn noted() -> Option<(&'static mut Ends, &'static Parsed)> {
+    let ends = ends::get().filter(|ends| ends.is_noted)?;
+    Some((ends, Parsed::current().ok()?))
+}
+
+#[inline(always)]
+fn has_container(ends: &Ends) -> bool {
+    is_container_party(ends.source) || is_container_party(ends.destination)
+}
+
+/// What a verdict says about the direction of its packet. `None` if that has reached no other
+/// party, or counts on another node.
+#[inline(always)]
+#[expect(clippy::wildcard_enum_match_arm, reason = "those of other paths")]
+fn direction_of(verdict: Verdict, is_from_task: bool) -> Option<Direction> {
+    match verdict {
+        Verdict::DeliverLocal | Verdict::Encapsulate | Verdict::Routed => Some(Direction::Unknown),
+        Verdict::VipLocal
+        | Verdict::VipRemote
+        | Verdict::OwnNode
+        | Verdict::MasqueradeOut
+        | Verdict::PublishedLocal
+        | Verdict::PublishedDeliver => Some(Direction::Request),
+        Verdict::VipReply | Verdict::MasqueradeIn => Some(Direction::Reply),
+        Verdict::MulticastLocal | Verdict::MulticastRemote => {
+            is_from_task.then_some(Direction::Request)
+        }
+        Verdict::PublishedReply | Verdict::PublishedReturn => {
+            is_from_task.then_some(Direction::Reply)
+        }
+        _ => None,
+    }
+}
+
+/// The packets of TCP and UDP take no further call where they can, because each costs as much as the
+/// work that it does.
+#[global(count_sent_for_edge)]
+fn count_sent(packet: Packet, is_from_task: bool, verdict: Verdict) {
+    let Some((ends, parsed)) = noted() else {
+        return;
+    };
+    let Some((direction, is_counted)) = part_of_node(ends, is_from_task, verdict) else {
+        return;
+    };
+    let (is_tcp, flags) = (parsed.tuple.proto == ipproto::TCP, parsed.tcp_flags);
+    let may_begin = tcp::is_syn_ack(flags) || !(is_tcp || parsed.is_related());
+    if !is_counted && !may_begin {
+        return;
+    }
+    let socket = TcpSocket::of(packet, is_from_task && is_tcp);
+    // The reply to a SYN counts for the connection.
+    if tcp::is_syn(flags) && ends.payload | socket.retransmissions == 0 {
+        return;
+    }
+    let is_for_outside = ends.destination == PARTY_OUTSIDE;
+    if !set_ends(ends, parsed, direction != Direction::Unknown)
+        || !parties::complete(ends, direction)
+        || !has_container(ends)
+    {
+        return;
+    }
+    let known = direction::orient_at_once(ends, parsed, direction).or_else(|| {
+        direction::orient(packet, ends, parsed, direction, is_from_task);
+        None
+    });
+    let is_new = if is_tcp {
+        // A SYN+ACK for a container counts where it is delivered.
+        may_begin && (is_for_outside || ends.receiver != 0) && direction::accepts(ends, parsed)
+    } else {
+        may_begin && direction::note_flow(ends)
+    };
+    if !is_counted && !is_tcp {
+        return;
+    }
+    let is_reset = flags & tcp::RST != 0 || parsed.is_error();
+    let payload = ends.payload * u32::from(is_counted);
+    let is_answered = ends.tally.is_reply && !is_reset;
+    let counts = known.or_else(|| edges::open(&mut ends.tally, is_answered, payload));
+    ends.tally.is_counted = is_counted;
+    if let Some(counts) = counts {
+        counts.connections += u64::from(is_new);
+        add(
+            counts,
+            &ends.tally,
+            payload,
+            is_reset,
+            socket.retransmissions,
+        );
+        // A server's measurements include the delayed acknowledgements of its client.
+        if (is_for_outside || !ends.tally.is_reply) && !tcp::is_syn_or_rst(flags) {
+            edges::add_rtt(counts, socket.rtt_us);
+        }
+    }
+}
+
+/// The direction of a packet, and whether this node counts it. If not, it may begin a connection
+/// here. `None` if this node has no part in its edge.
+#[inline(always)]
+fn part_of_node(ends: &Ends, is_from_task: bool, verdict: Verdict) -> Option<(Direction, bool)> {
+    let direction = direction_of(verdict, is_from_task)?;
+    // A node counts what passes its own address on the ingress network, because only it knows for
+    // whom it has translated that.
+    if is_from_task {
+        let is_encapsulated = ends.receiver == 0 && direction == Direction::Unknown;
+        return (!is_encapsulated || !is_node_party(ends.destination)).then_some((direction, true));
+    }
+    if is_node_party(ends.source) {
+        return None;
+    }
+    if is_node_party(ends.destination) || verdict == Verdict::MasqueradeIn {
+        return Some((Direction::Reply, true));
+    }
+    Some((direction, ends.source == PARTY_OUTSIDE))
+}
+
+/// Leaves in the notes each end as it sees itself: the source before any translation, and the
+/// destination after it. Returns `false` for an ICMP error that is not counted.
+#[inline(always)]
+fn set_ends(ends: &mut Ends, parsed: &Parsed, is_translated: bool) -> bool {
+    scratch::copy(&mut ends.tuple.dst, &parsed.tuple.dst);
+    if parsed.is_error() {
+        set_ends_of_error(ends, is_translated);
+        return parsed.is_unreachable;
+    }
+    ends.tuple.dport_be = parsed.tuple.dport_be;
+    if parsed.fragment {
+        direction::share_ports(ends, parsed);
+    }
+    true
+}
+
+/// Gives an ICMP error the ends of the flow that it is about. Its sender may be a router on the way.
+#[global]
+fn set_ends_of_error(ends: &mut Ends, is_translated: bool) {
+    ends.payload = 0;
+    if is_translated && let Ok(scratch) = conntrack::scratch() {
+        let (tuple, flow) = (&mut ends.tuple, &scratch.this);
+        scratch::copy(&mut tuple.src, &flow.key.src);
+        (tuple.proto, tuple.sport_be) = (flow.key.proto, flow.key.sport_be);
+        tuple.dport_be = flow.value.dport_be;
+    }
+}
+
+/// `verdict`: whether the sender has got a reply instead. The notes have the reason then.
+#[global(count_drop_for_edge)]
+fn count_drop(packet: Packet, is_from_task: bool, verdict: Verdict, reason: DropReason) {
+    let Some((ends, parsed)) = noted().filter(|(_, parsed)| !parsed.is_error()) else {
+        return;
+    };
+    // A translation counts only if it has led to an endpoint.
+    if ends.destination != PARTY_OUTSIDE {
+        set_ends(ends, parsed, false);
+    }
+    let direction = if ends.source == PARTY_OUTSIDE {
+        Direction::Request
+    } else {
+        Direction::Unknown
+    };
+    let is_counted = parties::complete_dropped(packet, ends, parsed, is_from_task);
+    if !has_container(ends) {
+        return;
+    }
+    direction::orient(packet, ends, parsed, direction, is_from_task);
+    let Some(counts) = edges::open(&mut ends.tally, false, ends.payload) else {
+        return;
+    };
+    // The reset for a packet that was being delivered passes the receiver's veth, and counts there.
+    let has_reset = verdict != Verdict::Drop && ends.receiver == 0;
+    counts.resets += u64::from(has_reset && is_counted);
+    let socket = TcpSocket::of(packet, is_from_task && parsed.tuple.proto == ipproto::TCP);
+    counts.retransmissions += u64::from(socket.retransmissions);
+    edges::add_drop(&ends.tally, ends.rejected.unwrap_or(reason), ends.payload);
+}
