@@ -37,10 +37,19 @@ function ceiling(highest: number | null): number {
   return power * ([1, 2, 3, 4, 6, 8].find((step) => step * power >= highest) ?? 10);
 }
 
+/** A figure too small to differ from the one below it has no label, nor has the scale of a chart of zeros. */
+function scaleLabels(values: readonly number[], { series, format }: Props): string[] {
+  const isFlat = !series.some((it) => it.values.some(Boolean));
+  return values.map((value, index) => {
+    if (value === 0) return "0";
+    return isFlat || format(value) === format(values[index - 1] ?? 0) ? "" : format(value);
+  });
+}
+
 function options(props: () => Props, width: number, onCursor: (index: number | undefined) => void): uPlot.Options {
   const style = getComputedStyle(document.documentElement);
   const token = (name: string): string => style.getPropertyValue(name);
-  const axis = { stroke: token("--text-3"), font: `10.5px ${token("--font")}`, ticks: { show: false }, gap: 6 };
+  const axis = { stroke: token("--text-3"), font: `11px ${token("--font")}`, ticks: { show: false }, gap: 6 };
   const line = (series: Series, index: number): uPlot.Series => ({
     stroke: token(colourOf(series, index)),
     fill: `${token(colourOf(series, index))}1a`,
@@ -49,7 +58,6 @@ function options(props: () => Props, width: number, onCursor: (index: number | u
     dash: index === 0 ? undefined : [4 * devicePixelRatio, 2 * devicePixelRatio],
     points: { show: false },
   });
-  const isFlat = (): boolean => !props().series.some(({ values }) => values.some(Boolean));
   const timeLabels: uPlot.Axis.Values = (_plot, times, _axis, _space, step) =>
     times.map((time) => clock(time * 1000).slice(0, step < 60 ? 8 : 5));
   return {
@@ -60,13 +68,13 @@ function options(props: () => Props, width: number, onCursor: (index: number | u
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
     scales: { y: { range: (_plot, _lowest, highest) => [0, ceiling(highest)] } },
     axes: [
-      { ...axis, size: 20, space: 56, incrs: TIME_STEPS, grid: { show: false }, values: timeLabels },
+      { ...axis, size: 20, space: 60, incrs: TIME_STEPS, grid: { show: false }, values: timeLabels },
       {
         ...axis,
         size: 58,
         grid: { stroke: token("--border"), width: 1 },
         splits: (_plot, _axis, _bottom, top) => [0, top / 2, top],
-        values: (_plot, values) => values.map((value) => (value === 0 ? "0" : isFlat() ? "" : props().format(value))),
+        values: (_plot, values) => scaleLabels(values, props()),
       },
     ],
     series: [{}, ...props().series.map(line)],

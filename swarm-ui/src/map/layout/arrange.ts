@@ -26,10 +26,7 @@ export interface Anchor extends Spot {
 
 export type Arc = readonly [from: Anchor, to: Anchor];
 
-/** Nothing is arranged if there are many items, or frames among them, whose edges do not start at their sides. */
-export function arrange(items: readonly Item[], arcs: readonly Arc[]): Map<string, Spot> {
-  const hasFrames = items.some((item) => item.height > CARD.height);
-  if (hasFrames || arcs.length === 0 || items.length > MOST.items || arcs.length > MOST.arcs) return new Map();
+function byDagre(items: readonly Item[], arcs: readonly Arc[]): Map<string, Spot> {
   const graph = new Graph();
   graph.setGraph({ rankdir: "LR", nodesep: 2 * GAP, edgesep: GAP });
   for (const { id, height } of items) graph.setNode(id, { width: 1, height });
@@ -41,4 +38,28 @@ export function arrange(items: readonly Item[], arcs: readonly Arc[]): Map<strin
     return { column: ranks.indexOf(x), y: Math.round(y - height / 2) };
   };
   return new Map(items.map((item) => [item.id, spotOf(item)]));
+}
+
+/** How many pairs of arcs would cross as straight lines. */
+function crossings(arcs: readonly Arc[], spots: Map<string, Spot>): number {
+  const lines = arcs.flatMap(([from, to]) => {
+    const [start, end] = [spots.get(from.item), spots.get(to.item)];
+    return start && end ? [{ start, end }] : [];
+  });
+  type Line = (typeof lines)[number];
+  const side = ({ start, end }: Line, at: Spot): number =>
+    (end.column - start.column) * (at.y - start.y) - (end.y - start.y) * (at.column - start.column);
+  const divides = (a: Line, b: Line): boolean => side(a, b.start) * side(a, b.end) < 0;
+  return lines.flatMap((a) => lines.filter((b) => divides(a, b) && divides(b, a))).length / 2;
+}
+
+/** Nothing is arranged if there are many items, or frames among them, whose edges do not start at their sides. */
+export function arrange(items: readonly Item[], arcs: readonly Arc[]): Map<string, Spot> {
+  const hasFrames = items.some((item) => item.height > CARD.height);
+  if (hasFrames || arcs.length === 0 || items.length > MOST.items || arcs.length > MOST.arcs) return new Map();
+  const first = byDagre(items, arcs);
+  if (crossings(arcs, first) === 0) return first;
+  // dagre's result depends on the order of its input.
+  const second = byDagre(items.toReversed(), arcs.toReversed());
+  return crossings(arcs, second) < crossings(arcs, first) ? second : first;
 }

@@ -69,6 +69,9 @@ function upright(from: Box, to: Box, cards: readonly Box[], frames: readonly Box
   if (room < 2 * GAP || (columns > 0 && !isBetweenFrames)) return undefined;
   const isDown = to.y > from.y;
   const ends = [endAt(from, to, "y", isDown ? 1 : -1), endAt(to, from, "y", isDown ? -1 : 1)] as const;
+  // A card in a frame's first column has the frame's title above its middle.
+  const [lower, frame] = isDown ? [to, others] : [from, own];
+  if (frame?.x === lower.x - PADDING.side) for (const end of ends) end.x += CARD.width / 5;
   const obstacles = [
     ...cards.filter((it) => it !== from && it !== to),
     ...frames.map((it) => (it === own || it === others ? { ...it, width: TITLE_WIDTH, height: PADDING.top / 2 } : it)),
