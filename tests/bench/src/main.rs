@@ -4,6 +4,7 @@
 
 mod control_plane;
 mod datapath;
+mod page;
 mod services;
 mod table;
 
@@ -120,6 +121,8 @@ enum Name {
     Plan,
     /// What swarms of different sizes cost their managers
     Scale,
+    /// The web page with 200 services and 5,000 tasks
+    Page,
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -202,6 +205,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         ),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
+        Name::Page => report("page", &page::measure(agent, manager, rounds)?),
         Name::Failover => {
             let all = failover::measure(&manager, options.trials)?;
             let met = all.iter().all(failover::Series::is_met);

@@ -3,6 +3,7 @@
 //! shows whatever else the machine does.
 
 mod agent;
+mod crowd;
 mod election;
 mod figures;
 
@@ -23,7 +24,10 @@ use swarm_proto::tls::Identity;
 use tokio::{task::JoinSet, time::timeout};
 
 use self::agent::{Agent, Board, Counts, note};
-pub(crate) use self::figures::{Figure, json, text};
+pub(crate) use self::{
+    crowd::Crowd,
+    figures::{Figure, json, text},
+};
 use crate::control_plane::managers::{Manager, Managers, certificate};
 
 /// Tasks per node: one that every node can reach, and others without a network.
