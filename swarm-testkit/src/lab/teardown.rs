@@ -32,6 +32,7 @@ use crate::{
 const PROGRAMS: &[&str] = &[
     "swarm-agent",
     "swarm-manager",
+    "swarm-demo",
     "containerd",
     "containerd-shim",
     "docker-registry",

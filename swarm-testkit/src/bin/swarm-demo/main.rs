@@ -3,6 +3,7 @@
 
 #![expect(clippy::print_stdout, reason = "a demonstration is for reading")]
 
+mod application;
 mod compat;
 mod screen;
 mod script;
@@ -10,11 +11,14 @@ mod script;
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
 use anyhow::Context as _;
-use clap::Parser;
+use clap::{Parser, Subcommand};
 use swarm_testkit::{lab, supervise};
+
+use crate::application::{relay, service};
 
 #[derive(Debug, Parser)]
 #[command(name = "swarm-demo", about = "A three-host swarm on this machine")]
+#[command(subcommand_negates_reqs = true)]
 struct Options {
     /// The agent's binary
     #[arg(long, required_unless_present = "stop")]
@@ -22,7 +26,7 @@ struct Options {
     /// The manager's binary
     #[arg(long, required_unless_present = "stop")]
     manager: Option<PathBuf>,
-    /// Leave the swarm running
+    /// Leave the swarm running, with an application and the page
     #[arg(long)]
     keep: bool,
     /// Take down what --keep left running
@@ -37,10 +41,26 @@ struct Options {
     /// Run the script in this process
     #[arg(long = "supervised", hide = true)]
     supervised: bool,
+    #[command(subcommand)]
+    part: Option<Part>,
+}
+
+/// The processes that `--keep` leaves running.
+#[derive(Debug, Subcommand)]
+enum Part {
+    #[command(hide = true)]
+    Service(service::Options),
+    #[command(hide = true)]
+    Relay(relay::Options),
 }
 
 fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
+    match options.part {
+        Some(Part::Service(part)) => return service::run(part).map(|()| ExitCode::SUCCESS),
+        Some(Part::Relay(part)) => return relay::run(&part).map(|()| ExitCode::SUCCESS),
+        None => {}
+    }
     if options.stop {
         println!("{} taken down", lab::stop_kept()?);
         return Ok(ExitCode::SUCCESS);

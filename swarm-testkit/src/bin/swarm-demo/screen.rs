@@ -3,10 +3,12 @@
 
 use std::{
     io::{IsTerminal as _, stdout},
+    path::PathBuf,
     process::Command,
 };
 
 use anyhow::{Context as _, bail};
+use swarm_testkit::lab::Host;
 
 /// A heading.
 pub(crate) fn act(text: &str) {
@@ -29,6 +31,28 @@ pub(crate) fn show(machine: &str, typed: &str, shell: &mut Command) -> anyhow::R
         bail!("on {machine}: {typed} ({status})");
     }
     Ok(())
+}
+
+/// Shows and runs our command line on a host.
+pub(crate) fn typed(host: &Host, arguments: &str) -> anyhow::Result<()> {
+    show(
+        host.name(),
+        &format!("swarm-manager {arguments}"),
+        &mut shell(host),
+    )
+}
+
+/// A shell on a host, in which `swarm-manager` is the lab's.
+pub(crate) fn shell(host: &Host) -> Command {
+    let manager = PathBuf::from(host.swarm_command().get_program());
+    let mut path = manager.with_file_name("").into_os_string();
+    path.push(":");
+    path.push(std::env::var_os("PATH").unwrap_or_default());
+    let mut shell = host.netns().command("sh");
+    shell
+        .env("PATH", path)
+        .env("SWARM_HOST", format!("unix://{}", host.socket().display()));
+    shell
 }
 
 pub(crate) fn prompt(machine: &str, typed: &str) {

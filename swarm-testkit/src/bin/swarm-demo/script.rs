@@ -5,7 +5,6 @@ use std::{
     collections::BTreeSet,
     fs::{self, File},
     path::PathBuf,
-    process::Command,
     sync::mpsc::{self, RecvTimeoutError},
     time::Duration,
 };
@@ -17,7 +16,10 @@ use swarm_testkit::{
     wait,
 };
 
-use crate::screen::{act, prompt, say, show};
+use crate::{
+    application,
+    screen::{act, prompt, say, shell, show, typed},
+};
 
 const HOSTS: usize = 3;
 const PORT: u16 = 8080;
@@ -39,13 +41,17 @@ pub(crate) fn run(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Resul
     serve(&lab)?;
     trace(&lab)?;
     update(&lab)?;
-    show_map(lab.host(1))?;
+    act("Who talks to whom: the eBPF programs have counted these connections");
+    typed(lab.host(1), "map")?;
+    show_published(lab.host(1))?;
     if keep {
+        application::start(&lab)?;
         invite(&lab);
         return lab.keep();
     }
     drop(lab);
-    say("\nEverything is taken down. `cargo xtask demo --keep` leaves the swarm running.");
+    say("\nEverything is taken down.");
+    say("`cargo xtask demo --keep` leaves the swarm running, with an application and the page.");
     Ok(())
 }
 
@@ -154,7 +160,7 @@ fn update(lab: &Lab) -> anyhow::Result<()> {
     replies.into_iter().try_for_each(|reply| reply.map(drop))
 }
 
-fn show_map(host: &Host) -> anyhow::Result<()> {
+fn show_published(host: &Host) -> anyhow::Result<()> {
     act("No iptables, IPVS or bridge: the published port is an entry in an eBPF map");
     let dump = format!(
         "bpftool map dump pinned {}/v*/published",
@@ -176,7 +182,8 @@ fn invite(lab: &Lab) {
         "  export SWARM_HOST=unix://{}",
         host.socket().display()
     ));
-    say(&format!("  {program} service ps web"));
+    say(&format!("  {program} map --stack shop"));
+    say(&format!("  {program} ui --role admin"));
     say(&format!(
         "  docker -H unix://{} node ls",
         host.socket().display()
@@ -195,26 +202,4 @@ fn invite(lab: &Lab) {
         host.bpffs().display()
     ));
     say("  cargo xtask demo --stop    takes it down");
-}
-
-/// Shows and runs our command line on a host.
-fn typed(host: &Host, arguments: &str) -> anyhow::Result<()> {
-    show(
-        host.name(),
-        &format!("swarm-manager {arguments}"),
-        &mut shell(host),
-    )
-}
-
-/// A shell on a host, in which `swarm-manager` is the lab's.
-fn shell(host: &Host) -> Command {
-    let manager = PathBuf::from(host.swarm_command().get_program());
-    let mut path = manager.with_file_name("").into_os_string();
-    path.push(":");
-    path.push(std::env::var_os("PATH").unwrap_or_default());
-    let mut shell = host.netns().command("sh");
-    shell
-        .env("PATH", path)
-        .env("SWARM_HOST", format!("unix://{}", host.socket().display()));
-    shell
 }
