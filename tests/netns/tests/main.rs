@@ -19,6 +19,7 @@ mod import;
 mod log_drivers;
 mod network;
 mod observability;
+mod page;
 mod policy_table;
 mod private_registry;
 mod service;
