@@ -9,7 +9,8 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `read_only`, `tls`, `metrics` | the read-only socket; the TLS port; the Prometheus endpoint |
+//! | `read_only`, `tls`, `page`, `metrics` | the read-only socket; the TLS port; the web page's port; the Prometheus endpoint |
+//! | `remote` | what the TLS port and the page's have in common |
 //! | `server` | the Engine API's socket, and the middleware of all routes |
 //! | `routes` | the handlers, and how to add one |
 //! | `access` | callers, the permissions of routes, and the audit log |
@@ -24,14 +25,16 @@ mod control_plane;
 mod host;
 mod http;
 mod metrics;
+mod page;
 pub mod preconditions;
 mod read_only;
+mod remote;
 mod routes;
 mod server;
 mod state;
 mod tls;
 
-pub use access::{Role, Route, audit::TARGET as AUDIT_TARGET};
+pub use access::{Role, Route, audit::TARGET as AUDIT_TARGET, current_author};
 pub use control_plane::{
     ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
 };
@@ -42,6 +45,7 @@ pub use host::{
     Volumes, WaitCondition,
 };
 pub use metrics::serve_metrics;
+pub use page::Bundle;
 pub use read_only::serve_read_only;
 pub use routes::list_routes;
 pub use server::{ServeError, bind, serve};
