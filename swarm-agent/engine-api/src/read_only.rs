@@ -4,7 +4,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{body::Body, serve::Listener};
-use hyper::{Request, body::Incoming, service::service_fn};
+use hyper::{Request, body::Incoming, service::service_fn, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use tokio::{net::UnixListener, sync::Semaphore, task::JoinSet};
 use tower::ServiceExt as _;
@@ -43,6 +43,8 @@ pub async fn serve_read_only(mut listener: UnixListener, api: Api) -> Infallible
             let (routes, turns) = (routes.clone(), turns.clone());
             // No route of this role reads a body. Hyper closes a connection that has one pending.
             let mut request = request.map(|_| Body::empty());
+            // An upgraded connection would no longer count against the limit.
+            request.extensions_mut().remove::<OnUpgrade>();
             request.extensions_mut().insert(caller.clone());
             async move {
                 let _turn = turns.acquire().await;

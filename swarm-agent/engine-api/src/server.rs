@@ -31,7 +31,7 @@ use tower::Layer as _;
 use crate::{
     Api, Role,
     access::{Caller, Refusals},
-    http::{connection::Peer, error::ApiError, request::discard_body},
+    http::{connection::Peer, error::ApiError, request::discard_body, websocket},
     routes::{self, build, events},
 };
 
@@ -115,6 +115,7 @@ async fn accept(mut listener: UnixListener, api: Api) -> Infallible {
 /// All routes. A request needs a [`Caller`] among its extensions.
 pub(crate) fn service(api: Api) -> Router {
     let routes = routes::router(api).layer(middleware::from_fn(common_headers));
+    let routes = routes.layer(middleware::from_fn(websocket::stream_reply));
     let routes = middleware::map_request(negotiate).layer(routes);
     Router::new().fallback_service(routes)
 }

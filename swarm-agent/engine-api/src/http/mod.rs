@@ -5,3 +5,4 @@ pub(crate) mod error;
 pub(crate) mod hijack;
 pub(crate) mod log_stream;
 pub(crate) mod request;
+pub(crate) mod websocket;

@@ -11,7 +11,6 @@ use axum::{
 };
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _, future::ready, stream::BoxStream};
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use swarm_api::{
     HttpError,
     container::{
@@ -22,14 +21,7 @@ use swarm_api::{
     system::events::Event,
 };
 use tokio::sync::mpsc;
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::{
-        Message,
-        handshake::derive_accept_key,
-        protocol::{Role, WebSocketConfig},
-    },
-};
+use tokio_tungstenite::tungstenite::Message;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
@@ -38,6 +30,7 @@ use crate::{
         error::ApiError,
         hijack::{self, Input, InputEnd},
         request::{HandlerResult, Query, empty, now},
+        websocket::Handshake,
     },
     routes::containers::find,
     state::event_bus::EventBus,
@@ -46,7 +39,6 @@ use crate::{
 /// Between the response and the first output. docker-py reads the headers through a buffer and
 /// the stream past it, so it loses what arrives together with them. A start takes longer anyway.
 const HEAD_START: Duration = Duration::from_millis(20);
-const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 pub(super) async fn attach(
     State(api): State<Api>,
@@ -74,20 +66,11 @@ pub(super) async fn websocket(
     query: Query,
     mut request: Request,
 ) -> HandlerResult {
-    let upgrade = hijack::requested(&mut request);
-    let key = request.headers().get(header::SEC_WEBSOCKET_KEY);
-    let (upgrade, key) = upgrade
-        .zip(key)
-        .ok_or_else(|| HttpError::invalid("not a WebSocket handshake"))?;
-    let accept = derive_accept_key(key.as_bytes());
+    let handshake = Handshake::take(&mut request, None)?;
     let client = Client::new(&api, &id, &query, true).await?;
-    tokio::spawn(client.exchange_messages(upgrade));
-    let headers = [
-        (header::CONNECTION, "Upgrade"),
-        (header::UPGRADE, "websocket"),
-        (header::SEC_WEBSOCKET_ACCEPT, accept.as_str()),
-    ];
-    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+    let response = handshake.response();
+    tokio::spawn(client.exchange_messages(handshake));
+    Ok(response)
 }
 
 pub(super) async fn resize(
@@ -205,14 +188,10 @@ impl Client {
     }
 
     /// Binary messages, in which stdout and stderr are not told apart.
-    async fn exchange_messages(self, upgrade: OnUpgrade) {
-        let Ok(connection) = upgrade.await.map(TokioIo::new) else {
+    async fn exchange_messages(self, handshake: Handshake) {
+        let Some(socket) = handshake.socket().await else {
             return;
         };
-        let config = WebSocketConfig::default()
-            .max_message_size(Some(MAX_MESSAGE_BYTES))
-            .max_frame_size(Some(MAX_MESSAGE_BYTES));
-        let socket = WebSocketStream::from_raw_socket(connection, Role::Server, Some(config)).await;
         let (mut sink, messages) = socket.split();
         let mut input = hijack::until_error(messages.map(|message| {
             message

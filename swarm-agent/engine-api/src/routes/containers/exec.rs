@@ -139,19 +139,10 @@ pub(crate) async fn start(
             "a command with input needs the headers \"Connection: Upgrade\" and \"Upgrade: tcp\"";
         return Err(HttpError::invalid(text).into());
     }
-    let command = api.execs.with(&id, |command| {
-        let first = command.state == ExecState::Created;
-        if first {
-            // From now on a second start is refused.
-            command.state = ExecState::Running(0);
-        }
-        first.then(|| command.clone())
-    })?;
-    let mut command =
-        command.ok_or_else(|| HttpError::new(409, format!("exec command {id} has already run")))?;
-    command.request.console_size = request.console_size.or(command.request.console_size);
     let raw = request.tty;
-    let run = Run { api, command, raw };
+    let mut run = Run::claim(api, &id, raw)?;
+    let size = &mut run.command.request.console_size;
+    *size = request.console_size.or(*size);
     if request.detach {
         let session = run.begin().await?;
         detach(session.detach);
@@ -172,8 +163,17 @@ fn detach(command: Option<oneshot::Sender<()>>) {
     }
 }
 
+/// The exit code of a command that cannot be started. Docker's is 126 if it knows no better.
+pub(super) fn exit_code_of(error: &HostError) -> i64 {
+    if let HostError::CannotExecute { code, .. } = error {
+        i64::from(*code)
+    } else {
+        126
+    }
+}
+
 /// A command that is being started.
-struct Run {
+pub(super) struct Run {
     api: Api,
     command: ExecInstance,
     /// Whether the client expects output without frames, whether or not there is a terminal.
@@ -181,7 +181,21 @@ struct Run {
 }
 
 impl Run {
-    async fn begin(&self) -> Result<ExecSession, HostError> {
+    /// Takes an exec instance. From now on a second start is refused.
+    pub(super) fn claim(api: Api, id: &str, raw: bool) -> Result<Self, HttpError> {
+        let command = api.execs.with(id, |command| {
+            let first = command.state == ExecState::Created;
+            if first {
+                command.state = ExecState::Running(0);
+            }
+            first.then(|| command.clone())
+        })?;
+        let command = command
+            .ok_or_else(|| HttpError::new(409, format!("exec command {id} has already run")))?;
+        Ok(Self { api, command, raw })
+    }
+
+    pub(super) async fn begin(&self) -> Result<ExecSession, HostError> {
         let ExecInstance {
             id,
             container,
@@ -201,15 +215,7 @@ impl Run {
                 let state = ExecState::Running(session.pid);
                 self.api.execs.set_state(id, state, session.resize.clone());
             }
-            Err(error) => {
-                // 126 is Docker's code for a command that cannot be started.
-                let code = if let HostError::CannotExecute { code, .. } = error {
-                    i64::from(*code)
-                } else {
-                    126
-                };
-                self.record_exit(Some(code));
-            }
+            Err(error) => self.record_exit(Some(exit_code_of(error))),
         }
         begun
     }
@@ -219,7 +225,7 @@ impl Run {
         self.record_exit(exit.await);
     }
 
-    fn record_exit(&self, code: Option<i64>) {
+    pub(super) fn record_exit(&self, code: Option<i64>) {
         self.api
             .execs
             .set_state(&self.command.id, ExecState::Ended(code), None);
@@ -230,7 +236,7 @@ impl Run {
     }
 
     /// The streams that the client has asked for, in the form that it expects.
-    fn encode(
+    pub(super) fn encode(
         &self,
         output: BoxStream<'static, (LogSource, Bytes)>,
     ) -> impl Stream<Item = Bytes> + use<> {

@@ -5,6 +5,7 @@ mod attach;
 mod exec;
 mod lifecycle;
 mod stats;
+mod terminal;
 
 use std::sync::Arc;
 
@@ -65,6 +66,7 @@ pub(super) fn routes() -> Routes {
         .post("/tasks/{id}/exec", Admin, exec::create_in_task)
         .post("/exec/{id}/start", Admin, exec::start)
         .post("/exec/{id}/resize", Admin, exec::resize)
+        .get("/swarm.v1/exec/{id}/ws", Admin, terminal::start)
         .get("/exec/{id}/json", Admin, exec::inspect)
 }
 
