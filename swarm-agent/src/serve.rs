@@ -7,6 +7,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::{Context, bail};
 use nix::unistd::Uid;
 use sd_notify::NotifyState;
+use swarm_agent_engine_api::Bundle;
 use swarm_agent_net::Netlink;
 use swarm_agent_plugin::Plugins;
 use tokio::{
@@ -92,6 +93,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     }
     let api = crate::engine::api(host.clone()).with_tls_address(tls_address);
     let api = api.with_plugins(Arc::new(Installed(Arc::clone(&managed))));
+    let api = api.with_page(Bundle::of(&std::env::current_exe()?));
     tokio::select! {
         () = swarm_agent_engine_api::serve(listeners.main, api.clone(), shutdown.clone()) => {}
         never = crate::engine::serve_tls(api.clone(), tls) => match never {},

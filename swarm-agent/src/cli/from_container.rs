@@ -1,11 +1,11 @@
 //! `swarm-agent from-container`, the entry point of the agent's image.
 //!
 //! The agent shares paths with containerd: bind sources, snapshots, network namespaces, and its own
-//! binary, which containerd starts as the log shim. So this process copies both binaries to the
-//! host and runs the agent beside its own parent, the container's shim: in that process's
-//! namespaces and cgroups. The agent ends with the container. The manager and the standby resolver
-//! outlive it, as they do under systemd, because the runtime kills only what is in the container's
-//! cgroup.
+//! binary, which containerd starts as the log shim. So this process copies both binaries and the
+//! web page to the host, and runs the agent beside its own parent, the container's shim: in that
+//! process's namespaces and cgroups. The agent ends with the container. The manager and the standby
+//! resolver outlive it, as they do under systemd, because the runtime kills only what is in the
+//! container's cgroup.
 
 use std::{
     env,
@@ -25,6 +25,7 @@ use nix::{
     },
     unistd::{Pid, getppid},
 };
+use swarm_agent_engine_api::Bundle;
 use swarm_disk::Survives;
 use tokio::{
     io::AsyncReadExt as _,
@@ -49,8 +50,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let own = env::current_exe()?;
     let read = |name| fs::read(own.with_file_name(name)).with_context(|| format!("reading {name}"));
     let contents = [read(BINARIES[0])?, read(BINARIES[1])?];
+    let page = Bundle::of(&own).find().map(read_tree).transpose();
+    let page = page.context("reading the web page")?.unwrap_or_default();
     enter_namespaces(shim)?;
     let agent = install(&options.state_dir, contents)?;
+    let directory = agent.with_file_name(Bundle::BESIDE);
+    write_tree(&directory, page).with_context(|| format!("writing {}", directory.display()))?;
     if let Err(error) = setrlimit(Resource::RLIMIT_NOFILE, OPEN_FILES, OPEN_FILES) {
         warn!(%error, "cannot raise the limit of open files; the container's limit applies");
     }
@@ -93,6 +98,35 @@ fn install(state_dir: &Path, contents: [Vec<u8>; 2]) -> anyhow::Result<PathBuf> 
         }
     }
     Ok(directory.join(BINARIES[0]))
+}
+
+/// The files below a directory, by their relative paths.
+fn read_tree(directory: &Path) -> io::Result<Vec<(PathBuf, Vec<u8>)>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = PathBuf::from(entry.file_name());
+        if entry.file_type()?.is_dir() {
+            let inner = read_tree(&entry.path())?.into_iter();
+            files.extend(inner.map(|(path, content)| (name.join(path), content)));
+        } else {
+            files.push((name, fs::read(entry.path())?));
+        }
+    }
+    Ok(files)
+}
+
+/// Replaces a directory. Every start does so, which also repairs what a power cut has left.
+fn write_tree(directory: &Path, files: Vec<(PathBuf, Vec<u8>)>) -> io::Result<()> {
+    if directory.exists() {
+        fs::remove_dir_all(directory)?;
+    }
+    for (path, content) in files {
+        let path = directory.join(path);
+        fs::create_dir_all(path.parent().unwrap_or(directory))?;
+        fs::write(path, content)?;
+    }
+    Ok(())
 }
 
 /// Opens `cgroup.procs` of each cgroup of a process.

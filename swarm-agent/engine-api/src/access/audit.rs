@@ -19,7 +19,7 @@ const MAX_PATH_LEN: usize = 512;
 
 /// A request in progress. It is recorded when it is dropped, because a change may take effect
 /// although its client has left.
-pub(super) struct Entry<'a> {
+pub(crate) struct Entry<'a> {
     caller: &'a Caller,
     request: String,
     /// An upgraded connection can write, whatever its method is.
@@ -29,7 +29,7 @@ pub(super) struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) fn begin(caller: &'a Caller, request: &Request) -> Self {
+    pub(crate) fn begin(caller: &'a Caller, request: &Request) -> Self {
         let (method, path) = (request.method(), request.uri().path());
         Self {
             caller,
@@ -40,7 +40,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    pub(super) fn end(mut self, mut response: Response) -> Response {
+    pub(crate) fn end(mut self, mut response: Response) -> Response {
         self.status = Some(response.status());
         self.subject = response.extensions_mut().remove().unwrap_or_default();
         response
@@ -57,7 +57,7 @@ impl Drop for Entry<'_> {
             None => "interrupted",
         };
         let (caller, Subject { object, fields }) = (self.caller, &self.subject);
-        let is_known = self.status != Some(StatusCode::UNAUTHORIZED);
+        let is_known = self.status != Some(StatusCode::UNAUTHORIZED) && !caller.name.is_empty();
         let record = || {
             tracing::info!(
                 target: TARGET,

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use swarm_api::system::events::Event;
+use swarm_api::system::events::{AUTHOR, Event};
 use swarm_core::{id::ServiceId, model::UserRole};
 use tokio::net::UnixStream;
 
@@ -15,7 +15,7 @@ const REFUSALS_PERIOD: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// A user's name, or `uid:N` on a unix socket. No name of a user has a colon.
+    /// A user's name, `uid:N` on a unix socket, or `ui:NAME` on the page. No user's has a colon.
     pub(crate) name: String,
     /// `IP:PORT`, or `pid:N` on a unix socket.
     pub(crate) source: String,
@@ -44,16 +44,29 @@ impl Caller {
         self.services.iter().any(|own| own.as_str() == service)
     }
 
-    /// The action of an exec event contains the command's arguments. Such events are left out
-    /// altogether, because a filter on the action would reveal them letter by letter.
-    pub(crate) fn may_see(&self, event: &Event) -> bool {
+    /// Whether the caller may read all of the service with this identifier, and of its tasks.
+    pub(crate) fn may_read_all(&self, service: &str) -> bool {
+        self.role == UserRole::Admin || self.may_release(service)
+    }
+
+    /// What the caller may see of an event. Filters apply to the result, because they would reveal
+    /// the rest letter by letter. The action of an exec event contains the command's arguments.
+    pub(crate) fn visible(&self, mut event: Event) -> Option<Event> {
         const KINDS: [&str; 5] = ["container", "network", "node", "service", "task"];
-        self.role == UserRole::Admin
-            || KINDS.contains(&event.kind.as_str()) && !event.action.starts_with("exec")
+        const VIEW_KINDS: [&str; 2] = ["swarm", "volume"];
+        let (kind, may_view) = (event.kind.as_str(), self.role >= UserRole::View);
+        let is_visible = self.role == UserRole::Admin
+            || KINDS.contains(&kind) && !event.action.starts_with("exec")
+            || VIEW_KINDS.contains(&kind) && event.swarm && may_view;
+        // A container's attributes are its labels, which can have any name.
+        if event.swarm && !may_view {
+            event.attributes.remove(AUTHOR);
+        }
+        is_visible.then_some(event)
     }
 }
 
-/// Counts the refusals of a user, a unix socket, or all unknown clients of the TLS port.
+/// Counts the refusals of a user, a unix socket, or all unknown clients of a port.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Refusals(Arc<Mutex<Option<(Instant, u32)>>>);
 

@@ -13,6 +13,7 @@ mod images;
 mod labels;
 mod lookup;
 mod networks;
+mod page;
 mod plugins;
 mod release;
 mod swarm;
@@ -48,6 +49,7 @@ fn all() -> Routes {
         .merge(volumes::routes())
         .merge(plugins::routes())
         .merge(bans::routes())
+        .merge(page::routes())
 }
 
 async fn page_not_found(request: Request) -> ApiError {

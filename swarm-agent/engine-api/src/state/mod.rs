@@ -2,7 +2,11 @@
 
 pub(crate) mod event_bus;
 pub(crate) mod exec_store;
+mod matrix;
+pub(crate) mod page;
+pub(crate) mod polls;
 mod resolved_images;
+pub(crate) mod shared;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -29,8 +33,11 @@ pub struct Api {
     pub(crate) system: Arc<dyn System>,
     pub(crate) builder: Arc<dyn Builder>,
     pub(crate) plugins: Option<Arc<dyn Plugins>>,
+    pub(crate) page: Option<Arc<dyn page::Page>>,
     pub(crate) events: EventBus,
     pub(crate) execs: ExecStore,
+    pub(crate) matrix: matrix::MatrixPolls,
+    pub(crate) polls: polls::Polls,
     pub(crate) resolved_images: ResolvedImages,
     pub(crate) tls_address: Option<SocketAddr>,
 }
@@ -54,8 +61,11 @@ impl Api {
             system: host,
             builder,
             plugins: None,
+            page: None,
             events: EventBus::default(),
             execs: ExecStore::default(),
+            matrix: matrix::MatrixPolls::default(),
+            polls: polls::Polls::default(),
             resolved_images: ResolvedImages::default(),
             tls_address: None,
         }

@@ -8,13 +8,17 @@ use swarm_agent_engine_api::list_routes;
 use swarm_api::{
     bans::{BanInfo, BanList, BanRequest, BansChanged},
     swarm::{
+        page::{PageLink, PageLinkRequest, PageLogin, PageSession, SESSION_PATH},
+        problem::{Problem, Problems},
         service::{PlacedTasks, RefusedNodes, ServicePreview},
+        stats::{NodeUsage, ServiceUsage, TaskUsage},
         user::{UserCreated, UserInfo, UserRequest},
         volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove},
     },
     traffic::{
-        Connection, DropReport, Failure, MapDifference, NetworkProblem, NetworkTestReport,
-        PolicyTraffic, ProbeResult, ServiceTraffic, UntestedNode, Verification,
+        Connection, DropReport, Failure, LastNetworkTest, MapDifference, NetworkProblem,
+        NetworkTestReport, PolicyTraffic, ProbeResult, ServiceTraffic, UntestedNode, Verification,
+        matrix::{Edge, EdgeDrop, EdgeVerdict, Party, Rtt},
     },
 };
 
@@ -36,6 +40,8 @@ fn the_file_has_every_route_of_our_own_and_no_other() {
     let own = list_routes().into_iter();
     let own = own.filter(|route| OWN.iter().any(|start| route.path.starts_with(start)));
     let own = own.map(|route| (route.path, route.method.as_str().to_lowercase()));
+    // Only the page's port has these, before the router.
+    let own = own.chain(["post", "get", "delete"].map(|it| (SESSION_PATH.into(), it.into())));
     let file = file();
     let described = file["paths"].as_object().unwrap().iter();
     let described = described.flat_map(|(path, methods)| {
@@ -86,6 +92,9 @@ fn every_schema_has_the_members_of_its_type() {
         )+};
     }
     check_all!(
+        Edge EdgeDrop EdgeVerdict Party Rtt
+        LastNetworkTest NodeUsage Problem Problems ServiceUsage TaskUsage
+        PageLink PageLinkRequest PageLogin PageSession
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference
         NetworkProblem NetworkTestReport PlacedTasks PolicyTraffic ProbeResult RefusedNodes
         ServicePreview ServiceTraffic UntestedNode UserCreated UserInfo UserRequest Verification

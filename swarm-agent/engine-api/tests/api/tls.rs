@@ -32,7 +32,7 @@ async fn get(user: &User, path: &str) -> Response {
 }
 
 /// What the server has sent before it closed the connection.
-async fn until_closed(mut stream: impl AsyncRead + Unpin) -> String {
+pub(crate) async fn until_closed(mut stream: impl AsyncRead + Unpin) -> String {
     let mut bytes = Vec::new();
     let closed = timeout(2 * DEADLINE, stream.read_to_end(&mut bytes)).await;
     drop(closed.expect("the connection is still open"));

@@ -23,12 +23,13 @@ mod system;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod ui;
 mod user;
 mod volume;
 
 use std::future::ready;
 
-use self::common::{exec, files, health, labels, logs, prompt, prune, resolve, tasks, wait};
+use self::common::{exec, files, health, labels, logs, prompt, prune, resolve, stats, tasks, wait};
 use crate::app::App;
 use crate::client::Query;
 use crate::command::{Arguments, Command, Leaf, Node, Section};
@@ -251,6 +252,7 @@ const TOP_LEVEL: &[Command] = &[
         stack::COMMANDS,
     ),
     group("swarm", "Manage Swarm", Section::Swarm, swarm::COMMANDS),
+    ui::UI.section(Section::Swarm),
     group(
         "user",
         "Manage the users of the TLS port",
@@ -272,6 +274,7 @@ const TOP_LEVEL: &[Command] = &[
     inspect::INSPECT,
     image::RMI,
     system::EVENTS,
+    traffic::map::MAP,
     traffic::FLOWS,
     traffic::TOP,
     traffic::DROPS,

@@ -167,6 +167,8 @@ fn the_agents_container_is_replaced_and_no_connection_is_lost() {
     }
     let scale = || host.swarm(&["service", "scale", "web=2"]);
     wait::until("the new agent to start a task", CONVERGE_TIMEOUT, scale).unwrap();
+    // It fails without the page's files, which only the image has.
+    host.swarm(&["ui"]).unwrap();
     let logs = host.swarm(&["service", "logs", "--raw", "web"]).unwrap();
     assert_eq!(logs.matches("from the host").count(), 2, "{logs}");
     for load in loads {

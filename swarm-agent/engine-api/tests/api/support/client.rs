@@ -77,10 +77,10 @@ pub(crate) async fn exchange(
 ) -> Response {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
-    let mut request = Request::builder()
-        .method(method)
-        .uri(path)
-        .header("host", "docker");
+    let mut request = Request::builder().method(method).uri(path);
+    if !headers.iter().any(|(name, _)| *name == "host") {
+        request = request.header("host", "docker");
+    }
     for (name, value) in headers {
         request = request.header(*name, *value);
     }

@@ -401,6 +401,24 @@ impl ControlPlane for FakeControl {
             .boxed())
     }
 
+    async fn past_events(&self) -> Result<Vec<Event>> {
+        Ok(Vec::new())
+    }
+
+    async fn problems(&self) -> Result<Vec<control::Problem>> {
+        let state = self.0.lock();
+        if state.is_leaderless {
+            return Err(ControlError::no_leader());
+        }
+        let problem = |task: &Task| control::Problem {
+            id: task.service.to_string(),
+            cause: task.status.err.clone(),
+            public_cause: control::public_error(task),
+            ..control::Problem::default()
+        };
+        Ok(state.tasks.values().map(problem).collect())
+    }
+
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>> {
         let state = self.0.lock();
         let files = state.files.files().filter(|file| file.kind == kind);
@@ -480,7 +498,7 @@ impl ControlPlane for FakeControl {
     }
 
     async fn users(&self) -> Result<Vec<User>> {
-        Ok(Vec::new())
+        Ok(self.0.lock().users.clone())
     }
 
     async fn create_user(&self, spec: UserSpec, csr_pem: String) -> Result<(String, String)> {
@@ -528,6 +546,7 @@ impl ControlPlane for FakeControl {
                 vec![ReplyItem::Traffic(ServiceTraffic::default())],
                 CallFailure::NotConnected,
             ),
+            AgentRequest::Usage => (Vec::new(), CallFailure::Timeout),
             AgentRequest::Drops => (
                 vec![ReplyItem::Drops(DropReport::default())],
                 CallFailure::Unsupported,
@@ -536,6 +555,7 @@ impl ControlPlane for FakeControl {
                 vec![ReplyItem::Verification(Verification::default())],
                 CallFailure::Error("no assignments".to_owned()),
             ),
+            AgentRequest::Matrix(query) => (crate::matrix::reply(&query), CallFailure::Unsupported),
             AgentRequest::Policy
             | AgentRequest::Volumes { .. }
             | AgentRequest::FindImage { .. } => return Ok(Vec::new()),

@@ -11,7 +11,7 @@ pub(crate) mod world;
 use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use serde_json::{Value, json};
-use swarm_agent_engine_api::{Api, bind, serve, serve_read_only, serve_tls};
+use swarm_agent_engine_api::{Api, Bundle, bind, serve, serve_read_only, serve_tls};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -23,8 +23,9 @@ pub(crate) struct Engine {
     pub(crate) socket: PathBuf,
     pub(crate) read_only: PathBuf,
     pub(crate) tls: SocketAddr,
+    /// The prefix of the agent's binary, which has no web page at first.
+    pub(crate) directory: tempfile::TempDir,
     shutdown: CancellationToken,
-    _directory: tempfile::TempDir,
 }
 
 impl Engine {
@@ -38,6 +39,7 @@ impl Engine {
             Arc::new(FakeHost(world.clone())),
             Arc::new(fake_builder::NoBuilder),
         );
+        let api = api.with_page(Bundle::of(&directory.path().join("bin/swarm-agent")));
         let listener = bind(&socket).await.unwrap();
         let shutdown = CancellationToken::new();
         tokio::spawn(serve(listener, api.clone(), shutdown.clone()));
@@ -56,8 +58,8 @@ impl Engine {
             socket,
             read_only,
             tls,
+            directory,
             shutdown,
-            _directory: directory,
         }
     }
 }

@@ -63,6 +63,7 @@ pub(crate) struct State {
     pub(crate) containers_fail: bool,
     /// What users may do, by the fingerprints of their certificates.
     pub(crate) grants: BTreeMap<String, swarm_core::control::Grant>,
+    pub(crate) users: Vec<swarm_core::model::User>,
     /// No user can be checked.
     pub(crate) is_leaderless: bool,
     made: u64,

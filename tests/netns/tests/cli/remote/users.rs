@@ -13,7 +13,7 @@ use super::Laptop;
 const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/release.sh");
 
 /// Creates a user on the first manager, and makes it a context of the laptop.
-fn import(laptop: &Laptop<'_>, name: &str, flags: &str) -> String {
+pub(super) fn import(laptop: &Laptop<'_>, name: &str, flags: &str) -> String {
     let file = laptop.home.join(format!("{name}.tar"));
     let socket = laptop.swarm.manager().socket();
     let client = format!("swarm -H unix://{}", socket.display());
@@ -90,6 +90,7 @@ fn users_do_over_tls_what_their_roles_allow_until_they_are_removed() {
         laptop.fails(&token, "GET /swarm is not permitted for the role release");
     }
 
+    a_user_logs_in_to_the_page_until_its_removal(&laptop);
     a_removal_ends_an_open_terminal(&laptop);
     assert_audited(&swarm);
     a_demotion_ends_an_open_terminal(&laptop);
@@ -133,6 +134,38 @@ fn assert_audited(swarm: &Swarm) {
         assert!(log.lines().any(is_it), "{parts:?}\n{log}");
         assert!(!log.contains("planted"), "{log}");
     }
+}
+
+/// On an address other than loopback the page has TLS, with the certificate that `ui` has named.
+fn a_user_logs_in_to_the_page_until_its_removal(laptop: &Laptop<'_>) {
+    let origin = format!("https://{}:2378", laptop.swarm.lab.host(2).ip());
+    laptop.fails("swarm -c ci ui", "not permitted for the role release");
+    laptop.fails("swarm -c root ui --off --user ci", "conflicting options");
+    laptop.ok("swarm -c root user create jo --role release --service web");
+    let printed = laptop.ok("swarm -c root ui --user jo --listen 0.0.0.0:2378 2>&1");
+    let link = printed.lines().next().unwrap();
+    let token = link.strip_prefix(&format!("{origin}/#login=")).unwrap();
+    let shown = laptop.ok(&format!(
+        "openssl s_client -connect {} </dev/null 2>/dev/null | openssl x509 -outform DER | sha256sum",
+        origin.trim_start_matches("https://")
+    ));
+    assert!(printed.contains(&shown[..64]), "{printed}");
+    let curl = format!("curl -sSk --noproxy '*' -b jar -c jar -H 'Origin: {origin}' {origin}");
+    let login = format!("{curl}/swarm.v1/ui/session -d '{{\"Token\": \"{token}\"}}'");
+    let session: serde_json::Value = serde_json::from_str(&laptop.ok(&login)).unwrap();
+    let key = session["Key"].as_str().unwrap();
+    let get = |path: &str| laptop.ok(&format!("{curl}{path} -H 'X-Swarm-Key: {key}'"));
+    assert!(get("/").contains("<script"));
+    assert!(get("/services/web").contains("A=planted"));
+    assert!(get("/swarm").contains("not permitted for the role release"));
+    laptop.ok("swarm -c root user rm jo");
+    assert!(get("/services/web").contains("user jo has been removed"));
+    laptop.ok("swarm -c root ui --off");
+    laptop.fails(&curl, "curl: (7)");
+    let log = audit_log(laptop.swarm, 2);
+    let is_login = |it: &str| it.starts_with("done user=\"jo\"") && it.contains("/ui/session");
+    assert!(log.lines().any(is_login), "{log}");
+    assert!(!log.contains(token) && !log.contains(key), "{log}");
 }
 
 /// Opens a terminal on the second manager as `user`, and runs a command that must end it.

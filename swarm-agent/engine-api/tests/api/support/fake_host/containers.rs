@@ -92,13 +92,23 @@ impl Containers for FakeHost {
         let printed = stream::iter([(LogSource::Stdout, words)]);
         let input = request.attach_stdin.then_some(sender);
         let echo = ReceiverStream::new(receiver).map(|bytes| (LogSource::Stderr, bytes));
+        // The command `resize` also prints new sizes, and ends when it has printed twice.
+        let (resize, sizes) = mpsc::channel::<[u16; 2]>(8);
+        let sizes = ReceiverStream::new(sizes).map(|size| Bytes::from(format!("{size:?}")));
+        let sizes = sizes.map(|bytes| (LogSource::Stdout, bytes));
+        let is_resized = request.cmd[0] == "resize";
+        let output = if is_resized {
+            stream::select(echo, sizes).take(2).boxed()
+        } else {
+            printed.chain(echo).boxed()
+        };
         Ok(ExecSession {
             pid: 4712,
             detach: None,
-            output: printed.chain(echo).boxed(),
+            output,
             exit: std::future::ready(Some(3)).boxed(),
             input,
-            resize: None,
+            resize: is_resized.then_some(resize),
         })
     }
 

@@ -1,0 +1,56 @@
+//! The certificate of the page's port: the operator's, or one that the agent signs itself. That of
+//! the TLS port would not do, because it needs a user and a leader, and no browser trusts its root.
+
+use std::{error::Error, sync::Arc};
+
+use rustls::{
+    ServerConfig,
+    crypto::ring,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+};
+use sha2::{Digest as _, Sha256};
+use swarm_api::{HttpError, swarm::page::PageLinkRequest};
+use tokio_rustls::TlsAcceptor;
+
+pub(super) struct Certificate {
+    pub(super) acceptor: TlsAcceptor,
+    /// SHA-256 in hex, as browsers show it.
+    pub(super) fingerprint: String,
+    pub(super) is_self_signed: bool,
+}
+
+impl Certificate {
+    pub(super) fn of_operator(request: &PageLinkRequest) -> Result<Option<Self>, HttpError> {
+        if request.certificate.is_empty() && request.key.is_empty() {
+            return Ok(None);
+        }
+        let read = Self::from_pem(&request.certificate, &request.key, false).map(Some);
+        read.map_err(|error| HttpError::invalid(format!("cannot use the certificate: {error}")))
+    }
+
+    pub(super) fn self_signed(host: &str) -> Result<Self, HttpError> {
+        let signed = rcgen::generate_simple_self_signed([host.trim_matches(['[', ']']).to_owned()]);
+        let read = signed
+            .map_err(Into::into)
+            .and_then(|it| Self::from_pem(&it.cert.pem(), &it.signing_key.serialize_pem(), true));
+        read.map_err(|error| HttpError::new(500, format!("cannot make a certificate: {error}")))
+    }
+
+    fn from_pem(chain: &str, key: &str, is_self_signed: bool) -> Result<Self, Box<dyn Error>> {
+        let chain = CertificateDer::pem_slice_iter(chain.as_bytes());
+        let chain = chain.collect::<Result<Vec<_>, _>>()?;
+        let own = chain.first().ok_or("--tls-cert has no certificate")?;
+        let fingerprint = hex::encode(Sha256::digest(own));
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
+            .map_err(|_| "--tls-key has no unencrypted private key")?;
+        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(chain, key)?;
+        Ok(Self {
+            acceptor: Arc::new(config).into(),
+            fingerprint,
+            is_self_signed,
+        })
+    }
+}
