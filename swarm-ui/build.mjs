@@ -87,6 +87,11 @@ function pageOptions(directory) {
   };
 }
 
+/** What the browsers have and Node.js 18, which is Debian 12's and Ubuntu 24.04's, lacks. */
+const POLYFILLS = `
+Array.prototype.toSorted ??= function (compare) { return [...this].sort(compare); };
+Array.prototype.toReversed ??= function () { return [...this].reverse(); };`;
+
 async function buildTests() {
   const sources = readdirSync(join(ROOT, "src"), { recursive: true, encoding: "utf8" });
   const tests = sources.filter((path) => path.endsWith(".test.ts"));
@@ -98,6 +103,7 @@ async function buildTests() {
     bundle: true,
     format: "esm",
     platform: "node",
+    banner: { js: POLYFILLS },
     sourcemap: "inline",
   });
 }

@@ -55,6 +55,7 @@ fi
 /usr/libexec/swarm
 /usr/share/bash-completion/completions/*
 /usr/share/fish/vendor_completions.d/*
+/usr/share/swarm
 /usr/share/zsh/*/*
 %doc /usr/share/doc/swarm
 %doc /usr/share/man/*/*

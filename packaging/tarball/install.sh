@@ -23,6 +23,8 @@ install_files() {
         command -v "$tool" >/dev/null || fail "$tool is not installed: install it first"
     done
     umask 022
+    # The files of the web page have other names in each release.
+    rm -rf /usr/share/swarm
     find usr -type f | while read -r file; do
         mkdir -p "/${file%/*}"
         # Renamed into place: containerd may start the agent's binary as a log shim at any moment.
@@ -43,7 +45,7 @@ remove_files() {
     [ -x /usr/libexec/swarm/host-setup ] || fail "swarm is not installed"
     /usr/libexec/swarm/host-setup removing
     find usr -type f | while read -r file; do rm -f "/$file"; done
-    rm -rf /usr/share/doc/swarm /usr/libexec/swarm /etc/fail2ban/action.d/swarm.conf
+    rm -rf /usr/share/doc/swarm /usr/share/swarm /usr/libexec/swarm /etc/fail2ban/action.d/swarm.conf
     if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 }
 

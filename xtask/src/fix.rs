@@ -1,5 +1,5 @@
 //! `cargo xtask fix`: the only command that rewrites sources. Runs clippy's fixes, the formatter,
-//! the generator of the reference, and the fixes of spelling and TOML.
+//! the generator of the reference, and the fixes of spelling, TOML and the web page.
 
 use crate::{
     docs::reference,
@@ -20,5 +20,6 @@ pub(crate) fn run() -> anyhow::Result<()> {
     process::run(process::cargo().args(["fmt", "--all"]))?;
     reference::run()?;
     process::run(process::command("typos").arg("--write-changes"))?;
-    process::run(process::command("taplo").arg("format"))
+    process::run(process::command("taplo").arg("format"))?;
+    process::run(process::command("biome").args(["check", "--write"]))
 }

@@ -51,7 +51,7 @@ enum Command {
     Setup(setup::Options),
     /// Build the eBPF object, and print verified instructions and stack depth of each program
     Ebpf,
-    /// Build the eBPF object, the agent and the manager
+    /// Build the eBPF object, the agent, the manager and the web page
     Build(build::Options),
     /// Show a three-host swarm on this machine, command by command
     Demo(run::demo::Options),

@@ -40,6 +40,8 @@ fn every_format_installs_the_same_files() {
         "644 usr/share/bash-completion/completions/swarm-manager",
         "644 usr/share/doc/swarm/LICENSE-MIT",
         "644 usr/share/fish/vendor_completions.d/swarm-manager.fish",
+        "644 usr/share/swarm/ui/index.html",
+        "644 usr/share/swarm/ui/index.html.gz",
         "644 usr/share/zsh/vendor-completions/_swarm-manager",
         "755 usr/bin/swarm-agent",
         "755 usr/bin/swarm-manager",
@@ -48,6 +50,20 @@ fn every_format_installs_the_same_files() {
             all.iter().any(|file| file == expected),
             "{expected}: {all:#?}"
         );
+    }
+}
+
+#[test]
+fn the_installed_page_has_every_file_that_it_names() {
+    let root = installed(Format::Deb);
+    let page = root.read("usr/share/swarm/ui/index.html");
+    let named: Vec<_> = page
+        .split('"')
+        .filter(|it| it.contains("assets/"))
+        .collect();
+    assert!(named.len() >= 2, "{page}");
+    for file in named {
+        assert!(root.has(&format!("usr/share/swarm/ui/{file}")), "{file}");
     }
 }
 
@@ -134,11 +150,14 @@ fn the_notices_have_the_licence_of_each_linked_crate_and_of_no_other() {
         ("curve25519-dalek", "Redistributions in binary form"),
         ("aya-ebpf", "Permission is hereby granted"),
         ("redb", "Apache License"),
+        ("preact", "Jason Miller"),
+        ("@xterm/xterm", "The xterm.js authors"),
+        ("@dagrejs/graphlib", "Permission is hereby granted"),
     ] {
         let is_it = |it: &&str| it.contains(&format!("\n{name} v")) && it.contains(licence);
         assert!(sections.iter().any(is_it), "{name}");
     }
-    assert!(!notices.contains("\nproptest v"));
+    assert!(!notices.contains("\nproptest v") && !notices.contains("\nesbuild v"));
 }
 
 #[test]

@@ -61,6 +61,7 @@ fn installs_upgrades_and_removes(format: Format) -> Root {
         "usr/bin/swarm-agent",
         "usr/libexec/swarm",
         "usr/share/doc/swarm",
+        "usr/share/swarm",
     ] {
         assert!(!root.has(gone), "{gone}");
     }

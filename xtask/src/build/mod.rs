@@ -1,6 +1,7 @@
-//! `cargo xtask build`: the two binaries that a user copies to a host.
+//! `cargo xtask build`: the two binaries and the web page that a user copies to a host.
 
 pub(crate) mod commit;
+mod page;
 pub(crate) mod release;
 
 use std::{
@@ -10,7 +11,12 @@ use std::{
 
 use clap::Args;
 
-use crate::{phase::phase, process, setup, workspace};
+use crate::{
+    phase::phase,
+    process,
+    setup::{self, Need},
+    workspace,
+};
 
 /// The size of the target directory after a build.
 pub(crate) const SIZE_GIB: u64 = 4;
@@ -30,6 +36,8 @@ pub(crate) struct Options {
 pub(crate) struct Binaries {
     pub(crate) agent: PathBuf,
     pub(crate) manager: PathBuf,
+    /// Where that agent looks for the web page, which [`with_page`] puts there.
+    pub(crate) page: PathBuf,
 }
 
 impl Binaries {
@@ -37,6 +45,7 @@ impl Binaries {
         Self {
             agent: directory.join("swarm-agent"),
             manager: directory.join("swarm-manager"),
+            page: directory.join("swarm-ui"),
         }
     }
 
@@ -52,16 +61,17 @@ impl Binaries {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    setup::run(&[])?;
     let by = if options.release {
         Compiler::Optimising
     } else {
         Compiler::Plain
     };
     let binaries = if options.previous {
+        setup::run(&[])?;
         release::build(&release::previous()?)?
     } else {
-        build(by, &[])?
+        setup::run(&[Need::Page])?;
+        with_page(by, &[])?
     };
     println!(
         "{}\n{}",
@@ -86,6 +96,13 @@ impl Compiler {
             Self::Plain => "debug",
         }
     }
+}
+
+/// The same as [`build`], and the web page, which needs [`Need::Page`].
+pub(crate) fn with_page(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
+    let binaries = build(by, more)?;
+    page::build(&binaries)?;
+    Ok(binaries)
 }
 
 /// Builds the product and more crates beside it; everything needed must be installed.

@@ -1,5 +1,5 @@
 //! The agent's image as an OCI archive (OCI image specification 1.1, "Image Layout"): one layer
-//! with both binaries and the shared libraries of this machine that they need.
+//! with both binaries, the shared libraries of this machine that they need, and the web page.
 
 use std::{
     env::consts::ARCH,
@@ -67,6 +67,8 @@ fn layer(stage: &Stage, layout: &Path) -> anyhow::Result<(String, String)> {
             }
         }
     }
+    let page = stage.tree.join(tree::PAGE);
+    copy(&page.join("."), &root.join(tree::PAGE))?;
     for licence in ["copyright", "LICENSE-APACHE", "LICENSE-MIT", notices::FILE] {
         copy(
             &stage.tree.join(tree::MANUAL).join(licence),

@@ -33,7 +33,7 @@ pub(crate) struct Options {
     /// Pack unoptimised binaries, with little compression
     #[arg(long)]
     debug: bool,
-    /// Build nothing: pack the binaries in this directory
+    /// Build nothing: pack the binaries and the web page (swarm-ui/) in this directory
     #[arg(long, value_name = "DIRECTORY")]
     binaries: Option<PathBuf>,
     /// Write to this directory [default: target/dist]
@@ -48,10 +48,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         (Compiler::Optimising, Compression::Small)
     };
     let binaries = if let Some(directory) = &options.binaries {
+        // The notices need the licences of the page's libraries.
+        setup::page::ensure()?;
         Binaries::in_directory(&std::path::absolute(directory)?)
     } else {
-        setup::run(&[Need::Dist])?;
-        build::build(compiler, &[])?
+        setup::run(&[Need::Dist, Need::Page])?;
+        build::with_page(compiler, &[])?
     };
     let out = match &options.out {
         Some(out) => std::path::absolute(out)?,

@@ -1,17 +1,18 @@
-//! The notices of the crates that the binaries and the eBPF object link: every licence file that a
-//! crate ships, or the standard text from `packaging/licences` for one that ships none.
+//! The notices of the crates that the binaries and the eBPF object link, and of the web page's
+//! libraries: every licence file that one ships, or the standard text from `packaging/licences`
+//! for one that ships none.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt::Write as _,
     fs,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use anyhow::Context as _;
 use serde_json::Value;
 
-use crate::{crates, process, workspace};
+use crate::{crates, process, setup::page, workspace};
 
 pub(super) const FILE: &str = "THIRD-PARTY-NOTICES";
 
@@ -22,12 +23,15 @@ const SHIPPED: [(&str, &str); 3] = [
     ("swarm-ebpf", workspace::EBPF_TARGET),
 ];
 
-/// The content of [`FILE`]. A text that several crates share stands once.
+/// A heading, the directory of the source, and the SPDX expression of the licence.
+type Library = (String, PathBuf, String);
+
+/// The content of [`FILE`]. A text that several libraries share stands once.
 pub(super) fn text() -> anyhow::Result<String> {
     let linked = linked()?;
     let platforms = SHIPPED.map(|(_, target)| ["--filter-platform", target]);
     let metadata = crates::metadata(platforms.as_flattened())?;
-    let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    let mut libraries = of_page()?;
     for package in crates::items(&metadata["packages"]) {
         let field = |name: &str| crates::text(&package[name]);
         let name = format!("{} v{}", field("name"), field("version"));
@@ -38,7 +42,17 @@ pub(super) fn text() -> anyhow::Result<String> {
         for author in crates::items(&package["authors"]) {
             write!(heading, "\n    by {}", crates::text(author))?;
         }
-        for text in texts_of(package).with_context(|| format!("the licence of {name}"))? {
+        let manifest = Path::new(field("manifest_path"));
+        libraries.push((
+            heading,
+            manifest.with_file_name(""),
+            field("license").to_owned(),
+        ));
+    }
+    let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (heading, directory, licence) in libraries {
+        let texts = texts_of(&directory, &licence);
+        for text in texts.with_context(|| format!("the licence of {heading}"))? {
             users.entry(text).or_default().insert(heading.clone());
         }
     }
@@ -71,13 +85,27 @@ fn linked() -> anyhow::Result<BTreeSet<String>> {
     Ok(linked)
 }
 
-fn texts_of(package: &Value) -> anyhow::Result<Vec<String>> {
-    let manifest = Path::new(crates::text(&package["manifest_path"]));
-    let shipped = files_below(manifest.parent().context("a manifest is in a directory")?)?;
+/// The npm packages that the page's lock file has for more than development.
+fn of_page() -> anyhow::Result<Vec<Library>> {
+    let lock: Value =
+        serde_json::from_slice(&fs::read(page::directory().join("package-lock.json"))?)?;
+    let packages = lock["packages"].as_object().into_iter().flatten();
+    let bundled = packages.filter(|(_, package)| package["dev"] != true);
+    let libraries = bundled.filter_map(|(path, package)| {
+        let (_, name) = path.rsplit_once("node_modules/")?;
+        let [version, licence] = ["version", "license"].map(|it| crates::text(&package[it]));
+        let heading = format!("{name} v{version} ({licence}), from npm");
+        Some((heading, page::directory().join(path), licence.to_owned()))
+    });
+    Ok(libraries.collect())
+}
+
+fn texts_of(directory: &Path, licence: &str) -> anyhow::Result<Vec<String>> {
+    let shipped = files_below(directory).with_context(|| directory.display().to_string())?;
     if !shipped.is_empty() {
         return Ok(shipped);
     }
-    let words = crates::text(&package["license"]).split([' ', '/', '(', ')']);
+    let words = licence.split([' ', '/', '(', ')']);
     let licences = words.filter(|word| !["", "OR", "AND"].contains(word));
     licences.map(standard_text).collect()
 }
@@ -106,5 +134,5 @@ fn standard_text(licence: &str) -> anyhow::Result<String> {
         other => format!("packaging/licences/{other}"),
     };
     fs::read_to_string(workspace::root().join(&path))
-        .with_context(|| format!("the crate ships no text of {licence}: add {path}"))
+        .with_context(|| format!("the library ships no text of {licence}: add {path}"))
 }

@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use anyhow::Context as _;
+
 use super::{copy, man, notices, write};
 use crate::{build::Binaries, process, workspace};
 
@@ -38,6 +40,8 @@ const COPIED: &[(&str, &str)] = &[
 ];
 
 pub(super) const MANUAL: &str = "usr/share/doc/swarm";
+/// Where an agent in `usr/bin` finds the web page.
+pub(super) const PAGE: &str = "usr/share/swarm/ui";
 
 /// Where each shell looks for completions. Debian's zsh and the others' differ.
 const COMPLETIONS: [(&str, &str); 4] = [
@@ -52,6 +56,8 @@ pub(super) fn stage(binaries: &Binaries, tree: &Path) -> anyhow::Result<()> {
     for (from, to) in COPIED {
         copy(&workspace::root().join(from), &tree.join(to))?;
     }
+    copy(&binaries.page.join("."), &tree.join(PAGE))
+        .context("the web page is missing: `cargo xtask build` puts it beside the binaries")?;
     write(&tree.join(MANUAL).join(notices::FILE), &notices::text()?)?;
     fs::create_dir_all(tree.join("usr/bin"))?;
     let [agent, manager] = binaries_in(tree);

@@ -17,7 +17,7 @@ pub(crate) const PACKAGE: &str = "swarm-testkit";
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Leave the swarm running and say how to play with it
+    /// Leave the swarm running, with an application, and print a link to the page
     #[arg(long)]
     keep: bool,
     /// Take down a swarm that an earlier --keep left running
@@ -33,8 +33,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     } else {
         machine::check(build::SIZE_GIB)?;
         println!("On two cores the first build takes about 9 minutes, and the demo half a minute.");
-        setup::run_and_start_building(&[Need::Lab])?;
-        let binaries = build::build(Compiler::Plain, &[PACKAGE])?;
+        // Only a swarm that stays has a use for the web page.
+        let binaries = if options.keep {
+            setup::run_and_start_building(&[Need::Lab, Need::Page])?;
+            build::with_page(Compiler::Plain, &[PACKAGE])?
+        } else {
+            setup::run_and_start_building(&[Need::Lab])?;
+            build::build(Compiler::Plain, &[PACKAGE])?
+        };
         arguments.extend(["--agent".into(), binaries.agent.into()]);
         arguments.extend(["--manager".into(), binaries.manager.into()]);
     }

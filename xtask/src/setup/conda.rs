@@ -11,7 +11,7 @@ use crate::{process, workspace};
 /// A package, its version, its binary, and the name under which that is on the search path.
 pub(super) type Package = [&'static str; 4];
 
-const NODE: Package = ["nodejs", "22.21.1", "node", "node"];
+pub(super) const NODE: Package = ["nodejs", "22.21.1", "node", "node"];
 
 #[rustfmt::skip]
 const TOOLS: &[(Need, Package)] = &[
@@ -20,6 +20,7 @@ const TOOLS: &[(Need, Package)] = &[
     (Need::ThirdParty, ["docker-compose", "2.40.1", "docker-compose", "compose-new"]),
     (Need::ThirdParty, plain("traefik", "3.7.1")),
     (Need::ThirdParty, NODE),
+    (Need::Browser, NODE),
     (Need::Lint, plain("actionlint", "1.7.12")),
     (Need::Lint, plain("biome", "2.4.10")),
     (Need::Lint, plain("cargo-deny", "0.19.0")),
@@ -49,10 +50,10 @@ fn missing(needs: &[Need]) -> Vec<Package> {
         binary.is_some_and(|binary| binary.starts_with(prefix(name, version)))
     };
     let needed = TOOLS.iter().filter(|(need, _)| needs.contains(need));
-    needed
-        .map(|(_, package)| *package)
-        .filter(|it| !is_kept(it))
-        .collect()
+    let mut packages: Vec<_> = needed.map(|(_, package)| *package).collect();
+    packages.retain(|it| !is_kept(it));
+    packages.dedup();
+    packages
 }
 
 pub(super) fn is_available() -> bool {

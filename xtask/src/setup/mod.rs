@@ -9,6 +9,7 @@ pub(crate) mod machine;
 mod nextest;
 mod npm;
 mod packages;
+pub(crate) mod page;
 mod python;
 mod rust_src;
 pub(crate) mod third_party;
@@ -24,6 +25,8 @@ use crate::{phase::phase, process};
 pub(crate) enum Need {
     /// Compiling, also with plain cargo and rust-analyzer; always included
     Build,
+    /// Building, checking and unit-testing the web page
+    Page,
     /// Making the packages
     Dist,
     /// Hosts in network namespaces, as in the demo
@@ -34,6 +37,8 @@ pub(crate) enum Need {
     Test,
     /// The tests with third-party programs, beside those of `test`
     ThirdParty,
+    /// The test of the web page in a browser
+    Browser,
     /// `cargo xtask verify`
     Lint,
 }
@@ -86,6 +91,7 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
     for need in needs {
         match need {
             Need::Build => rust_src::ensure()?,
+            Need::Page => page::ensure()?,
             Need::Lab => bpftool::ensure()?,
             Need::ThirdParty => {
                 third_party::ensure()?;
@@ -93,7 +99,7 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
                 npm::ensure()?;
             }
             Need::Lint => rust_src::ensure_arm64()?,
-            Need::Dist | Need::Nextest | Need::Test => {}
+            Need::Dist | Need::Nextest | Need::Test | Need::Browser => {}
         }
     }
     Ok(())

@@ -47,6 +47,7 @@ const TOOLS: &[Tool] = &[
     (Need::ThirdParty, "openssl", Install("openssl"), "a server's certificate"),
     (Need::ThirdParty, "ssh", Install("openssh-client"), "clients on another machine"),
     (Need::ThirdParty, "groff", Install("groff-base"), "checking the man pages"),
+    (Need::Browser, "chromium", Install("chromium fonts-inter fonts-liberation"), "testing the web page"),
     (Need::Lint, "git", Install("git"), "listing the sources"),
     (Need::Lint, "shellcheck", Install("shellcheck"), "checking shell scripts"),
     (Need::Lint, "aarch64-linux-gnu-gcc", Install("gcc-aarch64-linux-gnu libc6-dev-arm64-cross"), "checking the code for arm64"),

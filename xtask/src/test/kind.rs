@@ -22,7 +22,7 @@ pub(super) enum Kind {
     Main,
     /// What CI adds to main: the rest of netns, third-party programs, the upgrade, packages, lints
     Full,
-    /// The tests of the crates themselves, and packets through the programs on the host
+    /// The tests of the crates and of the web page, and packets through the programs on the host
     Unit,
     /// All tests on whole hosts in network namespaces
     Netns,
@@ -79,16 +79,17 @@ impl Kind {
     pub(super) const fn needs(self) -> &'static [Need] {
         match self {
             Self::Sim => &[Need::Nextest],
-            Self::Lint => &[Need::Lint],
-            Self::Main | Self::Unit | Self::Bpf | Self::Kernels | Self::Containerd => {
-                &[Need::Nextest, Need::Lab, Need::Test]
-            }
+            Self::Lint => &[Need::Lint, Need::Page],
+            Self::Main | Self::Unit => &[Need::Nextest, Need::Lab, Need::Test, Need::Page],
+            Self::Bpf | Self::Kernels | Self::Containerd => &[Need::Nextest, Need::Lab, Need::Test],
             Self::Netns | Self::Machines => &[
                 Need::Nextest,
                 Need::Lab,
                 Need::Test,
                 Need::ThirdParty,
                 Need::Dist,
+                Need::Page,
+                Need::Browser,
             ],
             Self::Full => &[
                 Need::Nextest,
@@ -96,6 +97,8 @@ impl Kind {
                 Need::Test,
                 Need::ThirdParty,
                 Need::Dist,
+                Need::Page,
+                Need::Browser,
                 Need::Lint,
             ],
         }

@@ -27,7 +27,7 @@ pub(super) fn run() -> anyhow::Result<()> {
     }
     let image = phase("base image", base_image)?;
     let previous = release::build(TARBALL_RELEASE)?;
-    let deb = dist::deb(&build::build(Compiler::Optimising, &[])?)?;
+    let deb = dist::deb(&build::with_page(Compiler::Optimising, &[])?)?;
     build::build(Compiler::Plain, &["swarm-tests-machines"])?;
     process::run(
         process::command(workspace::target().join("debug/swarm-machines"))

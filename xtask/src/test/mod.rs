@@ -18,7 +18,7 @@ use crate::{
     dist,
     phase::{phase, since},
     process,
-    setup::{self, Need, machine},
+    setup::{self, Need, machine, page},
     verify,
 };
 
@@ -53,6 +53,12 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             ),
             Kind::Containerd => containerd::run(&mut command(*kind, options)?),
             Kind::Full if options.arguments.is_empty() => beside_lints(command(*kind, options)?),
+            Kind::Main | Kind::Unit if options.arguments.is_empty() => {
+                phase("tests of the web page", || {
+                    process::output(&mut page::npm("test"))
+                })?;
+                passes(command(*kind, options)?)
+            }
             Kind::Main | Kind::Full | Kind::Unit | Kind::Netns | Kind::Bpf | Kind::Sim => {
                 passes(command(*kind, options)?)
             }
@@ -113,7 +119,7 @@ fn command(kind: Kind, options: &Options) -> anyhow::Result<Command> {
     if !kind.builds("swarm-tests-netns") {
         return Ok(tests);
     }
-    let binaries = build::build(Compiler::Plain, &[])?;
+    let binaries = build::with_page(Compiler::Plain, &[])?;
     tests
         .env("SWARM_AGENT", &binaries.agent)
         .env("SWARM_MANAGER", &binaries.manager);

@@ -15,11 +15,11 @@ use crate::{
     crates,
     docs::reference,
     ebpf, process,
-    setup::{self, Need},
+    setup::{self, Need, page},
 };
 
 pub(crate) fn run() -> anyhow::Result<()> {
-    setup::run(&[Need::Lint])?;
+    setup::run(&[Need::Lint, Need::Page])?;
     let agent = build::build(Compiler::Plain, &[])?.agent;
     let outcomes = [
         ("formatting", tool("cargo fmt --all --check")?),
@@ -35,7 +35,14 @@ pub(crate) fn run() -> anyhow::Result<()> {
             "shell scripts",
             passes(process::command("shellcheck").args(shell_scripts()?))?,
         ),
-        ("JavaScript", tool("biome ci --error-on-warnings")?),
+        (
+            "JavaScript, TypeScript",
+            tool("biome ci --error-on-warnings")?,
+        ),
+        (
+            "types of the web page",
+            passes(&mut page::npm("run --silent check"))?,
+        ),
         ("Python", tool("ruff check --no-cache")?),
         ("Python formatting", tool("ruff format --check --no-cache")?),
         ("shared builds", shared_builds::check()?),
