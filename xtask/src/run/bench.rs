@@ -34,7 +34,7 @@ const MEASURING: [&str; 8] = [
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
-    /// netkit, bans, encrypted, failover, raft, control, no-loss, import, volume, scale; or chart, which
+    /// netkit, bans, encrypted, failover, raft, control, no-loss, import, volume, scale, page; or chart, which
     /// draws docs/performance.svg
     name: String,
     /// The files of earlier runs with --json (chart)
@@ -90,10 +90,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     setup::run(&[Need::Lab, Need::Test])?;
     // The clients and simulated agents share the CPUs with what they measure, so they are compiled
     // in the same way. `swarm-tests-netns` has the server of `no-loss`.
-    let binaries = build::build(
-        options.compiler(),
-        &["swarm-tests-bench", "swarm-tests-netns"],
-    )?;
+    let packages = ["swarm-tests-bench", "swarm-tests-netns"];
+    let binaries = if options.name == "page" {
+        setup::run(&[Need::Page, Need::Browser])?;
+        build::with_page(options.compiler(), &packages)?
+    } else {
+        build::build(options.compiler(), &packages)?
+    };
     let program = binaries.agent.with_file_name("swarm-bench");
     if ["datapath", "docker"].contains(&options.name.as_str()) {
         ensure_load_generators()?;
