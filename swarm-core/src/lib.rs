@@ -14,10 +14,10 @@
 //! | layer | modules |
 //! |---|---|
 //! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_plugins`, `network_test`, `host_check`, `host_firewall`, `local_images`, `secret_drivers` |
-//! | requests and sessions | `control`, `dispatch`, `agent_call` |
+//! | requests and sessions | `author`, `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `drivers`, `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
-//! | helpers | `bans`, `standalone`, `template`, `limits`, `network_options`, `sub_interface`, `image_reference`, `byte_size`, `go_duration`, `spelling`, `error` |
+//! | helpers | `bans`, `matrix`, `standalone`, `template`, `limits`, `network_options`, `sub_interface`, `image_reference`, `byte_size`, `go_duration`, `spelling`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -28,6 +28,7 @@ extern crate std;
 
 pub mod agent_call;
 pub mod allocator;
+pub mod author;
 pub mod autolock;
 pub mod bans;
 pub mod byte_size;
@@ -52,6 +53,7 @@ pub mod limits;
 pub mod local_images;
 pub mod log_compaction;
 pub mod logs;
+pub mod matrix;
 pub mod model;
 pub mod network_encryption;
 pub mod network_options;

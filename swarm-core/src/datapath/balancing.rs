@@ -13,6 +13,7 @@ use super::{
     facts::{LocalInterface, Owner},
     maglev::Weighting,
     numbers::numbers,
+    party,
     view::View,
 };
 use crate::{
@@ -155,6 +156,7 @@ fn vips(
     // The packet path rejects new connections to a removed service.
     let is_per_packet = service.per_packet || service.removed;
     let flags = by_client(&service.labels) | if is_per_packet { PER_PACKET } else { 0 };
+    let party = party::of_service(&service.id);
     for vip in virtual_ips {
         let entry = tables.get(&Balanced::Service(&service.id, &vip.network));
         let (Some(network), Some(table)) = (view.allocations.get(&vip.network), entry) else {
@@ -171,6 +173,7 @@ fn vips(
                 service: table.number,
                 backend_count: 0,
                 flags,
+                party,
             });
         }
     }

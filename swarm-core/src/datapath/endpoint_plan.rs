@@ -10,13 +10,14 @@ use swarm_common::{
     maps::{
         ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED, EndpointKey,
         EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue, LOCAL_VNI,
-        NET_ADMIN, PEER_NODES, PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
+        NET_ADMIN, PARTY_UNKNOWN, PEER_NODES, PEER_UNKNOWN, ROUTER, SourceKey, SourceValue,
     },
 };
 
 use super::{
     desired::{DesiredMaps, flag},
     facts::{LocalInterface, Owner},
+    party,
     policy::Scope,
     view::View,
 };
@@ -68,6 +69,17 @@ fn policies(view: &View<'_>, interface: &LocalInterface) -> [u32; 3] {
     ]
 }
 
+/// Who an owner is in the traffic matrix.
+fn party_of(view: &View<'_>, owner: &Owner) -> u32 {
+    match owner {
+        Owner::Host | Owner::Gateway => party::of_node(&view.facts.node),
+        Owner::Container(id) => party::of_container(id),
+        Owner::Task(id) => {
+            (view.tasks.get(id)).map_or(PARTY_UNKNOWN, |task| party::of_service(&task.service))
+        }
+    }
+}
+
 /// Whether a task is on a network that keeps its members apart.
 fn is_isolated(view: &View<'_>, owner: &Owner) -> bool {
     let Owner::Task(id) = owner else {
@@ -107,7 +119,7 @@ pub(super) fn local_endpoint(
     let addr = Addr::from(interface.address);
     let chosen = interface.standalone.as_ref().and_then(|own| own.mac);
     let mac = chosen.unwrap_or_else(|| mac::of(interface.address.octets()));
-    let ifindex = interface.ifindex;
+    let (ifindex, party) = (interface.ifindex, party_of(view, &interface.owner));
     let endpoint = EndpointValue {
         ifindex,
         flags: flags
@@ -116,6 +128,7 @@ pub(super) fn local_endpoint(
             | family(interface.address),
         mac,
         identity,
+        party,
         other: interface.ipv6.map_or(Addr::NONE, |it| it.address.into()),
         ..EndpointValue::default()
     };
@@ -132,6 +145,7 @@ pub(super) fn local_endpoint(
         mac,
         name_be: addr.to_be32(),
         identity,
+        party,
         policy,
         egress_policy,
         netns_id: interface.netns_id.unwrap_or(u32::MAX),
@@ -183,6 +197,7 @@ pub(super) fn remote_endpoint(
             true => PEER_UNKNOWN,
             false => identity,
         },
+        party: party::of_endpoint(endpoint),
         other: ipv6.map_or(Addr::NONE, |it| it.address.into()),
         ..EndpointValue::default()
     }

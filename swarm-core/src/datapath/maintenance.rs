@@ -2,6 +2,8 @@
 
 use core::time::Duration;
 
+use crate::matrix::SAMPLE_PERIOD;
+
 /// The interval of the garbage collection of conntrack entries.
 const SWEEP_PERIOD: Duration = Duration::from_secs(30);
 /// The least time between two sweeps. Each walks all buckets of the maps, for milliseconds.
@@ -19,6 +21,8 @@ pub enum MaintenanceJob {
     Verify,
     /// Report the backends that the programs have ejected.
     ReportEjections,
+    /// End a sample of the traffic matrix, and free its idle edges.
+    SampleTraffic,
 }
 
 /// When each job is due next. Moments are given as the time since the agent has started.
@@ -29,6 +33,7 @@ pub struct MaintenanceSchedule {
     sweep_at: Duration,
     verify_at: Duration,
     ejections_at: Duration,
+    sample_at: Duration,
 }
 
 impl MaintenanceSchedule {
@@ -40,6 +45,7 @@ impl MaintenanceSchedule {
             sweep_at: now + SWEEP_PERIOD,
             verify_at: now + verify_period,
             ejections_at: now + EJECTIONS_PERIOD,
+            sample_at: now + SAMPLE_PERIOD,
         }
     }
 
@@ -51,7 +57,7 @@ impl MaintenanceSchedule {
     /// How long there is nothing to do.
     pub fn until_due(&self, now: Duration) -> Duration {
         let next = self.sweep_at.min(self.verify_at).min(self.ejections_at);
-        next.saturating_sub(now)
+        next.min(self.sample_at).saturating_sub(now)
     }
 
     /// A job that is due. It counts as done, and is due again after its period, however late it
@@ -66,6 +72,9 @@ impl MaintenanceSchedule {
         } else if self.ejections_at <= now {
             self.ejections_at = now + EJECTIONS_PERIOD;
             Some(MaintenanceJob::ReportEjections)
+        } else if self.sample_at <= now {
+            self.sample_at = now + SAMPLE_PERIOD;
+            Some(MaintenanceJob::SampleTraffic)
         } else {
             None
         }
@@ -104,6 +113,8 @@ mod tests {
         let all = done.len();
         done.retain(|(_, job)| *job != MaintenanceJob::ReportEjections);
         assert_eq!(all - done.len(), 60);
+        done.retain(|(_, job)| *job != MaintenanceJob::SampleTraffic);
+        assert_eq!(all - done.len(), 60 + 12);
         let expected = [
             (30, MaintenanceJob::SweepFlows),
             (60, MaintenanceJob::SweepFlows),
@@ -118,6 +129,7 @@ mod tests {
         assert_eq!(schedule.due(now), Some(MaintenanceJob::SweepFlows));
         assert_eq!(schedule.due(now), Some(MaintenanceJob::Verify));
         assert_eq!(schedule.due(now), Some(MaintenanceJob::ReportEjections));
+        assert_eq!(schedule.due(now), Some(MaintenanceJob::SampleTraffic));
         assert_eq!(schedule.due(now), None);
     }
 }

@@ -5,6 +5,7 @@ mod balancing;
 mod bypassed;
 mod desired;
 mod diff;
+mod edges;
 mod ejections;
 mod endpoint;
 mod endpoint_plan;
@@ -14,6 +15,7 @@ mod maglev;
 mod maintenance;
 mod names;
 mod numbers;
+mod party;
 mod plan;
 mod policy;
 mod socket_lb;
@@ -24,6 +26,7 @@ mod view;
 pub use bypassed::{HostRules, RoutingRule, RuleInput};
 pub use desired::DesiredMaps;
 pub use diff::{MapDelta, diff};
+pub use edges::{EdgeReader, EdgeReading, IdleEdges, edge_quotas};
 pub use ejections::ejected_tasks;
 pub use endpoint::{
     EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface, link_local,

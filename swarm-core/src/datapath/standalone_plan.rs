@@ -24,6 +24,7 @@ use crate::{
         endpoint::host_link,
         endpoint_plan::local_endpoint,
         facts::{LocalInterface, Owner, StandaloneSettings},
+        party,
         view::View,
     },
     hash::mix,
@@ -185,6 +186,7 @@ pub(super) fn plan_ports(
                     },
                 allow_list: allow_list(settings.allowed.sources_of(port)),
                 policy: 0,
+                party: party::of_container(interface.owner.name()),
             };
             if let Some(address) = port.host_address.filter(|it| !it.is_unspecified()) {
                 // An entry without a service keeps the port from masqueraded flows.

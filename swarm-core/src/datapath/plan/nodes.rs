@@ -11,11 +11,13 @@ use swarm_common::{
 
 use crate::datapath::{
     desired::{DesiredMaps, flag, port_key},
+    party,
     policy::Scope,
     view::View,
 };
 use crate::{
     dispatch::Peer,
+    id::ServiceId,
     model::{PortConfig, PublishMode},
 };
 
@@ -25,7 +27,7 @@ pub(super) fn plan_nodes(view: &View<'_>, maps: &mut DesiredMaps) {
         let policy = (view.policies).number(Scope::Incoming(Some(&service.id), view.ingress));
         let ports = service.ports.iter();
         for port in ports.filter(|it| policy != 0 && it.publish_mode == PublishMode::Ingress) {
-            add_port(Addr::NONE, port, policy, maps);
+            add_port(Addr::NONE, &service.id, port, policy, maps);
         }
     }
     let has_mesh_policy = !maps.nodes.is_empty();
@@ -53,17 +55,24 @@ fn add_node(view: &View<'_>, node: &Peer, is_protected: bool, maps: &mut Desired
         };
         let value = NodeValue {
             flags,
+            party: party::of_node(&node.node),
             ..NodeValue::default()
         };
         maps.nodes.entry(key).or_insert(value);
         for protected in &node.protected_ports {
             let policy = (view.policies).number(Scope::Incoming(Some(&protected.service), None));
-            add_port(addr, &protected.port, policy, maps);
+            add_port(addr, &protected.service, &protected.port, policy, maps);
         }
     }
 }
 
-fn add_port(addr: Addr, port: &PortConfig, policy: u32, maps: &mut DesiredMaps) {
+fn add_port(
+    addr: Addr,
+    service: &ServiceId,
+    port: &PortConfig,
+    policy: u32,
+    maps: &mut DesiredMaps,
+) {
     let Some(published) = port_key(port.protocol, port.published_port).filter(|_| policy != 0)
     else {
         return;
@@ -79,6 +88,7 @@ fn add_port(addr: Addr, port: &PortConfig, policy: u32, maps: &mut DesiredMaps) 
     };
     let value = NodeValue {
         policy,
+        party: party::of_service(service),
         target_port_be: port.target_port.to_be(),
         ..NodeValue::default()
     };

@@ -20,6 +20,7 @@ use crate::datapath::{
     desired::{DesiredMaps, flag, port_key},
     facts::Owner,
     numbers::{LISTS, numbers_in},
+    party,
     policy::Scope,
     standalone_plan,
     view::View,
@@ -99,6 +100,7 @@ impl Planner<'_, '_> {
         let is_direct = rules.as_ref().is_some_and(|rules| rules.direct);
         let shared = PublishedValue {
             service: number,
+            party: party::of_service(&service.id),
             backend_count: u32::from(!is_former),
             flags: by_client(labels) | flag(is_direct, DSR),
             policy: view
@@ -121,6 +123,7 @@ impl Planner<'_, '_> {
         };
         let shared = PublishedValue {
             service: table.number,
+            party: party::of_service(&service.id),
             backend_count: 1,
             flags: HOST_MODE,
             policy: (view.policies).number(Scope::Incoming(Some(&task.service), None)),

@@ -1,6 +1,7 @@
 //! The policies of a node, with the numbers by which the programs know them and their peers. All of
 //! it follows from the assignments, so reports can turn the numbers back into names.
 
+mod edges;
 mod entries;
 mod report;
 #[cfg(test)]
@@ -11,7 +12,7 @@ use core::ops::RangeInclusive;
 
 use swarm_common::maps::{FIRST_PEER, PEER_UNKNOWN, RULE_AUDITED};
 
-pub(super) use self::entries::plan_policies;
+pub(super) use self::{edges::End, entries::plan_policies};
 use super::numbers::{LISTS, numbers_in};
 use crate::{
     dispatch::{self, Assignment, Assignments, ServiceInfo},

@@ -36,7 +36,7 @@ impl Policies<'_> {
         owner.map(|it| it.name.into()).unwrap_or_default()
     }
 
-    fn with_number(&self, number: u32) -> Option<(Scope<'_>, &Policy)> {
+    pub(super) fn with_number(&self, number: u32) -> Option<(Scope<'_>, &Policy)> {
         let mut all = self.numbered.iter();
         let (scope, (_, policy)) = all.find(|(_, (own, _))| *own == number)?;
         Some((*scope, policy))
