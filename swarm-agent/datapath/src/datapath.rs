@@ -16,7 +16,7 @@ use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::conntrack::timeout::Expiry;
 use swarm_common::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
 use swarm_core::bans::BanPlan;
-use swarm_core::datapath::{DesiredMaps, Nic, delays_drain};
+use swarm_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
 
 use crate::bpf::{bpffs, syscall};
 use crate::conntrack::half_open;
@@ -384,6 +384,20 @@ impl DataPath {
     /// What the programs have counted since the maps were made.
     pub fn counters(&self) -> Result<Counters, DataPathError> {
         Ok(self.maps.counters()?)
+    }
+
+    /// The counters of the traffic matrix.
+    pub fn edges(&self) -> Result<EdgeReading, DataPathError> {
+        Ok(self.maps.edges()?)
+    }
+
+    /// Frees entries of the traffic matrix. `removed` gets their final values, also after a failure.
+    pub fn remove_edges(
+        &mut self,
+        idle: &IdleEdges,
+        removed: &mut EdgeReading,
+    ) -> Result<(), DataPathError> {
+        Ok(self.maps.remove_edges(idle, removed)?)
     }
 
     /// The backends that the programs have ejected.

@@ -19,6 +19,7 @@ const BPF_MAP_UPDATE_ELEM: libc::c_long = 2;
 const BPF_MAP_DELETE_ELEM: libc::c_long = 3;
 const BPF_MAP_GET_NEXT_KEY: libc::c_long = 4;
 const BPF_OBJ_GET: libc::c_long = 7;
+const BPF_MAP_LOOKUP_AND_DELETE_ELEM: libc::c_long = 21;
 const BPF_MAP_LOOKUP_BATCH: libc::c_long = 24;
 const BPF_MAP_DELETE_BATCH: libc::c_long = 27;
 const BPF_LINK_UPDATE: libc::c_long = 29;
@@ -127,6 +128,21 @@ pub(crate) fn update<K: Pod, V: Pod>(map: BorrowedFd<'_>, key: &K, value: &V) ->
 /// Removes an entry; a missing one is fine.
 pub(crate) fn delete<K: Pod>(map: BorrowedFd<'_>, key: &K) -> io::Result<()> {
     on_entry(BPF_MAP_DELETE_ELEM, map, key, ptr::null::<()>()).map(drop)
+}
+
+/// Removes an entry of a per-CPU hash map, and returns the value that it had on each CPU at that
+/// moment. Those of a missing entry are the default. Kernel 5.14.
+pub(crate) fn take_per_cpu<K: Pod, V: Pod + Default>(
+    map: BorrowedFd<'_>,
+    key: &K,
+) -> io::Result<Vec<V>> {
+    // The kernel rounds the size of each value up to 8 bytes.
+    const { assert!(size_of::<V>().is_multiple_of(8)) };
+    let cpus = aya::util::nr_cpus().map_err(|(_, error)| error)?;
+    let mut values = vec![V::default(); cpus];
+    let place = values.as_mut_ptr().cast_const();
+    on_entry(BPF_MAP_LOOKUP_AND_DELETE_ELEM, map, key, place)?;
+    Ok(values)
 }
 
 /// All entries of a hash map or a trie, one by one.

@@ -82,5 +82,13 @@ pub(crate) fn read(maps: &KernelMaps) -> Result<UsageTable, StoreError> {
             evicted: maps.evicted(map, entries)?,
         });
     }
+    for (map, entries, capacity) in maps.edge_usage()? {
+        usage.push(MapUsage {
+            map,
+            entries,
+            capacity,
+            evicted: None,
+        });
+    }
     Ok(UsageTable(usage))
 }

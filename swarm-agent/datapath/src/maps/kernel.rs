@@ -49,7 +49,7 @@ impl KernelMaps {
             .map_err(failed(name, "open"))
     }
 
-    fn map(&self, name: &'static str) -> Result<&Map, StoreError> {
+    pub(super) fn map(&self, name: &'static str) -> Result<&Map, StoreError> {
         self.maps.get(name).ok_or_else(|| missing(name))
     }
 
@@ -136,7 +136,10 @@ impl KernelMaps {
             .transpose()
     }
 
-    fn per_cpu<V: Pod>(&self, name: &'static str) -> Result<PerCpuArray<&MapData, V>, StoreError> {
+    pub(super) fn per_cpu<V: Pod>(
+        &self,
+        name: &'static str,
+    ) -> Result<PerCpuArray<&MapData, V>, StoreError> {
         PerCpuArray::try_from(self.map(name)?).map_err(failed(name, "open"))
     }
 
@@ -314,7 +317,7 @@ pub(super) fn absent_is_fine(removed: Result<(), MapError>) -> Result<(), MapErr
     }
 }
 
-fn missing(map: &'static str) -> StoreError {
+pub(super) fn missing(map: &'static str) -> StoreError {
     StoreError {
         map,
         action: "find",

@@ -5,6 +5,7 @@ pub(crate) mod announcements;
 pub(crate) mod bans;
 mod copies;
 pub(crate) mod counters;
+mod edges;
 #[cfg(test)]
 pub(crate) mod failing;
 #[cfg(test)]

@@ -69,7 +69,7 @@ fn plan(backends: &[u8]) -> DesiredMaps {
         let value = ServiceValue {
             service: 9,
             backend_count: 1,
-            flags: 0,
+            ..ServiceValue::default()
         };
         maps.services.insert(key, value);
     }

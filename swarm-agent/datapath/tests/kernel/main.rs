@@ -6,6 +6,7 @@
     reason = "a failed step of a test must name its line"
 )]
 
+mod edges;
 mod full_maps;
 mod host;
 mod maps;

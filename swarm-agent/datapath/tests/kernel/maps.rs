@@ -36,7 +36,7 @@ fn full_plan() -> DesiredMaps {
         ServiceValue {
             service: 9,
             backend_count: 2,
-            flags: 0,
+            ..ServiceValue::default()
         },
     );
     maps.backends.insert(
