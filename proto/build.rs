@@ -7,7 +7,7 @@ mod conversions;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 12] = [
+    const FILES: [&str; 13] = [
         "swarm/v1/types.proto",
         "swarm/v1/volumes.proto",
         "swarm/v1/bans.proto",
@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "swarm/v1/local.proto",
         "swarm/v1/logs.proto",
         "swarm/v1/probes.proto",
+        "swarm/v1/matrix.proto",
         "swarm/v1/agents.proto",
     ];
     println!("cargo:rerun-if-changed=swarm/v1");

@@ -12,7 +12,7 @@ use prost_types::{
 
 /// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has
 /// another name than the message.
-const ELSEWHERE: [(&str, &str); 13] = [
+const ELSEWHERE: [(&str, &str); 14] = [
     (
         "swarm_core::agent_call",
         "ProbePath ProbeRequest ProbePartner ProbeObservations ProbeLink NetworkTestReport ProbeResult NetworkProblem UntestedNode",
@@ -21,13 +21,17 @@ const ELSEWHERE: [(&str, &str); 13] = [
         "swarm_core::model",
         "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
     ),
+    (
+        "swarm_core::matrix",
+        "MatrixQuery EdgeFilter MatrixCoverage=Coverage EdgeRow EdgeSample=Sample EdgeKey Party PartyKind EdgeCounts=Counts DropPackets VerdictPackets",
+    ),
     ("swarm_core::volumes", "VolumeReport VolumeFact"),
     ("swarm_core::secret_drivers", "SecretReply"),
     ("swarm_core::network_plugins", "PluginLeftover=Leftover"),
     ("swarm_core::import", "CopyVerdict=Verdict"),
     (
         "swarm_core::agent_call",
-        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault",
+        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault HostUsage TaskUsage",
     ),
     (
         "swarm_core::dispatch",
@@ -47,7 +51,7 @@ const ELSEWHERE: [(&str, &str); 13] = [
     ),
     (
         "swarm_core::control",
-        "ServicePreview=Preview PlacedTasks RefusedNodes VolumeChange Grant",
+        "ServicePreview=Preview PlacedTasks RefusedNodes VolumeChange Grant Problem",
     ),
     (
         "crate::client",

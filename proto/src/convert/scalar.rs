@@ -34,6 +34,19 @@ impl<T: Wire> Wire for BTreeMap<String, T> {
     }
 }
 
+/// A large variant of an enum is boxed.
+impl<T: Wire> Wire for Box<T> {
+    type Message = T::Message;
+
+    fn to_wire(&self) -> Self::Message {
+        T::to_wire(self)
+    }
+
+    fn from_wire(message: Self::Message) -> Result<Self, ConvertError> {
+        T::from_wire(message).map(Self::new)
+    }
+}
+
 /// Implements `Wire` for a type, given the type in the message and both conversions.
 macro_rules! wire_as {
     ($message:ty: $($core:ty),+; $to_wire:expr, $from_wire:expr) => {$(

@@ -19,6 +19,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         AgentRequest::Drops
         | AgentRequest::Verify
         | AgentRequest::Policy
+        | AgentRequest::Matrix(_)
         | AgentRequest::Exec(_)
         | AgentRequest::Import(_)
         | AgentRequest::Volumes { .. }
@@ -26,6 +27,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::FindImage { .. }
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)
+        | AgentRequest::Usage
         | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),
     }
     let reply = timeout(AGENT_CALL_TIMEOUT, read(logs, &selector, request)).await;

@@ -10,9 +10,10 @@ mod plugin;
 mod policy_traffic;
 mod probes;
 mod reports;
+mod usage;
 mod volumes;
 
-use alloc::{string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 
 pub use exec::{CallInput, ExecRequest, STDIN_CHUNK_BYTES, STDIN_WINDOW, exec_container};
 pub use import::{
@@ -30,9 +31,13 @@ pub use reports::{
     Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,
 };
 use serde::{Deserialize, Serialize};
+pub use usage::{HostUsage, TaskUsage};
 pub use volumes::{VolumeCopy, VolumePass};
 
-use crate::model::LocalImage;
+use crate::{
+    matrix::{Coverage, EdgeRow, MatrixQuery, Sample},
+    model::LocalImage,
+};
 
 /// What a manager requests of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +55,9 @@ pub enum AgentRequest {
     Drops,
     /// The verdicts of policies: [`ReplyItem::Policy`].
     Policy,
+    /// The traffic matrix: one [`ReplyItem::Coverage`], then [`ReplyItem::Edge`] or
+    /// [`ReplyItem::EdgeSample`].
+    Matrix(MatrixQuery),
     /// Compare the eBPF maps with the plan and repair them: one [`ReplyItem::Verification`].
     Verify,
     /// Run a command: [`ReplyItem::NotStarted`], or [`ReplyItem::Started`], its output and
@@ -80,6 +88,8 @@ pub enum AgentRequest {
     /// Call a plugin: its JSON as [`ReplyItem::Data`], or one [`ReplyItem::PluginFailure`]. Only the
     /// leader requests this, and only of its own agent.
     Plugin(PluginCall),
+    /// CPU and memory: one [`ReplyItem::HostUsage`], and [`ReplyItem::TaskUsage`] for each task.
+    Usage,
 }
 
 impl AgentRequest {
@@ -103,6 +113,9 @@ pub enum ReplyItem {
     Drops(DropReport),
     Verification(Verification),
     Policy(PolicyTraffic),
+    Coverage(Coverage),
+    Edge(Box<EdgeRow>),
+    EdgeSample(Sample),
     /// The command runs, with this process identifier on its node.
     Started(u32),
     /// The command cannot be executed. `code` is Docker's exit code for the reason.
@@ -125,6 +138,8 @@ pub enum ReplyItem {
     ProbeStep,
     Probes(ProbeObservations),
     PluginFailure(PluginFailure),
+    HostUsage(HostUsage),
+    TaskUsage(TaskUsage),
 }
 
 /// An image that a node has.

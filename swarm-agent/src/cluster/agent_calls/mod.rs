@@ -5,6 +5,7 @@ mod images;
 mod import;
 mod plugins;
 mod probes;
+mod usage;
 mod volumes;
 
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub(crate) struct CallHandler {
     importer: Arc<Importer>,
     tester: Arc<Tester>,
     source: Arc<volumes::Source>,
+    sampler: Arc<usage::Sampler>,
 }
 
 impl CallHandler {
@@ -63,6 +65,7 @@ impl CallHandler {
             importer: Arc::new(importer),
             tester: Arc::new(tester),
             source: Arc::default(),
+            sampler: Arc::default(),
             options,
             plane,
             executor: Arc::clone(&parts.executor),
@@ -135,6 +138,10 @@ impl CallHandler {
                     .await?;
                 rows.into_iter().map(ReplyItem::Policy).collect()
             }
+            AgentRequest::Matrix(query) => {
+                let traffic = self.plane.traffic().await?;
+                tokio::task::spawn_blocking(move || traffic.reply(&query)).await?
+            }
             AgentRequest::Verify => {
                 let mut verification = inspect::verify(&self.plane).await?;
                 verification.differences.truncate(MAX_DIFFERENCES);
@@ -165,6 +172,7 @@ impl CallHandler {
                 anyhow::ensure!(role == Role::Manager, "a worker calls no plugin for others");
                 return plugins::serve(&self.plugins, &call, &reply).await;
             }
+            AgentRequest::Usage => self.sampler.usage(&*self.executor, &self.state).await?,
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
             AgentRequest::Volumes { name } => {
                 volumes::list(&*self.executor, self.options.volume_disk(), name).await?

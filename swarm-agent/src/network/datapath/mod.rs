@@ -3,6 +3,7 @@
 //! [`DataPlane::load`] to [`DataPlane::unload`].
 
 mod thread;
+mod traffic;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,6 +22,7 @@ use swarm_core::{
     datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
     dispatch::Assignments,
     id::NodeId,
+    matrix::Totals,
     model::Ejection,
     model::FloatingAddress,
     network_encryption::Needs,
@@ -28,6 +30,9 @@ use swarm_core::{
 };
 use tokio::sync::{oneshot, watch};
 use tracing::debug;
+
+use self::traffic::{NewNames, Traffic};
+use super::lock;
 
 /// Why the kernel's maps were not programmed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -90,6 +95,7 @@ enum Request {
     Change(Change, Reply),
     Verify(oneshot::Sender<Result<(VerifyReport, usize), DataPlaneError>>),
     DelaysDrain(oneshot::Sender<Result<bool, DataPlaneError>>),
+    Traffic(oneshot::Sender<Result<Traffic, DataPlaneError>>),
     /// The shared bans have changed. That needs no plan of the other maps.
     Bans(Reply),
     Unload(Reply),
@@ -102,7 +108,7 @@ pub(crate) struct DataPlane {
     outputs: Outputs,
 }
 
-/// What the thread publishes, and the bans that it reads.
+/// What the thread publishes, and the bans and names that it reads.
 #[derive(Clone, Debug, Default)]
 struct Outputs {
     warnings: watch::Sender<Vec<String>>,
@@ -112,6 +118,7 @@ struct Outputs {
     needs: watch::Sender<Needs>,
     tunnels: watch::Sender<BTreeSet<NodeId>>,
     bans: watch::Sender<Arc<BanPlan>>,
+    container_names: NewNames,
 }
 
 impl DataPlane {
@@ -255,6 +262,25 @@ impl DataPlane {
         self.call(Request::DelaysDrain).await
     }
 
+    /// Names standalone containers, by their identifiers, in the traffic matrix.
+    pub(crate) fn name_containers(&self, names: impl Iterator<Item = (String, String)>) {
+        lock(&self.outputs.container_names).extend(names);
+    }
+
+    /// This node's traffic matrix, up to this moment.
+    pub(crate) async fn traffic(&self) -> Result<Traffic, DataPlaneError> {
+        self.call(Request::Traffic).await
+    }
+
+    /// Its counters for metrics. There are none while no programs are loaded.
+    pub(crate) async fn traffic_totals(&self) -> Totals {
+        let Ok(traffic) = self.traffic().await else {
+            return Totals::default();
+        };
+        let totals = tokio::task::spawn_blocking(move || traffic.totals());
+        totals.await.unwrap_or_default()
+    }
+
     /// Removes programs, maps and links, if they are loaded.
     pub(crate) async fn unload(&self) -> Result<(), DataPlaneError> {
         self.call(Request::Unload).await
@@ -304,7 +330,7 @@ impl DataPlane {
                         | Request::Unload(reply),
                     ) => respond(reply, results.next().unwrap()),
                     Ok(Request::DelaysDrain(reply)) => respond(reply, Ok(false)),
-                    Ok(Request::Verify(_)) | Err(_) => return,
+                    Ok(Request::Verify(_) | Request::Traffic(_)) | Err(_) => return,
                 }
             }
         });

@@ -23,7 +23,10 @@ use swarm_core::{
 };
 use tracing::{error, warn};
 
-use super::{Attached, Change, DataPlaneError, Outputs, Reply, Request, respond};
+use super::{
+    Attached, Change, DataPlaneError, Outputs, Reply, Request, lock, respond,
+    traffic::{Recorder, Traffic},
+};
 
 /// Serves requests until all handles are dropped. This loop has those without loaded programs.
 pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: Duration) {
@@ -45,6 +48,7 @@ pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: D
             }
             Request::Change(Change::Detach(owner), reply) => {
                 known.remove(&owner);
+                lock(&outputs.container_names).remove(owner.name());
                 respond(reply, Ok(()));
             }
             Request::Unload(reply) => {
@@ -54,6 +58,7 @@ pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: D
             Request::Bans(reply) => respond(reply, Ok(())),
             Request::Change(_, reply) => respond(reply, Err(DataPlaneError::Down)),
             Request::Verify(reply) => respond(reply, Err(DataPlaneError::Down)),
+            Request::Traffic(reply) => respond(reply, Err(DataPlaneError::Down)),
             Request::DelaysDrain(reply) => respond(reply, Ok(false)),
         }
     }
@@ -70,6 +75,7 @@ struct Plane {
     /// would remove what an earlier agent programmed.
     assignments: Option<Arc<Assignments>>,
     planner: Planner,
+    recorder: Recorder,
     /// Entries that were not as planned since the agent has started.
     repaired: usize,
     /// Maps that are almost full, or too small for the last plan.
@@ -87,8 +93,10 @@ impl Plane {
         (config, facts): (DataPathConfig, LocalFacts),
         outputs: &Outputs,
     ) -> Result<Self, DataPathError> {
+        let datapath = DataPath::open(config)?;
         Ok(Self {
-            datapath: DataPath::open(config)?,
+            recorder: Recorder::start(&datapath, Arc::clone(&outputs.container_names))?,
+            datapath,
             facts,
             interfaces: BTreeMap::new(),
             tests: BTreeMap::new(),
@@ -120,6 +128,9 @@ impl Plane {
         self.datapath.sweep_flows()?;
         self.datapath = DataPath::open(config)?;
         self.facts = facts;
+        if let Some(assignments) = &self.assignments {
+            self.recorder.follow(assignments, &self.facts.node);
+        }
         self.planner = Planner::default();
         self.keep_bans();
         Ok(())
@@ -161,6 +172,7 @@ impl Plane {
                     },
                     Request::Bans(reply) => respond(reply, self.apply_bans()),
                     Request::Verify(reply) => respond(reply, self.verify()),
+                    Request::Traffic(reply) => respond(reply, self.traffic()),
                     Request::DelaysDrain(reply) => {
                         let delays = self.datapath.delays_drain();
                         respond(reply, delays.map_err(|error| kernel(&error)));
@@ -189,12 +201,30 @@ impl Plane {
                 self.keep_bans(); // and the warnings
             }
             MaintenanceJob::ReportEjections => self.report_ejections(),
+            MaintenanceJob::SampleTraffic => self.sample_traffic(),
             MaintenanceJob::Verify => match self.compare() {
                 Ok(report) => report_repairs(&report),
                 Err(DataPlaneError::NothingAssigned) => {}
                 Err(error) => warn!(%error, "cannot verify the data path's maps"),
             },
         }
+    }
+
+    /// Before the first assignments the parties have no names, so the counts stay in the maps.
+    fn sample_traffic(&mut self) {
+        if self.assignments.is_some()
+            && let Err(error) = self.recorder.sample(&mut self.datapath, &self.facts)
+        {
+            warn!(%error, "cannot sample the traffic matrix; idle edges stay in the maps");
+        }
+    }
+
+    fn traffic(&mut self) -> Result<Traffic, DataPlaneError> {
+        if self.assignments.is_none() {
+            return Err(DataPlaneError::NothingAssigned);
+        }
+        let traffic = self.recorder.traffic(&self.datapath);
+        traffic.map_err(|error| kernel(&error))
     }
 
     fn report_ejections(&self) {
@@ -216,6 +246,7 @@ impl Plane {
             Change::Attach(owner, interfaces) => self.attach(owner, interfaces)?,
             Change::Detach(owner) => self.detach(&owner),
             Change::Assign(assignments) => {
+                self.recorder.follow(&assignments, &self.facts.node);
                 let before = self.assignments.replace(Arc::clone(&assignments));
                 if before.is_none_or(|before| has_other_needs(&before, &assignments)) {
                     self.publish_needs();

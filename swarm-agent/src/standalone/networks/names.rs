@@ -103,6 +103,10 @@ impl Networks {
                 self.refresh_names_of(state, connection);
             }
         }
+        let has_interface = |it: &&Connection| it.leases.iter().any(|it| it.interface.is_some());
+        let connected = state.containers.values().filter(has_interface);
+        let names = connected.map(|it| (it.client.id.as_str().to_owned(), it.client.name.clone()));
+        self.network.plane().name_containers(names);
         if let Err(error) = containers::save(&self.options, &reported_names(state)) {
             debug!(%error, "cannot save the containers' names; reports show only their addresses");
         }
