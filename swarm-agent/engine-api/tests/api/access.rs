@@ -41,12 +41,18 @@ const DISCOVER: [&str; 16] = [
 ];
 
 /// What each further role adds.
-const VIEW: [&str; 5] = [
+const VIEW: [&str; 11] = [
     "GET /swarm.v1/bans",
+    "GET /swarm.v1/problems",
+    "GET /swarm.v1/stats",
+    "GET /swarm.v1/volumes",
     "GET /traffic/connections",
     "GET /traffic/drops",
+    "GET /traffic/matrix",
+    "GET /traffic/matrix/history",
     "GET /traffic/policy",
     "GET /traffic/services",
+    "GET /traffic/test",
 ];
 const RELEASE: [&str; 2] = ["GET /distribution/{*rest}", "POST /services/{id}/update"];
 

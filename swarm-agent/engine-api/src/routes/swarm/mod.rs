@@ -1,15 +1,19 @@
 //! The routes of the cluster: `/swarm`, `/nodes`, `/services`, `/tasks`, `/secrets`, `/configs`,
 //! `/traffic`, users and the homes of volumes.
 
+mod all_nodes;
 mod backup;
 mod cluster;
 mod import;
 pub(super) mod local_images;
+mod matrix;
 mod network_test;
 mod node_reports;
 mod nodes;
+mod problems;
 mod secrets_configs;
 mod services;
+mod stats;
 mod tasks;
 mod users;
 mod volumes;
@@ -18,7 +22,11 @@ use swarm_api::{
     swarm::{
         backup::{BACKUP_PATH, RESTORE_PATH},
         cluster::DATA_PATH_PORT_PATH,
-        node, secret_config, service, user, volume_home,
+        node,
+        problem::PATH as PROBLEMS_PATH,
+        secret_config, service,
+        stats::PATH as STATS_PATH,
+        user, volume_home,
     },
     traffic as api_traffic,
 };
@@ -38,9 +46,14 @@ pub(super) fn routes() -> Routes {
         .get(api_traffic::SERVICES, View, node_reports::services)
         .get(api_traffic::DROPS, View, node_reports::drops)
         .get(api_traffic::POLICY, View, node_reports::policy)
+        .get(api_traffic::matrix::PATH, View, matrix::edges)
+        .get(api_traffic::matrix::HISTORY_PATH, View, matrix::history)
         .post(api_traffic::VERIFY, Admin, node_reports::verify)
+        .get(api_traffic::TEST, View, network_test::last)
         .post(api_traffic::TEST, Admin, network_test::of_swarm)
         .post(api_traffic::TEST_NODE, Admin, network_test::of_node)
+        .get(PROBLEMS_PATH, View, problems::list)
+        .get(STATS_PATH, View, stats::stats)
         .get("/swarm", Admin, cluster::inspect)
         .post("/swarm/init", Admin, cluster::init)
         .post("/swarm/join", Admin, cluster::join)
@@ -76,7 +89,7 @@ fn object_routes() -> Routes {
         .get("/tasks", TASK, tasks::list)
         .get("/tasks/{id}", TASK, tasks::inspect)
         .get("/tasks/{id}/logs", Admin, tasks::logs)
-        .get(volume_home::PATH, Admin, volumes::list)
+        .get(volume_home::PATH, View, volumes::list)
         .get(&volume_home::path("{name}"), Admin, volumes::inspect)
         .post(
             &volume_home::path("{name}/move"),

@@ -1,5 +1,7 @@
 //! The `/traffic` routes: what the nodes' data paths report. Docker's API has no such routes.
 
+pub mod matrix;
+
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -19,7 +21,8 @@ pub const DROPS: &str = "/traffic/drops";
 pub const POLICY: &str = "/traffic/policy";
 /// `POST`, because it repairs the maps: a [`Report`] with a [`Verification`] for each node.
 pub const VERIFY: &str = "/traffic/verify";
-/// `POST`: sends probes between all nodes, and responds with a [`NetworkTestReport`].
+/// `POST`: sends probes between all nodes, and responds with a [`NetworkTestReport`]. `GET`: the
+/// [`LastNetworkTest`].
 pub const TEST: &str = "/traffic/test";
 /// The same between this node and a few others, on the overlay only. It works on workers, too.
 pub const TEST_NODE: &str = "/traffic/test/node";
@@ -43,6 +46,15 @@ pub struct Report<T> {
     pub omitted: u64,
     /// `failures` and `omitted` as text.
     pub warning: Option<String>,
+}
+
+/// The last test of all nodes that was run through this manager since its agent started.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct LastNetworkTest {
+    /// When it ended, as in RFC 3339.
+    pub time: Option<String>,
+    pub report: Option<NetworkTestReport>,
 }
 
 /// A row with the name of its node.
