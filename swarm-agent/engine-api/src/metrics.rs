@@ -12,7 +12,7 @@ use swarm_api::{
     container::{Container, ContainerState},
     system::{
         facts::Membership,
-        metrics::{Kind, Metrics},
+        metrics::{CONTENT_TYPE, Kind, Metrics},
     },
 };
 use swarm_core::model::FileKind;
@@ -48,8 +48,7 @@ async fn scrape(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
         *last = Some((Instant::now(), text.clone()));
         text
     };
-    let format = "text/plain; version=0.0.4; charset=utf-8";
-    ([(header::CONTENT_TYPE, format)], text)
+    ([(header::CONTENT_TYPE, CONTENT_TYPE)], text)
 }
 
 /// All metrics that can be collected. A part that cannot is left out and named.
@@ -78,7 +77,7 @@ async fn collect(api: &Api) -> String {
         "Whether this group of metrics could be collected",
         parts
             .into_iter()
-            .map(|(part, added)| ([("part", part.to_owned())], u8::from(added))),
+            .map(|(part, added)| ([("part", part.to_owned())], u32::from(added))),
     );
     metrics.to_string()
 }
@@ -95,7 +94,7 @@ async fn add_node(api: &Api, membership: &Membership, metrics: &mut Metrics) {
         Kind::Gauge,
         "swarm_node_manager",
         "Whether this node is a manager",
-        u8::from(membership.manager),
+        u32::from(membership.manager),
     );
     if membership.node_id.is_empty() {
         return;
@@ -114,7 +113,7 @@ async fn add_node(api: &Api, membership: &Membership, metrics: &mut Metrics) {
         Kind::Gauge,
         "swarm_node_info",
         "The node and its swarm",
-        [(labels, 1)],
+        [(labels, 1_u32)],
     );
 }
 
@@ -183,7 +182,7 @@ async fn cluster(
         Kind::Gauge,
         "swarm_manager_leader",
         "Whether this manager is the leader",
-        u8::from(leads),
+        u32::from(leads),
     );
     metrics.add_states(&nodes, &api.control.tasks(TaskScope::All).await?);
     let services = api.control.services().await?;

@@ -1,8 +1,18 @@
 //! Metrics in the text format of Prometheus. Those that Docker's daemon has too have its names, so
 //! that dashboards made for it work.
 
-use core::fmt::Display;
+use core::fmt::{self, Debug, Display};
 
+pub use prometheus_client::encoding::prometheus_text::CONTENT_TYPE;
+use prometheus_client::{
+    collector::Collector,
+    encoding::{
+        DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, MetricEncoder, NoLabelSet,
+        prometheus_text,
+    },
+    metrics::MetricType,
+    registry::Registry,
+};
 use swarm_core::{
     model::{Node, NodeState, Task, TaskState},
     orchestrator::NOT_ACKNOWLEDGED,
@@ -23,48 +33,102 @@ pub enum Kind {
     Gauge,
 }
 
-/// All metrics of one node at one moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Metrics(String);
+/// The value of a counter or a gauge: `u32`, `u64`, `usize` or `f64`.
+pub trait Number: EncodeCounterValue + EncodeGaugeValue + Debug + Send + Sync + 'static {}
+
+impl<T: EncodeCounterValue + EncodeGaugeValue + Debug + Send + Sync + 'static> Number for T {}
+
+/// Observations that were sorted into buckets elsewhere.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Histogram {
+    /// The sum of the observed values.
+    pub sum: f64,
+    /// Each bucket's upper bound, in rising order, and the observations in that bucket alone.
+    pub buckets: Vec<(f64, u64)>,
+}
+
+/// The samples of one metric. The values are counted in the kernel or in the store, so the
+/// library's own counters, which a program increments, do not fit.
+#[derive(Debug)]
+struct Family<V, const N: usize> {
+    name: String,
+    help: String,
+    metric_type: MetricType,
+    samples: Vec<([(&'static str, String); N], V)>,
+    encode_value: fn(&V, MetricEncoder<'_>) -> fmt::Result,
+}
+
+impl<V: Debug + Send + Sync + 'static, const N: usize> Collector for Family<V, N> {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        if self.samples.is_empty() {
+            return Ok(());
+        }
+        let mut metric =
+            encoder.encode_descriptor(&self.name, &self.help, None, self.metric_type)?;
+        for (labels, value) in &self.samples {
+            (self.encode_value)(value, metric.encode_family(labels)?)?;
+        }
+        Ok(())
+    }
+}
+
+/// All metrics of one node at one moment. They are displayed in the format of [`CONTENT_TYPE`].
+#[derive(Debug, Default)]
+pub struct Metrics(Registry);
 
 impl Metrics {
-    /// Adds the samples of one metric, each with its labels.
-    pub fn add<V: Display, const N: usize>(
+    /// Adds the samples of one metric, each with its labels. `name` is the one that scrapers see,
+    /// so that of a counter ends in `_total`.
+    pub fn add<V: Number, const N: usize>(
         &mut self,
         kind: Kind,
         name: &str,
         help: &str,
         samples: impl IntoIterator<Item = ([(&'static str, String); N], V)>,
     ) {
-        let mut samples = samples.into_iter().peekable();
-        if samples.peek().is_none() {
-            return;
-        }
-        let kind = match kind {
-            Kind::Counter => "counter",
-            Kind::Gauge => "gauge",
+        let gauge = Family {
+            name: name.to_owned(),
+            help: help.to_owned(),
+            metric_type: MetricType::Gauge,
+            samples: samples.into_iter().collect(),
+            encode_value: |value: &V, mut encoder| encoder.encode_gauge(value),
         };
-        self.push(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
-        for (labels, value) in samples {
-            let labels: Vec<String> = labels
-                .iter()
-                .map(|(label, text)| format!("{label}=\"{}\"", escaped(text)))
-                .collect();
-            let labels = match labels.as_slice() {
-                [] => String::new(),
-                labels => format!("{{{}}}", labels.join(",")),
-            };
-            self.push(format_args!("{name}{labels} {value}\n"));
-        }
+        self.0.register_collector(Box::new(match kind {
+            Kind::Gauge => gauge,
+            Kind::Counter => Family {
+                // The encoder appends the suffix.
+                name: name.strip_suffix("_total").unwrap_or(name).to_owned(),
+                metric_type: MetricType::Counter,
+                encode_value: |value: &V, mut encoder| {
+                    encoder.encode_counter::<NoLabelSet, V, f64>(value, None)
+                },
+                ..gauge
+            },
+        }));
     }
 
     /// Adds a single value.
-    pub fn one(&mut self, kind: Kind, name: &str, help: &str, value: impl Display) {
+    pub fn one(&mut self, kind: Kind, name: &str, help: &str, value: impl Number) {
         self.add(kind, name, help, [([], value)]);
     }
 
-    fn push(&mut self, text: core::fmt::Arguments<'_>) {
-        self.0.push_str(&text.to_string());
+    /// Adds the histograms of one metric, each with its labels.
+    pub fn add_histograms<const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = ([(&'static str, String); N], Histogram)>,
+    ) {
+        self.0.register_collector(Box::new(Family {
+            name: name.to_owned(),
+            help: help.to_owned(),
+            metric_type: MetricType::Histogram,
+            samples: samples.into_iter().collect(),
+            encode_value: |value: &Histogram, mut encoder| {
+                let count = value.buckets.iter().map(|(_, count)| count).sum();
+                encoder.encode_histogram::<NoLabelSet>(value.sum, count, &value.buckets, None)
+            },
+        }));
     }
 
     /// Adds what Docker's daemon reports about its host.
@@ -83,7 +147,7 @@ impl Metrics {
             Kind::Gauge,
             "engine_daemon_engine_info",
             "The engine and the operating system it runs on",
-            [(labels.map(|(name, value)| (name, value.clone())), 1)],
+            [(labels.map(|(name, value)| (name, value.clone())), 1_u32)],
         );
         self.one(
             Kind::Gauge,
@@ -95,7 +159,7 @@ impl Metrics {
             Kind::Gauge,
             "engine_daemon_engine_memory_bytes",
             "The memory of the host",
-            facts.memory_bytes,
+            u64::try_from(facts.memory_bytes).unwrap_or_default(),
         );
     }
 
@@ -172,17 +236,12 @@ impl Metrics {
     }
 }
 
+/// Not OpenMetrics, which reserves the suffix `_total` for counters: several of Docker's gauges
+/// have it.
 impl Display for Metrics {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str(&self.0)
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        prometheus_text::encode(f, &self.0)
     }
-}
-
-/// The text of a label as the format wants it.
-fn escaped(text: &str) -> String {
-    text.replace('\\', "\\\\")
-        .replace('"', "\\\"")
-        .replace('\n', "\\n")
 }
 
 #[cfg(test)]
@@ -192,20 +251,39 @@ mod tests {
     #[test]
     fn metrics_have_the_format_of_prometheus() {
         let mut metrics = Metrics::default();
-        metrics.one(Kind::Gauge, "a", "How many", 1.5);
+        metrics.one(Kind::Gauge, "a_total", "How many", 1.5_f64);
         metrics.add(
             Kind::Counter,
             "b_total",
             "By place",
-            [([("place", "a \"b\\c\"\n".to_owned())], 3)],
+            [([("place", "a \"b\\c\"\n".to_owned())], 3_u64)],
         );
         let nothing: [([(&str, String); 0], u64); 0] = [];
         metrics.add(Kind::Gauge, "c", "Nothing", nothing);
         assert_eq!(
             metrics.to_string(),
-            "# HELP a How many\n# TYPE a gauge\na 1.5\n\
+            "# HELP a_total How many\n# TYPE a_total gauge\na_total 1.5\n\
              # HELP b_total By place\n# TYPE b_total counter\nb_total{place=\"a \\\"b\\\\c\\\"\\n\"} 3\n"
         );
+    }
+
+    #[test]
+    fn the_buckets_of_a_histogram_are_cumulative() {
+        let histogram = Histogram {
+            sum: 2.5,
+            buckets: vec![(0.25, 2), (0.5, 0), (f64::INFINITY, 1)],
+        };
+        let mut metrics = Metrics::default();
+        metrics.add_histograms("t", "Time", [([("to", "db".to_owned())], histogram)]);
+        let expected = r#"# HELP t Time
+# TYPE t histogram
+t_bucket{to="db",le="0.25"} 2
+t_bucket{to="db",le="0.5"} 2
+t_bucket{to="db",le="+Inf"} 3
+t_sum{to="db"} 2.5
+t_count{to="db"} 3
+"#;
+        assert_eq!(metrics.to_string(), expected);
     }
 
     #[test]

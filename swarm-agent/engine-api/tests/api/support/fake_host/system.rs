@@ -42,7 +42,7 @@ impl System for FakeHost {
     }
 
     async fn collect_metrics(&self, metrics: &mut Metrics) -> Result<()> {
-        metrics.one(Kind::Gauge, "fake", "Of this node alone", 7);
+        metrics.one(Kind::Gauge, "fake", "Of this node alone", 7_u32);
         Ok(())
     }
 }
