@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} drops packets: {{ $labels.reason }}'
           description: '`swarm-agent datapath watch` on the node prints them; docs/debugging.md explains the reason.'
+      - alert: SwarmPolicyBlocksService
+        expr: sum by (source, destination) (rate(swarm_traffic_dropped_packets_total{source_kind="service", reason=~"Policy|EgressPolicy"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A policy keeps dropping packets from {{ $labels.source }} to {{ $labels.destination }}'
+          description: A rule is missing, or the service tries what it should not. `swarm-manager map` shows the port and the policy.
       - alert: SwarmManagerIsBehind
         expr: swarm_raft_last_index - swarm_raft_applied_index > 1000
         for: 1m

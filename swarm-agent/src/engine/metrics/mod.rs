@@ -1,5 +1,7 @@
 //! The metrics that only this node's agent has: its data path, and the Raft log of its manager.
 
+mod traffic;
+
 use std::{path::Path, time::Duration};
 use swarm_core::agent_call::PolicyTraffic;
 
@@ -74,6 +76,7 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
     add_services(&backends, metrics);
     add_map_usage(&fills, metrics);
     add_policies(verdicts, metrics);
+    traffic::add(&parts.network.plane().traffic_totals().await, metrics);
     if membership.manager {
         add_raft(member, metrics).await?;
     }

@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeSet,
     fs,
+    net::SocketAddr,
     process::{Child, Command, Stdio},
 };
 
@@ -14,11 +15,16 @@ use swarm_testkit::{
     lab::{Host, Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, run_with_stdin};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, run_with_stdin};
+
+use crate::network::ipv6::connect;
 
 const METRICS_PORT: u16 = 9323;
 const PROMETHEUS: &str = "127.0.0.1:9090";
 const MONITORING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring");
+const RECORDED: &str = include_str!("metrics.txt");
+/// A published port that the service's policy does not allow.
+const FORBIDDEN: u16 = 8081;
 
 /// Prometheus on a host, which measures all hosts. It is killed with this value.
 struct Prometheus<'a> {
@@ -99,19 +105,61 @@ fn is_well_formed(text: &str) {
     assert!(of_ours.is_empty(), "{of_ours:?}");
 }
 
-#[test]
-fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboard() {
+/// The metrics of all hosts as lines of [`RECORDED`], with the types that Prometheus has read.
+fn exported(swarm: &Swarm, prometheus: &Prometheus<'_>) -> anyhow::Result<BTreeSet<String>> {
+    let metadata = prometheus.data("/api/v1/metadata")?;
+    let mut lines = BTreeSet::new();
+    for host in swarm.lab.hosts() {
+        let server = SocketAddr::from((host.ip(), METRICS_PORT));
+        let get = || http::request("GET", server, "/metrics", &[], &[]);
+        let response = swarm.lab.client().run(get)?;
+        let format = "text/plain; version=0.0.4; charset=utf-8";
+        assert_eq!(response.header("content-type"), Some(format));
+        let text = response.text();
+        is_well_formed(&text);
+        for sample in text.lines().filter(|line| !line.starts_with('#')) {
+            let (name, rest) = sample.split_once(['{', ' ']).context("no value")?;
+            if name.ends_with("_bucket") || name.ends_with("_sum") {
+                continue;
+            }
+            let name = name.strip_suffix("_count").unwrap_or(name);
+            let kind = metadata[name][0]["type"].as_str().unwrap_or("untyped");
+            let labels = rest.split("\",").filter_map(|it| it.split_once('='));
+            let labels: BTreeSet<&str> = labels.map(|(label, _)| label).collect();
+            let words: Vec<&str> = [name, kind].into_iter().chain(labels).collect();
+            lines.insert(words.join(" "));
+        }
+    }
+    Ok(lines)
+}
+
+/// Two hosts whose service `web` has served a client outside, and dropped one of its packets.
+fn swarm_with_traffic() -> Swarm {
     let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
     for host in lab.hosts_mut() {
         let address = format!("{}:{METRICS_PORT}", host.ip());
         host.add_option(&format!("--metrics-addr={address}"));
     }
     let swarm = Swarm::on(lab).unwrap();
-    swarm.create_web(2).unwrap();
+    swarm.run("network create --driver overlay app").unwrap();
+    let flags = [
+        "--network=app",
+        "--label=swarm.policy.allow=outside:80",
+        &format!("--publish={PUBLISHED}:80"),
+        &format!("--publish={FORBIDDEN}:81"),
+    ];
+    swarm.create("web", 2, &flags).unwrap();
     swarm.until_served().unwrap();
     for _ in 0..5 {
         swarm.page_from_outside(2).unwrap();
     }
+    connect(&swarm.lab.client(), (swarm.manager().ip(), FORBIDDEN)).unwrap_err();
+    swarm
+}
+
+#[test]
+fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboard() {
+    let swarm = swarm_with_traffic();
     let prometheus = Prometheus::start(swarm.manager(), &swarm.lab).unwrap();
     for (expression, at_least) in [
         ("sum(up)", 2.0),
@@ -123,6 +171,18 @@ fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboar
             5.0,
         ),
         (r#"sum(swarm_task_memory_bytes{service="web"})"#, 1.0),
+        (
+            r#"sum(swarm_traffic_connections_total{source="outside",destination="web"})"#,
+            5.0,
+        ),
+        (
+            r#"sum(swarm_traffic_dropped_packets_total{destination="web",reason="Policy"})"#,
+            1.0,
+        ),
+        (
+            "histogram_quantile(0.5,sum by(le)(swarm_traffic_rtt_seconds_bucket))",
+            1e-6,
+        ),
         ("max(swarm_raft_applied_index)", 1.0),
         ("max(engine_daemon_events_total)", 1.0),
         ("count(engine_daemon_health_checks_total)", 2.0),
@@ -157,7 +217,13 @@ fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboar
         Ok(())
     })
     .unwrap();
-    let server = (swarm.manager().ip(), METRICS_PORT).into();
-    let text = swarm.lab.client().run(|| http::get(server, "/metrics"));
-    is_well_formed(&text.unwrap());
+    let recorded = RECORDED.lines().filter(|line| !line.starts_with('#'));
+    let recorded: BTreeSet<String> = recorded.map(str::to_owned).collect();
+    wait::until("the recorded metrics", CONVERGE_TIMEOUT, || {
+        let exported = exported(&swarm, &prometheus)?;
+        let different: Vec<_> = exported.symmetric_difference(&recorded).collect();
+        ensure!(different.is_empty(), "{different:?}");
+        Ok(())
+    })
+    .unwrap();
 }
