@@ -1,15 +1,8 @@
-//! The traffic that policies have judged, and the rules that would admit it.
+//! The traffic that policies have judged.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    format,
-    string::String,
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
-
-use crate::labels::policy::{self, Verdict};
 
 /// Packets between two parties that have got one verdict on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,30 +47,5 @@ impl PolicyTraffic {
         sums.into_iter()
             .map(|(row, packets)| Self { packets, ..row })
             .collect()
-    }
-
-    /// The rules that would admit what audits have seen, by service and label.
-    pub fn suggest<'a>(
-        rows: impl Iterator<Item = &'a Self>,
-    ) -> BTreeMap<(&'a str, &'static str), BTreeSet<String>> {
-        let mut rules: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
-        for row in rows.filter(|row| row.verdict == Verdict::Audited.name()) {
-            let (service, label, peer) = if row.is_egress {
-                (&row.source, policy::EGRESS, &row.destination)
-            } else {
-                (&row.destination, policy::ALLOW, &row.source)
-            };
-            let rule = match row.ports().as_str() {
-                _ if service.is_empty() || peer.is_empty() => continue,
-                "" => peer.clone(),
-                ports if peer.contains(':') => format!("[{peer}]:{ports}"),
-                ports => format!("{peer}:{ports}"),
-            };
-            rules
-                .entry((service.as_str(), label))
-                .or_default()
-                .insert(rule);
-        }
-        rules
     }
 }

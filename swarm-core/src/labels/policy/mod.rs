@@ -27,7 +27,8 @@ pub const ALLOW: &str = "swarm.policy.allow";
 /// The label with its rules for outbound ones.
 pub const EGRESS: &str = "swarm.policy.egress";
 pub(super) const ISOLATE: &str = "swarm.policy.isolate";
-pub(super) const MODE: &str = "swarm.policy.mode";
+/// The label that says whether rules are enforced or audited.
+pub const MODE: &str = "swarm.policy.mode";
 
 /// Why labels say nothing that can be enforced.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -146,6 +146,44 @@ fn applications_on_the_network_of_a_proxy_reach_only_the_proxy() {
     );
 }
 
+/// `web` has no label. `client` gets its page, and `scanner` tries its open port and closed ones.
+fn only_the_client_is_suggested(swarm: &Swarm, web: &Task, client: &Task, scanner: &Task) {
+    let address = web.address(APP).unwrap();
+    until_page(&client.netns(), (address, 80)).unwrap();
+    admitted(&scanner.netns(), (address, 80));
+    for port in 81..84 {
+        connect(&scanner.netns(), (address, port)).unwrap_err();
+    }
+    wait::until("the scan to be named", CONVERGE_TIMEOUT, || {
+        let mut command = swarm.manager().swarm_command();
+        let output = command.args(["policy", "suggest", "web"]).output()?;
+        let notes = String::from_utf8(output.stderr)?;
+        let is_named = notes.contains("db to web: this looks like a port scan");
+        anyhow::ensure!(is_named && notes.contains("data are incomplete"), "{notes}");
+        let rule = "'swarm.policy.allow.suggested=other:80/tcp'";
+        let expected = format!("swarm-manager service update --label-add {rule} web\n");
+        let commands = String::from_utf8(output.stdout)?;
+        anyhow::ensure!(commands == expected, "{commands}{notes}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+/// The policy of `db` has dropped packets of `other`.
+fn the_map_shows_the_drop(swarm: &Swarm) {
+    let why = ["destination's policy", "denied by swarm.policy.allow"];
+    until_listed(swarm, "map", &["other", "db", "80/tcp", why[0], why[1]]);
+    until_listed(swarm, "map --format=dot", &["->", why[1], "color=red"]);
+    until_listed(swarm, "map --format=mermaid --since=2h", &["-.->", why[1]]);
+    for (flag, error) in [
+        ("--stack=nope", "nothing found in stack: nope"),
+        ("--since=10", "missing unit in duration"),
+    ] {
+        let refused = format!("{:#}", swarm.run(&format!("map {flag}")).unwrap_err());
+        assert!(refused.contains(error), "{refused}");
+    }
+}
+
 #[test]
 fn rules_come_from_an_audit_and_end_what_they_forbid() {
     let swarm = Swarm::up(2).unwrap();
@@ -176,6 +214,7 @@ fn rules_come_from_an_audit_and_end_what_they_forbid() {
     });
     until_page(&web.netns(), (vip, 80)).unwrap();
     admitted(&db.netns(), (outside, 7001));
+    only_the_client_is_suggested(&swarm, &web, &other, &db);
 
     let suggested = swarm.run("policy suggest db").unwrap();
     let egress = format!("swarm.policy.egress.suggested={outside}:7001/tcp");
@@ -209,6 +248,7 @@ fn rules_come_from_an_audit_and_end_what_they_forbid() {
     );
     admitted(&db.netns(), (outside, 7001));
     assert!(connect(&db.netns(), (outside, 7002)).is_err());
+    the_map_shows_the_drop(&swarm);
     db.resolve("web").unwrap();
     until_page(&db.netns(), (web.address(APP).unwrap(), 80)).unwrap();
 

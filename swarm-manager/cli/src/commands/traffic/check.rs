@@ -121,7 +121,7 @@ impl Objects {
     }
 }
 
-fn host(node: &Node) -> Host {
+pub(super) fn host(node: &Node) -> Host {
     let description = &node.description;
     let addresses = description.addresses.iter().chain([&node.status.addr]);
     let list = description.engine.labels.get(NODE_ALLOW_LIST);

@@ -2,7 +2,9 @@
 //! commands.
 
 mod check;
+pub(super) mod map;
 pub(super) mod policy;
+mod suggest;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,15 +1,12 @@
 //! `policy`: what the labels `swarm.policy.*` allow, and what they have judged. Docker has no such
 //! commands.
 
-use std::collections::BTreeSet;
-
-use swarm_api::swarm::service::Service;
 use swarm_api::traffic::{self, OfNode, PolicyTraffic, Report};
 
-use super::{check::check, common_flags, fetch, fields, warn};
+use super::{check::check, common_flags, fetch, fields, suggest::suggest, warn};
 use crate::app::App;
 use crate::commands::{Arguments, Command, handler, leaf, no_flags};
-use crate::error::{CliError, Outcome};
+use crate::error::Outcome;
 use crate::flags::Matches;
 use crate::format::table::{Columns, Row, render};
 
@@ -31,7 +28,7 @@ pub(in crate::commands) const COMMANDS: &[Command] = &[
     .alias(&["list"]),
     leaf(
         "suggest",
-        "Print the commands that would allow what audits have seen",
+        "Print the commands that would allow the traffic that the nodes have seen",
         "[SERVICE...]",
         Arguments::AtLeast(0),
         (no_flags, handler!(suggest)),
@@ -64,37 +61,5 @@ async fn ls(app: &mut App, matches: &Matches) -> Outcome {
     };
     let rows: Vec<Row> = report.rows.iter().map(row).collect();
     app.put(&render(&VERDICTS, matches.text("format"), false, &rows)?)?;
-    warn(app, report.warning)
-}
-
-async fn service(app: &App, name: &str) -> Result<Service, CliError> {
-    app.client.get(&format!("/services/{name}"), &[]).await
-}
-
-/// The new rules have a label of their own, which keeps those of an earlier suggestion.
-async fn suggest(app: &mut App, matches: &Matches) -> Outcome {
-    let mut selected = BTreeSet::new();
-    for name in &matches.args {
-        selected.insert(service(app, name).await?.spec.name);
-    }
-    let report: Report<PolicyTraffic> = app.client.get(traffic::POLICY, &[]).await?;
-    for ((name, label), mut rules) in PolicyTraffic::suggest(report.rows.iter().map(|of| &of.row)) {
-        if !selected.is_empty() && !selected.contains(name) {
-            continue;
-        }
-        let (label, labels) = (
-            format!("{label}.suggested"),
-            service(app, name).await?.spec.labels,
-        );
-        let earlier = labels
-            .get(&label)
-            .into_iter()
-            .flat_map(|list| list.split(','));
-        rules.extend(earlier.filter(|rule| *rule != "none").map(str::to_owned));
-        let list = Vec::from_iter(rules).join(",");
-        app.say(format!(
-            "swarm-manager service update --label-add '{label}={list}' {name}"
-        ))?;
-    }
     warn(app, report.warning)
 }
