@@ -13,7 +13,7 @@ use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{Addr, mac};
 use swarm_tests_bpf::golden::{Bench, while_the_clock_stands};
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
-use swarm_tests_bpf::world::{CLIENT, FAR, NODE_A, NODE_B, ONE, TWO, VNI, endpoint};
+use swarm_tests_bpf::world::{self, CLIENT, FAR, NODE_A, NODE_B, ONE, TWO, VNI, endpoint};
 
 /// A node that is in no map: a packet sent to it proves that the cache was used.
 const FORGED: [u8; 4] = [192, 0, 2, 99];
@@ -78,6 +78,7 @@ fn a_lookup_for_a_remote_destination_is_cached() {
         node: Addr::v4(NODE_B),
         mac: mac::of(FAR),
         has_policy: 0,
+        parties: [world::ONE_PARTY, world::BACKEND_PARTY],
     };
     assert_eq!(path, expected);
     send(&mut bench, "second");
@@ -124,9 +125,11 @@ fn a_lookup_for_a_packet_from_a_peer_is_cached() {
         endpoint: EndpointValue {
             ifindex: 42,
             mac: mac::of(TWO),
+            party: world::BACKEND_PARTY,
             ..EndpointValue::default()
         },
         ifindex: 1,
+        party: world::BACKEND_PARTY,
         ..PathIn::default()
     };
     assert_eq!(path, expected);

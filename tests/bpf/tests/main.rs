@@ -15,6 +15,7 @@ mod host_sockets;
 mod icmp_errors;
 mod isolation;
 mod load;
+mod matrix;
 mod nonlinear_skb;
 mod policy;
 mod published_ports;

@@ -69,6 +69,7 @@ impl DualStack {
                     service,
                     backend_count,
                     flags: 0,
+                    party: world::party(VNI, vip),
                 },
             )?;
         }
@@ -83,6 +84,7 @@ impl DualStack {
                 target_port_be: world::TARGET.to_be(),
                 backend_count: 2,
                 policy: self.policies.numbers(1)[0],
+                party: world::BACKEND_PARTY,
                 ..PublishedValue::default()
             };
             maps.put(names::PUBLISHED, key, value)?;
@@ -95,8 +97,9 @@ impl DualStack {
     fn nodes(&self, maps: &mut impl Maps) -> Result<()> {
         let addresses = NODES
             .into_iter()
-            .flat_map(|it| [Addr::v4(it), ipv6::addr(it)]);
-        for addr in addresses {
+            .zip(world::NODE_PARTIES)
+            .flat_map(|(it, party)| [(Addr::v4(it), party), (ipv6::addr(it), party)]);
+        for (addr, party) in addresses {
             let at = NodePort {
                 addr,
                 ..NodePort::default()
@@ -107,6 +110,7 @@ impl DualStack {
                 NodeKey { prefix_len, at },
                 NodeValue {
                     flags,
+                    party,
                     ..NodeValue::default()
                 },
             )?;
@@ -206,6 +210,7 @@ impl DualStack {
                 pad: [0; 2],
                 identity,
                 other: of(name, !is_v6),
+                party: world::party(vni, name),
             };
             maps.put(names::ENDPOINTS, EndpointKey { vni, addr }, endpoint)?;
             let interface = InterfaceValue {
@@ -225,6 +230,7 @@ impl DualStack {
                 policy,
                 egress_policy,
                 netns_id: if self.has_failover { ifindex } else { u32::MAX },
+                party: endpoint.party,
                 ..InterfaceValue::default()
             };
             let indexes = [ifindex]

@@ -10,6 +10,7 @@
 pub mod cluster;
 pub mod conversations;
 pub mod dual_stack;
+pub mod edges;
 pub mod forged;
 pub mod ipv6;
 pub mod maps;

@@ -40,6 +40,15 @@ pub fn identity(service: usize) -> u32 {
 }
 
 impl Policies {
+    /// Every service admits nothing, and may send nothing.
+    pub fn closed() -> Self {
+        let none = [(); SERVICES].map(|()| Some(Vec::new()));
+        Self {
+            incoming: none.clone(),
+            egress: none,
+        }
+    }
+
     pub fn random(random: &mut Rng) -> Self {
         let ports = [
             None,

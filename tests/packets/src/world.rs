@@ -15,9 +15,10 @@ use swarm_common::Addr;
 use swarm_common::config::Config;
 use swarm_common::mac;
 use swarm_common::maps::{
-    BackendKey, BackendValue, ENDPOINT_HOST, EndpointKey, EndpointValue, INGRESS_VNI, InterfaceKey,
-    InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable,
-    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, names,
+    BackendKey, BackendValue, ENDPOINT_HOST, EndpointKey, EndpointValue, FIRST_PARTY, INGRESS_VNI,
+    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey,
+    MaglevTable, PARTY_NODE, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey,
+    ServiceValue, names,
 };
 
 use crate::maps::Maps;
@@ -69,6 +70,24 @@ pub const BACKENDS: [(u32, u32, [u8; 4]); 5] = [
     (5, VNI, ONE),
 ];
 
+/// The party of [`ONE`] in the traffic matrix.
+pub const ONE_PARTY: u32 = FIRST_PARTY;
+/// That of [`TWO`] and [`FAR`].
+pub const BACKEND_PARTY: u32 = FIRST_PARTY + 1;
+/// Those of the nodes.
+pub const NODE_PARTIES: [u32; 2] = [PARTY_NODE | 1, PARTY_NODE | 2];
+
+/// The party of an endpoint or a VIP. Each that is not named above has its own.
+pub fn party(vni: u32, addr: [u8; 4]) -> u32 {
+    match (vni, addr) {
+        (VNI, ONE | VIP_SELF) => ONE_PARTY,
+        (VNI, TWO | FAR | VIP) | (INGRESS_VNI, TWO_INGRESS | FAR_INGRESS) => BACKEND_PARTY,
+        (INGRESS_VNI, HOST_A) => NODE_PARTIES[0],
+        (INGRESS_VNI, HOST_B) => NODE_PARTIES[1],
+        _ => 0x1_0000 + u32::from(addr[3]),
+    }
+}
+
 /// Host side of a local endpoint's veth.
 #[derive(Clone, Copy, Debug)]
 pub struct Attachment {
@@ -116,6 +135,7 @@ pub fn fill(
             pad: [0; 2],
             identity: 0,
             other: Addr::NONE,
+            party: party(*vni, *addr),
         };
         maps.put(names::ENDPOINTS, endpoint(*vni, *addr), value)?;
     }
@@ -178,6 +198,7 @@ pub fn add_local(maps: &mut impl Maps, attachment: Attachment) -> Result<()> {
         pad: [0; 2],
         identity: 0,
         other: Addr::NONE,
+        party: party(vni, addr),
     };
     maps.put(names::ENDPOINTS, endpoint(vni, addr), value)?;
     let value = InterfaceValue {
@@ -195,6 +216,7 @@ pub fn add_local(maps: &mut impl Maps, attachment: Attachment) -> Result<()> {
         } else {
             0
         },
+        party: value.party,
         ..InterfaceValue::default()
     };
     if flags & ENDPOINT_HOST != 0 {
@@ -215,6 +237,7 @@ pub fn service(maps: &mut impl Maps, vip: [u8; 4], service: u32, backends: &[u32
         service,
         backend_count,
         flags: 0,
+        party: party(VNI, vip),
     };
     maps.put(names::SERVICES, key, value)?;
     table(maps, service, backends)
@@ -233,6 +256,7 @@ pub fn publish(maps: &mut impl Maps, service: u32, backends: &[u32]) -> Result<(
             target_port_be: TARGET.to_be(),
             alias_port_be: 0,
             backend_count: u32::try_from(backends.len())?,
+            party: BACKEND_PARTY,
             ..PublishedValue::default()
         };
         maps.put(names::PUBLISHED, key, value)?;
