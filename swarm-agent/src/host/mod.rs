@@ -1,8 +1,11 @@
-//! What the host has and the agent only reads: resources, interfaces, routes and bound ports.
+//! What the host has and the agent only reads: resources and their use, interfaces, routes and
+//! bound ports.
 
+pub(crate) mod container_usage;
 pub(crate) mod facts;
 pub(crate) mod firewall;
 pub(crate) mod interfaces;
 pub(crate) mod port_conflicts;
 pub(crate) mod route;
 pub(crate) mod rules;
+pub(crate) mod usage;

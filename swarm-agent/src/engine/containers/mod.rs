@@ -6,7 +6,6 @@ mod convert;
 mod events;
 mod exec;
 mod standalone;
-mod stats;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -34,7 +33,11 @@ use tokio::sync::mpsc;
 
 use self::convert::container;
 use super::LocalHost;
-use crate::{cluster::membership::failed, standalone::containers::error::container_error};
+use crate::{
+    cluster::membership::failed,
+    host::container_usage::{processes, read_usage},
+    standalone::containers::error::container_error,
+};
 
 impl LocalHost {
     /// PID of a container's init process, if it runs.
@@ -120,12 +123,12 @@ impl Containers for LocalHost {
 
     async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError> {
         let pid = self.init_pid(id).await?;
-        Ok(pid.map_or_else(ResourceUsage::default, |pid| stats::read_usage(id, pid)))
+        Ok(pid.map_or_else(ResourceUsage::default, |pid| read_usage(id, pid)))
     }
 
     async fn top(&self, id: &str, arguments: &str) -> Result<Top, HostError> {
         let first = self.init_pid(id).await?;
-        let processes = first.map_or_else(Vec::new, |pid| stats::processes(id, pid));
+        let processes = first.map_or_else(Vec::new, |pid| processes(id, pid));
         let mut ps = tokio::process::Command::new("ps");
         let printed = ps.args(arguments.split_whitespace()).output().await;
         let printed = printed.map_err(|error| failed("running ps", &error))?;

@@ -140,13 +140,13 @@ impl<'a> Cgroups<'a> {
 }
 
 /// The processes of the container with this init process.
-pub(super) fn processes(id: &str, pid: u32) -> Vec<u32> {
+pub(crate) fn processes(id: &str, pid: u32) -> Vec<u32> {
     let directory = Cgroups::of(id, pid).and_then(|cgroups| cgroups.directory("memory"));
     directory.map_or_else(Vec::new, |directory| cgroup_processes(&directory))
 }
 
 /// Reads the resource usage of the container with this init process.
-pub(super) fn read_usage(id: &str, pid: u32) -> ResourceUsage {
+pub(crate) fn read_usage(id: &str, pid: u32) -> ResourceUsage {
     let Some(cgroups) = Cgroups::of(id, pid) else {
         return ResourceUsage::default();
     };
