@@ -36,6 +36,8 @@ pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
 pub use status::ejections::Ejections;
 pub use status::port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
+pub use status::problems::{Problem, problems};
+pub use status::public_error::public_error;
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 pub use status::volumes::with_volume_moves;
 pub use user::{

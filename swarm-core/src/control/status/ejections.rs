@@ -45,20 +45,23 @@ impl Ejections {
 
     /// The task with an error if it runs and is ejected.
     pub fn shown_in(&self, mut task: Task) -> Task {
-        let runs = task.status.state == TaskState::Running && task.is_wanted();
-        if let Some(causes) = self.tasks.get(&task.id).filter(|_| runs) {
-            let text = |(cause, nodes): (&String, &BTreeSet<String>)| {
-                let nodes: Vec<String> = nodes.iter().cloned().collect();
-                format!("ejected: {cause} (by {})", some(&nodes))
+        if let Some(ejected) = self.of(&task) {
+            task.status.err = match task.status.err.as_str() {
+                "" => ejected,
+                own => format!("{ejected}; {own}"),
             };
-            let own = Some(task.status.err).filter(|text| !text.is_empty());
-            task.status.err = causes
-                .iter()
-                .map(text)
-                .chain(own)
-                .collect::<Vec<_>>()
-                .join("; ");
         }
         task
+    }
+
+    /// Why a task that runs is ejected, and by which nodes.
+    pub(super) fn of(&self, task: &Task) -> Option<String> {
+        let runs = task.status.state == TaskState::Running && task.is_wanted();
+        let causes = self.tasks.get(&task.id).filter(|_| runs)?;
+        let text = |(cause, nodes): (&String, &BTreeSet<String>)| {
+            let nodes: Vec<String> = nodes.iter().cloned().collect();
+            format!("ejected: {cause} (by {})", some(&nodes))
+        };
+        Some(causes.iter().map(text).collect::<Vec<_>>().join("; "))
     }
 }

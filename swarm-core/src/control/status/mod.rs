@@ -2,5 +2,7 @@
 
 pub(crate) mod ejections;
 pub(crate) mod port_conflicts;
+pub(crate) mod problems;
+pub(crate) mod public_error;
 pub(crate) mod task_counts;
 pub(crate) mod volumes;
