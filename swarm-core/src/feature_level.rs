@@ -111,6 +111,9 @@ pub const SECRET_DRIVERS: FeatureLevel = FeatureLevel(4);
 /// The first level with users.
 pub const USERS: FeatureLevel = FeatureLevel(4);
 
+/// From this level on, a transaction without an author is the managers' own.
+pub const AUTHORS: FeatureLevel = FeatureLevel(4);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

@@ -6,7 +6,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use swarm_core::{
     autolock::SecretKey,
     ca::SigningRoot,
-    control::{ControlError, Preview, TokenRotation, VolumeChange},
+    control::{ControlError, Preview, Problem, TokenRotation, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
         BanChange, BanOutcome, BanShard, Cluster, ClusterSpec, FileKind, FileSpec, Network,
@@ -15,11 +15,14 @@ use swarm_core::{
     network_plugins::Leftover,
     time::Timestamp,
 };
-use tonic::transport::Channel;
+use tonic::{Request, metadata::AsciiMetadataValue, transport::Channel};
 use zeroize::Zeroize as _;
 
 use super::{CALL_TIMEOUT, collect, read, within};
 use crate::{MAX_MESSAGE_BYTES, Wire, wire};
+
+/// The metadata that names the client on whose behalf a change is requested.
+pub const AUTHOR_KEY: &str = "swarm-author";
 
 /// Task counts of a service, as `service ls` shows them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +60,7 @@ pub struct ClusterEvent {
 #[derive(Clone, Debug)]
 pub struct ControlClient {
     inner: wire::control_client::ControlClient<Channel>,
+    author: Option<AsciiMetadataValue>,
 }
 
 impl ControlClient {
@@ -65,7 +69,24 @@ impl ControlClient {
         Self {
             inner: wire::control_client::ControlClient::new(channel)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
+            author: None,
         }
+    }
+
+    /// A client whose changes are those of `author`. Without one, their author is unknown.
+    #[must_use]
+    pub fn on_behalf_of(self, author: Option<&str>) -> Self {
+        let author = author.and_then(|name| name.parse().ok());
+        Self { author, ..self }
+    }
+
+    /// The request for a change.
+    pub(super) fn signed<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(author) = &self.author {
+            request.metadata_mut().insert(AUTHOR_KEY, author.clone());
+        }
+        request
     }
 
     pub(super) fn rpc(&self) -> wire::control_client::ControlClient<Channel> {
@@ -99,13 +120,13 @@ impl ControlClient {
             signing_ca_key: root.key_pem,
         };
         let mut rpc = self.rpc();
-        read(within(CALL_TIMEOUT, rpc.update_cluster(request)).await?)
+        read(within(CALL_TIMEOUT, rpc.update_cluster(self.signed(request))).await?)
     }
 
     /// Moves the packets between nodes to another UDP port.
     pub async fn change_data_path_port(&self, port: u16) -> Result<Cluster, ControlError> {
         let (mut rpc, port) = (self.rpc(), port.to_wire());
-        let change = rpc.change_data_path_port(wire::DataPathPortRequest { port });
+        let change = rpc.change_data_path_port(self.signed(wire::DataPathPortRequest { port }));
         read(within(CALL_TIMEOUT, change).await?)
     }
 
@@ -157,7 +178,7 @@ impl ControlClient {
             spec: Some(spec.to_wire()),
         };
         let mut rpc = self.rpc();
-        read(within(CALL_TIMEOUT, rpc.update_node(request)).await?)
+        read(within(CALL_TIMEOUT, rpc.update_node(self.signed(request))).await?)
     }
 
     /// Removes a node. Without `force` it must be down.
@@ -167,7 +188,7 @@ impl ControlClient {
             force,
         };
         let mut rpc = self.rpc();
-        within(CALL_TIMEOUT, rpc.remove_node(request)).await?;
+        within(CALL_TIMEOUT, rpc.remove_node(self.signed(request))).await?;
         Ok(())
     }
 
@@ -193,7 +214,7 @@ impl ControlClient {
             spec: Some(spec.to_wire()),
         };
         let mut rpc = self.rpc();
-        let call = Box::pin(rpc.create_service(request));
+        let call = Box::pin(rpc.create_service(self.signed(request)));
         read(within(CALL_TIMEOUT, call).await?)
     }
 
@@ -223,14 +244,14 @@ impl ControlClient {
             rollback,
         };
         let mut rpc = self.rpc();
-        let call = Box::pin(rpc.update_service(request));
+        let call = Box::pin(rpc.update_service(self.signed(request)));
         read(within(CALL_TIMEOUT, call).await?)
     }
 
     /// Removes a service and its tasks.
     pub async fn remove_service(&self, reference: &str) -> Result<(), ControlError> {
         let mut rpc = self.rpc();
-        within(CALL_TIMEOUT, rpc.remove_service(by(reference))).await?;
+        within(CALL_TIMEOUT, rpc.remove_service(self.signed(by(reference)))).await?;
         Ok(())
     }
 
@@ -251,13 +272,17 @@ impl ControlClient {
             spec: Some(spec.to_wire()),
         };
         let mut rpc = self.rpc();
-        read(within(CALL_TIMEOUT, rpc.create_network(request)).await?)
+        read(within(CALL_TIMEOUT, rpc.create_network(self.signed(request))).await?)
     }
 
     /// Removes a network that no service uses.
     pub async fn remove_network(&self, id: &NetworkId) -> Result<(), ControlError> {
         let mut rpc = self.rpc();
-        within(CALL_TIMEOUT, rpc.remove_network(by(id.as_str()))).await?;
+        within(
+            CALL_TIMEOUT,
+            rpc.remove_network(self.signed(by(id.as_str()))),
+        )
+        .await?;
         Ok(())
     }
 
@@ -285,7 +310,7 @@ impl ControlClient {
             change: Some(change.to_wire()),
         };
         let mut rpc = self.rpc();
-        read(within(CALL_TIMEOUT, rpc.change_volume(request)).await?)
+        read(within(CALL_TIMEOUT, rpc.change_volume(self.signed(request))).await?)
     }
 
     /// Lists the swarm's bans.
@@ -323,7 +348,7 @@ impl ControlClient {
             spec: Some(spec.to_wire()),
         };
         let mut rpc = self.rpc();
-        read(within(CALL_TIMEOUT, rpc.create_file(request)).await?)
+        read(within(CALL_TIMEOUT, rpc.create_file(self.signed(request))).await?)
     }
 
     /// Replaces the labels of a secret or config.
@@ -341,13 +366,17 @@ impl ControlClient {
             spec: Some(spec.to_wire()),
         };
         let mut rpc = self.rpc();
-        read(within(CALL_TIMEOUT, rpc.update_file(request)).await?)
+        read(within(CALL_TIMEOUT, rpc.update_file(self.signed(request))).await?)
     }
 
     /// Removes a secret or config that no service uses.
     pub async fn remove_file(&self, kind: FileKind, id: &FileId) -> Result<(), ControlError> {
         let mut rpc = self.rpc();
-        within(CALL_TIMEOUT, rpc.remove_file(file(kind, id.as_str()))).await?;
+        within(
+            CALL_TIMEOUT,
+            rpc.remove_file(self.signed(file(kind, id.as_str()))),
+        )
+        .await?;
         Ok(())
     }
 
@@ -391,6 +420,16 @@ impl ControlClient {
         Ok(events
             .filter_map(move |event| std::future::ready(read(event)))
             .boxed())
+    }
+
+    /// Gets the latest notable events that this manager has applied, oldest first.
+    pub async fn past_events(&self) -> Result<Vec<ClusterEvent>, ControlError> {
+        collect(self.rpc().list_past_events(wire::Empty {})).await
+    }
+
+    /// Gets what is wrong in the swarm.
+    pub async fn problems(&self) -> Result<Vec<Problem>, ControlError> {
+        collect(self.rpc().list_problems(wire::Empty {})).await
     }
 
     /// Gets a task.

@@ -15,7 +15,7 @@ pub use agents::{
     AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls, ReplySender, ReplyStream,
 };
 pub use ca::{CaClient, NodeCertificate};
-pub use control::{ClusterEvent, ControlClient, ServiceCounts};
+pub use control::{AUTHOR_KEY, ClusterEvent, ControlClient, ServiceCounts};
 pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};
 use swarm_core::control::{Code, ControlError};
 pub use swarm_core::{ca::SigningRoot, control::TokenRotation};

@@ -32,7 +32,7 @@ impl ControlClient {
         csr_pem: String,
     ) -> Result<ApiCertificate, ControlError> {
         let (mut rpc, spec) = (self.rpc(), Some(spec.to_wire()));
-        let created = rpc.create_user(wire::CreateUserRequest { spec, csr_pem });
+        let created = rpc.create_user(self.signed(wire::CreateUserRequest { spec, csr_pem }));
         read(
             within(CALL_TIMEOUT, created)
                 .await
@@ -43,7 +43,8 @@ impl ControlClient {
     /// Removes a user.
     pub async fn remove_user(&self, name: &str) -> Result<(), ControlError> {
         let (mut rpc, text) = (self.rpc(), name.to_owned());
-        let removed = within(CALL_TIMEOUT, rpc.remove_user(wire::Reference { text })).await;
+        let request = self.signed(wire::Reference { text });
+        let removed = within(CALL_TIMEOUT, rpc.remove_user(request)).await;
         removed.map(drop).map_err(of_older_leader)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use swarm_core::{
-    model::{Endpoint, Labels, MovePhase, Network, ServiceMode, VolumeDriver},
+    model::{Cluster, Endpoint, Labels, MovePhase, Network, ServiceMode, VolumeDriver},
     store::{self, Object},
     time::Timestamp,
 };
@@ -15,6 +15,9 @@ use crate::{
     json::{enum_names::EnumName as _, unix_seconds},
     version::{ApiVersion, V1_52},
 };
+
+/// The attribute of a swarm's event that says who made the change; see [`swarm_core::author`].
+pub const AUTHOR: &str = "author";
 
 /// Something that happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -166,11 +169,15 @@ impl Event {
         }
     }
 
-    /// The event of a change that the managers applied `at` some time. `None` for the cluster's own
-    /// settings, for which Docker has no events.
+    /// The event of a change that the managers applied `at` some time. `None` if clients see no
+    /// difference.
     pub fn of_cluster(change: &store::Event, at: Timestamp) -> Option<Self> {
         let (action, old, new) = match change {
             store::Event::Created(new) => ("create", None, new),
+            store::Event::Updated {
+                old: Object::Cluster(old),
+                new: Object::Cluster(new),
+            } => return of_swarm(old, new, at),
             store::Event::Updated { old, new } if is_bookkeeping(old, new) => return None,
             store::Event::Updated { old, new } => ("update", Some(old), new),
             store::Event::Removed(old) => ("remove", None, old),
@@ -217,6 +224,29 @@ impl Event {
             at,
         })
     }
+}
+
+/// A change of the swarm's own settings, for which Docker has no event.
+fn of_swarm(old: &Cluster, new: &Cluster, at: Timestamp) -> Option<Event> {
+    let (before, after) = (&old.root_ca, &new.root_ca);
+    let has_new_token = before.worker_secret != after.worker_secret
+        || before.manager_secret != after.manager_secret;
+    let has_new_root =
+        before.cert_pem != after.cert_pem || before.rotation.is_some() != after.rotation.is_some();
+    let parts = [
+        ("settings", old.spec != new.spec),
+        ("join-tokens", has_new_token),
+        ("root-ca", has_new_root),
+        ("unlock-key", old.lock.version != new.lock.version),
+        ("data-path-port", old.data_path_port != new.data_path_port),
+    ];
+    let changed: Vec<&str> = parts.iter().filter(|it| it.1).map(|it| it.0).collect();
+    let event = Event {
+        swarm: true,
+        ..Event::of_host("swarm", "update", new.id.as_str(), at)
+    };
+    let event = event.with("name", &new.spec.annotations.name);
+    (!changed.is_empty()).then(|| event.with("changed", changed.join(",")))
 }
 
 /// Whether the allocator has only noted something that no client sees.
@@ -445,6 +475,23 @@ mod tests {
         };
         let event = Event::of_cluster(&drained, at).unwrap();
         assert_eq!(event.attributes["availability.new"], "drain");
+    }
+
+    #[test]
+    fn a_change_of_the_swarm_names_its_parts_and_bookkeeping_is_no_event() {
+        let changed = |edit: fn(&mut Cluster)| {
+            let mut new = Cluster::default();
+            edit(&mut new);
+            let (old, new) = (Object::Cluster(Cluster::default()), Object::Cluster(new));
+            let event = Event::of_cluster(&store::Event::Updated { old, new }, Timestamp(1));
+            event.map(|event| format!("{} {}", event.kind, event.attributes["changed"]))
+        };
+        assert_eq!(changed(|swarm| swarm.next_vni += 1), None);
+        let two = changed(|swarm| {
+            swarm.spec.keep_old_snapshots += 1;
+            swarm.root_ca.worker_secret.push('x');
+        });
+        assert_eq!(two.unwrap(), "swarm settings,join-tokens");
     }
 
     #[test]

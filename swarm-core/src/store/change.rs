@@ -229,6 +229,9 @@ pub struct Transaction {
     pub now: Timestamp,
     /// The changes, in order.
     pub changes: Vec<Change>,
+    /// Who asked for them, for events alone. Empty if the managers did.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub author: String,
 }
 
 impl Transaction {
@@ -236,8 +239,15 @@ impl Transaction {
     pub fn new(now: Timestamp) -> Self {
         Self {
             now,
-            changes: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// Names the author.
+    #[must_use]
+    pub fn by(self, author: impl Into<String>) -> Self {
+        let author = author.into();
+        Self { author, ..self }
     }
 
     /// Whether there are no changes.

@@ -399,8 +399,8 @@ impl<'a> Draft<'a> {
         let short = level.is_some_and(|level| level >= ADVANCE);
         changes.extend(objects.map(|object| change(self.base, object, short)));
         Transaction {
-            now: self.now,
             changes,
+            ..Transaction::new(self.now)
         }
     }
 }

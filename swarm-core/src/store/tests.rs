@@ -128,6 +128,7 @@ fn a_write_without_an_expected_version_is_not_checked() {
     let mut store = Store::new();
     for index in 1..4 {
         let blind = Transaction {
+            author: String::new(),
             now: at(index),
             changes: [Change::Put {
                 object: Object::Node(node("n1")),

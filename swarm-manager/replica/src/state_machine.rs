@@ -10,6 +10,7 @@ use openraft::{
     storage::{EntryResponder, RaftStateMachine},
 };
 use swarm_core::{
+    author,
     ca::RemovedNodes,
     control::ControlError,
     feature_level,
@@ -100,11 +101,12 @@ impl<S: Snapshots> StateMachine<S> {
         let removes = removes_nodes(&transaction).then_some(now);
         let size = size_of(&transaction);
         self.shared.log_sizes().add(index, size);
+        let author = author::shown(&transaction.author, &self.shared.read());
         let mut applied = Ok(Vec::new());
         self.shared
             .write(|store| applied = store.apply(index, transaction));
         let reply = applied
-            .map(|events| self.shared.publish(now, events))
+            .map(|events| self.shared.publish(now, author, events))
             .map_err(ControlError::from);
         // If the feature level is too high for this release, it may misread the entries that
         // follow.

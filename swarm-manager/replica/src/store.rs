@@ -25,14 +25,16 @@ const BACKLOG: usize = 1024;
 pub struct Applied {
     /// The time by the clock of the manager that proposed it.
     pub at: Timestamp,
+    /// Who made it, if that is known.
+    pub author: Option<String>,
     /// The changes, in order.
     pub events: Arc<[Event]>,
 }
 
-/// See [`SharedStore::observe`].
-struct Observer(Box<dyn Fn(&Store) + Send + Sync>);
+/// See [`SharedStore::observe`] and [`SharedStore::record`].
+struct Observer<T>(Box<dyn Fn(&T) + Send + Sync>);
 
-impl std::fmt::Debug for Observer {
+impl<T> std::fmt::Debug for Observer<T> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Observer")
     }
@@ -57,7 +59,8 @@ pub struct SharedStore {
     /// Members whose hosts refused the last connection.
     refusing: Arc<Mutex<BTreeSet<RaftId>>>,
     log_sizes: Arc<Mutex<LogSizes>>,
-    observer: Arc<OnceLock<Observer>>,
+    observer: Arc<OnceLock<Observer<Store>>>,
+    recorder: Arc<OnceLock<Observer<Applied>>>,
 }
 
 impl SharedStore {
@@ -73,6 +76,7 @@ impl SharedStore {
             refusing: Arc::default(),
             log_sizes: Arc::default(),
             observer: Arc::default(),
+            recorder: Arc::default(),
         }
     }
 
@@ -219,13 +223,21 @@ impl SharedStore {
         self.changes.subscribe()
     }
 
-    /// Publishes what a transaction changed, if there are subscribers.
-    pub(crate) fn publish(&self, at: Timestamp, events: Vec<Event>) {
-        if self.changes.receiver_count() > 0 {
-            let events = events.into();
-            // The last listener may be gone by now.
-            drop(self.changes.send(Applied { at, events }));
+    /// Calls `recorder` with all those changes. A [subscriber](Self::changes) would miss some while
+    /// the log is replayed. A store has only one recorder.
+    pub fn record(&self, recorder: impl Fn(&Applied) + Send + Sync + 'static) {
+        self.recorder.get_or_init(|| Observer(Box::new(recorder)));
+    }
+
+    /// Publishes what a transaction changed.
+    pub(crate) fn publish(&self, at: Timestamp, author: Option<String>, events: Vec<Event>) {
+        let events = events.into();
+        let applied = Applied { at, author, events };
+        if let Some(Observer(recorder)) = self.recorder.get() {
+            recorder(&applied);
         }
+        // There may be no subscriber.
+        drop(self.changes.send(applied));
     }
 
     /// The number of old snapshots to keep beside the newest (`--max-snapshots`).

@@ -6,6 +6,7 @@
 //!                 └────► StateMachine (Store in memory) ─► snapshot (sealed, on disk)
 //! ```
 
+pub(crate) mod events;
 pub(crate) mod node;
 mod platform;
 pub(crate) mod storage;

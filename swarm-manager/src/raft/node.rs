@@ -13,6 +13,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
+    events::PastEvents,
     platform::{Process, StateMachine},
     storage::{StateDb, ThisMember, log_store, snapshot::SnapshotDir},
     transport::{Transport, removed_nodes::RemovalSync},
@@ -49,6 +50,7 @@ pub(crate) struct RaftNode {
     this: ThisMember,
     db: StateDb,
     removal_sync: Arc<RemovalSync>,
+    past_events: PastEvents,
 }
 
 impl Deref for RaftNode {
@@ -79,6 +81,7 @@ impl RaftNode {
     ) -> Result<Self, StartError> {
         let machine = StateMachine::open(db.clone())?;
         let store = machine.shared();
+        let past_events = PastEvents::of(&store);
         store.add_reported_removals(&db.reported_removals()?);
         let transport = Transport::new(Arc::clone(&identity), store.clone());
         let raft = openraft::Raft::new(
@@ -100,6 +103,7 @@ impl RaftNode {
             this,
             db,
             removal_sync,
+            past_events,
         })
     }
 
@@ -116,6 +120,10 @@ impl RaftNode {
     /// Finds out which nodes were removed while this manager was offline.
     pub(crate) fn removal_sync(&self) -> &Arc<RemovalSync> {
         &self.removal_sync
+    }
+
+    pub(crate) fn past_events(&self) -> &PastEvents {
+        &self.past_events
     }
 
     pub(crate) fn this(&self) -> &ThisMember {

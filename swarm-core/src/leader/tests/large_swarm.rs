@@ -32,7 +32,10 @@ fn resize(cluster: &mut Cluster, nodes: usize) {
     });
     let changes = added.chain(removed).collect();
     let now = cluster.now;
-    cluster.commit(Transaction { now, changes });
+    cluster.commit(Transaction {
+        changes,
+        ..Transaction::new(now)
+    });
 }
 
 fn tick(cluster: &mut Cluster, time: Duration) {

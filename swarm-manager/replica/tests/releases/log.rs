@@ -33,7 +33,12 @@ pub(crate) fn log() -> (Vec<Entry>, Vec<u64>) {
     let mut refused = Vec::new();
     for (index, (changes, is_refused)) in (2..).zip(steps()) {
         let now = Timestamp(index * 1_000_000_000);
-        let command = Command::new(Transaction { now, changes });
+        let author = String::from("jo");
+        let command = Command::new(Transaction {
+            now,
+            changes,
+            author,
+        });
         entries.push(entry(index, EntryPayload::Normal(command)));
         refused.extend(is_refused.then_some(index));
     }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use swarm_core::{
+    author,
     ca::{JoinToken, role_of_secret, trust_bundle},
     control::{self, Code, ControlError, NewNode, Reason},
     id::NodeId,
@@ -76,7 +77,7 @@ impl Ca for CaApi {
             };
             let id = new.id.clone();
             let transaction = control::add_node(&store, new, now()).map_err(refuse)?;
-            (cluster, id, role, transaction)
+            (cluster, id, role, transaction.by(author::of_join(role)))
         };
         // The store is not locked here, because entries could not be applied while the certificate
         // is signed.

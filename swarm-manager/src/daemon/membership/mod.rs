@@ -7,6 +7,7 @@ mod restore;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_core::{
+    author,
     ca::RemovedNodes,
     control::{self, Code, ControlError, NewNode},
     feature_level,
@@ -330,7 +331,7 @@ async fn begin(raft: &RaftNode, first: Transaction) -> Result<(), ControlError> 
             "the only member of the new cluster did not become the leader in time",
         ));
     }
-    raft.propose(first).await?;
+    raft.propose(first.by(author::UNKNOWN)).await?;
     Ok(())
 }
 

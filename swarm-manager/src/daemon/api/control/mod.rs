@@ -7,6 +7,7 @@ mod cluster;
 mod events;
 mod networks;
 mod nodes;
+mod problems;
 mod secrets_configs;
 mod services;
 mod tasks;
@@ -17,6 +18,7 @@ use std::{pin::Pin, sync::Arc};
 
 use futures::Stream;
 use swarm_core::{
+    author,
     control::{Code, ControlError},
     store::{Store, Transaction},
     time::Timestamp,
@@ -24,17 +26,23 @@ use swarm_core::{
 use swarm_manager_replica::write;
 use swarm_proto::{
     Wire,
+    client::AUTHOR_KEY,
     wire::{self, control_server::Control},
 };
 use tonic::{Request, Response, Status};
 
-use super::refuse;
+use super::{
+    caller::{Caller, Principal},
+    refuse,
+};
 use crate::daemon::{Manager, Running};
 
 /// The control service.
 #[derive(Clone, Debug)]
 pub(crate) struct ControlApi {
     manager: Arc<Manager>,
+    /// Of the transactions that it writes.
+    author: String,
 }
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -42,7 +50,25 @@ type Items<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl ControlApi {
     pub(crate) fn new(manager: Arc<Manager>) -> Self {
-        Self { manager }
+        let author = author::UNKNOWN.to_owned();
+        Self { manager, author }
+    }
+
+    /// The service for one change. Only managers and their agents can call, so the name that they
+    /// give is trusted.
+    fn for_author<T>(&self, request: &Request<T>) -> Self {
+        let mut api = self.clone();
+        let caller = request.extensions().get::<Caller>();
+        if let (Ok(running), Some(caller)) = (self.manager.running(), caller) {
+            let via = match &caller.principal {
+                Principal::Node { id, .. } => id.clone(),
+                Principal::Local | Principal::Anonymous => running.node_id(),
+            };
+            let name = request.metadata().get(AUTHOR_KEY);
+            let name = name.and_then(|name| name.to_str().ok());
+            api.author = author::of_request(name, running.raft.store().read().node(&via));
+        }
+        api
     }
 
     /// Reads a state that contains every write acknowledged before the call.
@@ -74,7 +100,11 @@ impl ControlApi {
         decide: impl Fn(&Store, Timestamp) -> Result<(T, Transaction), ControlError> + Send + Sync,
     ) -> Result<T, Status> {
         let running = self.manager.running().map_err(refuse)?;
-        let written = write(&running.raft, decide).await;
+        let written = write(&running.raft, |store, now| {
+            let (result, transaction) = decide(store, now)?;
+            Ok((result, transaction.by(&self.author)))
+        });
+        let written = written.await;
         let written = written.inspect_err(|reason| tracing::info!(%reason, "a change is refused"));
         Ok(written.map_err(refuse)?.result)
     }
@@ -105,6 +135,8 @@ impl Control for ControlApi {
     type ListUsersStream = Items<wire::User>;
     type GetBackupStream = Items<wire::BackupPart>;
     type WatchStream = Items<wire::ClusterEvent>;
+    type ListPastEventsStream = Items<wire::ClusterEvent>;
+    type ListProblemsStream = Items<wire::Problem>;
 
     async fn get_cluster(&self, _: Request<wire::Empty>) -> Reply<wire::Cluster> {
         cluster::get(self).await
@@ -114,14 +146,14 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::UpdateClusterRequest>,
     ) -> Reply<wire::Cluster> {
-        cluster::update(self, request.into_inner()).await
+        cluster::update(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn change_data_path_port(
         &self,
         request: Request<wire::DataPathPortRequest>,
     ) -> Reply<wire::Cluster> {
-        cluster::change_data_path_port(self, request.into_inner()).await
+        cluster::change_data_path_port(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn get_unlock_key(&self, _: Request<wire::Empty>) -> Reply<wire::UnlockKey> {
@@ -144,11 +176,11 @@ impl Control for ControlApi {
     }
 
     async fn update_node(&self, request: Request<wire::UpdateNodeRequest>) -> Reply<wire::Node> {
-        nodes::update(self, request.into_inner()).await
+        nodes::update(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn remove_node(&self, request: Request<wire::RemoveNodeRequest>) -> Reply<wire::Empty> {
-        nodes::remove(self, request.into_inner()).await
+        nodes::remove(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn list_services(&self, _: Request<wire::Empty>) -> Reply<Items<wire::Service>> {
@@ -170,7 +202,7 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::CreateServiceRequest>,
     ) -> Reply<wire::Service> {
-        services::create(self, request.into_inner()).await
+        services::create(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn preview_service(
@@ -184,11 +216,11 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::UpdateServiceRequest>,
     ) -> Reply<wire::Service> {
-        services::update(self, request.into_inner()).await
+        services::update(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn remove_service(&self, request: Request<wire::Reference>) -> Reply<wire::Empty> {
-        services::remove(self, request.into_inner()).await
+        services::remove(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn list_networks(&self, _: Request<wire::Empty>) -> Reply<Items<wire::Network>> {
@@ -203,11 +235,11 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::CreateNetworkRequest>,
     ) -> Reply<wire::Network> {
-        networks::create(self, request.into_inner()).await
+        networks::create(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn remove_network(&self, request: Request<wire::Reference>) -> Reply<wire::Empty> {
-        networks::remove(self, request.into_inner()).await
+        networks::remove(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn release_leftover(&self, request: Request<wire::PluginLeftover>) -> Reply<wire::Empty> {
@@ -229,18 +261,18 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::CreateFileRequest>,
     ) -> Reply<wire::StoredFile> {
-        secrets_configs::create(self, request.into_inner()).await
+        secrets_configs::create(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn update_file(
         &self,
         request: Request<wire::UpdateFileRequest>,
     ) -> Reply<wire::StoredFile> {
-        secrets_configs::update(self, request.into_inner()).await
+        secrets_configs::update(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn remove_file(&self, request: Request<wire::FileQuery>) -> Reply<wire::Empty> {
-        secrets_configs::remove(self, request.into_inner()).await
+        secrets_configs::remove(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn list_volumes(&self, _: Request<wire::Empty>) -> Reply<Items<wire::Volume>> {
@@ -251,7 +283,7 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::ChangeVolumeRequest>,
     ) -> Reply<wire::Volume> {
-        volumes::change(self, request.into_inner()).await
+        volumes::change(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn list_bans(&self, _: Request<wire::Empty>) -> Reply<Items<wire::BanShard>> {
@@ -270,11 +302,11 @@ impl Control for ControlApi {
         &self,
         request: Request<wire::CreateUserRequest>,
     ) -> Reply<wire::ApiCertificate> {
-        users::create(self, request.into_inner()).await
+        users::create(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn remove_user(&self, request: Request<wire::Reference>) -> Reply<wire::Empty> {
-        users::remove(self, request.into_inner()).await
+        users::remove(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn get_grant(&self, request: Request<wire::GrantRequest>) -> Reply<wire::Grant> {
@@ -304,5 +336,13 @@ impl Control for ControlApi {
         request: Request<wire::WatchRequest>,
     ) -> Reply<Items<wire::ClusterEvent>> {
         events::watch(self, request.into_inner())
+    }
+
+    async fn list_past_events(&self, _: Request<wire::Empty>) -> Reply<Items<wire::ClusterEvent>> {
+        events::list_past(self)
+    }
+
+    async fn list_problems(&self, _: Request<wire::Empty>) -> Reply<Items<wire::Problem>> {
+        problems::list(self).await
     }
 }

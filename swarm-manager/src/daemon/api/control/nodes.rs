@@ -66,7 +66,7 @@ pub(super) async fn remove(
 }
 
 /// A node with everything that only this manager sees, or that follows from other objects.
-fn shown(store: &Store, running: &Running, node: Node) -> Node {
+pub(super) fn shown(store: &Store, running: &Running, node: Node) -> Node {
     let node = running.with_live_status(node).with_warnings();
     let node = control::with_unenforced_bans(store, node, now());
     control::with_volume_moves(store, control::with_port_conflicts(store, node))

@@ -52,7 +52,7 @@ pub(super) fn route(path: &str) -> Option<Route> {
     let (method, leader) = match (service, name) {
         // Every manager reports to its own host's agent what it has applied. It could not refuse a
         // manager that was removed meanwhile.
-        ("Local", _) | ("Control", "Watch") => (None, false),
+        ("Local", _) | ("Control", "Watch" | "ListPastEvents") => (None, false),
         ("Control", _) | ("Agents", "Call" | "Open" | "TestNetwork") => {
             (Some(Method::Control), true)
         }
@@ -160,6 +160,13 @@ mod tests {
             ("/swarm.v1.Raft/AppendEntries", false, false, true, true),
             ("/swarm.v1.Raft/AppendStream", false, false, true, true),
             ("/swarm.v1.Control/GetBackup", false, false, true, true),
+            (
+                "/swarm.v1.Control/ListPastEvents",
+                false,
+                false,
+                false,
+                true,
+            ),
             ("/swarm.v1.Local/Init", false, false, false, true),
             ("/swarm.v1.Local/Restore", false, false, false, true),
         ];

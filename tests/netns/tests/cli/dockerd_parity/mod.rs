@@ -104,7 +104,8 @@ fn facts(output: &str) -> BTreeSet<String> {
                 &json[0]
             },
         );
-        values.retain(|value| !has(VOLATILE, value));
+        // Docker's events have no author.
+        values.retain(|value| !has(VOLATILE, value) && !value.contains(".Attributes.author "));
         if name == "event" {
             let head = ["scope", "Type", "Action"].map(|field| json[field].as_str().unwrap());
             values.sort();
