@@ -18,7 +18,7 @@ pub use swarm_core::control::TokenRotation;
 use swarm_core::{
     agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
-    control::{ControlError, Grant, Preview, VolumeChange},
+    control::{ControlError, Grant, Preview, Problem, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
         ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
@@ -61,7 +61,7 @@ pub struct ServerIdentity {
     pub key_pem: String,
 }
 
-/// The cluster.
+/// The cluster. The author of a change is [`crate::current_author`].
 #[async_trait]
 pub trait ControlPlane: Send + Sync + 'static {
     /// The cluster, its join tokens and the root it trusts.
@@ -149,6 +149,12 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// What changes in the cluster from now on: only tasks, or everything but tasks. The stream
     /// ends when this node's manager stops.
     async fn events(&self, tasks: bool) -> Result<BoxStream<'static, Event>, ControlError>;
+
+    /// The latest notable changes that this node's manager has applied, oldest first.
+    async fn past_events(&self) -> Result<Vec<Event>, ControlError>;
+
+    /// What is wrong in the cluster, errors first.
+    async fn problems(&self) -> Result<Vec<Problem>, ControlError>;
 
     /// All secrets or all configs. No response has the content of a secret.
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>, ControlError>;

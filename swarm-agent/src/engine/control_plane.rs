@@ -8,7 +8,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use swarm_agent_engine_api::{
-    ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation,
+    ControlPlane, LogSelector, LogStream, ServerIdentity, TaskScope, TokenRotation, current_author,
 };
 use swarm_api::{
     logs::{LogLine, LogOrigin, LogQuery},
@@ -22,7 +22,7 @@ use swarm_core::{
     agent_call::{AgentRequest, CallFailure, ImportReply, ImportRequest, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
-    control::{Code, ControlError, Grant, Preview, VolumeChange},
+    control::{Code, ControlError, Grant, Preview, Problem, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
         CertificateIssuer, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec,
@@ -30,7 +30,7 @@ use swarm_core::{
     },
 };
 use swarm_proto::{
-    client::{self, AgentsClient, LogMessage, LogReader},
+    client::{self, AgentsClient, ClusterEvent, ControlClient, LogMessage, LogReader},
     tls::{TlsError, new_csr, root_issuer},
 };
 
@@ -45,6 +45,12 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn new(member: Arc<Member>) -> Self {
         Self { member }
+    }
+
+    /// The client for a change, which names the caller of the present request.
+    fn writer(&self) -> ControlClient {
+        let author = current_author();
+        self.member.control().on_behalf_of(author.as_deref())
     }
 }
 
@@ -83,19 +89,14 @@ impl ControlPlane for Cluster {
         rotation: TokenRotation,
         root: Option<SigningRoot>,
     ) -> Result<(), ControlError> {
-        self.member
-            .control()
+        self.writer()
             .update_cluster(version, &spec, rotation, root)
             .await
             .map(drop)
     }
 
     async fn change_data_path_port(&self, port: u16) -> Result<(), ControlError> {
-        self.member
-            .control()
-            .change_data_path_port(port)
-            .await
-            .map(drop)
+        self.writer().change_data_path_port(port).await.map(drop)
     }
 
     async fn unlock_key(&self) -> Result<Option<SecretKey>, ControlError> {
@@ -116,15 +117,14 @@ impl ControlPlane for Cluster {
         version: Version,
         spec: NodeSpec,
     ) -> Result<(), ControlError> {
-        self.member
-            .control()
+        self.writer()
             .update_node(id, version, &spec)
             .await
             .map(drop)
     }
 
     async fn remove_node(&self, id: &NodeId, force: bool) -> Result<(), ControlError> {
-        self.member.control().remove_node(id.as_str(), force).await
+        self.writer().remove_node(id.as_str(), force).await
     }
 
     async fn services(&self) -> Result<Vec<Service>, ControlError> {
@@ -150,7 +150,7 @@ impl ControlPlane for Cluster {
     }
 
     async fn create_service(&self, spec: ServiceSpec) -> Result<ServiceId, ControlError> {
-        Ok(self.member.control().create_service(&spec).await?.id)
+        Ok(self.writer().create_service(&spec).await?.id)
     }
 
     async fn preview_service(&self, spec: ServiceSpec) -> Result<Preview, ControlError> {
@@ -164,15 +164,14 @@ impl ControlPlane for Cluster {
         spec: ServiceSpec,
         rollback: bool,
     ) -> Result<(), ControlError> {
-        self.member
-            .control()
+        self.writer()
             .update_service(id, version, &spec, rollback)
             .await
             .map(drop)
     }
 
     async fn remove_service(&self, id: &ServiceId) -> Result<(), ControlError> {
-        self.member.control().remove_service(id.as_str()).await
+        self.writer().remove_service(id.as_str()).await
     }
 
     async fn tasks(&self, scope: TaskScope) -> Result<Vec<Task>, ControlError> {
@@ -197,24 +196,25 @@ impl ControlPlane for Cluster {
     }
 
     async fn create_network(&self, spec: NetworkSpec) -> Result<NetworkId, ControlError> {
-        Ok(self.member.control().create_network(&spec).await?.id)
+        Ok(self.writer().create_network(&spec).await?.id)
     }
 
     async fn remove_network(&self, id: &NetworkId) -> Result<(), ControlError> {
-        self.member.control().remove_network(id).await
+        self.writer().remove_network(id).await
     }
 
     async fn events(&self, tasks: bool) -> Result<BoxStream<'static, Event>, ControlError> {
         let changes = self.member.control().watch(tasks).await?;
-        let events = changes.map(|change| Event {
-            kind: change.kind,
-            action: change.action,
-            id: change.id,
-            attributes: change.attributes,
-            swarm: true,
-            at: change.at,
-        });
-        Ok(events.boxed())
+        Ok(changes.map(event).boxed())
+    }
+
+    async fn past_events(&self) -> Result<Vec<Event>, ControlError> {
+        let changes = self.member.control().past_events().await?;
+        Ok(changes.into_iter().map(event).collect())
+    }
+
+    async fn problems(&self) -> Result<Vec<Problem>, ControlError> {
+        self.member.control().problems().await
     }
 
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>, ControlError> {
@@ -226,7 +226,7 @@ impl ControlPlane for Cluster {
     }
 
     async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId, ControlError> {
-        Ok(self.member.control().create_file(kind, &spec).await?.id)
+        Ok(self.writer().create_file(kind, &spec).await?.id)
     }
 
     async fn update_file(
@@ -236,13 +236,12 @@ impl ControlPlane for Cluster {
         version: Version,
         spec: FileSpec,
     ) -> Result<(), ControlError> {
-        let control = self.member.control();
-        control.update_file(kind, id, version, &spec).await?;
+        self.writer().update_file(kind, id, version, &spec).await?;
         Ok(())
     }
 
     async fn remove_file(&self, kind: FileKind, id: &FileId) -> Result<(), ControlError> {
-        self.member.control().remove_file(kind, id).await
+        self.writer().remove_file(kind, id).await
     }
 
     async fn logs(
@@ -274,7 +273,7 @@ impl ControlPlane for Cluster {
         name: &str,
         change: VolumeChange,
     ) -> Result<Volume, ControlError> {
-        self.member.control().change_volume(name, &change).await
+        self.writer().change_volume(name, &change).await
     }
 
     async fn users(&self) -> Result<Vec<User>, ControlError> {
@@ -286,12 +285,12 @@ impl ControlPlane for Cluster {
         spec: UserSpec,
         csr_pem: String,
     ) -> Result<(String, String), ControlError> {
-        let signed = self.member.control().create_user(&spec, csr_pem).await?;
+        let signed = self.writer().create_user(&spec, csr_pem).await?;
         Ok((signed.cert_pem, signed.ca_pem))
     }
 
     async fn remove_user(&self, name: &str) -> Result<(), ControlError> {
-        self.member.control().remove_user(name).await
+        self.writer().remove_user(name).await
     }
 
     async fn grant(&self, name: &str, fingerprint: &str) -> Result<Grant, ControlError> {
@@ -336,6 +335,17 @@ impl ControlPlane for Cluster {
             })
         });
         replies.boxed()
+    }
+}
+
+fn event(change: ClusterEvent) -> Event {
+    Event {
+        kind: change.kind,
+        action: change.action,
+        id: change.id,
+        attributes: change.attributes,
+        swarm: true,
+        at: change.at,
     }
 }
 

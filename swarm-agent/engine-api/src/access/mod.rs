@@ -65,6 +65,15 @@ impl Permission {
 #[derive(Clone, Debug)]
 pub(crate) struct NotAdmitted(pub(crate) HttpError);
 
+tokio::task_local! {
+    static AUTHOR: String;
+}
+
+/// The name of the caller whose request this task is handling. `None` outside a handler.
+pub fn current_author() -> Option<String> {
+    AUTHOR.try_with(String::clone).ok()
+}
+
 /// Runs before every handler. A request without a caller is refused.
 async fn authorize(State(permission): State<Permission>, request: Request, next: Next) -> Response {
     let Some(caller) = request.extensions().get::<Caller>().cloned() else {
@@ -74,7 +83,8 @@ async fn authorize(State(permission): State<Permission>, request: Request, next:
     let response = if let Some(NotAdmitted(refusal)) = request.extensions().get() {
         Err(refusal.clone().into())
     } else if permission.admits(caller.role) {
-        redacted(next.run(request).await, permission, &caller).await
+        let response = AUTHOR.scope(caller.name.clone(), next.run(request)).await;
+        redacted(response, permission, &caller).await
     } else {
         let (method, path, role) = (request.method(), request.uri().path(), caller.role);
         let text = format!("{method} {path} is not permitted for the role {role}");
@@ -98,7 +108,7 @@ async fn redacted(response: Response, permission: Permission, caller: &Caller) -
         if service.is_some_and(|id| caller.may_release(id)) {
             object
         } else {
-            shape.of(object)
+            shape.of(object, caller.role)
         }
     };
     let failed = |reason: String| HttpError::new(500, format!("cannot redact the reply: {reason}"));

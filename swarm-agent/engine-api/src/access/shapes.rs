@@ -6,11 +6,13 @@
 //! because they are what proxies look for.
 
 use serde_json::Value;
+use swarm_core::model::UserRole;
 
 /// A part of a JSON object.
 #[derive(Debug)]
 pub(crate) struct Shape {
-    /// The members that stay as they are, with spaces between their names.
+    /// The members that stay as they are, with spaces between their names. `view:NAME` stays only
+    /// from the role `view` on.
     whole: &'static str,
     /// The members of which a part stays.
     parts: &'static [(&'static str, Self)],
@@ -18,17 +20,21 @@ pub(crate) struct Shape {
 
 impl Shape {
     /// This part of an object, or of each in a list.
-    pub(super) fn of(&self, value: Value) -> Value {
+    pub(super) fn of(&self, value: Value, role: UserRole) -> Value {
+        let granted = |name: &'static str| {
+            let of_viewers = name.strip_prefix("view:");
+            of_viewers.map_or(Some(name), |name| (role >= UserRole::View).then_some(name))
+        };
         let member = |(name, value): (String, Value)| {
-            if self.whole.split(' ').any(|whole| whole == name) {
+            if (self.whole.split(' ').filter_map(granted)).any(|whole| whole == name) {
                 return Some((name, value));
             }
             let (_, shape) = self.parts.iter().find(|(part, _)| *part == name)?;
-            Some((name, shape.of(value)))
+            Some((name, shape.of(value, role)))
         };
         match value {
             Value::Object(members) => members.into_iter().filter_map(member).collect(),
-            Value::Array(items) => items.into_iter().map(|item| self.of(item)).collect(),
+            Value::Array(items) => items.into_iter().map(|item| self.of(item, role)).collect(),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Value::Null,
         }
     }
@@ -68,7 +74,7 @@ pub(crate) const NODE: Shape = Shape {
     parts: &[
         ("Spec", only("Name Labels Role Availability")),
         ("Description", only("Hostname Platform Resources Engine")),
-        ("Status", only("State Addr")),
+        ("Status", only("State Addr view:Message")),
         ("ManagerStatus", only("Leader Reachability Addr")),
     ],
 };
@@ -84,7 +90,10 @@ pub(crate) const SERVICE: Shape = Shape {
     parts: &[
         ("Spec", SERVICE_SPEC),
         ("PreviousSpec", SERVICE_SPEC),
-        ("UpdateStatus", only("State StartedAt CompletedAt")),
+        (
+            "UpdateStatus",
+            only("State StartedAt CompletedAt view:Message"),
+        ),
     ],
 };
 
@@ -108,10 +117,13 @@ pub(crate) const TASK: Shape = Shape {
             JobIteration",
     parts: &[
         ("Spec", TASK_SPEC),
-        ("Status", only("Timestamp State ContainerStatus PortStatus")),
+        ("Status", TASK_STATUS),
         ("NetworksAttachments", TASK_ADDRESSES),
     ],
 };
+
+/// The handlers have cut the error down to its public part.
+const TASK_STATUS: Shape = only("Timestamp State ContainerStatus PortStatus view:Message view:Err");
 
 const TASK_ADDRESSES: Shape = Shape {
     whole: "Addresses",
@@ -175,8 +187,11 @@ mod tests {
         });
         let services = json!([{"Spec": spec, "PreviousSpec": spec, "UpdateStatus": null, "": 1}]);
         assert_eq!(
-            SERVICE.of(services),
+            SERVICE.of(services, UserRole::View),
             json!([{"Spec": kept, "PreviousSpec": kept, "UpdateStatus": null}])
         );
+        let task = json!({"Status": {"Err": "no suitable node"}});
+        assert_eq!(TASK.of(task.clone(), UserRole::View), task);
+        assert_eq!(TASK.of(task, UserRole::Discover), json!({"Status": {}}));
     }
 }

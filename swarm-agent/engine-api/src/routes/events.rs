@@ -1,6 +1,6 @@
 //! `/events`: the events of the cluster and of this node, and the tasks that publish them.
 
-use std::time::Duration;
+use std::{future::ready, time::Duration};
 
 use axum::{
     Extension,
@@ -64,7 +64,7 @@ pub(crate) async fn events(
         .subscribe(since.or(until).is_some(), is_open_ended);
     let (content_type, separator) = format(&headers, version);
     let lines = stream::select(own, tasks)
-        .filter(move |event| std::future::ready(caller.may_see(event) && wanted.accept(event)))
+        .filter_map(move |event| ready(caller.visible(event).filter(|it| wanted.accept(it))))
         .map(move |event| {
             serde_json::to_string(&event.message(version))
                 .map(|json| format!("{separator}{json}\n"))
@@ -114,6 +114,11 @@ pub(crate) async fn forward_cluster_events(api: Api) {
         if preconditions::check_manager(&api.swarm.membership().await).is_ok()
             && let Ok(mut changes) = api.control.events(false).await
         {
+            // After the subscription, so that no change falls between the two.
+            match api.control.past_events().await {
+                Ok(past) => api.events.restore(past),
+                Err(error) => tracing::debug!(%error, "cannot get the manager's past events"),
+            }
             while let Some(event) = changes.next().await {
                 api.events.publish(event);
             }

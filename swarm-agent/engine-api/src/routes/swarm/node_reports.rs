@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State;
-use futures::{StreamExt as _, stream};
 use serde::Serialize;
-use swarm_api::traffic::{self, Failure, OfNode, Report};
+use swarm_api::{
+    swarm::volume_home::hostname,
+    traffic::{self, Failure, OfNode, Report},
+};
 use swarm_core::{
     agent_call::{AgentRequest, ReplyItem},
     model::{Node, NodeState},
 };
 
+use super::all_nodes;
 use crate::{
     Api,
     http::{
@@ -18,13 +21,12 @@ use crate::{
         request::{HandlerResult, Query, ok},
     },
     routes::lookup,
+    state::polls::Replies,
 };
 
 /// Maximal number of connections in a report. Each node gets an equal part: the conntrack tables
 /// of one node alone can hold more than a million.
 const MAX_CONNECTIONS: usize = 250_000;
-/// Number of nodes that are called at the same time.
-const CONCURRENT_CALLS: usize = 128;
 
 /// Unwraps the items of one variant of [`ReplyItem`].
 macro_rules! rows_of {
@@ -94,25 +96,14 @@ async fn report<T: Serialize>(
     request: &AgentRequest,
     row_of: fn(ReplyItem) -> Option<T>,
 ) -> HandlerResult {
-    let calls = stream::iter(nodes).map(|node| async move {
-        let reply = api.control.call_agent(&node.id, request).await;
-        let name = node.description.map(|description| description.hostname);
-        (name.unwrap_or_else(|| node.id.to_string()), reply)
-    });
-    let mut replies: Vec<_> = calls.buffer_unordered(CONCURRENT_CALLS).collect().await;
-    replies.sort_by(|(one, _), (other, _)| one.cmp(other));
-    let (mut rows, mut failures, mut omitted) = (Vec::new(), Vec::new(), 0_u64);
-    for (node, reply) in replies {
-        let items = reply.unwrap_or_else(|failure| {
-            let (node, row) = (node.clone(), failure.into());
-            failures.push(OfNode { node, row });
-            Vec::new()
-        });
+    let Replies { items, failures } = all_nodes::call(api, nodes, request, None).await;
+    let (mut rows, mut omitted) = (Vec::new(), 0_u64);
+    for (node, items) in items {
         for item in items {
             if let ReplyItem::Omitted(count) = item {
                 omitted = omitted.saturating_add(count);
             } else if let Some(row) = row_of(item) {
-                let node = node.clone();
+                let node = hostname(&node);
                 rows.push(OfNode { node, row });
             }
         }
@@ -127,9 +118,7 @@ async fn report<T: Serialize>(
 }
 
 fn warning(failures: &[OfNode<Failure>], omitted: u64) -> Option<String> {
-    let line =
-        |of: &OfNode<Failure>| format!("no report from node {}: {}", of.node, of.row.message);
-    let mut lines: Vec<String> = failures.iter().map(line).collect();
+    let mut lines = all_nodes::failure_lines(failures);
     if omitted > 0 {
         lines.push(format!(
             "{omitted} more connections are not listed: select a service or fewer nodes, or run \

@@ -2,16 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::extract::{Path, State};
+use axum::{
+    Extension,
+    extract::{Path, State},
+};
 use swarm_api::{
     filters::{self, Filters, TaskFilters},
     logs::LogOptions,
     swarm::task::Task,
 };
-use swarm_core::id::{NodeId, ServiceId};
+use swarm_core::{
+    control::public_error,
+    id::{NodeId, ServiceId},
+    model,
+};
 
 use crate::{
     Api, LogSelector, TaskScope,
+    access::Caller,
     http::{
         error::ApiError,
         log_stream::stream,
@@ -20,7 +28,11 @@ use crate::{
     routes::lookup::{manager, networks_by_id, node},
 };
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
+pub(crate) async fn list(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::TASKS)?;
     manager(&api).await?;
     let wanted_services = services(&api, &filters).await?;
@@ -42,14 +54,22 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult 
         networks_by_id(&api).await?
     };
     let listed: Vec<Task> = tasks
-        .iter()
+        .into_iter()
         .filter(|task| {
             let (service, node) = (by_id.get(&task.service), nodes.get(&task.node));
             filters.matches(task, service.copied(), node.copied())
         })
-        .map(|task| Task::from_core(task, &networks))
+        .map(|task| Task::from_core(&visible(task, &caller), &networks))
         .collect();
     ok(&listed)
+}
+
+/// The task with as much of its error as the caller may read.
+fn visible(mut task: model::Task, caller: &Caller) -> model::Task {
+    if !caller.may_read_all(task.service.as_str()) {
+        task.status.err = public_error(&task);
+    }
+    task
 }
 
 /// The services that the `service` filter names. Fails for an unknown one.
@@ -91,9 +111,13 @@ fn scope(services: Option<&BTreeSet<ServiceId>>, nodes: Option<&BTreeSet<NodeId>
     }
 }
 
-pub(crate) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
+pub(crate) async fn inspect(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+) -> HandlerResult {
     manager(&api).await?;
-    let task = api.control.task(&id).await?;
+    let task = visible(api.control.task(&id).await?, &caller);
     ok(&Task::from_core(&task, &networks_by_id(&api).await?))
 }
 

@@ -1,13 +1,17 @@
 //! The homes of volumes: their list with the copies on all nodes, moves and adoptions.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use axum::extract::{Path, State};
-use futures::{StreamExt as _, stream};
+use axum::{
+    Extension,
+    extract::{Path, State},
+};
+use futures::FutureExt as _;
 use swarm_api::{
     HttpError,
     logs::flag,
     swarm::volume_home::{COPIES, EMPTY, NODE, PIN, VolumeCopy, VolumeHome, VolumeHomes, hostname},
+    traffic::{Failure, OfNode},
 };
 use swarm_core::{
     agent_call::{AgentRequest, ReplyItem},
@@ -15,16 +19,22 @@ use swarm_core::{
     model::{Node, NodeState},
 };
 
+use super::all_nodes;
 use crate::{
-    Api,
+    Api, Role,
+    access::Caller,
     http::request::{HandlerResult, Query, ok},
     routes::lookup,
 };
 
-/// Number of nodes that are called at the same time.
-const CONCURRENT_CALLS: usize = 128;
+/// How old the copies may be for a role below `admin`. Each node walks its volumes to measure them.
+const COPIES_MAX_AGE: Duration = Duration::from_secs(30);
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
+pub(crate) async fn list(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> HandlerResult {
     lookup::manager(&api).await?;
     let nodes = api.control.nodes().await?;
     let volumes = api.control.volumes().await?.into_iter();
@@ -32,46 +42,40 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult 
     let mut homes: BTreeMap<String, VolumeHome> = homes.collect();
     let mut warnings = Vec::new();
     if flag(&query, COPIES) {
-        warnings = add_copies(&api, nodes, &mut homes).await;
+        let max_age = (caller.role != Role::Admin).then_some(COPIES_MAX_AGE);
+        let request = AgentRequest::Volumes { name: None };
+        let call = all_nodes::call(&api, nodes.clone(), &request, None).map(Ok::<_, HttpError>);
+        let replies = api.polls.volumes.get((), max_age.unwrap_or_default(), call);
+        let replies = replies.await?;
+        add_copies(&replies.items, &mut homes);
+        warnings.extend(replies.failures.iter().map(|it| warning(it, &nodes)));
     }
     let volumes = homes.into_values().collect();
     ok(&VolumeHomes { volumes, warnings })
 }
 
-/// Returns a warning for each node whose volumes are missing.
-async fn add_copies(
-    api: &Api,
-    nodes: Vec<Node>,
-    homes: &mut BTreeMap<String, VolumeHome>,
-) -> Vec<String> {
-    let calls = stream::iter(nodes).map(|node| async move {
-        if node.status.state == NodeState::Down {
-            return (hostname(&node), Err("it is down".to_owned()));
-        }
-        let request = AgentRequest::Volumes { name: None };
-        let reply = api.control.call_agent(&node.id, &request).await;
-        (
-            hostname(&node),
-            reply.map_err(|failure| failure.to_string()),
-        )
-    });
-    let mut replies: Vec<_> = calls.buffer_unordered(CONCURRENT_CALLS).collect().await;
-    replies.sort_by(|(one, _), (other, _)| one.cmp(other));
-    let mut warnings = Vec::new();
-    for (node, reply) in replies {
-        let items = reply.unwrap_or_else(|reason| {
-            warnings.push(format!("no volumes from node {node}: {reason}"));
-            Vec::new()
-        });
+fn add_copies(replies: &[(Node, Vec<ReplyItem>)], homes: &mut BTreeMap<String, VolumeHome>) {
+    for (node, items) in replies {
         for item in items {
             if let ReplyItem::Volume(copy) = item {
                 let home = homes.entry(copy.name.clone()).or_default();
-                home.copies.push(VolumeCopy::from_core(&node, &copy));
-                home.name = copy.name;
+                home.copies
+                    .push(VolumeCopy::from_core(&hostname(node), copy));
+                home.name.clone_from(&copy.name);
             }
         }
     }
-    warnings
+}
+
+fn warning(failure: &OfNode<Failure>, nodes: &[Node]) -> String {
+    let is_down =
+        |node: &Node| node.status.state == NodeState::Down && hostname(node) == failure.node;
+    let reason = if nodes.iter().any(is_down) {
+        "it is down"
+    } else {
+        &failure.row.message
+    };
+    format!("no volumes from node {}: {reason}", failure.node)
 }
 
 pub(crate) async fn inspect(State(api): State<Api>, Path(name): Path<String>) -> HandlerResult {
