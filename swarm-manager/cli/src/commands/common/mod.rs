@@ -8,5 +8,6 @@ pub(super) mod logs;
 pub(super) mod prompt;
 pub(super) mod prune;
 pub(super) mod resolve;
+pub(super) mod stats;
 pub(super) mod tasks;
 pub(super) mod wait;

@@ -1,24 +1,17 @@
 //! `stats`: what containers use of CPU, memory, network and disk.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use serde_json::Value;
 use swarm_api::container::view::ContainerSummary;
-use tokio::time::MissedTickBehavior;
 
 use crate::app::App;
 use crate::commands::list_format;
+use crate::commands::stats::{NO_STREAM, Screen, percent};
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::human;
 use crate::format::table::{self, Columns, Row, render};
 use crate::format::text::short_id;
-
-/// The shortest time between two tables.
-const PERIOD: Duration = Duration::from_secs(1);
-/// Moves the cursor to the upper left corner, and clears the screen from there.
-const CLEAR: &str = "\x1b[H\x1b[J";
 
 const COLUMNS: Columns = Columns {
     headers: &[
@@ -41,24 +34,21 @@ pub(super) fn flags() -> Vec<Flag> {
     vec![
         flag("all", Kind::Bool, "Show all containers (default shows just running)").short('a'),
         list_format(),
-        flag("no-stream", Kind::Bool, "Disable streaming stats and only pull the first result"),
+        NO_STREAM,
         flag("no-trunc", Kind::Bool, "Do not truncate output"),
     ]
 }
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
-    let mut period = tokio::time::interval(PERIOD);
-    period.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        period.tick().await;
+    let mut screen = Screen::new(matches);
+    while screen.next().await {
         let rows = read(app, matches).await?;
-        let text = render(&COLUMNS, matches.text("format"), false, &rows)?;
-        if matches.on("no-stream") {
-            return app.put(&text);
-        }
-        let clear = app.terminal.screen.map_or("", |_| CLEAR);
-        app.put(&format!("{clear}{text}"))?;
+        screen.show(
+            app,
+            &render(&COLUMNS, matches.text("format"), false, &rows)?,
+        )?;
     }
+    Ok(())
 }
 
 /// One reading of the named containers, or else of those that exist now.
@@ -131,16 +121,6 @@ fn row(container: &str, stats: &Value, trunc: bool) -> Row {
         ("NetIO", network.join(" / ")),
         ("PIDs", number("/pids_stats/current").to_string()),
     ])
-}
-
-#[expect(clippy::cast_precision_loss, reason = "two decimals are shown")]
-fn percent(part: i64, whole: i64) -> String {
-    let share = if part > 0 && whole > 0 {
-        part as f64 / whole as f64
-    } else {
-        0.0
-    };
-    format!("{:.2}%", share * 100.0)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ mod ls;
 mod pretty;
 mod ps;
 mod rm;
+mod stats;
 mod update;
 
 use super::{Arguments, Command, handler, leaf, no_flags};
@@ -54,6 +55,13 @@ pub(super) const COMMANDS: &[Command] = &[
         (rm::flags, handler!(rm::run)),
     )
     .alias(&["remove"]),
+    leaf(
+        "stats",
+        "Display a live stream of the resource usage of nodes",
+        "[OPTIONS] [self|NODE...]",
+        Arguments::AtLeast(0),
+        (stats::flags, handler!(stats::run)),
+    ),
     leaf(
         "update",
         "Update a node",

@@ -14,6 +14,7 @@ pub(super) mod registry;
 mod row;
 mod scale;
 mod spec_fields;
+mod stats;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -96,6 +97,13 @@ pub(super) const COMMANDS: &[Command] = &[
         "SERVICE=REPLICAS [SERVICE=REPLICAS...]",
         Arguments::AtLeast(1),
         (scale::flags, handler!(scale::run)),
+    ),
+    leaf(
+        "stats",
+        "Display a live stream of the resource usage of tasks on all nodes",
+        "[OPTIONS] [SERVICE...]",
+        Arguments::AtLeast(0),
+        (stats::flags, handler!(stats::run)),
     ),
     leaf(
         "update",
