@@ -54,6 +54,22 @@ fn an_older_worker_reports_flows_and_drops_and_runs_commands() {
             "{output:?}"
         );
     }
+    let stats = ["service", "stats", "--no-stream", "--format={{.Node}}"];
+    let stats = swarm
+        .manager()
+        .swarm_command()
+        .args(stats)
+        .output()
+        .unwrap();
+    let warning = String::from_utf8_lossy(&stats.stderr);
+    assert!(
+        warning.contains("node host2: its agent or the leader is too old"),
+        "{stats:?}"
+    );
+    let matrix = swarm_tests_netns::api::get(swarm.manager(), "/traffic/matrix").unwrap();
+    let mut failures = matrix["Failures"].as_array().unwrap().iter();
+    let is_old = |it: &serde_json::Value| it["Node"] == "host2" && it["Kind"] == "unsupported";
+    assert!(failures.any(is_old), "{matrix}");
     let said = swarm.run("service exec --node host2 web busybox echo hello");
     assert_eq!(said.unwrap().trim(), "hello");
     assert_eq!(
@@ -71,5 +87,12 @@ fn under_an_older_leader_managers_of_both_releases_get_the_flows_of_both() {
     assert!(
         refusal.to_string().contains("the leader is too old"),
         "{refusal}"
+    );
+    // That leader has stored no author, which does not make the change the swarm's own.
+    let events = ["events", "--since=1", "--until=0s", "--filter=type=service"];
+    let events = swarm.lab.host(2).swarm(&events).unwrap();
+    assert!(
+        events.contains("service create") && !events.contains("author"),
+        "{events}"
     );
 }

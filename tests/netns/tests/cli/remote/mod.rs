@@ -1,5 +1,6 @@
 //! Clients on another machine: Docker's and ours, over a real sshd and over TLS.
 
+mod overview;
 mod relay;
 mod sshd;
 mod users;
