@@ -4,25 +4,23 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt, stream::SelectAll};
-use swarm_agent_executor::{Container, Error, Event, Executor, LogLine};
-use swarm_core::{
-    control::ControlError,
-    id::{NodeId, ServiceId, TaskId},
-};
+use swarm_agent_executor::{Error, Executor, LogLine};
+use swarm_core::{control::ControlError, id::NodeId};
 use swarm_proto::{
-    client::{LogMessage, LogPublisher, LogSelector, LogSubscription, LogsClient},
+    client::{LogMessage, LogPublisher, LogSubscription, LogsClient},
     tls::Identity,
 };
 use tokio::{sync::watch, task::AbortHandle};
 use tracing::debug;
 
-use super::{leader_stream, legacy_reports};
-use crate::{config::Options, state::KnownManager, worker::spec::TASK_LABEL};
+use super::{
+    leader_stream, legacy_reports,
+    log_sources::{Lines, LogSources, Owner},
+};
+use crate::{config::Options, state::KnownManager};
 
 /// Lines sent in one message.
 const BATCH_LINES: usize = 256;
-/// Label that names a container's service.
-const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
 
 /// Publishes this node's logs.
 #[derive(Debug)]
@@ -37,16 +35,6 @@ pub(crate) struct LogPublishing {
     pub(crate) executor: Arc<dyn Executor>,
     /// Locates the pinned maps, for [`legacy_reports`].
     pub(crate) options: Options,
-}
-
-/// One container's lines, each with the task it belongs to.
-type Lines = futures::stream::BoxStream<'static, (Owner, Result<LogLine, Error>)>;
-
-/// The task that printed a line.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Owner {
-    service: ServiceId,
-    task: TaskId,
 }
 
 impl LogPublishing {
@@ -104,67 +92,31 @@ impl LogPublishing {
         }
         // Subscribed before the list is made, so that no container that starts meanwhile is missed.
         let mut events = self.executor.events();
-        let containers = match self.executor.list().await {
-            Ok(containers) => containers,
+        let mut sources = LogSources::new(&*self.executor, &self.node, request);
+        let mut streams: SelectAll<Lines> = match sources.open_all().await {
+            Ok(streams) => streams.into_iter().collect(),
             Err(error) => return Some(error.to_string()),
         };
-        let mut problem = None;
-        let mut streams: SelectAll<Lines> = SelectAll::new();
-        for container in &containers {
-            match self.lines(container, request).await {
-                Ok(lines) => streams.extend(lines),
-                Err(error) => problem = Some(error.to_string()),
-            }
-        }
         loop {
             let batch = tokio::select! {
                 batch = next_batch(&mut streams), if !streams.is_empty() => batch,
-                event = events.next(), if request.options.follow => {
-                    streams.extend(self.lines_after(event, request).await);
+                Some(event) = events.next(), if request.options.follow => {
+                    streams.extend(sources.open_after(event).await);
                     continue;
                 }
-                else => return problem,
+                else => return sources.problem,
             };
             let mut messages = Vec::new();
             for (owner, line) in batch {
                 match line {
                     Ok(line) => messages.push(self.message(owner, line)),
-                    Err(error) => problem = Some(error.to_string()),
+                    Err(error) => sources.problem = Some(error.to_string()),
                 }
             }
             if !messages.is_empty() && publisher.send(messages).await.is_err() {
-                return problem; // the client has gone
+                return sources.problem; // the client has gone
             }
         }
-    }
-
-    /// The lines of a container that has just started, if the request includes it.
-    async fn lines_after(&self, event: Option<Event>, request: &LogSubscription) -> Option<Lines> {
-        let Some(Event::Started { id, .. }) = event else {
-            return None;
-        };
-        let container = self.executor.inspect(&id).await.ok()?;
-        self.lines(&container, request).await.ok().flatten()
-    }
-
-    /// The lines of a container, if the request includes it.
-    async fn lines(
-        &self,
-        container: &Container,
-        request: &LogSubscription,
-    ) -> Result<Option<Lines>, Error> {
-        let Some(owner) = owner(container).filter(|owner| self.wanted(owner, &request.selector))
-        else {
-            return Ok(None);
-        };
-        let lines = self.executor.logs(&container.id, &request.options).await?;
-        Ok(Some(lines.map(move |line| (owner.clone(), line)).boxed()))
-    }
-
-    fn wanted(&self, owner: &Owner, selector: &LogSelector) -> bool {
-        selector.services.contains(&owner.service)
-            || selector.tasks.contains(&owner.task)
-            || selector.nodes.contains(&self.node)
     }
 
     fn message(&self, owner: Owner, line: LogLine) -> LogMessage {
@@ -187,12 +139,4 @@ async fn next_batch(streams: &mut SelectAll<Lines>) -> Vec<(Owner, Result<LogLin
         .next()
         .await
         .unwrap_or_default()
-}
-
-fn owner(container: &Container) -> Option<Owner> {
-    let label = |name: &str| container.spec.labels.get(name);
-    Some(Owner {
-        service: label(SERVICE_LABEL)?.parse().ok()?,
-        task: label(TASK_LABEL)?.parse().ok()?,
-    })
 }

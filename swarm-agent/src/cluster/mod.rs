@@ -10,6 +10,7 @@ pub(crate) mod context;
 mod leader_stream;
 mod legacy_reports;
 pub(crate) mod log_publisher;
+mod log_sources;
 pub(crate) mod manager_process;
 pub(crate) mod membership;
 pub(crate) mod node;
