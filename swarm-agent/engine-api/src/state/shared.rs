@@ -8,11 +8,16 @@ use std::{
 
 use tokio::time::Instant;
 
-/// A value that is older is dropped at the next request for any key.
-const RETENTION: Duration = Duration::from_mins(1);
+/// The result of a poll.
+struct Polled<V> {
+    began: Instant,
+    /// From then on it is dropped at the next request for any key, unless a caller waits for it.
+    expires: Instant,
+    value: Arc<V>,
+}
 
-/// The last value of a key, and when its poll began.
-type Slot<V> = Arc<tokio::sync::Mutex<Option<(Instant, Arc<V>)>>>;
+/// The last result for a key.
+type Slot<V> = Arc<tokio::sync::Mutex<Option<Polled<V>>>>;
 
 /// The latest results of polls. Cheap to clone.
 pub(crate) struct Shared<K, V>(Arc<Mutex<BTreeMap<K, Slot<V>>>>);
@@ -40,21 +45,25 @@ impl<K: Ord, V> Shared<K, V> {
     ) -> Result<Arc<V>, E> {
         let (asked, slot) = (Instant::now(), self.slot(key));
         let mut last = slot.lock().await;
-        if let Some((began, value)) = &*last
+        if let Some(Polled { began, value, .. }) = &*last
             && *began + max_age >= asked
         {
             return Ok(Arc::clone(value));
         }
         let began = Instant::now();
         let value = Arc::new(poll.await?);
-        *last = Some((began, Arc::clone(&value)));
+        *last = Some(Polled {
+            began,
+            expires: began + max_age,
+            value: Arc::clone(&value),
+        });
         Ok(value)
     }
 
     fn slot(&self, key: K) -> Slot<V> {
         let is_recent = |slot: &Slot<V>| {
-            let began = slot.try_lock().ok().and_then(|it| Some(it.as_ref()?.0));
-            began.is_some_and(|began| began.elapsed() < RETENTION)
+            let last = slot.try_lock();
+            last.is_ok_and(|last| last.as_ref().is_some_and(|it| Instant::now() < it.expires))
         };
         let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         slots.retain(|_, slot| Arc::strong_count(slot) > 1 || is_recent(slot));
@@ -80,8 +89,14 @@ mod tests {
         let all = [Err(()), Ok(2), Ok(3), Ok(4)].map(fresh);
         let results = futures::future::join_all(all).await;
         assert_eq!(results, [Err(()), Ok(2), Ok(2), Ok(2)]);
-        assert_eq!(get(0, RETENTION, Ok(5)).await, Ok(2));
-        assert_eq!(get(1, RETENTION, Ok(6)).await, Ok(6));
+        let long = Duration::from_hours(1);
+        assert_eq!(
+            get(0, long, Ok(5)).await,
+            Ok(5),
+            "nothing is kept for fresh"
+        );
+        assert_eq!(get(1, long, Ok(6)).await, Ok(6));
+        assert_eq!(get(0, long, Ok(0)).await, Ok(5));
         assert_eq!(fresh(Ok(7)).await, Ok(7));
     }
 }
