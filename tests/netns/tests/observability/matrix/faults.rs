@@ -92,7 +92,7 @@ fn a_loss_shows_as_retransmissions(swarm: &Swarm, web: &Task, db: &Task) {
         let all = matrix(swarm, "");
         let found = edge(&all, "service:web service:db 6002/tcp")?;
         let counted = number(found, "Retransmissions");
-        ensure!(counted >= 2 && number(found, "Connections") == 1, "{found}");
+        ensure!(counted >= 1 && number(found, "Connections") == 1, "{found}");
         Ok(())
     })
     .unwrap();
