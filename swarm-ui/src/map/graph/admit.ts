@@ -1,4 +1,4 @@
-// The label that would admit an edge, as `policy suggest` writes it.
+// The label that would admit an edge. Each rule has a label of its own, so that adding one never replaces another.
 
 import { commandLine } from "../../model/changes.ts";
 import type { Edge } from "./matrix.ts";
@@ -12,6 +12,8 @@ export interface Admission {
   command: string;
   /** Whether the service has no rules in this direction yet, so that this one shuts out all other peers. */
   isFirst: boolean;
+  /** Whether the next `stack deploy` removes the label, unless the stack's file has it. */
+  isOfStack: boolean;
 }
 
 /** Rules name containers and unknown parties only by address, which the matrix does not have. */
@@ -37,13 +39,18 @@ export function admission(
   const labels = owner.kind === "service" ? labelsOf(owner.name) : undefined;
   const [peer, ports] = [peerOf(other, isEgress), portsOf(edge)];
   if (!labels || !peer || !ports) return undefined;
+  // Within a stack, a rule for `api` also admits `STACK_api`.
+  if (owner.stack && other.kind === "service" && labelsOf(`${owner.stack}_${other.name}`)) return undefined;
   const base = `swarm.policy.${isEgress ? "egress" : "allow"}`;
-  const earlier = (labels[`${base}.suggested`] ?? "").split(",").filter((rule) => rule && rule !== "none");
-  const label = `${base}.suggested=${[...new Set([...earlier, `${peer}:${ports}`])].sort().join(",")}`;
+  const rule = `${peer}:${ports}`;
+  const name = `${base}.${rule.replace(/[=:/]/g, "-")}`;
+  const earlier = (labels[name] ?? "").split(",").filter((it) => it && it !== "none");
+  const label = `${name}=${[...new Set([...earlier, rule])].join(",")}`;
   return {
     service: owner.name,
     label,
     command: commandLine("service", "update", "--label-add", label, owner.name),
-    isFirst: !Object.keys(labels).some((name) => name === base || name.startsWith(`${base}.`)),
+    isOfStack: Boolean(owner.stack),
+    isFirst: !Object.keys(labels).some((it) => it === base || it.startsWith(`${base}.`)),
   };
 }

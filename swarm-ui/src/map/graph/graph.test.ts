@@ -80,12 +80,19 @@ test("the admitting label names the peer, keeps earlier suggestions, and says wh
     return found && [found.command.replace("swarm-manager service update --label-add ", ""), found.isFirst];
   };
   const earlier = { "swarm.policy.allow.suggested": "zoo:1/tcp" };
-  assert.deepEqual(admit("web>db", false, earlier), ["swarm.policy.allow.suggested=web:80/tcp,zoo:1/tcp db", false]);
-  assert.deepEqual(admit("any>db", false, {}), ["swarm.policy.allow.suggested=service=any:80/tcp db", true]);
-  assert.deepEqual(admit(["db>outside", { Protocol: "icmp" }], true, { "swarm.policy.egress": "none" }), [
-    "swarm.policy.egress.suggested=outside:icmp db",
+  assert.deepEqual(admit("web>db", false, earlier), ["swarm.policy.allow.web-80-tcp=web:80/tcp db", false]);
+  assert.deepEqual(admit(["web>db", { Port: 81 }], false, earlier), [
+    "swarm.policy.allow.web-81-tcp=web:81/tcp db",
     false,
   ]);
+  const edited = { "swarm.policy.allow.web-80-tcp": "zoo:1/tcp" };
+  assert.deepEqual(admit("web>db", false, edited), ["swarm.policy.allow.web-80-tcp=zoo:1/tcp,web:80/tcp db", false]);
+  assert.deepEqual(admit("any>db", false, {}), ["swarm.policy.allow.service-any-80-tcp=service=any:80/tcp db", true]);
+  assert.deepEqual(admit(["db>outside", { Protocol: "icmp" }], true, { "swarm.policy.egress": "none" }), [
+    "swarm.policy.egress.outside-icmp=outside:icmp db",
+    false,
+  ]);
+  assert.equal(admit("web>shop_db", false, {}), undefined, "shop_web exists too");
   assert.equal(admit("container:tool>db", false, {}), undefined);
   assert.equal(admit(["web>db", { Port: undefined, OtherPorts: true }], false, {}), undefined);
 });

@@ -27,7 +27,7 @@ function Admit({ pair, edge, isEgress }: { pair: Link; edge: Edge; isEgress: boo
     const service = services?.find((it) => it.Spec.Name === name);
     return service && (service.Spec.Labels ?? {});
   });
-  if (!found) return <p>No rule can name this edge. A rule with the peer's address may admit it.</p>;
+  if (!found) return <p>No name selects only this peer. A rule with its address or one of its labels may admit it.</p>;
   return (
     <>
       <p>
@@ -38,6 +38,7 @@ function Admit({ pair, edge, isEgress }: { pair: Link; edge: Edge; isEgress: boo
         <Label text={found.label} />
         <CopyButton text={found.command} label="Copy the command that adds it" />
       </div>
+      {found.isOfStack && <p>Put it into the stack's file too, or the next deployment removes it.</p>}
     </>
   );
 }
