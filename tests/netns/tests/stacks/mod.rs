@@ -203,7 +203,24 @@ fn classic(swarm: &Swarm) {
         after.len() == 1 && before.contains(&after[0]),
         "{before:?} became {after:?}"
     );
+    a_lost_rule_is_named(swarm);
     dockers(swarm, &["rm", "old"]);
+}
+
+fn a_lost_rule_is_named(swarm: &Swarm) {
+    let label = "swarm.policy.allow.suggested=outside:80/tcp";
+    let update = format!("service update --detach --label-add {label} old_page");
+    swarm.run(&update).unwrap();
+    let mut client = swarm.manager().swarm_command();
+    let client = client
+        .current_dir(FILES)
+        .env("IMAGE", swarm.lab.web_image());
+    let deploy = ["stack", "deploy", "-c", "without-old.yml", "old"];
+    let output = client.args(deploy).output().unwrap();
+    let warned = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{warned}");
+    let expected = format!("old_page loses the label {label}");
+    assert!(warned.contains(&expected), "{warned}");
 }
 
 fn is_gone(swarm: &Swarm) {

@@ -9,6 +9,7 @@ use swarm_api::network::{NetworkCreate, NetworkCreated};
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
 use swarm_api::swarm::service::{Service, ServiceCreated};
 use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_core::labels::policy;
 use swarm_core::model::FileKind;
 
 use super::ports::{self, Holders};
@@ -74,6 +75,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     pruned.retain(|_| matches.on("prune"));
     preflight::check(app, &stack, &mut plan, &swarm, &pruned).await?;
     warn_of_rules(app, &plan, &swarm, &pruned)?;
+    warn_of_lost_rules(app, &plan, &swarm)?;
     let ids = apply(app, matches, plan, &swarm, &pruned).await?;
     if matches.on("detach") {
         return Ok(());
@@ -84,6 +86,22 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         errors.extend(waited.err());
     }
     join(errors)
+}
+
+/// Warns of policy labels that the files lack, such as those that `policy suggest` has proposed.
+fn warn_of_lost_rules(app: &mut App, plan: &Plan, swarm: &Existing) -> Outcome {
+    for Planned { spec, .. } in &plan.services {
+        let known = swarm.services.get(&spec.name);
+        for (label, value) in known.iter().flat_map(|it| &it.spec.labels) {
+            if policy::is_label(label) && !spec.labels.contains_key(label) {
+                let name = &spec.name;
+                app.warn(format_args!(
+                    "WARNING: {name} loses the label {label}={value}, which the stack's files lack"
+                ))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Warns of the rules of policies that will select nothing once the stack is deployed.

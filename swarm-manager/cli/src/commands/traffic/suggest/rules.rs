@@ -18,11 +18,15 @@ use crate::compose::NAMESPACE;
 
 const OTHERS: &str = "other protocols";
 const NAMELESS: &str = "left out, because only a rule by address can admit it.";
+const AMBIGUOUS: &str =
+    "left out, because this name also selects a service of the stack. Use a rule with label=.";
 const FAILED: &str = "left out, because it was only refused, dropped or unanswered.";
 const UNCLEAR: &str = "left out, because no data was exchanged.";
 const ONLY_AUDITED: &str = "suggested because an audit counted it; no data was seen.";
 const EVERYTHING: &str = "suggested, but a rule without ports admits all protocols and ports.";
 const SCAN: &str = "this looks like a port scan; only ports that carried data are suggested.";
+const OF_STACK: &str =
+    "Put the labels into the stack's file too: `stack deploy` removes those that it lacks.";
 
 /// What the nodes have reported.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +109,10 @@ impl<'a> Suggestions<'a> {
             notes.push(format!(
                 "Without {MODE}=audit, a service's rules at once forbid all else, also what happens less than once an hour."
             ));
+        }
+        let is_of_stack = |name: &str| !stack(self.services[name]).is_empty();
+        if self.rules.keys().any(|(name, _)| is_of_stack(name)) {
+            notes.push(OF_STACK.to_owned());
         }
         notes
     }
@@ -204,6 +212,7 @@ impl<'a> Suggestions<'a> {
             let (is_suggested, remark) = match (seen.evidence, pair.peer) {
                 (Some(Evidence::Used), Peer::Nameless(_)) => (false, Some(NAMELESS)),
                 (_, Peer::Nameless(_)) => (false, None),
+                _ if self.is_ambiguous(pair) => (false, Some(AMBIGUOUS)),
                 (Some(Evidence::Used), _) => (true, ports.is_empty().then_some(EVERYTHING)),
                 _ if is_scan => (false, None),
                 (Some(Evidence::Failed), _) => (false, Some(FAILED)),
@@ -229,6 +238,13 @@ impl<'a> Suggestions<'a> {
             let ports = ports.join(", ");
             self.notes.push(format!("{ends} on {ports}: {remark}"));
         }
+    }
+
+    /// Within a stack, a rule for `api` also admits `STACK_api`.
+    fn is_ambiguous(&self, pair: Pair<'_>) -> bool {
+        let stack = stack(self.services[pair.service]);
+        matches!(pair.peer, Peer::Service(name) if !stack.is_empty()
+            && self.services.contains_key(format!("{stack}_{name}").as_str()))
     }
 
     /// The service's own policy for the pair's direction.

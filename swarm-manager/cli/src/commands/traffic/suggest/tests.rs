@@ -51,8 +51,8 @@ fn audited(from: &str, to: &str, port: u16) -> PolicyTraffic {
     }
 }
 
-/// The commands and notes for `db`, which has these labels. It shares a network with `web` and
-/// `any`, and none with `mail`, which publishes port 25 as 2525.
+/// The commands and notes for `db`, which has these labels. It shares a network with `web`,
+/// `blog_web` and `any`, and none with `mail`, which publishes port 25 as 2525.
 fn suggest(
     labels: &[(&str, &str)],
     edges: &[Edge],
@@ -67,6 +67,7 @@ fn suggest(
     let services = [
         service("db", "app", labels.iter().copied().collect(), json!([])),
         service("web", "app", json!({}), json!([])),
+        service("blog_web", "app", json!({}), json!([])),
         service("any", "app", json!({}), json!([])),
         service("mail", "other", json!({}), smtp),
     ];
@@ -201,4 +202,23 @@ fn what_the_rules_have_settled_is_not_suggested_again() {
     assert_eq!(labels, ["allow.suggested=service=any:80/tcp,web:80/tcp"]);
     // `any` has connected before the rules were enforced.
     assert_eq!(suggest(&[allow, egress], &edges, &[]), (vec![], vec![]));
+}
+
+#[test]
+fn the_labels_of_a_stack_belong_into_its_file() {
+    let edges = [edge("web", "db", "5432/tcp", USED)];
+    let is_told = |labels: &[(&str, &str)]| {
+        let (_, notes) = suggest(labels, &edges, &[]);
+        notes.iter().any(|it| it.contains("the stack's file"))
+    };
+    assert!(is_told(&[("com.docker.stack.namespace", "shop")]));
+    assert!(!is_told(&[]));
+}
+
+#[test]
+fn a_name_that_would_admit_a_second_service_is_left_out() {
+    let edges = [edge("web", "db", "5432/tcp", USED)];
+    let (commands, notes) = suggest(&[("com.docker.stack.namespace", "blog")], &edges, &[]);
+    assert_eq!(commands, [""; 0]);
+    assert!(notes[0].contains("also selects a service"), "{notes:?}");
 }
