@@ -7,7 +7,7 @@ import { type Change, isUnchanged, update } from "../model/changes.ts";
 import { withTag } from "../model/image.ts";
 import { seesWhole } from "../model/roles.ts";
 
-/** Somebody else has changed the service since the user saw it. */
+/** Another client has changed the service since the user saw it. */
 export class Overtaken extends ApiError {
   constructor(readonly now: Service) {
     super(409, "the service was changed meanwhile, so nothing was done. Confirm again to go on from its new state.");
