@@ -64,13 +64,13 @@ fn suggest(
         serde_json::from_value(json!({"Spec": spec, "Endpoint": {"Ports": ports}})).unwrap()
     };
     let smtp = json!([{"Protocol": "tcp", "TargetPort": 25, "PublishedPort": 2525}]);
-    let services = [
+    let mut services = vec![
         service("db", "app", labels.iter().copied().collect(), json!([])),
         service("web", "app", json!({}), json!([])),
-        service("blog_web", "app", json!({}), json!([])),
         service("any", "app", json!({}), json!([])),
         service("mail", "other", json!({}), smtp),
     ];
+    services.push(service("blog_web", "app", json!({}), json!([])));
     let nodes = ["10.0.0.11".parse().unwrap()];
     let observed = Observed {
         edges,
