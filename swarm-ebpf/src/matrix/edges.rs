@@ -125,7 +125,9 @@ fn overflow(payload: u32) {
 pub fn add_rtt(counts: &mut EdgeCounts, rtt_us: u32) {
     if rtt_us != 0 {
         counts.rtt_sum_us += u64::from(rtt_us);
-        let bucket = &mut counts.rtt[rtt_bucket(rtt_us) % RTT_BUCKETS];
+        // LLVM knows the bucket's range and would omit the mask. The verifier would then follow each
+        // outcome of the comparisons, which makes loading four times as slow.
+        let bucket = &mut counts.rtt[core::hint::black_box(rtt_bucket(rtt_us)) % RTT_BUCKETS];
         *bucket = bucket.wrapping_add(1);
     }
 }

@@ -198,7 +198,7 @@ fn the_licence_lets_programs_use_every_helper() {
 /// Verifiers differ from kernel to kernel, and each start of an agent waits for one. With the
 /// configuration of a node, because code that a configuration rules out is not checked.
 #[test]
-fn no_program_takes_more_than_half_of_the_verifiers_limit() {
+fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
     let config = verifier::full_config().unwrap();
     let fixture = Fixture::load(&config).unwrap().with_all_programs().unwrap();
     for (name, program) in fixture.ebpf.programs() {
@@ -208,7 +208,7 @@ fn no_program_takes_more_than_half_of_the_verifiers_limit() {
             .verified_instruction_count()
             .unwrap();
         assert!(
-            checked <= INSTRUCTION_LIMIT / 2,
+            checked <= INSTRUCTION_LIMIT / 5 * 2,
             "{name}: {checked} instructions"
         );
     }
