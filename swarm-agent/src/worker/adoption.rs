@@ -57,11 +57,18 @@ impl Worker {
                 // Waiting for the container returns its exit code, or that this is not known.
                 Status::Exited { .. } | Status::Lost { .. } => ContainerState::Exited { code: 0 },
             };
-            found.insert(container.id.to_string(), state);
+            found.insert(
+                container.id.to_string(),
+                (state, container.has_image_volume()),
+            );
             self.adopt_by_label(&container);
         }
         for local in self.local.values_mut() {
-            let container = found.get(&local.container_id).copied();
+            let (container, image_volume) = found.get(&local.container_id).copied().unzip();
+            // Agents before 0.4.0 have not noted it.
+            if let Some(status) = &mut local.status.container {
+                status.image_volume |= image_volume.unwrap_or_default();
+            }
             let state = adopt(local.status.state, container);
             if state == TaskState::Failed && local.status.state != TaskState::Failed {
                 local.status.err = String::from("container vanished while the agent was away");
