@@ -1,7 +1,11 @@
 //! The environment that a manager runs in.
 
+use std::time::Duration;
+
 use openraft::storage::RaftStateMachine;
-use swarm_core::{id::Random, store::Capacity, time::Timestamp};
+use swarm_core::{
+    id::Random, leader::RETENTION, orchestrator::REBALANCE_AFTER, store::Capacity, time::Timestamp,
+};
 
 use crate::types::{Snapshot, Types};
 
@@ -22,6 +26,16 @@ pub trait Platform: Clone + Send + Sync + 'static {
     /// The size of the leader's transactions.
     fn capacity(&self) -> Capacity {
         Capacity::default()
+    }
+
+    /// How long the leader keeps an old version of a secret or config that nothing uses.
+    fn retention(&self) -> Duration {
+        RETENTION
+    }
+
+    /// How long a node must have been ready before tasks move to it automatically.
+    fn settling_time(&self) -> Duration {
+        REBALANCE_AFTER
     }
 }
 

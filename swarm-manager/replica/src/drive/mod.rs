@@ -115,7 +115,9 @@ impl<P: Platform> Drive<P> {
         let began = self.raft.uptime();
         let lately = |seen: &Duration| began.saturating_sub(*seen) < AWAY_AFTER;
         let mut leader = Leader::new(began, predecessor.filter(lately))
-            .with_capacity(self.raft.platform().capacity());
+            .with_capacity(self.raft.platform().capacity())
+            .with_retention(self.raft.platform().retention())
+            .with_settling_time(self.raft.platform().settling_time());
         let mut reports = Reports::default();
         let mut applied = self.raft.store().watch();
         let mut metrics = self.raft.raft().server_metrics();
