@@ -41,6 +41,35 @@ pub enum Sabotage {
     CopyNotSynced,
     /// The target of a move takes a stream of a finished epoch.
     OldStreamTaken,
+    /// A new version of a secret or config overwrites the content of the old one.
+    ContentOverwritten,
+    /// An old version is removed although a rollback or a task needs it.
+    VersionRemovedEarly,
+    /// A cron job remembers only its last run, which is enough while no clock goes back.
+    EarlierRunsForgotten,
+    /// A cron job does not make up for a run that an election or a clock step has delayed.
+    MissedRunDropped,
+    /// Only a service's first rollout waits for its dependencies.
+    UpdateNotHeld,
+    /// The replacement of a crashed task waits as a rollout does.
+    ReplacementHeld,
+    /// A task that is moved leaves the traffic before its successor runs.
+    MoveStopsFirst,
+    /// A move takes two tasks of its service at once.
+    TwoMovesAtOnce,
+}
+
+/// A scheduling feature that has a scenario of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Feature {
+    /// Secrets and configs whose content changes.
+    Versions,
+    /// Cron jobs on the night of a daylight-saving change.
+    Cron,
+    /// Services that wait for others.
+    StartOrder,
+    /// Tasks that move to nodes that have returned.
+    Rebalancing,
 }
 
 /// Locks; a panic of another task has been reported by then.

@@ -22,11 +22,11 @@ pub(crate) mod raft_types;
 mod scenarios;
 mod storage;
 
-pub use env::Sabotage;
+pub use env::{Feature, Sabotage};
 pub use invariants::moves_end::Moves;
 pub use scenarios::large_service::a_small_service_beside_a_huge_one;
 
-pub use scenarios::chaos::{Options, Outcome, has_volumes, run};
 pub use scenarios::concurrent_membership::a_demotion_during_a_join;
+pub use scenarios::run::{Options, Outcome, has_volumes, run};
 pub use scenarios::settings::changing_settings;
 pub use scenarios::suspended_managers::suspended_managers;

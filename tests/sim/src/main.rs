@@ -14,8 +14,8 @@ use std::{
     time::Instant,
 };
 
-use clap::Parser;
-use swarm_tests_sim::{Options, Outcome, Sabotage, run};
+use clap::{Parser, ValueEnum as _};
+use swarm_tests_sim::{Feature, Options, Outcome, Sabotage, run};
 
 #[derive(Debug, Parser)]
 struct Arguments {
@@ -31,6 +31,9 @@ struct Arguments {
     /// Gives every seed services with volumes, not only every eleventh
     #[arg(long)]
     volumes: bool,
+    /// Runs the scenario of a scheduling feature instead of the usual clients
+    #[arg(long, value_enum, conflicts_with = "volumes")]
+    feature: Option<Feature>,
     /// A planted bug, which has to be found
     #[arg(long, value_enum)]
     sabotage: Option<Sabotage>,
@@ -55,8 +58,9 @@ fn main() -> ExitCode {
                         sabotage: arguments.sabotage,
                         keep_trace: arguments.trace,
                         with_volumes: arguments.volumes,
+                        feature: arguments.feature,
                     });
-                    let is_good = report(seed, &outcome, arguments.volumes);
+                    let is_good = report(seed, &outcome, &arguments);
                     failed.fetch_add(u64::from(!is_good), Ordering::Relaxed);
                 }
             });
@@ -76,7 +80,7 @@ fn main() -> ExitCode {
 }
 
 /// Prints how a run went; whether it went well.
-fn report(seed: u64, outcome: &Outcome, with_volumes: bool) -> bool {
+fn report(seed: u64, outcome: &Outcome, arguments: &Arguments) -> bool {
     for line in &outcome.trace {
         println!("{line}");
     }
@@ -97,11 +101,18 @@ fn report(seed: u64, outcome: &Outcome, with_volumes: bool) -> bool {
             moves.committed, moves.aborted
         );
     }
+    if !outcome.exercised.is_empty() {
+        println!("  {:?}", outcome.exercised);
+    }
     match &outcome.violation {
         None => true,
         Some(violation) => {
             eprintln!("seed {seed} FAILED: {violation}");
-            let flag = if with_volumes { " --volumes" } else { "" };
+            let flag = match arguments.feature.and_then(|it| it.to_possible_value()) {
+                Some(feature) => format!(" --feature {}", feature.get_name()),
+                None if arguments.volumes => " --volumes".to_owned(),
+                None => String::new(),
+            };
             eprintln!("  again, with every event: cargo xtask sim --seed {seed}{flag} --trace");
             false
         }

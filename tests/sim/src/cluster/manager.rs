@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -31,6 +32,9 @@ use crate::{
     storage::disk::StateDb,
 };
 
+/// Takes the place of the leader's waits of several minutes, so that they end between two faults.
+const SHORT_WAIT: Duration = Duration::from_secs(2);
+
 /// The consensus of a simulated manager.
 pub(crate) type RaftNode = swarm_manager_replica::RaftNode<SimPlatform>;
 
@@ -55,6 +59,14 @@ impl Platform for SimPlatform {
 
     fn capacity(&self) -> Capacity {
         self.cluster.env.capacity
+    }
+
+    fn retention(&self) -> Duration {
+        SHORT_WAIT
+    }
+
+    fn settling_time(&self) -> Duration {
+        SHORT_WAIT
     }
 }
 

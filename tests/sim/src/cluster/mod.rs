@@ -5,6 +5,8 @@
 pub(crate) mod manager;
 pub(crate) mod reachability;
 pub(crate) mod requests;
+mod sabotage;
+pub(crate) mod scheduling_requests;
 pub(crate) mod session;
 pub(crate) mod state_machine;
 pub(crate) mod supervisor;
@@ -72,6 +74,8 @@ pub(crate) struct Host {
     /// How far the clock is off, in nanoseconds: at the beginning, and now.
     skew: i64,
     clock: AtomicI64,
+    /// How far all clocks of the cluster were set forward together, in nanoseconds.
+    leap: AtomicI64,
 }
 
 impl Host {
@@ -96,12 +100,13 @@ impl Host {
             thaws_at: Mutex::default(),
             skew,
             clock: AtomicI64::new(skew),
+            leap: AtomicI64::new(0),
         }
     }
 
     /// The host's clock.
     pub(crate) fn now(&self) -> Timestamp {
-        clock(self.clock.load(Ordering::Relaxed))
+        clock(self.clock.load(Ordering::Relaxed) + self.leap.load(Ordering::Relaxed))
     }
 
     /// Sets the clock forward or back, compared with what it showed at the beginning.
@@ -257,6 +262,15 @@ impl Cluster {
         if !on {
             host.disk.crash();
             lock(&host.worker).power_loss(host.now());
+        }
+    }
+
+    /// Sets all clocks forward to a time. Each stays as far off as it is.
+    pub(crate) fn leap_to(&self, time: Timestamp) {
+        self.env.trace(format_args!("all clocks leap to {time}"));
+        let leap = i64::try_from(time.since(clock(0)).as_nanos()).unwrap_or(0);
+        for host in &self.hosts {
+            host.leap.store(leap, Ordering::Relaxed);
         }
     }
 

@@ -18,7 +18,7 @@ use swarm_core::{
 };
 
 use crate::{
-    cluster::{Cluster, manager::Process},
+    cluster::{Cluster, manager::Process, scheduling_requests::SchedulingRequest},
     env::{Sabotage, within},
     network::HostId,
 };
@@ -38,6 +38,7 @@ pub(crate) enum Request {
     },
     /// Creates the service, or updates the one of its name.
     Deploy(Box<ServiceSpec>),
+    Scheduling(SchedulingRequest),
     ChangeVolume {
         name: String,
         change: VolumeChange,
@@ -176,6 +177,7 @@ impl Process {
                 control::create_service(store, spec, now, &mut rng).map(|made| made.1)
             }
             Request::Deploy(spec) => self.deploy(store, spec, now),
+            Request::Scheduling(request) => request.decide(store, now, &mut rng),
             Request::ChangeVolume { name, change } => {
                 control::change_volume(store, name, change, now, &mut rng)
             }

@@ -397,14 +397,16 @@ async fn exchange(
     if let Some(delta) = received.delta {
         lock(&this.worker).take(delta.clone());
         held.note(&delta, received.digest);
-        let mut history = lock(&cluster.history.inner);
+        let history = &mut *lock(&cluster.history.inner);
         let programmed = history.programmed.entry(this.node_id.clone()).or_default();
         dispatch::apply(programmed, delta);
+        let has_files = (history.scheduling.versions).check_node(&history.store, programmed);
         if let Some(snapshot) = received.snapshot {
             let verdict = resumed_equals_snapshot::check(&this.node_id, programmed, &snapshot);
             history.record_verdict(verdict);
             history.resumed_sessions += 1;
         }
+        history.record_verdict(has_files);
     }
     Some(())
 }

@@ -8,13 +8,10 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftStateMachine},
 };
-use swarm_core::{
-    ca::RemovedNodes,
-    store::{Change, Object, Store, Transaction},
-};
 use swarm_manager_replica::{Builder, SharedStore, StateMachine, types::Snapshot};
 
 use crate::{
+    cluster::sabotage,
     env::{Sabotage, lock},
     invariants::history::{Applied, SharedHistory},
 };
@@ -71,15 +68,10 @@ impl Observed {
 
     /// An entry as it is applied here and on every other member.
     fn sabotaged(&self, mut entry: Entry) -> Entry {
-        if let (Some(Sabotage::AddressTwice), EntryPayload::Normal(command)) =
-            (self.sabotage, &mut entry.payload)
+        if let (Some(bug), EntryPayload::Normal(command)) =
+            (self.sabotage.and_then(sabotage::bug), &mut entry.payload)
         {
-            give_address_twice(Arc::make_mut(&mut command.0), &self.shared().read());
-        }
-        if let (Some(Sabotage::RemovalsForgotten), EntryPayload::Normal(command)) =
-            (self.sabotage, &mut entry.payload)
-        {
-            forget_removals(Arc::make_mut(&mut command.0));
+            bug(Arc::make_mut(&mut command.0), &self.shared().read());
         }
         entry
     }
@@ -157,40 +149,5 @@ fn command(entry: &Entry) -> Option<&Command> {
     match &entry.payload {
         EntryPayload::Normal(command) => Some(command),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
-    }
-}
-
-/// The planted bug of a cluster that trusts any valid certificate, also a removed node's.
-fn forget_removals(transaction: &mut Transaction) {
-    for change in &mut transaction.changes {
-        if let Change::Put {
-            object: Object::Cluster(cluster),
-            ..
-        } = change
-        {
-            cluster.removed = RemovedNodes::default();
-        }
-    }
-}
-
-/// The planted bug of an allocator that forgets which addresses are taken.
-fn give_address_twice(transaction: &mut Transaction, store: &Store) {
-    for change in &mut transaction.changes {
-        let Change::Put {
-            object: Object::Task(task),
-            ..
-        } = change
-        else {
-            continue;
-        };
-        for attachment in &mut task.attachments {
-            let others = store.tasks().filter(|other| other.id != task.id);
-            let mut held = others
-                .filter(|other| !other.status.state.is_terminal())
-                .flat_map(|other| &other.attachments);
-            if let Some(taken) = held.find(|held| held.network == attachment.network) {
-                attachment.address = taken.address;
-            }
-        }
     }
 }

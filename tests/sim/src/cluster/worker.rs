@@ -17,6 +17,10 @@ use crate::{cluster::volumes::Volumes, env::Env};
 const DONE: u64 = 400;
 /// Chance per tick, in thousandths, that a running task has failed by itself while faults happen.
 const DIES: u64 = 2;
+/// Chance per tick, in thousandths, that a running task of a job has succeeded.
+const SUCCEEDS: u64 = 300;
+/// The command of a job whose tasks never end by themselves.
+pub(crate) const ENDLESS: [&str; 2] = ["sleep", "infinity"];
 
 /// What survives a restart of the agent.
 #[derive(Debug)]
@@ -84,6 +88,11 @@ impl Worker {
         }
     }
 
+    /// Lets the container of a task fail.
+    pub(crate) fn crash(&mut self, id: TaskId, now: Timestamp) {
+        self.set(id, TaskState::Failed, "killed".to_owned(), now);
+    }
+
     /// Takes one step of every task.
     pub(crate) fn tick(&mut self, env: &Env, now: Timestamp, chaos: bool) {
         let tasks: Vec<Task> = self
@@ -111,6 +120,7 @@ impl Worker {
             let outcome = match action {
                 Action::Advance(_) => Outcome::Done,
                 Action::Wait if chaos && env.chance(DIES) => Outcome::Exited { code: 1 },
+                Action::Wait if ends(&task) && env.chance(SUCCEEDS) => Outcome::Exited { code: 0 },
                 Action::Rest | Action::Wait => continue,
                 Action::Prepare | Action::Start | Action::Shutdown => {
                     let outcome = env.chance(DONE).then(|| self.volumes.act(&task, action));
@@ -154,4 +164,9 @@ impl Worker {
         self.local.insert(id.clone(), status.clone());
         self.outbox.insert(id, status);
     }
+}
+
+/// Whether the task's container exits when its work is done.
+fn ends(task: &Task) -> bool {
+    task.job_iteration.is_some() && task.spec.container.command != ENDLESS
 }

@@ -13,8 +13,8 @@ use crate::{
     env::{Env, lock},
     invariants::{
         acknowledged_writes_stay, addresses_are_unique, linearizable, moves_end, one_leader,
-        reachable_nodes_stay_up, removed_nodes_rejected, same_state, stopped_get_no_traffic,
-        volume_writes_stay,
+        reachable_nodes_stay_up, removed_nodes_rejected, same_state, scheduling::Scheduling,
+        stopped_get_no_traffic, volume_writes_stay,
     },
     raft_types::{Command, LogId, RaftId},
 };
@@ -54,6 +54,7 @@ pub(crate) struct History {
     pub(crate) resumed_sessions: u64,
     pub(crate) volume_writes: volume_writes_stay::Acknowledged,
     pub(crate) moves: moves_end::Moves,
+    pub(crate) scheduling: Scheduling,
     violation: Option<String>,
 }
 
@@ -77,6 +78,7 @@ impl SharedHistory {
                 resumed_sessions: 0,
                 volume_writes: BTreeMap::new(),
                 moves: moves_end::Moves::default(),
+                scheduling: Scheduling::default(),
                 violation: None,
             }),
         })
@@ -128,6 +130,9 @@ impl History {
                 Ok(events) => {
                     self.removals.committed(id.index, command);
                     self.moves.note(&self.env, &events);
+                    let now = command.0.now;
+                    let verdict = self.scheduling.check(&self.env, &self.store, &events, now);
+                    self.record_verdict(verdict);
                     let verdict =
                         stopped_get_no_traffic::check(&self.store, &events, &self.programmed);
                     self.record_verdict(verdict);

@@ -14,6 +14,7 @@ pub(crate) mod reachable_nodes_stay_up;
 pub(crate) mod removed_nodes_rejected;
 pub(crate) mod resumed_equals_snapshot;
 pub(crate) mod same_state;
+pub(crate) mod scheduling;
 pub(crate) mod secrets_do_not_leak;
 pub(crate) mod services_run;
 pub(crate) mod stopped_get_no_traffic;

@@ -54,8 +54,8 @@ fn check_service(store: &Store, service: &Service) -> Result<(), String> {
     let wanted = match service.spec.mode {
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::Global => store.nodes().count() as u64,
-        // The clients of the simulation make no jobs.
-        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => 0,
+        // The scenarios that make jobs check their runs.
+        ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => return Ok(()),
     };
     let tasks = store.tasks_of_service(&service.id);
     let running = tasks.filter(|task| task.status.state == TaskState::Running);

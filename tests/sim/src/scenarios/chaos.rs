@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use openraft::{AsyncRuntime as _, async_runtime::watch::WatchReceiver as _};
-use openraft_rt_sim::SimRuntime;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft_rt_sim::SimJoinError;
 use swarm_core::{
     control::{self, InitRequest, NewNode},
     id::NodeId,
@@ -17,11 +17,9 @@ use swarm_core::{
 
 use crate::{
     cluster::{Cluster, Host, manager::Process, reachability, session, supervisor, volumes},
-    env::{Env, Rng, Sabotage, elapsed, lock, sleep, spawn, start, within},
+    env::{Rng, Task, elapsed, lock, sleep, spawn, start, within},
     invariants::{
-        acknowledged_writes_stay, allocated_is_live,
-        moves_end::{self, Moves},
-        same_state, services_run,
+        acknowledged_writes_stay, allocated_is_live, moves_end, same_state, services_run,
     },
     scenarios::{
         clients, nemesis, removed_nodes,
@@ -29,8 +27,6 @@ use crate::{
     },
 };
 
-/// Hosts, at least and at most.
-const HOSTS: (u64, u64) = (4, 6);
 const CLIENTS: usize = 3;
 /// Nodes that are removed while faults happen.
 const REMOVED_NODES: usize = 2;
@@ -52,90 +48,7 @@ const POLL: Duration = Duration::from_millis(250);
 const SNAPSHOT_INTERVAL: u64 = 60;
 const KEEP_ENTRIES: u64 = 20;
 
-/// What to run.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Options {
-    /// Determines the whole run.
-    pub seed: u64,
-    /// A planted bug.
-    pub sabotage: Option<Sabotage>,
-    /// Whether the lines of the trace are kept.
-    pub keep_trace: bool,
-    /// Whether the run has volumes even if its seed has none.
-    pub with_volumes: bool,
-}
-
-/// Every eleventh seed has services with volumes. The period is odd, so that some of these seeds
-/// have tiny transactions.
-pub fn has_volumes(seed: u64) -> bool {
-    seed % 11 == 3
-}
-
-/// The result of a run.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome {
-    /// The first invariant that broke.
-    pub violation: Option<String>,
-    /// Events, and the SHA-256 of all of them.
-    pub events: u64,
-    /// See `events`.
-    pub digest: String,
-    /// The events, if they were to be kept.
-    pub trace: Vec<String>,
-    /// Committed entries.
-    pub committed: u64,
-    /// Operations of clients that were confirmed: writes, reads.
-    pub confirmed: (u64, u64),
-    /// Leaders there have been.
-    pub leaders: usize,
-    /// Sessions that began without a snapshot.
-    pub resumed_sessions: u64,
-    /// How the moves of volumes have ended.
-    pub moves: Moves,
-    /// Writes to volumes that were acknowledged.
-    pub volume_writes: usize,
-    /// Virtual time.
-    pub lasted: Duration,
-}
-
-/// Runs a cluster through the faults of a seed.
-pub fn run(options: Options) -> Outcome {
-    let env = Env::new(options.seed, options.sabotage, options.keep_trace);
-    let mut runtime = SimRuntime::with_seed(options.seed);
-    let hosts = HOSTS.0 + env.below(HOSTS.1 - HOSTS.0 + 1);
-    let cluster = Cluster::new(env, usize::try_from(hosts).unwrap_or(4));
-    let with_volumes = options.with_volumes || has_volumes(options.seed);
-    let lasted = runtime.block_on(async {
-        if let Err(problem) = whole_life(&cluster, with_volumes).await {
-            lock(&cluster.history.inner).record_verdict(Err(problem));
-        }
-        elapsed()
-    });
-    let (events, digest, trace) = cluster.env.finish_trace();
-    let history = lock(&cluster.history.inner);
-    let outcome = Outcome {
-        violation: None,
-        events,
-        digest,
-        trace,
-        committed: history.entries.len() as u64,
-        confirmed: (history.order.writes, history.order.reads),
-        leaders: history.leaders.count(),
-        resumed_sessions: history.resumed_sessions,
-        moves: history.moves.clone(),
-        volume_writes: history.volume_writes.values().map(BTreeSet::len).sum(),
-        lasted,
-    };
-    drop(history);
-    let violation = cluster.history.violation();
-    cluster.break_cycles();
-    Outcome {
-        violation,
-        ..outcome
-    }
-}
-
-async fn whole_life(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), String> {
+pub(super) async fn whole_life(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), String> {
     form(cluster).await?;
     if with_volumes {
         spawn(volumes::run(Arc::clone(cluster)));
@@ -152,7 +65,7 @@ async fn whole_life(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), St
     come_to_rest(cluster).await
 }
 
-/// Runs the clients and the faults, and heals the cluster unless an invariant has broken.
+/// Runs the clients and the faults.
 async fn cause_faults(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), String> {
     let hostless = add_hostless_nodes(cluster).await?;
     let names = Arc::new(Mutex::default());
@@ -180,7 +93,18 @@ async fn cause_faults(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), 
     for node in hostless {
         spawn(removed_nodes::live(Arc::clone(cluster), node));
     }
-    let end = elapsed() + cluster.env.millis(lasts.0, lasts.1);
+    let lasts = cluster.env.millis(lasts.0, lasts.1);
+    endure(cluster, lasts, faults, clients).await
+}
+
+/// Lets faults and clients go on for a time, and heals the cluster unless an invariant has broken.
+pub(super) async fn endure(
+    cluster: &Arc<Cluster>,
+    lasts: Duration,
+    faults: Vec<Task<Result<(), SimJoinError>>>,
+    clients: Vec<Task>,
+) -> Result<(), String> {
+    let end = elapsed() + lasts;
     while elapsed() < end && cluster.history.violation().is_none() {
         sleep(POLL).await;
     }
@@ -204,7 +128,7 @@ async fn cause_faults(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), 
     Ok(())
 }
 
-async fn come_to_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
+pub(super) async fn come_to_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
     let give_up = elapsed() + REST_TIMEOUT;
     let activated = Arc::clone(cluster);
     spawn(async move { nemesis::activate_everything(&activated).await });
@@ -240,7 +164,7 @@ pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String
 }
 
 /// The first manager makes the cluster, the other nodes join, two to four of them as managers.
-async fn form(cluster: &Arc<Cluster>) -> Result<(), String> {
+pub(super) async fn form(cluster: &Arc<Cluster>) -> Result<(), String> {
     let first = cluster.host(0);
     let raft_id = cluster.env.below(1 << 48) + 1;
     *lock(&first.member) = Some(raft_id);
@@ -341,7 +265,7 @@ fn first_transaction(cluster: &Cluster, host: &Host, raft_id: u64) -> Result<Tra
 
 /// Whether every member has the same state, is a member as the nodes' roles say, every move has
 /// ended, and every service runs.
-fn at_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
+pub(super) fn at_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
     let leader = cluster.leader().ok_or("no leader")?;
     let store = leader.store().read().clone();
     let wanted: BTreeSet<_> = store

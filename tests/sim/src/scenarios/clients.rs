@@ -138,6 +138,7 @@ fn before(cluster: &Cluster, request: &Request) {
         | Request::CreateService { .. }
         | Request::SetImage { .. }
         | Request::Deploy(_)
+        | Request::Scheduling(_)
         | Request::ChangeVolume { .. }
         | Request::CreateNetwork { .. }
         | Request::SetRole { .. }
@@ -169,7 +170,7 @@ fn after(cluster: &Cluster, request: &Request, floor: u64, response: &Response) 
         Request::CreateService { name, mode, .. } => {
             let replicas = match mode {
                 ServiceMode::Replicated { replicas } => Some(*replicas),
-                // The clients of the simulation make no jobs.
+                // These clients make no jobs.
                 ServiceMode::Global
                 | ServiceMode::ReplicatedJob { .. }
                 | ServiceMode::GlobalJob => None,
@@ -184,6 +185,7 @@ fn after(cluster: &Cluster, request: &Request, floor: u64, response: &Response) 
         | Request::Scale { .. }
         | Request::SetImage { .. }
         | Request::Deploy(_)
+        | Request::Scheduling(_)
         | Request::ChangeVolume { .. }
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }

@@ -224,7 +224,7 @@ pub(super) fn kill_agent(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) 
     Rest::new()
 }
 
-fn set_clock(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
+pub(super) fn set_clock(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     let step = i64::try_from(cluster.env.below(2 * CLOCK_STEP_MS)).unwrap_or(0);
     let step = step - i64::try_from(CLOCK_STEP_MS).unwrap_or(0);
     cluster.env.trace(format_args!(

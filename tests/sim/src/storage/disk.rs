@@ -64,23 +64,8 @@ impl Write {
     }
 
     fn is_lied_about(&self, sabotage: Option<Sabotage>) -> bool {
-        match sabotage {
-            Some(Sabotage::VoteNotSynced) => self.is(CrashPoint::AfterVote),
-            Some(Sabotage::AppendNotSynced) => self.is(CrashPoint::AfterAppend),
-            Some(
-                Sabotage::AddressTwice
-                | Sabotage::StaleReads
-                | Sabotage::RemovalsForgotten
-                | Sabotage::SilenceUnnoticed
-                | Sabotage::AcknowledgedEarly
-                | Sabotage::SealNotSynced
-                | Sabotage::SealNotAwaited
-                | Sabotage::EpochNotReported
-                | Sabotage::CopyNotSynced
-                | Sabotage::OldStreamTaken,
-            )
-            | None => false,
-        }
+        (sabotage == Some(Sabotage::VoteNotSynced) && self.is(CrashPoint::AfterVote))
+            || (sabotage == Some(Sabotage::AppendNotSynced) && self.is(CrashPoint::AfterAppend))
     }
 }
 

@@ -1,6 +1,8 @@
 //! 200 simulated clusters with faults, the proof that a seed determines a run, and the proof that
 //! planted bugs are found.
 
+mod scheduling;
+
 use std::{
     collections::BTreeSet,
     ops::Range,
@@ -120,19 +122,7 @@ fn another_seed_gives_other_events() {
 /// The message of the invariant that a planted bug breaks. The search starts with a seed that has
 /// found the bug within seconds. Later ones find it too, after a change that gives every seed
 /// another run, but a cluster with a bug can take minutes to its end.
-fn found(sabotage: Sabotage) -> String {
-    let first = match sabotage {
-        Sabotage::AddressTwice | Sabotage::SilenceUnnoticed | Sabotage::AcknowledgedEarly => 0,
-        Sabotage::StaleReads => 4,
-        Sabotage::VoteNotSynced => 9,
-        Sabotage::RemovalsForgotten => 12,
-        Sabotage::AppendNotSynced => 79,
-        Sabotage::SealNotSynced
-        | Sabotage::SealNotAwaited
-        | Sabotage::EpochNotReported
-        | Sabotage::CopyNotSynced
-        | Sabotage::OldStreamTaken => 3,
-    };
+fn found(sabotage: Sabotage, first: u64) -> String {
     let mut found = (first..first + ENOUGH).filter_map(|seed| violation(seed, Some(sabotage)));
     found.next().expect("the bug is found")
 }
@@ -141,23 +131,23 @@ fn found(sabotage: Sabotage) -> String {
 /// member that never catches up.
 #[test]
 fn a_vote_that_is_not_synced_breaks_an_invariant() {
-    found(Sabotage::VoteNotSynced);
+    found(Sabotage::VoteNotSynced, 9);
 }
 
 #[test]
 fn entries_acknowledged_before_they_are_synced_break_an_invariant() {
-    found(Sabotage::AppendNotSynced);
+    found(Sabotage::AppendNotSynced, 79);
 }
 
 #[test]
 fn an_address_given_twice_breaks_an_invariant() {
-    let violation = found(Sabotage::AddressTwice);
+    let violation = found(Sabotage::AddressTwice, 0);
     assert!(violation.contains("is given to"), "{violation}");
 }
 
 #[test]
 fn accepting_messages_of_a_removed_node_breaks_an_invariant() {
-    let violation = found(Sabotage::RemovalsForgotten);
+    let violation = found(Sabotage::RemovalsForgotten, 12);
     assert!(violation.contains("which was removed at"), "{violation}");
 }
 
@@ -176,7 +166,7 @@ fn only_agents_that_wait_for_a_suspended_manager_are_marked_down() {
 
 #[test]
 fn acknowledging_before_programming_breaks_an_invariant() {
-    let violation = found(Sabotage::AcknowledgedEarly);
+    let violation = found(Sabotage::AcknowledgedEarly, 0);
     assert!(
         violation.contains("sends it new connections"),
         "{violation}"
@@ -185,7 +175,7 @@ fn acknowledging_before_programming_breaks_an_invariant() {
 
 #[test]
 fn stale_reads_break_an_invariant() {
-    let violation = found(Sabotage::StaleReads);
+    let violation = found(Sabotage::StaleReads, 4);
     assert!(violation.contains("a read saw the state at"), "{violation}");
 }
 
