@@ -4,6 +4,7 @@
 use alloc::{string::String, vec::Vec};
 
 use crate::{
+    devices::HostAccess,
     image_reference::ImageReference,
     limits::MAX_RELEASED_REPLICAS,
     model::{STACK_IMAGE_LABEL, ServiceMode, ServiceSpec},
@@ -18,6 +19,11 @@ pub enum ReleaseRefusal {
     /// There would be too many tasks.
     #[error("the role release may not scale a service to more than {0} replicas")]
     Replicas(u64),
+    /// Its image would run with the service's devices.
+    #[error(
+        "the role release may not change a service that is privileged, or has devices or generic resources"
+    )]
+    Devices,
     /// Something else differs: compare what [`frozen`] leaves of both specifications.
     #[error("the role release may change only the image and the replicas")]
     Frozen,
@@ -26,6 +32,9 @@ pub enum ReleaseRefusal {
 /// The specification to store if a user with the role `release` asks for `wanted`. It is `current`
 /// with the permitted parts of `wanted`, so nothing that the comparison ignores takes effect.
 pub fn release(current: &ServiceSpec, wanted: &ServiceSpec) -> Result<ServiceSpec, ReleaseRefusal> {
+    if has_devices(current) {
+        return Err(ReleaseRefusal::Devices);
+    }
     let image = &current.task.container.image;
     if !is_same_repository(image, &wanted.task.container.image) {
         let name = ImageReference::parse(image).map(|it| it.familiar_name());
@@ -41,6 +50,13 @@ pub fn release(current: &ServiceSpec, wanted: &ServiceSpec) -> Result<ServiceSpe
     let mut next = current.clone();
     copy_permitted(wanted, &mut next);
     Ok(next)
+}
+
+/// Whether the role `release` may not touch a specification. Every generic resource counts, because
+/// each node decides whether its items are devices.
+pub fn has_devices(spec: &ServiceSpec) -> bool {
+    !HostAccess::of(&spec.task.container).is_empty()
+        || !spec.task.resources.generic_reservations.is_empty()
 }
 
 /// Whether two references differ at most in their tag and digest.
@@ -93,7 +109,10 @@ mod tests {
     use alloc::vec;
 
     use super::*;
-    use crate::model::Mount;
+    use crate::{
+        devices::{DEVICES, PRIVILEGED},
+        model::{GenericResource, Mount},
+    };
 
     fn web(image: &str, replicas: u64) -> ServiceSpec {
         let mut spec = ServiceSpec::replicated("web", image, replicas);
@@ -117,6 +136,27 @@ mod tests {
         sent.notation.push("TaskTemplate.Resources".into());
         assert_eq!(release(&web("shop/web:1", 2), &sent), Ok(next));
         assert_eq!(release(&web("a", 500), &web("a", 400)), Ok(web("a", 400)));
+    }
+
+    /// A rollback asks for the previous specification in the same way.
+    #[test]
+    fn a_release_neither_adds_devices_nor_runs_its_image_with_them() {
+        let edits: [fn(&mut ServiceSpec); 3] = [
+            |it| it.task.container.labels = [(DEVICES.into(), "/dev/fuse".into())].into(),
+            |it| it.task.container.labels = [(PRIVILEGED.into(), "true".into())].into(),
+            |it| {
+                let gpu = GenericResource::parse_all(&["GPU=1"]);
+                it.task.resources.generic_reservations = gpu.unwrap();
+            },
+        ];
+        for edit in edits {
+            let [plain, mut with, mut newer] = ["a:1", "a:1", "a:2"].map(|image| web(image, 1));
+            edit(&mut with);
+            edit(&mut newer);
+            assert_eq!(release(&plain, &with), Err(ReleaseRefusal::Frozen));
+            assert_eq!(release(&with, &newer), Err(ReleaseRefusal::Devices));
+            assert_eq!(release(&with, &plain), Err(ReleaseRefusal::Devices));
+        }
     }
 
     #[test]

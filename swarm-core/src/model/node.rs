@@ -216,6 +216,9 @@ pub struct NodeDescription {
     pub shutting_down: bool,
     /// The plugins that the node can use. Its built-in drivers follow from its feature level.
     pub plugins: super::Drivers,
+    /// The devices and privileges that its tasks may ask for.
+    #[serde(skip_serializing_if = "super::DeviceOffer::is_empty")]
+    pub devices: super::DeviceOffer,
 }
 
 impl NodeDescription {

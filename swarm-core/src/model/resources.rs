@@ -63,6 +63,36 @@ pub enum GenericResource {
     },
 }
 
+/// The devices and privileges that a node's operator allows tasks to ask for by label.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeviceOffer {
+    /// Whether tasks may be privileged.
+    pub privileged: bool,
+    /// Paths and CDI names.
+    pub allowed: Vec<String>,
+    /// Those of them, and the CDI devices among its generic resources, that the host lacks now.
+    pub missing: Vec<String>,
+}
+
+impl DeviceOffer {
+    /// Whether the node has not opted in, and lacks nothing.
+    pub const fn is_empty(&self) -> bool {
+        !self.privileged && self.allowed.is_empty() && self.missing.is_empty()
+    }
+}
+
+/// Whether a text names a device of the Container Device Interface: `vendor/class=name`.
+pub fn is_cdi_name(text: &str) -> bool {
+    let is_word = |word: &str, more: &str| {
+        let is_valid = |letter: char| letter.is_ascii_alphanumeric() || more.contains(letter);
+        !word.is_empty() && word.chars().all(is_valid)
+    };
+    let (kind, name) = text.split_once('=').unwrap_or_default();
+    let (vendor, class) = kind.split_once('/').unwrap_or_default();
+    is_word(vendor, "_-.") && is_word(class, "_-.") && is_word(name, "_-.:")
+}
+
 impl Default for GenericResource {
     fn default() -> Self {
         Self::Counted {
@@ -80,6 +110,15 @@ impl GenericResource {
         }
     }
 
+    /// The device that its task gets, if its name is a CDI name. Releases before 0.4.0 refuse such
+    /// names, so the items of their nodes keep their meaning.
+    pub fn cdi_device(&self) -> Option<&str> {
+        match self {
+            Self::Named { name, .. } if is_cdi_name(name) => Some(name),
+            Self::Named { .. } | Self::Counted { .. } => None,
+        }
+    }
+
     /// Reads texts such as `SSD=2`, `GPU=first` and `GPU=second`, with Docker's rules: a kind has
     /// either one number or names. The result is in the order of the kinds.
     pub fn parse_all<T: AsRef<str>>(texts: &[T]) -> Result<Vec<Self>, String> {
@@ -87,7 +126,7 @@ impl GenericResource {
         for text in texts.iter().map(AsRef::as_ref) {
             let pair = text
                 .split_once('=')
-                .filter(|(_, value)| !value.contains('='));
+                .filter(|(_, value)| !value.contains('=') || is_cdi_name(value.trim()));
             let (kind, value) = pair.ok_or_else(|| {
                 format!("could not parse GenericResource: incorrect term {text}, missing '=' or malformed expression")
             })?;

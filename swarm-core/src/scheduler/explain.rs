@@ -11,6 +11,9 @@ pub(super) enum Reason {
     Resources,
     Plugin,
     Constraints,
+    Privileged,
+    DeviceNotAllowed,
+    DeviceMissing,
     Platform,
     HostPort,
     MaxReplicas,
@@ -57,6 +60,9 @@ impl Reason {
             Self::Constraints => {
                 format!("scheduling constraints not satisfied on {count} {nodes}")
             }
+            Self::Privileged => format!("privileged tasks not allowed on {count} {nodes}"),
+            Self::DeviceNotAllowed => format!("device not allowed on {count} {nodes}"),
+            Self::DeviceMissing => format!("missing device on {count} {nodes}"),
             Self::Platform => format!("unsupported platform on {count} {nodes}"),
             Self::HostPort => format!("host-mode port already in use on {count} {nodes}"),
             Self::MaxReplicas => String::from("max replicas per node limit exceed"),

@@ -6,6 +6,7 @@ use alloc::{string::String, vec::Vec};
 use super::{explain::Reason, placements::Usage};
 use crate::{
     constraint::Constraint,
+    devices::{HostAccess, Refusal},
     feature_level,
     id::ServiceId,
     model::{Drivers, FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
@@ -18,6 +19,7 @@ pub(super) struct Filters {
     constraints: Vec<Constraint>,
     reservations: Resources,
     generic: Vec<GenericResource>,
+    access: HostAccess,
     plugins: Drivers,
     platforms: Vec<Platform>,
     image_platform: Option<Platform>,
@@ -42,6 +44,14 @@ fn plugins(task: &Task, draft: &Draft<'_>) -> Drivers {
     }
 }
 
+fn generic_resources(node: &Node) -> &[GenericResource] {
+    (node.description.as_ref()).map_or(&[], |it| it.generic_resources.as_slice())
+}
+
+fn missing_devices(node: &Node) -> &[String] {
+    (node.description.as_ref()).map_or(&[], |it| it.devices.missing.as_slice())
+}
+
 impl Filters {
     pub(super) fn new(task: &Task, draft: &Draft<'_>) -> Self {
         let placement = &task.spec.placement;
@@ -62,6 +72,7 @@ impl Filters {
             constraints: Constraint::parse_all(&placement.constraints),
             reservations: task.spec.resources.reservations,
             generic: task.spec.resources.generic_reservations.clone(),
+            access: HostAccess::of(&task.spec.container),
             plugins: plugins(task, draft),
             platforms: placement.platforms.clone(),
             image_platform: task.spec.local_image.as_ref().map(|it| it.platform.clone()),
@@ -75,6 +86,7 @@ impl Filters {
 
     /// Checks a node.
     pub(super) fn check(&self, node: &Node, usage: &Usage) -> Result<(), Reason> {
+        let devices = self.lacks_devices(node, usage);
         let checks = [
             (Reason::NotReady, node.accepts_tasks()),
             (Reason::Version, self.is_known_to(node)),
@@ -84,6 +96,7 @@ impl Filters {
                 Reason::Constraints,
                 self.constraints.iter().all(|wanted| wanted.matches(node)),
             ),
+            (devices.unwrap_or(Reason::DeviceMissing), devices.is_none()),
             (Reason::Platform, self.runs_on(node)),
             (Reason::HostPort, self.ports_free(usage)),
             (Reason::MaxReplicas, self.below_limit(usage)),
@@ -96,9 +109,24 @@ impl Filters {
 
     /// The user-defined resources that the task gets on this node. `None` if too few are left.
     pub(super) fn generic(&self, node: &Node, usage: &Usage) -> Option<Vec<GenericResource>> {
-        let description = node.description.as_ref();
-        let offered = description.map_or(&[][..], |found| &found.generic_resources);
-        usage.claimed.choose(&self.generic, offered)
+        let missing = missing_devices(node);
+        if missing.is_empty() {
+            return usage.claimed.choose(&self.generic, generic_resources(node));
+        }
+        let mut present = generic_resources(node).to_vec();
+        let is_missing = |name: &str| missing.iter().any(|it| it == name);
+        present.retain(|item| !item.cdi_device().is_some_and(is_missing));
+        usage.claimed.choose(&self.generic, &present)
+    }
+
+    fn lacks_devices(&self, node: &Node, usage: &Usage) -> Option<Reason> {
+        match self.access.refusal_of(node) {
+            Some(Refusal::Privileged) => Some(Reason::Privileged),
+            Some(Refusal::NotAllowed(_)) => Some(Reason::DeviceNotAllowed),
+            Some(Refusal::Missing(_)) => Some(Reason::DeviceMissing),
+            None if missing_devices(node).is_empty() => None,
+            None => (self.generic(node, usage).is_none()).then_some(Reason::DeviceMissing),
+        }
     }
 
     fn fits(&self, node: &Node, usage: &Usage) -> bool {
@@ -115,7 +143,7 @@ impl Filters {
                 have.memory_bytes,
                 reserved.memory_bytes,
             )
-            && self.generic(node, usage).is_some()
+            && (usage.claimed.choose(&self.generic, generic_resources(node))).is_some()
     }
 
     /// Whether the node's agent knows everything that the task needs.

@@ -3,11 +3,18 @@
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
+    format,
     string::{String, ToString as _},
     vec::Vec,
 };
 
-use crate::model::GenericResource;
+use crate::{
+    devices::exclusive,
+    feature_level,
+    model::{Controller, Decision, GenericResource, Task},
+    store::Draft,
+    volumes::hostname,
+};
 
 /// The items of a node that its tasks have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,6 +105,18 @@ impl Claimed {
         let wanted = usize::try_from(wanted).ok()?;
         let free: Vec<GenericResource> = offered.filter(is_free).take(wanted).cloned().collect();
         (free.len() == wanted).then_some(free)
+    }
+}
+
+/// Records which devices a task has got with its node.
+pub(super) fn record_devices(draft: &mut Draft<'_>, task: &Task) {
+    let devices: Vec<&str> = exclusive(&task.generic_resources).collect();
+    let is_recorded = |level| level >= feature_level::DEVICES;
+    if !devices.is_empty() && (draft.cluster()).is_some_and(|it| is_recorded(it.feature_level)) {
+        let (name, node) = (task.name(), hostname(draft, &task.node));
+        let message = format!("{name} gets {} on {node}", devices.join(", "));
+        let decision = Decision::done(Controller::Devices, "assign", message);
+        draft.decide(&task.service, decision.about(&task.id));
     }
 }
 

@@ -84,7 +84,7 @@ pub(crate) fn room_for(
     Ok(())
 }
 
-fn describe(reason: Reason, node: &Node) -> &'static str {
+pub(super) fn describe(reason: Reason, node: &Node) -> &'static str {
     match (reason, node.status.state, node.spec.availability) {
         (Reason::NotReady, NodeState::Down, _) => "is down",
         (Reason::NotReady, _, Availability::Drain) => "is drained",
@@ -94,6 +94,9 @@ fn describe(reason: Reason, node: &Node) -> &'static str {
         (Reason::Resources, ..) => "has insufficient resources",
         (Reason::Plugin, ..) => "lacks a plugin",
         (Reason::Constraints, ..) => "does not meet the constraints",
+        (Reason::Privileged, ..) => "does not allow privileged tasks",
+        (Reason::DeviceNotAllowed, ..) => "does not allow a device",
+        (Reason::DeviceMissing, ..) => "lacks a device",
         (Reason::Platform, ..) => "has an unsupported platform",
         (Reason::HostPort, ..) => "has a host-mode port in use",
         (Reason::MaxReplicas, ..) => "has the most replicas that a node may have",

@@ -2,6 +2,7 @@
 //! that pass all filters are ranked once, and each placement lowers the rank of one node. The
 //! status of a task that fits no node says why.
 
+mod candidate;
 mod explain;
 mod filter;
 mod homes;
@@ -12,6 +13,7 @@ mod spread;
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::cmp::Reverse;
 
+pub(crate) use candidate::Candidate;
 pub(crate) use homes::room_for;
 pub(crate) use placements::Placements;
 
@@ -227,6 +229,7 @@ fn assign_unchecked(
     };
     if transition::advance(Component::Scheduler, &mut task.status, next).is_ok() {
         placements.reserve(&task, node);
+        generic_resources::record_devices(draft, &task);
         draft.put_task(task);
     }
     Ok(())

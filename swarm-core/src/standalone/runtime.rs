@@ -1,6 +1,7 @@
 //! The settings of a standalone container's process that no task has.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
@@ -155,6 +156,37 @@ pub struct Device {
     pub target: String,
     /// Some of `r`, `w` and `m` (mknod).
     pub access: String,
+}
+
+impl FromStr for Device {
+    type Err = String;
+
+    /// Reads `HOST[:CONTAINER][:PERMISSIONS]`, with the errors of Docker's client.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parts: Vec<&str> = text.split(':').collect();
+        let (source, target, access) = match parts[..] {
+            ["", ..] | [_, _, _, _, ..] | [] => return Err(format!("bad format for path: {text}")),
+            [source] => (source, source, "rwm"),
+            [source, access] if is_access(access) => (source, source, access),
+            [source, target] => (source, target, "rwm"),
+            [source, target, access] if is_access(access) => (source, target, access),
+            [_, _, access] => return Err(format!("bad mode specified: {access}")),
+        };
+        if !target.starts_with('/') {
+            return Err(format!("{target} is not an absolute path"));
+        }
+        Ok(Self {
+            source: source.into(),
+            target: target.into(),
+            access: access.into(),
+        })
+    }
+}
+
+/// Some of `r`, `w` and `m`, each once.
+fn is_access(text: &str) -> bool {
+    let known = "rwm".chars().filter(|letter| text.contains(*letter));
+    !text.is_empty() && known.count() == text.len()
 }
 
 /// One `--device-cgroup-rule`.

@@ -8,6 +8,7 @@ use swarm_common::maps::is_encrypted;
 use crate::{
     allocator::LocalNetwork,
     datapath::{EndpointSpec, GATEWAY_PREFIX, Grant, InterfaceSpec, NetworkMode, Owner},
+    devices,
     id::NetworkId,
     model::{Attachment, Network, NodeNetwork, Subnet, Task},
     network_options,
@@ -89,7 +90,7 @@ pub fn task_endpoint(
         },
         interfaces,
         sysctls,
-        has_net_admin: task.spec.container.has_net_admin(),
+        has_net_admin: devices::has_net_admin(&task.spec.container),
     }
 }
 

@@ -1,11 +1,15 @@
 //! Global services and global jobs: one task on every node that fits the constraints. A paused node
 //! keeps its task but gets no new one. A node that is drained, down or no longer fits loses its
 //! task. On a node where the task of a job has succeeded, nothing is left to do.
+//!
+//! A node that does not offer the service's devices gets no task. Like a paused node, it keeps one
+//! that is up to date, or whose device is only missing for now.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::job;
-use crate::model::{Node, TaskState};
+use crate::devices::{HostAccess, Refusal};
+use crate::model::{Node, Task, TaskState};
 use crate::orchestrator::{
     Context, NewTask, Plan,
     dirty_slots::SlotSubset,
@@ -21,13 +25,22 @@ pub(in crate::orchestrator) fn decide(
     plan: &mut Plan,
 ) {
     let mut updatable = BTreeSet::new();
+    let access = HostAccess::of(&context.service.spec.task.container);
     for node in nodes(context, part) {
         let key = SlotKey::Node(node.id.clone());
         let fits = context.fits(node);
-        let may_start = fits && node.accepts_tasks();
+        let refusal = access.refusal_of(node);
+        let offers = refusal.is_none();
+        let stays = |task: &Task| {
+            let is_unplugged = matches!(refusal, Some(Refusal::Missing(_)))
+                && HostAccess::of(&task.spec.container) == access;
+            task.status.state >= TaskState::Assigned
+                && (is_unplugged || !update::dirty(context, task))
+        };
+        let may_start = fits && offers && node.accepts_tasks();
         match slots.by_key.get(&key) {
             Some(slot) if job::has_succeeded(slot) => {}
-            Some(slot) if !fits => {
+            Some(slot) if !(fits && (offers || slot.live().any(stays))) => {
                 for task in slot.live() {
                     plan.stop(&task.id, TaskState::Shutdown);
                 }
