@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 
 use sha2::{Digest as _, Sha256};
 use swarm_core::{
+    devices::HostAccess,
     model::{ContainerSpec, Labels, LogDriver, NodeNetwork, PortConfig, ResourceRequirements},
     standalone::networking::{Connected, Networking},
     time::Timestamp,
@@ -80,6 +81,8 @@ pub struct Container {
     pub apparmor_profile: String,
     /// Whether it has its own cgroup namespace.
     pub cgroup_namespace: bool,
+    /// The devices and privileges of a task.
+    pub host_access: HostAccess,
     /// How many words of the command are its entrypoint.
     pub entrypoint_words: usize,
     /// The ports that its image exposes, as `80/tcp`.

@@ -84,6 +84,20 @@ pub struct NodeDescription {
     /// The addresses that policies count as the node's. Docker has no such member.
     #[omitempty]
     pub addresses: Vec<String>,
+    /// What tasks may ask for by label. Docker has no such member.
+    #[omitempty]
+    pub devices: DeviceOffer,
+}
+
+/// The devices and privileges that a node allows.
+#[docker(omitempty, output_only, model::DeviceOffer)]
+pub struct DeviceOffer {
+    /// Whether tasks may be privileged.
+    pub privileged: bool,
+    /// Paths and CDI names.
+    pub allowed: Vec<String>,
+    /// Those of them, and the CDI devices among the generic resources, that the host lacks now.
+    pub missing: Vec<String>,
 }
 
 /// Version and labels of an agent.

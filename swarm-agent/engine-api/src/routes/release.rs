@@ -23,6 +23,11 @@ pub(super) fn check_service(
         let text = format!("user {user} may not change the service {name}");
         return Err(HttpError::new(403, text));
     }
+    // While a rollout waits, the earlier specification still makes tasks, and stays the target of
+    // an automatic rollback.
+    if control::has_devices(service.serving_spec()) {
+        return Err(HttpError::new(403, ReleaseRefusal::Devices.to_string()));
+    }
     if version > service.meta.version {
         return Err(ControlError::new(Code::Aborted, "update out of sequence").into());
     }

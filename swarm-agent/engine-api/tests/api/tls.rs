@@ -89,6 +89,36 @@ async fn a_stream_ends_when_its_user_expires() {
 }
 
 #[tokio::test]
+async fn the_role_release_gets_no_privileges_by_an_update_or_a_rollback() {
+    let engine = with_web().await;
+    let ci = engine.user(Role::Release);
+    let path = async |query: &str| {
+        let version = &engine.get("/services/web").await.json()["Version"]["Index"];
+        format!("/services/web/update?version={version}{query}")
+    };
+    let refusal = async |spec: &Value, query: &str| {
+        let reply = call(&ci, Method::POST, &path(query).await, spec).await;
+        assert_eq!(reply.status, 403);
+        reply.refusal().1
+    };
+    let mut privileged = web(1);
+    privileged["TaskTemplate"]["ContainerSpec"]["Labels"] =
+        json!({"swarm.container.privileged": "true"});
+    let frozen = "not TaskTemplate.ContainerSpec.Labels";
+    assert!(refusal(&privileged, "").await.contains(frozen));
+
+    let by_admin = engine.post(&path("").await, privileged.clone()).await;
+    assert_eq!(by_admin.status, 200);
+    privileged["TaskTemplate"]["ContainerSpec"]["Image"] = json!("busybox:2");
+    let text = refusal(&privileged, "").await;
+    assert!(text.contains("a service that is privileged"), "{text}");
+
+    assert_eq!(engine.post(&path("").await, web(1)).await.status, 200);
+    let text = refusal(&web(1), "&rollback=previous").await;
+    assert!(text.contains(frozen), "{text}");
+}
+
+#[tokio::test]
 async fn the_role_release_changes_only_the_image_and_replicas_of_its_own_services() {
     let engine = with_web().await;
     let ci = engine.user(Role::Release);

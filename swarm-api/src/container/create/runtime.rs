@@ -141,6 +141,16 @@ fn device(mapping: &DeviceMapping) -> Result<Device, HttpError> {
     })
 }
 
+impl From<Device> for DeviceMapping {
+    fn from(device: Device) -> Self {
+        Self {
+            path_on_host: device.source,
+            path_in_container: device.target,
+            cgroup_permissions: device.access,
+        }
+    }
+}
+
 /// Reads `c 7:* rwm`.
 fn device_rule(text: &str) -> Option<DeviceRule> {
     let [kind @ ("a" | "b" | "c"), numbers, access] = text.split(' ').collect::<Vec<_>>()[..]

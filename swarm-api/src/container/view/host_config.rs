@@ -10,7 +10,9 @@ use super::network;
 use crate::{
     container::{
         Container, Standalone,
-        create::{HostConfig, LogConfig, PortBinding, memory_and_swap},
+        create::{
+            DeviceMapping, DeviceRequest, HostConfig, LogConfig, PortBinding, memory_and_swap,
+        },
         runtime_name,
     },
     json::{convert::to_json, enum_names::EnumName as _},
@@ -97,7 +99,17 @@ fn of_task(container: &Container) -> HostConfig {
         let key = format!("{}/{}", port.target_port, port.protocol.api_name());
         (key, vec![binding])
     });
+    let access = &container.host_access;
+    let devices = access.devices.iter().cloned().map(DeviceMapping::from);
+    let cdi = (!access.cdi_devices.is_empty()).then(|| DeviceRequest {
+        driver: "cdi".to_owned(),
+        device_ids: access.cdi_devices.clone(),
+        ..DeviceRequest::default()
+    });
     HostConfig {
+        privileged: access.privileged,
+        devices: devices.collect(),
+        device_requests: cdi.into_iter().collect(),
         log_config: LogConfig {
             kind: container.log_driver.name.clone(),
             config: container.log_driver.options.clone(),

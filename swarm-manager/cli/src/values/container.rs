@@ -8,6 +8,7 @@ use swarm_api::container::create::{
 };
 use swarm_api::container::spec::Ulimit;
 use swarm_core::byte_size;
+use swarm_core::standalone::runtime::Device;
 
 use super::{csv, go, input, mount, pairs, publish, ulimit};
 
@@ -59,29 +60,7 @@ pub(crate) fn is_cdi_name(text: &str) -> bool {
 
 /// `--device HOST[:CONTAINER][:PERMISSIONS]`.
 pub(crate) fn device(text: &str) -> Result<DeviceMapping, String> {
-    let parts: Vec<&str> = text.split(':').collect();
-    let (host, container, mode) = match parts[..] {
-        ["", ..] | [_, _, _, _, ..] | [] => return Err(format!("bad format for path: {text}")),
-        [host] => (host, host, "rwm"),
-        [host, mode] if is_device_mode(mode) => (host, host, mode),
-        [host, container] => (host, container, "rwm"),
-        [host, container, mode] if is_device_mode(mode) => (host, container, mode),
-        [_, _, mode] => return Err(format!("bad mode specified: {mode}")),
-    };
-    if !container.starts_with('/') {
-        return Err(format!("{container} is not an absolute path"));
-    }
-    Ok(DeviceMapping {
-        path_on_host: host.to_owned(),
-        path_in_container: container.to_owned(),
-        cgroup_permissions: mode.to_owned(),
-    })
-}
-
-/// Some of `r`, `w` and `m`, each once.
-fn is_device_mode(mode: &str) -> bool {
-    let known = "rwm".chars().filter(|letter| mode.contains(*letter));
-    !mode.is_empty() && known.count() == mode.len()
+    text.parse::<Device>().map(DeviceMapping::from)
 }
 
 /// `--gpus all`, a number, or `device=…,driver=…,capabilities=…`.

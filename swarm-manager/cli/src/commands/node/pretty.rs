@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarm_api::swarm::node::{ManagerStatus, Node, NodeDescription, NodeStatus, TlsInfo};
+use swarm_core::model::is_cdi_name;
 
 use crate::format::human;
 use crate::format::text::capitalise;
@@ -76,6 +77,7 @@ fn description(lines: &mut Vec<String>, description: &NodeDescription) {
          Resources:\n CPUs:\t\t\t{cpus}\n Memory:\t\t{memory}",
         platform.os, platform.architecture,
     ));
+    devices(lines, description);
     let mut plugins: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for plugin in &engine.plugins {
         plugins.entry(&plugin.kind).or_default().push(&plugin.name);
@@ -88,6 +90,29 @@ fn description(lines: &mut Vec<String>, description: &NodeDescription) {
     }
     lines.push(format!("Engine Version:\t\t{}", engine.engine_version));
     labels(lines, "Engine Labels:", &engine.labels);
+}
+
+/// What the node offers to tasks. Docker has no such section.
+fn devices(lines: &mut Vec<String>, description: &NodeDescription) {
+    let offer = &description.devices;
+    let generic = description.resources.generic_resources.iter();
+    let exclusive = generic
+        .filter_map(|it| it.named_resource_spec.as_ref())
+        .filter(|it| is_cdi_name(&it.value))
+        .map(|it| format!("{}={}", it.kind, it.value));
+    let privileged = if offer.privileged { "Allowed" } else { "" };
+    let rows = [
+        ("Privileged", privileged.to_owned()),
+        ("Shared", offer.allowed.join(", ")),
+        ("Exclusive", exclusive.collect::<Vec<_>>().join(", ")),
+        ("Missing", offer.missing.join(", ")),
+    ];
+    if rows.iter().any(|(_, value)| !value.is_empty()) {
+        lines.push("Devices:".to_owned());
+    }
+    for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
+        lines.push(format!(" {name}:\t\t{value}"));
+    }
 }
 
 fn tls(lines: &mut Vec<String>, tls: &TlsInfo) {
