@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarm_agent_images::image::ImageDefaults;
 use swarm_agent_logs::{LogQuery, LogSource, LogStream};
+use swarm_core::devices::HostAccess;
 use swarm_core::model::{ContainerSpec, LogDriver, ResourceRequirements, VolumeDriver};
 use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::{Health, HealthPlan, HealthStatus};
@@ -322,6 +323,7 @@ pub struct Container {
     pub resources: ResourceRequirements,
     /// As in [`ContainerSetup`].
     pub host_network: bool,
+    pub host_access: HostAccess,
     pub netns: Option<PathBuf>,
     pub netns_sysctls: BTreeMap<String, String>,
     pub isolation: Isolation,
@@ -347,6 +349,17 @@ pub struct Container {
     pub log_path: Option<PathBuf>,
     /// Where its `/etc/hostname`, `/etc/hosts` and `/etc/resolv.conf` are on the host.
     pub name_files: [PathBuf; 3],
+}
+
+impl Container {
+    /// Whether its image declares a volume where its specification mounts nothing.
+    pub fn has_image_volume(&self) -> bool {
+        let is_mounted = |path: &String| {
+            let mut targets = self.spec.mounts.iter().map(|mount| &mount.target);
+            targets.any(|target| Path::new(target) == Path::new(path))
+        };
+        !self.effective.volumes.iter().all(is_mounted)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -41,6 +41,7 @@ pub use executor::{
     Attachment, Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream,
     ExecOutput, ExecStream, Executor, Exit, Isolation, ProbeCounts, Runtime, Status,
 };
+pub use host::devices::missing as missing_devices;
 pub use host::{Limit, apparmor::PROFILE as APPARMOR_PROFILE, cgroup_tree::cgroup_processes};
 pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};
 pub use signal::{SIGKILL, SIGTERM, parse_signal};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 pub use swarm_agent_images::{PullRequest, RegistryCredentials};
 pub use swarm_agent_logs::LogRotation;
+use swarm_core::devices::HostAccess;
 use swarm_core::model::{
     ContainerSpec, DEFAULT_STOP_GRACE_PERIOD, FileData, LogDriver, MountKind, ResourceRequirements,
 };
@@ -45,6 +46,24 @@ pub struct ContainerSetup {
     pub log_driver: Option<LogDriver>,
     /// `None` for a task.
     pub standalone: Option<RuntimeOptions>,
+    /// What the node has granted to a task. The executor never derives it from labels.
+    #[serde(skip_serializing_if = "HostAccess::is_empty")]
+    pub host_access: HostAccess,
+}
+
+impl ContainerSetup {
+    /// What changes the runtime specification of a plain task.
+    pub(crate) fn runtime_options(&self) -> Option<RuntimeOptions> {
+        let access = &self.host_access;
+        self.standalone.clone().or_else(|| {
+            (!access.is_empty()).then(|| RuntimeOptions {
+                privileged: access.privileged,
+                devices: access.devices.clone(),
+                cdi_devices: access.cdi_devices.clone(),
+                ..RuntimeOptions::default()
+            })
+        })
+    }
 }
 
 /// A file that the container can read. Its content is only in memory.

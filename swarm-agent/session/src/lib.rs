@@ -119,6 +119,8 @@ pub struct Session {
     pub addresses: watch::Receiver<Vec<std::net::IpAddr>>,
     /// The plugins that the node can use.
     pub plugins: watch::Receiver<Drivers>,
+    /// The devices that the node offers, but does not have now.
+    pub missing_devices: watch::Receiver<Vec<String>>,
     /// Becomes true when the host reboots or powers off.
     pub shutting_down: watch::Receiver<bool>,
     /// Takes the roots to trust and the issuer that our certificate must have, as the managers send
@@ -283,6 +285,7 @@ impl Session {
         description.announcements = self.announcements.borrow().clone();
         description.addresses.clone_from(&self.addresses.borrow());
         description.plugins.clone_from(&self.plugins.borrow());
+        (description.devices.missing).clone_from(&self.missing_devices.borrow());
         description.shutting_down = *self.shutting_down.borrow();
         hello
     }
@@ -377,6 +380,8 @@ impl Session {
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
         let mut plugins = self.plugins.clone();
         plugins.mark_unchanged();
+        let mut missing_devices = self.missing_devices.clone();
+        missing_devices.mark_unchanged();
         facts.mark_changed(); // the certificate may have changed since the hello, and the ports as well
         loop {
             let event = tokio::select! {
@@ -390,6 +395,7 @@ impl Session {
                 Ok(()) = announcements.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = addresses.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = plugins.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = missing_devices.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = shutting_down.changed() => AgentEvent::Description(self.hello().description),
                 Some(report) = outbox.next() => report,
                 // Without it, the managers would wait for the node, and send connections to its

@@ -67,8 +67,8 @@ pub(crate) struct ContainerOptions {
         hide_possible_values = true
     )]
     apparmor: AppArmor,
-    /// Directory with CDI specifications, for `docker run --device VENDOR/CLASS=NAME` and `--gpus`
-    /// (repeatable, or separated by commas; a later one takes precedence)
+    /// Directory with CDI specifications, for tasks, `docker run --device VENDOR/CLASS=NAME` and
+    /// `--gpus` (repeatable, or separated by commas; a later one takes precedence)
     #[arg(
         long = "cdi-spec-dir",
         global = true,

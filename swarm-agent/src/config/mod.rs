@@ -3,6 +3,7 @@
 
 pub(crate) mod build;
 pub(crate) mod containers;
+mod devices;
 mod log_driver;
 pub(crate) mod plugins;
 
@@ -198,8 +199,10 @@ pub(crate) struct Options {
     pub(crate) build: build::BuildOptions,
     #[command(flatten)]
     pub(crate) plugins: plugins::PluginOptions,
-    /// What this host has for single tasks, such as GPU=uuid or SSD=2 (repeatable, or separated by
-    /// commas)
+    #[command(flatten)]
+    pub(crate) devices: devices::DeviceOptions,
+    /// What this host has for single tasks, such as SSD=2, or GPU=nvidia.com/gpu=0 for a CDI device
+    /// that the task gets (repeatable, or separated by commas)
     #[arg(
         long = "node-generic-resource",
         global = true,

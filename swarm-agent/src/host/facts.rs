@@ -12,7 +12,10 @@ use swarm_core::model::Announcements;
 use swarm_core::{
     feature_level,
     labels::table::{INGRESS_HOOK, NODE_ALLOW_LIST},
-    model::{Drivers, GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
+    model::{
+        DeviceOffer, Drivers, GenericResource, Labels, NodeDescription, NodeTls, Platform,
+        Resources,
+    },
     time::Timestamp,
 };
 
@@ -27,6 +30,8 @@ pub(crate) struct HostFacts {
     pub(crate) started_at: Timestamp,
     /// What `node inspect` shows beside the user's labels.
     engine_labels: Labels,
+    /// What the options allow. The session adds what is missing.
+    devices: DeviceOffer,
 }
 
 impl HostFacts {
@@ -82,7 +87,9 @@ impl HostFacts {
         };
         let mut engine_labels = ingress_hook(options.ingress_hook, xdp_nics(options.ingress_hook));
         engine_labels.extend(allow_list(options));
+        let devices = options.devices.offer(&engine.generic_resources);
         Ok(Self {
+            devices: devices.map_err(io::Error::other)?,
             engine,
             started_at: swarm_proto::now(),
             engine_labels,
@@ -119,6 +126,7 @@ impl HostFacts {
             ejections: Vec::new(),
             shutting_down: false,
             plugins: Drivers::default(),
+            devices: self.devices.clone(),
         }
     }
 }

@@ -2,6 +2,7 @@
 //! bound ports.
 
 pub(crate) mod container_usage;
+pub(crate) mod devices;
 pub(crate) mod facts;
 pub(crate) mod firewall;
 pub(crate) mod interfaces;

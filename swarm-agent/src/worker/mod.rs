@@ -25,7 +25,7 @@ pub(crate) use adoption::restore_leases;
 pub(crate) use leader_link::LeaderLink;
 use persist::Persister;
 use shutdown::Shutdown;
-use swarm_agent_executor::{Container, Executor};
+use swarm_agent_executor::{Container, Executor, KeyedLock};
 use swarm_agent_net::dns::SharedNames;
 pub(crate) use swarm_agent_session::WorkerCommand as Command;
 use swarm_core::{
@@ -72,6 +72,8 @@ pub(crate) struct WorkerContext {
     pub(crate) resolv_conf: PathBuf,
     /// Keeps tasks from mounting a volume without its data.
     pub(crate) volumes: Volumes,
+    /// Held for each exclusive device of a task while that starts.
+    pub(crate) starting_devices: KeyedLock,
 }
 
 /// What runners and the sweep report to the worker.

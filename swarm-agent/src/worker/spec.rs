@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use swarm_agent_executor::{ContainerFile, ContainerSetup, PullRequest};
 use swarm_core::{
+    devices::HostAccess,
     dispatch::{Assignment, AssignmentKey, Assignments, FileInfo},
     id::FileId,
     model::{self, NodeDescription, Task},
@@ -23,7 +24,7 @@ pub(crate) const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
 /// The secrets and configs of a task.
 pub(crate) type Files = BTreeMap<FileId, FileInfo>;
 
-/// The container of a task in the network namespace at `netns`.
+/// The container of a task in the network namespace at `netns`, without devices.
 pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> ContainerSetup {
     let mut spec = task.spec.container.clone();
     let host_network = uses_host_network(task);
@@ -49,6 +50,7 @@ pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> C
         log_driver: task.log_driver.clone(),
         spec,
         standalone: None,
+        host_access: HostAccess::default(),
     }
 }
 
@@ -206,6 +208,7 @@ mod tests {
             log_driver: None,
             generic_resources: Vec::new(),
             volume_warning: String::new(),
+            rebalanced: false,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use swarm_agent_executor::ImageStore;
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest, Status};
 use swarm_core::{
-    model::{Endpoint, Healthcheck, PortConfig, TaskStatus},
+    model::{Endpoint, GenericResource, Healthcheck, PortConfig, TaskStatus},
     worker::HealthStatus,
 };
 use swarm_fake_executor::{Availability, Behaviour, FailingExecutor, FakeExecutor, Reaction};
@@ -30,6 +30,10 @@ fn task(id: &str, desired_state: TaskState) -> Task {
     IMAGE.clone_into(&mut task.spec.container.image);
     task.status.state = TaskState::Assigned;
     task
+}
+
+fn gpu() -> Vec<GenericResource> {
+    GenericResource::parse_all(&["GPU=example.com/gpu=0"]).unwrap()
 }
 
 /// A node with a containerd that can fail, and a session that is the test.
@@ -58,7 +62,11 @@ impl Bench {
 
     fn host(&self) -> Arc<WorkerContext> {
         Arc::new(WorkerContext {
-            description: NodeDescription::default(),
+            description: NodeDescription {
+                generic_resources: gpu(),
+                ..NodeDescription::default()
+            },
+            starting_devices: KeyedLock::default(),
             executor: Arc::new(self.containerd.clone()),
             network: Arc::new(Network::without_kernel(self.dir.path())),
             leader: LeaderLink::default(),
@@ -142,6 +150,51 @@ async fn until(mut reached: impl AsyncFnMut() -> bool) {
         }
     };
     timeout(AT_MOST, looking).await.unwrap();
+}
+
+/// The managers may be of an earlier release, or know the options of an earlier agent.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_node_that_has_not_opted_in_rejects_a_privileged_task() {
+    let bench = Bench::new();
+    let mut task = task(TASK, TaskState::Running);
+    task.spec.container.labels = [(swarm_core::devices::PRIVILEGED.into(), "true".into())].into();
+    let mut session = bench.start().await;
+    session.assign(1, &[task]);
+    let status = session.status(|it| it.state >= TaskState::Running).await;
+    let said = "the node does not allow privileged tasks (--allow-privileged)";
+    assert_eq!((status.state, &*status.err), (TaskState::Rejected, said));
+    assert!(bench.containers.list().await.unwrap().is_empty());
+}
+
+/// Managers that were restored from a backup give away the device of a task that they do not know.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_task_starts_only_when_no_other_runs_with_its_exclusive_device() {
+    let bench = Bench::new();
+    let with_gpu = |id, desired_state| Task {
+        generic_resources: gpu(),
+        ..task(id, desired_state)
+    };
+    let (old, new) = (
+        "0000000000000000000000002",
+        with_gpu(TASK, TaskState::Running),
+    );
+    let mut session = bench.start().await;
+    session.assign(1, &[with_gpu(old, TaskState::Running)]);
+    until(async || {
+        let all = bench.containers.list().await.unwrap();
+        (all.iter()).any(|it| matches!(it.status, Status::Running { .. }))
+    })
+    .await;
+    session.assign(2, &[with_gpu(old, TaskState::Running), new.clone()]);
+    let is_settled = |it: &TaskStatus| !it.err.is_empty() || it.state >= TaskState::Running;
+    let status = session.status(is_settled).await;
+    let said = "waiting for an earlier task with the same device to end";
+    assert_eq!((status.state, &*status.err), (TaskState::Starting, said));
+    session.assign(3, &[new]);
+    let status = session.status(|it| it.state >= TaskState::Running).await;
+    assert_eq!(status.state, TaskState::Running, "{status:?}");
 }
 
 /// The old database must not keep its volume beside its replacement.

@@ -212,6 +212,7 @@ impl Executor for FakeExecutor {
             spec: kept,
             resources: setup.resources.clone(),
             host_network: setup.host_network,
+            host_access: setup.host_access.clone(),
             netns: setup.netns.clone(),
             netns_sysctls: setup.netns_sysctls.clone(),
             isolation: swarm_agent_executor::Isolation::default(),

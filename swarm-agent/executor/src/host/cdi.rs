@@ -135,21 +135,46 @@ fn failed(reason: &str) -> Error {
 /// The edits for devices with names such as `vendor/class=name`. A later directory takes
 /// precedence.
 pub(crate) fn edits(directories: &[PathBuf], names: &[String]) -> Result<Vec<Edits>, Error> {
-    let mut faults = Vec::new();
-    let by_priority = directories.iter().rev().filter(|_| !names.is_empty());
-    let specs: Vec<_> = by_priority
-        .map(|it| read_directory(it, &mut faults))
-        .collect();
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    edits_in(&Files::read(directories), names)
+}
+
+/// The specifications of a host.
+pub(super) struct Files<'a> {
+    directories: &'a [PathBuf],
+    /// Those of each directory, by priority.
+    specs: Vec<Vec<(PathBuf, Spec)>>,
+    faults: Vec<String>,
+}
+
+impl<'a> Files<'a> {
+    pub(super) fn read(directories: &'a [PathBuf]) -> Self {
+        let mut faults = Vec::new();
+        let by_priority = directories.iter().rev();
+        let specs = by_priority
+            .map(|it| read_directory(it, &mut faults))
+            .collect();
+        Self {
+            directories,
+            specs,
+            faults,
+        }
+    }
+}
+
+pub(super) fn edits_in(files: &Files<'_>, names: &[String]) -> Result<Vec<Edits>, Error> {
     let (mut edits, mut used) = (Vec::new(), Vec::<&Path>::new());
     for (index, name) in names.iter().enumerate() {
         if names[..index].contains(name) {
             continue;
         }
-        let mut found = specs.iter().map(|specs| definitions(specs, name));
+        let mut found = files.specs.iter().map(|specs| definitions(specs, name));
         let found = found.find(|found| !found.is_empty()).unwrap_or_default();
         let (path, spec, device) = match found[..] {
             [only] => only,
-            [] => return Err(unresolvable(name, directories, &faults)),
+            [] => return Err(unresolvable(name, files.directories, &files.faults)),
             [(first, ..), (second, ..), ..] => {
                 let (first, second) = (first.display(), second.display());
                 return Err(failed(&format!("both {first} and {second} define {name}")));

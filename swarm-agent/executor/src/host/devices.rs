@@ -1,13 +1,16 @@
-//! Finds the device nodes of the host that a standalone container gets.
+//! Finds the device nodes of the host that a container gets.
 
+use std::cell::LazyCell;
 use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use oci_spec::runtime::LinuxDeviceType;
+use swarm_core::model::is_cdi_name;
 use swarm_core::standalone::runtime::Device;
 
+use super::cdi;
 use crate::Error;
 
 /// What the runtime makes itself below `/dev`, or mounts there.
@@ -67,6 +70,26 @@ pub(crate) fn of_user(device: &Device) -> Result<Vec<DeviceNode>, Error> {
         nodes.push(node);
     }
     Ok(nodes)
+}
+
+/// Those of these paths and CDI names with which no container would start now, and why.
+pub fn missing(cdi_spec_dirs: &[PathBuf], names: &[String]) -> Vec<(String, Error)> {
+    let files = LazyCell::new(|| cdi::Files::read(cdi_spec_dirs));
+    let find = |name: &String| {
+        if !is_cdi_name(name) {
+            let device = Device {
+                source: name.clone(),
+                target: name.clone(),
+                access: String::new(),
+            };
+            return of_user(&device).map(drop);
+        }
+        let edits = cdi::edits_in(&files, std::slice::from_ref(name))?;
+        let mut nodes = edits.iter().flat_map(|edits| &edits.device_nodes);
+        nodes.try_for_each(|node| node.resolve((0, 0)).map(drop))
+    };
+    let failed = |name: &String| Some((name.clone(), find(name).err()?));
+    names.iter().filter_map(failed).collect()
 }
 
 /// Every device of the host, for `--privileged`.

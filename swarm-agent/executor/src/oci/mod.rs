@@ -9,7 +9,7 @@
 //! | the process: arguments, user, rights, limits, `oom_score_adj` | `process::process` |
 //! | namespaces, cgroup, devices, kernel parameters | `linux::linux` |
 //! | files and directories | `mounts::all` |
-//! | what only a standalone container has | `standalone::apply` |
+//! | what only a standalone or privileged container has | `standalone::apply` |
 //! | its devices, and the namespaces of other containers | `host_edits::HostEdits::apply`, at each start |
 //!
 //! `plugin` makes the specification of a managed plugin from the same parts.
@@ -101,7 +101,8 @@ pub(crate) fn build(
     let host = &prepared.host;
     let mut capabilities =
         process::capabilities(&spec.capability_add, &spec.capability_drop, host)?;
-    if setup.standalone.as_ref().is_some_and(|it| it.privileged) {
+    let options = setup.runtime_options();
+    if options.as_ref().is_some_and(|it| it.privileged) {
         capabilities = process::all_capabilities(host);
     }
     let mut document = assemble(
@@ -111,7 +112,7 @@ pub(crate) fn build(
         linux::linux(setup, prepared, &capabilities)?,
     );
     document.set_hostname(Some(hostname(id, spec).to_owned()));
-    if let Some(options) = &setup.standalone {
+    if let Some(options) = &options {
         standalone::apply(&mut document, setup, options, host)?;
     }
     Ok(document)

@@ -20,7 +20,7 @@ use crate::{
         node_key::NodeKey,
     },
     config::Options,
-    host::{facts::HostFacts, firewall, port_conflicts},
+    host::{devices, facts::HostFacts, firewall, port_conflicts},
     state::{KnownManager, NodeState},
     worker,
 };
@@ -70,6 +70,7 @@ impl Connection {
     async fn serve(self, certificates: Arc<Certificates>, stop: watch::Receiver<bool>) {
         self.opened.send_replace(Some(Arc::clone(&certificates)));
         let identity = certificates.identity();
+        let cdi_spec_dirs = self.options.containers.cdi_spec_dirs.clone();
         let publishing = LogPublishing {
             node: self.state.node_id,
             identity: Arc::clone(identity),
@@ -88,10 +89,12 @@ impl Connection {
             desired,
         };
         tokio::spawn(renewing.run(stop.clone()));
+        let description = self.facts.description(identity.facts());
+        let missing_devices = devices::follow_missing(&description, cdi_spec_dirs).await;
         let session = Session {
             identity: Arc::clone(identity),
             hello: Hello {
-                description: self.facts.description(identity.facts()),
+                description,
                 data_path_addr: Some(self.state.data_path_addr),
                 resume: None,
             },
@@ -103,6 +106,7 @@ impl Connection {
             tunnel_keys: self.tunnel_keys,
             announcements: self.announcements,
             plugins: self.plugins,
+            missing_devices,
             shutting_down: self.shutting_down,
             trust,
             managers: self.managers,

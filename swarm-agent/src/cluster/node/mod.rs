@@ -128,6 +128,7 @@ impl Node {
             leader: leader.clone(),
             resolv_conf: parts.options.resolv_conf.clone(),
             volumes: Volumes::new(state.node_id.clone(), parts.options.volume_disk()),
+            starting_devices: swarm_agent_executor::KeyedLock::default(),
         });
         let mut encryption = encryption(parts, &state, underlay.mtu);
         encryption.resume(&parts.state).await;

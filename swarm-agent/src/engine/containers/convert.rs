@@ -60,6 +60,7 @@ pub(super) fn container(
         apparmor_profile: found.isolation.apparmor_profile,
         cgroup_namespace: found.isolation.cgroup_namespace,
         log_driver: found.log_driver.unwrap_or_default(),
+        host_access: found.host_access,
         entrypoint_words: found.effective.entrypoint_words,
         exposed_ports: found.effective.exposed_ports,
         image_volumes: found.effective.volumes,

@@ -7,6 +7,7 @@ use std::{convert::Infallible, time::Duration};
 use swarm_agent_executor::{Container, Error as ExecutorError, Exit, Status, rules::uses_volume};
 use swarm_agent_session::Backoff;
 use swarm_core::{
+    devices::HostAccess,
     model::Task,
     worker::{Health, HealthStatus, Outcome, uses_host_network},
 };
@@ -20,12 +21,23 @@ pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Durat
 /// How long a task that has not been started waits for a containerd that is unreachable.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 const WAITS_FOR_WRITER: &str = "waiting for an earlier task with the same volume to end";
+const WAITS_FOR_DEVICE: &str = "waiting for an earlier task with the same device to end";
+
+/// What has become of an attempt to start a container.
+enum Start {
+    Runs { pid: u32 },
+    Waits(&'static str),
+}
 
 impl Runner {
     /// Starts the container and waits until it can serve. While containerd is unreachable it is not
     /// known whether the container runs, so this tries again until it responds. `None` if the
     /// managers want the task to stop meanwhile.
     pub(super) async fn start(&mut self) -> Option<Outcome> {
+        // An earlier agent with other options may have made the container.
+        if let Err(refusal) = HostAccess::granted(&self.task, &self.host.description) {
+            return Some(Outcome::Failed(refusal));
+        }
         if self.lacks_endpoint() {
             let outcome = self.unless_stopped(Self::rejoin).await?;
             if matches!(outcome, Outcome::Failed(_)) {
@@ -45,8 +57,8 @@ impl Runner {
                 never = self.interrupt_start() => match never {},
             };
             match started {
-                Ok(None) => self.report_error(WAITS_FOR_WRITER.to_owned()),
-                Ok(Some(pid)) => {
+                Ok(Start::Waits(reason)) => self.report_error(reason.to_owned()),
+                Ok(Start::Runs { pid }) => {
                     self.container_status().pid = pid;
                     self.publish_host_ports();
                     return self.unless_stopped(Self::become_ready).await;
@@ -80,18 +92,23 @@ impl Runner {
         }
     }
 
-    /// `None` while an earlier task of the slot runs with one of the `exclusive` volumes.
-    async fn try_to_start(&self, exclusive: &[String]) -> Result<Option<u32>, ExecutorError> {
+    /// Waits while an earlier task of the slot runs with one of the `exclusive` volumes, or any
+    /// task with one of this one's exclusive devices.
+    async fn try_to_start(&self, exclusive: &[String]) -> Result<Start, ExecutorError> {
         let (id, executor) = (self.container_id()?, &self.host.executor);
-        if exclusive.is_empty() {
-            return executor.start(&id).await.map(Some);
+        let devices = self.lock_devices().await;
+        if exclusive.is_empty() && devices.is_empty() {
+            return executor.start(&id).await.map(|pid| Start::Runs { pid });
         }
         let _starting = self.host.volumes.starting.lock(&self.task.name()).await;
         let others = executor.list().await?;
         if (others.iter()).any(|other| is_predecessor(other, &self.task, exclusive)) {
-            return Ok(None);
+            return Ok(Start::Waits(WAITS_FOR_WRITER));
         }
-        executor.start(&id).await.map(Some)
+        if (others.iter()).any(|other| self.is_device_held_by(other, &id)) {
+            return Ok(Start::Waits(WAITS_FOR_DEVICE));
+        }
+        executor.start(&id).await.map(|pid| Start::Runs { pid })
     }
 
     /// Notes which ports of this host lead to the task.

@@ -2,6 +2,7 @@
 //! outcome, until the task is to be forgotten. Every step can be repeated, because an agent may be
 //! killed in the middle of any of them.
 
+mod devices;
 mod image;
 mod lifecycle;
 mod plugins;
@@ -15,6 +16,7 @@ use swarm_agent_executor::{ContainerId, Error as ExecutorError};
 use swarm_agent_net::{NetError, dns::SharedNames};
 use swarm_core::{
     datapath::Owner,
+    devices::HostAccess,
     id::NetworkId,
     model::{ContainerStatus, Network, Task, TaskState, TaskStatus},
     worker::{Action, Outcome, conclude, has_resolver, task_step},
@@ -57,6 +59,8 @@ pub(super) enum StepError {
     Volume(String),
     #[error("{0}")]
     File(String),
+    #[error("{0}")]
+    Device(String),
 }
 
 impl From<NetworkError> for StepError {
@@ -210,6 +214,8 @@ impl Runner {
 
     async fn try_to_prepare(&mut self) -> Result<(), StepError> {
         let (host, task) = (&*self.host, &self.task);
+        let host_access = HostAccess::granted(task, &host.description);
+        let host_access = host_access.map_err(StepError::Device)?;
         let image = TaskImage { host, task }.obtain().await?;
         self.pull_warning = image.warning;
         let admitted = host.volumes.admit(task).await;
@@ -229,6 +235,7 @@ impl Runner {
         let mut setup = container_spec(&self.task, netns, name_files);
         setup.spec.image = image.reference;
         setup.files = files;
+        setup.host_access = host_access;
         match self.host.executor.create(&id, &setup).await {
             // An earlier agent made it and was killed before it could report that.
             Ok(()) | Err(ExecutorError::ContainerExists { .. }) => {}
@@ -237,6 +244,7 @@ impl Runner {
         let container = self.host.executor.inspect(&id).await?;
         self.container_status().container_id = id.to_string();
         self.container_status().no_health_check = container.health_plan.is_none();
+        self.container_status().image_volume = container.has_image_volume();
         Ok(())
     }
 

@@ -101,7 +101,7 @@ impl Engine {
         directory: ContainerDir,
         warnings: Vec<String>,
     ) -> Creation {
-        let options = setup.standalone.clone().unwrap_or_default();
+        let options = setup.runtime_options().unwrap_or_default();
         Creation {
             id: id.clone(),
             isolation: self.isolation(&options, setup.spec.privileges.apparmor_disabled),

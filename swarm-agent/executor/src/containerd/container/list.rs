@@ -50,6 +50,7 @@ impl Engine {
             spec: record.setup.spec,
             resources: record.setup.resources,
             host_network: record.setup.host_network,
+            host_access: record.setup.host_access,
             netns: record.setup.netns,
             netns_sysctls: record.setup.netns_sysctls,
             isolation: record.isolation,

@@ -53,8 +53,8 @@ impl Engine {
             tracing::warn!(container = %setup.name, "{warning}");
         }
         write_file(&directory.warnings(), warnings.join("\n").as_bytes())?;
-        if let Some(options) = &setup.standalone {
-            self.apply_host_edits(id, record, options).await?;
+        if let Some(options) = setup.runtime_options().map(Box::new) {
+            self.apply_host_edits(id, record, &options).await?;
         }
         self.ensure_profile(&record.isolation.apparmor_profile)?;
         directory.link_log();

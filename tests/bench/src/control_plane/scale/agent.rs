@@ -251,6 +251,7 @@ fn session(
         announcements: watch::Sender::default().subscribe(),
         addresses: watch::channel(Vec::new()).1,
         plugins: watch::Sender::default().subscribe(),
+        missing_devices: watch::channel(Vec::new()).1,
         shutting_down: watch::channel(false).1,
         trust: watch::Sender::default(),
         roles: mpsc::unbounded_channel().0,

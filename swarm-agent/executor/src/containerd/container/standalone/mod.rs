@@ -1,4 +1,4 @@
-//! The settings that only standalone containers have.
+//! The settings that only standalone containers have. A task with devices gets `host_edits`, too.
 //!
 //! | module | subject |
 //! |---|---|
