@@ -13,13 +13,15 @@ use crate::{
     store::Draft,
 };
 
-/// Whether the service's endpoint is what its current specification asks for.
+/// Whether the service's endpoint is what its specification asks for. While a rollout waits, that
+/// is the earlier one, whose tasks go on serving.
 pub(crate) fn is_allocated(service: &Service) -> bool {
     let Some(endpoint) = &service.endpoint else {
         return false;
     };
-    let wanted = service.spec.endpoint.clone().unwrap_or_default();
-    let networks = service.spec.task.networks.iter();
+    let spec = service.serving_spec();
+    let wanted = spec.endpoint.clone().unwrap_or_default();
+    let networks = spec.task.networks.iter();
     let attached = |config: &NetworkAttachmentConfig| {
         let mut vips = endpoint.virtual_ips.iter();
         vips.any(|vip| vip.network == config.network && vip.aliases == config.aliases)
@@ -29,9 +31,7 @@ pub(crate) fn is_allocated(service: &Service) -> bool {
         .len()
         .saturating_sub(usize::from(meshed(&wanted.ports)));
     let vips_fit = match wanted.mode {
-        EndpointMode::Vip => {
-            networks.clone().all(attached) && own == service.spec.task.networks.len()
-        }
+        EndpointMode::Vip => networks.clone().all(attached) && own == spec.task.networks.len(),
         EndpointMode::DnsRoundRobin => endpoint.virtual_ips.is_empty(),
     };
     endpoint.spec == wanted && vips_fit
@@ -56,7 +56,7 @@ pub(crate) fn allocate_service(
     if is_allocated(&service) {
         return Ok(());
     }
-    let spec = service.spec.endpoint.clone().unwrap_or_default();
+    let spec = service.serving_spec().endpoint.clone().unwrap_or_default();
     let before = service.endpoint.take().unwrap_or_default();
     let mut next_port = draft
         .cluster()
@@ -69,7 +69,7 @@ pub(crate) fn allocate_service(
         if meshed(&ports) {
             wanted.push(ingress(draft)?);
         }
-        wanted.extend(service.spec.task.networks.iter().cloned());
+        wanted.extend(service.serving_spec().task.networks.iter().cloned());
     }
     let virtual_ips = attach(draft, &wanted, &before.virtual_ips, Holder::Service)?;
     let cluster = draft.cluster().cloned();

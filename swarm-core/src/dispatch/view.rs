@@ -5,9 +5,10 @@ use core::net::Ipv4Addr;
 
 use super::{Assignment, EndpointInfo, FileInfo, Peer, ProtectedPort, ServiceInfo, VolumeInfo};
 use crate::{
+    devices,
     feature_level::SECRET_DRIVERS,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
-    labels::{for_agents, policy, traffic},
+    labels::{in_force_for_agents, policy, traffic},
     model::{
         Attachment, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node, NodeState,
         PublishMode, Service, StoredFile, Task, TaskState, Volume, VolumeData,
@@ -206,7 +207,7 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
         weight: traffic::weight(&node.spec.annotations.labels).unwrap_or(1),
         discoverable,
         ipv6: None, // that of its host number
-        has_net_admin: task.spec.container.has_net_admin(),
+        has_net_admin: devices::has_net_admin(&task.spec.container),
     }
 }
 
@@ -230,7 +231,7 @@ fn own_names(task: &Task, node: &Node) -> Vec<String> {
 pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -> ServiceInfo {
     let endpoint = service.endpoint.clone().unwrap_or_default();
     let mut virtual_ips: Vec<Attachment> = endpoint.virtual_ips;
-    let mut dnsrr_networks = service.spec.task.networks.clone();
+    let mut dnsrr_networks = service.serving_spec().task.networks.clone();
     if endpoint.spec.mode == EndpointMode::Vip {
         dnsrr_networks.retain(|config| {
             let mut vips = virtual_ips.iter();
@@ -244,7 +245,7 @@ pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -
         mode: endpoint.spec.mode,
         virtual_ips,
         ports: endpoint.ports,
-        labels: for_agents(&service.spec.annotations.labels),
+        labels: in_force_for_agents(service),
         label_digests: policy::digests(&service.spec.annotations.labels),
         per_packet: traffic::is_per_packet(&service.spec.annotations.labels),
         stack: service.spec.annotations.stack().into(),

@@ -5,24 +5,39 @@
 //! | `table` | every `swarm.*` label, with its kinds of object and its parser |
 //! | `review` | what is refused, and what gets a warning |
 //! | `near_miss` | the labels that an unknown name may stand for |
-//! | `traffic`, `policy`, `volume`, `node_wait` | what the values mean |
+//! | `traffic`, `policy`, `volume`, `node_wait`, `cron`, `rebalance`, `start` | what the values mean |
 
+pub mod cron;
 mod near_miss;
 pub mod node_wait;
 pub mod policy;
+pub mod rebalance;
 pub mod review;
+pub mod start;
 pub mod table;
 #[cfg(test)]
 mod tests;
 pub mod traffic;
 pub mod volume;
 
-use crate::model::Labels;
+use crate::model::{Labels, Service};
+
+/// What agents get of a service's labels. While a rollout waits, the earlier ports stay published,
+/// so they keep their allow lists.
+pub fn in_force_for_agents(service: &Service) -> Labels {
+    let earlier = service.spec_in_force();
+    let earlier = earlier.filter(|it| it.endpoint != service.spec.endpoint);
+    let mut labels = earlier.map_or_else(Labels::new, |it| {
+        traffic::allow_lists(&it.annotations.labels)
+    });
+    labels.extend(for_agents(&service.spec.annotations.labels));
+    labels
+}
 
 /// Those labels of a service that agents get. Agents of earlier releases would take
 /// [`traffic::is_per_packet`] for a mistake, and close the service's ports. They translate each
 /// packet anyway.
-pub fn for_agents(all: &Labels) -> Labels {
+fn for_agents(all: &Labels) -> Labels {
     let mut ours = traffic::labels(all);
     ours.retain(|name, value| !traffic::says_per_packet((name, value)));
     let policies = all.iter().filter(|(name, _)| policy::is_label(name));

@@ -6,9 +6,9 @@ use alloc::{
     string::{String, ToString},
 };
 
-use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Volume};
-use super::{node_wait, policy, traffic, volume};
-use crate::{model::Labels, network_options::ENCRYPTED_BY_DEFAULT};
+use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Task, Volume};
+use super::{cron, node_wait, policy, rebalance, start, traffic, volume};
+use crate::{devices, model::Labels, network_options::ENCRYPTED_BY_DEFAULT};
 
 /// The engine label that says where packets to published ports are forwarded.
 pub const INGRESS_HOOK: &str = "swarm.ingress-hook";
@@ -69,10 +69,11 @@ impl Kind {
     pub(super) const fn flag(self) -> Option<&'static str> {
         match self {
             Self::Service => Some("service create --label, or deploy.labels in a stack file"),
+            Self::Task => Some("service create --container-label, or labels in a stack file"),
             Self::Container => Some("run --label"),
             Self::Network => Some("network create --label"),
             Self::Node => Some("node update --label-add"),
-            Self::Task | Self::Volume | Self::Engine | Self::Secret | Self::Swarm => None,
+            Self::Volume | Self::Engine | Self::Secret | Self::Swarm => None,
         }
     }
 
@@ -80,7 +81,14 @@ impl Kind {
     /// close the ports of a service whose labels they cannot read.
     pub(super) const fn reserved(self) -> &'static [&'static str] {
         match self {
-            Self::Service | Self::Task => &[traffic::PREFIX, policy::PREFIX],
+            Self::Service | Self::Task => &[
+                cron::PREFIX,
+                devices::PREFIX,
+                traffic::PREFIX,
+                policy::PREFIX,
+                rebalance::PREFIX,
+                start::PREFIX,
+            ],
             Self::Container | Self::Network => &[policy::PREFIX],
             Self::Node => &[traffic::PREFIX],
             Self::Volume | Self::Engine | Self::Secret | Self::Swarm => &[],
@@ -234,6 +242,78 @@ pub const LABELS: &[Label] = &[
         ..PLAIN
     },
     Label {
+        name: start::AFTER,
+        of: &[Service],
+        value: Some(
+            ("`SERVICE:healthy` and `JOB:completed`, with commas", |it| {
+                text(start::dependencies(it))
+            }),
+        ),
+        effect: "The service's rollouts [wait](start-order.md) until these conditions are met.",
+        ..PLAIN
+    },
+    Label {
+        name: start::RELEASE,
+        of: &[Service],
+        value: Some(("a version, such as `1.4.2`", |it| text(start::release(it)))),
+        effect: "A rollout also waits until the others have \
+            [the same value](start-order.md#with-dockers-client).",
+        ..PLAIN
+    },
+    Label {
+        name: cron::SCHEDULE,
+        of: &[Service],
+        value: Some((
+            "[a cron expression](cron.md#schedules): `30 3 * * *`",
+            read_cron,
+        )),
+        effect: "The job runs at these times, and not when it is created or updated.",
+        ..PLAIN
+    },
+    Label {
+        name: cron::TIMEZONE,
+        of: &[Service],
+        value: Some(("an IANA time zone; default `UTC`", read_cron)),
+        effect: "The time zone of the schedule.",
+        ..PLAIN
+    },
+    Label {
+        name: cron::OVERLAP,
+        of: &[Service],
+        value: Some(("`forbid`, `replace`", read_cron)),
+        effect: "Whether a run waits for the one in progress (the default), or stops it.",
+        ..PLAIN
+    },
+    Label {
+        name: cron::DEADLINE,
+        of: &[Service],
+        value: Some(("a duration; default `1h`", read_cron)),
+        effect: "How late a run may start.",
+        ..PLAIN
+    },
+    Label {
+        name: cron::TIMEOUT,
+        of: &[Service],
+        value: Some(("a duration", read_cron)),
+        effect: "How long a run may take before it is stopped.",
+        ..PLAIN
+    },
+    Label {
+        name: cron::SUSPEND,
+        of: &[Service],
+        value: Some(("`true`, `false`", read_cron)),
+        effect: "The schedule starts no runs.",
+        ..PLAIN
+    },
+    Label {
+        name: rebalance::LABEL,
+        of: &[Service],
+        value: Some(("`auto`", rebalance::check)),
+        effect: "Tasks [move](rebalancing.md) to nodes with less load, once those have been ready \
+            for five minutes.",
+        ..PLAIN
+    },
+    Label {
         name: volume::POLICY,
         of: &[Service, Swarm],
         value: Some(("`keep`, `move`, `cache` or `none`", |it| {
@@ -249,6 +329,23 @@ pub const LABELS: &[Label] = &[
         value: Some(("a duration; default `60s`", |it| text(volume::check(it)))),
         effect: "How long the last pass of a [move](volumes.md#move-a-volume) may take. The \
             swarm's label is the default.",
+        ..PLAIN
+    },
+    Label {
+        name: devices::DEVICES,
+        of: &[Task],
+        value: Some((
+            "values of `docker run --device`: `/dev/fuse,vendor.com/gpu=all`",
+            devices::check,
+        )),
+        effect: "The tasks get these [devices](devices.md), on nodes that allow and have them.",
+        ..PLAIN
+    },
+    Label {
+        name: devices::PRIVILEGED,
+        of: &[Task],
+        value: Some(("`true`, `false`", devices::check)),
+        effect: "The tasks are [privileged](devices.md#privileged-tasks), on nodes that allow it.",
         ..PLAIN
     },
     Label {
@@ -318,6 +415,10 @@ pub(super) fn find(name: &str) -> Option<&'static Label> {
 
 fn text<T, E: ToString>(parsed: Result<T, E>) -> Result<(), String> {
     parsed.map(drop).map_err(|error| error.to_string())
+}
+
+fn read_cron(labels: &Labels) -> Result<(), String> {
+    text(cron::Settings::of(labels))
 }
 
 fn read_traffic(labels: &Labels) -> Result<(), String> {

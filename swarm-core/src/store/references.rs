@@ -13,7 +13,9 @@
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
-use super::{Change, Draft, Object, ObjectId, Store, StoreError, Transaction};
+use super::{
+    Change, Draft, Object, ObjectId, Store, StoreError, Transaction, file_versions::WithNewVersions,
+};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
@@ -95,6 +97,9 @@ pub enum Conflict {
         /// Names of the services, sorted.
         users: Vec<String>,
     },
+    /// Services would wait for each other. Each of these waits for the next.
+    #[error("services would wait for each other: {}", .0.join(" -> "))]
+    StartCycle(Vec<String>),
     /// The only manager that is a Raft member would be demoted.
     #[error("no manager would be left")]
     LastManager {
@@ -148,9 +153,13 @@ impl Lookup for Draft<'_> {
 }
 
 /// Fails if a stored object would need something that does not exist or that another object has.
-pub(super) fn check_put(store: &Store, object: &Object) -> Result<(), StoreError> {
+pub(super) fn check_put(
+    store: &Store,
+    transaction: &Transaction,
+    object: &Object,
+) -> Result<(), StoreError> {
     match object {
-        Object::Service(service) => Ok(check_service(store, service)?),
+        Object::Service(service) => Ok(check_service(store, transaction, service)?),
         Object::Network(network) => Ok(check_network(store, network)?),
         Object::Cluster(_)
         | Object::Node(_)
@@ -256,12 +265,19 @@ pub(super) fn check_managers(store: &Store, transaction: &Transaction) -> Result
 }
 
 /// Fails if something that a new or changed specification needs is not available.
-fn check_service(store: &Store, service: &Service) -> Result<(), Conflict> {
+fn check_service(
+    store: &Store,
+    transaction: &Transaction,
+    service: &Service,
+) -> Result<(), Conflict> {
     let stored = store.service(&service.id);
     if stored.is_some_and(|stored| stored.spec == service.spec) {
         return Ok(()); // the leader wrote an endpoint or the progress of an update
     }
-    check_references(store, &service.spec, Some(&service.id))
+    let by_name = |name: &str| store.service_by_name(name);
+    super::check_start_cycles(store.cluster(), by_name, &service.spec.annotations)?;
+    let objects = WithNewVersions(store, transaction);
+    check_references(&objects, &service.spec, Some(&service.id))
 }
 
 /// Fails if a service needs the network, secret or config that is to be removed.
@@ -362,7 +378,12 @@ pub(crate) fn check_unused(store: &Store, network: &Network) -> Result<(), Confl
             None => Ok(()),
         };
     }
-    match store.services_of_network(&network.id).next() {
+    let goes_on = |service: &&Service| {
+        let in_force = service.spec_in_force();
+        in_force.is_some_and(|it| it.task.networks.iter().any(|it| it.network == network.id))
+    };
+    let user = store.services_of_network(&network.id).next();
+    match user.or_else(|| store.services().find(goes_on)) {
         Some(service) => Err(Conflict::NetworkInUse {
             network: network.id.clone(),
             user: service.id.clone(),
@@ -388,7 +409,8 @@ fn check_no_containers(store: &Store, network: &NetworkId) -> Result<(), Conflic
 /// Fails if services need the secret or config.
 pub(crate) fn check_file_unused(store: &Store, file: &StoredFile) -> Result<(), Conflict> {
     let needs = |service: &&Service| {
-        let mut files = service.spec.task.container.files();
+        let specs = service.spec_in_force().into_iter().chain([&service.spec]);
+        let mut files = specs.flat_map(|spec| spec.task.container.files());
         files.any(|(kind, reference)| (kind, &reference.file) == (file.kind, &file.id))
     };
     let names = store.services().filter(needs);

@@ -29,13 +29,15 @@ pub(crate) struct Group {
 }
 
 /// The next task of each slot of a service. A service without tasks has one, because its volumes
-/// should be where it can run; a job that has ended has none.
+/// should be where it can run; a job that has ended has none, unless it has a schedule.
 fn slots(draft: &Draft<'_>, service: &Service) -> Vec<Task> {
     let tasks = draft.tasks_of_service(&service.id);
     let live = tasks.filter(|task| task.is_wanted() && !task.status.state.is_terminal());
     let mut slots: BTreeSet<u64> = live.map(|task| task.slot).collect();
     if slots.is_empty() && !service.spec.mode.is_job() {
         slots.insert(1);
+    } else if slots.is_empty() && service.cron.is_some() {
+        slots.insert(0);
     }
     let tasks = slots.into_iter().map(|slot| prototype(service, slot));
     tasks.collect()
@@ -51,7 +53,7 @@ pub(super) fn must_leave(draft: &Draft<'_>, volume: &Volume) -> bool {
         return false;
     };
     let misfits = |service: &Service| {
-        let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
+        let constraints = Constraint::parse_all(&service.serving_spec().task.placement.constraints);
         !constraints.iter().all(|it| it.matches(home))
             && (slots(draft, service).iter()).any(|task| mounts(task, &volume.name))
     };
@@ -63,7 +65,7 @@ pub(super) fn must_leave(draft: &Draft<'_>, volume: &Volume) -> bool {
 impl Group {
     /// The group of a volume, or why it cannot move.
     pub(crate) fn of(draft: &Draft<'_>, first: &Volume) -> Result<Self, String> {
-        let has_mounts = |it: &&Service| !it.spec.task.container.mounts.is_empty();
+        let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
         let services = draft.services().filter(has_mounts);
         let mut others: Vec<Task> = services.flat_map(|it| slots(draft, it)).collect();
         let (mut volumes, mut tasks) = (BTreeMap::new(), Vec::new());

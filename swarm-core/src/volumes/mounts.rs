@@ -76,13 +76,14 @@ fn expand(task: &Task, template: &str, slot: u64, filler: char) -> Option<String
 
 /// The task that a slot would get now.
 pub(crate) fn prototype(service: &Service, slot: u64) -> Task {
+    let template = &service.serving_spec().task;
     Task {
-        spec: service.spec.task.clone(),
+        spec: template.clone(),
         spec_version: service.spec_version,
         service: service.id.clone(),
         service_annotations: service.spec.annotations.clone(),
         endpoint: service.endpoint.clone(),
-        log_driver: service.spec.task.log_driver.clone(),
+        log_driver: template.log_driver.clone(),
         slot,
         ..Task::default()
     }

@@ -37,7 +37,7 @@ struct Use {
 /// Writes what follows from a service for its volumes.
 pub(crate) fn follow_service(draft: &mut Draft<'_>, id: &ServiceId, rng: &mut dyn Random) {
     remember_slot_nodes(draft, id);
-    let has_mounts = |service: &&Service| !service.spec.task.container.mounts.is_empty();
+    let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
     let Some(service) = draft.service(id).filter(has_mounts).cloned() else {
         return;
     };

@@ -21,7 +21,7 @@ pub(super) fn with_volumes(store: &Store, mut task: Task) -> Task {
     task
 }
 
-fn append(text: &mut String, parts: Vec<String>) {
+pub(super) fn append(text: &mut String, parts: Vec<String>) {
     for part in parts {
         if !text.is_empty() {
             text.push_str("; ");

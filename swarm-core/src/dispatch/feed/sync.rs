@@ -128,7 +128,7 @@ impl<T: Clone + PartialEq> Feed<T> {
 
     fn known(&self, service: &Service) -> ServiceEntry<T> {
         let info = view::service(service, |_| true);
-        let networks = service.spec.task.networks.iter();
+        let networks = service.serving_spec().task.networks.iter();
         ServiceEntry {
             networks: networks.map(|config| config.network.clone()).collect(),
             is_published: view::is_published(service),
