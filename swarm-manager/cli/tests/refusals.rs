@@ -73,6 +73,7 @@ const OURS: &[&str] = &[
     "--encrypted-networks",
     "--memory-swap",
     "--memory-swappiness",
+    "--translate",
     "--volume-policy",
 ];
 /// Flags that have no effect here, so that our help texts leave them out.
@@ -139,6 +140,10 @@ fn refusals_and_help_texts_are_the_stock_clients() {
         let ours = runtime.block_on(run_with(&words(&line), no_server.clone(), terminal));
         let printed = String::from_utf8(screen.0.borrow().clone()).unwrap();
         let printed = printed.replace("swarm-manager", "docker");
+        // Docker has no `secret update` and no `config update`.
+        let is_ours = |line: &&str| line.starts_with("  update      Replace the content");
+        let lines = printed.split_inclusive('\n');
+        let printed: String = lines.filter(|line| !is_ours(line)).collect();
         let own = REFUSED_BY.iter().filter(|(name, _)| line.starts_with(name));
         let mut refused: Vec<&str> = own.flat_map(|(_, flags)| flags.split(' ')).collect();
         refused.extend(REFUSED);

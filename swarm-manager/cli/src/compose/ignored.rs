@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::mounts;
 use super::node::{Node, Problem};
 use super::schema::{self, Shape};
+use super::{mounts, translate};
 
 /// Removes the fields that the model does not have, and returns the warnings.
 pub(super) fn remove(root: &mut Node) -> Result<Vec<String>, Problem> {
@@ -13,10 +13,12 @@ pub(super) fn remove(root: &mut Node) -> Result<Vec<String>, Problem> {
     let mut notes: Vec<_> = services.flat_map(|(_, it)| of_values(it)).collect();
     let mut found = Found::default();
     found.strip(root, &schema::FILE, &mut Vec::new())?;
+    let hint = translate::hint(found.ignored.get("").into_iter().flatten().copied());
     for (owner, fields) in found.ignored {
         let fields = Vec::from_iter(fields).join(", ");
         notes.push(format!("Ignoring unsupported options{owner}: {fields}\n"));
     }
+    notes.extend(hint);
     if !found.deprecated.is_empty() {
         let fields = Vec::from_iter(found.deprecated).join("\n\n");
         notes.push(format!("Ignoring deprecated options:\n\n{fields}\n"));

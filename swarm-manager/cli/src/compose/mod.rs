@@ -16,8 +16,10 @@ mod ports;
 pub(crate) mod read;
 mod schema;
 mod stack;
+mod start_order;
 #[cfg(test)]
 mod tests;
+mod translate;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -58,6 +60,11 @@ impl Document {
         distinct(std::mem::take(&mut self.notes).into_iter().chain(skipped))
     }
 
+    /// Turns the fields that the files or `flags` ask for into labels.
+    pub(crate) fn translate(&mut self, flags: &[&str]) -> Result<(), String> {
+        translate::apply(&mut self.root, flags)
+    }
+
     /// What `stack config` prints: the fields in the forms that Docker's client knows, so that it
     /// can deploy the result.
     pub(crate) fn printed(mut self) -> Value {
@@ -65,6 +72,12 @@ impl Document {
         self.root.remove("name");
         for (_, service) in self.root.members_mut("services") {
             ports::expand(service);
+            if let Some(needed) = service.get_mut("depends_on")
+                && let Some(members) = needed.map()
+            {
+                let names = members.iter().map(|(name, it)| it.scalar(name.as_str()));
+                *needed = needed.with(Data::List(names.collect()));
+            }
             for (_, network) in service.members_mut("networks") {
                 if network.map().is_some_and(Members::is_empty) {
                     *network = network.with(Data::Null);
@@ -101,6 +114,7 @@ pub(crate) fn from_bytes(
     });
     let mut document = loader.load(&["-".to_owned()], &mut bytes)?;
     let skipped = document.select();
+    document.translate(&[])?;
     let (stack, notes) = document.clone().stack("st")?;
     let plan = stack.plan(&[])?;
     drop(document.printed());

@@ -43,9 +43,7 @@ impl Stack {
         self.plan_networks(&mut plan, &mut swarm)?;
         self.plan_files(&mut plan, &mut swarm)?;
         self.plan_external_files(&mut plan, &mut swarm)?;
-        let mut services: Vec<_> = self.document.root.members("services").collect();
-        services.sort_by_key(|(key, _)| *key);
-        for (key, node) in services {
+        for (key, node) in self.dependencies_first() {
             let planned = self.plan_service(key, node, &swarm);
             let (spec, change) = planned.map_err(|problem| problem.at(&["services", key]))?;
             swarm.apply(change)?;

@@ -13,7 +13,7 @@ use swarm_api::{
     json::parse_rfc3339,
     swarm::{node::Node, service::Service, task::Task},
 };
-use swarm_core::time::Timestamp;
+use swarm_core::{model::Controller, time::Timestamp};
 
 use modes::Mode;
 pub(crate) use screen::Screen;
@@ -76,6 +76,10 @@ pub(crate) enum ProgressError {
         /// The error of the last of them.
         error: String,
     },
+    #[error("the rollout of {name} is blocked: {reason}")]
+    Blocked { name: String, reason: String },
+    #[error("job {name}: {message}; `service ps {name}` shows its tasks")]
+    ForcedRun { name: String, message: String },
     #[error("unrecognized service mode")]
     Mode,
     #[error("no replica count")]
@@ -95,6 +99,8 @@ pub(crate) struct Reducer {
     converged_at: Option<i64>,
     rollback: bool,
     closing: Option<Line>,
+    /// What the rollout waited for at the last poll.
+    awaited: Option<String>,
 }
 
 impl Reducer {
@@ -108,6 +114,7 @@ impl Reducer {
             converged_at: None,
             rollback: false,
             closing: None,
+            awaited: None,
         }
     }
 
@@ -133,6 +140,7 @@ impl Reducer {
         if self.on_update_status(service, lines)? == Verdict::Done {
             return Ok(Verdict::Done);
         }
+        self.on_start_order(service, lines)?;
         let stable = self.converged_at.is_some_and(|at| now - at >= self.monitor);
         if self.converged && stable {
             lines.push(Line::new(
@@ -145,6 +153,30 @@ impl Reducer {
         Ok(Verdict::Continue)
     }
 
+    /// Shows what the rollout waits for. The wait ends with an error if only the user can end it.
+    fn on_start_order(
+        &mut self,
+        service: &Service,
+        lines: &mut Vec<Line>,
+    ) -> Result<(), ProgressError> {
+        let mut decisions = service.decisions.iter();
+        let Some(latest) = decisions.rfind(|it| it.controller == Controller::Start.name()) else {
+            return Ok(());
+        };
+        if latest.outcome == "failed" {
+            return Err(ProgressError::Blocked {
+                name: service.spec.name.clone(),
+                reason: latest.message.clone(),
+            });
+        }
+        let awaited = (latest.outcome == "waiting").then(|| latest.message.clone());
+        if awaited != self.awaited {
+            lines.push(Line::new("start order", &latest.message));
+            self.awaited = awaited;
+        }
+        Ok(())
+    }
+
     fn on_update_status(
         &mut self,
         service: &Service,
@@ -154,7 +186,15 @@ impl Reducer {
         let message = status.message;
         match status.state.as_str() {
             "updating" => self.rollback = false,
+            "completed" if service.cron_status.is_some() => {
+                lines.push(Line::lasting("", message));
+                return Ok(Verdict::Done);
+            }
             "completed" if !self.converged => return Ok(Verdict::Done),
+            "paused" if service.cron_status.is_some() => {
+                let name = service.spec.name.clone();
+                return Err(ProgressError::ForcedRun { name, message });
+            }
             "paused" => return Err(ProgressError::UpdatePaused(message)),
             "rollback_started" => {
                 if !self.rollback && !message.is_empty() {

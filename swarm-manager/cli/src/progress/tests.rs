@@ -45,6 +45,27 @@ fn polls(polls: &[(Value, Vec<Value>, i64)]) -> (Vec<String>, Result<Verdict, Pr
 }
 
 #[test]
+fn a_rollout_that_waits_says_so_once_and_fails_when_it_is_blocked() {
+    let held = |outcome: &str, message: &str| {
+        let mut service = service(1);
+        service["Spec"]["Name"] = json!("web");
+        service["Decisions"] =
+            json!([{"Controller": "start", "Outcome": outcome, "Message": message}]);
+        (service, Vec::new(), 0)
+    };
+    let (shown, verdict) = polls(&[
+        held("done", "of an earlier rollout"),
+        held("waiting", "waiting for db"),
+        held("waiting", "waiting for db"),
+        held("failed", "db has failed"),
+    ]);
+    let told = shown.iter().map(|it| it.starts_with("start order: "));
+    assert_eq!(told.collect::<Vec<_>>(), [false, true, false, false]);
+    let text = "the rollout of web is blocked: db has failed";
+    assert_eq!(verdict.unwrap_err().to_string(), text);
+}
+
+#[test]
 fn a_replicated_service_converges_and_is_verified() {
     let running = vec![task(1, "running"), task(2, "running")];
     let (shown, verdict) = polls(&[

@@ -81,8 +81,8 @@ fn in_use(port: u32, holder: &str) -> String {
     format!("port '{port}' is already in use by service '{holder}'")
 }
 
-/// Puts each service after those that give up a port that it needs. Fails if a port does not become
-/// free.
+/// Puts each service after those that give up a port that it needs, and keeps it after those that it
+/// waits for. Fails if a port does not become free.
 pub(super) fn order(
     stack: &Stack,
     services: &mut Vec<Planned<ServiceSpec>>,
@@ -94,7 +94,9 @@ pub(super) fn order(
     while !waiting.is_empty() {
         let before = waiting.len();
         for service in std::mem::take(&mut waiting) {
-            if port_conflict(&service.spec, holders, &done).is_some() {
+            let is_put_off = |key: &&str| waiting.iter().any(|it| it.key == *key);
+            let waits = stack.awaited(&service.spec.labels).iter().any(is_put_off);
+            if waits || port_conflict(&service.spec, holders, &done).is_some() {
                 waiting.push(service);
             } else {
                 done.insert(service.spec.name.clone());

@@ -348,11 +348,8 @@ fn finish(service: &mut Node) {
             hosts.push(address.scalar(format!("{name}:{bare}")));
         }
     }
-    let needed = service.members("depends_on");
-    let needed = needed.map(|(name, it)| it.scalar(name.as_str())).collect();
-    for (field, items) in [("extra_hosts", hosts), ("depends_on", needed)] {
-        if let Some(node) = service.get_mut(field).filter(|it| it.map().is_some()) {
-            *node = node.with(Data::List(items));
-        }
+    let given = service.get_mut("extra_hosts");
+    if let Some(node) = given.filter(|it| it.map().is_some()) {
+        *node = node.with(Data::List(hosts));
     }
 }

@@ -62,6 +62,11 @@ const UNSUPPORTED: Shape = Refused("");
 const LIMITS: Shape = Refused("set resource limits using deploy.resources");
 const PLUGIN: Shape = Refused("only volume plugins can be used");
 
+/// The field with which a file asks for [`TRANSLATABLE`] ones. Docker's client skips it.
+pub(super) const TRANSLATE: &str = "x-swarm-translate";
+/// The ignored fields of a service that can become labels.
+pub(super) const TRANSLATABLE: &[&str] = &["depends_on", "devices", "privileged"];
+
 pub(super) const FILE: Shape = Fields(&[
     ("configs", Named(&STORED)),
     ("include", List(&INCLUDE)),
@@ -73,6 +78,7 @@ pub(super) const FILE: Shape = Fields(&[
     ("services", Named(&SERVICE)),
     ("version", Meaningless(&TEXT)),
     ("volumes", Named(&VOLUME)),
+    (TRANSLATE, Meaningless(&List(&word(TRANSLATABLE)))),
 ]);
 
 const INCLUDE: Shape = Short(

@@ -92,7 +92,8 @@ impl Scalar {
             },
             Self::Word(words) => {
                 let word = text.to_lowercase().replace('_', "-");
-                (word.is_empty() || words.contains(&word.as_str())).then(|| word.into())?
+                let mut known = words.iter().copied().chain([""]);
+                known.find(|it| it.replace('_', "-") == word)?.into()
             }
         })
     }

@@ -4,6 +4,7 @@ mod accepted;
 mod limits;
 mod merging;
 mod refused;
+mod translated;
 
 use std::fs;
 use std::path::Path;
