@@ -29,7 +29,7 @@ pub(crate) fn go(stamp: &str) -> String {
 /// A moment as Go prints it in a time zone.
 pub(crate) fn zoned(at: Timestamp, zone: TimeZone) -> String {
     let form = "%Y-%m-%d %H:%M:%S%.f %z %Z";
-    at.to_zoned(zone).strftime(form).to_string()
+    at.to_zoned_datetime(zone).strftime(form).to_string()
 }
 
 /// An RFC 3339 stamp in C's form: `Tue Sep 15 11:02:57 2026`.
@@ -37,7 +37,7 @@ pub(crate) fn ansic(stamp: &str) -> String {
     stamp.parse::<Timestamp>().map_or_else(
         |_| stamp.to_owned(),
         |at| {
-            at.to_zoned(TimeZone::UTC)
+            at.to_zoned_datetime(TimeZone::UTC)
                 .strftime("%a %b %e %H:%M:%S %Y")
                 .to_string()
         },

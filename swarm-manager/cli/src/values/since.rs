@@ -23,7 +23,7 @@ pub(crate) fn parse(text: &str, now: Timestamp, zone: &TimeZone) -> Option<Strin
     let civil = text.parse::<DateTime>().ok();
     let civil = civil.or_else(|| Some(text.parse::<Date>().ok()?.at(0, 0, 0, 0)))?;
     civil
-        .to_zoned(zone.clone())
+        .to_zoned_datetime(zone.clone())
         .ok()
         .map(|zoned| seconds(zoned.timestamp()))
 }

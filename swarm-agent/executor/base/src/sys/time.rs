@@ -40,7 +40,7 @@ pub fn rfc3164(time: Timestamp) -> String {
     jiff::Timestamp::from_nanosecond(i128::from(time.0)).map_or_else(
         |_| String::from("Jan  1 00:00:00"),
         |time| {
-            let local = time.to_zoned(jiff::tz::TimeZone::system());
+            let local = time.to_zoned_datetime(jiff::tz::TimeZone::system());
             local.strftime("%b %e %H:%M:%S").to_string()
         },
     )

@@ -63,7 +63,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
 fn row(app: &App, matches: &Matches, step: &HistoryStep) -> Row {
     let size = i64::try_from(step.size).unwrap_or(i64::MAX);
     let created = Timestamp::from_second(step.created).unwrap_or_default();
-    let at = created.to_zoned(app.terminal.zone.clone());
+    let at = created.to_zoned_datetime(app.terminal.zone.clone());
     let at = at
         .strftime("%Y-%m-%dT%H:%M:%S%:z")
         .to_string()
