@@ -16,7 +16,7 @@ use crate::{
     model::{Node, ServiceMode, ServiceSpec, Task, TaskState, Volume},
     orchestrator::{Programmed, reconcile_service},
     scheduler::{Placements, refused_nodes, schedule},
-    store::{Draft, Store, Transaction},
+    store::{Change, Draft, Object, Store, Transaction},
     time::Timestamp,
     volumes::{self, VolumeFact, VolumeReport},
 };
@@ -63,7 +63,17 @@ pub fn preview_service(
     rng: &mut dyn Random,
 ) -> Result<Preview, ControlError> {
     check_size(spec.mode)?;
-    let (id, created) = create_service(store, spec, now, rng)?;
+    let (id, mut created) = create_service(store, spec, now, rng)?;
+    // A cron job is placed as its first run would be.
+    for change in &mut created.changes {
+        if let Change::Put {
+            object: Object::Service(service),
+            ..
+        } = change
+        {
+            service.cron = None;
+        }
+    }
     let mut world = store.clone();
     let mut placements = Placements::default();
     for task in world.tasks() {

@@ -30,7 +30,10 @@ pub(super) fn reap(
     let mut gone: Vec<TaskId> = Vec::new();
     for task in tasks {
         match service {
-            Some(service) if task.desired_state != TaskState::Remove => {
+            // Rebalancing removes these itself, and they must not displace the slot's own.
+            Some(service) if service.is_on_trial(&task.id) => {}
+            // A cron job keeps whole runs.
+            Some(service) if task.desired_state != TaskState::Remove && service.cron.is_none() => {
                 let slot = history.entry(SlotKey::of(service, task)).or_default();
                 slot.push(task);
             }

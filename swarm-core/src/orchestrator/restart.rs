@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{
-    Action, Context, NewTask, Plan, backoff, constraint_enforcer,
+    Action, Context, NewTask, Plan, backoff, constraint_enforcer, cron,
     slots::{Slot, SlotKey},
     update::{is_paused, is_task_dirty},
 };
@@ -71,6 +71,9 @@ fn should_restart(slot: &Slot<'_>, task: &Task) -> bool {
         RestartCondition::OnFailure if task.status.state == TaskState::Complete => return false,
         RestartCondition::OnFailure | RestartCondition::Any => {}
     }
+    if slot.is_of_cron_job {
+        return cron::may_retry(slot, policy);
+    }
     policy.max_attempts == 0 || restarts(slot, task, policy) < policy.max_attempts
 }
 
@@ -81,8 +84,8 @@ fn restarts(slot: &Slot<'_>, task: &Task, policy: &RestartPolicy) -> u64 {
         .tasks
         .iter()
         .filter(|other| other.spec_version == task.spec_version);
-    // The first task of a version is no restart.
-    let replacements = of_version.skip(1);
+    // The first task of a version is no restart, nor is one that rebalancing has made.
+    let replacements = of_version.skip(1).filter(|other| !other.rebalanced);
     let recent = replacements.filter(|other| {
         policy.window.is_zero()
             || task.meta.updated_at.since(other.meta.created_at) <= policy.window

@@ -34,6 +34,8 @@ impl SlotKey {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Slot<'t> {
     pub(super) tasks: Vec<&'t Task>,
+    /// Whether they are of one run of a cron job.
+    pub(super) is_of_cron_job: bool,
 }
 
 impl<'t> Slot<'t> {
@@ -47,7 +49,8 @@ impl<'t> Slot<'t> {
     }
 }
 
-/// Slots of a service, without the tasks that are being removed and those of a job's earlier runs.
+/// Slots of a service, without the tasks that are being removed, those of a job's earlier runs, and
+/// those that rebalancing tries.
 #[derive(Debug, Default)]
 pub(super) struct Slots<'t> {
     pub(super) by_key: BTreeMap<SlotKey, Slot<'t>>,
@@ -62,12 +65,13 @@ impl<'t> Slots<'t> {
         for task in tasks {
             if task.desired_state == TaskState::Remove {
                 with_removed.insert(SlotKey::of(service, task));
-            } else if is_of_current_run(service, task) {
+            } else if is_of_current_run(service, task) && !service.is_on_trial(&task.id) {
                 let slot = by_key.entry(SlotKey::of(service, task)).or_default();
                 slot.tasks.push(task);
             }
         }
         for slot in by_key.values_mut() {
+            slot.is_of_cron_job = service.cron.is_some();
             slot.tasks.sort_by(|a, b| {
                 let key = |task: &'t Task| (task.meta.age(), task.spec_version, &task.id);
                 key(a).cmp(&key(b))

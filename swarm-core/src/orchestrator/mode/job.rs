@@ -1,6 +1,6 @@
 //! Jobs: services whose tasks run until they have succeeded. A failed task is replaced as the
 //! restart policy allows, a task that succeeded never. Every update of a job runs all of it again:
-//! the tasks of earlier runs are removed.
+//! the tasks of earlier runs are removed. For a job with a schedule, `cron` decides both.
 
 use alloc::collections::BTreeSet;
 

@@ -4,6 +4,8 @@
 mod barrier;
 mod clock_steps;
 mod crash_loop;
+mod cron;
+mod devices;
 mod dirty_slots;
 mod health;
 mod jobs;
