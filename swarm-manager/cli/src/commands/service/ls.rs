@@ -1,8 +1,10 @@
 //! `service ls`.
 
+use jiff::Timestamp;
 use swarm_api::swarm::endpoint::PortConfig;
 use swarm_api::swarm::service::Service;
 
+use super::cron;
 use crate::app::App;
 use crate::commands::{filter_flag, filter_query, list_format};
 use crate::error::Outcome;
@@ -48,7 +50,8 @@ pub(in crate::commands) fn print(
     mut services: Vec<Service>,
 ) -> Outcome {
     services.sort_by(|a, b| natural::compare(&a.spec.name, &b.spec.name));
-    let rows: Vec<Row> = services.iter().map(row).collect();
+    let now = app.now();
+    let rows: Vec<Row> = services.iter().map(|it| row(it, now)).collect();
     app.put(&render(
         &COLUMNS,
         matches.text("format"),
@@ -57,7 +60,9 @@ pub(in crate::commands) fn print(
     )?)
 }
 
-fn row(service: &Service) -> Row {
+fn row(service: &Service, now: Timestamp) -> Row {
+    let runs = service.cron_status.as_ref();
+    let replicas = runs.map_or_else(|| replicas(service), |runs| cron::summary(runs, now));
     let container = service.spec.task_template.container_spec.as_ref();
     let image = container.map_or("", |container| container.image.as_str());
     table::row([
@@ -66,7 +71,7 @@ fn row(service: &Service) -> Row {
         ("Mode", mode(service).to_owned()),
         ("Name", service.spec.name.clone()),
         ("Ports", ports(&service.endpoint.ports)),
-        ("Replicas", replicas(service)),
+        ("Replicas", replicas),
     ])
 }
 
