@@ -22,7 +22,7 @@ use nix::{
 use swarm_testkit::supervise;
 
 use crate::{
-    control_plane::{failover, raft, scale},
+    control_plane::{cron, failover, raft, scale},
     datapath::{
         baseline, docker, encrypted, families,
         forwarding::{bans, xdp},
@@ -121,6 +121,8 @@ enum Name {
     Plan,
     /// What swarms of different sizes cost their managers
     Scale,
+    /// An idle leader with 1,000 cron jobs, beside one with finished jobs and one with none
+    Cron,
     /// The web page with 200 services and 5,000 tasks
     Page,
 }
@@ -205,6 +207,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         ),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
+        Name::Cron => report("cron", &cron::measure(&manager, rounds)?),
         Name::Page => report("page", &page::measure(agent, manager, rounds)?),
         Name::Failover => {
             let all = failover::measure(&manager, options.trials)?;
