@@ -1,10 +1,14 @@
 //! Deploys each stack file of `examples/` unchanged, and checks what it is there to show. The lab's
 //! mirror of Docker Hub has images of this machine's binaries under the names that the files use.
 
+mod notes;
+
 use std::{
     collections::BTreeSet,
     fs,
     net::{SocketAddr, TcpListener},
+    os::unix::fs::{PermissionsExt as _, symlink},
+    path::Path,
     process::Command,
 };
 
@@ -35,15 +39,17 @@ http { access_log off; include /etc/nginx/conf.d/*.conf; }' >/tmp/nginx.conf
 exec nginx -e stderr -c /tmp/nginx.conf -g 'daemon off;'
 ";
 
-/// As in the official image, the first start makes the database with the password from a file.
+/// As in the official image, the server gives up root, its first start makes the database with the
+/// password from a file, and its Unix socket asks for no password.
 const POSTGRES: &str = r#"#!/bin/sh
 set -e
+[ "$(id -u)" != 0 ] || exec su postgres -c "PATH=$PATH exec /start"
 export PGDATA=/var/lib/postgresql/18/docker
 if [ ! -e "$PGDATA" ]; then
-    initdb --pwfile="$POSTGRES_PASSWORD_FILE" --auth=scram-sha-256 --locale=C --no-sync
+    initdb --pwfile="$POSTGRES_PASSWORD_FILE" --auth-host=scram-sha-256 --locale=C --no-sync
     echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"
 fi
-exec postgres -c listen_addresses='*' -c unix_socket_directories=/tmp
+exec postgres -c listen_addresses='*' -c fsync=off
 "#;
 
 /// Takes the settings of Wiki.js. `/?TITLE` stores a page, and every request lists the pages.
@@ -61,6 +67,7 @@ psql -h "$DB_HOST" -p "$DB_PORT" -U "$DB_USER" -d "$DB_NAME" -qtA 2>&1 -c "
 fn every_example_deploys_unchanged_and_does_what_it_is_for() {
     let mut checked = BTreeSet::from(CHECKS.map(|(file, _)| file.to_owned()));
     checked.insert("https.yml".to_owned()); // `stacks::https` has the third-party programs for it
+    checked.insert("notes/stack.yml".to_owned()); // `notes` follows its guide
     assert_eq!(stack_files(), checked, "each example needs a check");
 
     let swarm = Swarm::up(2).unwrap();
@@ -124,11 +131,15 @@ fn replicas_serve_their_config(swarm: &Swarm, file: &str) {
     })
     .unwrap();
 
-    deploy(swarm, file, "site", &[("CONFIG_VERSION", "2")]);
+    let copy = swarm.lab.directory().join(file);
+    fs::copy(format!("{EXAMPLES}/{file}"), &copy).unwrap();
+    let config = fs::read_to_string(format!("{EXAMPLES}/web.conf")).unwrap();
+    let config = config.replace("Hello", "Welcome");
+    fs::write(copy.with_file_name("web.conf"), config).unwrap();
+    deploy(swarm, copy.to_str().unwrap(), "site", &[]);
     wait::until("a task with the new config", CONVERGE_TIMEOUT, || {
         let page = get(swarm, 8080, "/")?;
-        ensure!(page.starts_with(&greeting), "{page}");
-        ensure!(!replicas.contains(&page), "an old task replied: {page}");
+        ensure!(page.starts_with("Welcome "), "{page}");
         Ok(())
     })
     .unwrap();
@@ -207,21 +218,41 @@ pub(crate) fn push_nginx(lab: &Lab) -> anyhow::Result<()> {
     lab.push_to_hub_mirror("nginx:alpine", &Layer::of(&root)?, &start)
 }
 
+/// Writes busybox, with the commands that the examples' scripts call.
+fn write_shell(root: &Path) -> anyhow::Result<()> {
+    lab::busybox(root)?;
+    for command in ["cut", "find", "grep", "mv", "rm", "sha256sum", "su"] {
+        symlink("busybox", root.join("bin").join(command))?;
+    }
+    Ok(())
+}
+
+/// Writes the files of the image `postgres`, with these clients. Returns its variable `PATH`.
+fn write_postgres(root: &Path, clients: &[&str]) -> anyhow::Result<String> {
+    write_shell(root)?;
+    let programs = [&["initdb", "pg_isready", "postgres", "psql"], clients].concat();
+    let binaries = copy_postgres(root, &programs)?;
+    lab::write_script(root, "start", POSTGRES)?;
+    let users = "root:x:0:0::/:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n";
+    fs::write(root.join("etc/passwd"), users)?;
+    fs::write(root.join("etc/group"), "root:x:0:\npostgres:x:70:\n")?;
+    let sockets = root.join("var/run/postgresql");
+    fs::create_dir_all(&sockets)?;
+    fs::set_permissions(sockets, fs::Permissions::from_mode(0o1777))?;
+    Ok(format!("PATH=/bin:{}", binaries.display()))
+}
+
 /// Two images of one layer, because the wiki needs `psql`.
 fn push_postgres_and_wiki(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.directory().join("image-postgres");
-    lab::busybox(&root)?;
-    let binaries = copy_postgres(&root, &["initdb", "pg_isready", "postgres", "psql"])?;
-    let path = format!("PATH=/bin:{}", binaries.display());
-    lab::write_script(&root, "start", POSTGRES)?;
+    let path = write_postgres(&root, &[])?;
     lab::write_script(&root, "www/cgi-bin/index.cgi", WIKI)?;
-    fs::write(root.join("etc/passwd"), "postgres:x:70:70::/tmp:/bin/sh\n")?;
 
     let layer = Layer::of(&root)?;
     let database = Start {
         command: &["/start"],
         environment: &[&path],
-        user: "postgres",
+        user: "",
     };
     lab.push_to_hub_mirror("postgres:18", &layer, &database)?;
     let wiki = Start {
