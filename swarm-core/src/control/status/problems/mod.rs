@@ -1,6 +1,7 @@
 //! What is wrong in the swarm, each with its cause. The leader computes the list on request, so
 //! that no client has to read all tasks for it.
 
+mod decisions;
 mod services;
 #[cfg(test)]
 mod tests;
@@ -87,6 +88,7 @@ pub fn problems(store: &Store, nodes: &[Node], now: Timestamp) -> Vec<Problem> {
     all.extend(store.volumes().filter_map(|it| of_volume(store, it)));
     for service in store.services() {
         all.extend(services::problems(store, service, &ejections, now));
+        all.extend(decisions::problems(store, service, now));
     }
     all.sort_by_cached_key(|it| (!it.is_error, it.kind.clone(), it.name.clone()));
     all

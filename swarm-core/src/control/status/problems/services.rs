@@ -52,7 +52,8 @@ fn slots<'a>(store: &'a Store, service: &'a Service) -> Vec<Slot<'a>> {
     let run = service.job_status.map(|job| job.iteration);
     let mut slots = BTreeMap::<_, Slot<'_>>::new();
     for task in store.tasks_of_service(&service.id) {
-        if task.job_iteration == run && task.desired_state != TaskState::Remove {
+        let counts = task.desired_state != TaskState::Remove && !service.is_on_trial(&task.id);
+        if counts && task.job_iteration == run {
             let node = service.spec.mode.is_per_node().then_some(&task.node);
             slots.entry((task.slot, node)).or_default().push(task);
         }
@@ -75,7 +76,7 @@ fn last_failure<'a>(slot: &[&'a Task]) -> Option<&'a Task> {
     ends.contains(&last.status.state).then_some(last)
 }
 
-fn with_error_of(problem: Problem, task: &Task) -> Problem {
+pub(super) fn with_error_of(problem: Problem, task: &Task) -> Problem {
     let problem = Problem {
         cause: task.status.err.clone(),
         public_cause: public_error(task),
@@ -109,8 +110,19 @@ impl Review<'_> {
             && self.down_node(task).is_none()
     }
 
+    /// Whether no task is meant to run now: between the runs of a cron job, and while a first
+    /// rollout waits for other services.
+    fn is_idle(&self) -> bool {
+        let service = self.service;
+        let is_held = service.start_hold.is_some() && service.spec_in_force().is_none();
+        is_held || (service.cron.as_ref()).is_some_and(|it| it.running().is_none())
+    }
+
     /// Replicas that merely start, as in a rollout, are no problem.
     fn missing(&self) -> Option<Problem> {
+        if self.is_idle() {
+            return None;
+        }
         let counts = task_counts(self.store, self.service, self.now);
         let is_job = self.service.spec.mode.is_job();
         let problem = if is_job {

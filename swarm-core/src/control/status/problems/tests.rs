@@ -3,8 +3,9 @@ use alloc::{borrow::ToOwned as _, format, string::String, vec::Vec};
 use super::*;
 use crate::{
     model::{
-        Ejection, JobStatus, ManagerStatus, Service, ServiceMode, Started, Task, TaskState,
-        UpdateState, UpdateStatus, Version, VolumeUser,
+        Controller, CronRun, CronStatus, Decision, Ejection, JobStatus, ManagerStatus, RunState,
+        Service, ServiceMode, StartHold, Started, Task, TaskState, UpdateState, UpdateStatus,
+        Version, VolumeUser,
     },
     store::Object,
     testing::{at, id, node, service_spec},
@@ -199,4 +200,79 @@ fn a_job_is_a_problem_while_a_slot_of_its_present_run_has_failed() {
         listed(of_run(7, 2, TaskState::Complete, "")),
         format!("job-failed web: the job has not completed: {EXIT}")
     );
+}
+
+#[test]
+fn a_cron_job_is_a_problem_after_a_failed_or_missed_run_and_not_between_runs() {
+    let failed = Task {
+        job_iteration: Some(Version(0)),
+        ..task(0, 1, TaskState::Failed, EXIT)
+    };
+    let listed = |state, missed| {
+        let mut job = web(1);
+        (job.spec.mode, job.job_status) = (ServiceMode::GlobalJob, Some(JobStatus::default()));
+        let run = CronRun {
+            started_at: at(10),
+            state,
+            ..CronRun::default()
+        };
+        job.cron = Some(CronStatus {
+            last_run: Some(run),
+            missed: Some(at(missed)),
+            ..CronStatus::default()
+        });
+        let failure = Decision::failed(Controller::Cron, "fail", "it has failed");
+        job.decide(at(20), failure.about(&failed.id));
+        job.decide(at(30), Decision::done(Controller::Cron, "suspend", ""));
+        of_service(node("n1"), job, [failed.clone()].into())
+    };
+    assert_eq!(listed(RunState::Succeeded, 5), "");
+    assert_eq!(
+        listed(RunState::Succeeded, 50),
+        "run-missed web: a run was missed: it could not start within its deadline"
+    );
+    assert_eq!(
+        listed(RunState::Failed, 5),
+        format!("job-failed web: the last run has failed: {EXIT}")
+    );
+}
+
+#[test]
+fn a_rollout_that_waits_is_a_problem_only_if_it_cannot_go_on() {
+    let listed = |second, decision| {
+        let mut service = web(1);
+        service.start_hold = Some(StartHold::default());
+        service.decide(at(second), decision);
+        let held = task(1, 1, TaskState::Pending, "waiting for db");
+        of_service(node("n1"), service, [held].into())
+    };
+    let waiting = |action| Decision::waiting(Controller::Start, action, "waiting for db");
+    let blocked = "!rollout-blocked web: the rollout is blocked: waiting for db";
+    assert_eq!(listed(1, waiting("waiting")), "");
+    assert_eq!(listed(99, waiting("missing")), "");
+    assert_eq!(listed(1, waiting("missing")), blocked);
+    let failed = Decision::failed(Controller::Start, "blocked", "waiting for db");
+    assert_eq!(listed(99, failed), blocked);
+}
+
+#[test]
+fn a_failed_move_is_a_problem_until_the_next_decision_about_moves() {
+    let mut service = web(1);
+    let listed = |service: &Service| {
+        let running = task(1, 1, TaskState::Running, "");
+        of_service(node("n1"), service.clone(), [running].into())
+    };
+    service.decide(
+        at(1),
+        Decision::failed(Controller::Rebalance, "fail", "no room"),
+    );
+    assert_eq!(
+        listed(&service),
+        "rebalance-failed web: a task could not be moved: no room"
+    );
+    service.decide(
+        at(2),
+        Decision::done(Controller::Rebalance, "move", "moving"),
+    );
+    assert_eq!(listed(&service), "");
 }
