@@ -1,8 +1,9 @@
 //! Docker's names for the variants of core enums.
 
 use swarm_core::model::{
-    Availability, EndpointMode, FailureAction, NodeNetwork, NodeState, Protocol, PublishMode,
-    Reachability, RestartCondition, Role, SeccompMode, TaskState, UpdateOrder, UpdateState,
+    Availability, EndpointMode, FailureAction, NodeNetwork, NodeState, Outcome, Protocol,
+    PublishMode, Reachability, RestartCondition, Role, RunState, SeccompMode, TaskState,
+    UpdateOrder, UpdateState,
 };
 
 use crate::HttpError;
@@ -50,6 +51,9 @@ enum_names!(UpdateOrder, "unrecognized update order {}";
 enum_names!(UpdateState, "invalid UpdateState: \"{}\"";
     Updating = "updating", Paused = "paused", Completed = "completed", RollbackStarted = "rollback_started",
     RollbackPaused = "rollback_paused", RollbackCompleted = "rollback_completed");
+enum_names!(Outcome, "invalid Outcome: \"{}\""; Done = "done", Waiting = "waiting", Failed = "failed");
+enum_names!(RunState, "invalid State: \"{}\"";
+    Running = "running", Succeeded = "succeeded", Failed = "failed", TimedOut = "timed-out");
 enum_names!(EndpointMode, "invalid resolution mode: \"{}\""; Vip = "vip", DnsRoundRobin = "dnsrr");
 enum_names!(Protocol, "invalid protocol: \"{}\""; Tcp = "tcp", Udp = "udp", Sctp = "sctp");
 enum_names!(NodeNetwork, "network {} not found"; Bridge = "bridge", Host = "host", None = "none");

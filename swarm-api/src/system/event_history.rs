@@ -7,10 +7,16 @@ use swarm_core::author;
 use super::events::{AUTHOR, Event};
 
 const CAPACITY: usize = 1_000;
+/// Decisions count by themselves, or a frequent cron job would push out who has changed what.
+const DECISIONS: usize = 500;
 
 /// The latest notable events, oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct History(VecDeque<Event>);
+pub struct History {
+    events: VecDeque<Event>,
+    /// How many of them are decisions.
+    decisions: usize,
+}
 
 impl History {
     /// Whether an event is more than a task's progress or the managers' bookkeeping.
@@ -26,30 +32,48 @@ impl History {
     /// Adds an event that has just happened. It may be known: a manager that starts applies its log
     /// once more.
     pub fn push(&mut self, event: Event) {
-        self.insert(self.0.len(), event);
+        self.insert(self.events.len(), event);
     }
 
     /// Adds those of another history's events that this one lacks.
     pub fn merge(&mut self, events: Vec<Event>) {
         for event in events {
-            let before = self.0.iter().rposition(|it| it.at <= event.at);
+            let before = self.events.iter().rposition(|it| it.at <= event.at);
             self.insert(before.map_or(0, |index| index + 1), event);
         }
     }
 
     fn insert(&mut self, index: usize, event: Event) {
-        if self.0.iter().any(|it| it.at == event.at && *it == event) {
+        if self
+            .events
+            .iter()
+            .any(|it| it.at == event.at && *it == event)
+        {
             return;
         }
-        self.0.insert(index, event);
-        if self.0.len() > CAPACITY {
-            self.0.pop_front();
+        let is_decision = event.is_decision();
+        self.events.insert(index, event);
+        let capacity = if is_decision { DECISIONS } else { CAPACITY };
+        self.decisions += usize::from(is_decision);
+        let count = if is_decision {
+            self.decisions
+        } else {
+            self.events.len() - self.decisions
+        };
+        if count > capacity
+            && let Some(oldest) = self
+                .events
+                .iter()
+                .position(|it| it.is_decision() == is_decision)
+        {
+            self.events.remove(oldest);
+            self.decisions -= usize::from(is_decision);
         }
     }
 
     /// The events.
     pub fn events(&self) -> impl Iterator<Item = &Event> {
-        self.0.iter()
+        self.events.iter()
     }
 }
 
@@ -91,5 +115,16 @@ mod tests {
         assert_eq!(times(&history), [1, 2, 3, 4, 5]);
         history.merge((0..=1_002).map(update).collect());
         assert_eq!(times(&history), (3..=1_002).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn decisions_push_out_only_each_other() {
+        let mut history = History::default();
+        history.push(update(1));
+        for at in 2..=600 {
+            history.push(update(at).with("outcome", "done"));
+        }
+        let times = history.events().map(|it| it.at.0);
+        assert!(times.eq([1].into_iter().chain(101..=600)));
     }
 }

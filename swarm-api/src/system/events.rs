@@ -206,6 +206,9 @@ impl Event {
             attributes.insert("driver".to_owned(), VolumeDriver::LOCAL.to_owned());
             attributes.insert("node".to_owned(), volume.hostname.clone());
         }
+        if matches!(new, Object::File(file) if file.retired) {
+            attributes.insert("retired".to_owned(), "true".to_owned());
+        }
         if let Object::Task(task) = new {
             let owners = [
                 ("service", task.service.as_str()),
@@ -249,7 +252,8 @@ fn of_swarm(old: &Cluster, new: &Cluster, at: Timestamp) -> Option<Event> {
     (!changed.is_empty()).then(|| event.with("changed", changed.join(",")))
 }
 
-/// Whether the allocator has only noted something that no client sees.
+/// Whether the managers have only noted something that is no change for clients. Decisions have
+/// events of their own.
 fn is_bookkeeping(old: &Object, new: &Object) -> bool {
     match (old, new) {
         (Object::Network(old), Object::Network(new)) => {
@@ -261,7 +265,8 @@ fn is_bookkeeping(old: &Object, new: &Object) -> bool {
             let is_empty = |it: &Endpoint| it.ports.is_empty() && it.virtual_ips.is_empty();
             let is_allocated =
                 old.endpoint.is_none() && new.endpoint.as_ref().is_some_and(is_empty);
-            (is_allocated || old.slot_nodes != new.slot_nodes)
+            let is_noted = (old.spec_version, &old.endpoint) == (new.spec_version, &new.endpoint);
+            (is_allocated || is_noted || old.slot_nodes != new.slot_nodes)
                 && (&old.spec, &old.update_status) == (&new.spec, &new.update_status)
         }
         (Object::Node(old), Object::Node(new)) => {

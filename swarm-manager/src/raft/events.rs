@@ -14,12 +14,13 @@ use swarm_manager_replica::{Applied, SharedStore};
 pub(crate) fn events_of(applied: &Applied, tasks: bool) -> impl Iterator<Item = Event> {
     let changes = applied.events.iter();
     let changes = changes.filter(move |change| is_of_task(change) == tasks);
-    changes.filter_map(move |change| {
-        let event = Event::of_cluster(change, applied.at)?;
-        Some(match &applied.author {
-            Some(author) if !tasks => event.with(AUTHOR, author),
-            Some(_) | None => event,
-        })
+    let events = changes.flat_map(move |change| {
+        let own = Event::of_cluster(change, applied.at).into_iter();
+        own.chain(Event::of_decisions(change, applied.at))
+    });
+    events.map(move |event| match &applied.author {
+        Some(author) if !tasks => event.with(AUTHOR, author),
+        Some(_) | None => event,
     })
 }
 

@@ -5,7 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use swarm_api::system::events::{AUTHOR, Event};
+use swarm_api::system::{
+    decision_events::{DETAIL, MESSAGE},
+    events::{AUTHOR, Event},
+};
 use swarm_core::{id::ServiceId, model::UserRole};
 use tokio::net::UnixStream;
 
@@ -61,6 +64,10 @@ impl Caller {
         // A container's attributes are its labels, which can have any name.
         if event.swarm && !may_view {
             event.attributes.remove(AUTHOR);
+            event.attributes.remove(MESSAGE);
+        }
+        if event.swarm && !self.may_read_all(&event.id) {
+            event.attributes.remove(DETAIL);
         }
         is_visible.then_some(event)
     }
@@ -96,7 +103,30 @@ impl Refusals {
 
 #[cfg(test)]
 mod tests {
+    use swarm_core::time::Timestamp;
+
     use super::*;
+
+    #[test]
+    fn a_decision_is_explained_from_the_role_view_on_and_in_detail_to_an_admin() {
+        let event = Event {
+            swarm: true,
+            ..Event::of_host("service", "versions: roll", "web", Timestamp(1))
+        };
+        let event = event.with(MESSAGE, "rolls").with(DETAIL, "secret key");
+        let seen = [UserRole::Discover, UserRole::View, UserRole::Admin].map(|role| {
+            let caller = Caller {
+                name: String::new(),
+                source: String::new(),
+                role,
+                services: Vec::new(),
+                refusals: Refusals::default(),
+            };
+            let attributes = caller.visible(event.clone()).unwrap().attributes;
+            attributes.into_keys().collect::<Vec<_>>().join(" ")
+        });
+        assert_eq!(seen, ["name", "message name", "detail message name"]);
+    }
 
     #[test]
     fn a_flood_of_refusals_is_recorded_up_to_a_limit_in_each_period() {
