@@ -10,6 +10,7 @@ use swarm_api::swarm::service::{Service, UpdateStatus};
 use swarm_api::swarm::service_spec::{ServiceMode, UpdateConfig};
 use swarm_api::swarm::task_spec::{Limits, Placement, ResourceRequirements, TaskSpec};
 
+use super::{cron, decisions};
 use crate::format::append;
 use crate::format::{human, time};
 use crate::values::duration;
@@ -28,8 +29,17 @@ pub(super) fn show(
     page.line("Name:\t\t", &spec.name);
     page.map("Labels:", "", &spec.labels, "=");
     mode(&mut page, &spec.mode);
-    if let Some(status) = &service.update_status {
+    if let Some(status) = &service.cron_status {
+        page.heading("Cron:");
+        for (label, value) in cron::details(status, now) {
+            page.line(label, value);
+        }
+    } else if let Some(status) = &service.update_status {
         update_status(&mut page, status, now);
+    }
+    if !service.decisions.is_empty() {
+        page.heading("Decisions:");
+        page.heading(&decisions::lines(&service.decisions, now).join("\n"));
     }
     placement(&mut page, &task.placement.clone().unwrap_or_default());
     let configs = [
