@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { fileURLToPath } from "node:url";
 import { launch, Tab } from "./browser.ts";
+import * as decisions from "./decisions.ts";
 import { screenshot } from "./examine.ts";
 import * as operator from "./operator.ts";
 import { aUsedLinkGivesNoSession, aViewerChangesNothing } from "./refusals.ts";
@@ -46,7 +47,10 @@ try {
   await step(operator.scalesChangesTheImageAndRollsBack, admin);
   await step(operator.typesInATerminalOnAnotherNode, admin);
   await step(operator.opensEveryOtherViewByItsLink, admin);
+  await step(decisions.runsACronJobAndSeesItFail, admin);
+  await step(decisions.seesWhatARolloutWaitsFor, admin);
   await step(operator.drainsANode, admin);
+  await step(decisions.rebalancesAService, admin);
   await step(operator.seesWhoDidIt, admin);
   await step(operator.isToldThatTheAgentIsGone, admin);
 } finally {

@@ -15,7 +15,12 @@ function openTab(tab: Tab, name: string): Promise<void> {
 }
 
 /** Presses an action's button, fills its field, expects its command, and confirms. */
-async function act(tab: Tab, name: string, command: string, field?: [name: string, value: string]): Promise<void> {
+export async function act(
+  tab: Tab,
+  name: string,
+  command: string,
+  field?: [name: string, value: string],
+): Promise<void> {
   const dialog = tab.get("dialog");
   await tab.get("button", name).click();
   if (field) await dialog.getByRole("textbox", { name: field[0] }).fill(field[1]);

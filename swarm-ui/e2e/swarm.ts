@@ -15,10 +15,14 @@ export function variable(name: string): string {
 }
 
 /** Runs swarm-manager with the words of `line`, followed by words that may have spaces. */
-export async function swarm(line: string, ...more: string[]): Promise<string> {
+export function outputs(line: string, ...more: string[]): Promise<{ stdout: string; stderr: string }> {
   const words = [...line.split(" "), ...more];
-  const { stdout } = await promisify(execFile)(variable("SWARM_MANAGER"), words, { timeout: TIMEOUT_MS });
-  return stdout.trim();
+  return promisify(execFile)(variable("SWARM_MANAGER"), words, { timeout: TIMEOUT_MS });
+}
+
+/** The same, for its standard output. */
+export async function swarm(line: string, ...more: string[]): Promise<string> {
+  return (await outputs(line, ...more)).stdout.trim();
 }
 
 /** Waits until `condition` gives a value; an exception from it is "not yet". */

@@ -1,4 +1,4 @@
-// Scale a service, change its image, roll it back.
+// Scale a service, change its image, roll it back, run a job.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
@@ -12,15 +12,16 @@ import { imageOf, isJob, scaleOf } from "../model/service.ts";
 import { Diff } from "../ui/Diff.tsx";
 import { Await, Notice } from "../ui/States.tsx";
 import { ActionButton, Confirm } from "./Action.tsx";
+import { RebalanceAction } from "./Rebalance.tsx";
 import { changeService, Overtaken, readService } from "./requests.ts";
 
-const NAMES = { scale: "Scale", image: "Change image", rollback: "Roll back" } as const;
+const NAMES = { scale: "Scale", image: "Change image", rollback: "Roll back", run: "Run now" } as const;
 
 type Kind = Change["kind"];
 
 function isValid(change: Change): boolean {
   if (change.kind === "scale") return isReplicas(change.replicas);
-  return change.kind === "rollback" || isReference(change.image);
+  return change.kind !== "image" || isReference(change.image);
 }
 
 interface FieldProps {
@@ -63,6 +64,14 @@ function Consequence({ service, change }: { service: Service; change: Change }):
       </>
     );
   }
+  if (change.kind === "run") {
+    return (
+      <p>
+        The job runs once, and replaces a run that is in progress.{" "}
+        {service.CronStatus && "Its schedule stays as it is."}
+      </p>
+    );
+  }
   if (change.kind === "image") {
     return (
       <p>
@@ -75,7 +84,7 @@ function Consequence({ service, change }: { service: Service; change: Change }):
     <>
       <p>
         The service has {plural(scaleOf(service.Spec) ?? 0, "replica")} now.{" "}
-        {isJob(service) && "The job will run again."}
+        {isJob(service) && !service.CronStatus && "The job will run again."}
       </p>
       {/^0+$/.test(change.replicas) && <Notice tone="warn">All of its tasks will stop.</Notice>}
     </>
@@ -109,16 +118,19 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
     }
   };
   const name = service.Spec.Name;
+  const titles: Partial<Record<Kind, string>> = { image: `Change the image of ${name}`, run: `Run ${name} now` };
   return (
     <Confirm
       name={NAMES[kind]}
-      title={kind === "image" ? `Change the image of ${name}` : `${NAMES[kind]} ${name}`}
+      title={titles[kind] ?? `${NAMES[kind]} ${name}`}
       command={command(name, change)}
       isReady={Boolean(shown.data) && isValid(change)}
       run={run}
       onClose={onClose}
     >
-      {kind !== "rollback" && <Field kind={kind} value={text} isValid={isValid(change)} onInput={setText} />}
+      {(kind === "scale" || kind === "image") && (
+        <Field kind={kind} value={text} isValid={isValid(change)} onInput={setText} />
+      )}
       <Await loaded={shown} what="the service">
         {(it) => <Consequence service={it} change={change} />}
       </Await>
@@ -136,7 +148,7 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
 
 export function ServiceActions({ service }: { service: Service }): JSX.Element {
   const [kind, setKind] = useState<Kind>();
-  const button = (it: Kind, icon: "scale" | "image" | "undo", obstacle?: string): JSX.Element => (
+  const button = (it: Kind, icon: "scale" | "image" | "undo" | "play", obstacle?: string): JSX.Element => (
     <ActionButton
       name={NAMES[it]}
       icon={icon}
@@ -149,9 +161,11 @@ export function ServiceActions({ service }: { service: Service }): JSX.Element {
   const isGlobal = scaleOf(service.Spec) === undefined;
   return (
     <>
+      {isJob(service) && button("run", "play")}
       {button("scale", "scale", isGlobal ? "A global service has one task on each node." : undefined)}
       {button("image", "image")}
       {button("rollback", "undo", service.PreviousSpec ? undefined : "The service has no previous specification.")}
+      {service.Spec.Mode.Replicated && <RebalanceAction service={service} />}
       {kind && <ChangeDialog service={service} kind={kind} onClose={() => setKind(undefined)} />}
     </>
   );

@@ -1,7 +1,7 @@
 // Reads an object, changes it and posts it back, as the command line does.
 
 import { ApiError, get, getExact, post, query } from "../api/client.ts";
-import type { Distribution, Service, Session, SwarmNode } from "../api/types.ts";
+import type { Distribution, RebalancePlan, Service, Session, SwarmNode } from "../api/types.ts";
 import { invalidate } from "../data/poll.ts";
 import { type Change, isUnchanged, update } from "../model/changes.ts";
 import { withTag } from "../model/image.ts";
@@ -37,6 +37,11 @@ export async function changeService(shown: Service, change: Change): Promise<str
   const reply = await post<{ Warnings?: string[] | null } | null>(path, request.spec);
   invalidate("/services", "/tasks");
   return [...(reply?.Warnings ?? []), ...(image && !found ? [unpinned(image)] : [])];
+}
+
+export function rebalance(id: string, isDryRun: boolean): Promise<RebalancePlan> {
+  const path = `/swarm.v1/services/rebalance${query({ "dry-run": isDryRun ? 1 : undefined })}`;
+  return post(path, { Services: [id] });
 }
 
 export async function setAvailability(id: string, availability: string): Promise<string[]> {

@@ -63,12 +63,38 @@ export interface Port {
   PublishMode?: string;
 }
 
+export interface Decision {
+  Time: string;
+  Controller: string;
+  Action: string;
+  Outcome: "done" | "waiting" | "failed";
+  Message?: string;
+  Detail?: string;
+  TaskID?: string;
+}
+
+export interface CronRun {
+  /** A run that a user has started has none. */
+  ScheduledAt?: string;
+  StartedAt: string;
+  EndedAt?: string;
+  State: string;
+}
+
+export interface RebalancePlan {
+  Moves?: { Task: string; From: string; To: string }[];
+  Stays?: { Reason: string; Waits?: boolean }[];
+}
+
 export interface Service extends Stored {
   Spec: ServiceSpec;
   PreviousSpec?: ServiceSpec;
   Endpoint?: { Ports?: Port[]; VirtualIPs?: { NetworkID: string; Addr?: string }[] };
   UpdateStatus?: { State?: string; StartedAt?: string; CompletedAt?: string; Message?: string };
   ServiceStatus?: { RunningTasks: number; DesiredTasks: number; CompletedTasks?: number };
+  /** The oldest is first. */
+  Decisions?: Decision[];
+  CronStatus?: { NextRun?: string; Delayed?: boolean; LastRun?: CronRun; LastSuccess?: string };
 }
 
 export interface Task extends Stored {

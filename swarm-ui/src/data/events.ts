@@ -4,7 +4,7 @@ import { type ApiError, filters, query } from "../api/client.ts";
 import { lineReader } from "../api/lines.ts";
 import { stream } from "../api/socket.ts";
 import type { SwarmEvent } from "../api/types.ts";
-import { isNotable } from "../model/events.ts";
+import { isNotable, latest } from "../model/events.ts";
 import { Cell } from "./cell.ts";
 import { invalidate, type Loaded } from "./poll.ts";
 import { login, refreshSession } from "./session.ts";
@@ -56,7 +56,7 @@ export function followEvents(): () => void {
     const flush = (): void => {
       flushTimer = undefined;
       const notable = batch.filter(isNotable).reverse();
-      if (notable.length > 0) known = [...notable, ...known].slice(0, KEPT);
+      if (notable.length > 0) known = latest([...notable, ...known], KEPT);
       if (events.value.data !== known) events.set({ data: known });
       react(batch);
       batch = [];

@@ -4,7 +4,11 @@ import { stringifyExact } from "../api/json.ts";
 import type { Distribution, Service, ServiceSpec } from "../api/types.ts";
 import { withDigest, withTag } from "./image.ts";
 
-export type Change = { kind: "scale"; replicas: string } | { kind: "image"; image: string } | { kind: "rollback" };
+export type Change =
+  | { kind: "scale"; replicas: string }
+  | { kind: "image"; image: string }
+  | { kind: "rollback" }
+  | { kind: "run" };
 
 export interface Update {
   query: Record<string, string>;
@@ -27,6 +31,8 @@ export function command(name: string, change: Change): string {
       return commandLine("service", "update", "--image", change.image, name);
     case "rollback":
       return commandLine("service", "rollback", name);
+    case "run":
+      return commandLine("service", "update", "--force", name);
   }
 }
 
@@ -40,6 +46,11 @@ function scaled(spec: ServiceSpec, replicas: number): ServiceSpec {
   if (!ReplicatedJob) throw new Error("scale can only be used with replicated or replicated-job mode");
   const job = { MaxConcurrent: replicas, ...ReplicatedJob, TotalCompletions: replicas };
   return { ...spec, Mode: { ReplicatedJob: job } };
+}
+
+function forced(spec: ServiceSpec): ServiceSpec {
+  const task = spec.TaskTemplate;
+  return { ...spec, TaskTemplate: { ...task, ForceUpdate: Number(task.ForceUpdate ?? 0) + 1 } };
 }
 
 function withImage(spec: ServiceSpec, image: string, found: Distribution | undefined): ServiceSpec {
@@ -63,6 +74,8 @@ export function update({ Spec, Version }: Service, change: Change, found?: Distr
       return { query: { version, registryAuthFrom: "spec" }, spec: withImage(Spec, change.image, found) };
     case "rollback":
       return { query: { version, rollback: "previous" }, spec: Spec };
+    case "run":
+      return { query: { version }, spec: forced(Spec) };
   }
 }
 

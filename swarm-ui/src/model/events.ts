@@ -1,6 +1,7 @@
 // An event in words.
 
 import type { SwarmEvent } from "../api/types.ts";
+import { decisionText, outcomeTone } from "./decisions.ts";
 import { shortImage } from "./image.ts";
 import type { Tone } from "./tone.ts";
 
@@ -23,6 +24,10 @@ const UPDATES: Record<string, [string, Tone]> = {
 };
 
 const ACTIONS: Record<string, string> = { create: "created", update: "updated", remove: "removed" };
+const OF_RETIRED: Record<string, string> = {
+  update: "an earlier version retired",
+  remove: "an earlier version removed",
+};
 
 function changedMembers(event: SwarmEvent): string[] {
   const names = Object.keys(event.Actor.Attributes ?? {});
@@ -33,6 +38,21 @@ function changedMembers(event: SwarmEvent): string[] {
 export function isNotable(event: SwarmEvent): boolean {
   const isBookkeeping = event.Action === "update" && event.Actor.Attributes?.author === SYSTEM;
   return event.Type !== "task" && !(isBookkeeping && changedMembers(event).length === 0);
+}
+
+export function isDecision(event: SwarmEvent): boolean {
+  return Boolean(event.Actor.Attributes?.outcome);
+}
+
+/** A frequent cron job would fill a list of the latest changes with these. */
+export function isRoutine(event: SwarmEvent): boolean {
+  return event.Action === "cron: run" || event.Action === "cron: succeed";
+}
+
+/** The first `kept` of the changes and of the decisions, so that neither pushes out the other. */
+export function latest(events: readonly SwarmEvent[], kept: number): SwarmEvent[] {
+  let [decisions, changes] = [0, 0];
+  return events.filter((it) => (isDecision(it) ? decisions++ : changes++) < kept);
 }
 
 function change(member: string, before: string, after: string): [text: string, tone?: Tone] {
@@ -54,6 +74,12 @@ function change(member: string, before: string, after: string): [text: string, t
 
 export function story(event: SwarmEvent): Story {
   const attributes = event.Actor.Attributes ?? {};
+  const name = attributes.name || event.Actor.ID.slice(0, 12);
+  if (isDecision(event)) {
+    const text = decisionText(event.Action, attributes.message, attributes.detail);
+    return { name, text, tone: outcomeTone(attributes.outcome) };
+  }
+  if (attributes.retired) return { name, text: OF_RETIRED[event.Action] ?? event.Action };
   const changes = changedMembers(event).map((it) =>
     change(it, attributes[`${it}.old`] ?? "", attributes[`${it}.new`] ?? ""),
   );
@@ -62,7 +88,6 @@ export function story(event: SwarmEvent): Story {
   const action =
     event.Type === "node" && event.Action === "create" ? "joined" : (ACTIONS[event.Action] ?? event.Action);
   if (event.Action !== "update" || texts.length === 0) texts.unshift(action);
-  const name = attributes.name || event.Actor.ID.slice(0, 12);
   return { name, text: texts.join(", "), tone: changes.find(([, tone]) => tone)?.[1] };
 }
 

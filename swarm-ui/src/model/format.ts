@@ -46,6 +46,11 @@ export function ago(ms: number, now: number): string {
   return now - ms < 5000 ? "just now" : `${duration(now - ms)} ago`;
 }
 
+/** A time that is to come. The page learns a moment late that it has. */
+export function due(ms: number, now: number): string {
+  return ms - now < 5000 ? "in a moment" : `in ${duration(ms - now)}`;
+}
+
 /** The local time of day. */
 export function clock(ms: number): string {
   return new Date(ms).toTimeString().slice(0, 8);

@@ -13,6 +13,7 @@ const NEEDS = {
   terminal: ["admin", "open a terminal"],
   volumes: ["view", "see volumes"],
   drain: ["admin", "change nodes"],
+  rebalance: ["admin", "rebalance services"],
   test: ["admin", "test the network"],
 } as const;
 

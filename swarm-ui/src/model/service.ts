@@ -1,6 +1,7 @@
 // What a service's record says about it.
 
 import type { Port, Problem, Service, ServiceSpec } from "../api/types.ts";
+import { cronState, hold } from "./decisions.ts";
 import { isTroubled, type State } from "./tone.ts";
 
 const STACK_LABEL = "com.docker.stack.namespace";
@@ -17,7 +18,8 @@ export function isJob({ Spec: { Mode } }: Service): boolean {
   return Boolean(Mode.ReplicatedJob ?? Mode.GlobalJob);
 }
 
-export function mode({ Spec: { Mode } }: Service): string {
+export function mode({ Spec: { Mode }, CronStatus }: Service): string {
+  if (CronStatus) return Mode.GlobalJob ? "Global cron job" : "Cron job";
   if (Mode.ReplicatedJob) return "Replicated job";
   if (Mode.GlobalJob) return "Global job";
   return Mode.Global ? "Global" : "Replicated";
@@ -45,8 +47,9 @@ const UPDATES: Record<string, State> = {
   rollback_completed: { tone: "ok", label: "Rolled back" },
 };
 
+/** A cron job has an update status only so that Docker's client does not wait for its tasks. */
 export function updateState(service: Service): State | undefined {
-  return UPDATES[service.UpdateStatus?.State ?? ""];
+  return hold(service) ?? (service.CronStatus ? undefined : UPDATES[service.UpdateStatus?.State ?? ""]);
 }
 
 const STARTING: State = { tone: "busy", label: "Starting" };
@@ -55,12 +58,17 @@ const WARNINGS: Record<string, string> = {
   ejected: "Task ejected",
   "crash-loop": "Crashing",
   "without-data": "Without data",
+  "run-missed": "Run missed",
+  "rebalance-failed": "Move failed",
+  "no-devices": "No devices",
 };
 
 function byRecord(service: Service): State {
   const { running, desired } = replicas(service);
   const update = updateState(service);
-  if (update && update.tone !== "ok") return update;
+  if (update && update.tone !== "ok") return { tone: update.tone, label: update.label };
+  const cron = cronState(service);
+  if (cron) return cron;
   if (isJob(service)) {
     if (running >= desired) return { tone: "idle", label: "Completed" };
     return service.ServiceStatus?.RunningTasks
@@ -79,9 +87,10 @@ function byRecord(service: Service): State {
 export function health(service: Service, problems?: readonly Problem[]): State {
   const state = byRecord(service);
   if (!problems) return state;
-  if (problems.length === 0)
-    return isTroubled(state) && !service.UpdateStatus?.State?.endsWith("paused") ? STARTING : state;
+  const isRecorded = service.UpdateStatus?.State?.endsWith("paused") || service.CronStatus || hold(service);
+  if (problems.length === 0) return isTroubled(state) && !isRecorded ? STARTING : state;
   const tone = problems.some((it) => it.Severity === "error") ? "bad" : "warn";
+  if (problems.some((it) => it.Kind === "rollout-blocked")) return { tone, label: "Blocked" };
   if (isJob(service) && problems.some((it) => it.Kind === "job-failed")) return { tone, label: "Failed" };
   if (isTroubled(state)) return tone === "bad" ? { ...state, tone } : state;
   return { tone, label: state.tone === "busy" ? state.label : (WARNINGS[problems[0]?.Kind ?? ""] ?? "Warning") };

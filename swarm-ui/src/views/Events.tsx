@@ -4,7 +4,7 @@ import type { JSX } from "preact";
 import type { SwarmEvent } from "../api/types.ts";
 import { useCell } from "../data/cell.ts";
 import { events } from "../data/events.ts";
-import { author, story } from "../model/events.ts";
+import { author, isDecision, story } from "../model/events.ts";
 import { clock, sentence } from "../model/format.ts";
 import { matches } from "../model/search.ts";
 import { setQuery, useRoute } from "../router.ts";
@@ -76,7 +76,8 @@ export function EventsView(): JSX.Element {
   const [search, show] = [query.get("q") ?? "", query.get("show") ?? ""];
   const isWanted = (it: SwarmEvent): boolean =>
     (!show || Boolean(author(it)?.isPerson)) &&
-    (it.Actor.ID === search || matches(search, it.Type, story(it).name, story(it).text, author(it)?.name));
+    (it.Actor.ID === search ||
+      matches(search, it.Type, isDecision(it) ? it.Action : "", story(it).name, story(it).text, author(it)?.name));
   const list = (all: SwarmEvent[]): JSX.Element => {
     const rows = all.filter(isWanted);
     if (rows.length > 0) return <Table label="Events" rows={rows} rowKey={eventKey} columns={COLUMNS} group={DAYS} />;
@@ -84,7 +85,10 @@ export function EventsView(): JSX.Element {
   };
   return (
     <>
-      <PageHeader title="Events" meta="The swarm's last 1,000 changes. New ones appear as they happen." />
+      <PageHeader
+        title="Events"
+        meta="The swarm's last 1,000 changes, and its latest decisions. New ones appear as they happen."
+      />
       <div class="toolbar">
         <SearchField label="Filter events" value={search} onInput={(q) => setQuery({ q })} />
         <Segmented<string> label="Show" value={show} options={SHOW} onChange={(it) => setQuery({ show: it })} />

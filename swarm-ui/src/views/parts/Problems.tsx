@@ -20,7 +20,8 @@ const keyOf = (it: Problem): string => `${it.Kind} ${it.ID} ${it.Summary}`;
 
 /** Where to go on looking. */
 function lead({ Kind, Name, TaskID }: Problem): JSX.Element | undefined {
-  if (Kind === "update-paused") return <a href={href.service(Name, "rollout")}>Rollout</a>;
+  const isOfRollout = Kind === "update-paused" || (Kind === "rollout-blocked" && !TaskID);
+  if (isOfRollout) return <a href={href.service(Name, "rollout")}>Rollout</a>;
   return TaskID ? <a href={href.task(TaskID)}>Task</a> : undefined;
 }
 

@@ -5,7 +5,7 @@ import type { SwarmEvent } from "../../api/types.ts";
 import { useCell } from "../../data/cell.ts";
 import { events } from "../../data/events.ts";
 import { useNodes } from "../../data/swarm.ts";
-import { author, story } from "../../model/events.ts";
+import { author, isRoutine, story } from "../../model/events.ts";
 import { sentence } from "../../model/format.ts";
 import { hostname } from "../../model/node.ts";
 import { Card } from "../../ui/Page.tsx";
@@ -14,7 +14,7 @@ import { Ago } from "../../ui/Time.tsx";
 import { objectLink } from "./links.tsx";
 
 export function eventKey(event: SwarmEvent): string {
-  return `${event.timeNano} ${event.Actor.ID} ${event.Action}`;
+  return `${event.timeNano} ${event.Actor.ID} ${event.Action} ${story(event).text}`;
 }
 
 export function EventObject({ event }: { event: SwarmEvent }): JSX.Element {
@@ -47,10 +47,10 @@ function Entry({ event, withObject }: { event: SwarmEvent; withObject: boolean }
   );
 }
 
-/** The latest events, of one object if `id` is given. */
+/** The latest events without the routine ones, of one object if `id` is given. */
 export function TimelineCard({ title, id, limit }: { title: string; id?: string; limit: number }): JSX.Element {
   const list = (all: SwarmEvent[]): JSX.Element => {
-    const shown = all.filter((it) => !id || it.Actor.ID === id).slice(0, limit);
+    const shown = all.filter((it) => (!id || it.Actor.ID === id) && !isRoutine(it)).slice(0, limit);
     if (shown.length === 0) return <Empty icon="events" title="No recent events" />;
     return (
       <ol class="timeline">

@@ -62,7 +62,10 @@ function Progress({ service, tasks }: { service: Service; tasks: Loaded<Task[]> 
   );
 }
 
-function strategy({ Spec: { UpdateConfig } }: Service): string {
+function strategy(service: Service): string {
+  if (service.CronStatus) return "A change applies from the next run on.";
+  if (isJob(service)) return "A job runs again after each change.";
+  const { UpdateConfig } = service.Spec;
   const { Parallelism = UpdateConfig ? 0 : 1, Order, Delay, FailureAction } = UpdateConfig ?? {};
   const pace = Parallelism ? `${plural(Parallelism, "task")} at a time` : "All tasks at once";
   const delay = Delay ? `, ${duration(Delay / 1e6)} apart` : "";
@@ -71,9 +74,9 @@ function strategy({ Spec: { UpdateConfig } }: Service): string {
 
 export function Rollout({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }): JSX.Element {
   const { tone, label } = updateState(service) ?? { tone: "idle", label: "No update is under way" };
-  const { StartedAt, CompletedAt, Message } = service.UpdateStatus ?? {};
+  const { StartedAt, CompletedAt, Message } = (!service.CronStatus && service.UpdateStatus) || {};
   const difference = ({ Spec, PreviousSpec }: Service): JSX.Element => {
-    if (!PreviousSpec) return <Empty icon="undo" title="The service has not been changed since it was created" />;
+    if (!PreviousSpec) return <Empty icon="undo" title="The service has no previous specification" />;
     return <Diff before={PreviousSpec} after={Spec} />;
   };
   return (
@@ -86,7 +89,7 @@ export function Rollout({ service, tasks }: { service: Service; tasks: Loaded<Ta
               ["Message", Message && sentence(Message)],
               ["Started", StartedAt && <Ago time={StartedAt} />],
               ["Took", StartedAt && CompletedAt && duration(Date.parse(CompletedAt) - Date.parse(StartedAt))],
-              ["Strategy", isJob(service) ? "A job runs again after each change." : strategy(service)],
+              ["Strategy", strategy(service)],
             ]}
           />
         </Card>

@@ -21,6 +21,7 @@ import { ImageName } from "../parts/links.tsx";
 import { Missing } from "../parts/Missing.tsx";
 import { ProblemsOf } from "../parts/Problems.tsx";
 import { UsageCard } from "../parts/Usage.tsx";
+import { DecisionsCard, HoldNotice, ScheduleCard } from "./Decisions.tsx";
 import { Logs } from "./Logs.tsx";
 import { Rollout, Specification } from "./Rollout.tsx";
 import { TasksCard } from "./Tasks.tsx";
@@ -81,6 +82,7 @@ function Summary({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }
     <div class="columns">
       <div class="column">
         <TasksCard tasks={tasks} stats={stats.data} hide="service" />
+        <DecisionsCard service={service} />
         <UsageCard
           id={service.ID}
           stats={stats}
@@ -88,6 +90,7 @@ function Summary({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }
         />
       </div>
       <div class="column">
+        <ScheduleCard service={service} />
         <Details service={service} />
         <Card title="Labels">
           <LabelList labels={service.Spec.Labels} />
@@ -134,9 +137,11 @@ export function ServiceView({ name, tab = "" }: { name: string; tab?: string }):
         status={<StateBadge state={state} />}
         meta={
           <>
-            <span class="num">
-              {running} of {desired} {isJob(service) ? "completed" : "running"}
-            </span>
+            {!service.CronStatus && (
+              <span class="num">
+                {running} of {desired} {isJob(service) ? "completed" : "running"}
+              </span>
+            )}
             <span>{mode(service)}</span>
             <ImageName image={imageOf(service.Spec)} />
           </>
@@ -145,6 +150,7 @@ export function ServiceView({ name, tab = "" }: { name: string; tab?: string }):
         <ServiceActions key={service.ID} service={service} />
       </PageHeader>
       <ProblemsOf ids={[service.ID]} />
+      <HoldNotice service={service} />
       <Tabs label="Service" current={tab} tabs={tabs} />
       <Tab key={service.ID} service={service} tab={tab} />
     </>

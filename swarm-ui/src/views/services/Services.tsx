@@ -30,7 +30,7 @@ function Name({ service }: { service: Service }): JSX.Element {
         {name}
       </a>
       {mode.Global && <Badge>global</Badge>}
-      {isJob(service) && <Badge>job</Badge>}
+      {isJob(service) && <Badge>{service.CronStatus ? "cron" : "job"}</Badge>}
     </span>
   );
 }
