@@ -17,6 +17,9 @@ pub const MAX_SERVICE_BYTES: usize = MIB;
 pub const MAX_TASKS_BYTES: usize = 512 * MIB;
 /// A secret has fewer bytes than this, as in Docker.
 pub const MAX_SECRET_BYTES: usize = 500 * KIB;
+/// Size of what one `secret update` writes: two versions, and the services that use them. It is one
+/// Raft entry, which must fit into a message between managers.
+pub const MAX_ROTATION_BYTES: usize = 6 * MIB;
 /// Bytes of the specification of a node, a network or the cluster, and of the labels of a secret or
 /// config.
 pub const MAX_OBJECT_BYTES: usize = 256 * KIB;

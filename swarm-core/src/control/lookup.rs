@@ -82,7 +82,7 @@ pub fn find_network_among<'a>(
     )
 }
 
-/// The secret or config that a user names.
+/// The secret or config that a user names. Only its identifier finds a retired version.
 pub fn find_file<'a>(
     store: &'a Store,
     kind: FileKind,
@@ -92,7 +92,7 @@ pub fn find_file<'a>(
     find(
         files.into_iter(),
         |file| file.id.as_str(),
-        |file| file.spec.annotations.name == given,
+        |file| !file.retired && file.spec.annotations.name == given,
         kind.name(),
         given,
     )

@@ -7,9 +7,11 @@
 mod ban;
 mod bootstrap;
 mod cluster;
+mod file_versions;
 mod lookup;
 mod network;
 mod node;
+mod rebalance;
 mod release;
 mod service;
 mod user;
@@ -17,11 +19,13 @@ mod validate;
 mod volume;
 
 pub use crate::error::{Code, ControlError, NO_LEADER, Reason};
+pub use crate::orchestrator::rebalance::{PlannedMove, RebalancePlan, StayingService};
 pub use ban::{change_bans, unenforced_bans, with_unenforced_bans};
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, TokenRotation, update_cluster};
 pub use data_path_port::change_data_path_port;
 pub use dry_run::{PlacedTasks, Preview, RefusedNodes, preview_service};
+pub use file_versions::{RotatedService, Rotation, deploy_file, rotate_file};
 pub use lookup::{find_file, find_network, find_network_among, find_node, find_service, find_task};
 pub use network::{create_network, remove_network};
 pub use node::clock_skew::check_clock;
@@ -31,7 +35,8 @@ pub use node::raft_members::{
 };
 pub use node::restore::{REJOIN_GRACE, restore};
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
-pub use release::{ReleaseRefusal, frozen, is_same_repository, release};
+pub use rebalance::{preview_rebalance, request_rebalance};
+pub use release::{ReleaseRefusal, frozen, has_devices, is_same_repository, release};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
 pub use status::ejections::Ejections;

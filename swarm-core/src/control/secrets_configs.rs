@@ -1,6 +1,6 @@
 //! Creating, relabelling and removing secrets and configs.
 
-use alloc::format;
+use alloc::{format, vec, vec::Vec};
 
 use super::{
     Code, ControlError, check_version,
@@ -34,6 +34,7 @@ pub fn create_file(
         meta: Meta::of_new_object(store.index()),
         kind,
         spec,
+        retired: false,
     };
     let id = file.id.clone();
     Ok((id, Transaction::new(now).create(Object::File(file))))
@@ -49,8 +50,7 @@ pub fn update_file(
     spec: &FileSpec,
     now: Timestamp,
 ) -> Result<Transaction, ControlError> {
-    let mut file = find(store, kind, id)?.clone();
-    check_version(version, file.meta)?;
+    let mut file = find_current(store, kind, id, version)?.clone();
     let same_data = spec.data.bytes().is_empty() || spec.data == file.spec.data;
     let same_driver = spec.driver.is_none() || spec.driver == file.spec.driver;
     if spec.annotations.name != file.spec.annotations.name || !same_data || !same_driver {
@@ -68,7 +68,8 @@ pub fn update_file(
     Ok(Transaction::new(now).put(Object::File(file), current))
 }
 
-/// Removes a secret or config that no service uses.
+/// Removes a secret or config with all its versions, or one retired version, if no service uses
+/// them.
 pub fn remove_file(
     store: &Store,
     kind: FileKind,
@@ -76,9 +77,42 @@ pub fn remove_file(
     now: Timestamp,
 ) -> Result<Transaction, ControlError> {
     let file = find(store, kind, id)?;
-    check_file_unused(store, file)?;
-    let remove = ObjectId::File(kind, id.clone());
-    Ok(Transaction::new(now).remove(remove, file.meta.version))
+    let versions: Vec<&StoredFile> = if file.retired {
+        vec![file]
+    } else {
+        store.versions_of(file).collect()
+    };
+    let mut transaction = Transaction::new(now);
+    for file in versions {
+        check_file_unused(store, file)?;
+        let remove = ObjectId::File(kind, file.id.clone());
+        transaction = transaction.remove(remove, file.meta.version);
+    }
+    Ok(transaction)
+}
+
+/// A secret or config that a caller who saw it at `version` may change.
+pub(super) fn find_current<'a>(
+    store: &'a Store,
+    kind: FileKind,
+    id: &FileId,
+    version: Version,
+) -> Result<&'a StoredFile, ControlError> {
+    let file = find(store, kind, id)?;
+    check_version(version, file.meta)?;
+    check_current(file)?;
+    Ok(file)
+}
+
+/// Refuses to change a retired version.
+pub(super) fn check_current(file: &StoredFile) -> Result<(), ControlError> {
+    if !file.retired {
+        return Ok(());
+    }
+    let (id, kind, name) = (&file.id, file.kind.name(), &file.spec.annotations.name);
+    let text =
+        format!("{id} is a retired version of {kind} {name}, and cannot change: use the name");
+    Err(ControlError::new(Code::InvalidArgument, text))
 }
 
 fn find<'a>(store: &'a Store, kind: FileKind, id: &FileId) -> Result<&'a StoredFile, ControlError> {

@@ -10,13 +10,15 @@ use super::{
     volume::check_volume_policy,
 };
 use crate::{
+    devices::HostAccess,
     feature_level,
     id::{Random, ServiceId},
-    labels::{node_wait, policy, traffic},
+    labels::{self, node_wait, policy, traffic},
     model::{
         FeatureLevel, JobStatus, Meta, Network, Service, ServiceSpec, UpdateState, UpdateStatus,
         Version,
     },
+    orchestrator::{cron, start_order},
     store::{Object, ObjectId, Store, Transaction, check_references, overlap},
     time::Timestamp,
 };
@@ -39,11 +41,13 @@ pub fn create_service(
         ));
     }
     check_needs(store, &spec, None)?;
+    check_schedule(&spec, now)?;
+    let cron = cron::on_create(&spec, now);
     let job_status = spec.mode.is_job().then_some(JobStatus {
         iteration: Version(0),
         last_execution: now,
     });
-    let service = Service {
+    let mut service = Service {
         id: ServiceId::random(rng),
         meta: Meta::of_new_object(store.index()),
         spec,
@@ -54,7 +58,12 @@ pub fn create_service(
         job_status,
         pending_delete: false,
         slot_nodes: BTreeMap::new(),
+        rebalance: None,
+        start_hold: None,
+        decisions: Vec::new(),
+        cron,
     };
+    start_order::on_create(&mut service, now);
     let id = service.id.clone();
     Ok((
         id,
@@ -79,6 +88,7 @@ pub fn update_service(
     sizes::service(&wanted, Some(&service.spec))?;
     if !rollback {
         validate::service_spec(&wanted)?;
+        check_schedule(&wanted, now)?;
         etc_files::service(&wanted, Some(&service.spec))?;
     }
     check_update(&service.spec, &wanted)?;
@@ -97,6 +107,9 @@ pub fn update_service(
         completed_at: None,
         message: "manually requested rollback".to_owned(),
     });
+    super::file_versions::note_versions(store, &mut service, now);
+    cron::on_update(store, current, &mut service, rollback, now);
+    start_order::on_update(current, &mut service, rollback, now);
     service.meta.note_new_spec();
     let current = service.meta.version;
     Ok(Transaction::new(now).put(Object::Service(Box::new(service)), current))
@@ -145,6 +158,11 @@ fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError
     Ok(())
 }
 
+fn check_schedule(spec: &ServiceSpec, now: Timestamp) -> Result<(), ControlError> {
+    labels::cron::check(spec, now)
+        .map_err(|error| ControlError::new(Code::InvalidArgument, format!("{error}")))
+}
+
 /// Refuses labels that managers of an earlier release would accept without a check.
 fn check_labels(
     store: &Store,
@@ -156,12 +174,25 @@ fn check_labels(
     if let Some(label) = feature_level::label_for_all_nodes(labels) {
         feature_level::check_nodes(store, &format!("label {label}"), feature_level::POLICY)?;
     }
+    if let Some(label) = HostAccess::of(&spec.task.container).label()
+        && feature_level::of(store) < feature_level::DEVICES
+    {
+        let what = format!("label {label}");
+        return Err(feature_level::not_yet(&what, feature_level::DEVICES));
+    }
+    if let Some(label) = labels::cron::any_label(labels)
+        && feature_level::of(store) < feature_level::CRON
+    {
+        let what = format!("label {label}");
+        return Err(feature_level::not_yet(&what, feature_level::CRON));
+    }
     check_volume_policy(
         store,
         labels,
         own.and_then(|id| store.service(id))
             .map(|it| &it.spec.annotations.labels),
     )?;
+    super::rebalance::check_label(store, labels, own)?;
     let checked = traffic::labels(labels).into_keys();
     let waits = labels.contains_key(node_wait::WAIT);
     match checked.chain(waits.then(|| node_wait::WAIT.into())).next() {
@@ -182,6 +213,8 @@ fn check_needs(
     check_references(store, spec, own)?;
     ports::check(store, spec, own)?;
     check_labels(store, spec, own)?;
+    let current = own.and_then(|id| store.service(id));
+    validate::start_order::check(store, &spec.annotations, current)?;
     check_networks(store, spec)
 }
 

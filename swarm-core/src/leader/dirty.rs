@@ -51,11 +51,14 @@ impl Leader {
                     self.dirty.retries.extend(users);
                 }
             }
-            // Services refer only to existing files, and no controller reads the bans.
-            ObjectId::File(..) | ObjectId::Bans(_) | ObjectId::User(_) => {}
+            ObjectId::File(..) => self.retired.is_dirty = true,
+            // No controller reads them.
+            ObjectId::Bans(_) | ObjectId::User(_) => {}
             ObjectId::Service(id) => {
                 self.tracker.remove(id);
                 self.dirty.addresses = true;
+                // It may be new, and the one that a name in a start order means.
+                self.dirty.services.extend(self.held.keys().cloned());
                 if store.service(id).is_none() {
                     self.dirty.room = true;
                     self.placements.forget_service(id);
@@ -143,6 +146,7 @@ impl Leader {
     /// remembers all changes since the last step.
     fn note_everything(&mut self, store: &Store) {
         self.tracker.clear();
+        self.retired.is_dirty = true;
         self.programmed.forget_deleted_tasks(store);
         self.placements = crate::scheduler::Placements::default();
         self.unallocated = Waiting::default();

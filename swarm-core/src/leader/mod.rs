@@ -13,6 +13,7 @@
 
 mod attach;
 mod reports;
+mod retired_files;
 mod session;
 mod waiting;
 
@@ -23,13 +24,14 @@ use alloc::{
 use core::time::Duration;
 
 pub use reports::{Decided, Pace, Report};
+pub use retired_files::RETENTION;
 pub use session::{Left, Lost, Opening, SessionId};
 
 use crate::{
     ca::{finish_rotation, forget_ended},
     dispatch::HeartbeatTimes,
     id::{NodeId, Random, ServiceId, TaskId},
-    orchestrator::{Programmed, SlotTracker, Wait},
+    orchestrator::{Programmed, SlotTracker, Wait, cron::CronTimers, rebalance::Rebalancer},
     scheduler::Placements,
     store::{Capacity, Draft, Store, Transaction},
     time::Timestamp,
@@ -60,12 +62,17 @@ pub struct Leader {
     unplaced: waiting::Waiting,
     turns: reconcile::Turns,
     proposed: Proposed,
+    retired: retired_files::RetiredFiles,
     /// The dirty slots of services. All slots of the other services are dirty.
     pub(crate) tracker: BTreeMap<ServiceId, SlotTracker>,
     /// The manager's uptime at which to decide about a service again even if nothing changes.
     timers: BTreeMap<ServiceId, Duration>,
+    /// Services whose rollouts wait, and the services that they wait for.
+    held: BTreeMap<ServiceId, BTreeSet<ServiceId>>,
+    cron: CronTimers,
     /// What runs where, for the scheduler.
     placements: Placements,
+    rebalancer: Rebalancer,
     /// The store states that the nodes' kernels reflect.
     programmed: Programmed,
     /// Services with tasks that are to stop, and the nodes that have yet to take them out of
@@ -124,6 +131,21 @@ impl Leader {
         Self { capacity, ..self }
     }
 
+    /// The same leader with another time than [`RETENTION`] for retired secrets and configs.
+    #[must_use]
+    pub fn with_retention(mut self, retention: Duration) -> Self {
+        self.retired.retention = retention;
+        self
+    }
+
+    /// The same leader with another time than [`crate::orchestrator::REBALANCE_AFTER`]. The pauses
+    /// after failed moves change in proportion.
+    #[must_use]
+    pub fn with_settling_time(mut self, time: Duration) -> Self {
+        self.rebalancer.settling_time = time;
+        self
+    }
+
     /// Decides about everything that changed. Call after every commit and after `rest`, until it
     /// returns no transaction.
     pub fn step(
@@ -134,8 +156,10 @@ impl Leader {
         rng: &mut dyn Random,
     ) -> Step {
         self.programmed.begin_step(uptime);
+        self.rebalancer.observe(store, self.seen, uptime);
         self.sync(store);
         self.expire_timers(uptime);
+        self.dirty.services.extend(self.cron.expire(now, uptime));
         self.mark_drained();
         let mut draft = Draft::with_capacity(store, now, self.capacity);
         let times = HeartbeatTimes::of(store);
@@ -151,25 +175,63 @@ impl Leader {
         if let Some(next) = draft.cluster().and_then(|found| forget_ended(found, now)) {
             draft.put_cluster(next);
         }
+        let task_move = self.supervise_task_move(&mut draft, uptime);
         let moves = volume_moves::drive(&mut draft, &self.placements);
         volumes::conclude_searches(&mut draft);
         self.reconcile(&mut draft, uptime, rng);
         self.proposed = Proposed::of(&draft);
-        let transaction = Some(draft.into_transaction()).filter(|found| !found.is_empty());
+        let transaction = self.with_removals(store, draft.into_transaction(), uptime);
         if transaction.is_none() {
             self.dirty = Dirty::default();
         }
+        let transaction = transaction.or_else(|| {
+            let draft = Draft::with_capacity(store, now, self.capacity);
+            self.rebalancer.search(draft, &self.placements, uptime, rng)
+        });
+        let search = (self.rebalancer.until_search(uptime)).filter(|_| transaction.is_none());
         let timer = self.timers.values().min();
         let timer = timer.map(|at| at.saturating_sub(uptime));
         let removed = store.cluster().and_then(|found| found.removed.next_end());
         let removed = removed.map(|end| end.since(now));
         Step {
             transaction,
-            rest: [late, timer, removed, moves.map(|at| at.since(now))]
-                .into_iter()
-                .flatten()
-                .min(),
+            rest: [
+                late,
+                timer,
+                removed,
+                task_move,
+                search,
+                moves.map(|at| at.since(now)),
+            ]
+            .into_iter()
+            .flatten()
+            .chain(self.retired.rest(uptime))
+            .chain(self.cron.rest(now, uptime))
+            .min(),
         }
+    }
+
+    /// Adds the removals of retired secrets and configs. `None` if there is nothing to write.
+    fn with_removals(
+        &mut self,
+        store: &Store,
+        mut transaction: Transaction,
+        uptime: Duration,
+    ) -> Option<Transaction> {
+        let changes = &mut transaction.changes;
+        let room = self.capacity.objects.saturating_sub(changes.len());
+        changes.extend(self.retired.sweep(store, uptime, room));
+        Some(transaction).filter(|found| !found.is_empty())
+    }
+
+    /// Returns when the move of a task that is rebalanced needs another step.
+    fn supervise_task_move(&mut self, draft: &mut Draft<'_>, uptime: Duration) -> Option<Duration> {
+        let (changed, rest) = self.rebalancer.supervise(draft, uptime);
+        for id in changed {
+            self.tracker.remove(&id);
+            self.dirty.services.insert(id);
+        }
+        rest
     }
 
     /// Notes that a node's kernel reflects the store at `index`, see [`crate::dispatch::Progress`].

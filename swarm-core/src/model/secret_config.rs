@@ -35,7 +35,7 @@ impl FileKind {
     }
 }
 
-/// A secret or a config.
+/// One version of a secret or a config.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StoredFile {
@@ -47,9 +47,22 @@ pub struct StoredFile {
     pub kind: FileKind,
     /// The user's specification.
     pub spec: FileSpec,
+    /// Whether another version has taken over the name. A retired one stays while it is needed.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub retired: bool,
 }
 
 impl StoredFile {
+    /// What all versions of a secret or config have in common.
+    pub fn lineage(&self) -> (FileKind, &str) {
+        (self.kind, &self.spec.annotations.name)
+    }
+
+    /// Whether both are versions of one secret or config.
+    pub fn is_version_of(&self, other: &Self) -> bool {
+        self.lineage() == other.lineage()
+    }
+
     /// What users may see: a secret has no content.
     pub fn public(&self) -> Self {
         let mut shown = self.clone();
@@ -61,7 +74,7 @@ impl StoredFile {
     }
 }
 
-/// The user's specification of a secret or config. Only the labels can change.
+/// The user's specification of a secret or config. Within a version, only the labels can change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FileSpec {
@@ -74,6 +87,14 @@ pub struct FileSpec {
     /// The plugin that has the content of a secret. `data` is then empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub driver: Option<SecretDriver>,
+}
+
+impl FileSpec {
+    /// Whether tasks would get the same file from both.
+    pub fn has_content_of(&self, other: &Self) -> bool {
+        (&self.data, self.is_template, &self.driver)
+            == (&other.data, other.is_template, &other.driver)
+    }
 }
 
 /// A secret plugin.

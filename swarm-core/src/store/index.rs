@@ -259,8 +259,10 @@ impl Indexes {
             Object::Task(task) => self.add_task(object, task),
             Object::Network(network) => self.add_network(network),
             Object::File(file) => {
-                let key = (file.kind, file.spec.annotations.name.clone());
-                self.files_by_name.insert(key, file.id.clone());
+                if !file.retired {
+                    let key = (file.kind, file.spec.annotations.name.clone());
+                    self.files_by_name.insert(key, file.id.clone());
+                }
             }
             Object::Volume(volume) => {
                 for node in volume.nodes() {

@@ -13,9 +13,11 @@
 
 mod change;
 mod draft;
+mod file_versions;
 mod index;
 mod references;
 mod size;
+mod start_cycles;
 mod table;
 
 use alloc::{
@@ -35,6 +37,7 @@ pub(crate) use references::{
 };
 use serde::{Deserialize, Serialize, Serializer};
 pub use size::size_of;
+pub(crate) use start_cycles::check_start_cycles;
 
 use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
@@ -191,8 +194,8 @@ impl Store {
         for change in &transaction.changes {
             let (id, expect, after) = match change {
                 Change::Put { object, expect } => {
-                    self.check_name(object, &seen)?;
-                    references::check_put(self, object)?;
+                    self.check_name(object, transaction, &seen)?;
+                    references::check_put(self, transaction, object)?;
                     (object.id(), *expect, Version(index))
                 }
                 Change::Advance { id, expect, .. } => {
@@ -226,6 +229,7 @@ impl Store {
     fn check_name(
         &self,
         object: &Object,
+        transaction: &Transaction,
         seen: &BTreeMap<ObjectId, Version>,
     ) -> Result<(), StoreError> {
         let (kind, name, holder) = match object {
@@ -237,6 +241,7 @@ impl Store {
                 let name = &network.spec.annotations.name;
                 (Kind::Network, name, self.network_named(name))
             }
+            Object::File(file) if file.retired => return Ok(()),
             Object::File(file) => {
                 let name = &file.spec.annotations.name;
                 (
@@ -255,7 +260,9 @@ impl Store {
             }
         };
         let free = |holder: &ObjectId| {
-            *holder == object.id() || seen.get(holder) == Some(&Version(0)) // the transaction removes it
+            *holder == object.id()
+                || seen.get(holder) == Some(&Version(0)) // the transaction removes it
+                || file_versions::retires(transaction, holder)
         };
         if holder.as_ref().is_none_or(free) {
             return Ok(());
@@ -456,12 +463,12 @@ impl Store {
         self.tables.file(kind, id)
     }
 
-    /// The secret or config with exactly this name.
+    /// The current version of the secret or config with exactly this name.
     pub fn file_by_name(&self, kind: FileKind, name: &str) -> Option<&StoredFile> {
         self.tables.file_by_name(kind, name)
     }
 
-    /// All secrets, then all configs, ordered by identifier.
+    /// All secrets, then all configs, ordered by identifier, including retired versions.
     pub fn files(&self) -> impl Iterator<Item = &StoredFile> {
         self.tables.files.values()
     }

@@ -241,9 +241,11 @@ fn the_store_imports_only_data_types() {
         include_str!("mod.rs"),
         include_str!("change.rs"),
         include_str!("draft.rs"),
+        include_str!("file_versions.rs"),
         include_str!("index.rs"),
         include_str!("references.rs"),
         include_str!("size.rs"),
+        include_str!("start_cycles.rs"),
         include_str!("table.rs"),
     ];
     let all: BTreeSet<String> = files.into_iter().flat_map(imports).collect();
