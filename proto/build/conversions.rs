@@ -51,7 +51,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
     ),
     (
         "swarm_core::control",
-        "ServicePreview=Preview PlacedTasks RefusedNodes VolumeChange Grant Problem",
+        "ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem",
     ),
     (
         "crate::client",
@@ -93,9 +93,9 @@ const KEPT: [(&str, &[&str]); 8] = [
     ("PluginState", &["pool", "error"]),
     ("RootCa", &["key_pem"]),
     ("RootRotation", &["key_pem"]),
-    ("Service", &["slot_nodes"]),
+    ("Service", &["slot_nodes", "rebalance", "start_hold"]),
     // Managers show it in the status.
-    ("Task", &["volume_warning"]),
+    ("Task", &["volume_warning", "rebalanced"]),
     // Agents note them.
     ("ServiceInfo", &["removed", "former"]),
 ];

@@ -6,11 +6,15 @@ use futures::{StreamExt as _, stream::BoxStream};
 use swarm_core::{
     autolock::SecretKey,
     ca::SigningRoot,
-    control::{ControlError, Preview, Problem, TokenRotation, VolumeChange},
+    control::{
+        Code, ControlError, Preview, Problem, RebalancePlan, Rotation, TokenRotation, VolumeChange,
+    },
+    feature_level,
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
-        BanChange, BanOutcome, BanShard, Cluster, ClusterSpec, FileKind, FileSpec, Network,
-        NetworkSpec, Node, NodeSpec, Service, ServiceSpec, StoredFile, Task, Version, Volume,
+        BanChange, BanOutcome, BanShard, Cluster, ClusterSpec, FileData, FileKind, FileSpec,
+        Network, NetworkSpec, Node, NodeSpec, Service, ServiceSpec, StoredFile, Task, Version,
+        Volume,
     },
     network_plugins::Leftover,
     time::Timestamp,
@@ -255,6 +259,22 @@ impl ControlClient {
         Ok(())
     }
 
+    /// Has the leader rebalance these services, or all if none is named, and returns the expected
+    /// moves. With `dry_run` nothing moves.
+    pub async fn rebalance_services(
+        &self,
+        references: &[String],
+        dry_run: bool,
+    ) -> Result<RebalancePlan, ControlError> {
+        let request = wire::RebalanceRequest {
+            services: references.to_vec(),
+            dry_run,
+        };
+        let mut rpc = self.rpc();
+        let call = Box::pin(rpc.rebalance_services(self.signed(request)));
+        read(within(CALL_TIMEOUT, call).await?)
+    }
+
     /// Gets all networks.
     pub async fn networks(&self) -> Result<Vec<Network>, ControlError> {
         collect(self.rpc().list_networks(wire::Empty {})).await
@@ -351,22 +371,51 @@ impl ControlClient {
         read(within(CALL_TIMEOUT, rpc.create_file(self.signed(request))).await?)
     }
 
-    /// Replaces the labels of a secret or config.
+    /// Replaces the labels of a secret or config. Unless `keep_content` is set, a stack can also
+    /// replace the content of its own.
     pub async fn update_file(
         &self,
         kind: FileKind,
         id: &FileId,
         version: Version,
         spec: &FileSpec,
+        keep_content: bool,
     ) -> Result<StoredFile, ControlError> {
         let request = wire::UpdateFileRequest {
             kind: kind.to_wire(),
             id: id.to_wire(),
             version: version.to_wire(),
             spec: Some(spec.to_wire()),
+            keep_content,
         };
         let mut rpc = self.rpc();
         read(within(CALL_TIMEOUT, rpc.update_file(self.signed(request))).await?)
+    }
+
+    /// Replaces the content of a secret or config, and updates the services that use it.
+    pub async fn rotate_file(
+        &self,
+        kind: FileKind,
+        reference: &str,
+        data: FileData,
+    ) -> Result<Rotation, ControlError> {
+        let content = FileSpec {
+            data,
+            ..FileSpec::default()
+        };
+        let request = wire::RotateFileRequest {
+            kind: kind.to_wire(),
+            reference: reference.to_owned(),
+            content: Some(content.to_wire()),
+        };
+        let mut rpc = self.rpc();
+        match within(CALL_TIMEOUT, rpc.rotate_file(self.signed(request))).await {
+            Err(older) if older.code == Code::Unimplemented => {
+                let what = format!("{} update", kind.name());
+                Err(feature_level::not_yet(&what, feature_level::FILE_VERSIONS))
+            }
+            reply => read(reply?),
+        }
     }
 
     /// Removes a secret or config that no service uses.

@@ -18,10 +18,10 @@ pub use swarm_core::control::TokenRotation;
 use swarm_core::{
     agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
-    control::{ControlError, Grant, Preview, Problem, VolumeChange},
+    control::{ControlError, Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
+        ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
         ServiceSpec, StoredFile, Task, User, UserSpec, Version, Volume,
     },
 };
@@ -125,6 +125,14 @@ pub trait ControlPlane: Send + Sync + 'static {
         rollback: bool,
     ) -> Result<(), ControlError>;
 
+    /// Has the leader rebalance these services, or all if none is named, and returns the expected
+    /// moves. With `dry_run` nothing moves.
+    async fn rebalance_services(
+        &self,
+        references: &[String],
+        dry_run: bool,
+    ) -> Result<RebalancePlan, ControlError>;
+
     /// Removes a service and its tasks.
     async fn remove_service(&self, id: &ServiceId) -> Result<(), ControlError>;
 
@@ -165,14 +173,24 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Creates a secret or config.
     async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId, ControlError>;
 
-    /// Replaces the labels of a secret or config.
+    /// Replaces the labels of a secret or config. Unless `keep_content` is set, a stack can also
+    /// replace the content of its own.
     async fn update_file(
         &self,
         kind: FileKind,
         id: &FileId,
         version: Version,
         spec: FileSpec,
+        keep_content: bool,
     ) -> Result<(), ControlError>;
+
+    /// Replaces the content of a secret or config, and updates the services that use it.
+    async fn rotate_file(
+        &self,
+        kind: FileKind,
+        reference: &str,
+        data: FileData,
+    ) -> Result<Rotation, ControlError>;
 
     /// Removes a secret or config that no service uses.
     async fn remove_file(&self, kind: FileKind, id: &FileId) -> Result<(), ControlError>;

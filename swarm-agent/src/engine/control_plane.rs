@@ -22,11 +22,12 @@ use swarm_core::{
     agent_call::{AgentRequest, CallFailure, ImportReply, ImportRequest, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
-    control::{Code, ControlError, Grant, Preview, Problem, VolumeChange},
+    control::{Code, ControlError, Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
-        CertificateIssuer, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec,
-        NodeTls, Role, Service, ServiceSpec, StoredFile, Task, User, UserSpec, Version, Volume,
+        CertificateIssuer, ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node,
+        NodeSpec, NodeTls, Role, Service, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
+        Volume,
     },
 };
 use swarm_proto::{
@@ -170,6 +171,14 @@ impl ControlPlane for Cluster {
             .map(drop)
     }
 
+    async fn rebalance_services(
+        &self,
+        references: &[String],
+        dry_run: bool,
+    ) -> Result<RebalancePlan, ControlError> {
+        self.writer().rebalance_services(references, dry_run).await
+    }
+
     async fn remove_service(&self, id: &ServiceId) -> Result<(), ControlError> {
         self.writer().remove_service(id.as_str()).await
     }
@@ -235,9 +244,20 @@ impl ControlPlane for Cluster {
         id: &FileId,
         version: Version,
         spec: FileSpec,
+        keep_content: bool,
     ) -> Result<(), ControlError> {
-        self.writer().update_file(kind, id, version, &spec).await?;
-        Ok(())
+        let writer = self.writer();
+        let updated = writer.update_file(kind, id, version, &spec, keep_content);
+        updated.await.map(drop)
+    }
+
+    async fn rotate_file(
+        &self,
+        kind: FileKind,
+        reference: &str,
+        data: FileData,
+    ) -> Result<Rotation, ControlError> {
+        self.writer().rotate_file(kind, reference, data).await
     }
 
     async fn remove_file(&self, kind: FileKind, id: &FileId) -> Result<(), ControlError> {

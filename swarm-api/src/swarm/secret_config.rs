@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::model::{self, FileKind, Labels};
+use swarm_core::{
+    control,
+    model::{self, FileKind, Labels},
+};
 use swarm_derive::docker;
 
 use crate::{
@@ -22,6 +25,15 @@ pub fn path(kind: FileKind) -> &'static str {
     }
 }
 
+/// The path at which a secret or config gets new content, and its services are updated.
+pub fn rotation_path(kind: FileKind, name: &str) -> String {
+    format!("/swarm.v1{}/{name}/rotate", path(kind))
+}
+
+/// The parameter with which an update refuses other content, also for a stack. It lets a client
+/// compare the content of a secret.
+pub const KEEP_CONTENT: &str = "keepContent";
+
 /// A secret or config.
 #[docker(output_only, model::StoredFile)]
 pub struct File {
@@ -39,6 +51,9 @@ pub struct File {
     pub updated_at: String,
     /// Specification.
     pub spec: FileSpec,
+    /// Whether another version has taken over the name. Docker has no versions.
+    #[omitempty]
+    pub retired: bool,
 }
 
 /// The specification of a secret or config.
@@ -122,6 +137,64 @@ pub struct FileCreated {
     /// Identifier of the new object.
     #[serde(rename = "ID")]
     pub id: String,
+}
+
+/// New content for a secret or config.
+#[docker]
+pub struct FileContent {
+    /// The content, in base64.
+    #[debug(skip)]
+    pub data: String,
+}
+
+impl FileContent {
+    /// Parses the content in a request.
+    pub fn from_json(body: &[u8]) -> Result<model::FileData, HttpError> {
+        let spec: model::FileSpec = convert::new(FileSpec {
+            data: json::parse::<Self>(body)?.data,
+            ..FileSpec::default()
+        })?;
+        Ok(spec.data)
+    }
+}
+
+/// The response to new content.
+#[docker]
+pub struct FileRotation {
+    /// Identifier of the version with the content.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Whether the content differs from that of the version that was current.
+    pub changed: bool,
+    /// The services that had another version.
+    pub services: Vec<RotatedService>,
+}
+
+/// A service that gets another version of a secret or config.
+#[docker]
+pub struct RotatedService {
+    /// Identifier.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Name.
+    pub name: String,
+    /// Whether it is a job, which gets the version at its next run.
+    pub job: bool,
+}
+
+impl From<control::Rotation> for FileRotation {
+    fn from(rotation: control::Rotation) -> Self {
+        let services = rotation.services.into_iter().map(|it| RotatedService {
+            id: it.id.to_string(),
+            name: it.name,
+            job: it.is_job,
+        });
+        Self {
+            id: rotation.file.to_string(),
+            changed: rotation.is_new,
+            services: services.collect(),
+        }
+    }
 }
 
 #[cfg(test)]

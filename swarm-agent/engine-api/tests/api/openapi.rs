@@ -10,6 +10,8 @@ use swarm_api::{
     swarm::{
         page::{PageLink, PageLinkRequest, PageLogin, PageSession, SESSION_PATH},
         problem::{Problem, Problems},
+        rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
+        secret_config::{FileContent, FileRotation, RotatedService},
         service::{PlacedTasks, RefusedNodes, ServicePreview},
         stats::{NodeUsage, ServiceUsage, TaskUsage},
         user::{UserCreated, UserInfo, UserRequest},
@@ -94,6 +96,8 @@ fn every_schema_has_the_members_of_its_type() {
     check_all!(
         Edge EdgeDrop EdgeVerdict Party Rtt
         LastNetworkTest NodeUsage Problem Problems ServiceUsage TaskUsage
+        FileContent FileRotation RotatedService
+        PlannedMove RebalancePlan RebalanceRequest StayingService
         PageLink PageLinkRequest PageLogin PageSession
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference
         NetworkProblem NetworkTestReport PlacedTasks PolicyTraffic ProbeResult RefusedNodes

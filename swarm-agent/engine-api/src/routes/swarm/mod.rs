@@ -24,7 +24,7 @@ use swarm_api::{
         cluster::DATA_PATH_PORT_PATH,
         node,
         problem::PATH as PROBLEMS_PATH,
-        secret_config, service,
+        rebalance, secret_config, service,
         stats::PATH as STATS_PATH,
         user, volume_home,
     },
@@ -82,6 +82,7 @@ fn object_routes() -> Routes {
         .get("/services", SERVICE, services::list)
         .post("/services/create", Admin, services::create)
         .post(service::PREVIEW_PATH, Admin, services::preview)
+        .post(rebalance::PATH, Admin, services::rebalance)
         .get("/services/{id}", SERVICE, services::inspect)
         .delete("/services/{id}", Admin, services::remove)
         .post("/services/{id}/update", Release, services::update)
@@ -112,6 +113,11 @@ fn file_routes(kind: FileKind) -> Routes {
             &format!("{path}/{{id}}/update"),
             Admin,
             secrets_configs::update,
+        )
+        .post(
+            &secret_config::rotation_path(kind, "{id}"),
+            Admin,
+            secrets_configs::rotate,
         )
         .extension(kind)
 }

@@ -8,7 +8,8 @@ use axum::{
 };
 use swarm_api::{
     filters,
-    swarm::secret_config::{File, FileCreated, FileSpec},
+    logs::flag,
+    swarm::secret_config::{File, FileContent, FileCreated, FileRotation, FileSpec, KEEP_CONTENT},
 };
 use swarm_core::model::FileKind;
 
@@ -68,8 +69,25 @@ pub(crate) async fn update(
     manager(&api).await?;
     let spec = FileSpec::from_json(&body)?;
     let id = api.control.file(kind, &id).await?.id;
-    api.control.update_file(kind, &id, version, spec).await?;
+    let keep_content = flag(&query, KEEP_CONTENT);
+    let updated = api
+        .control
+        .update_file(kind, &id, version, spec, keep_content);
+    updated.await?;
     empty(StatusCode::OK)
+}
+
+pub(crate) async fn rotate(
+    State(api): State<Api>,
+    Extension(kind): Kind,
+    Path(id): Path<String>,
+    request: Request,
+) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    manager(&api).await?;
+    let data = FileContent::from_json(&body)?;
+    let rotation = api.control.rotate_file(kind, &id, data).await?;
+    ok(&FileRotation::from(rotation))
 }
 
 pub(crate) async fn remove(

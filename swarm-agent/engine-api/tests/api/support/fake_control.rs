@@ -28,8 +28,8 @@ use swarm_core::{
     control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
     model::{
-        ClusterSpec, FileKind, FileSpec, JobStatus, Network, NetworkSpec, Node, NodeSpec, Role,
-        Service, ServiceMode, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
+        ClusterSpec, FileData, FileKind, FileSpec, JobStatus, Network, NetworkSpec, Node, NodeSpec,
+        Role, Service, ServiceMode, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
     },
 };
 
@@ -259,7 +259,11 @@ impl ControlPlane for FakeControl {
             endpoint: None,
             update_status: None,
             pending_delete: false,
+            start_hold: None,
             slot_nodes: BTreeMap::new(),
+            rebalance: None,
+            cron: None,
+            decisions: Vec::new(),
         };
         service.endpoint = Some(State::endpoint(&service));
         let id = service.id.clone();
@@ -300,6 +304,19 @@ impl ControlPlane for FakeControl {
         state.services.insert(id.clone(), service);
         state.reconcile(id);
         Ok(())
+    }
+
+    /// No task of the fake moves.
+    async fn rebalance_services(
+        &self,
+        references: &[String],
+        _: bool,
+    ) -> Result<control::RebalancePlan> {
+        let state = self.0.lock();
+        for reference in references {
+            Self::service_in(&state, reference)?;
+        }
+        Ok(control::RebalancePlan::default())
     }
 
     async fn remove_service(&self, id: &ServiceId) -> Result<()> {
@@ -421,7 +438,7 @@ impl ControlPlane for FakeControl {
 
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>> {
         let state = self.0.lock();
-        let files = state.files.files().filter(|file| file.kind == kind);
+        let files = state.files.current_files(kind);
         Ok(files.map(StoredFile::public).collect())
     }
 
@@ -443,11 +460,29 @@ impl ControlPlane for FakeControl {
         id: &FileId,
         version: Version,
         spec: FileSpec,
+        keep_content: bool,
     ) -> Result<()> {
         let mut state = self.0.lock();
-        let changed = control::update_file(&state.files, kind, id, version, &spec, now())?;
+        let changed = if keep_content {
+            control::update_file(&state.files, kind, id, version, &spec, now())?
+        } else {
+            control::deploy_file(&state.files, kind, id, version, &spec, now(), &mut OsRandom)?.1
+        };
         state.commit(changed);
         Ok(())
+    }
+
+    async fn rotate_file(
+        &self,
+        kind: FileKind,
+        name: &str,
+        data: FileData,
+    ) -> Result<control::Rotation> {
+        let mut state = self.0.lock();
+        let (rotation, changed) =
+            control::rotate_file(&state.files, kind, name, &data, now(), &mut OsRandom)?;
+        state.commit(changed);
+        Ok(rotation)
     }
 
     async fn remove_file(&self, kind: FileKind, id: &FileId) -> Result<()> {

@@ -219,6 +219,13 @@ impl Control for ControlApi {
         services::update(&self.for_author(&request), request.into_inner()).await
     }
 
+    async fn rebalance_services(
+        &self,
+        request: Request<wire::RebalanceRequest>,
+    ) -> Reply<wire::RebalancePlan> {
+        services::rebalance(&self.for_author(&request), request.into_inner()).await
+    }
+
     async fn remove_service(&self, request: Request<wire::Reference>) -> Reply<wire::Empty> {
         services::remove(&self.for_author(&request), request.into_inner()).await
     }
@@ -269,6 +276,13 @@ impl Control for ControlApi {
         request: Request<wire::UpdateFileRequest>,
     ) -> Reply<wire::StoredFile> {
         secrets_configs::update(&self.for_author(&request), request.into_inner()).await
+    }
+
+    async fn rotate_file(
+        &self,
+        request: Request<wire::RotateFileRequest>,
+    ) -> Reply<wire::Rotation> {
+        secrets_configs::rotate(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn remove_file(&self, request: Request<wire::FileQuery>) -> Reply<wire::Empty> {

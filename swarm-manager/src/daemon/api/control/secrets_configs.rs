@@ -17,7 +17,7 @@ pub(super) async fn list(
 ) -> Reply<Items<wire::StoredFile>> {
     let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
     api.list(|store, _| {
-        let files = store.files().filter(|file| file.kind == kind);
+        let files = store.current_files(kind);
         files.map(StoredFile::public).collect()
     })
     .await
@@ -52,11 +52,32 @@ pub(super) async fn update(
     let id = FileId::from_wire(request.id).map_err(malformed)?;
     let spec: FileSpec = required(request.spec, "spec").map_err(malformed)?;
     let version = Version(request.version);
-    api.write(|store, now| {
-        control::update_file(store, kind, &id, version, &spec, now).map(|txn| ((), txn))
-    })
-    .await?;
-    api.stored(|store| store.file(kind, &id).map(StoredFile::public))
+    let keep_content = request.keep_content;
+    let current = api
+        .write(|store, now| {
+            if keep_content {
+                let relabelled = control::update_file(store, kind, &id, version, &spec, now)?;
+                return Ok((id.clone(), relabelled));
+            }
+            control::deploy_file(store, kind, &id, version, &spec, now, &mut SystemRandom)
+        })
+        .await?;
+    api.stored(|store| store.file(kind, &current).map(StoredFile::public))
+}
+
+pub(super) async fn rotate(
+    api: &ControlApi,
+    request: wire::RotateFileRequest,
+) -> Reply<wire::Rotation> {
+    let kind = FileKind::from_wire(request.kind).map_err(malformed)?;
+    let content: FileSpec = required(request.content, "content").map_err(malformed)?;
+    let (name, data) = (request.reference, content.data);
+    // A new leader may not have applied every service yet, and the store would not notice.
+    api.read(|_, _| Ok(())).await?;
+    let rotation = api
+        .write(|store, now| control::rotate_file(store, kind, &name, &data, now, &mut SystemRandom))
+        .await?;
+    Ok(Response::new(rotation.to_wire()))
 }
 
 pub(super) async fn remove(api: &ControlApi, request: wire::FileQuery) -> Reply<wire::Empty> {
