@@ -4,6 +4,8 @@
 
 mod https;
 mod refusals;
+mod start_order;
+mod versions;
 
 use std::{
     fs,

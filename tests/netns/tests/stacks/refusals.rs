@@ -22,7 +22,7 @@ fn deploy(swarm: &Swarm, services: &[(&str, &str)], rest: &str) -> anyhow::Resul
 fn objects(swarm: &Swarm) -> String {
     let round_trip = |words: &[&str]| swarm.manager().swarm(words).unwrap();
     let kinds = ["service", "network", "secret", "config"];
-    let names = kinds.map(|kind| round_trip(&[kind, "ls", "--format={{.Name}}"]));
+    let names = kinds.map(|kind| round_trip(&[kind, "ls", "--format={{.Name}} {{.ID}}"]));
     names.concat()
         + &round_trip(&[
             "service",
@@ -72,13 +72,13 @@ const REFUSED: [(&str, &str, &str); 12] = [
     ),
     (
         "",
-        "secrets: {s: {content: new}}",
-        "st.yml:5: secrets.s: secret st_s exists with other content",
+        "secrets: {s: {content: new}, o: {name: outer, content: new}}",
+        "st.yml:5: secrets.o: secret outer exists outside this stack with other content",
     ),
     (
         "",
-        "configs: {c: {content: new}}",
-        "st.yml:5: configs.c: config st_c exists with other content",
+        "configs: {c: {content: new}, o: {name: outer, content: new}}",
+        "st.yml:5: configs.o: config outer exists outside this stack with other content",
     ),
     (
         "",
@@ -104,6 +104,13 @@ fn a_stack_that_the_swarm_would_refuse_changes_nothing() {
         "service create -d --no-resolve-image --replicas=0 --name=st_other -p 9000:80 never-pulled";
     for command in [other, "network create -d overlay outer"] {
         let words: Vec<_> = command.split(' ').collect();
+        swarm.manager().swarm(&words).unwrap();
+    }
+    let content = swarm.lab.directory().join("content");
+    fs::write(&content, "old").unwrap();
+    for kind in ["secret", "config"] {
+        let label = "--label=com.docker.stack.namespace=other";
+        let words = [kind, "create", label, "outer", content.to_str().unwrap()];
         swarm.manager().swarm(&words).unwrap();
     }
     let files = "secrets: {s: {content: old}}\nconfigs: {c: {content: old}}";

@@ -10,7 +10,7 @@ use super::raft::Values;
 use super::services;
 use crate::app::App;
 use crate::client::Client;
-use crate::commands::stack::update_file;
+use crate::commands::secret_config::relabel;
 use crate::error::{CliError, Outcome};
 use crate::import::{Action, Engine, Object, Plan, parking, report};
 
@@ -59,7 +59,7 @@ async fn execute(app: &App, own: &Engine, action: &Action, values: &Values) -> O
             let differs =
                 || CliError::refused("this swarm has one of that name with another value");
             let known = own.file(FileKind::Secret, &spec.name).ok_or_else(differs)?;
-            match update_file(app, FileKind::Secret, known, &with_value(id, spec)).await {
+            match relabel(app, FileKind::Secret, known, &with_value(id, spec)).await {
                 Err(CliError::Daemon { status: 400, .. }) => Err(differs()),
                 updated => updated,
             }

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use serde_json::json;
 use swarm_api::network::{NetworkCreate, NetworkCreated};
-use swarm_api::swarm::secret_config::{File, FileSpec, path};
+use swarm_api::swarm::secret_config::{File, path};
 use swarm_api::swarm::service::{Service, ServiceCreated};
 use swarm_api::swarm::service_spec::ServiceSpec;
-use swarm_core::labels::policy;
+use swarm_core::labels::{policy, start};
 use swarm_core::model::FileKind;
 
 use super::ports::{self, Holders};
-use super::preflight::{self, Existing, update_file};
+use super::preflight::{self, Existing};
 use super::remove::{POLL, remove_object};
-use super::{COMPOSE_FILE, changes, checked, load, stack};
+use super::{COMPOSE_FILE, TRANSLATE, changes, checked, files, load, stack};
 use crate::app::App;
 use crate::client::filters;
 use crate::commands::labels::{self, annotations};
@@ -54,6 +54,7 @@ pub(super) fn flags() -> Vec<Flag> {
         .short('d')
         .default("true"),
         flag("quiet", Kind::Bool, "Suppress progress output").short('q'),
+        TRANSLATE,
     ]
 }
 
@@ -74,14 +75,22 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let mut pruned = swarm.obsolete(&stack, &plan);
     pruned.retain(|_| matches.on("prune"));
     preflight::check(app, &stack, &mut plan, &swarm, &pruned).await?;
+    let changed = files::changed(app, &stack, &plan, &swarm).await?;
     warn_of_rules(app, &plan, &swarm, &pruned)?;
     warn_of_lost_rules(app, &plan, &swarm)?;
-    let ids = apply(app, matches, plan, &swarm, &pruned).await?;
+    let names: Vec<String> = (plan.services.iter())
+        .map(|it| it.spec.name.clone())
+        .collect();
+    let has_order = (plan.services.iter()).any(|it| it.spec.labels.contains_key(start::AFTER));
+    let ids = apply(app, matches, plan, &swarm, &pruned, &changed).await?;
     if matches.on("detach") {
         return Ok(());
     }
     let mut errors = Vec::new();
-    for id in ids {
+    for (id, name) in ids.into_iter().zip(names) {
+        if has_order && !matches.on("quiet") {
+            app.say(format_args!("Waiting for service {name}"))?;
+        }
         let waited = wait::for_service(app, &id, matches.on("quiet")).await;
         errors.extend(waited.err());
     }
@@ -125,6 +134,7 @@ async fn apply(
     mut plan: Plan,
     swarm: &Existing,
     pruned: &[&Service],
+    changed: &[files::Changed],
 ) -> Result<Vec<String>, CliError> {
     // This can fail too, so it comes first.
     let auths = plan
@@ -132,6 +142,7 @@ async fn apply(
         .iter()
         .map(|it| credentials(matches, &it.spec));
     let auths = auths.collect::<Result<Vec<_>, _>>()?;
+    files::replace(app, changed).await?;
     for service in pruned {
         let object = json!({"ID": service.id, "Name": service.spec.name});
         remove_object(app, "service", &object).await?;
@@ -140,16 +151,20 @@ async fn apply(
         create_network(app, &network.spec, swarm).await?;
     }
     for (kind, file) in &plan.files {
-        deploy_file(app, *kind, &file.spec, swarm).await?;
+        files::deploy(app, *kind, &file.spec, swarm).await?;
     }
     identify(app, &mut plan.services).await?;
     let (holders, mut ids) = (Holders::of(swarm.services.values()), Vec::new());
     for (Planned { spec, .. }, auth) in plan.services.into_iter().zip(auths) {
         wait_for_ports(app, &spec, &holders).await?;
+        let after = spec.labels.get(start::AFTER).cloned();
         ids.push(match swarm.services.get(&spec.name) {
             Some(known) => update_service(app, matches, spec, auth, known).await?,
             None => create_service(app, matches, spec, auth.as_deref()).await?,
         });
+        if let Some(after) = after {
+            app.say(format_args!("  starts after: {after}"))?;
+        }
     }
     Ok(ids)
 }
@@ -194,27 +209,6 @@ async fn create_network(app: &mut App, network: &NetworkCreate, swarm: &Existing
         "Ignoring changed options of network {name}: {changed}. A network cannot be changed: \
          give it another name, or remove the stack first"
     ))
-}
-
-/// Creates a secret or config, or changes its labels. The content of an existing one cannot change.
-async fn deploy_file(app: &mut App, kind: FileKind, file: &FileSpec, swarm: &Existing) -> Outcome {
-    let (word, name) = (kind.name(), &file.name);
-    match swarm.file(kind, name) {
-        Some(known) if known.spec.labels == file.labels => Ok(()),
-        Some(known) => {
-            // The check of a secret's content has changed its version.
-            let route = format!("{}/{}", path(kind), known.id);
-            let known = app.client.get(&route, &[]).await?;
-            let updated = update_file(app, kind, &known, file).await;
-            updated.map_err(failed(&format!("update {word}"), name))
-        }
-        None => {
-            app.say(format_args!("Creating {word} {name}"))?;
-            let route = format!("{}/create", path(kind));
-            let created = app.client.send(&route, &[], file).await;
-            created.map_err(failed(&format!("create {word}"), name))
-        }
-    }
 }
 
 /// Looks up the identifiers of the secrets and configs that the services use.

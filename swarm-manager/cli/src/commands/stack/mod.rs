@@ -3,11 +3,11 @@
 
 mod changes;
 mod deploy;
+mod files;
 mod ports;
 mod preflight;
 mod remove;
 
-pub(super) use self::preflight::update_file;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::future::ready;
@@ -30,6 +30,12 @@ const COMPOSE_FILE: Flag = flag(
     "Path to a Compose file, or \"-\" to read from stdin",
 )
 .short('c');
+
+const TRANSLATE: Flag = flag(
+    "translate",
+    Kind::Strings,
+    "Honour these fields of services (\"depends_on\", \"devices\", \"privileged\")",
+);
 
 pub(super) const COMMANDS: &[Command] = &[
     leaf(
@@ -111,6 +117,8 @@ fn load(app: &mut App, matches: &Matches, interpolates: bool) -> Result<Document
     let document = loader.load(&names, &mut app.terminal.input);
     let mut document = document.map_err(CliError::refused)?;
     document.select().iter().try_for_each(|it| app.warn(it))?;
+    let fields = matches.strings("translate");
+    document.translate(&fields).map_err(CliError::refused)?;
     Ok(document)
 }
 
@@ -130,6 +138,7 @@ fn config_flags() -> Vec<Flag> {
             Kind::Bool,
             "Skip interpolation and output only merged config",
         ),
+        TRANSLATE,
     ]
 }
 

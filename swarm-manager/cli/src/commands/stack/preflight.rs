@@ -7,7 +7,8 @@ use serde_json::Value;
 use swarm_api::network::NetworkResource;
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
 use swarm_api::swarm::service::{PREVIEW_PATH, Service};
-use swarm_api::swarm::service_spec::{Replicated, ServiceMode, ServiceSpec};
+use swarm_api::swarm::service_spec::{Replicated, ReplicatedJob, ServiceMode, ServiceSpec};
+use swarm_core::labels::{cron, start};
 use swarm_core::model::{FileKind, Labels};
 
 use super::ports::{self, Holders};
@@ -68,7 +69,7 @@ impl Existing {
     }
 }
 
-fn belongs(labels: &Labels, stack: &Stack) -> bool {
+pub(super) fn belongs(labels: &Labels, stack: &Stack) -> bool {
     labels.get(NAMESPACE) == Some(&stack.name)
 }
 
@@ -82,14 +83,13 @@ pub(super) async fn check(
     pruned: &[&Service],
 ) -> Outcome {
     networks(stack, plan, swarm)
-        .and_then(|()| files(stack, plan, swarm))
+        .and_then(|()| external_files(stack, plan, swarm))
         .and_then(|()| services(stack, plan, swarm))
         .and_then(|()| ports::check_chosen(stack, &plan.services, &swarm.services))
         .map_err(CliError::refused)?;
     let holders = Holders::of(swarm.services.values());
     ports::order(stack, &mut plan.services, &holders, pruned).map_err(CliError::refused)?;
-    previews(app, stack, plan, swarm, &holders).await?;
-    secrets(app, stack, plan, swarm).await
+    previews(app, stack, plan, swarm, &holders).await
 }
 
 fn networks(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
@@ -117,24 +117,7 @@ fn networks(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> 
     Ok(())
 }
 
-fn changed_file(stack: &Stack, kind: FileKind, file: &Planned<FileSpec>) -> String {
-    let (kind, name) = (kind.name(), &file.spec.name);
-    let text = format!(
-        "{kind} {name} exists with other content, and only updates to Labels are allowed: give it another name"
-    );
-    stack.refusal(&[&format!("{kind}s"), &file.key], &text)
-}
-
-fn files(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
-    for (kind, file) in &plan.files {
-        let Some(File { spec: known, .. }) = swarm.file(*kind, &file.spec.name) else {
-            continue;
-        };
-        let differs = *kind == FileKind::Config && known.data != file.spec.data;
-        if differs || known.templating.is_some() != file.spec.templating.is_some() {
-            return Err(changed_file(stack, *kind, file));
-        }
-    }
+fn external_files(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
     for (kind, Planned { key, spec: name }) in &plan.external_files {
         let is_made =
             |(own, it): &(FileKind, Planned<FileSpec>)| own == kind && it.spec.name == *name;
@@ -181,7 +164,8 @@ async fn previews(
     let mut all_ports = BTreeMap::new();
     let mut last = None;
     for Planned { key, spec } in &plan.services {
-        let probe = probe(spec, swarm, holders);
+        let mut probe = probe(spec, swarm, holders);
+        forget_own_dependencies(stack, &mut probe.labels);
         if let Some(text) = refusal(app, &probe).await? {
             let field = if text.starts_with("port ") {
                 "ports"
@@ -216,10 +200,17 @@ async fn previews(
 fn probe(spec: &ServiceSpec, swarm: &Existing, holders: &Holders<'_>) -> ServiceSpec {
     let mut probe = spec.clone();
     "stack-deploy-dry-run".clone_into(&mut probe.name);
-    probe.mode = ServiceMode {
-        replicated: Some(Replicated { replicas: Some(0) }),
-        ..ServiceMode::default()
-    };
+    let is_job = spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some();
+    probe.mode = ServiceMode::default();
+    // Only a job may have a schedule.
+    if is_job && spec.labels.contains_key(cron::SCHEDULE) {
+        probe.mode.replicated_job = Some(ReplicatedJob {
+            max_concurrent: Some(1),
+            total_completions: Some(0),
+        });
+    } else {
+        probe.mode.replicated = Some(Replicated { replicas: Some(0) });
+    }
     let task = &mut probe.task_template;
     task.networks
         .retain(|it| swarm.network(&it.target).is_some());
@@ -232,6 +223,20 @@ fn probe(spec: &ServiceSpec, swarm: &Existing, holders: &Holders<'_>) -> Service
             .retain(|port| holders.clashing(port).next().is_none());
     }
     probe
+}
+
+/// The stack's own services are not yet what they will be, and the client has checked them. The label
+/// stays, because it needs a feature level.
+fn forget_own_dependencies(stack: &Stack, labels: &mut Labels) {
+    let entries = start::dependencies(labels).unwrap_or_default();
+    let entries = entries.iter().map(|entry| match stack.key_of(entry.name) {
+        Some(_) => "stack-deploy-dependency:healthy".to_owned(),
+        None => entry.to_string(),
+    });
+    let entries: Vec<String> = entries.collect();
+    if let Some(label) = labels.get_mut(start::AFTER) {
+        *label = entries.join(",");
+    }
 }
 
 /// Why the managers would refuse a service. An engine without dry runs, such as Docker, refuses
@@ -249,38 +254,4 @@ async fn refusal(app: &App, probe: &ServiceSpec) -> Result<Option<String>, CliEr
         }) => Ok(Some(reworded(&message))),
         Err(error) => Err(error),
     }
-}
-
-/// The content of a secret cannot be read. An update that keeps its labels changes nothing, and
-/// fails if the content differs.
-async fn secrets(app: &App, stack: &Stack, plan: &Plan, swarm: &Existing) -> Outcome {
-    for (kind, file) in plan.files.iter().filter(|it| it.0 == FileKind::Secret) {
-        let Some(known) = swarm.file(*kind, &file.spec.name) else {
-            continue;
-        };
-        let unchanged = FileSpec {
-            labels: known.spec.labels.clone(),
-            ..file.spec.clone()
-        };
-        match update_file(app, *kind, known, &unchanged).await {
-            Err(CliError::Daemon { status: 400, .. }) => {
-                return Err(CliError::refused(changed_file(stack, *kind, file)));
-            }
-            updated => updated?,
-        }
-    }
-    Ok(())
-}
-
-pub(in crate::commands) async fn update_file(
-    app: &App,
-    kind: FileKind,
-    known: &File,
-    spec: &FileSpec,
-) -> Outcome {
-    let route = format!("{}/{}/update", path(kind), known.id);
-    let version = known.version.index.to_string();
-    app.client
-        .send(&route, &[("version", &version)], spec)
-        .await
 }

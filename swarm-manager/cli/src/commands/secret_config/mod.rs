@@ -1,11 +1,13 @@
 //! `secret` and `config`. Both have the same commands for the same kind of object.
 
+mod update;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use swarm_api::container::spec::ContainerSpec;
 use swarm_api::swarm::secret_config::{
-    File, FileCreated, FileSpec, SecretDriver, Templating, path,
+    File, FileCreated, FileSpec, KEEP_CONTENT, SecretDriver, Templating, path,
 };
 use swarm_core::model::FileKind;
 
@@ -56,6 +58,19 @@ macro_rules! commands {
                 (no_flags, |app, matches| Box::pin(rm(app, matches, $kind))),
             )
             .alias(&["remove"]),
+            leaf(
+                "update",
+                concat!(
+                    "Replace the content of a ",
+                    $word,
+                    ", and update its services"
+                ),
+                concat!("[OPTIONS] ", $place, " file|-"),
+                Arguments::Exactly(2),
+                (update::flags, |app, matches| {
+                    Box::pin(update::run(app, matches, $kind))
+                }),
+            ),
         ]
     };
 }
@@ -200,7 +215,12 @@ fn pretty(file: &File, kind: FileKind) -> String {
     if !labels.is_empty() {
         labels.insert_str(0, "\nLabels:");
     }
-    let (id, name, driver) = (&file.id, &spec.name, driver_name(spec));
+    let id = format!(
+        "{}{}",
+        file.id,
+        if file.retired { " (retired)" } else { "" }
+    );
+    let (name, driver) = (&spec.name, driver_name(spec));
     let [created, updated] =
         [&file.created_at, &file.updated_at].map(|stamp| time::go(stamp).to_lowercase());
     match kind {
@@ -304,6 +324,14 @@ async fn rm(app: &mut App, matches: &Matches, kind: FileKind) -> Outcome {
         }
     }
     join(errors)
+}
+
+/// Sets the labels of `spec`, and fails with status 400 if its content is another.
+pub(super) async fn relabel(app: &App, kind: FileKind, known: &File, spec: &FileSpec) -> Outcome {
+    let route = format!("{}/{}/update", path(kind), known.id);
+    let version = known.version.index.to_string();
+    let query = [("version", version.as_str()), (KEEP_CONTENT, "true")];
+    app.client.send(&route, &query, spec).await
 }
 
 /// Looks up the identifiers of the secrets and configs that flags named.

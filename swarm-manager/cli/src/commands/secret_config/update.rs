@@ -1,0 +1,67 @@
+//! `secret update` and `config update`, which Docker lacks.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use swarm_api::swarm::secret_config::{FileContent, FileRotation, rotation_path};
+use swarm_api::swarm::service::Service;
+use swarm_core::model::FileKind;
+
+use super::content;
+use crate::app::App;
+use crate::commands::wait;
+use crate::error::{CliError, Outcome, join};
+use crate::flags::{Flag, Kind, Matches, flag};
+
+pub(super) fn flags() -> Vec<Flag> {
+    let detach = "Exit immediately instead of waiting for the services to converge";
+    vec![
+        flag("detach", Kind::Bool, detach).short('d'),
+        flag("quiet", Kind::Bool, "Suppress progress output").short('q'),
+    ]
+}
+
+pub(super) async fn run(app: &mut App, matches: &Matches, kind: FileKind) -> Outcome {
+    let (word, name) = (kind.name(), &matches.args[0]);
+    let data = content(app, &matches.args[1]).map_err(CliError::refused)?;
+    let request = FileContent {
+        data: STANDARD.encode(data),
+    };
+    let route = rotation_path(kind, name);
+    let rotation: FileRotation = app.client.post(&route, &[], &request).await?;
+    app.say(&rotation.id)?;
+    if !rotation.changed {
+        app.warn(format_args!("The {word} {name} has this content already"))?;
+    }
+    for service in &rotation.services {
+        let (name, id) = (&service.name, &service.id);
+        app.warn(if service.job {
+            format!("Job {name} gets the new version at its next run")
+        } else {
+            format!("Updating service {name} (id: {id})")
+        })?;
+    }
+    if matches.on("detach") {
+        return Ok(());
+    }
+    let mut errors = Vec::new();
+    for service in rotation.services.iter().filter(|it| !it.job) {
+        let waited = until_updated(app, &service.id, matches.on("quiet")).await;
+        errors.extend(waited.err().map(|source| CliError::Target {
+            target: service.name.clone(),
+            source: Box::new(source),
+        }));
+    }
+    join(errors)
+}
+
+/// A service that has rolled back has converged, too, but without the content.
+async fn until_updated(app: &mut App, id: &str, quiet: bool) -> Outcome {
+    wait::for_service(app, id, quiet).await?;
+    let service: Service = app.client.get(&format!("/services/{id}"), &[]).await?;
+    let mut statuses = service.update_status.iter();
+    if statuses.any(|status| status.state.starts_with("rollback")) {
+        let text = "the update was rolled back, so the service has its previous content";
+        return Err(CliError::refused(text));
+    }
+    Ok(())
+}
