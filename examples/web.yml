@@ -22,5 +22,3 @@ services:
 configs:
   nginx:
     file: web.conf
-    # A config cannot change. After editing the file, deploy with another CONFIG_VERSION.
-    name: site_nginx_${CONFIG_VERSION:-1}
