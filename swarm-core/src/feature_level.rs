@@ -14,6 +14,7 @@
 use alloc::{format, string::String};
 
 use crate::{
+    devices::HostAccess,
     error::{Code, ControlError},
     labels::{policy, traffic},
     logs::driver,
@@ -108,6 +109,21 @@ const LOG_PLUGINS: FeatureLevel = FeatureLevel(4);
 /// The first level with [`crate::secret_drivers`].
 pub const SECRET_DRIVERS: FeatureLevel = FeatureLevel(4);
 
+/// The first level with the labels of [`crate::devices`].
+pub const DEVICES: FeatureLevel = FeatureLevel(4);
+
+/// The first level with several versions of a secret or config.
+pub const FILE_VERSIONS: FeatureLevel = FeatureLevel(4);
+
+/// The first level with the labels of [`crate::labels::start`].
+pub const START_ORDER: FeatureLevel = FeatureLevel(4);
+
+/// The first level with the labels of [`crate::labels::cron`].
+pub const CRON: FeatureLevel = FeatureLevel(4);
+
+/// The first level with the rebalancing of services.
+pub const REBALANCE: FeatureLevel = FeatureLevel(4);
+
 /// The first level with users.
 pub const USERS: FeatureLevel = FeatureLevel(4);
 
@@ -136,6 +152,7 @@ fn needed_by(object: &Object) -> FeatureLevel {
             .max(needed_for_options(&service.spec.task)),
         Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
         Object::Node(_) | Object::Task(_) => FIRST,
+        Object::File(file) if file.retired => FILE_VERSIONS,
         Object::File(file) => needed_for_file(&file.spec),
         Object::Volume(_) => VOLUMES,
         Object::Bans(_) => BANS,
@@ -223,6 +240,10 @@ pub fn check_nodes(store: &Store, what: &str, needed: FeatureLevel) -> Result<()
 /// that they do not know. That must neither start a task without its files nor give it more rights,
 /// more of the node's files or another network than its user wants.
 pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
+    // An older agent would run the task without its devices.
+    if !HostAccess::of(&task.container).is_empty() {
+        return DEVICES;
+    }
     // An older agent would make a local directory.
     if task.container.volume_plugins().next().is_some() {
         return VOLUME_PLUGINS;

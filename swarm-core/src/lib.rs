@@ -16,7 +16,7 @@
 //! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `network_plugins`, `network_test`, `host_check`, `host_firewall`, `local_images`, `secret_drivers` |
 //! | requests and sessions | `author`, `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
-//! | rules of specs | `drivers`, `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
+//! | rules of specs | `devices`, `drivers`, `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
 //! | helpers | `bans`, `matrix`, `standalone`, `template`, `limits`, `network_options`, `sub_interface`, `image_reference`, `byte_size`, `go_duration`, `spelling`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time`, `hash` |
 #![no_std]
@@ -36,6 +36,7 @@ pub mod ca;
 pub mod constraint;
 pub mod control;
 pub mod datapath;
+pub mod devices;
 pub mod dispatch;
 pub mod drivers;
 mod error;

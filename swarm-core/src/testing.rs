@@ -532,5 +532,6 @@ pub(crate) fn task(name: &str) -> Task {
         log_driver: None,
         generic_resources: Vec::new(),
         volume_warning: String::new(),
+        rebalanced: false,
     }
 }

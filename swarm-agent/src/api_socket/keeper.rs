@@ -35,6 +35,9 @@ const BUSY: u8 = b'B';
 const RESTART_TIME: Duration = Duration::from_secs(3);
 /// Time between two checks of the socket's file, in milliseconds.
 const POLL_INTERVAL_MS: u16 = 500;
+/// How long the keeper waits for an agent's connection to close before it refuses another agent. A
+/// child that a killed agent had just forked holds that connection until its `execve`.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an agent waits for the keeper.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the keeper waits for a client.
@@ -181,15 +184,29 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             alone_since = Instant::now();
         } else if called {
             let (caller, _) = control.accept()?;
-            if agent.is_some() {
-                drop((&caller).write_all(&[BUSY]));
-            } else if pass(&caller, &api).is_ok() {
-                agent = Some(caller);
-            }
+            agent = admit(caller, agent, &api)?;
         } else if other {
             drop(refuse(&api)); // the client may be gone
         }
     }
+}
+
+/// Passes the socket to a caller unless another agent runs. Returns the agent that has it now.
+fn admit(
+    mut caller: UnixStream,
+    agent: Option<UnixStream>,
+    api: &UnixListener,
+) -> io::Result<Option<UnixStream>> {
+    if let Some(agent) = agent {
+        let since = Instant::now();
+        while readable([Some(agent.as_fd()), None])? == [false; 2] {
+            if since.elapsed() >= CLOSE_TIMEOUT {
+                drop(caller.write_all(&[BUSY]));
+                return Ok(Some(agent));
+            }
+        }
+    }
+    Ok(pass(&caller, api).is_ok().then_some(caller))
 }
 
 fn inode(path: &Path) -> Option<(u64, u64)> {
@@ -236,4 +253,24 @@ fn refuse(api: &UnixListener) -> io::Result<()> {
         "HTTP/1.1 503 Service Unavailable\r\n{headers}\r\nContent-Length: {length}\r\n\r\n{BODY}"
     );
     client.write_all(reply.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_that_closes_after_the_next_agent_has_called_does_not_refuse_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let api = UnixListener::bind(directory.path().join("api")).unwrap();
+        for (has_ended, expected) in [(true, SOCKET), (false, BUSY)] {
+            let (old, kept) = UnixStream::pair().unwrap();
+            let (mut new, caller) = UnixStream::pair().unwrap();
+            let _running = (!has_ended).then_some(old);
+            assert!(admit(caller, Some(kept), &api).unwrap().is_some());
+            let mut reply = [0];
+            new.read_exact(&mut reply).unwrap();
+            assert_eq!(reply, [expected]);
+        }
+    }
 }

@@ -3,11 +3,14 @@
 pub mod address;
 pub mod backup;
 pub mod cluster;
+pub mod cron;
+pub mod decision;
 pub mod endpoint;
 pub mod node;
 mod notation;
 pub mod page;
 pub mod problem;
+pub mod rebalance;
 pub mod secret_config;
 pub mod service;
 pub mod service_spec;

@@ -5,7 +5,7 @@ use swarm_derive::docker;
 
 use crate::{
     json::convert::to_json,
-    swarm::{endpoint::Endpoint, service_spec::ServiceSpec},
+    swarm::{cron::CronStatus, decision::Decision, endpoint::Endpoint, service_spec::ServiceSpec},
 };
 
 /// The version of an object: the Raft index of its last write.
@@ -52,6 +52,13 @@ pub struct Service {
     /// Status of a job.
     #[omitempty]
     pub job_status: Option<JobStatus>,
+    /// The last and the next run of a job with a schedule. Docker has none.
+    #[core(cron)]
+    #[omitempty]
+    pub cron_status: Option<CronStatus>,
+    /// The controllers' latest decisions, oldest first. Docker has none.
+    #[omitempty]
+    pub decisions: Vec<Decision>,
 }
 
 /// The path of our own where a specification is sent to learn where the tasks would run.
@@ -157,6 +164,7 @@ impl Service {
             spec: ServiceSpec::from_core(&service.spec, insert_defaults),
             // As it was sent, also in Docker.
             previous_spec: previous.map(|spec| ServiceSpec::from_core(spec, false)),
+            update_status: to_json(&service.shown_update_status()),
             ..to_json(service)
         }
     }

@@ -5,7 +5,7 @@ use alloc::{format, string::String};
 use super::{Code, ControlError, Reason, node::quorum::last_manager};
 use crate::{
     id::ServiceId,
-    model::{FileKind, PublishMode},
+    model::{FileKind, PublishMode, START_AFTER_LABEL},
     store::{Conflict, StoreError},
 };
 
@@ -78,6 +78,10 @@ impl From<Conflict> for ControlError {
             Conflict::FileInUse { kind, name, users } => {
                 (Code::InvalidArgument, file_in_use(kind, &name, &users))
             }
+            Conflict::StartCycle(_) => (
+                Code::InvalidArgument,
+                format!("label {START_AFTER_LABEL}: {conflict}"),
+            ),
             Conflict::LastManager { others_promoted } => return last_manager(others_promoted),
         };
         Self::new(code, text)

@@ -8,7 +8,7 @@ use crate::{
     devices,
     feature_level::SECRET_DRIVERS,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
-    labels::{in_force_for_agents, policy, traffic},
+    labels::{in_force, in_force_for_agents, policy, traffic},
     model::{
         Attachment, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node, NodeState,
         PublishMode, Service, StoredFile, Task, TaskState, Volume, VolumeData,
@@ -268,8 +268,13 @@ pub(super) fn is_published(service: &Service) -> bool {
 
 /// Whether the service has `mode=host` ports and a policy for them.
 pub(super) fn has_protected_ports(service: &Service) -> bool {
-    publishes(service, PublishMode::Host)
-        && policy::Policy::incoming(Some((&service.spec.annotations).into()), None).is_some()
+    publishes(service, PublishMode::Host) && {
+        let protected = policy::Protected {
+            labels: &in_force(service),
+            ..(&service.spec.annotations).into()
+        };
+        policy::Policy::incoming(Some(protected), None).is_some()
+    }
 }
 
 fn protected_ports(store: &Store, node: &NodeId) -> Vec<ProtectedPort> {

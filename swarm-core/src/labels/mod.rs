@@ -20,18 +20,26 @@ mod tests;
 pub mod traffic;
 pub mod volume;
 
+use alloc::borrow::Cow;
+
 use crate::model::{Labels, Service};
 
-/// What agents get of a service's labels. While a rollout waits, the earlier ports stay published,
-/// so they keep their allow lists.
+/// The labels that apply to a service's traffic. While a rollout waits, the earlier tasks serve on
+/// the earlier ports, so they keep the restrictions that it drops.
+pub(crate) fn in_force(service: &Service) -> Cow<'_, Labels> {
+    let wanted = &service.spec.annotations.labels;
+    let Some(earlier) = service.spec_in_force() else {
+        return Cow::Borrowed(wanted);
+    };
+    let mut labels = traffic::dropped_lists(&earlier.annotations.labels, &service.spec);
+    labels.extend(policy::dropped_rules(&earlier.annotations.labels, wanted));
+    labels.extend(wanted.clone());
+    Cow::Owned(labels)
+}
+
+/// What agents get of a service's labels.
 pub fn in_force_for_agents(service: &Service) -> Labels {
-    let earlier = service.spec_in_force();
-    let earlier = earlier.filter(|it| it.endpoint != service.spec.endpoint);
-    let mut labels = earlier.map_or_else(Labels::new, |it| {
-        traffic::allow_lists(&it.annotations.labels)
-    });
-    labels.extend(for_agents(&service.spec.annotations.labels));
-    labels
+    for_agents(&in_force(service))
 }
 
 /// Those labels of a service that agents get. Agents of earlier releases would take

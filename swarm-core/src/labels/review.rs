@@ -7,6 +7,7 @@ use alloc::{format, string::String, vec::Vec};
 use super::{
     near_miss,
     policy::{self, unmatched::Services},
+    rebalance,
     table::{self, Kind, Label},
     traffic,
 };
@@ -48,6 +49,7 @@ pub fn service_warnings(spec: &ServiceSpec, existing: &[Annotations]) -> Vec<Str
     let mut found = warnings(Kind::Service, &own.labels);
     found.extend(warnings(Kind::Task, &container.labels));
     found.extend(volume_warnings(container));
+    found.extend(rebalance::warning(spec));
     found.extend(policy::unmatched::warnings(own, services));
     found
 }

@@ -273,6 +273,22 @@ pub(super) fn allow_lists(all: &Labels) -> Labels {
     lists
 }
 
+/// The allow-lists among `earlier` for whose ports `wanted` has none.
+pub(super) fn dropped_lists(earlier: &Labels, wanted: &ServiceSpec) -> Labels {
+    let rules = Rules::read(&wanted.annotations.labels).unwrap_or_default();
+    let has_list = |number: u16, protocol: Protocol| {
+        let mut ports = wanted.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        rules.of_port.contains_key(&(number, protocol))
+            || (rules.common.is_some() && ports.any(|it| it.published() == (protocol, number)))
+    };
+    let mut lists = allow_lists(earlier);
+    lists.retain(|label, _| match named_port(label) {
+        Some((number, protocols)) => !protocols.iter().any(|it| has_list(number, *it)),
+        None => rules.common.is_none(),
+    });
+    lists
+}
+
 /// Whether such a label applies to one of the ports that a standalone container asks for.
 pub(super) fn restricts_one_of(label: &str, container: &Definition) -> bool {
     let mut ports = container.networking.ports.iter();

@@ -2,7 +2,10 @@
 //! goes through the orchestrator, the allocator and the scheduler before the next one begins, and
 //! sees the decisions about the earlier ones.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::{mem::take, time::Duration};
 
 use super::Leader;
@@ -10,7 +13,7 @@ use crate::{
     allocator::{allocate_network, allocate_node, allocate_service, allocate_tasks, is_pending},
     id::{NetworkId, NodeId, Random, ServiceId},
     model::TaskState,
-    orchestrator::{is_updating, reconcile_service},
+    orchestrator::{cron, is_updating, reconcile_service, start_order},
     scheduler::schedule,
     store::Draft,
     volumes,
@@ -55,6 +58,11 @@ impl Leader {
     /// only when something changed that may help them.
     fn due_services(&mut self) -> Vec<ServiceId> {
         let dirty = &mut self.dirty;
+        let may_start = |(id, awaited): (&ServiceId, &BTreeSet<ServiceId>)| {
+            (!awaited.is_disjoint(&dirty.services)).then(|| id.clone())
+        };
+        let held: Vec<ServiceId> = self.held.iter().filter_map(may_start).collect();
+        dirty.services.extend(held);
         if take(&mut dirty.room) {
             dirty.retries.extend(self.unplaced.services());
         }
@@ -88,7 +96,10 @@ impl Leader {
         }
         let mut pending = self.unplaced.tasks(id);
         pending.extend(draft.waiting(id, TaskState::Pending));
-        schedule(draft, &mut self.placements, &Vec::from_iter(pending), rng);
+        let pending = Vec::from_iter(pending);
+        if !start_order::keep_pending(draft, id, &pending) {
+            schedule(draft, &mut self.placements, &pending, rng);
+        }
     }
 
     fn reconcile_networks(&self, draft: &mut Draft<'_>) {
@@ -155,11 +166,16 @@ impl Leader {
         uptime: Duration,
         rng: &mut dyn Random,
     ) {
+        cron::drive(draft, id, &mut self.cron, uptime);
         let mut tracker = self.tracker.remove(id);
         let (programmed, placements) = (&self.programmed, &self.placements);
         let settled = reconcile_service(draft, id, &mut tracker, programmed, placements, rng);
         self.tracker
             .extend(tracker.map(|tracker| (id.clone(), tracker)));
+        match start_order::awaited(draft, id) {
+            Some(awaited) => drop(self.held.insert(id.clone(), awaited)),
+            None => drop(self.held.remove(id)),
+        }
         match settled.wake {
             Some(at) => {
                 let due = uptime.saturating_add(at.since(draft.now()));

@@ -190,12 +190,14 @@ impl History {
 
     /// The counters for metrics.
     pub fn totals(&self) -> Totals {
-        let named = self.totals.iter().map(|(key, (counts, _))| {
+        // Another node may have this one's hostname.
+        let mut named = BTreeMap::<EdgeKey, Counts>::new();
+        for (key, (counts, _)) in &self.totals {
             let key = key.seen_from(&self.hostname).coarse();
-            (key, counts.clone())
-        });
+            named.entry(key).or_default().add(counts);
+        }
         Totals {
-            edges: named.collect(),
+            edges: named.into_iter().collect(),
             overflow: self.total_overflow,
         }
     }

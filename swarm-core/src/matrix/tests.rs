@@ -121,6 +121,20 @@ fn a_scan_fills_the_history_and_leaves_room_for_edges_with_replies() {
 }
 
 #[test]
+fn two_nodes_of_one_name_have_one_series() {
+    let mut history = History::default();
+    history.set_hostname("node1");
+    let from = |name| EdgeKey {
+        source: Party::new(PartyKind::Node, name),
+        ..edge(80)
+    };
+    let edges = [(from(""), talk(1, 2)), (from("node1"), talk(3, 4))];
+    add(&mut history, edges, 10);
+    let expected = (from("node1").coarse(), talk(4, 6));
+    assert_eq!(history.totals().edges, [expected]);
+}
+
+#[test]
 fn too_much_traffic_shortens_the_history() {
     let mut history = History::default();
     let third_of_the_room = u64::from(u32::MAX) * (MAX_CELLS as u64 / 3 + 1);

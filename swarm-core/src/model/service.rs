@@ -1,9 +1,18 @@
 //! A service: a number of equal tasks, and how clients reach them.
 
+mod cron;
+mod decision;
+mod rebalance;
+mod start_hold;
+
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::{fmt, time::Duration};
 
+pub use cron::{CronRun, CronStatus, RunState, TimeRange};
+pub use decision::{Controller, Decision, Outcome};
+pub use rebalance::{FailedMoves, Rebalance, TaskMove, TaskMovePhase};
 use serde::{Deserialize, Serialize};
+pub use start_hold::{START_AFTER_LABEL, StartHold};
 
 use super::{Annotations, Attachment, Meta, TaskSpec, TaskState, Version};
 use crate::{
@@ -44,6 +53,18 @@ pub struct Service {
     pub pending_delete: bool,
     /// The node on which each slot has last run, if the service waits for its nodes.
     pub slot_nodes: BTreeMap<u64, NodeId>,
+    /// The controllers' latest decisions, oldest first. [`Service::decide`] writes them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub decisions: Vec<Decision>,
+    /// Present while the service is rebalanced, and after a move has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebalance: Option<Rebalance>,
+    /// Present if the service is a job with a schedule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cron: Option<CronStatus>,
+    /// Present while the rollout of `spec` waits for other services.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_hold: Option<StartHold>,
 }
 
 /// The user's specification of a service.
@@ -158,11 +179,12 @@ impl Default for ServiceMode {
     }
 }
 
-/// The current run of a job. Every update of the service runs the job again.
+/// The current run of a job. Every update of the service runs the job again, unless it has a
+/// schedule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobStatus {
-    /// Number of updates before this run. The job's tasks carry the same number.
+    /// Number of this run. The job's tasks carry the same number.
     pub iteration: Version,
     /// When this run was requested.
     pub last_execution: Timestamp,

@@ -67,6 +67,9 @@ pub struct Task {
     pub generic_resources: Vec<GenericResource>,
     /// Names the volumes whose data the scheduler has left on another node.
     pub volume_warning: String,
+    /// Whether rebalancing has made the task. It does not count as a restart of its slot.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub rebalanced: bool,
 }
 
 /// The part of a task that changes during its life. Every intermediate state is written to the log
@@ -264,6 +267,9 @@ pub struct ContainerStatus {
     pub listens: bool,
     /// Whether neither the service nor the image gives it a health check. Known from Ready on.
     pub no_health_check: bool,
+    /// Whether it has an anonymous volume that only its image declares. Known from Ready on.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub image_volume: bool,
 }
 
 /// The specification of a service's tasks.

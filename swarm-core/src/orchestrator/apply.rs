@@ -142,6 +142,26 @@ fn make_task(
         log_driver: service.spec.task.log_driver.clone().or(default_driver),
         generic_resources: Vec::new(),
         volume_warning: alloc::string::String::new(),
+        rebalanced: false,
+    }
+}
+
+/// The task with which rebalancing moves a slot to a node.
+pub(super) fn make_replacement(
+    draft: &Draft<'_>,
+    service: &Service,
+    slot: u64,
+    node: &NodeId,
+    rng: &mut dyn Random,
+) -> Task {
+    let past = Inherited {
+        serves: has_served(draft, service),
+        pinned_nodes: [(slot, node.clone())].into(),
+    };
+    let new = NewTask::at_once(SlotKey::Number(slot));
+    Task {
+        rebalanced: true,
+        ..make_task(draft, service, new, &past, rng)
     }
 }
 

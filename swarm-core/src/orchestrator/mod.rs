@@ -2,16 +2,20 @@
 //! (`dirty_slots` says which) and decides what to create, stop, release and delete. It is
 //! level-triggered: the same state gives the same decisions, however often or why it runs. `mode`
 //! has the rules of each service mode, `restart` and `update` replace tasks, `barrier` drains them
-//! before they stop, and `apply` writes the resulting plan.
+//! before they stop, and `apply` writes the resulting plan. `rebalance` works across services.
 //!
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A
 //! slot holds one task after another, because a restart or an update makes a new task beside the
 //! old one.
 
+pub(crate) mod cron;
 mod orphans;
 mod reaper;
+pub(crate) mod rebalance;
 mod restart;
+mod skipped_nodes;
 mod slots;
+pub(crate) mod start_order;
 mod update;
 
 use alloc::{collections::BTreeSet, vec::Vec};
@@ -21,6 +25,7 @@ pub use barrier::NOT_ACKNOWLEDGED;
 pub(crate) use barrier::programmed::{Programmed, Wait};
 pub use constraint_enforcer::ENFORCED;
 pub(crate) use dirty_slots::SlotTracker;
+pub use rebalance::REBALANCE_AFTER;
 pub use update::is_task_dirty;
 pub(crate) use update::is_updating;
 
@@ -164,13 +169,20 @@ pub(crate) fn reconcile_service(
     rng: &mut dyn Random,
 ) -> Reconciled {
     let mut barrier = Barrier::new(programmed);
-    let Some(service) = draft.service(id).cloned() else {
+    if start_order::advance(draft, id, &mut barrier) {
+        *tracker = None;
+    }
+    let service = draft.service(id).map(start_order::in_force);
+    let Some(service) = service.map(alloc::borrow::Cow::into_owned) else {
         apply::remove_tasks_of_missing_service(draft, id, &mut barrier);
         let wake = orphans::mark_orphaned(draft, id, None);
         reaper::reap(draft, id, None, None);
         return barrier.settled(wake);
     };
-    let (plan, part) = decide(draft, &service, placements, tracker);
+    let (mut plan, part) = decide(draft, &service, placements, tracker);
+    if let Some((task, desired)) = service.withdrawn_task() {
+        plan.stop(task, desired);
+    }
     let (wake, part) = (plan.wake, part.as_ref());
     apply::undrain(draft, &service, part, &plan);
     if !plan.created.is_empty() {
@@ -182,6 +194,7 @@ pub(crate) fn reconcile_service(
         .into_iter()
         .chain(orphans::mark_orphaned(draft, id, part));
     reaper::reap(draft, id, Some(&service), part);
+    skipped_nodes::record(draft, &service);
     barrier.settled(wake.min())
 }
 
@@ -250,7 +263,11 @@ fn decide_subset(
 
 fn decide_all(context: Context<'_>, slots: &Slots<'_>) -> Plan {
     let mut plan = Plan::default();
-    mode::job::remove_earlier_runs(context, &mut plan);
+    match &context.service.cron {
+        Some(status) if cron::clear_the_way(context, status, &mut plan) => {}
+        Some(_) => return plan,
+        None => mode::job::remove_earlier_runs(context, &mut plan),
+    }
     match context.service.spec.mode {
         ServiceMode::Replicated { replicas } => {
             mode::replicated::decide(context, slots, &BTreeSet::new(), replicas, &mut plan);

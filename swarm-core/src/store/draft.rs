@@ -14,8 +14,8 @@ use super::{
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        Cluster, FeatureLevel, FileKind, Network, Node, Protocol, Service, ServiceSpec, StoredFile,
-        Task, TaskState, Version, Volume,
+        Cluster, Decision, FeatureLevel, FileKind, Network, Node, Protocol, Service, ServiceSpec,
+        StoredFile, Task, TaskState, Version, Volume,
     },
     time::Timestamp,
 };
@@ -166,6 +166,9 @@ impl<'a> Draft<'a> {
         spec: &ServiceSpec,
         own: &ServiceId,
     ) -> Result<(), Conflict> {
+        let (cluster, labels) = (self.base.cluster(), &spec.annotations);
+        super::check_start_cycles(cluster, |name| self.base.service_by_name(name), labels)?;
+        super::check_start_cycles(cluster, |name| self.service_by_name(name), labels)?;
         check_references(self.base, spec, Some(own))?;
         check_references(self, spec, Some(own))
     }
@@ -325,6 +328,26 @@ impl<'a> Draft<'a> {
 
     pub(crate) fn put_service(&mut self, service: Service) {
         self.put(Object::Service(Box::new(service)));
+    }
+
+    /// Records a decision about a service, see [`Service::decide`]. A reason that stands can be
+    /// given again later, so it is left out if there is no room.
+    pub(crate) fn decide(&mut self, id: &ServiceId, decision: Decision) -> bool {
+        let waits = decision.stands() && self.is_full() && !self.over.services.contains_key(id);
+        let service = self.service(id);
+        let service = service.filter(|it| !waits && !it.already_stands(&decision));
+        let Some(mut service) = service.cloned() else {
+            return false;
+        };
+        service.decide(self.now, decision);
+        self.put_service(service);
+        true
+    }
+
+    /// Records a decision only if it ends a reason of its controller that stands.
+    pub(crate) fn settle(&mut self, id: &ServiceId, decision: Decision) -> bool {
+        (self.service(id)).is_some_and(|it| it.is_settled_by(&decision))
+            && self.decide(id, decision)
     }
 
     pub(crate) fn put_network(&mut self, network: Network) {

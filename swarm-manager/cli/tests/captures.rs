@@ -450,7 +450,7 @@ fn a_missing_socket_is_named() {
 fn commands_flags_and_names_are_completed() {
     for (name, words, offered) in [
         ("node_ls", &["sw"][..], "swarm\n"),
-        ("node_ls", &["service", "r"], "rm\nrollback\n"),
+        ("node_ls", &["service", "r"], "rebalance\nrm\nrollback\n"),
         ("node_ls", &["node", "ls", "--q"], "--quiet\n"),
         ("node_ls", &["node", "inspect", ""], "refnode2\nrefnode3\n"),
     ] {

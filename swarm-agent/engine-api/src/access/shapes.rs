@@ -73,7 +73,10 @@ pub(crate) const NODE: Shape = Shape {
     whole: "ID Version CreatedAt UpdatedAt",
     parts: &[
         ("Spec", only("Name Labels Role Availability")),
-        ("Description", only("Hostname Platform Resources Engine")),
+        (
+            "Description",
+            only("Hostname Platform Resources Engine view:Devices"),
+        ),
         ("Status", only("State Addr view:Message")),
         ("ManagerStatus", only("Leader Reachability Addr")),
     ],
@@ -86,13 +89,17 @@ pub(crate) const NETWORK: Shape = Shape {
 };
 
 pub(crate) const SERVICE: Shape = Shape {
-    whole: "ID Version CreatedAt UpdatedAt Endpoint ServiceStatus JobStatus",
+    whole: "ID Version CreatedAt UpdatedAt Endpoint ServiceStatus JobStatus CronStatus",
     parts: &[
         ("Spec", SERVICE_SPEC),
         ("PreviousSpec", SERVICE_SPEC),
         (
             "UpdateStatus",
             only("State StartedAt CompletedAt view:Message"),
+        ),
+        (
+            "Decisions",
+            only("Time Controller Action Outcome TaskID view:Message"),
         ),
     ],
 };

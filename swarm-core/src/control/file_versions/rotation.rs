@@ -125,7 +125,9 @@ fn updated(store: &Store, service: &Service, spec: ServiceSpec) -> Service {
     next.spec_version = next.spec_version.saturating_add(1);
     // A client may be waiting for a run that it has forced.
     let run = next.cron.as_mut().and_then(|cron| cron.last_run.as_mut());
-    if let Some(run) = run.filter(|it| it.ended_at.is_none() && it.spec_version == service.spec_version) {
+    if let Some(run) =
+        run.filter(|it| it.ended_at.is_none() && it.spec_version == service.spec_version)
+    {
         run.spec_version = next.spec_version;
     }
     next.update_status = None;

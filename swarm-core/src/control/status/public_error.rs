@@ -10,7 +10,7 @@ const WITHHELD: &str = "only the role admin can read this error, which may quote
 /// The reason of a failed pull follows the image in brackets, and can name a proxy.
 const NO_IMAGE: &str = "No such image: ";
 /// How the harmless texts begin.
-const HARMLESS: [&str; 10] = [
+const HARMLESS: [&str; 12] = [
     "task: non-zero exit (",
     "ejected: ",
     "port ",
@@ -21,6 +21,8 @@ const HARMLESS: [&str; 10] = [
     "container vanished ",
     "no command specified",
     "no suitable node",
+    "update waiting for ",
+    crate::devices::NOT_ALLOWED,
 ];
 
 /// The error up to its first part that is not known to be harmless.

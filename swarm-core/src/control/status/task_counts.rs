@@ -7,6 +7,7 @@ use alloc::collections::BTreeSet;
 use crate::{
     labels::node_wait,
     model::{Node, NodeState, Service, ServiceMode, Task, TaskState},
+    orchestrator::start_order,
     store::Store,
     time::Timestamp,
 };
@@ -52,7 +53,21 @@ pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
     if task.is_wanted() && !task.status.state.is_terminal() && is_lost(store, &task, now) {
         task.desired_state = TaskState::Shutdown;
     }
-    super::volumes::with_volumes(store, task)
+    with_start_order(store, super::volumes::with_volumes(store, task))
+}
+
+/// Docker's client shows only tasks, so those that an update is to replace say why it waits.
+fn with_start_order(store: &Store, mut task: Task) -> Task {
+    let service = store.service(&task.service);
+    let reason = service.filter(|it| it.spec_in_force().is_some());
+    if let Some(reason) = reason.and_then(start_order::reason)
+        && task.is_wanted()
+        && !task.status.state.is_terminal()
+    {
+        let parts = reason.split("; ").map(|it| alloc::format!("update {it}"));
+        super::volumes::append(&mut task.status.err, parts.collect());
+    }
+    task
 }
 
 fn is_up(node: &Node) -> bool {

@@ -5,6 +5,7 @@ pub(crate) mod etc_files;
 mod network_plugins;
 pub(crate) mod ports;
 pub(crate) mod sizes;
+pub(crate) mod start_order;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},

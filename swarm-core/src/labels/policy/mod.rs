@@ -64,6 +64,17 @@ pub fn is_set(labels: &Labels) -> bool {
     labels.keys().any(|name| is_label(name))
 }
 
+/// The enforced rules among `earlier` for whose direction `wanted` has none.
+pub(super) fn dropped_rules(earlier: &Labels, wanted: &Labels) -> Labels {
+    let is_enforced = earlier.get(MODE).is_none_or(|mode| mode != "audit");
+    let is_dropped = |base: &str| is_enforced && !wanted.keys().any(|it| it.starts_with(base));
+    let mut rules = earlier.clone();
+    rules.retain(|name, _| {
+        ([ALLOW, EGRESS].into_iter()).any(|base| name.starts_with(base) && is_dropped(base))
+    });
+    rules
+}
+
 /// The [`digest`] of each label.
 pub fn digests(labels: &Labels) -> Vec<u64> {
     labels

@@ -26,6 +26,9 @@ pub struct CronStatus {
     pub last_run: Option<CronRun>,
     /// When a run has last succeeded.
     pub last_success: Option<Timestamp>,
+    /// The run before the last one, as it was when that began. A client that has forced it may not
+    /// have seen its end.
+    pub previous_run: Option<CronRun>,
 }
 
 /// Two instants and all between them.
@@ -85,10 +88,12 @@ impl Service {
         };
         let is_forced =
             |run: &CronRun| run.scheduled_at.is_none() && run.spec_version == self.spec_version;
-        let forced = cron.last_run.filter(is_forced);
+        let last = cron.last_run.filter(is_forced);
+        let forced = last.or(cron.previous_run.filter(is_forced));
         let (state, message) = match forced.map(|run| run.state) {
             None => (UpdateState::Completed, "job scheduled"),
-            Some(RunState::Running) => return None,
+            Some(RunState::Running) if last.is_some() => return None,
+            Some(RunState::Running) => (UpdateState::Paused, "the forced run was replaced"),
             Some(RunState::Succeeded) => (UpdateState::Completed, "job complete"),
             Some(RunState::Failed) => (UpdateState::Paused, "the forced run has failed"),
             Some(RunState::TimedOut) => (UpdateState::Paused, "the forced run has timed out"),

@@ -223,6 +223,7 @@ impl Turn<'_> {
 fn begin_run(service: &mut Service, scheduled_at: Option<Timestamp>, now: Timestamp) {
     let status = service.cron.get_or_insert_default();
     let replaced = status.running();
+    status.previous_run = status.last_run;
     status.last_run = Some(CronRun {
         scheduled_at,
         started_at: now,

@@ -240,7 +240,7 @@ fn after(limit: Duration, elapsed: Duration, then: Next) -> Next {
 
 /// Whether the orchestrators leave the service's tasks on the node.
 fn keeps_tasks(service: &Service, node: &Node) -> bool {
-    let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
+    let constraints = Constraint::parse_all(&service.serving_spec().task.placement.constraints);
     node.status.state != NodeState::Down
         && node.spec.availability != Availability::Drain
         && !node.is_shutting_down()

@@ -11,7 +11,7 @@ use crate::{
         start::{AFTER, RELEASE},
     },
     model::{
-        Availability, FailureAction, FeatureLevel, FileKind, Outcome, RestartCondition,
+        Availability, FailureAction, FeatureLevel, FileKind, Labels, Outcome, RestartCondition,
         RestartPolicy, STACK_LABEL, ServiceMode, ServiceSpec, Task, TaskState, UpdateConfig,
         UpdateState,
     },
@@ -246,6 +246,46 @@ fn the_old_tasks_keep_their_ports_networks_and_secrets_while_an_update_waits() {
     let endpoint = cluster.running(&app)[0].endpoint.clone().unwrap();
     assert_eq!(endpoint.ports, [port(81, 81)]);
     assert_eq!(removable(&cluster), [true; 2]);
+}
+
+#[test]
+fn an_update_that_waits_replaces_restrictions_but_drops_none() {
+    const POLICY: (&str, &str) = ("swarm.policy.allow.admin", "10.0.0.0/8");
+    const LIST: (&str, &str) = ("swarm.traffic.allow.80", "10.0.0.0/8");
+    const NARROWER: [(&str, &str); 2] = [
+        ("swarm.policy.allow", "10.0.0.1"),
+        ("swarm.traffic.allow", "10.0.0.1"),
+    ];
+    let owned = |pairs: &[(&str, &str)]| -> Labels {
+        let pairs = pairs
+            .iter()
+            .map(|(name, value)| ((*name).into(), (*value).into()));
+        pairs.collect()
+    };
+    for (published, wanted, expected) in [
+        (81, &[][..], &[POLICY, LIST][..]),
+        (80, &NARROWER, &NARROWER),
+        (81, &NARROWER[1..], &[POLICY, LIST, NARROWER[1]]),
+    ] {
+        let (mut cluster, migrate, app) = held(|cluster, spec| {
+            spec.endpoint = Some(publish(&[port(80, 80)]));
+            spec.annotations.labels.extend(owned(&[POLICY, LIST]));
+            for node in ["n1", "n2"] {
+                cluster.edit_node(node, |node| {
+                    node.description.as_mut().unwrap().feature_level = FeatureLevel(4);
+                });
+            }
+        });
+        cluster.update(&app, |spec| {
+            *spec = member("app", "migrate:completed");
+            spec.task.container.image = "2".into();
+            spec.endpoint = Some(publish(&[port(published, published)]));
+            spec.annotations.labels.extend(owned(wanted));
+        });
+        assert_eq!(in_force_for_agents(cluster.service(&app)), owned(expected));
+        end(&mut cluster, &migrate, TaskState::Complete);
+        assert_eq!(in_force_for_agents(cluster.service(&app)), owned(wanted));
+    }
 }
 
 #[test]

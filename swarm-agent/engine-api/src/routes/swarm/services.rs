@@ -7,9 +7,10 @@ use axum::{
     response::IntoResponse as _,
 };
 use swarm_api::{
-    filters, json,
+    HttpError, filters, json,
     logs::{LogOptions, flag},
     swarm::{
+        rebalance::{DRY_RUN, RebalancePlan, RebalanceRequest},
         service::{Service, ServiceCreated, ServicePreview, ServiceUpdated},
         service_spec::ServiceSpec,
     },
@@ -105,6 +106,30 @@ pub(crate) async fn preview(State(api): State<Api>, request: Request) -> Handler
     let (spec, _) = new_spec(&api, request).await?;
     let preview = api.control.preview_service(spec).await?;
     ok(&ServicePreview::from_core(&preview))
+}
+
+pub(crate) async fn rebalance(
+    State(api): State<Api>,
+    query: Query,
+    request: Request,
+) -> HandlerResult {
+    // A misspelt dry run would move tasks.
+    if let Some(name) = query.keys().find(|name| *name != DRY_RUN) {
+        return Err(HttpError::invalid(format!("unknown parameter {name}")).into());
+    }
+    let (_, body) = json_request(request).await?;
+    let RebalanceRequest { services } =
+        serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
+    manager(&api).await?;
+    let plan = api
+        .control
+        .rebalance_services(&services, flag(&query, DRY_RUN))
+        .await?;
+    let subject = Subject {
+        object: services.join(","),
+        fields: Vec::new(),
+    };
+    Ok((Extension(subject), ok(&RebalancePlan::from(plan))?).into_response())
 }
 
 pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerResult {

@@ -205,3 +205,15 @@ fn a_label_that_an_earlier_release_stored_unchecked_leaves_an_ordinary_job() {
     roll_back(&mut cluster, &id);
     assert_eq!(cluster.table(&id), ["0 n1 complete/complete v3"]);
 }
+
+#[test]
+fn a_forced_run_shows_its_failure_although_a_scheduled_one_follows_at_once() {
+    for labels in [["timeout=15s"], ["overlap=replace"]] {
+        let (mut cluster, id) = scheduled(&labels);
+        cluster.conduct = never_ends;
+        cluster.update(&id, |spec| spec.task.force_update += 1);
+        assert_eq!(runs_in(&mut cluster, &id, 17), [10]);
+        let shown = cluster.service(&id).shown_update_status().unwrap();
+        assert_eq!(shown.state, UpdateState::Paused, "{labels:?}");
+    }
+}

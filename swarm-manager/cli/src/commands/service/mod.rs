@@ -1,6 +1,8 @@
 //! `service`: what runs in the swarm.
 
 mod create;
+mod cron;
+mod decisions;
 mod edits;
 mod exec;
 mod health;
@@ -10,6 +12,7 @@ mod ls;
 mod pretty;
 mod preview;
 mod ps;
+mod rebalance;
 pub(super) mod registry;
 mod row;
 mod scale;
@@ -75,6 +78,13 @@ pub(super) const COMMANDS: &[Command] = &[
         "[OPTIONS] SERVICE [SERVICE...]",
         Arguments::AtLeast(1),
         (super::tasks::flags, handler!(ps::run)),
+    ),
+    leaf(
+        "rebalance",
+        "Move tasks to nodes with less load, one at a time",
+        "[OPTIONS] [SERVICE...]",
+        Arguments::AtLeast(0),
+        (rebalance::flags, handler!(rebalance::run)),
     ),
     leaf(
         "rm",

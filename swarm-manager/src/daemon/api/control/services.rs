@@ -83,6 +83,25 @@ pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<
     Ok(Response::new(wire::Empty {}))
 }
 
+pub(super) async fn rebalance(
+    api: &ControlApi,
+    request: wire::RebalanceRequest,
+) -> Reply<wire::RebalancePlan> {
+    let plan = api
+        .read(|store, _| control::preview_rebalance(store, &request.services, now()))
+        .await?;
+    if !request.dry_run {
+        let mut ids = plan.requested();
+        while !ids.is_empty() {
+            let taken = api
+                .write(|store, now| control::request_rebalance(store, &ids, now))
+                .await?;
+            ids.drain(..taken);
+        }
+    }
+    Ok(Response::new(plan.to_wire()))
+}
+
 /// The task counts that `service ls` shows.
 fn counts(store: &Store, service: &Service) -> ServiceCounts {
     let counts = control::task_counts(store, service, now());

@@ -5,7 +5,6 @@ mod graph;
 #[cfg(test)]
 mod tests;
 
-use serde_json::Value;
 use swarm_api::swarm::service::Service;
 use swarm_api::traffic::matrix::{self, MAX_SINCE, Matrix};
 use swarm_core::matrix::SAMPLE_PERIOD;
@@ -97,9 +96,7 @@ fn span(seconds: u64) -> String {
 pub(super) async fn fetch(app: &App, since: u64, stack: &str) -> Result<Matrix, CliError> {
     let since = since.min(MAX_SINCE).to_string();
     let query = [(matrix::SINCE, since.as_str()), (matrix::STACK, stack)];
-    // The client's reader imitates Go's, which has no enums.
-    let reply: Value = app.client.get(matrix::PATH, &query).await?;
-    serde_json::from_value(reply).map_err(|error| CliError::json(matrix::PATH, error))
+    app.client.get(matrix::PATH, &query).await
 }
 
 /// What the matrix lacks of the last `since` seconds.
