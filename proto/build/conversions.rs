@@ -90,10 +90,11 @@ const KEPT: [(&str, &[&str]); 8] = [
             "feature_level",
         ],
     ),
+    ("JobStatus", &["is_rollback"]),
     ("PluginState", &["pool", "error"]),
     ("RootCa", &["key_pem"]),
     ("RootRotation", &["key_pem"]),
-    ("Service", &["slot_nodes", "rebalance", "start_hold"]),
+    ("Service", &["slot_nodes", "rebalance"]),
     // Managers show it in the status.
     ("Task", &["volume_warning", "rebalanced"]),
     // Agents note them.

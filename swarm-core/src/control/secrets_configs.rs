@@ -1,6 +1,6 @@
 //! Creating, relabelling and removing secrets and configs.
 
-use alloc::{format, vec, vec::Vec};
+use alloc::{collections::BTreeSet, format, vec, vec::Vec};
 
 use super::{
     Code, ControlError, check_version,
@@ -9,8 +9,8 @@ use super::{
 use crate::{
     id::{FileId, Random},
     labels::table::Kind,
-    model::{FileKind, FileSpec, Meta, StoredFile, Version},
-    store::{Object, ObjectId, Store, Transaction, check_file_unused},
+    model::{FileKind, FileSpec, Meta, StoredFile, Task, Version},
+    store::{Conflict, Object, ObjectId, Store, Transaction, check_file_unused},
     time::Timestamp,
 };
 
@@ -78,6 +78,7 @@ pub fn remove_file(
 ) -> Result<Transaction, ControlError> {
     let file = find(store, kind, id)?;
     let versions: Vec<&StoredFile> = if file.retired {
+        check_no_task_uses(store, file)?;
         vec![file]
     } else {
         store.versions_of(file).collect()
@@ -119,5 +120,27 @@ fn find<'a>(store: &'a Store, kind: FileKind, id: &FileId) -> Result<&'a StoredF
     store.file(kind, id).ok_or_else(|| {
         let text = format!("{} {id} not found", kind.name());
         ControlError::new(Code::NotFound, text)
+    })
+}
+
+/// Refuses a retired version with which tasks still run, as in a paused update. Their service could
+/// not be rolled back without it.
+fn check_no_task_uses(store: &Store, file: &StoredFile) -> Result<(), Conflict> {
+    let uses = |task: &&Task| {
+        let mut files = task.spec.container.files();
+        task.is_wanted()
+            && !task.status.state.is_terminal()
+            && files.any(|(kind, it)| kind == file.kind && it.file == file.id)
+    };
+    let services = store.tasks().filter(uses);
+    let services = services.filter_map(|task| store.service(&task.service));
+    let users: BTreeSet<_> = services.map(|it| &it.spec.annotations.name).collect();
+    if users.is_empty() {
+        return Ok(());
+    }
+    Err(Conflict::FileInUse {
+        kind: file.kind,
+        name: file.spec.annotations.name.clone(),
+        users: users.into_iter().cloned().collect(),
     })
 }

@@ -15,8 +15,8 @@ use crate::{
     id::{Random, ServiceId},
     labels::{self, node_wait, policy, traffic},
     model::{
-        FeatureLevel, JobStatus, Meta, Network, Service, ServiceSpec, UpdateState, UpdateStatus,
-        Version,
+        FeatureLevel, JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, UpdateState,
+        UpdateStatus, Version,
     },
     orchestrator::{cron, start_order},
     store::{Object, ObjectId, Store, Transaction, check_references, overlap},
@@ -44,8 +44,8 @@ pub fn create_service(
     check_schedule(&spec, now)?;
     let cron = cron::on_create(&spec, now);
     let job_status = spec.mode.is_job().then_some(JobStatus {
-        iteration: Version(0),
         last_execution: now,
+        ..JobStatus::default()
     });
     let mut service = Service {
         id: ServiceId::random(rng),
@@ -92,12 +92,14 @@ pub fn update_service(
         etc_files::service(&wanted, Some(&service.spec))?;
     }
     check_update(&service.spec, &wanted)?;
+    check_some_node_allows(store, &service.spec, &wanted)?;
     check_needs(store, &wanted, Some(id))?;
     service.spec_version = service.spec_version.saturating_add(1);
     service.previous_spec = Some(core::mem::replace(&mut service.spec, wanted));
     service.job_status = service.job_status.map(|job| JobStatus {
         iteration: Version(job.iteration.0.saturating_add(1)),
         last_execution: now,
+        is_rollback: rollback && feature_level::of(store) >= feature_level::START_ORDER,
     });
     // A job is not updated task by task: it runs again.
     let follows = rollback && service.job_status.is_none();
@@ -156,6 +158,27 @@ fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError
         ));
     }
     Ok(())
+}
+
+/// A global service loses its tasks at once on the nodes that do not allow its devices, and no
+/// update fails that could be rolled back. So a misspelt device must not end all of them.
+fn check_some_node_allows(
+    store: &Store,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+) -> Result<(), ControlError> {
+    let [old_access, access] = [old, new].map(|spec| HostAccess::of(&spec.task.container));
+    let is_offered = |it: &HostAccess| store.nodes().any(|node| it.refusal_of(node).is_none());
+    let label = access.label().filter(|_| new.mode == ServiceMode::Global);
+    match label.filter(|_| is_offered(&old_access) && !is_offered(&access)) {
+        Some(label) => Err(ControlError::new(
+            Code::FailedPrecondition,
+            format!(
+                "label {label}: no node offers what the containers ask for, so this global service would lose all its tasks"
+            ),
+        )),
+        None => Ok(()),
+    }
 }
 
 fn check_schedule(spec: &ServiceSpec, now: Timestamp) -> Result<(), ControlError> {

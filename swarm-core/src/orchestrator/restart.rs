@@ -16,19 +16,22 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{
-    Action, Context, NewTask, Plan, backoff, constraint_enforcer, cron,
+    Action, Context, NewTask, Plan, backoff, constraint_enforcer,
     slots::{Slot, SlotKey},
     update::{is_paused, is_task_dirty},
 };
 use crate::{
     id::NodeId,
     labels::node_wait,
+    limits::MAX_TASK_HISTORY,
     model::{Availability, NodeState, RestartCondition, RestartPolicy, Task, TaskState},
     volumes::{self, Hold},
 };
 
 /// How long a replacement waits at most for the old task to stop.
 const OLD_TASK_TIMEOUT: Duration = Duration::from_mins(1);
+/// How often a slot is tried again in one run of a cron job if the restart policy has no limit.
+const DEFAULT_RETRIES: u64 = 3;
 
 /// Whether a slot needs no new task: something in it is wanted, or its last task ended and is not
 /// to be replaced.
@@ -72,9 +75,20 @@ fn should_restart(slot: &Slot<'_>, task: &Task) -> bool {
         RestartCondition::OnFailure | RestartCondition::Any => {}
     }
     if slot.is_of_cron_job {
-        return cron::may_retry(slot, policy);
+        return may_retry_in_run(slot, policy);
     }
     policy.max_attempts == 0 || restarts(slot, task, policy) < policy.max_attempts
+}
+
+/// Whether a cron job's slot may have another task after a failure. Every run must end, so
+/// neither the policy's window nor an update makes it forget a failure.
+fn may_retry_in_run(slot: &Slot<'_>, policy: &RestartPolicy) -> bool {
+    let retries = match policy.max_attempts {
+        0 => DEFAULT_RETRIES,
+        given => given.min(MAX_TASK_HISTORY),
+    };
+    let failures = slot.tasks.iter().filter(|it| ended_by_itself(it));
+    u64::try_from(failures.count()).is_ok_and(|failures| failures <= retries)
 }
 
 /// Replacements made in the slot for this version of the specification, within the window if there

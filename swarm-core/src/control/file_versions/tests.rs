@@ -266,6 +266,19 @@ fn a_rotation_waits_for_the_start_order_and_keeps_the_version_in_force() {
 }
 
 #[test]
+fn a_retired_version_cannot_be_removed_while_a_paused_update_has_tasks_with_it() {
+    let mut cluster = swarm();
+    cluster.conduct = the_second_spec_fails;
+    let (one, web) = (current(&cluster), user(&mut cluster, "web", |_| {}));
+    rotate(&mut cluster, "two");
+    cluster.pass(UPDATE);
+    let refusal = remove_file(&cluster.store, SECRET, &one, cluster.now).unwrap_err();
+    assert!(refusal.message.contains("web"), "{refusal:?}");
+    roll_back(&mut cluster, &web);
+    assert_eq!(read(&cluster, &web), ["one"; 2]);
+}
+
+#[test]
 fn a_rotation_that_waits_keeps_an_unfinished_update_in_force() {
     let mut cluster = swarm();
     cluster.create(service_spec("db", 1)).unwrap();

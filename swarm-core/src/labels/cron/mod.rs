@@ -13,7 +13,7 @@ pub use schedule::{Schedule, show};
 
 use crate::{
     go_duration,
-    model::{Labels, ServiceSpec},
+    model::{Labels, ServiceMode, ServiceSpec},
     time::Timestamp,
 };
 
@@ -142,6 +142,12 @@ pub(crate) fn check(spec: &ServiceSpec, now: Timestamp) -> Result<(), InvalidCro
             SCHEDULE,
             "only a job has a schedule: use the mode replicated-job or global-job".into(),
         ),
+        Some(_) if has_no_tasks(spec.mode) => (
+            SCHEDULE,
+            format!(
+                "a job without replicas runs nothing: give it some, and pause it with {SUSPEND}"
+            ),
+        ),
         Some(settings) if settings.schedule.after(now).is_none() => {
             let years = schedule::SEARCH_YEARS;
             let problem = format!("it never fires: no time in the next {years} years matches it");
@@ -151,4 +157,17 @@ pub(crate) fn check(spec: &ServiceSpec, now: Timestamp) -> Result<(), InvalidCro
     };
     let label = label.into();
     Err(InvalidCron { label, problem })
+}
+
+const fn has_no_tasks(mode: ServiceMode) -> bool {
+    matches!(
+        mode,
+        ServiceMode::ReplicatedJob {
+            max_concurrent: 0,
+            ..
+        } | ServiceMode::ReplicatedJob {
+            total_completions: 0,
+            ..
+        }
+    )
 }

@@ -84,12 +84,12 @@ impl Service {
     /// the last update has forced.
     pub fn shown_update_status(&self) -> Option<UpdateStatus> {
         let Some(cron) = &self.cron else {
-            return self.update_status.clone();
+            return self.blocked_status().or_else(|| self.update_status.clone());
         };
         let is_forced =
             |run: &CronRun| run.scheduled_at.is_none() && run.spec_version == self.spec_version;
         let last = cron.last_run.filter(is_forced);
-        let forced = last.or(cron.previous_run.filter(is_forced));
+        let forced = last.or_else(|| cron.previous_run.filter(is_forced));
         let (state, message) = match forced.map(|run| run.state) {
             None => (UpdateState::Completed, "job scheduled"),
             Some(RunState::Running) if last.is_some() => return None,

@@ -4,8 +4,11 @@ use alloc::{format, string::String};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Service, ServiceSpec};
-use crate::{model::Annotations, time::Timestamp};
+use super::{Service, ServiceSpec, UpdateState, UpdateStatus};
+use crate::{
+    model::{Annotations, Controller, Outcome},
+    time::Timestamp,
+};
 
 /// The label with the services that a rollout waits for.
 pub const START_AFTER_LABEL: &str = "swarm.start.after";
@@ -30,6 +33,18 @@ impl Service {
     /// The specification whose ports, networks and volumes are in use now.
     pub fn serving_spec(&self) -> &ServiceSpec {
         self.spec_in_force().unwrap_or(&self.spec)
+    }
+
+    /// A wait that only a user can end, as a paused update. Docker's client would wait for ever.
+    pub(super) fn blocked_status(&self) -> Option<UpdateStatus> {
+        let hold = self.start_hold?;
+        let latest = self.latest_decision(Controller::Start)?;
+        (latest.outcome == Outcome::Failed).then(|| UpdateStatus {
+            state: UpdateState::Paused,
+            started_at: hold.since,
+            completed_at: None,
+            message: latest.message.clone(),
+        })
     }
 }
 

@@ -21,7 +21,7 @@ use core::time::Duration;
 
 pub(crate) use requests::{on_create, on_update};
 use run::Progress;
-pub(super) use run::{clear_the_way, may_retry};
+pub(super) use run::clear_the_way;
 pub(crate) use timers::CronTimers;
 
 use crate::{
@@ -233,6 +233,7 @@ fn begin_run(service: &mut Service, scheduled_at: Option<Timestamp>, now: Timest
     service.job_status = service.job_status.map(|job| JobStatus {
         iteration: Version(job.iteration.0.saturating_add(1)),
         last_execution: now,
+        is_rollback: false,
     });
     if let Some(run) = replaced {
         let message = format!("stopped {}: a new run replaces it", name(run.scheduled_at));

@@ -10,8 +10,8 @@ use crate::{
     id::TaskId,
     limits::MAX_TASK_HISTORY,
     model::{
-        Availability, CronStatus, DEFAULT_STOP_GRACE_PERIOD, Node, NodeState, RestartPolicy,
-        Service, ServiceMode, Task, TaskState,
+        Availability, CronStatus, DEFAULT_STOP_GRACE_PERIOD, Node, NodeState, Service, ServiceMode,
+        Task, TaskState,
     },
     orchestrator::{
         Context, Plan, dirty_slots, is_task_dirty,
@@ -25,8 +25,6 @@ use crate::{
 
 /// How long a run waits for a task of an earlier one, beyond that task's grace period.
 const STOP_TIMEOUT: Duration = Duration::from_mins(1);
-/// How often a slot is tried again in one run if the restart policy has no limit.
-const DEFAULT_RETRIES: u64 = 3;
 
 /// How far the run in progress has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,17 +81,6 @@ fn has_work_left(draft: &Draft<'_>, service: &Service, slots: &Slots<'_>) -> boo
     let nodes = draft.nodes().filter(is_expected);
     let mut keys = nodes.map(|node| SlotKey::Node(node.id.clone()));
     slots.by_key.is_empty() || keys.any(is_open)
-}
-
-/// Whether a slot may have another task after a failure. Every run must end, so neither the
-/// policy's window nor an update makes it forget a failure.
-pub(in crate::orchestrator) fn may_retry(slot: &Slot<'_>, policy: &RestartPolicy) -> bool {
-    let retries = match policy.max_attempts {
-        0 => DEFAULT_RETRIES,
-        given => given.min(MAX_TASK_HISTORY),
-    };
-    let failures = slot.tasks.iter().filter(|it| restart::ended_by_itself(it));
-    u64::try_from(failures.count()).is_ok_and(|failures| failures <= retries)
 }
 
 /// Stops and removes the tasks of runs that are over. Returns whether a run is in progress and may

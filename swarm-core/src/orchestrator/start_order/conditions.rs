@@ -139,10 +139,20 @@ fn check(
                 slot.live().any(|task| serves(draft, task))
             })
         }
+        // The job's earlier specification does not prepare what this rollout needs.
+        Condition::Completed if is_rolled_back(own, other) => {
+            Err(Unmet::for_good("it was rolled back"))
+        }
         Condition::Completed => {
             check_places(draft, other, &slots, has_succeeded).map_err(|it| failure(&slots, it))
         }
     }
+}
+
+/// Whether a rollback has started the job's current run during the wait.
+fn is_rolled_back(own: &Service, job: &Service) -> bool {
+    (own.start_hold.zip(job.job_status))
+        .is_some_and(|(hold, run)| run.is_rollback && hold.since <= run.last_execution)
 }
 
 /// A job without the label may be yesterday's. A long-running service takes part only if it has the

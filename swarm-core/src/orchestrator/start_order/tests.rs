@@ -249,6 +249,23 @@ fn the_old_tasks_keep_their_ports_networks_and_secrets_while_an_update_waits() {
 }
 
 #[test]
+fn the_rollback_of_a_migration_does_not_release_the_new_application() {
+    let (mut cluster, migrate, app) = held(|_, _| ());
+    roll_back(&mut cluster, &migrate).unwrap();
+    end(&mut cluster, &migrate, TaskState::Complete);
+    let expected = format!("{MIGRATING}: it was rolled back");
+    assert_eq!(reason(&cluster, &app), expected);
+    let shown = cluster.service(&app).shown_update_status().unwrap();
+    assert_eq!(
+        (shown.state, shown.message),
+        (UpdateState::Paused, expected)
+    );
+    image(&mut cluster, &migrate, "2");
+    end(&mut cluster, &migrate, TaskState::Complete);
+    assert_eq!(images(&cluster, &app), ["2"]);
+}
+
+#[test]
 fn an_update_that_waits_replaces_restrictions_but_drops_none() {
     const POLICY: (&str, &str) = ("swarm.policy.allow.admin", "10.0.0.0/8");
     const LIST: (&str, &str) = ("swarm.traffic.allow.80", "10.0.0.0/8");

@@ -97,6 +97,13 @@ fn a_global_service_skips_the_nodes_without_its_device_and_says_so() {
     let skips = "skips n1 (device not allowed)";
     assert_eq!(says(&cluster), Some((Outcome::Waiting, skips.into())));
 
+    let stored = cluster.service(&web);
+    let (version, mut misspelt) = (stored.meta.version, stored.spec.clone());
+    label(&mut misspelt, DEVICES, "/dev/fuze");
+    let refusal =
+        control::update_service(&cluster.store, &web, version, misspelt, false, cluster.now);
+    assert!(refusal.unwrap_err().message.contains("lose all its tasks"));
+
     // The task stays without its device, but gets no replacement until that is back.
     offer(&mut cluster, "n2", &[FUSE], &[FUSE]);
     assert_eq!(says(&cluster).unwrap().0, Outcome::Failed);
@@ -119,7 +126,7 @@ fn an_exclusive_device_passes_on_only_when_its_task_has_ended() {
     let mut cluster = Cluster::new(&["n1"]);
     let gpus = GenericResource::parse_all(&[alloc::format!("GPU={GPU}")]).unwrap();
     describe(&mut cluster, "n1", |it| {
-        it.generic_resources.clone_from(&gpus)
+        it.generic_resources.clone_from(&gpus);
     });
     offer(&mut cluster, "n1", &[], &[GPU]);
     let mut spec = service_spec("web", 1);

@@ -81,7 +81,7 @@ fn the_new_task_takes_over_if_the_old_one_ends_or_its_node_is_drained() {
             assert_eq!(
                 (nodes(cluster, web).as_str(), cluster.tasks_made),
                 ("n1 n2", 3)
-            )
+            );
         },
     );
     after_each_stage(
@@ -90,7 +90,7 @@ fn the_new_task_takes_over_if_the_old_one_ends_or_its_node_is_drained() {
             assert_eq!(
                 (nodes(cluster, web).as_str(), cluster.tasks_made),
                 ("n2 n2", 4)
-            )
+            );
         },
     );
 }
@@ -142,7 +142,7 @@ fn a_new_task_that_fails_in_any_stage_leaves_the_old_one() {
 #[test]
 fn a_new_task_without_room_does_not_take_the_slot_of_one_that_has_ended() {
     let (mut cluster, web) = crowded(2, |it| {
-        it.task.resources.reservations.memory_bytes = 1 << 30
+        it.task.resources.reservations.memory_bytes = 1 << 30;
     });
     let ids = core::slice::from_ref(&web);
     cluster.commit(
@@ -153,7 +153,7 @@ fn a_new_task_without_room_does_not_take_the_slot_of_one_that_has_ended() {
     let begin = cluster.propose().unwrap();
     cluster.commit(begin);
     cluster.edit_node("n2", |it| {
-        it.description.as_mut().unwrap().resources.memory_bytes = 0
+        it.description.as_mut().unwrap().resources.memory_bytes = 0;
     });
     assert_eq!(cluster.table(&web)[2], "2 n2 pending/running v1");
     let old = cluster.running(&web)[1].id.clone();

@@ -199,17 +199,13 @@ fn mount(spec: &mut ServiceSpec, kind: MountKind) {
     });
 }
 
-#[test]
-fn the_plan_says_why_a_service_stays_and_the_label_warns_of_it() {
-    type Change = fn(&mut ServiceSpec);
-    let cases: [(Change, &str); 8] = [
+type Change = fn(&mut ServiceSpec);
+
+/// What keeps a service's tasks on their nodes, and the reason that users get.
+fn obstacles() -> [(Change, &'static str); 8] {
+    [
         (
-            |it| {
-                it.task
-                    .container
-                    .labels
-                    .extend([(DEVICES.into(), "/dev/sdb".into())])
-            },
+            |it| it.task.container.labels = [(DEVICES.into(), "/dev/sdb".into())].into(),
             "its tasks have access to devices of their nodes",
         ),
         (|it| it.mode = ServiceMode::Global, "it is a global service"),
@@ -255,8 +251,12 @@ fn the_plan_says_why_a_service_stays_and_the_label_warns_of_it() {
             |it| (it.task.node_network, it.endpoint) = (Some(NodeNetwork::Host), None),
             "its tasks use the host's network",
         ),
-    ];
-    for (change, reason) in cases {
+    ]
+}
+
+#[test]
+fn the_plan_says_why_a_service_stays_and_the_label_warns_of_it() {
+    for (change, reason) in obstacles() {
         let (cluster, web) = crowded(2, |spec| {
             label(spec, LABEL, "auto");
             change(spec);

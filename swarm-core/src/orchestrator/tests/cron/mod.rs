@@ -217,3 +217,15 @@ fn a_forced_run_shows_its_failure_although_a_scheduled_one_follows_at_once() {
         assert_eq!(shown.state, UpdateState::Paused, "{labels:?}");
     }
 }
+
+#[test]
+fn a_job_without_replicas_is_refused_because_its_runs_would_succeed() {
+    let mode = ServiceMode::ReplicatedJob {
+        max_concurrent: 0,
+        total_completions: 0,
+    };
+    let refusal = Cluster::new(&["n1"])
+        .create(cron_job(mode, &[]))
+        .unwrap_err();
+    assert!(refusal.message.contains("runs nothing"), "{refusal:?}");
+}
