@@ -195,7 +195,10 @@ impl Reducer {
                 let name = service.spec.name.clone();
                 return Err(ProgressError::ForcedRun { name, message });
             }
-            "paused" => return Err(ProgressError::UpdatePaused(message)),
+            "paused" => {
+                self.on_start_order(service, lines)?;
+                return Err(ProgressError::UpdatePaused(message));
+            }
             "rollback_started" => {
                 if !self.rollback && !message.is_empty() {
                     lines.push(Line::new("rollback", message));

@@ -92,6 +92,16 @@ fn an_application_starts_after_its_migration_and_serves_while_the_next_one_fails
     let reason = format!("{MIGRATING}: it has failed with exit code 3");
     let expected = format!("the rollout of st_app is blocked: {reason}");
     assert!(format!("{failed:#}").contains(&expected), "{failed:#}");
+    let again = [
+        "service",
+        "update",
+        "--quiet",
+        "--env-add=AGAIN=1",
+        "st_app",
+    ];
+    let failed = format!("{:#}", swarm.manager().docker(&again).unwrap_err());
+    let expected = format!("service update paused: {reason}");
+    assert!(failed.contains(&expected), "{failed}");
     until_shown(&swarm, "Running", &format!("update {reason}"));
     assert_eq!(until_running(&swarm, "1", 0), second);
 

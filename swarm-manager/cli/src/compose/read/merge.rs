@@ -59,6 +59,7 @@ fn merge_items(base: &mut Vec<Node>, over: &[Node], name: &str) {
     let identity = |item: &Node| match (name, item.map()) {
         ("volumes", Some(_)) => item.field("target"),
         ("secrets" | "configs", Some(_)) => item.field("source") + "\0" + &item.field("target"),
+        ("devices", _) => device_target(item),
         _ => item.to_json().to_string(),
     };
     let mut known: IndexMap<_, _> = base.iter().map(identity).zip(0..).collect();
@@ -67,6 +68,25 @@ fn merge_items(base: &mut Vec<Node>, over: &[Node], name: &str) {
             Some(at) => base[at] = item.clone(),
             None => base.push(item.clone()),
         }
+    }
+}
+
+/// The path of a device in the container, which is its source unless another is given.
+fn device_target(item: &Node) -> String {
+    let (source, target) = match item.text() {
+        Some(short) => {
+            let mut parts = short.split(':').map(str::to_owned);
+            (
+                parts.next().unwrap_or_default(),
+                parts.next().unwrap_or_default(),
+            )
+        }
+        None => (item.field("source"), item.field("target")),
+    };
+    if target.starts_with('/') {
+        target
+    } else {
+        source
     }
 }
 

@@ -120,3 +120,17 @@ fn what_cannot_be_translated_is_refused_by_name() {
     let text = planned(&(file("") + "x-swarm-translate: [links]\n")).unwrap_err();
     assert!(text.contains("x-swarm-translate.0"), "{text}");
 }
+
+#[test]
+fn a_later_file_replaces_the_device_with_the_same_target() {
+    let base = file("devices: ['/dev/fuse:/dev/a', '/dev/b:r', /dev/c]");
+    let over =
+        "services: {app: {devices: ['/dev/kmsg:/dev/a', {source: /dev/b, permissions: rw}]}}";
+    let mut document = load(2, &[("a.yml", &base), ("b.yml", over)]).unwrap();
+    document.select();
+    document.translate(&["devices"]).unwrap();
+    assert_eq!(
+        document.printed()["services"]["app"]["labels"]["swarm.container.devices"],
+        "/dev/kmsg:/dev/a,/dev/b:/dev/b:rw,/dev/c"
+    );
+}
