@@ -77,7 +77,7 @@ const VARIANTS: [&str; 7] = [
 const TUPLES: [&str; 3] = ["EndpointKey", "TaskStatuses", "Programmed"];
 
 /// Fields of core types that are never sent. The receiver sets them to their default.
-const KEPT: [(&str, &[&str]); 8] = [
+const KEPT: [(&str, &[&str]); 9] = [
     // Managers compare requests with it, and read it from their own store.
     ("Meta", &["older_spec"]),
     (
