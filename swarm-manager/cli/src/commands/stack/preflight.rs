@@ -202,11 +202,12 @@ fn probe(spec: &ServiceSpec, swarm: &Existing, holders: &Holders<'_>) -> Service
     "stack-deploy-dry-run".clone_into(&mut probe.name);
     let is_job = spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some();
     probe.mode = ServiceMode::default();
-    // Only a job may have a schedule.
+    // Only a job with replicas may have a schedule.
     if is_job && spec.labels.contains_key(cron::SCHEDULE) {
+        let completions = (spec.mode.replicated_job.as_ref()).and_then(|job| job.total_completions);
         probe.mode.replicated_job = Some(ReplicatedJob {
             max_concurrent: Some(1),
-            total_completions: Some(0),
+            total_completions: Some(completions.map_or(1, |count| count.min(1))),
         });
     } else {
         probe.mode.replicated = Some(Replicated { replicas: Some(0) });
