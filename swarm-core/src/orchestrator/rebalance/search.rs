@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How long a request waits for an update or a task, and how long its last failure is shown.
-const PATIENCE: Duration = Duration::from_hours(1);
+const MAX_WAIT: Duration = Duration::from_hours(1);
 const MAX_PAUSE_FACTOR: u32 = 60;
 /// How often a target is checked again whose refusal passes without a change of the store.
 const RECHECK: Duration = Duration::from_mins(1);
@@ -115,7 +115,7 @@ impl Rebalancer {
             if is_wanted {
                 self.pause(count)
             } else {
-                PATIENCE
+                MAX_WAIT
             }
         };
         if let Some(end) = failed.and_then(|it| now.end_of_pause(it.at, pause(it.count))) {
@@ -180,7 +180,7 @@ impl Rebalancer {
             (Finding::Pause(rest), _) => return Some(rest),
             (Finding::Wait(_, rest), None) => return rest,
             (Finding::Wait(reason, rest), Some(at)) => {
-                let left = PATIENCE.saturating_sub(self.waiting.note(id, at, uptime));
+                let left = MAX_WAIT.saturating_sub(self.waiting.note(id, at, uptime));
                 if !left.is_zero() {
                     let text = format!("waiting to rebalance: {reason}");
                     draft.decide(id, Decision::waiting(Controller::Rebalance, "wait", text));
