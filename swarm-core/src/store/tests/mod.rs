@@ -1,5 +1,7 @@
 //! Tests of the reducer: transactions, versions, unique names, recent changes and snapshots.
 
+mod references;
+
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 
 use super::{Change, Event, Kind, Object, ObjectId, Store, StoreError, Transaction, size_of};
@@ -238,15 +240,15 @@ fn imports(source: &str) -> BTreeSet<String> {
 #[test]
 fn the_store_imports_only_data_types() {
     let files = [
-        include_str!("mod.rs"),
-        include_str!("change.rs"),
-        include_str!("draft.rs"),
-        include_str!("file_versions.rs"),
-        include_str!("index.rs"),
-        include_str!("references.rs"),
-        include_str!("size.rs"),
-        include_str!("start_cycles.rs"),
-        include_str!("table.rs"),
+        include_str!("../mod.rs"),
+        include_str!("../change.rs"),
+        include_str!("../draft.rs"),
+        include_str!("../file_versions.rs"),
+        include_str!("../index.rs"),
+        include_str!("../references.rs"),
+        include_str!("../size.rs"),
+        include_str!("../start_cycles.rs"),
+        include_str!("../table.rs"),
     ];
     let all: BTreeSet<String> = files.into_iter().flat_map(imports).collect();
     assert_eq!(Vec::from_iter(&all), ["id", "model", "time"]);
