@@ -20,10 +20,7 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_core::{
-    agent_call::{
-        AgentRequest, CallFailure, Connection, DropReport, ImportReply, ImportRequest, Reply,
-        ReplyItem, ServiceTraffic, Verification,
-    },
+    agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
     control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
@@ -33,7 +30,7 @@ use swarm_core::{
     },
 };
 
-use super::world::{MANAGER, MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls};
+use super::world::{MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls};
 
 pub(crate) struct FakeControl(pub(crate) Arc<World>);
 
@@ -563,46 +560,7 @@ impl ControlPlane for FakeControl {
         Box::pin(stream::iter([ImportReply::Progress(7), failed]))
     }
 
-    /// The manager's node has 300,000 connections and returns one. The worker's agent fails.
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
-        let (items, failure) = match request.clone() {
-            AgentRequest::Flows { service, limit } => {
-                let row = Connection {
-                    service,
-                    ..Connection::default()
-                };
-                let omitted = ReplyItem::Omitted(300_000 - limit);
-                (
-                    vec![ReplyItem::Connection(row), omitted],
-                    CallFailure::Timeout,
-                )
-            }
-            AgentRequest::Traffic => (
-                vec![ReplyItem::Traffic(ServiceTraffic::default())],
-                CallFailure::NotConnected,
-            ),
-            AgentRequest::Usage => (Vec::new(), CallFailure::Timeout),
-            AgentRequest::Drops => (
-                vec![ReplyItem::Drops(DropReport::default())],
-                CallFailure::Unsupported,
-            ),
-            AgentRequest::Verify => (
-                vec![ReplyItem::Verification(Verification::default())],
-                CallFailure::Error("no assignments".to_owned()),
-            ),
-            AgentRequest::Matrix(query) => (crate::matrix::reply(&query), CallFailure::Unsupported),
-            AgentRequest::Policy
-            | AgentRequest::Volumes { .. }
-            | AgentRequest::FindImage { .. } => return Ok(Vec::new()),
-            AgentRequest::Exec(_)
-            | AgentRequest::ReadVolume(_)
-            | AgentRequest::Probe(_)
-            | AgentRequest::Plugin(_)
-            | AgentRequest::Import(_)
-            | AgentRequest::ReadBlob { .. } => {
-                return Err(CallFailure::Unsupported);
-            }
-        };
-        (node.as_str() == MANAGER).then_some(items).ok_or(failure)
+        super::fake_agents::reply(node, request)
     }
 }

@@ -2,6 +2,7 @@
 //! the host.
 
 pub(crate) mod client;
+mod fake_agents;
 pub(crate) mod fake_builder;
 pub(crate) mod fake_control;
 pub(crate) mod fake_host;
