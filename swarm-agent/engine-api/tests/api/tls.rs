@@ -5,6 +5,7 @@ use hyper::Method;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use swarm_agent_engine_api::Role;
+use swarm_core::model::StartHold;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -116,6 +117,16 @@ async fn the_role_release_gets_no_privileges_by_an_update_or_a_rollback() {
     assert_eq!(engine.post(&path("").await, web(1)).await.status, 200);
     let text = refusal(&web(1), "&rollback=previous").await;
     assert!(text.contains(frozen), "{text}");
+
+    // While that update waits for its start order, new replicas are still privileged.
+    for service in engine.world.lock().services.values_mut() {
+        service.start_hold = Some(StartHold {
+            in_force: Some(service.spec_version - 1),
+            since: now(),
+        });
+    }
+    let text = refusal(&web(2), "").await;
+    assert!(text.contains("a service that is privileged"), "{text}");
 }
 
 #[tokio::test]
