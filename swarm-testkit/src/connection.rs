@@ -7,6 +7,8 @@ use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use nix::errno::Errno;
+use nix::libc;
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, setsockopt, socket, sockopt,
 };
@@ -57,6 +59,40 @@ pub fn connect_as(source: SocketAddrV4, to: SocketAddrV4) -> Result<TcpStream> {
     connect(socket.as_raw_fd(), &SockaddrIn::from(to))
         .with_context(|| format!("{source} to {to}"))?;
     Ok(TcpStream::from(socket))
+}
+
+/// The sequence number and the acknowledgement of an idle socket's next segment.
+pub fn next_numbers(stream: &TcpStream) -> Result<(u32, u32)> {
+    // linux/tcp.h
+    const RECEIVE_QUEUE: i32 = 1;
+    const SEND_QUEUE: i32 = 2;
+    const ON: i32 = 1;
+    const OFF_WITHOUT_PROBE: i32 = -1;
+    let number_of = |queue| {
+        set_tcp_option(stream, libc::TCP_REPAIR_QUEUE, queue)?;
+        tcp_option(stream, libc::TCP_QUEUE_SEQ)
+    };
+    set_tcp_option(stream, libc::TCP_REPAIR, ON)?;
+    let numbers = (number_of(SEND_QUEUE)?, number_of(RECEIVE_QUEUE)?);
+    set_tcp_option(stream, libc::TCP_REPAIR, OFF_WITHOUT_PROBE)?;
+    Ok(numbers)
+}
+
+fn set_tcp_option(stream: &TcpStream, name: i32, value: i32) -> nix::Result<()> {
+    let (fd, value) = (stream.as_raw_fd(), (&raw const value).cast());
+    #[expect(unsafe_code, reason = "nix does not know these options")]
+    // SAFETY: the value has four bytes, and outlives the call.
+    let code = unsafe { libc::setsockopt(fd, libc::IPPROTO_TCP, name, value, 4) };
+    Errno::result(code).map(drop)
+}
+
+fn tcp_option(stream: &TcpStream, name: i32) -> nix::Result<u32> {
+    let (mut value, mut length) = (0_u32, 4);
+    let (fd, place) = (stream.as_raw_fd(), (&raw mut value).cast());
+    #[expect(unsafe_code, reason = "nix does not know these options")]
+    // SAFETY: the place has four bytes, and outlives the call.
+    let code = unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, name, place, &raw mut length) };
+    Errno::result(code).map(|_| value)
 }
 
 /// Both ends of a connection.

@@ -2,7 +2,7 @@
 //! numbers.
 
 use crate::hdr::tcp;
-use crate::maps::{FLOW_DSR, FLOW_REPLIED, FlowValue};
+use crate::maps::{FLOW_CONTINUED, FLOW_DSR, FLOW_REPLIED, FlowValue};
 
 /// Whether the sequence number of a FIN or RST is plausible: only the two peers know these numbers.
 /// `expected` is the number that the other peer has acknowledged.
@@ -36,6 +36,27 @@ pub const fn continues(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> boo
         flags & tcp::ACK == 0 || is_in_window(acked, flow.acked)
     } else {
         is_in_window(seq, flow.acked)
+    }
+}
+
+/// Whether a client's segment is of the connection that its flow was made for, so that no other node
+/// need be asked.
+///
+/// One stray or spoofed segment makes a flow, and the window has one in 1,000 of all numbers. So
+/// until the client has continued after a reply, its number must be the last one or the next.
+#[inline(always)]
+pub const fn is_of_flow(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> bool {
+    let continued = if flow.is_forwarded() {
+        FLOW_CONTINUED
+    } else {
+        FLOW_REPLIED
+    };
+    if flow.state & continued != 0 {
+        continues(flow, flags, seq, acked)
+    } else if flow.state & FLOW_DSR == 0 {
+        flags & tcp::ACK == 0 || acked.wrapping_sub(flow.acked) <= 1
+    } else {
+        seq.wrapping_sub(flow.acked) <= 1
     }
 }
 

@@ -2,7 +2,10 @@ use super::tcp_state::{after_forward, after_reply, confirms, initial, is_closed,
 use super::tcp_window::{self, is_syn_unaccepted, is_valid_first_reply};
 use super::timeout::{Expiry, is_port_reusable, is_stale};
 use crate::hdr::{ipproto, tcp};
-use crate::maps::{FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST, FlowValue};
+use crate::maps::{
+    FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST, FlowValue,
+    INGRESS_RETURN_VNI, INGRESS_VNI,
+};
 
 #[test]
 fn only_a_bare_syn_reopens_a_closing_flow() {
@@ -126,6 +129,36 @@ fn only_sequence_numbers_in_the_window_are_accepted() {
     ] {
         let found = tcp_window::is_in_window(seq, expected);
         assert_eq!(found, is_in_window, "{seq} {expected}");
+    }
+}
+
+#[test]
+fn a_flow_has_a_window_only_after_its_client_has_continued() {
+    let (local, forwarded) = (INGRESS_VNI, INGRESS_RETURN_VNI);
+    for (vni, state, has_window) in [
+        (local, 0, false),
+        (local, FLOW_REPLIED, true),
+        (forwarded, FLOW_REPLIED, false),
+        (forwarded, FLOW_CONTINUED, true),
+        (forwarded, FLOW_DSR, false),
+        (forwarded, FLOW_DSR | FLOW_CONTINUED, true),
+    ] {
+        let flow = FlowValue {
+            vni,
+            state,
+            acked: u32::MAX,
+            ..FlowValue::default()
+        };
+        let found = [u32::MAX, 0, 1, u32::MAX - 1, 1 << 31].map(|number| {
+            let other = 1 << 30;
+            if state & FLOW_DSR == 0 {
+                tcp_window::is_of_flow(&flow, tcp::ACK, other, number)
+            } else {
+                tcp_window::is_of_flow(&flow, tcp::ACK, number, other)
+            }
+        });
+        let expected = [true, true, has_window, has_window, false];
+        assert_eq!(found, expected, "{vni} {state}");
     }
 }
 

@@ -80,7 +80,8 @@ pub const FLOW_RST: u8 = 4;
 pub const FLOW_REPLIED: u8 = 8;
 /// [`FlowValue::state`]: the replies do not pass this node.
 pub const FLOW_DSR: u8 = 16;
-/// [`FlowValue::state`] of a forwarded flow: the client has sent a packet after a reply.
+/// [`FlowValue::state`] of a forwarded flow: the client has sent a packet after a reply, or the
+/// backend node has answered a probe for its connection.
 pub const FLOW_CONTINUED: u8 = 32;
 
 /// `host_flows` key: what a socket of the node itself is really connected to.

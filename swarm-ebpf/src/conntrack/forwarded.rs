@@ -25,7 +25,7 @@ pub fn create(parsed: &Parsed) {
     scratch.note_first_segment(parsed);
     collision::remove_previous::<Port>(scratch);
     let flow = &mut scratch.this.value;
-    flow.state = tcp_state::initial(parsed.tcp_flags) | flow.state & FLOW_DSR;
+    flow.state |= tcp_state::initial(parsed.tcp_flags);
     flow.seen_s = now_s();
     scratch.this.pack_forwarded(parsed.seq);
     unconfirmed::insert::<Port>(&scratch.this);

@@ -18,7 +18,9 @@ use swarm_common::maps::{
 use swarm_common::verdict::{Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
-use swarm_tests_bpf::world::{CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS};
+use swarm_tests_bpf::world::{
+    self, CLIENT, FAR_INGRESS, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS,
+};
 
 /// The inner destination's MAC address in a frame between nodes.
 const INNER_MAC: Range<usize> = 50..56;
@@ -113,6 +115,30 @@ fn a_connection_that_got_no_entry_is_probed_for_at_the_nodes_own_address_too() {
         let segment = ip(CLIENT, NODE_A, Body::Tcp(port, PUBLISHED, ACK));
         let searched = (Program::UnderlayIngress, Verdict::PublishedSearch);
         assert_eq!(bench.run(&segment.sent()).verdicts, [searched]);
+    }
+}
+
+/// The address has moved here, and a stray segment has come before the next one of a connection.
+#[test]
+fn a_flow_from_the_middle_of_a_connection_has_a_window_only_if_a_node_has_that_connection() {
+    const MOVED: [u8; 4] = [192, 0, 2, 99];
+    let mut bench = with_backend_node();
+    world::add_address(&mut bench.fixture, MOVED, 1).unwrap();
+    let found = MeshProbe::Found(Addr::v4(FAR_INGRESS).to_be32());
+    // With so many ports the hash names the tasks of both nodes.
+    for port in 6000..6010 {
+        let first = ip(CLIENT, MOVED, Body::Tcp(port, PUBLISHED, ACK));
+        let next = Ip {
+            acked: first.acked + 1_000,
+            ..first
+        };
+        for (result, verdict) in [
+            (MeshProbe::NotFound(1), Verdict::PublishedSearch),
+            (found, Verdict::PublishedForward),
+        ] {
+            bench.run(&probe(&first, result));
+            assert_eq!(bench.run(&next.sent()).verdicts[0].1, verdict, "{port}");
+        }
     }
 }
 

@@ -38,6 +38,8 @@ pub struct Ip {
     pub payload: usize,
     /// Sequence number of TCP.
     pub seq: u32,
+    /// Acknowledgement number of TCP.
+    pub acked: u32,
 }
 
 /// TCP flags.
@@ -59,6 +61,7 @@ pub fn ip(src: [u8; 4], dst: [u8; 4], body: Body) -> Ip {
         fragment: 0x4000,
         payload: 6,
         seq: 1,
+        acked: 2,
     }
 }
 
@@ -129,7 +132,8 @@ impl Ip {
         let sum_at = match self.body {
             Body::Tcp(_, _, flags) => {
                 bytes.extend_from_slice(&self.seq.to_be_bytes());
-                bytes.extend_from_slice(&[0, 0, 0, 2, 0x50, flags, 1, 0, 0, 0, 0, 0]);
+                bytes.extend_from_slice(&self.acked.to_be_bytes());
+                bytes.extend_from_slice(&[0x50, flags, 1, 0, 0, 0, 0, 0]);
                 16
             }
             Body::Udp(..) => {

@@ -221,23 +221,29 @@ fn create_flow(
         prepare_local_flow(packet, parsed, endpoint, published)?;
         conntrack::create::<Port>(packet, scratch, parsed)?;
     } else {
-        create_remote_flow(parsed, published, endpoint);
+        create_remote_flow(parsed, published, endpoint, 0);
     }
     Ok(endpoint)
 }
 
 /// Creates a flow with the key in the scratch memory to a task of another node, unless new flows
-/// exceed their rate limit.
+/// exceed their rate limit. `state`: what is known of it besides this packet.
 #[global]
-pub fn create_remote_flow(parsed: &Parsed, published: &PublishedValue, task: &EndpointValue) {
+pub fn create_remote_flow(
+    parsed: &Parsed,
+    published: &PublishedValue,
+    task: &EndpointValue,
+    state: u8,
+) {
     let Ok(scratch) = conntrack::scratch() else {
         return;
     };
     scratch.begin(INGRESS_RETURN_VNI);
     scratch.this.value.node = task.node;
     scratch.this.value.mac = task.mac;
+    scratch.this.value.state = state;
     if published.flags & DSR != 0 {
-        scratch.this.value.state = FLOW_DSR;
+        scratch.this.value.state |= FLOW_DSR;
     }
     if parsed.fragment || rate_limit::admits_remote_flow() {
         return forwarded::create(parsed);
@@ -263,7 +269,7 @@ pub fn after_refusal(packet: Packet, parsed: &mut Parsed, next: &mut Tunnel) -> 
         (next.node, next.mac) = (Addr::NONE, task.mac);
         return None;
     }
-    create_remote_flow(parsed, port, task);
+    create_remote_flow(parsed, port, task, 0);
     // Without DSR: it is no longer known through which interface the client has come.
     let sent = encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, &task.node, &task.mac);
     Some(sent.map(|()| Verdict::SynResent))

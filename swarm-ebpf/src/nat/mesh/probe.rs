@@ -13,7 +13,8 @@ use swarm_common::conntrack::tcp_window;
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::mac::MeshProbe;
 use swarm_common::maps::{
-    BackendNodeKey, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI, PublishedValue,
+    BackendNodeKey, FLOW_CONTINUED, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI,
+    PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -63,7 +64,7 @@ pub(super) fn find(scratch: &mut Scratch, parsed: &Parsed) -> bool {
 /// Whether the flow that was found is the packet's.
 #[inline(always)]
 fn is_certain(scratch: &Scratch, parsed: &Parsed) -> bool {
-    tcp_window::continues(
+    tcp_window::is_of_flow(
         &scratch.this.value,
         parsed.tcp_flags,
         parsed.seq,
@@ -94,7 +95,7 @@ pub fn start(packet: Packet, parsed: &Parsed, port: &PublishedValue) -> Option<O
 #[global(advance_probe)]
 pub fn advance(packet: Packet, parsed: &Parsed, next: &mut Tunnel) -> Result<(), DropReason> {
     let port = maps::published_port(parsed.tuple.proto, parsed.tuple.dport_be);
-    let (task, port) = match (MeshProbe::read(next.mac), port) {
+    let (task, port, state) = match (MeshProbe::read(next.mac), port) {
         (Some(MeshProbe::Request(position)), _) => {
             next.mac = own_task(parsed)
                 .map_or(MeshProbe::NotFound(position), MeshProbe::Found)
@@ -110,16 +111,16 @@ pub fn advance(packet: Packet, parsed: &Parsed, next: &mut Tunnel) -> Result<(),
                 (next.node, next.mac) = (task.node, task.mac);
                 return Ok(());
             }
-            (lb::select_published(parsed, port)?, port)
+            (lb::select_published(parsed, port)?, port, 0)
         }
         (Some(MeshProbe::Found(task_be)), Some(port)) => {
             let task = maps::endpoint(INGRESS_VNI, &Addr::from_be32(task_be));
-            (task.ok_or(DropReason::NoBackend)?, port)
+            (task.ok_or(DropReason::NoBackend)?, port, FLOW_CONTINUED)
         }
         _ => return Err(DropReason::NotPublished),
     };
     (next.node, next.mac) = (task.node, task.mac);
-    finish(packet, parsed, port, task)
+    finish(packet, parsed, port, task, state)
 }
 
 #[inline(always)]
@@ -158,13 +159,14 @@ fn known_task(parsed: &Parsed) -> Result<Option<&'static Endpoint>, DropReason> 
     Ok(backend_of(&scratch.this.value))
 }
 
-/// Ends the probe, and creates the flow if the task is on another node.
+/// Ends the probe, and creates the flow with this state if the task is on another node.
 #[inline(always)]
 fn finish(
     packet: Packet,
     parsed: &Parsed,
     port: &PublishedValue,
     task: &Endpoint,
+    state: u8,
 ) -> Result<(), DropReason> {
     policy::check_probe_result(packet, parsed)?;
     if task.is_local() {
@@ -175,7 +177,7 @@ fn finish(
         .tuple
         .write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
     (scratch.was_found, scratch.may_move) = (true, false);
-    ingress_node::create_remote_flow(parsed, port, task);
+    ingress_node::create_remote_flow(parsed, port, task, state);
     Ok(())
 }
 

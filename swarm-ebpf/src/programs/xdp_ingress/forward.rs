@@ -150,7 +150,7 @@ fn opens_flow(frame: Frame, parsed: &Parsed, port: &PublishedValue) -> bool {
     let Ok(task) = task_of_hash(frame, parsed, port) else {
         return false;
     };
-    mesh::create_remote_flow(parsed, port, task);
+    mesh::create_remote_flow(parsed, port, task, 0);
     true
 }
 

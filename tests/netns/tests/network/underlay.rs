@@ -10,8 +10,9 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
+use swarm_common::conntrack::tcp_window::is_in_window;
 use swarm_testkit::{
-    connection::{at, connect_from, listen},
+    connection::{at, connect_from, listen, next_numbers},
     lab::{Host, Lab, Plan},
     netns::{Netns, shorten_frames},
     traffic::{Endpoint, bulk, seen_source},
@@ -19,7 +20,7 @@ use swarm_testkit::{
 };
 use swarm_tests_bpf::raw::send_frame;
 use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Page, Swarm, Task, page};
-use swarm_tests_packets::packet::{self, ACK, Body, FIN, RST, SYN};
+use swarm_tests_packets::packet::{self, ACK, Body, FIN, Ip, RST, SYN};
 
 use crate::refusal;
 
@@ -271,6 +272,9 @@ fn a_moving_address_takes_connections_along_that_began_when_the_service_had_othe
 /// Each host prefers its own tasks, so the flow of one connection is wrong for another.
 #[test]
 fn neither_old_flows_nor_forged_ones_capture_the_connections_of_a_moving_address() {
+    const FAR: u32 = 1 << 31;
+    /// A flow whose number is so far behind a connection's has that one in its window.
+    const NEAR: u32 = 1 << 20;
     let swarm = Swarm::up(2).unwrap();
     let publish = format!("--publish={ECHO}:81");
     let flags = ["--detach", &publish, "--label=swarm.traffic.prefer=local"];
@@ -285,6 +289,7 @@ fn neither_old_flows_nor_forged_ones_capture_the_connections_of_a_moving_address
         go(closed_on.unwrap_or(1));
         earlier.write_all(b"x").unwrap();
         earlier.peek(&mut [0]).unwrap();
+        let (_, old) = next_numbers(&earlier).unwrap();
         // With unread data it is reset, and its port is free. Without a route the peer does not
         // learn of that.
         let (kind, device) = closed_on.map_or(("blackhole", ""), |_| ("unicast", " dev eth0"));
@@ -296,20 +301,38 @@ fn neither_old_flows_nor_forged_ones_capture_the_connections_of_a_moving_address
         ip(&client, &format!("route del {a}.{b}.{c}.100"));
         go(2);
         let later = open(port);
+        leave_window(&later, old);
         go(1);
         exchange(&later).unwrap();
     }
-    for (port, flags) in (5003..).zip([SYN, SYN | ACK, ACK, FIN | ACK, RST | ACK]) {
-        let forged = packet::ip([a, b, c, d], moving, Body::Tcp(port, ECHO, flags)).bytes();
+    // A SYN+ACK may be for the host's own stack, whose flows have a window from the start.
+    let flags = [SYN, SYN | ACK, ACK, FIN | ACK, RST | ACK];
+    for (port, flags) in (5003..).zip(flags) {
         go(1);
         let victim = open(port);
+        let (seq, acked) = next_numbers(&victim).unwrap();
+        let forged = Ip {
+            seq: seq.wrapping_sub(FAR),
+            acked: acked.wrapping_sub(if flags == SYN | ACK { FAR } else { NEAR }),
+            ..packet::ip([a, b, c, d], moving, Body::Tcp(port, ECHO, flags))
+        };
         for host in [1, 2] {
-            let frame = packet::ethernet(go(host), [2; 6], 0x0800, &forged);
+            let frame = packet::ethernet(go(host), [2; 6], 0x0800, &forged.bytes());
             send_frame(&client, "eth0", &frame).unwrap();
         }
         exchange(&victim)
             .with_context(|| format!("flags {flags}"))
             .unwrap();
+    }
+}
+
+/// One connection in 1,000 begins in the window of an earlier one, and no node can tell the two
+/// apart. Exchanges data until it has left that window.
+fn leave_window(mut stream: &TcpStream, old: u32) {
+    let mut data = [0; 1 << 14];
+    while is_in_window(next_numbers(stream).unwrap().1, old) {
+        stream.write_all(&data).unwrap();
+        stream.read_exact(&mut data).unwrap();
     }
 }
 
