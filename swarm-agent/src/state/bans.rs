@@ -56,3 +56,45 @@ impl StateDir {
         remove(&directory, |path| fs::remove_dir_all(path))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{io, path::Path};
+
+    use swarm_core::{model::Ban, time::Timestamp};
+    use swarm_samples::{copy_release, releases_and_present};
+
+    use super::*;
+
+    #[test]
+    fn the_bans_of_every_release_keep_their_ranges_and_ends() {
+        let lists = [
+            (BanScope::Host, 3, "203.0.113.0/24", Ban::FOREVER),
+            (BanScope::Swarm, 5, "2001:db8::/48", Timestamp(7)),
+        ];
+        let lists = lists.map(|(scope, number, range, until)| {
+            let range = range.parse().unwrap();
+            let shard = BanShard {
+                number,
+                bans: vec![Ban { range, until }],
+                ..BanShard::default()
+            };
+            (scope, shard)
+        });
+        let write = |directory: &Path| {
+            let state = StateDir::at(directory);
+            let mut lists = lists.iter();
+            let saved = lists.try_for_each(|(scope, shard)| state.save_bans(*scope, shard));
+            saved.map_err(io::Error::other)
+        };
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("bans", present.path(), write).unwrap() {
+            let copy = tempfile::tempdir().unwrap();
+            copy_release(&release, copy.path()).unwrap();
+            for (scope, shard) in &lists {
+                let read = StateDir::at(copy.path()).bans(*scope).unwrap();
+                assert_eq!(read, BanList::from([(shard.number, shard.clone())]));
+            }
+        }
+    }
+}

@@ -297,6 +297,7 @@ fn rename(from: &Path, to: &Path) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use swarm_executor_base::Timestamp;
+    use swarm_samples::{distinct_samples, lost_from, releases_and_present};
 
     use super::*;
 
@@ -314,6 +315,36 @@ mod tests {
     fn ensure(disk: &VolumeDisk, name: &str) -> Result<Volume, Error> {
         let none = BTreeMap::new();
         disk.0.ensure(name, &none, &none, Timestamp(1), |_| Ok(()))
+    }
+
+    #[test]
+    fn the_homes_of_every_release_keep_their_stamps_moves_and_removals() {
+        let write_files = |directory: &Path| {
+            let (store, disk) = (VolumeStore::open(directory)?, VolumeDisk::new(directory));
+            let stamp: Stamp = distinct_samples().unwrap().remove(0);
+            let incoming: Incoming = distinct_samples().unwrap().remove(0);
+            let data = ensure(&disk, "home")?.mountpoint;
+            let staged = disk.staging("arriving", &incoming, &BTreeMap::new())?;
+            // Git keeps no empty directory.
+            write(&data.join("file"), &1)?;
+            write(&staged.join("file"), &2)?;
+            disk.apply("home", &NodeStep::Write(stamp.clone()))?;
+            store.note_removal("removed", Some(&stamp))
+        };
+        let write_files = |directory: &Path| write_files(directory).map_err(io::Error::other);
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("homes", present.path(), write_files).unwrap() {
+            let (disk, files) = (VolumeDisk::new(&release), release.join("volumes"));
+            let stamp = disk.read("home").unwrap().copy.unwrap().stamp;
+            let incoming = disk.read("arriving").unwrap().incoming;
+            let removed = disk.read("removed").unwrap().removed;
+            let lost = [
+                lost_from(&files.join("home/home.json"), &stamp),
+                lost_from(&files.join(".incoming/arriving/incoming.json"), &incoming),
+                lost_from(&files.join(".removed/removed"), &removed),
+            ];
+            assert_eq!(lost.map(Result::unwrap), [None, None, None]);
+        }
     }
 
     #[test]

@@ -9,8 +9,8 @@ use swarm_core::{
     feature_level::CURRENT,
     id::ServiceId,
     model::{
-        Cluster, FileReference, Network, NetworkAttachmentConfig, Node, Role, Service, StoredFile,
-        Task, TaskProgress, Version,
+        Cluster, FileReference, Network, NetworkAttachmentConfig, Node, Role, START_AFTER_LABEL,
+        Service, StoredFile, Task, TaskProgress, Version,
     },
     store::{Change, Object, ObjectId, Transaction},
     time::Timestamp,
@@ -84,6 +84,8 @@ fn steps() -> Vec<Step> {
     steps.extend(networks());
     steps.extend(services());
     steps.extend(files());
+    steps.extend(file_versions());
+    steps.extend(start_order());
     steps.extend(managers());
     steps
 }
@@ -171,7 +173,12 @@ fn services() -> Vec<Step> {
 
 /// Rules about the names of secrets and configs, and about those in use.
 fn files() -> Vec<Step> {
-    let mut taken = one::<StoredFile>();
+    // The samples are retired, and so have no name that could be taken.
+    let current = StoredFile {
+        retired: false,
+        ..one()
+    };
+    let mut taken = current.clone();
     taken.id = id("taken");
     let mut user = attached("reader", "app");
     user.spec.task.container.secrets = vec![FileReference {
@@ -180,10 +187,55 @@ fn files() -> Vec<Step> {
     }];
     let used = ObjectId::File(taken.kind, one::<StoredFile>().id);
     vec![
+        (vec![put(Object::File(current))], false),
         (vec![put(Object::File(taken))], true),
         (vec![put(Object::Service(Box::new(user)))], true),
         (vec![remove(used)], true),
     ]
+}
+
+/// Rules about versions: one transaction retires a secret, gives its name to the successor, and
+/// refers a service to that one.
+fn file_versions() -> Vec<Step> {
+    let version = |name: &str, retired| {
+        let mut file = StoredFile {
+            id: id(name),
+            retired,
+            ..StoredFile::default()
+        };
+        file.spec.annotations.name = String::from("password");
+        file.spec.data = name.as_bytes().to_vec().into();
+        put(Object::File(file))
+    };
+    let reader = |file: &str| {
+        let mut service = plain("login");
+        service.spec.task.container.secrets = vec![FileReference {
+            file: id(file),
+            name: String::from("password"),
+            ..FileReference::default()
+        }];
+        put(Object::Service(Box::new(service)))
+    };
+    vec![
+        (vec![version("old", false)], false),
+        (vec![reader("old")], false),
+        (vec![version("new", false)], true),
+        (
+            vec![version("old", true), version("new", false), reader("new")],
+            false,
+        ),
+    ]
+}
+
+/// The rule that services do not wait for each other in a cycle.
+fn start_order() -> Vec<Step> {
+    let waiting = |name: &str, after: &str| {
+        let mut service = plain(name);
+        let label = (START_AFTER_LABEL.into(), format!("{after}:healthy"));
+        service.spec.annotations.labels.extend([label]);
+        vec![put(Object::Service(Box::new(service)))]
+    };
+    vec![(waiting("web", "db"), false), (waiting("db", "web"), true)]
 }
 
 /// The rule that the last manager cannot be demoted.
@@ -249,5 +301,15 @@ fn attached(name: &str, network: &str) -> Service {
         network: id(network),
         ..NetworkAttachmentConfig::default()
     }];
+    service
+}
+
+/// A service that refers to nothing.
+fn plain(name: &str) -> Service {
+    let mut service = Service {
+        id: id(name),
+        ..Service::default()
+    };
+    service.spec.annotations.name = String::from(name);
     service
 }

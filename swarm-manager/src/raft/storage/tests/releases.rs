@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use swarm_core::{autolock::KeyRing, ca::RemovedNodes};
-use swarm_samples::{demands, releases};
+use swarm_samples::{demands, releases, releases_and_present};
 
 use super::{
     corruption::copy,
@@ -29,6 +29,24 @@ fn the_state_directory_of_every_release_is_read_correctly() {
         assert_eq!(fixture::observe(&db).unwrap(), expected, "{place}");
         let member: Option<ThisMember> = db.meta(key::MEMBER).unwrap();
         assert_eq!(member, Some(fixture::this_member()), "{place}");
+    }
+}
+
+/// The newest entries of a running manager are only in its journal.
+#[test]
+fn the_journal_of_every_release_keeps_its_entries() {
+    let entries: Vec<_> = (2..6).map(fixture::entry).collect();
+    let write = |dir: &Path| {
+        let db = fixture::open_with_journal(dir);
+        db.append(&[fixture::entry(0), fixture::entry(1)])?;
+        db.append(&entries).map(drop)
+    };
+    let present = tempfile::tempdir().unwrap();
+    for release in releases_and_present("journal", present.path(), write).unwrap() {
+        let dir = copy(&release);
+        let db = StateDb::open(dir.path()).unwrap();
+        let read = db.entries(2, u64::MAX).unwrap();
+        assert_eq!(read, entries, "{}", release.display());
     }
 }
 
