@@ -32,7 +32,7 @@ spec:
         - operator: Exists
       containers:
         - name: agent
-          image: localhost/swarm-agent:0.4.0
+          image: localhost/swarm-agent:0.5.0
           imagePullPolicy: IfNotPresent
           securityContext:
             privileged: true

@@ -28,12 +28,12 @@ use crate::{
 };
 
 /// The first release of each level, beginning with level 1. The last one is this release.
-const RELEASES: [&str; 4] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const RELEASES: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 
 /// The level of the first release, which reports none.
 pub const FIRST: FeatureLevel = FeatureLevel(1);
 /// The highest level that this release reads.
-pub const CURRENT: FeatureLevel = FeatureLevel(4);
+pub const CURRENT: FeatureLevel = FeatureLevel(5);
 const _: () = assert!(
     CURRENT.0 as usize == RELEASES.len(),
     "one row for each level"
@@ -428,7 +428,7 @@ mod tests {
         assert_eq!(check_join(&world.store, from_wire(CURRENT.0 + 1)), Ok(()));
         let refused = check_join(&world.store, from_wire(0)).unwrap_err().message;
         assert!(
-            refused.contains("Install version 0.4.0 on this host"),
+            refused.contains("Install version 0.5.0 on this host"),
             "{refused}"
         );
     }

@@ -27,6 +27,7 @@ const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
     include_str!("../../../../releases/0.1.0/raft/specs.json"),
     include_str!("../../../../releases/0.2.0/raft/specs.json"),
     include_str!("../../../../releases/0.3.0/raft/specs.json"),
+    include_str!("../../../../releases/0.4.0/raft/specs.json"),
 ];
 
 /// Refuses a transaction that some member may not be able to read completely.
