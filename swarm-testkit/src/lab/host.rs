@@ -3,7 +3,7 @@
 
 use std::{
     ffi::OsStr,
-    fs::{self, File, OpenOptions},
+    fs::{self, OpenOptions},
     io::{Read as _, Write as _},
     net::Ipv4Addr,
     os::unix::net::UnixStream,
@@ -403,13 +403,6 @@ impl Host {
         let text = fs::read_to_string(self.log()).unwrap_or_default();
         let lines: Vec<_> = text.lines().collect();
         lines[lines.len().saturating_sub(40)..].join("\n")
-    }
-
-    /// Copies the agent's log to a place that outlives the lab.
-    pub fn save_log(&self, to: &Path) -> anyhow::Result<()> {
-        let mut log = File::open(self.log())?;
-        std::io::copy(&mut log, &mut File::create(to)?)?;
-        Ok(())
     }
 }
 

@@ -15,6 +15,7 @@ mod builder;
 mod claim;
 mod containerd;
 mod dockerd;
+mod evidence;
 mod faults;
 mod host;
 mod image;
@@ -70,6 +71,12 @@ impl Plan {
         Self::with_binaries(hosts, "SWARM_PREVIOUS_AGENT", "SWARM_PREVIOUS_MANAGER")
     }
 
+    /// The same with those of 0.3.0, which `SWARM_OLDEST_AGENT` and `SWARM_OLDEST_MANAGER` name: a
+    /// node that lacks the features of 0.4.0. Only the release tier has them.
+    pub fn of_oldest_peer(hosts: usize) -> anyhow::Result<Self> {
+        Self::with_binaries(hosts, "SWARM_OLDEST_AGENT", "SWARM_OLDEST_MANAGER")
+    }
+
     fn with_binaries(hosts: usize, agent: &str, manager: &str) -> anyhow::Result<Self> {
         let binary = |variable: &str| {
             std::env::var_os(variable)
@@ -104,6 +111,7 @@ impl Lab {
     pub fn start(plan: &Plan) -> anyhow::Result<Self> {
         remove_stale()?;
         let claim = Claim::new()?;
+        evidence::request(&claim.slot, plan)?;
         let network = network::build(&claim.slot, plan)?;
         let registry = Registry::start(&claim.slot, network.registry, network.registry_ip)?;
         let containerd = Containerd::start(&claim.slot)?;

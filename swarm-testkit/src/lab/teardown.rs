@@ -21,7 +21,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::claim::Slot;
+use super::{claim::Slot, evidence::Evidence};
 use crate::{
     netns::{DIRECTORY as NAMESPACES, run},
     processes::{self, Row},
@@ -48,8 +48,15 @@ const PROGRAMS: &[&str] = &[
 /// Deadline for killed processes to disappear.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+#[expect(clippy::print_stderr, reason = "lost logs must not stop the teardown")]
 pub(super) fn remove(slot: &Slot) -> anyhow::Result<()> {
+    let evidence = Evidence::of(slot);
+    let counters = evidence.as_ref().map_or(Ok(()), Evidence::save_counters);
     stop(slot, &slot.directory)?;
+    let logs = evidence.as_ref().map_or(Ok(()), Evidence::save_logs);
+    if let Err(error) = counters.and(logs) {
+        eprintln!("cannot save the logs of {}*: {error}", slot.prefix());
+    }
     delete_namespaces(&slot.prefix())?;
     remove_cgroups(&slot.prefix())?;
     if slot.directory.exists() {

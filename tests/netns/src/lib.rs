@@ -30,6 +30,13 @@ pub const CONVERGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The port that [`Swarm::create_web`] publishes.
 pub const PUBLISHED: u16 = 8080;
 
+/// With this period a silent node is down after 30 s, not 2.5 s, so a busy machine loses none.
+const LONG_HEARTBEAT: &str = "--dispatcher-heartbeat=1m";
+
+/// Later updates inherit it, and return without watching their tasks for five seconds. A flag of
+/// the test's own comes later, and wins.
+const SHORT_MONITOR: &str = "--update-monitor=100ms";
+
 /// A lab whose hosts are one swarm; host 1 is the manager.
 #[derive(Debug)]
 pub struct Swarm {
@@ -70,20 +77,30 @@ impl Swarm {
         Self::with_managers(lab, 1)
     }
 
-    /// Makes the hosts of a lab one swarm, the first ones managers.
-    pub fn with_managers(mut lab: Lab, managers: usize) -> anyhow::Result<Self> {
+    /// Makes the hosts of a lab one swarm with a long heartbeat, the first ones managers.
+    pub fn with_managers(lab: Lab, managers: usize) -> anyhow::Result<Self> {
+        Self::form(lab, managers, &[LONG_HEARTBEAT])
+    }
+
+    /// [`Self::up_with`] with the default heartbeat, for tests of node failure.
+    pub fn up_with_defaults(hosts: usize, managers: usize) -> anyhow::Result<Self> {
+        Self::with_defaults(Lab::start(&Plan::from_environment(hosts)?)?, managers)
+    }
+
+    /// [`Self::with_managers`] with the default heartbeat, for tests of node failure and benchmarks.
+    pub fn with_defaults(lab: Lab, managers: usize) -> anyhow::Result<Self> {
+        Self::form(lab, managers, &[])
+    }
+
+    fn form(mut lab: Lab, managers: usize, flags: &[&str]) -> anyhow::Result<Self> {
         let hosts = lab.hosts().len();
         for host in lab.hosts_mut() {
             host.spawn_agent()?;
         }
         let swarm = Self { lab };
         let manager = swarm.manager();
-        manager.swarm(&[
-            "swarm",
-            "init",
-            "--advertise-addr",
-            &manager.ip().to_string(),
-        ])?;
+        let own = manager.ip().to_string();
+        manager.swarm(&[&["swarm", "init", "--advertise-addr", &own], flags].concat())?;
         let (first, rest) = swarm.lab.hosts()[1..].split_at(managers - 1);
         let addr = swarm.manager_address();
         let token = swarm.token("manager")?;
@@ -153,6 +170,7 @@ impl Swarm {
             name,
             "--replicas",
             &count,
+            SHORT_MONITOR,
         ];
         words.extend(flags);
         words.push(&image);
@@ -171,7 +189,7 @@ impl Swarm {
         } else {
             self.lab.web_image()
         };
-        self.run(&format!("service create --detach --name={name} --constraint=node.hostname==host{host} {words} {image}"))?;
+        self.run(&format!("service create --detach --name={name} --constraint=node.hostname==host{host} {SHORT_MONITOR} {words} {image}"))?;
         Ok(self.until_started(name, 1, &before, words)?.remove(0))
     }
 

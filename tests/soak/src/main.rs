@@ -71,7 +71,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         agent: options.agent.clone(),
         manager: options.manager.clone(),
     })?;
-    let mut swarm = Swarm::on(lab)?;
+    let mut swarm = Swarm::with_defaults(lab, 1)?;
     soak(&mut swarm, &options)?;
     Ok(std::process::ExitCode::SUCCESS)
 }

@@ -79,7 +79,7 @@ const COMPARED_AT_ONCE: [[&str; 3]; 3] = [
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
     let plan = overlay::plan(Underlay::Switch, agent, manager);
-    let swarm = Swarm::on(Lab::start(&plan)?)?;
+    let swarm = Swarm::with_defaults(Lab::start(&plan)?, 1)?;
     let mut all = ours(&swarm)?;
     let [here, elsewhere] = peers::translated(&swarm.lab)?;
     all.push(Measured::new("nftables, here", here));

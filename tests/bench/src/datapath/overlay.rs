@@ -146,7 +146,7 @@ fn on_one_host(
 
 /// A swarm of two hosts on one veth pair.
 pub(super) fn two_hosts(agent: PathBuf, manager: PathBuf) -> anyhow::Result<Swarm> {
-    Swarm::on(Lab::start(&plan(Underlay::Cable, agent, manager))?)
+    Swarm::with_defaults(Lab::start(&plan(Underlay::Cable, agent, manager))?, 1)
 }
 
 /// Two hosts with these binaries.

@@ -42,7 +42,7 @@ fn until_printed(process: &Background, text: &str) {
 
 #[test]
 fn a_service_has_its_variables_ports_and_networks_and_its_log_names_a_lost_node() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let variables = swarm.lab.directory().join("web.env");
     fs::write(&variables, "# of the server\nPORT=81\n").unwrap();
     let flags = [

@@ -167,7 +167,7 @@ fn a_joining_manager_advertises_the_address_it_names() {
 /// As after a new DHCP lease.
 #[test]
 fn a_worker_is_reached_at_the_address_that_its_host_has_got() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     let [near, far] = [1, 2].map(|host| {
         let task = tasks.iter().find(|task| task.host == host);

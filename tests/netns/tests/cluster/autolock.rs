@@ -70,7 +70,7 @@ fn assert_not_leaked(swarm: &Swarm, key: &str) {
 
 #[test]
 fn a_locked_manager_waits_for_dockers_unlock_while_tasks_and_packets_go_on() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
     let host = swarm.manager();

@@ -86,7 +86,7 @@ fn inventory(host: &Host) -> Vec<String> {
 
 /// Host 1 manages, host 2 works, and both have a task with a secret. Host 3 is in no swarm.
 fn swarm_and_spare_host() -> (Swarm, Vec<Task>) {
-    let swarm = Swarm::up(3).unwrap();
+    let swarm = Swarm::up_with_defaults(3, 1).unwrap();
     let manager = swarm.manager();
     run(swarm.lab.host(3), "swarm leave");
     run(manager, "node rm --force host3");
@@ -196,7 +196,7 @@ fn a_backup_is_restored_on_another_machine_and_the_worker_keeps_its_task() {
 
 #[test]
 fn a_worker_returns_by_itself_to_a_swarm_that_is_restored_at_the_same_address() {
-    let swarm = Swarm::up(2).unwrap();
+    let swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     let manager = swarm.manager();
     let file = swarm.lab.directory().join("backup").display().to_string();
@@ -261,7 +261,7 @@ fn assert_data_path(swarm: &Swarm, address: Ipv4Addr) {
 
 #[test]
 fn a_manager_that_cannot_start_at_its_old_address_forces_a_new_cluster_at_another() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     // The second time, the manager's stored listen address is gone as well.
     for addresses in [[101].as_slice(), &[102, 103]] {
@@ -281,7 +281,7 @@ fn a_manager_that_cannot_start_at_its_old_address_forces_a_new_cluster_at_anothe
 
 #[test]
 fn a_running_manager_forces_a_new_cluster_at_another_address() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     // A manager that an agent starts for an existing node has the address on its command line.
     kill_first_manager(&mut swarm);

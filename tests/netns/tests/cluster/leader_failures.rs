@@ -18,7 +18,7 @@ pub(crate) const MANAGERS: [usize; 3] = [1, 2, 3];
 
 #[test]
 fn requests_and_writes_survive_every_fault_of_the_leader() {
-    let mut swarm = Swarm::up_with(5, 3).unwrap();
+    let mut swarm = Swarm::up_with_defaults(5, 3).unwrap();
     serve_from_workers(&swarm);
     let asking = RequestLoop::start(&swarm, 5);
     frozen_leader(&swarm);

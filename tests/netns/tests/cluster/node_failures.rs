@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// while. One of these followers is cut off.
 #[test]
 fn no_node_is_marked_down_for_a_lost_follower_or_a_broken_route_to_the_leader() {
-    let swarm = Swarm::up_with(HOSTS, 3).unwrap();
+    let swarm = Swarm::up_with_defaults(HOSTS, 3).unwrap();
     let flags = ["--constraint", "node.role==worker"];
     let tasks = swarm.create("web", 4, &flags).unwrap();
     let leads = leader(&swarm, None);
@@ -54,7 +54,7 @@ fn no_node_is_marked_down_for_a_lost_follower_or_a_broken_route_to_the_leader() 
 
 #[test]
 fn the_tasks_of_the_lost_leaders_host_run_elsewhere_within_seconds() {
-    let swarm = Swarm::up_with(HOSTS, 3).unwrap();
+    let swarm = Swarm::up_with_defaults(HOSTS, 3).unwrap();
     let before = swarm.create("web", HOSTS, &[]).unwrap();
     // A silent host is now down after 7.5 s. The grace of a restarting agent outlasts the deadline.
     swarm
@@ -84,7 +84,7 @@ fn the_tasks_of_the_lost_leaders_host_run_elsewhere_within_seconds() {
 /// instead of being silent.
 #[test]
 fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() {
-    let mut swarm = Swarm::up_with(3, 3).unwrap();
+    let mut swarm = Swarm::up_with_defaults(3, 3).unwrap();
     let tasks = swarm.create("web", 3, &[]).unwrap();
     let killed = leader(&swarm, None);
     let asked = other_than(killed);
@@ -114,7 +114,7 @@ fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() 
 /// host 3 shows.
 #[test]
 fn an_agent_that_starts_slowly_keeps_its_tasks() {
-    let mut swarm = Swarm::up(3).unwrap();
+    let mut swarm = Swarm::up_with_defaults(3, 1).unwrap();
     let place = format!("--constraint=node.hostname=={}", swarm.lab.host(2).name());
     let tasks = swarm.create("web", 1, &[&place]).unwrap();
     let [manager, slow, killed] = swarm.lab.hosts_mut() else {
@@ -149,7 +149,7 @@ fn an_agent_that_starts_slowly_keeps_its_tasks() {
 
 #[test]
 fn after_a_power_cut_of_all_hosts_the_service_responds_again() {
-    let mut swarm = Swarm::up_with(HOSTS, 3).unwrap();
+    let mut swarm = Swarm::up_with_defaults(HOSTS, 3).unwrap();
     let before = swarm.create_web(HOSTS).unwrap();
     swarm.lab.cut_power().unwrap();
     assert_eq!(swarm.tasks().unwrap(), []);

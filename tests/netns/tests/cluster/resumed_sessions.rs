@@ -36,7 +36,7 @@ fn until(what: &str, is_so: impl Fn() -> bool) {
 
 #[test]
 fn an_election_resumes_every_session_and_only_a_restarted_agent_gets_a_snapshot() {
-    let mut swarm = Swarm::up_with(WORKER, 3).unwrap();
+    let mut swarm = Swarm::up_with_defaults(WORKER, 3).unwrap();
     let file = swarm.lab.directory().join("key");
     fs::write(&file, "correct-horse").unwrap();
     let create = format!("secret create key {}", file.display());

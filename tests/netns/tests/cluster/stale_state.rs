@@ -46,7 +46,7 @@ fn kill_manager(host: &Host) -> i32 {
 
 #[test]
 fn the_last_manager_forces_a_new_cluster_with_its_state() {
-    let mut swarm = Swarm::up_with(2, 2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 2).unwrap();
     let tasks = swarm
         .create("web", 2, &["--constraint", "node.hostname==host1"])
         .unwrap();

@@ -88,7 +88,7 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
         Plan::of_previous_release(MANAGERS + 1).unwrap(),
         Plan::from_environment(MANAGERS + 1).unwrap(),
     );
-    let mut swarm = Swarm::with_managers(Lab::start(&old).unwrap(), MANAGERS).unwrap();
+    let mut swarm = Swarm::with_defaults(Lab::start(&old).unwrap(), MANAGERS).unwrap();
     let tasks = swarm.create_web(MANAGERS + 1).unwrap();
     swarm.until_served().unwrap();
 
@@ -214,7 +214,7 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
 #[test]
 fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
     let old = Plan::of_previous_release(2).unwrap();
-    let mut swarm = Swarm::on(Lab::start(&old).unwrap()).unwrap();
+    let mut swarm = Swarm::with_defaults(Lab::start(&old).unwrap(), 1).unwrap();
     let (tasks, loads) = put_under_load(&swarm);
     let echo = UdpEcho::start(&tasks[1].on_app().unwrap(), 0).unwrap();
     let (stop, stopped) = mpsc::channel();

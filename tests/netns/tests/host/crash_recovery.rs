@@ -20,7 +20,7 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, page};
 
 #[test]
 fn a_killed_task_is_replaced_and_the_service_responds_again() {
-    let swarm = Swarm::up(2).unwrap();
+    let swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
     let killed = &tasks[0];
@@ -56,7 +56,7 @@ fn a_killed_task_is_replaced_and_the_service_responds_again() {
 /// closes no connection.
 #[test]
 fn clients_that_wait_for_a_lost_host_are_reset() {
-    let swarm = Swarm::up(2).unwrap();
+    let swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let network = ["network", "create", "--driver", "overlay", "app"];
     swarm.manager().swarm(&network).unwrap();
     let publish = format!("{PUBLISHED}:80");
@@ -91,7 +91,7 @@ fn clients_that_wait_for_a_lost_host_are_reset() {
 
 #[test]
 fn killing_agents_under_a_running_ping_loses_no_packet_and_no_task() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
     let (one, two) = (tasks[0].on_app().unwrap(), tasks[1].on_app().unwrap());
@@ -118,7 +118,7 @@ fn killing_agents_under_a_running_ping_loses_no_packet_and_no_task() {
 /// As `systemctl restart` does. Only a node that leaves the swarm says goodbye.
 #[test]
 fn an_agent_that_is_terminated_leaves_its_tasks_and_their_connections_alone() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let network = ["network", "create", "--driver", "overlay", "app"];
     swarm.manager().swarm(&network).unwrap();
     let publish = format!("{PUBLISHED}:80");
@@ -148,7 +148,7 @@ fn an_agent_that_is_terminated_leaves_its_tasks_and_their_connections_alone() {
 
 #[test]
 fn names_resolve_while_no_agent_runs_and_follow_the_next_one() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     let task = tasks.iter().find(|task| task.host == 2).unwrap();
     let known = |name: &str, count: usize| {
@@ -191,7 +191,7 @@ fn names_resolve_while_no_agent_runs_and_follow_the_next_one() {
 
 #[test]
 fn a_transfer_completes_while_the_agents_are_killed() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
     let (from, to) = (tasks[0].netns(), tasks[1].on_app().unwrap());
@@ -222,7 +222,7 @@ fn kill_and_restart_agents(swarm: &mut Swarm) {
 
 #[test]
 fn a_killed_manager_restarts_with_its_whole_state() {
-    let swarm = Swarm::up(2).unwrap();
+    let swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
     let before = swarm
@@ -259,7 +259,7 @@ fn a_killed_manager_restarts_with_its_whole_state() {
 /// Its tasks and their packets go on until a manager has sent its assignments again.
 #[test]
 fn an_agent_that_cannot_read_its_assignments_asks_for_them() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
     swarm.lab.host_mut(1).kill_agent().unwrap();
@@ -295,7 +295,7 @@ fn an_agent_that_cannot_read_its_assignments_asks_for_them() {
 
 #[test]
 fn a_worker_keeps_serving_without_any_manager() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
     swarm.lab.host_mut(1).kill_agent().unwrap();
@@ -322,7 +322,7 @@ fn a_worker_keeps_serving_without_any_manager() {
 
 #[test]
 fn without_managers_a_task_that_dies_is_taken_out_of_service_on_all_nodes() {
-    let mut swarm = Swarm::up(3).unwrap();
+    let mut swarm = Swarm::up_with_defaults(3, 1).unwrap();
     let tasks = swarm.create_web(3).unwrap();
     swarm.until_served().unwrap();
     let (asking, dying) = (&tasks[1], &tasks[2]);

@@ -14,7 +14,7 @@ const RECORDER: &str = "for s in TERM QUIT; do trap \"sleep 1; echo $s > /out/$N
 
 /// A replica of the server and a recorder of signals on each host.
 fn serve(hosts: usize, managers: usize) -> Swarm {
-    let swarm = Swarm::up_with(hosts, managers).unwrap();
+    let swarm = Swarm::up_with_defaults(hosts, managers).unwrap();
     let server = Path::new(env!("CARGO_BIN_EXE_swarm-test-server"));
     push_server(&swarm.lab, server).unwrap();
     let create = |words: &[&str]| {

@@ -252,7 +252,7 @@ fn an_older_node_is_named_and_enforces_the_bans_after_its_upgrade() {
     let plan = Plan::from_environment(2).unwrap();
     let mut lab = Lab::start(&plan).unwrap();
     lab.host_mut(2)
-        .install(&Plan::of_previous_release(2).unwrap());
+        .install(&Plan::of_oldest_peer(2).unwrap());
     let mut swarm = Swarm::on(lab).unwrap();
     swarm.create_web(1).unwrap();
     let (manager, client) = (swarm.manager(), swarm.lab.client_ip());

@@ -49,7 +49,7 @@ fn world() -> Result<World> {
     }
     lab.host_mut(1)
         .add_option(&format!("--metrics-addr={METRICS}"));
-    let swarm = Swarm::on(lab)?;
+    let swarm = Swarm::with_defaults(lab, 1)?;
     let server = Path::new(env!("CARGO_BIN_EXE_swarm-test-server"));
     push_server(&swarm.lab, server)?;
     swarm.run("network create --driver overlay --ipv6 app")?;

@@ -75,7 +75,7 @@ fn until_allocated(ledger: &Mutex<Ledger>, expected: &[&str]) {
 
 #[test]
 fn a_hanging_ipam_plugin_blocks_only_its_tasks_and_an_election_leaks_no_address() {
-    let swarm = Swarm::up_with(3, 3).unwrap();
+    let swarm = Swarm::up_with_defaults(3, 3).unwrap();
     let ledger = Arc::new(Mutex::new(Ledger::default()));
     let _mocks = MANAGERS.map(|host| {
         let (socket, ledger) = (swarm.lab.host(host).plugin_dir(), Arc::clone(&ledger));

@@ -108,7 +108,7 @@ fn a_task_is_not_stopped_before_a_lost_syn_is_repeated() {
 
 #[test]
 fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
-    let mut swarm = Swarm::up(2).unwrap();
+    let mut swarm = Swarm::up_with_defaults(2, 1).unwrap();
     swarm
         .manager()
         .swarm(&["network", "create", "--driver=overlay", "app"])

@@ -338,7 +338,7 @@ fn leave_window(mut stream: &TcpStream, old: u32) {
 
 #[test]
 fn a_task_reaches_its_silent_client_after_the_host_with_the_address_was_lost() {
-    let swarm = Swarm::up(3).unwrap();
+    let swarm = Swarm::up_with_defaults(3, 1).unwrap();
     let publish = format!("--publish={ECHO}:81");
     let place = format!("--constraint=node.hostname=={}", swarm.lab.host(3).name());
     let tasks = swarm

@@ -1,4 +1,4 @@
-//! Reports in a swarm with hosts of the previous release.
+//! Reports in a swarm with hosts of 0.3.0.
 
 use std::net::TcpStream;
 
@@ -11,10 +11,10 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use super::{json_rows, web};
 
-/// Host 1 leads, and `old` has the previous release.
+/// Host 1 leads, and `old` has 0.3.0.
 fn swarm(managers: usize, old: usize) -> Swarm {
     let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
-    let previous = Plan::of_previous_release(2).unwrap();
+    let previous = Plan::of_oldest_peer(2).unwrap();
     lab.host_mut(old).install(&previous);
     Swarm::with_managers(lab, managers).unwrap()
 }

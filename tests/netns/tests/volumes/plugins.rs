@@ -234,10 +234,10 @@ fn a_plugin_that_hangs_blocks_no_stop_no_listing_and_no_other_container() {
 }
 
 #[test]
-fn a_leader_of_the_previous_release_gets_no_service_with_a_volume_plugin() {
+fn a_leader_of_an_older_release_gets_no_service_with_a_volume_plugin() {
     let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
     lab.host_mut(1)
-        .install(&Plan::of_previous_release(2).unwrap());
+        .install(&Plan::of_oldest_peer(2).unwrap());
     let swarm = Swarm::with_managers(lab, 2).unwrap();
     let image = swarm.lab.web_image();
     let line = format!("service create -d {MOUNT},volume-driver=mock {image}");

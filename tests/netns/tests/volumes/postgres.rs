@@ -124,7 +124,7 @@ fn deploy(swarm: &Swarm) {
 
 /// A swarm with the database on its last host.
 fn shop(hosts: usize, managers: usize) -> (Swarm, Writer) {
-    let swarm = Swarm::up_with(hosts, managers).unwrap();
+    let swarm = Swarm::up_with_defaults(hosts, managers).unwrap();
     walkthrough::push_postgres(&swarm.lab).unwrap();
     run(swarm.lab.host(hosts), &format!("volume create {VOLUME}")).unwrap();
     let data = volumes_dir(&swarm, hosts).join(VOLUME).join("_data");

@@ -93,7 +93,7 @@ pub(crate) fn measure(
     rounds: u32,
 ) -> Result<Vec<Row>> {
     let plan = overlay::plan(Underlay::Switch, agent, manager);
-    let swarm = Swarm::on(Lab::start(&plan)?)?;
+    let swarm = Swarm::with_defaults(Lab::start(&plan)?, 1)?;
     let [client, server] = our_tasks(&swarm)?;
     let _ours = tools::serve(&server.netns(), swarm.lab.directory())?;
     let lab = Lab::start(&plan)?;

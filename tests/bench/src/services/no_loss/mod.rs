@@ -30,7 +30,7 @@ pub(crate) fn measure(
         agent,
         manager,
     };
-    let mut swarm = Swarm::with_managers(Lab::start(plan)?, HOSTS)?;
+    let mut swarm = Swarm::with_defaults(Lab::start(plan)?, HOSTS)?;
     push_server(&swarm.lab, &server_binary()?)?;
     swarm.run("network create --driver overlay app")?;
     let near = swarm.start("client1", 1, "--network=app")?;

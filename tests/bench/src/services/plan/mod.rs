@@ -61,7 +61,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     for host in lab.hosts_mut() {
         host.add_option("--datapath-verify-period=300"); // the default, which the lab shortens
     }
-    let mut swarm = Swarm::on(lab)?;
+    let mut swarm = Swarm::with_defaults(lab, 1)?;
     swarm.run(&format!("network create -d overlay --subnet={SUBNET} app"))?;
     let mut nodes = Vec::new();
     for (host, services) in SIZES {

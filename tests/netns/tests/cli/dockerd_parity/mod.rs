@@ -120,7 +120,7 @@ fn facts(output: &str) -> BTreeSet<String> {
 
 #[test]
 fn events_and_inspections_are_those_of_dockerd() {
-    let swarm = Swarm::up(1).unwrap();
+    let swarm = Swarm::up_with_defaults(1, 1).unwrap();
     let (image, docker) = (swarm.lab.web_image(), swarm.manager().docker_command());
     let mut script = Command::new("sh");
     script.args(["-c", include_str!("actions.sh"), "actions.sh", &image]);
