@@ -1,9 +1,12 @@
-# The work is done by .ci/run and `cargo xtask dist`, which run in the same way on any machine.
+# The work is done by .ci/run and `cargo xtask`, which run in the same way on any machine.
 name: CI
 
 on:
   push:
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -13,10 +16,10 @@ defaults:
     shell: bash
 
 jobs:
-  test:
+  gate:
     runs-on: ubuntu-24.04
-    # The third-party programs of `test full` are Debian's.
-    container:
+    # The third-party programs of the tests are Debian's.
+    container: &debian
       image: debian:12
       options: --privileged --init --cgroupns=host --volume /tmp
     timeout-minutes: 90
@@ -29,15 +32,51 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           curl --proto '=https' -fsS https://sh.rustup.rs | sh -s -- -y --profile minimal --default-toolchain none
           echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
-      - uses: actions/checkout@v5
+      - &history
+        uses: actions/checkout@v5
         with:
           # The upgrade test builds the previous release from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - &micromamba
+        uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - run: .ci/run
+      - if: failure()
+        run: tar -czf test-results.tar.gz -C /var/cache/swarm-xtask/gate/target test-results
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: results-gate
+          path: test-results.tar.gz
+
+  # Each part starts on a new machine, so a missing step of the set-up fails here.
+  release-tier:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || startsWith(github.ref, 'refs/tags/v')
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [full-hosts, full-sim, full-properties, full-packages, full-lint]
+    runs-on: ubuntu-24.04
+    container: *debian
+    timeout-minutes: 180
+    env:
+      CARGO_INCREMENTAL: 0
+    steps:
+      - *toolchain
+      - *history
+      - *micromamba
+      - run: rustup toolchain install
+      - run: cargo xtask test ${{ matrix.part }}
+      # The names of tests have colons, which those of an artifact's files must not.
+      - if: failure()
+        run: tar -czf test-results.tar.gz -C target test-results
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: results-${{ matrix.part }}
+          path: test-results.tar.gz
 
   packages:
     if: startsWith(github.ref, 'refs/tags/v')
@@ -69,7 +108,7 @@ jobs:
           if-no-files-found: error
 
   release:
-    needs: [test, packages]
+    needs: [gate, release-tier, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use proptest::{prelude::*, sample::subsequence, test_runner::RngSeed};
+use proptest::{prelude::*, sample::subsequence};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use swarm_api::{
@@ -261,7 +261,7 @@ fn each_setting_of_a_container_comes_back_as_it_was_sent() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn any_part_of_a_service_comes_back_as_it_was_sent(

@@ -55,7 +55,7 @@ enum Command {
     Build(build::Options),
     /// Show a three-host swarm on this machine, command by command
     Demo(run::demo::Options),
-    /// Run the main tests, or the named kinds; `full` has the rest of CI
+    /// Run the main tests, or the named kinds; `full` is the release tier
     Test(test::Options),
     /// Simulate clusters with faults by seed
     Sim(run::sim::Options),
@@ -67,13 +67,13 @@ enum Command {
     Compat(run::compat::Options),
     /// Run a swarm under mixed traffic, floods, changes and killed agents for a while
     Soak(run::soak::Options),
-    /// Check everything without writing anything
+    /// Run the gate's lints; changes no source
     Verify,
     /// Format and apply the tools' automatic fixes
     Fix,
     /// Regenerate docs/reference.md from the agent's options
     Reference,
-    /// Type-check the workspace for aarch64
+    /// Lint the workspace for aarch64, and check its rustdoc
     Arm64,
     /// Make the .deb, the .rpm, the tarball and the agent's image
     Dist(dist::Options),
@@ -105,7 +105,7 @@ fn dispatch() -> anyhow::Result<ExitCode> {
         Command::Bench(options) => run::bench::run(&options),
         Command::Compat(options) => run::compat::run(&options),
         Command::Soak(options) => run::soak::run(&options),
-        Command::Verify => verify::run(),
+        Command::Verify => phase::with_summary(verify::run),
         Command::Fix => fix::run(),
         Command::Reference => docs::reference::run(),
         Command::Arm64 => verify::arm64(),

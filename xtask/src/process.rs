@@ -26,13 +26,6 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// A command with the lowest CPU priority.
-pub(crate) fn low_priority(program: impl AsRef<OsStr>) -> Command {
-    let mut nice = command("nice");
-    nice.args(["-n", "19"]).arg(program);
-    nice
-}
-
 /// Cargo, as rustup or the system gives it.
 pub(crate) fn cargo() -> Command {
     let mut cargo = command("cargo");

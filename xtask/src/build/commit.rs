@@ -26,7 +26,7 @@ fn build_tree(tree: &str, by: Compiler, directory: &Path, kept: &Path) -> anyhow
     unpack(tree, &source)?;
     let mut cargo = process::cargo();
     cargo.current_dir(&source).args(["xtask", "build"]);
-    cargo.args((by == Compiler::Optimising).then_some("--release"));
+    cargo.args(by.flag());
     cargo.env("CARGO_TARGET_DIR", &target);
     process::run(cargo.env_remove("SWARM_EBPF_OBJECT"))?;
     Binaries::in_directory(&target.join(by.profile())).copy_to(kept)?;

@@ -26,8 +26,11 @@ pub(crate) struct Options {
     /// Build optimised binaries
     #[arg(long)]
     release: bool,
-    /// Build those of the release before this one, for the tests of upgrades
+    /// Build optimised binaries without LTO, which are quick to rebuild after an edit
     #[arg(long, conflicts_with = "release")]
+    incremental: bool,
+    /// Build those of the release before this one, for the tests of upgrades
+    #[arg(long, conflicts_with_all = ["release", "incremental"])]
     previous: bool,
 }
 
@@ -63,6 +66,8 @@ impl Binaries {
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let by = if options.release {
         Compiler::Optimising
+    } else if options.incremental {
+        Compiler::Incremental
     } else {
         Compiler::Plain
     };
@@ -85,6 +90,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compiler {
     Plain,
+    /// Optimised for experiments: no LTO, and only what has changed is compiled again.
+    Incremental,
     Optimising,
 }
 
@@ -93,7 +100,17 @@ impl Compiler {
     const fn profile(self) -> &'static str {
         match self {
             Self::Optimising => "release",
+            Self::Incremental => "experiment",
             Self::Plain => "debug",
+        }
+    }
+
+    /// The flag of `cargo xtask build` that selects it.
+    const fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::Optimising => Some("--release"),
+            Self::Incremental => Some("--incremental"),
+            Self::Plain => None,
         }
     }
 }
@@ -112,8 +129,8 @@ pub(crate) fn build(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
     for package in ["swarm-agent", "swarm-manager"].iter().chain(more) {
         cargo.args(["--package", package]);
     }
-    if by == Compiler::Optimising {
-        cargo.arg("--release");
+    if by != Compiler::Plain {
+        cargo.args(["--profile", by.profile()]);
     }
     phase("build", || process::run(&mut cargo))?;
     let directory = by.profile();

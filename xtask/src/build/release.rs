@@ -1,6 +1,5 @@
-//! The binaries of an earlier release, for the tests of upgrades: built once from its source, and
-//! kept. Dependencies that did not change since are shared with the ordinary
-//! build.
+//! The binaries of an earlier release, for the tests of upgrades: built once from its source and
+//! its lock file, and kept. Unchanged dependencies are shared with the ordinary build.
 
 use std::{
     fs,
@@ -24,7 +23,7 @@ use crate::{
 /// user has to be able to reach the binary.
 fn cache() -> PathBuf {
     if machine::is_root() {
-        "/var/cache/swarm-xtask".into()
+        "/var/cache/swarm-xtask/releases".into()
     } else {
         workspace::target().join("releases")
     }
@@ -46,7 +45,7 @@ pub(crate) fn previous() -> anyhow::Result<String> {
 pub(crate) fn locate(version: &str) -> anyhow::Result<(String, PathBuf)> {
     let tree = fs::read_to_string(workspace::root().join(format!("releases/{version}/source")))?;
     let tree = tree.trim();
-    let kept = cache().join(format!("release-{version}-{tree}"));
+    let kept = cache().join(format!("{version}-{tree}"));
     if !kept.exists() {
         commit::tree_of(tree).with_context(|| {
             format!("the tests of upgrades need the source of {version}: git fetch --unshallow")
@@ -64,26 +63,20 @@ pub(crate) fn build(version: &str) -> anyhow::Result<Binaries> {
         commit::unpack(&tree, &source)?;
         phase(&format!("release {version}"), || compile(&source))?;
         Binaries::in_directory(&workspace::target().join("debug")).copy_to(&kept)?;
-        process::run(process::command("chmod").args(["-R", "a+rX"]).arg(cache()))?;
+        let mut chmod = process::command("chmod");
+        chmod.arg("a+rx").args(kept.ancestors().take(3));
+        let binaries = Binaries::in_directory(&kept);
+        process::run(chmod.args([binaries.agent, binaries.manager]))?;
         fs::remove_dir_all(&source)?;
     }
     Ok(Binaries::in_directory(&kept))
 }
 
 fn compile(source: &Path) -> anyhow::Result<()> {
-    // Dependencies are compiled once for both releases if both enable the same features.
-    let features = "workspace-hack/Cargo.toml";
-    fs::copy(workspace::root().join(features), source.join(features))?;
-    // With today's patch, or openraft would be compiled twice.
-    let histogram = workspace::root().join("swarm-manager/histogram");
-    let patch = format!(
-        "patch.crates-io.base2histogram.path='{}'",
-        histogram.display()
-    );
     let there = |cargo: &mut Command| {
         cargo
             .current_dir(source)
-            .args(["--config", &patch])
+            .arg("--locked")
             .env("CARGO_TARGET_DIR", workspace::target())
             .env("SWARM_EBPF_OBJECT", workspace::ebpf_object());
         process::run(cargo)

@@ -20,7 +20,7 @@ const EMULATED: [&str; 2] = ["ipvs", "netkit"];
 const WITH_OBJECTS: [&str; 2] = ["programs", "xdp"];
 
 /// The options that mean nothing to `chart`.
-const MEASURING: [&str; 8] = [
+const MEASURING: [&str; 9] = [
     "json",
     "rounds",
     "trials",
@@ -29,6 +29,7 @@ const MEASURING: [&str; 8] = [
     "other",
     "against",
     "debug",
+    "incremental",
 ];
 
 #[derive(Debug, Args)]
@@ -65,12 +66,17 @@ pub(crate) struct Options {
     /// Measure binaries built without optimisation, to try the benchmark itself
     #[arg(long)]
     debug: bool,
+    /// Measure binaries that are optimised without LTO and rebuild quickly, for experiments
+    #[arg(long, conflicts_with = "debug")]
+    incremental: bool,
 }
 
 impl Options {
     const fn compiler(&self) -> Compiler {
         if self.debug {
             Compiler::Plain
+        } else if self.incremental {
+            Compiler::Incremental
         } else {
             Compiler::Optimising
         }

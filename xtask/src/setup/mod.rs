@@ -41,6 +41,8 @@ pub(crate) enum Need {
     Browser,
     /// `cargo xtask verify`
     Lint,
+    /// `cargo xtask arm64`
+    Arm64,
 }
 
 #[derive(Debug, Args)]
@@ -98,8 +100,8 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
                 python::ensure()?;
                 npm::ensure()?;
             }
-            Need::Lint => rust_src::ensure_arm64()?,
-            Need::Dist | Need::Nextest | Need::Test | Need::Browser => {}
+            Need::Arm64 => rust_src::ensure_arm64()?,
+            Need::Dist | Need::Nextest | Need::Test | Need::Browser | Need::Lint => {}
         }
     }
     Ok(())

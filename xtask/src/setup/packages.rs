@@ -50,7 +50,7 @@ const TOOLS: &[Tool] = &[
     (Need::Browser, "chromium", Install("chromium fonts-inter fonts-liberation"), "testing the web page"),
     (Need::Lint, "git", Install("git"), "listing the sources"),
     (Need::Lint, "shellcheck", Install("shellcheck"), "checking shell scripts"),
-    (Need::Lint, "aarch64-linux-gnu-gcc", Install("gcc-aarch64-linux-gnu libc6-dev-arm64-cross"), "checking the code for arm64"),
+    (Need::Arm64, "aarch64-linux-gnu-gcc", Install("gcc-aarch64-linux-gnu libc6-dev-arm64-cross"), "checking the code for arm64"),
     (Need::Lab, "busybox", Unpack("busybox-static"), "the lab's images"),
     (Need::Test, "docker", Unpack("docker-cli docker.io"), "Docker's own client"),
     (Need::Test, "nginx", Unpack("nginx nginx-core"), "a web server"),

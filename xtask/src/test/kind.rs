@@ -1,27 +1,44 @@
 //! The kinds of tests: which crates have them, which of their tests are meant, and what they need.
+//!
+//! `main`, `gate` and the parts of `full` are the tiers, and every test is in exactly one of them.
+//! The other kinds select tests by subject, across the tiers.
 
 use clap::ValueEnum;
 
-use crate::setup::Need;
+use super::gate;
+use crate::{crates, setup::Need};
 
-/// The crates that [`Kind::Main`] does not build.
-const NOT_MAIN: [&str; 5] = [
+/// The crates that [`Kind::Main`] does not build, beside [`PACKAGES`].
+const NOT_MAIN: [&str; 4] = [
     "swarm-tests-bench",
     "swarm-tests-fuzz",
     "swarm-tests-machines",
-    "swarm-tests-packages",
     "swarm-tests-soak",
 ];
-const NETNS: [&str; 2] = ["swarm-testkit", "swarm-tests-netns"];
+const PACKAGES: &str = "swarm-tests-packages";
+const HOSTS: &str = "swarm-tests-netns";
+const TESTKIT: &str = "swarm-testkit";
 const BPF: &str = "swarm-tests-bpf";
 const SIM: &str = "swarm-tests-sim";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
-    /// unit, bpf, sim, and the walkthrough with the main paths on whole hosts
+    /// unit, bpf, 40 seeds of sim, and the walkthrough with the main paths on whole hosts
     Main,
-    /// What CI adds to main: the rest of netns, third-party programs, the upgrade, packages, lints
+    /// The gate's list of further tests on whole hosts, and the check of its budget
+    Gate,
+    /// The release tier: the next five kinds
     Full,
+    /// Part of full: the other tests on whole hosts, with third-party programs and the browser
+    FullHosts,
+    /// Part of full: the other seeds of sim, its planted bugs, the fuzz targets' seeds
+    FullSim,
+    /// Part of full: the property tests with a new seed
+    FullProperties,
+    /// Part of full: the packages in chroots
+    FullPackages,
+    /// Part of full: rustdoc, and clippy for arm64
+    FullLint,
     /// The tests of the crates and of the web page, and packets through the programs on the host
     Unit,
     /// All tests on whole hosts in network namespaces
@@ -41,48 +58,81 @@ pub(super) enum Kind {
 }
 
 impl Kind {
+    /// The kinds that run for it.
+    pub(super) fn parts(self) -> Vec<Self> {
+        if self != Self::Full {
+            return vec![self];
+        }
+        vec![
+            Self::FullHosts,
+            Self::FullSim,
+            Self::FullProperties,
+            Self::FullPackages,
+            Self::FullLint,
+        ]
+    }
+
+    pub(super) fn name(self) -> String {
+        let value = self.to_possible_value();
+        value.map(|it| it.get_name().to_owned()).unwrap_or_default()
+    }
+
     /// Whether the test binaries of a crate are built for it.
     pub(super) fn builds(self, name: &str) -> bool {
         match self {
-            Self::Main => !NOT_MAIN.contains(&name),
-            Self::Full => true,
-            Self::Unit => {
-                Self::Main.builds(name) && !NETNS.contains(&name) && ![BPF, SIM].contains(&name)
+            // The gate's budget covers the tests of `main`, too.
+            Self::Main | Self::Gate => !NOT_MAIN.contains(&name) && name != PACKAGES,
+            Self::FullHosts => name == HOSTS,
+            Self::FullSim => name != HOSTS && name != PACKAGES,
+            Self::FullPackages => name == PACKAGES,
+            Self::Unit | Self::FullProperties => {
+                Self::Main.builds(name) && ![HOSTS, TESTKIT, BPF, SIM].contains(&name)
             }
-            Self::Netns => NETNS.contains(&name),
+            Self::Netns => [HOSTS, TESTKIT].contains(&name),
             Self::Bpf => name == BPF,
             Self::Sim => name == SIM,
             Self::Kernels => [BPF, "swarm-agent-encryption"].contains(&name),
             Self::Containerd => name == "swarm-agent-executor",
-            Self::Lint | Self::Machines => false,
+            Self::Full | Self::FullLint | Self::Lint | Self::Machines => false,
         }
     }
 
-    /// nextest's filterset among those binaries. `full` is the complement of `main`, so every test
-    /// is in one of them.
-    pub(super) fn filter(self) -> String {
+    /// nextest's filterset among those binaries. `default()` is in `.config/nextest.toml`.
+    pub(super) fn filter(self) -> anyhow::Result<String> {
         let unbuilt = NOT_MAIN.map(|name| format!("package(={name})")).join(" | ");
-        match self {
+        Ok(match self {
             Self::Main => "default()".to_owned(),
-            Self::Full => format!("not default() | {unbuilt}"),
+            Self::Gate => gate::filter()?,
+            Self::FullHosts => format!("not default() & not ({})", gate::filter()?),
+            Self::FullSim => format!("not default() | {unbuilt}"),
+            Self::FullProperties => property_tests()?,
             Self::Containerd => "kind(test)".to_owned(),
-            Self::Unit
+            Self::Full
+            | Self::FullPackages
+            | Self::FullLint
+            | Self::Unit
             | Self::Netns
             | Self::Bpf
             | Self::Sim
             | Self::Lint
             | Self::Kernels
             | Self::Machines => "all()".to_owned(),
-        }
+        })
     }
 
     pub(super) const fn needs(self) -> &'static [Need] {
         match self {
+            Self::Full => &[],
             Self::Sim => &[Need::Nextest],
             Self::Lint => &[Need::Lint, Need::Page],
-            Self::Main | Self::Unit => &[Need::Nextest, Need::Lab, Need::Test, Need::Page],
-            Self::Bpf | Self::Kernels | Self::Containerd => &[Need::Nextest, Need::Lab, Need::Test],
-            Self::Netns | Self::Machines => &[
+            Self::FullLint => &[Need::Arm64],
+            Self::Main | Self::Gate | Self::Unit => {
+                &[Need::Nextest, Need::Lab, Need::Test, Need::Page]
+            }
+            Self::FullSim | Self::FullProperties | Self::Bpf | Self::Kernels | Self::Containerd => {
+                &[Need::Nextest, Need::Lab, Need::Test]
+            }
+            Self::FullHosts | Self::FullPackages | Self::Netns | Self::Machines => &[
                 Need::Nextest,
                 Need::Lab,
                 Need::Test,
@@ -90,22 +140,52 @@ impl Kind {
                 Need::Dist,
                 Need::Page,
                 Need::Browser,
-            ],
-            Self::Full => &[
-                Need::Nextest,
-                Need::Lab,
-                Need::Test,
-                Need::ThirdParty,
-                Need::Dist,
-                Need::Page,
-                Need::Browser,
-                Need::Lint,
             ],
         }
     }
 
-    /// Whether it runs the previous release and the packages.
-    pub(super) const fn has_releases(self) -> bool {
-        matches!(self, Self::Full | Self::Netns)
+    /// Whether it runs the agent and the manager.
+    pub(super) fn has_binaries(self) -> bool {
+        self.builds(HOSTS) || self.builds(PACKAGES)
+    }
+
+    /// Whether it runs the previous release.
+    pub(super) const fn has_upgrade(self) -> bool {
+        matches!(self, Self::Gate | Self::FullHosts | Self::Netns)
+    }
+
+    /// Whether it runs [`super::OLDEST_PEER`], the release before that.
+    pub(super) const fn has_oldest_peer(self) -> bool {
+        matches!(self, Self::FullHosts | Self::Netns)
+    }
+
+    /// Whether it uses the packages or the agent's image.
+    pub(super) const fn has_packages(self) -> bool {
+        matches!(self, Self::FullHosts | Self::FullPackages | Self::Netns)
+    }
+}
+
+/// The filterset of the crates that use proptest. A test's name does not show whether it does.
+fn property_tests() -> anyhow::Result<String> {
+    let metadata = crates::metadata(&["--no-deps"])?;
+    let users = crates::items(&metadata["packages"]).filter(|package| {
+        crates::items(&package["dependencies"]).any(|it| it["name"] == "proptest")
+    });
+    let users = users.map(|package| format!("package(={})", crates::text(&package["name"])));
+    Ok(users.collect::<Vec<_>>().join(" | "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `main` and `gate` take their tests from a crate, and this part takes the rest.
+    #[test]
+    fn exactly_one_part_of_the_release_tier_completes_each_crate() {
+        let parts = [Kind::FullHosts, Kind::FullSim, Kind::FullPackages];
+        for name in [HOSTS, TESTKIT, BPF, SIM, PACKAGES, NOT_MAIN[0], "swarm-new"] {
+            let building = parts.iter().filter(|part| part.builds(name));
+            assert_eq!(building.count(), 1, "{name}");
+        }
     }
 }

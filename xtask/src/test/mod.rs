@@ -2,12 +2,18 @@
 //! and runs them. A kind that cannot run is a failure, not a skip.
 
 mod containerd;
+mod gate;
 pub(crate) mod kernels;
 mod kind;
 mod machines;
 mod nextest;
+mod report;
 
-use std::{env, process::Command, thread, time::Instant};
+use std::{
+    env,
+    hash::{BuildHasher as _, RandomState},
+    process::Command,
+};
 
 use anyhow::ensure;
 use clap::Args;
@@ -16,7 +22,7 @@ use self::{kernels::Kernel, kind::Kind, nextest::Tests};
 use crate::{
     build::{self, Compiler, release},
     dist,
-    phase::{phase, since},
+    phase::{phase, with_summary},
     process,
     setup::{self, Need, machine, page},
     verify,
@@ -24,6 +30,10 @@ use crate::{
 
 /// The size of the target directory after `main`, and after `full`.
 const BUILD_GIB: (u64, u64) = (8, 14);
+/// The release that stands for a node without the features of 0.4.0.
+const OLDEST_PEER: &str = "0.3.0";
+/// The seed of `full-properties`, if that is not to be a new one.
+const REPLAYED_SEED: &str = "SWARM_PROPERTY_SEED";
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -33,124 +43,138 @@ pub(crate) struct Options {
     /// Boot only these kernels (kernels)
     #[arg(long, value_enum, value_delimiter = ',')]
     kernel: Vec<Kernel>,
+    /// Write the durations of the tests that pass to .config/gate/durations.txt (main, gate)
+    #[arg(long)]
+    record: bool,
     /// For `cargo nextest run`, such as a part of a test's name; `kernels` takes only such parts
     #[arg(last = true)]
     arguments: Vec<String>,
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let start = Instant::now();
     let booted = kernels::chosen(&options.kernel, &options.arguments)?;
-    prepare(options)?;
-    for kind in &options.kinds {
-        match kind {
-            Kind::Lint => verify::run(),
-            Kind::Machines => machines::run(),
-            Kind::Kernels => kernels::run(
-                &Tests::build(|name| kind.builds(name))?,
-                &booted,
-                &options.arguments,
-            ),
-            Kind::Containerd => containerd::run(&mut command(*kind, options)?),
-            Kind::Full if options.arguments.is_empty() => beside_lints(command(*kind, options)?),
-            Kind::Main | Kind::Unit if options.arguments.is_empty() => {
-                phase("tests of the web page", || {
-                    process::output(&mut page::npm("test"))
-                })?;
-                passes(command(*kind, options)?)
-            }
-            Kind::Main | Kind::Full | Kind::Unit | Kind::Netns | Kind::Bpf | Kind::Sim => {
-                passes(command(*kind, options)?)
-            }
-        }?;
+    let mut kinds: Vec<Kind> = options.kinds.iter().flat_map(|it| it.parts()).collect();
+    if options.kinds.contains(&Kind::Full) && !options.arguments.is_empty() {
+        kinds.retain(|kind| *kind != Kind::FullLint);
     }
-    println!("\nAll passed, in {}.", since(start));
-    if options.kinds == [Kind::Main] {
-        println!("`cargo xtask test full` runs the rest of CI, with the tests that were skipped.");
-    }
+    check_options(&kinds, options)?;
+    with_summary(|| {
+        prepare(&kinds)?;
+        report::clear()?;
+        let (mut failures, mut selected) = (Vec::new(), 0);
+        for kind in &kinds {
+            match run_kind(*kind, options, &booted) {
+                Ok(count) => selected += count,
+                Err(error) => failures.push(format!("{}: {error:#}", kind.name())),
+            }
+        }
+        ensure!(failures.is_empty(), "{}", failures.join("\n"));
+        ensure!(selected > 0, "no test matches these arguments");
+        Ok(())
+    })
+}
+
+fn check_options(kinds: &[Kind], options: &Options) -> anyhow::Result<()> {
+    let is_own = |kind: &Kind| matches!(kind, Kind::Lint | Kind::FullLint | Kind::Machines);
+    ensure!(
+        options.arguments.is_empty() || !kinds.iter().any(is_own),
+        "lint, full-lint and machines take no arguments for nextest"
+    );
+    ensure!(
+        options.kernel.is_empty() || kinds.contains(&Kind::Kernels),
+        "only the kind `kernels` takes --kernel"
+    );
+    ensure!(
+        !options.record || kinds.iter().all(|it| matches!(it, Kind::Main | Kind::Gate)),
+        "only the kinds `main` and `gate` take --record"
+    );
     Ok(())
 }
 
 /// First what fails within seconds, then the set-up.
-fn prepare(
-    Options {
-        kinds,
-        kernel,
-        arguments,
-    }: &Options,
-) -> anyhow::Result<()> {
-    let is_own = |kind: &Kind| matches!(kind, Kind::Lint | Kind::Machines);
-    ensure!(
-        arguments.is_empty() || !kinds.iter().any(is_own),
-        "lint and machines take no arguments for nextest"
-    );
-    ensure!(
-        kernel.is_empty() || kinds.contains(&Kind::Kernels),
-        "only the kind `kernels` takes --kernel"
-    );
-    let needs: Vec<Need> = kinds
-        .iter()
-        .flat_map(|kind| kind.needs())
-        .copied()
-        .collect();
-    if kinds.iter().any(|kind| kind.has_releases()) {
+fn prepare(kinds: &[Kind]) -> anyhow::Result<()> {
+    let needs: Vec<Need> = kinds.iter().flat_map(|it| it.needs()).copied().collect();
+    if kinds.iter().any(|kind| kind.has_oldest_peer()) {
         machine::check(BUILD_GIB.1)?;
-        release::locate(&release::previous()?)?;
+        release::locate(OLDEST_PEER)?;
     } else if needs.contains(&Need::Lab) {
         machine::check(BUILD_GIB.0)?;
     }
-    if kinds.contains(&Kind::Main) && arguments.is_empty() {
-        println!("On two cores the tests take about 22 minutes, and fewer after the demo.");
-    }
-    if kinds.contains(&Kind::Full) && arguments.is_empty() {
-        println!("On two cores `full` takes about 35 minutes after `cargo xtask test`.");
+    if kinds.iter().any(|kind| kind.has_upgrade()) {
+        release::locate(&release::previous()?)?;
     }
     setup::run_and_start_building(&needs)
 }
 
-/// Builds the tests of a kind and what they run. Gives the command that runs them.
-fn command(kind: Kind, options: &Options) -> anyhow::Result<Command> {
-    let previous = kind
-        .has_releases()
-        .then(|| release::build(&release::previous()?));
-    let previous = previous.transpose()?;
-    let built = Tests::build(|name| kind.builds(name))?;
-    let mut tests = built.command(&kind.filter(), &options.arguments);
-    if !kind.builds("swarm-tests-netns") {
-        return Ok(tests);
-    }
-    let binaries = build::with_page(Compiler::Plain, &[])?;
-    tests
-        .env("SWARM_AGENT", &binaries.agent)
-        .env("SWARM_MANAGER", &binaries.manager);
-    if let Some(previous) = previous {
-        phase("packages", || dist::for_tests(&binaries))?;
-        tests
-            .env("SWARM_PACKAGES", dist::of_tests())
-            .env("SWARM_PREVIOUS_AGENT", previous.agent)
-            .env("SWARM_PREVIOUS_MANAGER", previous.manager);
-    }
-    Ok(tests)
+/// Returns the number of tests that have passed. A kind without nextest's report counts as one.
+fn run_kind(kind: Kind, options: &Options, booted: &[Kernel]) -> anyhow::Result<usize> {
+    let build = || Tests::build(|name| kind.builds(name));
+    if kind == Kind::Lint {
+        verify::run()
+    } else if kind == Kind::FullLint {
+        verify::arm64()
+    } else if kind == Kind::Machines {
+        machines::run()
+    } else if kind == Kind::Kernels {
+        kernels::run(&build()?, booted, &options.arguments)
+    } else if kind == Kind::Containerd {
+        containerd::run(&mut build()?.command(&kind.filter()?, &options.arguments))
+    } else {
+        return run_nextest(kind, &build()?, options);
+    }?;
+    Ok(1)
 }
 
-fn passes(mut tests: Command) -> anyhow::Result<()> {
+fn run_nextest(kind: Kind, built: &Tests, options: &Options) -> anyhow::Result<usize> {
+    if kind == Kind::Gate && options.arguments.is_empty() && !options.record {
+        gate::check(built)?;
+    }
+    if matches!(kind, Kind::Main | Kind::Unit) && options.arguments.is_empty() {
+        phase("tests of the web page", || {
+            process::output(&mut page::npm("test"))
+        })?;
+    }
+    // A name may match the tests of only one of the chosen kinds.
+    let arguments = [&["--no-tests=pass".to_owned()], &options.arguments[..]].concat();
+    let mut tests = built.command(&kind.filter()?, &arguments);
+    provide(kind, &mut tests)?;
+    let run = report::run(&kind.name(), &mut tests)?;
+    if options.record {
+        gate::record(built, &run.outcomes)?;
+    }
     ensure!(
-        process::status(&mut tests)?.success(),
+        run.has_passed,
         "tests have failed; add `-- NAME` to this command to run one of them"
     );
-    Ok(())
+    Ok(run.outcomes.len())
 }
 
-/// The lints use the CPUs while the tests wait.
-fn beside_lints(tests: Command) -> anyhow::Result<()> {
-    let mut verify = process::low_priority(env::current_exe()?);
-    thread::scope(|scope| {
-        let lints = scope.spawn(|| process::output(verify.arg("verify")));
-        let tested = passes(tests);
-        let report = phase("lints", || process::joined(lints))?;
-        for line in report.lines().filter(|line| !line.starts_with("-- ")) {
-            println!("{line}");
-        }
-        tested
-    })
+/// Builds what the tests of a kind run, and names it in their environment.
+fn provide(kind: Kind, tests: &mut Command) -> anyhow::Result<()> {
+    if kind == Kind::FullProperties {
+        let new = |_| RandomState::new().hash_one(0).to_string();
+        let seed = env::var(REPLAYED_SEED).unwrap_or_else(new);
+        println!("{REPLAYED_SEED}={seed} repeats the cases of this run.");
+        tests.env("PROPTEST_RNG_SEED", seed);
+    }
+    let releases = [
+        (kind.has_upgrade(), release::previous()?, "SWARM_PREVIOUS"),
+        (kind.has_oldest_peer(), OLDEST_PEER.into(), "SWARM_OLDEST"),
+    ];
+    for (_, version, prefix) in releases.into_iter().filter(|it| it.0) {
+        let binaries = release::build(&version)?;
+        tests.env(format!("{prefix}_AGENT"), binaries.agent);
+        tests.env(format!("{prefix}_MANAGER"), binaries.manager);
+    }
+    if !kind.has_binaries() {
+        return Ok(());
+    }
+    let binaries = build::with_page(Compiler::Plain, &[])?;
+    tests.env("SWARM_AGENT", &binaries.agent);
+    tests.env("SWARM_MANAGER", &binaries.manager);
+    if kind.has_packages() {
+        phase("packages", || dist::for_tests(&binaries))?;
+        tests.env("SWARM_PACKAGES", dist::of_tests());
+    }
+    Ok(())
 }

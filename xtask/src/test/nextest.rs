@@ -1,7 +1,7 @@
 //! Test binaries: built by cargo and run by cargo-nextest, with the limits and groups of
 //! `.config/nextest.toml`.
 
-use std::{collections::BTreeSet, fs, path::PathBuf, process::Command, thread};
+use std::{collections::BTreeSet, fmt, fs, path::PathBuf, process::Command, thread};
 
 use anyhow::Context as _;
 use serde_json::Value;
@@ -11,7 +11,21 @@ use crate::{crates, phase::phase, process, workspace};
 /// Most tests wait for other processes much of their time.
 const TESTS_PER_CPU: usize = 2;
 
-/// Test binaries that are built. Running them does not call cargo, whose lock the lints may hold.
+/// The name of a test, which is unique with that of its binary.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TestId {
+    /// nextest's binary ID: `CRATE` for a library, `CRATE::bin/NAME`, or `CRATE::TARGET`.
+    pub(super) binary: String,
+    pub(super) name: String,
+}
+
+impl fmt::Display for TestId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.binary, self.name)
+    }
+}
+
+/// Test binaries that are built. Running them compiles nothing.
 #[derive(Debug)]
 pub(super) struct Tests {
     /// nextest's description of the binaries.
@@ -40,15 +54,38 @@ impl Tests {
     /// The command that runs the tests of a filterset, with the user's arguments.
     pub(super) fn command(&self, filter: &str, arguments: &[String]) -> Command {
         let cpus = thread::available_parallelism().map_or(1, usize::from);
-        let mut cargo = process::cargo();
+        let mut cargo = self.nextest("run");
         cargo
-            .args(["nextest", "run", "--binaries-metadata"])
-            .arg(&self.list)
-            // A test is marked as ignored only because it needs root or a tool.
-            .args(["--run-ignored=all", "--ignore-default-filter"])
             .arg(format!("--test-threads={}", TESTS_PER_CPU * cpus))
             .args(narrowed(filter, arguments))
             .env("RUST_LIB_BACKTRACE", "0");
+        cargo
+    }
+
+    /// The tests of a filterset.
+    pub(super) fn matching(&self, filter: &str) -> anyhow::Result<BTreeSet<TestId>> {
+        let mut cargo = self.nextest("list");
+        cargo.args(["--message-format=json", "--filterset", filter]);
+        let listed: Value = serde_json::from_str(&process::output(&mut cargo)?)?;
+        let mut tests = BTreeSet::new();
+        for (binary, suite) in listed["rust-suites"].as_object().into_iter().flatten() {
+            let cases = suite["testcases"].as_object().into_iter().flatten();
+            let matching = cases.filter(|(_, case)| case["filter-match"]["status"] == "matches");
+            tests.extend(matching.map(|(name, _)| TestId {
+                binary: binary.clone(),
+                name: name.clone(),
+            }));
+        }
+        Ok(tests)
+    }
+
+    fn nextest(&self, verb: &str) -> Command {
+        let mut cargo = process::cargo();
+        cargo
+            .args(["nextest", verb, "--binaries-metadata"])
+            .arg(&self.list)
+            // A test is marked as ignored only because it needs root or a tool.
+            .args(["--run-ignored=all", "--ignore-default-filter"]);
         cargo
     }
 

@@ -1,5 +1,5 @@
-//! `cargo xtask verify`: the read-only gate. Set-up provides the tool of every check, so none is
-//! left out.
+//! `cargo xtask verify`: the gate's lints, which change no source. Set-up provides the tool of
+//! every check, so none is left out.
 
 mod import_cycles;
 mod markdown;
@@ -14,14 +14,26 @@ use crate::{
     build::{self, Compiler},
     crates,
     docs::reference,
-    ebpf, process,
+    ebpf,
+    phase::phase,
+    process,
     setup::{self, Need, page},
 };
 
 pub(crate) fn run() -> anyhow::Result<()> {
     setup::run(&[Need::Lint, Need::Page])?;
+    phase("lints without a compiler", check_sources)?;
+    phase("clippy", || {
+        let for_bpf = passes(ebpf::cargo("clippy").args(["--", "-D", "warnings"]))?;
+        report(&[("clippy for BPF", for_bpf), ("clippy", clippy_passes()?)])
+    })?;
     let agent = build::build(Compiler::Plain, &[])?.agent;
-    let outcomes = [
+    report(&[("reference", reference::is_current(&agent)?)])
+}
+
+/// The checks that take seconds, so that a typo fails before anything is compiled.
+fn check_sources() -> anyhow::Result<()> {
+    report(&[
         ("formatting", tool("cargo fmt --all --check")?),
         ("TOML formatting", tool("taplo format --check")?),
         ("spelling", tool("typos")?),
@@ -48,15 +60,24 @@ pub(crate) fn run() -> anyhow::Result<()> {
         ("shared builds", shared_builds::check()?),
         ("import cycles", import_cycles::check()?),
         ("Markdown pages", markdown::check()?),
-        ("reference", reference::is_current(&agent)?),
-        (
-            "clippy for BPF",
-            passes(ebpf::cargo("clippy").args(["--", "-D", "warnings"]))?,
-        ),
-        ("clippy, rustdoc, arm64", rustc_wrapper::is_clean()?),
-    ];
+    ])
+}
+
+fn clippy_passes() -> anyhow::Result<bool> {
+    // `--all-targets` leaves out the integration tests that have `test = false`.
+    for targets in ["--all-targets", "--test=*"] {
+        let mut clippy = process::cargo();
+        clippy.args(["clippy", "--workspace", "--keep-going", targets]);
+        if !passes(clippy.args(["--", "-D", "warnings"]))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn report(outcomes: &[(&str, bool)]) -> anyhow::Result<()> {
     for (name, passed) in outcomes {
-        println!("  {name:<24} {}", if passed { "ok" } else { "FAILED" });
+        println!("  {name:<24} {}", if *passed { "ok" } else { "FAILED" });
     }
     ensure!(
         outcomes.iter().all(|(_, passed)| *passed),
@@ -65,14 +86,16 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `cargo xtask arm64`.
+/// `cargo xtask arm64`, a part of the release tier.
 pub(crate) fn arm64() -> anyhow::Result<()> {
-    setup::run(&[Need::Lint])?;
-    ensure!(
-        rustc_wrapper::is_clean()?,
-        "the workspace has errors or warnings for arm64"
-    );
-    Ok(())
+    setup::run(&[Need::Arm64])?;
+    phase("rustdoc and arm64", || {
+        ensure!(
+            rustc_wrapper::is_clean()?,
+            "the workspace has errors or warnings in its rustdoc or for arm64"
+        );
+        Ok(())
+    })
 }
 
 /// The files of the checkout whose first line names a shell.

@@ -1,6 +1,8 @@
 //! 200 simulated clusters with faults, the proof that a seed determines a run, and the proof that
-//! planted bugs are found.
+//! planted bugs are found. `more_seeds` and `planted_bugs` are in the release tier.
 
+mod more_seeds;
+mod planted_bugs;
 mod scheduling;
 
 use std::{
@@ -15,10 +17,10 @@ use swarm_tests_sim::{
     changing_settings, has_volumes, run, suspended_managers,
 };
 
-/// Seeds in every run of the tests.
+/// The seeds of the mixed scenario.
 const SEEDS: u64 = 200;
-/// A planted bug has to be found within this many seeds.
-const ENOUGH: u64 = 150;
+/// The first of them are in the gate.
+const GATE_SEEDS: u64 = 40;
 
 /// Runs the seeds without volumes on all CPUs until one breaks an invariant. Returns that seed and
 /// the violation.
@@ -57,14 +59,18 @@ fn violation(seed: u64, sabotage: Option<Sabotage>) -> Option<String> {
     outcome.violation
 }
 
-#[test]
-fn two_hundred_seeds_break_no_invariant() {
-    if let Some((seed, violation)) = search(0..SEEDS) {
-        panic!("seed {seed}: {violation}\nagain: cargo xtask sim --seed {seed} --trace");
-    }
+fn assert_no_violation(seeds: Range<u64>) {
+    let again =
+        |(seed, violation)| format!("{violation}; again: cargo xtask sim --seed {seed} --trace");
+    assert_eq!(search(seeds).map(again), None);
 }
 
-/// The rest of the 200 seeds.
+#[test]
+fn forty_seeds_break_no_invariant() {
+    assert_no_violation(0..GATE_SEEDS);
+}
+
+/// Those of the 200 seeds that have volumes.
 #[test]
 fn moves_under_faults_keep_one_writable_copy_and_every_acknowledged_write() {
     let (mut committed, mut aborted_in, mut writes) = (0, BTreeSet::new(), 0);
@@ -119,38 +125,6 @@ fn another_seed_gives_other_events() {
     assert_ne!(digest(4), digest(5));
 }
 
-/// The message of the invariant that a planted bug breaks. The search starts with a seed that has
-/// found the bug within seconds. Later ones find it too, after a change that gives every seed
-/// another run, but a cluster with a bug can take minutes to its end.
-fn found(sabotage: Sabotage, first: u64) -> String {
-    let mut found = (first..first + ENOUGH).filter_map(|seed| violation(seed, Some(sabotage)));
-    found.next().expect("the bug is found")
-}
-
-/// Which invariant breaks first depends on the seed: there may be two histories, two leaders, or a
-/// member that never catches up.
-#[test]
-fn a_vote_that_is_not_synced_breaks_an_invariant() {
-    found(Sabotage::VoteNotSynced, 9);
-}
-
-#[test]
-fn entries_acknowledged_before_they_are_synced_break_an_invariant() {
-    found(Sabotage::AppendNotSynced, 79);
-}
-
-#[test]
-fn an_address_given_twice_breaks_an_invariant() {
-    let violation = found(Sabotage::AddressTwice, 0);
-    assert!(violation.contains("is given to"), "{violation}");
-}
-
-#[test]
-fn accepting_messages_of_a_removed_node_breaks_an_invariant() {
-    let violation = found(Sabotage::RemovalsForgotten, 12);
-    assert!(violation.contains("which was removed at"), "{violation}");
-}
-
 /// Each agent uses a suspended manager at some time.
 #[test]
 fn only_agents_that_wait_for_a_suspended_manager_are_marked_down() {
@@ -162,61 +136,6 @@ fn only_agents_that_wait_for_a_suspended_manager_are_marked_down() {
     let violation = clusters.find_map(sabotaged);
     let violation = violation.expect("the bug is found");
     assert!(violation.contains("is marked down"), "{violation}");
-}
-
-#[test]
-fn acknowledging_before_programming_breaks_an_invariant() {
-    let violation = found(Sabotage::AcknowledgedEarly, 0);
-    assert!(
-        violation.contains("sends it new connections"),
-        "{violation}"
-    );
-}
-
-#[test]
-fn stale_reads_break_an_invariant() {
-    let violation = found(Sabotage::StaleReads, 4);
-    assert!(violation.contains("a read saw the state at"), "{violation}");
-}
-
-/// Searches as [`found`] does, in runs that all have volumes, for a violation with this text. A lost
-/// volume without acknowledged writes shows only as a service that does not run.
-fn assert_found_with_volumes(sabotage: Sabotage, first: u64, text: &str) {
-    let mut outcomes = (first..first + ENOUGH).map(|seed| {
-        run(Options {
-            seed,
-            sabotage: Some(sabotage),
-            with_volumes: true,
-            ..Options::default()
-        })
-    });
-    let is_found = outcomes.any(|it| it.violation.is_some_and(|found| found.contains(text)));
-    assert!(is_found, "{sabotage:?} is not found");
-}
-
-#[test]
-fn a_seal_that_is_not_synced_leaves_two_writable_copies() {
-    assert_found_with_volumes(Sabotage::SealNotSynced, 1, "is writable on");
-}
-
-#[test]
-fn a_last_pass_that_does_not_wait_for_the_seal_leaves_two_writable_copies() {
-    assert_found_with_volumes(Sabotage::SealNotAwaited, 1, "is writable on");
-}
-
-#[test]
-fn reports_without_their_epoch_lose_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::EpochNotReported, 3, "has lost acknowledged");
-}
-
-#[test]
-fn a_target_that_reports_before_it_syncs_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::CopyNotSynced, 5, "has lost acknowledged");
-}
-
-#[test]
-fn a_target_that_takes_a_stream_of_a_finished_epoch_loses_acknowledged_writes() {
-    assert_found_with_volumes(Sabotage::OldStreamTaken, 15, "has lost acknowledged");
 }
 
 #[test]
