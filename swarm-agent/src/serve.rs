@@ -50,7 +50,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     swarm_agent_datapath::probe(&options.bpffs).require()?;
     // Before anything is taken from an agent that runs here.
     let claim = Claim::take(&options)?;
-    let plugins = Plugins::new(options.plugins.directories());
+    let plugins = options.plugins.registry();
     // Before anything is written: without containerd the agent ends and leaves the host as it was.
     let executor = connect_containerd(&options, plugins.clone()).await?;
     let metrics = listen(options.metrics_addr, "metrics", "--metrics-addr").await?;

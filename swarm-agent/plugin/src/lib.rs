@@ -24,6 +24,6 @@ pub use self::{
     kind::Kind,
     location::{LOG_DIRECTORY, Location, log_directory_in},
     managed::{Managed, PathMap, Propagated},
-    plugin::{ORPHANED_CALL_TIMEOUT, Plugin},
+    plugin::Plugin,
     registry::{ACTIVATION_TIMEOUT, Plugins},
 };

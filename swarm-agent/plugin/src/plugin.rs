@@ -17,10 +17,6 @@ use crate::{
     reply::{self, Fault},
 };
 
-/// How long a new agent lets a plugin finish a call of the one that crashed, before it undoes that
-/// call. Plugins serve calls concurrently, so the undoing could otherwise come first.
-pub const ORPHANED_CALL_TIMEOUT: Duration = Duration::from_secs(20);
-
 const MEDIA_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 /// The largest reply, in MiB. It has room for a list of 50,000 volumes.
 const MAX_REPLY_MIB: usize = 16;

@@ -24,6 +24,9 @@ use crate::{
 /// How long a socket plugin may take to say what it provides.
 pub const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The default of [`Plugins::orphaned_call_timeout`].
+const ORPHANED_CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// The plugins of this host. Clones share them. The default finds no socket plugins.
 #[derive(Clone, Debug, Default)]
 pub struct Plugins(Arc<Shared>);
@@ -31,6 +34,7 @@ pub struct Plugins(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     directories: Directories,
+    orphaned_call_timeout: Option<Duration>,
     known: Mutex<Known>,
     available: watch::Sender<Drivers>,
 }
@@ -76,10 +80,22 @@ impl Known {
 
 impl Plugins {
     pub fn new(directories: Directories) -> Self {
+        Self::with_orphaned_call_timeout(directories, None)
+    }
+
+    /// For tests, which would otherwise wait out the default.
+    pub fn with_orphaned_call_timeout(directories: Directories, timeout: Option<Duration>) -> Self {
         Self(Arc::new(Shared {
             directories,
+            orphaned_call_timeout: timeout,
             ..Shared::default()
         }))
+    }
+
+    /// How long a new agent lets a plugin finish a call of the one that crashed, before it undoes
+    /// that call. Plugins serve calls concurrently, so the undoing could otherwise come first.
+    pub fn orphaned_call_timeout(&self) -> Duration {
+        (self.0.orphaned_call_timeout).unwrap_or(ORPHANED_CALL_TIMEOUT)
     }
 
     /// Finds a plugin: a managed one by its name or ID, or else a socket plugin, which is activated

@@ -1,9 +1,9 @@
 //! Where the agent looks for plugins that run by themselves.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use swarm_agent_plugin::Directories;
+use swarm_agent_plugin::{Directories, Plugins};
 
 /// The directories of socket plugins. The defaults are Docker's.
 #[derive(Clone, Debug, Args)]
@@ -28,9 +28,17 @@ pub(crate) struct PluginOptions {
         value_name = "DIR"
     )]
     plugin_spec_dirs: Vec<PathBuf>,
+    /// For tests: seconds that a plugin gets to finish the call of a crashed agent
+    #[arg(long, global = true, hide = true)]
+    orphaned_call_timeout: Option<u64>,
 }
 
 impl PluginOptions {
+    pub(crate) fn registry(&self) -> Plugins {
+        let timeout = self.orphaned_call_timeout.map(Duration::from_secs);
+        Plugins::with_orphaned_call_timeout(self.directories(), timeout)
+    }
+
     pub(crate) fn directories(&self) -> Directories {
         Directories {
             sockets: Some(self.plugin_socket_dir.clone()),

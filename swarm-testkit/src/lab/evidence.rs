@@ -53,7 +53,10 @@ impl<'a> Evidence<'a> {
             let mut agent = Command::new(&self.agent);
             agent.args(["datapath", "counters", "--bpffs"]).arg(bpffs);
             let output = agent.arg("--state-dir").arg(host.path().join("state"));
-            let output = output.arg("--run-dir").arg(host.path().join("run")).output()?;
+            let output = output
+                .arg("--run-dir")
+                .arg(host.path().join("run"))
+                .output()?;
             let directory = self.destination.join(host.file_name());
             fs::create_dir_all(&directory)?;
             let text = [output.stdout, output.stderr].concat();

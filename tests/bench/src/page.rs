@@ -39,12 +39,15 @@ const ROWS: [(&str, &str, f64); 5] = [
 ];
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
-    let swarm = Swarm::on(Lab::start(&Plan {
-        hosts: 1,
-        underlay: Underlay::Switch,
-        agent,
-        manager,
-    })?)?;
+    let swarm = Swarm::with_defaults(
+        Lab::start(&Plan {
+            hosts: 1,
+            underlay: Underlay::Switch,
+            agent,
+            manager,
+        })?,
+        1,
+    )?;
     let own = swarm.manager().name();
     swarm.run(&format!("node update --availability drain {own}"))?;
     let address: SocketAddr = swarm.manager_address().parse()?;

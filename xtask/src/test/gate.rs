@@ -122,7 +122,9 @@ fn within(budget: f64, tests: &BTreeSet<TestId>, recorded: &Durations) -> anyhow
 /// Replaces the records of the tests that have passed, and drops those of tests outside the gate.
 pub(super) fn record(built: &Tests, outcomes: &[Outcome]) -> anyhow::Result<()> {
     let recorded = updated(parse(&read(DURATIONS)?)?, outcomes, &tests_of_gate(built)?);
-    let mut text = String::from("# Seconds on two cores. `cargo xtask test main gate --record` writes this file.\n");
+    let mut text = String::from(
+        "# Seconds on two cores. `cargo xtask test main gate --record` writes this file.\n",
+    );
     for (test, seconds) in recorded {
         writeln!(text, "{seconds:.1} {test}")?;
     }

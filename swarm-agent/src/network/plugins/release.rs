@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use serde_json::json;
 use swarm_agent_net::{NetnsDir, netlink::plugin_link};
-use swarm_agent_plugin::{Error, Kind, ORPHANED_CALL_TIMEOUT};
+use swarm_agent_plugin::{Error, Kind};
 use swarm_core::datapath::Owner;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -41,9 +41,9 @@ impl Backoff {
 }
 
 /// Lets a plugin finish the call that the earlier agent may have been waiting for.
-async fn after_orphaned_call(is_interrupted: bool, undoing: impl Future<Output = ()>) {
-    if is_interrupted {
-        sleep(ORPHANED_CALL_TIMEOUT).await;
+async fn after_orphaned_call(timeout: Option<Duration>, undoing: impl Future<Output = ()>) {
+    if let Some(timeout) = timeout {
+        sleep(timeout).await;
     }
     undoing.await;
 }
@@ -72,13 +72,20 @@ impl NetworkPlugins {
                 it.is_ready &= !it.is_swarm || used.contains(id);
             }
         });
+        let timeout = self.plugins.orphaned_call_timeout();
         for (id, is_interrupted) in endpoints {
             let ending = Arc::clone(self).end_endpoint(id);
-            tokio::spawn(after_orphaned_call(is_interrupted, ending));
+            tokio::spawn(after_orphaned_call(
+                is_interrupted.then_some(timeout),
+                ending,
+            ));
         }
         for (id, is_interrupted) in networks {
             let ending = Arc::clone(self).end_network(id, true);
-            tokio::spawn(after_orphaned_call(is_interrupted, ending));
+            tokio::spawn(after_orphaned_call(
+                is_interrupted.then_some(timeout),
+                ending,
+            ));
         }
     }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use swarm_agent_plugin::{Error as CallError, Kind, ORPHANED_CALL_TIMEOUT};
+use swarm_agent_plugin::{Error as CallError, Kind};
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::{ContainerId, Error};
 use tokio::runtime::Handle;
@@ -168,7 +168,7 @@ impl PluginVolumes {
         for (id, lease) in self.0.records.leases(is_due) {
             // A second `Unmount` is no remedy: it would throw off a plugin that only counts.
             if lease.is_in_flight {
-                sleep_until(self.0.opened + ORPHANED_CALL_TIMEOUT).await;
+                sleep_until(self.0.opened + self.0.plugins.orphaned_call_timeout()).await;
             }
             let driver = Driver(self.0.plugins.get(&lease.plugin, Kind::Volume).await?);
             // dockerd asks first, too. Whatever the reply is, the mount must end.

@@ -30,12 +30,15 @@ const TARGET_S: f64 = 3.0;
 const TARGET_MIB: f64 = 64.0;
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
-    let swarm = Swarm::on(Lab::start(&Plan {
-        hosts: 3,
-        underlay: Underlay::Switch,
-        agent,
-        manager,
-    })?)?;
+    let swarm = Swarm::with_defaults(
+        Lab::start(&Plan {
+            hosts: 3,
+            underlay: Underlay::Switch,
+            agent,
+            manager,
+        })?,
+        1,
+    )?;
     let server = SocketAddr::from((swarm.manager().ip(), PUBLISHED));
     create(&swarm, "changing", &format!("--publish={PUBLISHED}:80"))?;
     write_file(&data(&swarm, "changing", 2).join("table"), 1024)?;

@@ -251,8 +251,7 @@ fn fail2ban_bans_a_client_outside_a_swarm_and_a_ban_ends_without_an_agent() {
 fn an_older_node_is_named_and_enforces_the_bans_after_its_upgrade() {
     let plan = Plan::from_environment(2).unwrap();
     let mut lab = Lab::start(&plan).unwrap();
-    lab.host_mut(2)
-        .install(&Plan::of_oldest_peer(2).unwrap());
+    lab.host_mut(2).install(&Plan::of_oldest_peer(2).unwrap());
     let mut swarm = Swarm::on(lab).unwrap();
     swarm.create_web(1).unwrap();
     let (manager, client) = (swarm.manager(), swarm.lab.client_ip());

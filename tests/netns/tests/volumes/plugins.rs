@@ -163,12 +163,16 @@ fn a_failing_plugin_never_becomes_a_directory_and_a_crash_leaks_no_mount() {
     let ends = nix::unistd::Pid::from_raw(ends.parse().unwrap());
     nix::sys::signal::kill(ends, nix::sys::signal::SIGKILL).unwrap();
     mock.stop();
+    swarm
+        .lab
+        .host_mut(1)
+        .add_option("--orphaned-call-timeout=5");
     let crashed = Instant::now();
     swarm.lab.host_mut(1).spawn_agent().unwrap();
     mock.restart();
     mock.until_has(1, 1);
     // The `Unmount` has not overtaken a slow `Mount`.
-    assert!(crashed.elapsed().as_secs() >= 20);
+    assert!(crashed.elapsed().as_secs() >= 5);
     let host = swarm.manager();
     run(host, "rm -f stays ends web").unwrap();
     mock.until_has(0, 1);
@@ -236,8 +240,7 @@ fn a_plugin_that_hangs_blocks_no_stop_no_listing_and_no_other_container() {
 #[test]
 fn a_leader_of_an_older_release_gets_no_service_with_a_volume_plugin() {
     let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
-    lab.host_mut(1)
-        .install(&Plan::of_oldest_peer(2).unwrap());
+    lab.host_mut(1).install(&Plan::of_oldest_peer(2).unwrap());
     let swarm = Swarm::with_managers(lab, 2).unwrap();
     let image = swarm.lab.web_image();
     let line = format!("service create -d {MOUNT},volume-driver=mock {image}");

@@ -173,6 +173,7 @@ fn a_failed_step_is_undone_and_a_plugin_that_hangs_blocks_nothing_else() {
 fn what_a_crash_leaves_is_released_when_the_plugin_is_back() {
     let mut lab = lab(1);
     let (image, mock) = (lab.web_image(), Mock::default());
+    lab.host_mut(1).add_option("--orphaned-call-timeout=5");
     let mut plugin = mock.serve(lab.host(1));
     let start = format!("run -d --network net {image}");
     let running = NETWORK + NETWORK;
@@ -201,7 +202,7 @@ fn what_a_crash_leaves_is_released_when_the_plugin_is_back() {
         plugin = mock.serve(lab.host(1));
         mock.until_holds(after);
         // The release has not overtaken a slow request.
-        assert!(method == "Leave" || crashed.elapsed().as_secs() >= 20);
+        assert!(method == "Leave" || crashed.elapsed().as_secs() >= 5);
     }
     run(lab.host(1), "network rm net");
     mock.until_holds(0);
