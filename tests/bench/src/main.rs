@@ -30,7 +30,7 @@ use crate::{
         objects::Object,
         overlay, programs,
     },
-    services::{convergence, import, no_loss, plan, volume_move},
+    services::{conntrack, convergence, import, no_loss, plan, volume_move},
 };
 
 #[derive(Debug, Parser)]
@@ -119,6 +119,8 @@ enum Name {
     Volume,
     /// One endpoint's change on an agent with 10,000 services, beside one with 10
     Plan,
+    /// The agents' CPU time for a change after a flood of flows, beside none
+    Conntrack,
     /// What swarms of different sizes cost their managers
     Scale,
     /// An idle leader with 1,000 cron jobs, beside one with finished jobs and one with none
@@ -207,6 +209,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         ),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
+        Name::Conntrack => report("conntrack", &conntrack::measure(agent, manager, rounds)?),
         Name::Cron => report("cron", &cron::measure(&manager, rounds)?),
         Name::Page => report("page", &page::measure(agent, manager, rounds)?),
         Name::Failover => {

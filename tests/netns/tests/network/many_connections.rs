@@ -4,14 +4,12 @@
 use std::{
     net::{SocketAddrV4, TcpListener, UdpSocket},
     thread,
-    time::Duration,
 };
 
 use anyhow::Context as _;
 use swarm_testkit::{
     connection::{Connection, DEADLINE, at, connect_from, echo, flood, listen},
     netns::Netns,
-    processes::cpu_time,
     wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
@@ -23,9 +21,6 @@ const FLOOD_FLOWS: u16 = 33_000;
 /// Source ports that a client uses one after the other. The kernel gives none of them to others in
 /// the task.
 const SOURCES: std::ops::Range<u16> = 5_000..30_000;
-/// CPU time of both agents for a service that is removed and another one that is created.
-/// Unoptimised binaries need half of it.
-const CHEAP: Duration = Duration::from_secs(3);
 /// Connections of one task to one address outside.
 const OUTSIDE: u32 = 6_000;
 
@@ -114,25 +109,14 @@ fn idle_connections_outlive_a_flood_and_its_source_ports_can_be_used_again() {
     }
     directly_after_virtually(&scene, &task);
     long_datagrams(&scene, &client, &task);
-    a_change_costs_no_more_than_without_a_crowd(&scene);
+    services_change_beside_the_flows(&scene);
 }
 
-/// With a system call for each flow, an agent was busy for many seconds after every removed
-/// service.
-fn a_change_costs_no_more_than_without_a_crowd(scene: &Scene) {
-    let manager = scene.swarm.manager();
-    let pids = scene.swarm.lab.hosts().iter().map(|host| {
-        let pid = host.agent_pid().unwrap();
-        i32::try_from(pid).unwrap()
-    });
-    let pids: Vec<i32> = pids.collect();
-    let used = || -> Duration { pids.iter().map(|pid| cpu_time(*pid).unwrap()).sum() };
-    let before = used();
-    manager.swarm(&["service", "rm", "answering"]).unwrap();
+/// `cargo xtask bench conntrack` measures the CPU time of this.
+fn services_change_beside_the_flows(scene: &Scene) {
+    scene.swarm.run("service rm answering").unwrap();
     scene.swarm.until_tasks(scene.asking.len()).unwrap();
     scene.swarm.create("later", 1, &[]).unwrap();
-    let used = used().saturating_sub(before);
-    assert!(used < CHEAP, "both agents needed {used:?}");
 }
 
 /// Flows that get no reply displace each other, and the operator sees how many.
