@@ -1,6 +1,8 @@
 //! Two releases in one swarm, with the binaries of both: a rolling upgrade, and what an older
 //! binary may not do after it.
 
+mod state;
+
 use std::{
     collections::VecDeque, fs, net::SocketAddr, path::Path, sync::mpsc, thread::JoinHandle,
     time::Duration,
