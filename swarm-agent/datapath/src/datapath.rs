@@ -19,8 +19,8 @@ use swarm_core::bans::BanPlan;
 use swarm_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
 
 use crate::bpf::{bpffs, syscall};
-use crate::conntrack::half_open;
 use crate::conntrack::keepalive::{self, Keepalive};
+use crate::conntrack::{half_open, vip_clients};
 use crate::error::{DataPathError, StoreError};
 use crate::host::feature_probe::probe;
 use crate::host::snat_ports::{self, Reserved, SnatRange};
@@ -36,8 +36,6 @@ use crate::programs::links::{self, AttachMode, Hook, Links};
 use crate::programs::loader;
 use crate::reconcile::report::{ApplyReport, VerifyReport};
 use crate::reconcile::{MAX_KEEPALIVES, Reconciler};
-use crate::upgrade::release_0_1::Migration;
-use crate::upgrade::vip_clients;
 
 /// Where and how to run.
 #[derive(Debug, Clone)]
@@ -98,6 +96,7 @@ impl DataPath {
         };
         neighbours::raise_limits();
         bpffs::ensure(&config.bpffs)?;
+        bpffs::refuse_first_release(&config.bpffs)?;
         for layout in bpffs::LAYOUTS {
             bpffs::create(&config.bpffs.join(layout))?;
         }
@@ -444,22 +443,12 @@ impl DataPath {
     fn activate(&mut self) -> Result<(), DataPathError> {
         let mut former = bpffs::layouts(&self.config.bpffs)?;
         former.retain(|name| !bpffs::LAYOUTS.contains(&name.as_str()));
-        let warn = |error: StoreError| {
-            tracing::warn!(%error, "connections that were opened before the upgrade may be reset");
-        };
-        let migration = former.iter().find_map(|layout| {
-            let taken = Migration::start(&self.config.bpffs.join(layout), &mut self.maps);
-            taken.map_err(warn).ok().flatten()
-        });
         if !self.has_vip_clients || !former.is_empty() {
             vip_clients::restore(&mut self.maps)?;
             self.has_vip_clients = true;
         }
         self.replace_programs()?;
         self.active = true;
-        if let Some(mut migration) = migration {
-            migration.copy_new(&mut self.maps).unwrap_or_else(warn);
-        }
         for layout in former {
             bpffs::remove_pins(&self.config.bpffs.join(layout))?;
         }

@@ -18,7 +18,7 @@
 //! | `datapath` | [`DataPath`]: open, apply a plan, sweep, destroy |
 //! | `inspect` | connections, map dumps, drops and traces, for the `datapath` commands |
 //! | `reconcile` | applies a plan to the maps and verifies them |
-//! | `conntrack`, `upgrade` | expiry and quotas of conntrack entries; their migration |
+//! | `conntrack` | expiry and quotas of conntrack entries, and their takeover at an upgrade |
 //! | `maps`, `programs`, `host` | map access; loading and attaching; features, NICs, SNAT ports |
 //! | `bpf` | the BPF file system and bpf(2) |
 //! | `error` | the errors |
@@ -33,7 +33,6 @@ pub mod inspect;
 pub mod maps;
 mod programs;
 pub mod reconcile;
-mod upgrade;
 
 pub use datapath::{DataPath, DataPathConfig};
 pub use error::{DataPathError, StoreError};

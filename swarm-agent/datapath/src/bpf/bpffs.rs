@@ -57,6 +57,16 @@ pub(crate) fn is_conntrack(map: &str) -> bool {
     names::FLOWS.contains(&map) || [names::LRU_COUNTERS, names::VIP_CLIENTS].contains(&map)
 }
 
+/// Fails if the programs of release 0.1.0 run here. Only that release pinned a map `conntrack`,
+/// whose entries today's programs cannot take over.
+pub(crate) fn refuse_first_release(directory: &Path) -> Result<(), DataPathError> {
+    let mut maps = layouts(directory)?.into_iter();
+    if maps.any(|layout| directory.join(layout).join("conntrack").exists()) {
+        return Err(DataPathError::FirstRelease);
+    }
+    Ok(())
+}
+
 /// Whether `path` is on a BPF file system.
 pub(crate) fn is_bpffs(path: &Path) -> io::Result<bool> {
     Ok(statfs(path)?.filesystem_type() == BPF_FS_MAGIC)

@@ -5,3 +5,4 @@ pub(crate) mod gc;
 pub(crate) mod half_open;
 pub(crate) mod keepalive;
 pub(crate) mod usage;
+pub(crate) mod vip_clients;
