@@ -2,6 +2,8 @@
 //! in `SWARM_EBPF_OBJECT_PATH`. `SWARM_EBPF_OBJECT` names a file to embed instead.
 #![expect(clippy::print_stdout, reason = "cargo reads a build script's output")]
 
+#[path = "../src/btf/reader.rs"]
+mod btf;
 mod network_order;
 
 use std::{

@@ -8,23 +8,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::btf::{ARRAY, Btf, INT, STRUCT};
+
 /// The magic number, version 1, no flags, and a header of 24 bytes.
 const HEADER: [u8; 8] = [0x9f, 0xeb, 1, 0, 24, 0, 0, 0];
 
-const INT: u32 = 1;
-const ARRAY: u32 = 3;
-const STRUCT: u32 = 4;
-const UNION: u32 = 5;
-const ENUM: u32 = 6;
-const FUNC_PROTO: u32 = 13;
-const VAR: u32 = 14;
-const DATASEC: u32 = 15;
-const DECL_TAG: u32 = 17;
-const ENUM64: u32 = 19;
-
 /// `None` if the object has no such BTF as our compiler makes.
 pub(crate) fn show_as_bytes(object: &mut [u8]) -> Option<()> {
-    for (at, number) in Btf::find(object)?.changes()? {
+    let start = object.windows(HEADER.len()).position(|it| it == HEADER)?;
+    for (at, number) in Btf::parse(object, start)?.changes()? {
         object
             .get_mut(at..at + 4)?
             .copy_from_slice(&number.to_le_bytes());
@@ -32,67 +24,10 @@ pub(crate) fn show_as_bytes(object: &mut [u8]) -> Option<()> {
     Some(())
 }
 
-struct Btf<'a> {
-    object: &'a [u8],
-    /// Offsets in the object: of each type, from number 1 on, and of the strings.
-    types: Vec<usize>,
-    strings: usize,
-}
-
-impl<'a> Btf<'a> {
-    fn find(object: &'a [u8]) -> Option<Self> {
-        let start = object.windows(HEADER.len()).position(|it| it == HEADER)?;
-        let mut this = Self {
-            object,
-            types: Vec::new(),
-            strings: 0,
-        };
-        let field = |index: usize| usize::try_from(this.word(start + 8 + 4 * index)?).ok();
-        let (mut at, length, strings) = (start + 24 + field(0)?, field(1)?, field(2)?);
-        let end = at + length;
-        this.strings = start + 24 + strings;
-        while at < end {
-            this.types.push(at);
-            let (kind, items) = this.kind(at)?;
-            at += 12
-                + match kind {
-                    INT | VAR | DECL_TAG => 4,
-                    ARRAY => 12,
-                    STRUCT | UNION | DATASEC | ENUM64 => 12 * items,
-                    ENUM | FUNC_PROTO => 8 * items,
-                    _ => 0,
-                };
-        }
-        Some(this)
-    }
-
-    fn word(&self, at: usize) -> Option<u32> {
-        Some(u32::from_le_bytes(
-            self.object.get(at..at + 4)?.try_into().ok()?,
-        ))
-    }
-
-    /// The kind of the type at an offset, and how many members it has.
-    fn kind(&self, at: usize) -> Option<(u32, usize)> {
-        let info = self.word(at + 4)?;
-        Some((info >> 24 & 0x1f, (info & 0xffff) as usize))
-    }
-
-    /// The name of the type or member at an offset.
-    fn name(&self, at: usize) -> Option<&[u8]> {
-        let rest = self.object.get(self.strings + self.word(at)? as usize..)?;
-        rest.split(|byte| *byte == 0).next()
-    }
-
-    /// The offset of the type whose number is at an offset.
-    fn named_at(&self, at: usize) -> Option<usize> {
-        let index = (self.word(at)? as usize).checked_sub(1)?;
-        self.types.get(index).copied()
-    }
-
+impl Btf<'_> {
     fn size(&self, at: usize) -> Option<u32> {
         if self.kind(at)?.0 == ARRAY {
-            return Some(self.size(self.named_at(at + 12)?)? * self.word(at + 20)?);
+            return Some(self.size(self.type_at(at + 12)?)? * self.word(at + 20)?);
         }
         self.word(at + 8)
     }
@@ -100,8 +35,7 @@ impl<'a> Btf<'a> {
     /// The numbers of the arrays of bytes, by their lengths.
     fn byte_arrays(&self) -> BTreeMap<u32, u32> {
         let length = |at: usize| {
-            let is_array =
-                self.kind(at)?.0 == ARRAY && self.name(self.named_at(at + 12)?)? == b"u8";
+            let is_array = self.kind(at)?.0 == ARRAY && self.name(self.type_at(at + 12)?)? == b"u8";
             is_array.then(|| self.word(at + 20))?
         };
         let all = self.types.iter().zip(1..);
@@ -117,7 +51,7 @@ impl<'a> Btf<'a> {
                 continue;
             };
             for member in (0..members).map(|index| at + 12 + 12 * index) {
-                let own = self.named_at(member + 4)?;
+                let own = self.type_at(member + 4)?;
                 let is_word = matches!(self.kind(own)?.0, INT | ARRAY);
                 if self.name(own)? == b"Addr" || (is_word && self.name(member)?.ends_with(b"_be")) {
                     changes.push((member + 4, *arrays.get(&self.size(own)?)?));
