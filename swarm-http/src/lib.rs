@@ -4,8 +4,10 @@
 pub mod connect;
 mod connection;
 mod tls;
+mod verifier;
 
 pub use self::{
     connection::{Body, Duplex, Sender, Socket, cause, handshake, send, whole},
     tls::Tls,
+    verifier::Verifier,
 };

@@ -1,14 +1,10 @@
 //! The TLS of a connection: whom the client trusts, and its own certificate.
 
-use std::sync::Arc;
-
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, RootCertStore};
+
+use crate::Verifier;
 
 /// The contents of PEM files.
 #[derive(Clone, Copy, derive_more::Debug)]
@@ -24,17 +20,7 @@ pub struct Tls<'a> {
 impl Tls<'_> {
     /// The error says which file is unusable, and why.
     pub fn config(&self) -> Result<ClientConfig, String> {
-        let provider = Arc::new(ring::default_provider());
-        let any_server = Arc::new(AnyServer(provider.signature_verification_algorithms));
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?;
-        let builder = if self.skip_verify {
-            let builder = builder.dangerous();
-            builder.with_custom_certificate_verifier(any_server)
-        } else {
-            builder.with_root_certificates(self.roots()?)
-        };
+        let builder = self.verifier()?.client();
         match (self.certificate, self.key) {
             (None, None) => Ok(builder.with_no_client_auth()),
             (Some(certificate), Some(key)) => {
@@ -50,17 +36,19 @@ impl Tls<'_> {
         }
     }
 
-    fn roots(&self) -> Result<RootCertStore, String> {
-        let mut roots = RootCertStore::empty();
+    fn verifier(&self) -> Result<Verifier, String> {
+        if self.skip_verify {
+            return Ok(Verifier::accepting_any());
+        }
         let Some(ca) = self.ca else {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            return Ok(roots);
+            return Ok(Verifier::trusting(Vec::new()));
         };
-        for certificate in certificates("the CA's certificate", ca)? {
-            let added = roots.add(certificate);
+        let roots = certificates("the CA's certificate", ca)?;
+        for root in &roots {
+            let added = RootCertStore::empty().add(root.clone());
             added.map_err(|why| format!("the CA's certificate is unusable: {why}"))?;
         }
-        Ok(roots)
+        Ok(Verifier::trusting_only(roots))
     }
 }
 
@@ -68,43 +56,4 @@ fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     let all = all.ok().filter(|all| !all.is_empty());
     all.ok_or_else(|| format!("{what} is not a certificate in PEM"))
-}
-
-/// Without verification, the server only has to own the key of its certificate.
-#[derive(Debug)]
-struct AnyServer(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyServer {
-    fn verify_server_cert(
-        &self,
-        _leaf: &CertificateDer<'_>,
-        _chain: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, leaf, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        leaf: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, leaf, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
 }

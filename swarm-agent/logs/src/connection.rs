@@ -1,21 +1,18 @@
 //! The connection to a syslog server at `tcp://`, `tcp+tls://`, `udp://` or `unix://`. It is made
 //! with the first line, and again after a failure.
 
-use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
-use std::os::fd::AsRawFd as _;
-use std::os::unix::net::UnixStream;
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::time::{Duration, Instant};
 
-use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr};
 use swarm_core::logs::driver::SyslogTls;
 
-use super::tls::Session;
+use super::{stream::Stream, tls};
 
 /// How long a server may take for a line before it is no longer waited for.
 pub(super) const IO_TIMEOUT: Duration = Duration::from_secs(1);
-/// A server is left alone this many times as long as its failure took. So it takes a small part of
-/// the container's time at most.
+/// Backoff, as a multiple of the failed attempt's duration. It keeps a failing server to a small
+/// part of the container's time.
 const PAUSE_FACTOR: u32 = 20;
 /// The shortest time between two warnings in a container's log.
 const WARNING_INTERVAL: Duration = Duration::from_mins(10);
@@ -32,10 +29,9 @@ pub(super) struct Connection {
 
 #[derive(Debug)]
 enum Socket {
-    Tcp(TcpStream),
-    Tls(Box<Session>),
+    Plain(Box<Stream>),
+    Tls(Box<Stream>),
     Udp(UdpSocket),
-    Unix(UnixStream),
 }
 
 impl Connection {
@@ -49,8 +45,8 @@ impl Connection {
         }
     }
 
-    /// Sends an entry, which may be lost. In a stream it must show where it ends. Now and then a
-    /// failure returns a line for the user.
+    /// Sends an entry, which may be lost. In a stream it must show where it ends. Returns a
+    /// rate-limited warning on failure.
     pub(super) fn send(&mut self, entry: &[u8]) -> Option<String> {
         use io::ErrorKind::{InvalidData, TimedOut, WouldBlock};
         let begin = Instant::now();
@@ -90,48 +86,28 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
-    fn drop(&mut self) {
-        if let Some(Socket::Tls(session)) = self.socket.take() {
-            // Nothing else could be done for the last lines.
-            drop(session.close());
-        }
-    }
-}
-
 impl Socket {
+    /// The TLS files are read for each connection, because certificates are renewed while
+    /// containers run.
     fn open(address: &str, tls: Option<&SyslogTls>) -> io::Result<Self> {
-        let (scheme, place) = address.split_once("://").unwrap_or_default();
-        if scheme == "unix" {
-            return Self::unix(place);
+        if let Some(place) = address.strip_prefix("udp://") {
+            let mut opened = Err(io::ErrorKind::NotFound.into());
+            for server in place.to_socket_addrs()? {
+                opened = opened.or_else(|_| Self::udp(server));
+            }
+            return opened;
         }
-        let mut opened = Err(io::ErrorKind::NotFound.into());
-        for server in place.to_socket_addrs()? {
-            opened = opened.or_else(|_| match (scheme, tls) {
-                ("udp", _) => Self::udp(server),
-                (_, None) => Ok(Self::Tcp(Self::tcp(server)?)),
-                (_, Some(tls)) => {
-                    let session = Session::open(tls, place, Self::tcp(server)?)?;
-                    Ok(Self::Tls(Box::new(session)))
-                }
-            });
-        }
-        opened
-    }
-
-    fn unix(path: &str) -> io::Result<Self> {
-        let (family, flags) = (AddressFamily::Unix, SockFlag::SOCK_CLOEXEC);
-        let stream = UnixStream::from(socket::socket(family, SockType::Stream, flags, None)?);
-        // This also limits the wait for a server that accepts no connection.
-        stream.set_write_timeout(Some(IO_TIMEOUT))?;
-        socket::connect(stream.as_raw_fd(), &UnixAddr::new(path)?)?;
-        Ok(Self::Unix(stream))
-    }
-
-    fn tcp(server: SocketAddr) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect_timeout(&server, IO_TIMEOUT)?;
-        stream.set_write_timeout(Some(IO_TIMEOUT))?;
-        Ok(stream)
+        let config = tls.map(tls::config).transpose()?;
+        let stream = Box::new(Stream::connect_within(
+            address,
+            config.as_ref(),
+            IO_TIMEOUT,
+        )?);
+        Ok(if config.is_some() {
+            Self::Tls(stream)
+        } else {
+            Self::Plain(stream)
+        })
     }
 
     fn udp(server: SocketAddr) -> io::Result<Self> {
@@ -148,14 +124,28 @@ impl Socket {
     /// Returns the socket if it can take the next entry.
     fn send(mut self, entry: &[u8]) -> io::Result<Self> {
         match &mut self {
-            Self::Tcp(stream) => stream.write_all(entry)?,
-            Self::Tls(session) => session.send(entry)?,
-            Self::Unix(stream) => stream.write_all(entry)?,
+            Self::Plain(stream) => {
+                stream.set_deadline(IO_TIMEOUT);
+                stream.send(entry)?;
+            }
+            Self::Tls(stream) => send_over_tls(stream, entry)?,
             // The first error may be the refusal of an earlier datagram, which a new socket would
             // not fix.
             Self::Udp(socket) => drop(socket.send(entry).or_else(|_| socket.send(entry))?),
         }
         Ok(self)
+    }
+}
+
+/// Fails with [`io::ErrorKind::InvalidData`] if the server does not want this client. In TLS 1.3 it
+/// checks the client's certificate after the handshake, and then sends an alert or just hangs up.
+fn send_over_tls(stream: &mut Stream, entry: &[u8]) -> io::Result<()> {
+    stream.set_deadline(IO_TIMEOUT);
+    match stream.poll().and_then(|_| stream.send(entry)) {
+        Err(error) if stream.opened.elapsed() < IO_TIMEOUT => {
+            Err(io::Error::new(io::ErrorKind::InvalidData, error))
+        }
+        sent => sent,
     }
 }
 

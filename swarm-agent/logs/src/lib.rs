@@ -24,6 +24,7 @@ mod queue;
 pub mod reader;
 mod rotation;
 pub mod shim;
+mod stream;
 mod tls;
 pub(crate) mod writer;
 

@@ -24,7 +24,7 @@ pub(super) fn config(
     is_insecure: bool,
     skipped: &mut Option<String>,
 ) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = rustls::crypto::ring::default_provider();
     let (mut trusted, mut identities) = (Vec::new(), Vec::new());
     for path in files(directories)? {
         match path.extension().and_then(OsStr::to_str) {
@@ -44,16 +44,12 @@ pub(super) fn config(
         }
     }
     let verifier = if is_insecure {
-        Verifier::accepting_any(&provider)
+        Verifier::accepting_any()
     } else {
-        Verifier::trusting(trusted, &provider)
+        Verifier::trusting(trusted)
     };
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
-    Ok(builder
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier))
+    Ok(verifier
+        .client()
         .with_client_cert_resolver(Arc::new(Identities(identities))))
 }
 

@@ -6,11 +6,9 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use nix::sched::{CloneFlags, setns};
 use rustls::ClientConfig;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use swarm_core::logs::driver::Collector;
@@ -73,8 +71,8 @@ impl Environment {
 
     /// Trusts what the agent trusts.
     pub(super) fn tls(&self) -> io::Result<ClientConfig> {
-        let own = self.certificates()?;
-        tls_with(|provider| Verifier::trusting(own, provider))
+        let verifier = Verifier::trusting(self.certificates()?);
+        Ok(verifier.client().with_no_client_auth())
     }
 
     /// Moves this thread, and those that it starts, to the agent's network namespace, which need
@@ -89,18 +87,4 @@ impl Environment {
         }
         Ok(())
     }
-}
-
-pub(super) fn tls_with(
-    verifier: impl FnOnce(&CryptoProvider) -> Verifier,
-) -> io::Result<ClientConfig> {
-    let provider = rustls::crypto::ring::default_provider();
-    let verifier = Arc::new(verifier(&provider));
-    let builder = ClientConfig::builder_with_provider(Arc::new(provider))
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?;
-    let builder = builder
-        .dangerous()
-        .with_custom_certificate_verifier(verifier);
-    Ok(builder.with_no_client_auth())
 }

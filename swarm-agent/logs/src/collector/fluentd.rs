@@ -11,8 +11,8 @@ use swarm_core::logs::driver::Fluentd;
 
 use super::environment::Environment;
 use super::protocol::{Failure, Line, Policy, Protocol, random};
-use super::stream::Stream;
 use crate::forward::Origin;
+use crate::stream::Stream;
 
 /// The extension type of MessagePack for a time with nanoseconds.
 const EVENT_TIME: i8 = 0;
@@ -49,7 +49,7 @@ impl Client {
         {
             return Ok(stream);
         }
-        let stream = Stream::connect(&self.options.address, self.tls.as_ref())?;
+        let mut stream = Stream::connect(&self.options.address, self.tls.as_ref())?;
         stream.set_timeouts(self.options.read_timeout, self.options.write_timeout)?;
         Ok(stream)
     }

@@ -11,9 +11,9 @@ use swarm_core::logs::driver::{Gelf, GelfCompression};
 use swarm_executor_base::sys::time;
 
 use super::protocol::{Failure, Line, Policy, Protocol, hostname, random};
-use super::stream::Stream;
 use crate::LogSource;
 use crate::forward::Origin;
+use crate::stream::Stream;
 
 /// The largest datagram, as in Docker. A chunk's header is the magic number, the message's
 /// identifier, the chunk's number and the count of chunks.

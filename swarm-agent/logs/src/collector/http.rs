@@ -10,7 +10,7 @@ use swarm_executor_base::root_cause;
 use tokio::runtime::{self, Runtime};
 
 use super::protocol::Failure;
-use super::stream::CONNECT_TIMEOUT;
+use crate::stream::CONNECT_TIMEOUT;
 
 /// The rest of a longer body is not read.
 const MAX_REPLY_BYTES: usize = 64 * 1024;

@@ -14,7 +14,6 @@ mod http;
 pub mod plugin;
 mod protocol;
 mod splunk;
-mod stream;
 
 use std::io;
 

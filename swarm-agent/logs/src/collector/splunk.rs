@@ -15,11 +15,11 @@ use serde_json::value::RawValue;
 use swarm_core::logs::driver::{Splunk, SplunkFormat};
 use swarm_executor_base::tls::{Verifier, pem};
 
-use super::environment::{Environment, tls_with};
+use super::environment::Environment;
 use super::http::{Http, excerpt};
 use super::protocol::{Failure, Line, Policy, Protocol, hostname, random};
-use super::stream::{CONNECT_TIMEOUT, STALL_TIMEOUT};
 use crate::forward::Origin;
+use crate::stream::{CONNECT_TIMEOUT, STALL_TIMEOUT};
 
 pub(super) struct Client {
     options: Splunk,
@@ -155,11 +155,12 @@ fn tls(options: &Splunk, environment: &Environment) -> io::Result<ClientConfig> 
         .map(pem::certificates)
         .transpose()?;
     let of_agent = environment.certificates()?;
-    tls_with(|provider| match only {
-        _ if options.skip_verify => Verifier::accepting_any(provider),
-        Some(only) => Verifier::trusting_only(only, provider).expecting(name),
-        None => Verifier::trusting(of_agent, provider).expecting(name),
-    })
+    let verifier = match only {
+        _ if options.skip_verify => Verifier::accepting_any(),
+        Some(only) => Verifier::trusting_only(only).expecting(name),
+        None => Verifier::trusting(of_agent).expecting(name),
+    };
+    Ok(verifier.client().with_no_client_auth())
 }
 
 /// A random UUID (RFC 9562 section 5.4).

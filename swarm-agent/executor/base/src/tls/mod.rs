@@ -1,6 +1,5 @@
 //! What the TLS clients of registries and of log servers share.
 
 pub mod pem;
-mod verifier;
 
-pub use verifier::Verifier;
+pub use swarm_http::Verifier;

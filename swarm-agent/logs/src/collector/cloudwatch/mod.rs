@@ -21,8 +21,8 @@ use self::metadata::Metadata;
 use super::environment::Environment;
 use super::http::{Http, excerpt};
 use super::protocol::{Failure, Line, Policy, Protocol};
-use super::stream::STALL_TIMEOUT;
 use crate::forward::Origin;
+use crate::stream::STALL_TIMEOUT;
 
 /// AWS offers a role's new keys at least five minutes before the old ones expire.
 const KEY_REFRESH: Duration = Duration::from_mins(4);

@@ -16,7 +16,7 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::stat::Mode;
 
-use crate::collector::stream::STALL_TIMEOUT;
+use crate::stream::STALL_TIMEOUT;
 
 /// How long after its reply to `StartLogging` a plugin may open the FIFO.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);

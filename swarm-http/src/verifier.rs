@@ -1,13 +1,20 @@
 //! Verifies a server's certificate by the rules that Docker has from Go.
 
+use std::sync::Arc;
+
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::{
+    WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
 use rustls::crypto::{
-    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore,
+    SignatureScheme,
+};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
 
@@ -62,16 +69,16 @@ pub struct Verifier {
 
 impl Verifier {
     /// Trusts these certificates and the system's.
-    pub fn trusting(mut own: Vec<CertificateDer<'static>>, provider: &CryptoProvider) -> Self {
+    pub fn trusting(mut own: Vec<CertificateDer<'static>>) -> Self {
         own.extend(rustls_native_certs::load_native_certs().certs);
-        Self::trusting_only(own, provider)
+        Self::trusting_only(own)
     }
 
     /// Trusts these certificates alone.
-    pub fn trusting_only(own: Vec<CertificateDer<'static>>, provider: &CryptoProvider) -> Self {
+    pub fn trusting_only(own: Vec<CertificateDer<'static>>) -> Self {
         Self {
             trust: Some(Trust::of(own)),
-            ..Self::accepting_any(provider)
+            ..Self::accepting_any()
         }
     }
 
@@ -81,12 +88,21 @@ impl Verifier {
     }
 
     /// For an insecure registry, and for log options such as `syslog-tls-skip-verify`.
-    pub const fn accepting_any(provider: &CryptoProvider) -> Self {
+    pub fn accepting_any() -> Self {
         Self {
             trust: None,
             name: None,
-            algorithms: provider.signature_verification_algorithms,
+            algorithms: ring::default_provider().signature_verification_algorithms,
         }
+    }
+
+    /// The start of a client's configuration. The caller adds the client's certificate, or none.
+    pub fn client(self) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+        ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring has cipher suites for the default versions")
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self))
     }
 }
 
