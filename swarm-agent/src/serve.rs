@@ -9,7 +9,6 @@ use nix::unistd::Uid;
 use sd_notify::NotifyState;
 use swarm_agent_engine_api::Bundle;
 use swarm_agent_net::Netlink;
-use swarm_agent_plugin::Plugins;
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},

@@ -30,6 +30,7 @@ pub mod agent_call;
 pub mod allocator;
 pub mod author;
 pub mod autolock;
+pub mod backoff;
 pub mod bans;
 pub mod byte_size;
 pub mod ca;

@@ -13,13 +13,14 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use serde::{Deserialize, Serialize};
 use swarm_core::logs::driver::LogTarget;
 use swarm_executor_base::Timestamp;
+use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
 
 use super::LogSource;
@@ -128,10 +129,6 @@ fn warn_in(files: Weak<Mutex<LogWriter>>) -> Warn {
             files.flush(now);
         }
     })
-}
-
-fn lock(files: &Mutex<LogWriter>) -> MutexGuard<'_, LogWriter> {
-    files.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Output for Sink {

@@ -2,7 +2,6 @@
 //! reports back. When it ends, or when heartbeats are not acknowledged, the next one is opened with
 //! whichever manager responds. Decides nothing about tasks.
 
-mod backoff;
 mod heartbeat;
 mod inbox;
 mod outbox;
@@ -33,7 +32,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-pub use self::{backoff::Backoff, startup::announce_start};
+pub use self::startup::announce_start;
 use self::{heartbeat::Heartbeats, inbox::Inbox, outbox::Outbox, reconnect::Attempts};
 
 /// How long a manager may take to receive the goodbye of a node that leaves.

@@ -38,7 +38,7 @@ use std::{
     collections::BTreeMap,
     io,
     net::Ipv4Addr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::AtomicBool},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, atomic::AtomicBool},
 };
 
 use swarm_agent_net::{NetError, Netlink, Sandboxes};
@@ -49,6 +49,7 @@ use swarm_core::{
     dispatch::Assignments,
     model::Announcements,
 };
+pub(crate) use swarm_executor_base::sys::mutex::lock;
 use tokio::sync::watch;
 
 use self::{
@@ -203,8 +204,4 @@ impl Network {
         let opened = Sandboxes::open(self.options.namespaces_dir())?;
         Ok(self.sandboxes.get_or_init(|| opened))
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use swarm_agent_executor::{ContainerId, PluginPackage};
 use swarm_api::plugin::{PluginChanges, PluginConfig};
 use swarm_disk::Survives;
+use swarm_executor_base::sys::random::random;
 use swarm_executor_base::sys::{
     blocking::{blocking, sync_tree},
     dir_tree,
@@ -163,9 +164,7 @@ impl Store {
     }
 
     pub(super) fn draft(&self) -> io::Result<Draft> {
-        let mut random = [0; 32];
-        getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
-        let id = ContainerId::from_random(random);
+        let id = ContainerId::from_random(random()?);
         let directory = self.root.join(TEMPORARY).join(id.as_str());
         let draft = Draft { id, directory };
         create_private(&draft.version_directory())?;

@@ -12,6 +12,7 @@ use swarm_core::{
     model::{Network, Task, TaskState},
     worker::{adopt, needs_local_address},
 };
+use swarm_executor_base::sys::random::random;
 use swarm_proto::client::AgentEvent;
 use tokio::sync::watch;
 
@@ -133,8 +134,7 @@ impl Worker {
 
 /// A task that nothing is known of here.
 fn new_local_task(task: &Task) -> Result<LocalTask, String> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| format!("no random numbers: {error}"))?;
+    let bytes = random().map_err(|error| format!("no random numbers: {error}"))?;
     let mut local = LocalTask::new(ContainerId::from_random(bytes).to_string());
     if task.status.state > TaskState::Assigned {
         // The managers have seen the task run here, and its container is gone: it must not run

@@ -112,9 +112,9 @@ impl Supervision {
 
 /// The delay before a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Backoff(Duration);
+pub struct RestartDelay(Duration);
 
-impl Backoff {
+impl RestartDelay {
     /// The delay after a run of this length.
     pub fn after_run(&mut self, ran_for: Duration) -> Duration {
         if ran_for >= STABLE_AFTER {
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn the_backoff_doubles_up_to_a_minute_and_starts_over_after_a_stable_run() {
-        let mut backoff = Backoff::default();
+        let mut backoff = RestartDelay::default();
         let delays = [0; 12].map(|_| backoff.after_run(Duration::ZERO).as_millis());
         assert_eq!(delays[..3], [100, 200, 400]);
         assert_eq!(delays[11], 60_000);

@@ -8,7 +8,7 @@ use swarm_executor_base::PullFailure;
 use tokio::sync::OnceCell;
 
 use super::manifest::{Descriptor, Manifest};
-use super::retry::{Backoff, Fault, Retry};
+use super::retry::{Attempts, Fault, Retry};
 use super::session::Session;
 use super::settings::{Endpoint, Registries};
 use crate::RegistryCredentials;
@@ -107,7 +107,7 @@ impl Repository {
         attempts: u32,
         attempt: impl Fn(&'a Session) -> F,
     ) -> Result<T, PullFailure> {
-        let mut backoff = Backoff::new(self.settings.timeouts.backoff, attempts);
+        let mut backoff = Attempts::new(self.settings.timeouts.backoff, attempts);
         let current = self.current.load(Ordering::Relaxed);
         let mut servers: Vec<usize> = (current..self.servers.len()).collect();
         loop {

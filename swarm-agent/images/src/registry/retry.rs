@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use swarm_core::backoff::Backoff;
 use swarm_executor_base::PullFailure;
 
 /// A registry that asks for a longer pause is not waited for: the task is better off elsewhere.
 const MAX_RETRY_AFTER: Duration = Duration::from_mins(2);
-/// The pauses stop growing at 16 times the first one.
-const MAX_DOUBLINGS: u32 = 4;
+/// The longest pause, as a multiple of the first one.
+const MAX_GROWTH: u32 = 16;
 
 /// The failure of one attempt.
 #[derive(Clone, Debug)]
@@ -48,19 +49,19 @@ impl From<PullFailure> for Fault {
     }
 }
 
-/// Exponential back-off for one request.
+/// The attempts of one request.
 #[derive(Debug)]
-pub(super) struct Backoff {
-    first: Duration,
-    attempts: u32,
+pub(super) struct Attempts {
+    backoff: Backoff,
+    limit: u32,
     failures: u32,
 }
 
-impl Backoff {
-    pub(super) fn new(first: Duration, attempts: u32) -> Self {
+impl Attempts {
+    pub(super) fn new(first: Duration, limit: u32) -> Self {
         Self {
-            first,
-            attempts,
+            backoff: Backoff::new(first, first * MAX_GROWTH),
+            limit,
             failures: 0,
         }
     }
@@ -74,13 +75,15 @@ impl Backoff {
             Retry::Never | Retry::Backoff => Duration::ZERO,
             Retry::Resume => {
                 self.failures = 0;
-                return Some(self.first / 10);
+                self.backoff.reset();
+                let mut preview = self.backoff;
+                return Some(preview.pause() / 10);
             }
         };
-        let pause = self.first * (1 << self.failures.min(MAX_DOUBLINGS));
+        let pause = self.backoff.pause();
         self.failures += 1;
         let jitter = pause * u32::from(jitter) / 1024;
-        (self.failures < self.attempts).then_some(pause.max(at_least) + jitter)
+        (self.failures < self.limit).then_some(pause.max(at_least) + jitter)
     }
 }
 
@@ -102,7 +105,7 @@ mod tests {
         use Retry::{Backoff as Again, Never, Resume};
         let after = |seconds| Retry::After(Duration::from_secs(seconds));
         let pauses = |attempts, retries: &[Retry]| {
-            let mut backoff = Backoff::new(Duration::from_secs(1), attempts);
+            let mut backoff = Attempts::new(Duration::from_secs(1), attempts);
             let pauses = retries.iter().map_while(|retry| backoff.pause(*retry, 0));
             pauses.map(|pause| pause.as_millis()).collect::<Vec<_>>()
         };
@@ -114,7 +117,7 @@ mod tests {
             [30_000, 2000]
         );
         assert_eq!(pauses(5, &[Again, Never, Again]), [1000]);
-        let jittered = Backoff::new(Duration::from_secs(8), 2).pause(Again, 128);
+        let jittered = Attempts::new(Duration::from_secs(8), 2).pause(Again, 128);
         assert_eq!(jittered, Some(Duration::from_secs(9)));
     }
 

@@ -9,9 +9,10 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use swarm_executor_base::sys::random::random;
 use swarm_executor_base::{Timestamp, sys::time};
 
-use super::protocol::{Failure, Line, Part, Policy, Protocol, random};
+use super::protocol::{Failure, Line, Part, Policy, Protocol};
 use crate::LogSource;
 
 /// The buffer's size, unless `max-buffer-size` is larger.

@@ -8,9 +8,10 @@ use std::time::Duration;
 use rmp::{decode, encode};
 use rustls::ClientConfig;
 use swarm_core::logs::driver::Fluentd;
+use swarm_executor_base::sys::random::random;
 
 use super::environment::Environment;
-use super::protocol::{Failure, Line, Policy, Protocol, random};
+use super::protocol::{Failure, Line, Policy, Protocol};
 use crate::forward::Origin;
 use crate::stream::Stream;
 

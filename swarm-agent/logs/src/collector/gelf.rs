@@ -8,9 +8,10 @@ use flate2::Compression;
 use flate2::write::{GzEncoder, ZlibEncoder};
 use serde_json::{Value, json};
 use swarm_core::logs::driver::{Gelf, GelfCompression};
+use swarm_executor_base::sys::random::random;
 use swarm_executor_base::sys::time;
 
-use super::protocol::{Failure, Line, Policy, Protocol, hostname, random};
+use super::protocol::{Failure, Line, Policy, Protocol, hostname};
 use crate::LogSource;
 use crate::forward::Origin;
 use crate::stream::Stream;

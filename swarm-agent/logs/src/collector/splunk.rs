@@ -13,11 +13,12 @@ use rustls::pki_types::ServerName;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use swarm_core::logs::driver::{Splunk, SplunkFormat};
+use swarm_executor_base::sys::random::random;
 use swarm_executor_base::tls::{Verifier, pem};
 
 use super::environment::Environment;
 use super::http::{Http, excerpt};
-use super::protocol::{Failure, Line, Policy, Protocol, hostname, random};
+use super::protocol::{Failure, Line, Policy, Protocol, hostname};
 use crate::forward::Origin;
 use crate::stream::{CONNECT_TIMEOUT, STALL_TIMEOUT};
 

@@ -6,7 +6,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
-use swarm_agent_session::{Backoff, DesiredRole};
+use swarm_agent_session::DesiredRole;
+use swarm_core::backoff::Backoff;
 use swarm_core::{
     autolock,
     control::{Code, ControlError},

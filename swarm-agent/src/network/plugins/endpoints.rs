@@ -12,6 +12,7 @@ use swarm_core::{
     model::Ipv6Cidr,
     standalone::networking::EndpointConfig,
 };
+use swarm_executor_base::sys::random::random;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -43,12 +44,6 @@ pub(crate) struct Request {
 pub(crate) struct Begun {
     id: String,
     request: Request,
-}
-
-fn random<const N: usize>() -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| io::Error::other(error.to_string()))?;
-    Ok(bytes)
 }
 
 impl NetworkPlugins {

@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 use serde_json::json;
 use swarm_agent_net::{NetnsDir, netlink::plugin_link};
 use swarm_agent_plugin::{Error, Kind};
+use swarm_core::backoff::Backoff;
 use swarm_core::datapath::Owner;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
@@ -22,22 +23,15 @@ use super::{
 const RELEASE_WAIT: Duration = Duration::from_secs(5);
 /// How long an interface stays in its container for `Leave`.
 const LEAVE_WAIT: Duration = Duration::from_secs(2);
-/// The first and the longest pause between attempts.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(4));
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 
-/// The pause after the last failed attempt.
-#[derive(Debug, Default)]
-struct Backoff(Option<Duration>);
-
-impl Backoff {
-    async fn after(&mut self, error: PluginError) {
-        if self.0.is_none() {
-            warn!(%error, "cannot release a network or an endpoint; trying until the plugin replies");
-        }
-        let pause = self.0.map_or(PAUSES.0, |last| PAUSES.1.min(last * 2));
-        self.0 = Some(pause);
-        sleep(pause).await;
-    }
+/// Logs the first failure of a release, and waits before the next attempt.
+async fn back_off(pauses: &mut Option<Backoff>, error: PluginError) {
+    let pauses = pauses.get_or_insert_with(|| {
+        warn!(%error, "cannot release a network or an endpoint; trying until the plugin replies");
+        RETRY
+    });
+    sleep(pauses.pause()).await;
 }
 
 /// Lets a plugin finish the call that the earlier agent may have been waiting for.
@@ -151,9 +145,9 @@ impl NetworkPlugins {
         let mut left = pin!(async {
             self.ledger.try_save().await;
             drop(self.locks.take(&id).await); // a call for it may be in progress
-            let mut backoff = Backoff::default();
+            let mut pauses = None;
             while let Err(error) = self.leave(&id).await {
-                backoff.after(error).await;
+                back_off(&mut pauses, error).await;
             }
         });
         let is_late = timeout(LEAVE_WAIT, &mut left).await.is_err();
@@ -161,9 +155,9 @@ impl NetworkPlugins {
         if is_late {
             left.await;
         }
-        let mut backoff = Backoff::default();
+        let mut pauses = None;
         while let Err(error) = self.delete_endpoint(&id).await {
-            backoff.after(error).await;
+            back_off(&mut pauses, error).await;
         }
         let network = self.ledger.endpoint(&id).unwrap_or_default().network;
         self.ledger.change(|all| drop(all.endpoints.remove(&id)));
@@ -240,9 +234,9 @@ impl NetworkPlugins {
     /// Ends a network if it is unused and not the user's any more. `is_late`: it may have ended a
     /// while ago.
     async fn end_network(self: Arc<Self>, id: String, mut is_late: bool) {
-        let mut backoff = Backoff::default();
+        let mut pauses = None;
         while let Err(error) = self.try_to_end_network(&id, is_late).await {
-            backoff.after(error).await;
+            back_off(&mut pauses, error).await;
             is_late = true;
         }
     }

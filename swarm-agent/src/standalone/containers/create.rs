@@ -18,6 +18,7 @@ use swarm_core::{
     model::{LogDriver, Mount, MountKind, NetworkDriver},
     standalone::{Definition, restart::Supervision, runtime::Namespace},
 };
+use swarm_executor_base::sys::random::random;
 use tracing::warn;
 
 use super::{
@@ -44,13 +45,12 @@ impl Containers {
         review::check(Kind::Container, &request.labels).map_err(HttpError::invalid)?;
         let bypass = self.bypassing_driver(&definition);
         warnings.extend(review::container_warnings(&definition, bypass.as_ref()));
-        let mut random = [0; 32];
-        getrandom::fill(&mut random)
+        let bytes = random()
             .map_err(|error| failed_text("cannot generate an identifier", &error.to_string()))?;
-        let id = ContainerId::from_random(random);
+        let id = ContainerId::from_random(bytes);
         let name = match name {
             Some(name) => self.reserve(&name, &id).map(|()| name)?,
-            None => self.reserve_any(&id, [random[0], random[1]])?,
+            None => self.reserve_any(&id, [bytes[0], bytes[1]])?,
         };
         let record = Record {
             name: name.clone(),

@@ -4,7 +4,7 @@ use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{self as executor, ContainerId, Status};
 use swarm_api::{HttpError, container::WaitResponse};
 use swarm_core::{
-    standalone::{networking::Connected, restart::Backoff},
+    standalone::{networking::Connected, restart::RestartDelay},
     time::Timestamp,
 };
 use tokio::sync::{Mutex, MutexGuard, watch};
@@ -45,7 +45,7 @@ pub(crate) struct State {
     pub(super) is_stopping: bool,
     /// How many `docker restart` are in progress. `--rm` does not apply meanwhile.
     pub(super) restarts_in_progress: u32,
-    pub(super) backoff: Backoff,
+    pub(super) backoff: RestartDelay,
 }
 
 /// Where a container is in its life.
@@ -76,7 +76,7 @@ impl Entry {
             removal_error: None,
             is_stopping: false,
             restarts_in_progress: 0,
-            backoff: Backoff::default(),
+            backoff: RestartDelay::default(),
         };
         Self {
             made,

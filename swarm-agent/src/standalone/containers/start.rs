@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{self as executor, ContainerId, Status};
 use swarm_api::HttpError;
-use swarm_core::{standalone::restart::Backoff, time::Timestamp};
+use swarm_core::{standalone::restart::RestartDelay, time::Timestamp};
 use swarm_proto::now;
 use tokio::time::sleep;
 use tracing::warn;
@@ -74,7 +74,7 @@ impl Containers {
         }
         entry.change(|state| {
             state.record.supervision.restart_count = 0;
-            (state.backoff, state.removal_error) = (Backoff::default(), None);
+            (state.backoff, state.removal_error) = (RestartDelay::default(), None);
         });
         self.set_wanted(entry, true).await?;
         let Err(failure) = self.launch(entry).await else {

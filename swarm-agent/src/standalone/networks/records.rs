@@ -14,6 +14,7 @@ use swarm_core::{
     sub_interface::PARENT,
 };
 use swarm_disk::Survives;
+use swarm_executor_base::sys::random::random;
 use tracing::warn;
 
 use super::{Networks, plugins, refused};
@@ -78,9 +79,7 @@ impl Networks {
         let host = host.map_err(|error| failed(CREATING, &error))?;
         local_networks::inherit(&mut spec, &self.list()).map_err(refused)?;
 
-        let mut id = [0; 32];
-        getrandom::fill(&mut id)
-            .map_err(|error| failed(CREATING, &io::Error::other(error.to_string())))?;
+        let id = random::<32>().map_err(|error| failed(CREATING, &error))?;
         let mut record = NetworkRecord {
             id: hex::encode(id),
             created_at: swarm_proto::now(),

@@ -5,7 +5,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use swarm_agent_executor::{Container, Error as ExecutorError, Exit, Status, rules::uses_volume};
-use swarm_agent_session::Backoff;
+use swarm_core::backoff::Backoff;
 use swarm_core::{
     devices::HostAccess,
     model::Task,

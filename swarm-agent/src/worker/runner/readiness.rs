@@ -4,7 +4,7 @@
 use std::{io::ErrorKind, time::Duration};
 
 use swarm_agent_net::{NetError, netlink::sock_diag::Sockets};
-use swarm_agent_session::Backoff;
+use swarm_core::backoff::Backoff;
 use swarm_core::worker::{OpenPorts, Outcome, Readiness, ReadinessCheck};
 use tokio::time::{Instant, sleep};
 use tracing::warn;

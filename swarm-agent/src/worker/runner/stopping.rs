@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use swarm_agent_net::NetError;
-use swarm_agent_session::Backoff;
+use swarm_core::backoff::Backoff;
 use swarm_core::worker::{Outcome, Pending, SocketDrain, Unfinished};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};

@@ -6,7 +6,7 @@ mod transfer;
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use swarm_agent_executor::{Error, KeyedLock, VolumeDisk};
@@ -16,6 +16,7 @@ use swarm_core::{
     model::{Task, Volume},
     volumes::{self, NodeStep, OnDisk, VolumeFact, VolumeReport},
 };
+use swarm_executor_base::sys::mutex::lock;
 use swarm_proto::client::AgentEvent;
 use tokio::{
     sync::{mpsc::UnboundedSender, watch},
@@ -47,10 +48,6 @@ struct Assigned {
     info: watch::Sender<Option<VolumeInfo>>,
     /// Held while the disk is read and changed.
     disk: tokio::sync::Mutex<()>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Volumes {

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use futures::TryStreamExt as _;
 use swarm_agent_executor::copier;
-use swarm_agent_session::Backoff;
+use swarm_core::backoff::Backoff;
 use swarm_core::{
     agent_call::{CallFailure, ReplyItem, VolumePass},
     dispatch::VolumeInfo,

@@ -19,10 +19,11 @@ mod search;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use swarm_agent_plugin::{Kind, Plugins};
 use swarm_core::model::{VolumeDriver, is_plugin_named};
+use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::{keyed_lock::KeyedLock, time};
 use swarm_executor_base::{ContainerId, Error};
 use tokio::sync::OwnedMutexGuard;
@@ -228,9 +229,9 @@ impl PluginVolumes {
 
     /// Asks each plugin once.
     async fn learn_scope(&self, driver: &Driver) -> Result<(), swarm_agent_plugin::Error> {
-        if !locked(&self.0.scopes).contains_key(driver.name()) {
+        if !lock(&self.0.scopes).contains_key(driver.name()) {
             let is_global = driver.is_global().await?;
-            locked(&self.0.scopes).insert(driver.name().to_owned(), is_global);
+            lock(&self.0.scopes).insert(driver.name().to_owned(), is_global);
         }
         Ok(())
     }
@@ -238,7 +239,7 @@ impl PluginVolumes {
     fn of_record(&self, name: &str, record: Record) -> Volume {
         Volume {
             name: name.to_owned(),
-            is_global: locked(&self.0.scopes).get(&record.plugin) == Some(&true),
+            is_global: lock(&self.0.scopes).get(&record.plugin) == Some(&true),
             driver: VolumeDriver::Plugin(record.plugin),
             labels: record.labels,
             options: record.options,
@@ -264,10 +265,6 @@ impl PluginVolumes {
             ..self.of_record(&described.name, record)
         }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn taken(name: &str, driver: &str) -> Error {

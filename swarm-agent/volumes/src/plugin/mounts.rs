@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_agent_plugin::{Error as CallError, Kind};
+use swarm_core::backoff::Backoff;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::{ContainerId, Error};
 use tokio::runtime::Handle;
@@ -16,15 +17,14 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use super::protocol::{Driver, is_refusal};
 use super::records::Lease;
-use super::{PluginVolumes, Source, error_of, failure, locked, lookup};
+use super::{PluginVolumes, Source, error_of, failure, lock, lookup};
 
 /// How long a start waits for a plugin that is not up, as dockerd does. After a boot it may come
 /// later than the agent.
 const PLUGIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the end of a container waits for `Unmount`, which then goes on by itself.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LAST_PAUSE: Duration = Duration::from_secs(30);
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(30));
 
 /// Holds mounts for a copy of a container's files, until it is dropped.
 #[derive(Debug)]
@@ -105,9 +105,9 @@ impl PluginVolumes {
         let is_due = |lease: &Lease| lease.holder == holder && !lease.is_released;
         let attempts = self.begin_unmounts(is_due).into_iter();
         let waits = attempts.map(|(plugin, first_attempt)| async move {
-            let is_slow = locked(&self.0.slow).contains(&plugin);
+            let is_slow = lock(&self.0.slow).contains(&plugin);
             if !is_slow && timeout(RELEASE_TIMEOUT, first_attempt).await.is_err() {
-                locked(&self.0.slow).insert(plugin);
+                lock(&self.0.slow).insert(plugin);
             }
         });
         join_all(waits).await;
@@ -147,7 +147,7 @@ impl PluginVolumes {
     }
 
     async fn unmount_until_done(self, name: String, first_attempt: oneshot::Sender<()>) {
-        let (mut first_attempt, mut pause) = (Some(first_attempt), FIRST_PAUSE);
+        let (mut first_attempt, mut pauses) = (Some(first_attempt), RETRY);
         loop {
             let alone = self.0.locks.lock(&name).await;
             let Err(error) = self.unmount_released(&name).await else {
@@ -157,8 +157,7 @@ impl PluginVolumes {
             if first_attempt.take().is_some() {
                 tracing::warn!(volume = name, %error, "cannot unmount a volume; trying again until its plugin replies");
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(LAST_PAUSE);
+            sleep(pauses.pause()).await;
         }
     }
 
@@ -184,7 +183,7 @@ impl PluginVolumes {
                 unmounted => unmounted?,
             }
             self.end_lease(&id);
-            locked(&self.0.slow).remove(&lease.plugin);
+            lock(&self.0.slow).remove(&lease.plugin);
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ pub mod dir_tree;
 pub mod keyed_lock;
 pub mod mount_table;
 pub mod mounts;
+pub mod mutex;
 pub mod own_binary;
 pub mod random;
 pub mod time;

@@ -9,11 +9,12 @@ use std::time::Duration;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use swarm_agent_plugin::{Error, Kind, Plugin};
+use swarm_executor_base::sys::random::random;
 use tokio::runtime;
 
 use super::config::Config;
 use super::fifo::{self, Writer};
-use crate::collector::protocol::{Failure, random};
+use crate::collector::protocol::Failure;
 
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// With the 8 seconds for the last lines, it stays below the 12 after which containerd kills a shim.

@@ -9,6 +9,7 @@ use std::{
 use openraft::async_runtime::watch::WatchReceiver as _;
 use swarm_core::{
     agent_call::PluginFailure,
+    backoff::Backoff,
     control::{Code, ControlError},
     id::NetworkId,
     network_plugins::{
@@ -24,8 +25,8 @@ use crate::{
     raft::node::Leadership,
 };
 
-/// The pause after a failure. It doubles up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// The pauses after failures.
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), LONGEST_PAUSE);
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
@@ -57,15 +58,14 @@ impl Worker {
     pub(super) async fn run(&self, running: &Arc<Running>) {
         let store = running.raft.store();
         let (mut applied, mut leading) = (store.watch(), running.drive.leading());
-        let mut pause = FIRST_PAUSE;
+        let mut pauses = RETRY;
         while network_plugins::find(&store.read(), &self.id).is_some() {
             let is_leader = *leading.borrow_and_update();
             if is_leader && self.catch_up(running).await.is_err() {
-                sleep(pause).await;
-                pause = LONGEST_PAUSE.min(pause * 2);
+                sleep(pauses.pause()).await;
                 continue;
             }
-            pause = FIRST_PAUSE;
+            pauses.reset();
             // The end of a promise is no change of the store.
             tokio::select! {
                 changed = applied.changed() => if changed.is_err() { return },

@@ -1,6 +1,6 @@
 //! Exponential backoff between retries.
 
-use std::time::Duration;
+use core::time::Duration;
 
 /// Each pause is twice as long as the one before, up to a limit.
 #[derive(Clone, Copy, Debug)]
@@ -11,6 +11,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
+    /// A backoff whose next pause is the first.
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self {
             first,
@@ -34,6 +35,8 @@ impl Backoff {
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
     use super::*;
 
     #[test]
