@@ -43,15 +43,15 @@ const _: () = assert!(
 const FILES: FeatureLevel = FeatureLevel(2);
 
 /// The first level whose agents apply GRO to what other nodes send, see
-/// [`swarm_common::maps::PEER_GRO`].
+/// [`swarm_abi::maps::PEER_GRO`].
 pub const MERGING: FeatureLevel = FeatureLevel(2);
 
 /// The first level whose nodes probe each other for the task of a connection, see
-/// [`swarm_common::mac::MeshProbe`].
+/// [`swarm_abi::mac::MeshProbe`].
 pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 
 /// The first level whose nodes return a SYN that their task does not take, see
-/// [`swarm_common::mac::Handoff`].
+/// [`swarm_abi::mac::Handoff`].
 pub const FAILOVER: FeatureLevel = FeatureLevel(4);
 
 /// The first level whose agents serve [`crate::agent_call`].

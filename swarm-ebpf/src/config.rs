@@ -2,8 +2,8 @@
 
 use core::ptr;
 
-use swarm_common::Addr;
-use swarm_common::config::{Config, SkbLayout};
+use swarm_abi::Addr;
+use swarm_abi::config::{Config, SkbLayout};
 
 #[cfg(target_arch = "bpf")]
 mod place {

@@ -8,7 +8,7 @@
 //! Linux 6.1 takes no such pointer as the key of a map.
 
 use core::mem;
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 pub use swarm_ebpf_macros::global;
 
 /// What has become of a packet.

@@ -7,13 +7,13 @@
 //! the position of that node in the group's list. A task cannot set it: the kernel clears the mark
 //! of a packet that leaves a network namespace.
 
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::EthHdr;
-use swarm_common::maps::{
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::hdr::EthHdr;
+use swarm_abi::maps::{
     ENDPOINT_PROTECTED, HOST_ROUTED, InterfaceValue, LOCAL_MEMBERS, PARTY_MULTICAST,
 };
-use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::verdict::{DropReason, Verdict};
+use swarm_abi::{Addr, mac};
 
 use crate::forward::encap::{self, Tunnel};
 use crate::global::{Outcome, global};

@@ -8,8 +8,8 @@
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 use aya_ebpf::macros::btf_map;
-use swarm_common::Addr;
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::verdict::DropReason;
 
 use crate::config;
 use crate::global::global;

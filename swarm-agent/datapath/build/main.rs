@@ -56,13 +56,7 @@ fn object() -> Result<PathBuf, String> {
 
 /// Builds the object with the profile `ebpf` of `.cargo/config.toml`.
 fn build(workspace: &Path) -> Result<PathBuf, String> {
-    for source in [
-        "swarm-ebpf",
-        "swarm-common",
-        "Cargo.toml",
-        "Cargo.lock",
-        ".cargo",
-    ] {
+    for source in ["swarm-ebpf", "Cargo.toml", "Cargo.lock", ".cargo"] {
         println!(
             "cargo::rerun-if-changed={}",
             workspace.join(source).display()

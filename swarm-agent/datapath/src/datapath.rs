@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aya::Ebpf;
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
-use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
+use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
+use swarm_abi::conntrack::timeout::Expiry;
+use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
 use swarm_core::bans::BanPlan;
 use swarm_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
 

@@ -9,7 +9,7 @@ pub(crate) mod output;
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use swarm_common::verdict::Program;
+use swarm_abi::verdict::Program;
 
 use crate::config::Options;
 

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use swarm_abi::config::HOST_GATEWAY;
 use swarm_agent_build::{DaemonConfig, Runtime, Source};
 use swarm_agent_executor::InsecureRegistry;
-use swarm_common::config::HOST_GATEWAY;
 
 use crate::config::Options;
 

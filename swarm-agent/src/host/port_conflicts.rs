@@ -3,12 +3,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use swarm_abi::notifications;
 use swarm_agent_net::{
     NetError,
     netlink::sock_diag::{ListeningPorts, Sockets},
     sysctl,
 };
-use swarm_common::notifications;
 use swarm_core::{
     model::{HeldPort, Protocol},
     worker::HostPortReporter,

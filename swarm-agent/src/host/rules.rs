@@ -3,13 +3,13 @@
 
 use std::net::IpAddr;
 
+use swarm_abi::maps::{IPSEC_BYPASS, IPSEC_OUT, IpsecPolicy};
 use swarm_agent_net::{
     NetError, Netlink,
     netlink::{link::Link, rules::Rule, xfrm},
     sandbox::is_overlay_interface,
     sysctl,
 };
-use swarm_common::maps::{IPSEC_BYPASS, IPSEC_OUT, IpsecPolicy};
 use swarm_core::datapath::{HostNetwork, HostRules, RoutingRule, RuleInput};
 
 use super::interfaces::{self, is_nat_bridge};

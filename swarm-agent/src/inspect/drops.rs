@@ -6,7 +6,7 @@ use nix::{
     net::if_::if_indextoname,
     time::{ClockId, clock_gettime},
 };
-use swarm_common::{
+use swarm_abi::{
     maps::DropCount,
     verdict::{DropReason, Program},
 };
@@ -157,7 +157,7 @@ fn advice(reason: DropReason) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use swarm_common::{
+    use swarm_abi::{
         Addr,
         maps::{Event, FlowKey},
     };

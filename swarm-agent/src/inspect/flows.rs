@@ -1,7 +1,7 @@
 //! The connections in the conntrack tables, with the names of their services and tasks.
 
 use std::collections::BTreeMap;
-use swarm_common::maps::FlowKey;
+use swarm_abi::maps::FlowKey;
 
 use swarm_agent_datapath::{
     DataPathError,

@@ -6,13 +6,13 @@ use std::{
 };
 
 use ipnet::IpNet;
+use swarm_abi::{
+    Addr,
+    maps::{FlowKey, INGRESS_VNI, PublishedKey, ServiceStats},
+};
 use swarm_agent_datapath::{
     DataPathError, Observer,
     maps::tables::{Published, Services},
-};
-use swarm_common::{
-    Addr,
-    maps::{FlowKey, INGRESS_VNI, PublishedKey, ServiceStats},
 };
 use swarm_core::{
     dispatch::{Assignment, Assignments, EndpointInfo, ServiceInfo},

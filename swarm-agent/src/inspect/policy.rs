@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
+use swarm_abi::{Addr, maps::FlowKey};
 use swarm_agent_datapath::{DataPathError, Observer};
-use swarm_common::{Addr, maps::FlowKey};
 use swarm_core::{
     agent_call::PolicyTraffic, datapath::Policies, dispatch::Assignment, labels::policy::Party,
 };

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use swarm_abi::maps::ServiceStats;
 use swarm_agent_datapath::{DataPathError, inspect::connections::State};
-use swarm_common::maps::ServiceStats;
 use swarm_core::agent_call::ServiceTraffic;
 
 use super::{Inspector, names::ServiceOn};

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use swarm_abi::{Addr, config::Config};
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig};
 use swarm_agent_net::{NetError, host_pair, netlink::addr::Underlay, netns::current_cookie, vxlan};
-use swarm_common::{Addr, config::Config};
 use swarm_core::{
     datapath::{HostNetwork, LocalFacts, container_mtu},
     dispatch::Assignments,

@@ -9,8 +9,8 @@ use std::{
 };
 
 use futures::future::OptionFuture;
+use swarm_abi::notifications::PORT;
 use swarm_agent_net::host_pair;
-use swarm_common::notifications::PORT;
 use swarm_core::{
     dispatch::Notification,
     id::{ID_LEN, TaskId},

@@ -4,7 +4,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::Ipv4Addr;
 
-use swarm_common::config::HOST_GATEWAY;
+use swarm_abi::config::HOST_GATEWAY;
 
 use crate::model::{Ipv6Allocation, Subnet};
 

@@ -10,7 +10,7 @@ use alloc::{
 use core::net::Ipv4Addr;
 
 use proptest::prelude::*;
-use swarm_common::maps::INGRESS_VNI;
+use swarm_abi::maps::INGRESS_VNI;
 
 use crate::{
     control::{self, Code},

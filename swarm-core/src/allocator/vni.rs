@@ -2,7 +2,7 @@
 //! knows it by. All others are allocated in ascending order, and used again only after the counter
 //! has wrapped.
 
-use swarm_common::maps::{ENCRYPTED, INGRESS_VNI, LAST_VNI};
+use swarm_abi::maps::{ENCRYPTED, INGRESS_VNI, LAST_VNI};
 
 use super::AllocationError;
 use crate::{

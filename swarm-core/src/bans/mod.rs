@@ -14,7 +14,7 @@ use alloc::{
 use core::net::IpAddr;
 
 pub use plan::BanPlan;
-use swarm_common::Addr;
+use swarm_abi::Addr;
 
 use crate::{
     error::{Code, ControlError},

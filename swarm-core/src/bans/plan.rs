@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use core::ops::Range;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     bans::{IPV4_BITS, IPV6_BITS, PAGE_WORDS, PAGES, bit, block},
 };
@@ -19,7 +19,7 @@ use crate::{
 pub struct BanPlan {
     /// Each range with its end, or that of a wider one that ends later.
     pub entries: BTreeMap<AddressRange, Timestamp>,
-    /// The bitmap of [`swarm_common::bans`]. Empty without bans.
+    /// The bitmap of [`swarm_abi::bans`]. Empty without bans.
     pub filter: Vec<u64>,
     /// When the last ban ends.
     pub end: Timestamp,

@@ -189,7 +189,7 @@ proptest! {
         for ((client, _), Ban { range, .. }) in clients.into_iter().zip(bans) {
             prop_assert_eq!(range.to_string().parse(), Ok(range));
             for address in [client, range.address, range.last()] {
-                let bit = swarm_common::bans::bit(&address.into());
+                let bit = swarm_abi::bans::bit(&address.into());
                 let word = plan.filter[usize::try_from(bit / 64).unwrap()];
                 prop_assert_eq!(word >> (bit % 64) & 1, 1, "{} of {}", address, range);
             }

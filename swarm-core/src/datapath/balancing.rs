@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::Ipv4Addr;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     maps::{CLIENT_AFFINITY, INGRESS_VNI, PER_PACKET, ServiceKey, ServiceValue},
 };

@@ -2,7 +2,7 @@
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
-use swarm_common::{
+use swarm_abi::{
     allow_list::{AllowedKey, AllowedValue},
     maps::{
         BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
@@ -13,12 +13,12 @@ use swarm_common::{
     },
 };
 
-use swarm_common::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
+use swarm_abi::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
 
 use crate::model::Protocol;
 
 /// The desired content of a node's maps. Names of fields and types are those of
-/// `swarm_common::maps`.
+/// `swarm_abi::maps`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredMaps {
     /// `endpoints`
@@ -78,8 +78,8 @@ pub(super) const fn flag(is_set: bool, flag: u32) -> u32 {
 /// `None` for protocols whose ports the data path cannot publish.
 pub(super) fn port_key(protocol: Protocol, port: u16) -> Option<PublishedKey> {
     let proto = match protocol {
-        Protocol::Tcp => swarm_common::hdr::ipproto::TCP,
-        Protocol::Udp => swarm_common::hdr::ipproto::UDP,
+        Protocol::Tcp => swarm_abi::hdr::ipproto::TCP,
+        Protocol::Udp => swarm_abi::hdr::ipproto::UDP,
         Protocol::Sctp => return None,
     };
     Some(PublishedKey {

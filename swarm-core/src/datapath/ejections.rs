@@ -2,7 +2,7 @@
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
-use swarm_common::maps::{BackendKey, EjectionKey, MARK_SILENT, Mark, fallback_table};
+use swarm_abi::maps::{BackendKey, EjectionKey, MARK_SILENT, Mark, fallback_table};
 
 use super::DesiredMaps;
 use crate::{

@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use swarm_common::{
+use swarm_abi::{
     hdr::{ENCAP_LEN, WIREGUARD_LEN},
     mac,
 };

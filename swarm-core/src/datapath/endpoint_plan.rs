@@ -3,7 +3,7 @@
 
 use core::net::Ipv4Addr;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     allow_list::{AllowedKey, AllowedValue, TASK_SUBNETS},
     mac,

@@ -4,7 +4,7 @@ use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
-use swarm_common::{Addr, maps::IpsecPolicy};
+use swarm_abi::{Addr, maps::IpsecPolicy};
 
 use super::HostRules;
 use crate::{

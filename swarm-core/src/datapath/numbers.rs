@@ -5,7 +5,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::ops::RangeInclusive;
 
-use swarm_common::allow_list::SUB_INTERFACES;
+use swarm_abi::allow_list::SUB_INTERFACES;
 
 /// A number above zero for each name. A name keeps its number while others come and go, unless two
 /// hashes are equal.

@@ -1,7 +1,7 @@
 //! The numbers of the parties of the traffic matrix. Each is a hash of an identifier, so it means
 //! the same after a restart of the agent, and is not given to the next holder of an address.
 
-use swarm_common::maps::{FIRST_PARTY, PARTY_NODE};
+use swarm_abi::maps::{FIRST_PARTY, PARTY_NODE};
 
 use crate::{
     dispatch::EndpointInfo,

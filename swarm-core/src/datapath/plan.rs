@@ -25,7 +25,7 @@ use alloc::{
 };
 use core::mem::take;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     allow_list::{AllowedKey, AllowedValue, SUB_INTERFACES},
     maps::{

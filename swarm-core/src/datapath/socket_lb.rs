@@ -3,7 +3,7 @@
 
 use alloc::collections::BTreeMap;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     hdr::ipproto,
     maps::{
@@ -111,7 +111,7 @@ pub fn delays_drain(socket: &SocketLbRecord, maps: &DesiredMaps, now_s: u32) -> 
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::maps::SocketLbState;
+    use swarm_abi::maps::SocketLbState;
 
     use super::*;
 

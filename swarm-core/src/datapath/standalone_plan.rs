@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
-use swarm_common::{
+use swarm_abi::{
     Addr,
     allow_list::{AllowedKey, AllowedValue, ROUTED_SUBNETS},
     config::{PORTS_CLIENT, PORTS_GATEWAY},

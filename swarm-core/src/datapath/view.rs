@@ -5,7 +5,7 @@ use alloc::{
     vec::Vec,
 };
 
-use swarm_common::maps::LOCAL_VNI;
+use swarm_abi::maps::LOCAL_VNI;
 
 use super::{
     facts::{LocalFacts, LocalInterface},

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, format, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
-use swarm_common::{
+use swarm_abi::{
     hdr::ipproto,
     maps::{RTT_BOUNDS_US, RTT_BUCKETS},
     verdict::DropReason,

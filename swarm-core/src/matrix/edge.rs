@@ -6,7 +6,7 @@ use alloc::{
 };
 
 use serde::{Deserialize, Serialize};
-use swarm_common::{hdr::ipproto, maps::OTHER_PROTOCOLS};
+use swarm_abi::{hdr::ipproto, maps::OTHER_PROTOCOLS};
 
 /// What a party is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -24,7 +24,7 @@ pub use edge::{EdgeKey, Party, PartyKind};
 pub use history::{Added, History, Totals};
 pub use merge::{MergedEdge, merge, steps};
 pub use report::{Coverage, EdgeFilter, EdgeRow, MatrixQuery, Sample};
-pub use swarm_common::maps::RTT_BOUNDS_US;
+pub use swarm_abi::maps::RTT_BOUNDS_US;
 
 /// The length of a sample.
 pub const SAMPLE_PERIOD: Duration = Duration::from_secs(10);

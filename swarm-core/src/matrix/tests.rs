@@ -2,7 +2,7 @@ use alloc::{vec, vec::Vec};
 use core::time::Duration;
 
 use proptest::prelude::*;
-use swarm_common::{hdr::ipproto, verdict::DropReason};
+use swarm_abi::{hdr::ipproto, verdict::DropReason};
 
 use super::{
     history::{MAX_CELLS, MAX_UNANSWERED},

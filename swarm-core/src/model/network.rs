@@ -9,7 +9,7 @@ use alloc::{
 use core::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
-use swarm_common::maps::INGRESS_VNI;
+use swarm_abi::maps::INGRESS_VNI;
 
 use super::{
     Annotations, Ipv6Allocation, Ipv6Cidr, Ipv6Config, Ipv6Link, Meta, NetworkDriver, Subnet,

@@ -17,7 +17,7 @@
 use alloc::{collections::BTreeMap, collections::BTreeSet, vec::Vec};
 use core::{net::Ipv4Addr, time::Duration};
 
-use swarm_common::maps::is_encrypted;
+use swarm_abi::maps::is_encrypted;
 
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, Peer},

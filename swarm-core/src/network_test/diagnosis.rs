@@ -9,7 +9,7 @@ use alloc::{
 };
 use core::net::IpAddr;
 
-use swarm_common::hdr::{ipv4, ipv6};
+use swarm_abi::hdr::{ipv4, ipv6};
 
 use super::pairs::{ALL_PAIRS_UP_TO, Member, NetworkTest};
 use crate::agent_call::{

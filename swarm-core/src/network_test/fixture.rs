@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeMap, vec, vec::Vec};
 use core::net::Ipv4Addr;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     hdr::{WIREGUARD_LEN, ipproto},
     mac,
@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The UDP port of every socket of a test.
-pub const PROBE_PORT: u16 = swarm_common::notifications::PORT;
+pub const PROBE_PORT: u16 = swarm_abi::notifications::PORT;
 /// The prefix length of a [`Role`]'s subnet.
 pub const PREFIX_LEN: u8 = 16;
 /// The VNIs of the two networks. The allocator hands out neither.

@@ -3,7 +3,7 @@
 use alloc::{borrow::ToOwned as _, collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
-use swarm_common::maps::is_encrypted;
+use swarm_abi::maps::is_encrypted;
 
 use crate::{
     allocator::LocalNetwork,

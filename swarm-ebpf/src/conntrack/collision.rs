@@ -1,8 +1,8 @@
 //! Source-port collisions: the replies of a new flow must not have the 5-tuple of another flow's.
 
-use swarm_common::conntrack::timeout;
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::{ipproto, tcp};
+use swarm_abi::conntrack::timeout;
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::hdr::{ipproto, tcp};
 
 use super::ct_scratch::{Scratch, scratch};
 use super::table::{Kind, read_established, read_unconfirmed};
@@ -11,7 +11,7 @@ use crate::global::global;
 use crate::packet::Packet;
 use crate::{config, maps};
 
-/// [`FlowKey::direction`](swarm_common::maps::FlowKey::direction) of the entry that serves as a
+/// [`FlowKey::direction`](swarm_abi::maps::FlowKey::direction) of the entry that serves as a
 /// lock in [`take_over`].
 const LOCK: u8 = 2;
 

@@ -1,6 +1,6 @@
 //! Moves a flow between the unconfirmed and the established map.
 
-use swarm_common::hdr::ipproto;
+use swarm_abi::hdr::ipproto;
 
 use super::ct_scratch::Scratch;
 use super::table::Kind;

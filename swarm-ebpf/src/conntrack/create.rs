@@ -1,10 +1,10 @@
 //! Creates a flow, and allocates a source port for it if it needs one.
 
-use swarm_common::Addr;
-use swarm_common::conntrack::tcp_state;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::FLOW_DSR;
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::conntrack::tcp_state;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::FLOW_DSR;
+use swarm_abi::verdict::DropReason;
 
 use super::ct_scratch::Scratch;
 use super::table::{Kind, Port};

@@ -1,10 +1,10 @@
 //! The scratch memory in which conntrack entries are looked up and built.
 
-use swarm_common::Addr;
-use swarm_common::flow::FlowEntry;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{FLOW_DSR, QuotaKey};
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{FLOW_DSR, QuotaKey};
+use swarm_abi::verdict::DropReason;
 
 use super::snat_ports::Pool;
 use crate::packet::{Parsed, Segment};

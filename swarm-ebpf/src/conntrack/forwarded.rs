@@ -1,9 +1,9 @@
 //! Tracks the flows that the ingress node forwards to another node. They have one entry
-//! (`swarm_common::conntrack::forwarded`), and follow the same rules as those with two.
+//! (`swarm_abi::conntrack::forwarded`), and follow the same rules as those with two.
 
-use swarm_common::conntrack::{forwarded, tcp_state, tcp_window, timeout};
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{
+use swarm_abi::conntrack::{forwarded, tcp_state, tcp_window, timeout};
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{
     FLOW_CONTINUED, FLOW_DSR, FLOW_FORWARD, FLOW_REPLIED, FlowValue, INGRESS_FORWARD_VNI,
 };
 
@@ -80,7 +80,7 @@ pub fn decide(service: u32) {
     if let Ok(scratch) = scratch()
         && let Some(element) = Port::established().get_ptr_mut(&scratch.this.key)
     {
-        // SAFETY: plain data. See `swarm_common::conntrack::forwarded` for an element that is
+        // SAFETY: plain data. See `swarm_abi::conntrack::forwarded` for an element that is
         // given to another key meanwhile.
         let (entry, flow) = (unsafe { &mut *element }, &scratch.this.value);
         if entry.is_forwarded() && entry.backend_be() == flow.backend_be() {

@@ -4,8 +4,8 @@
 use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::macros::btf_map;
 
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI, capacity};
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI, capacity};
 
 use super::ct_scratch::{Scratch, scratch};
 use super::{now_s, table};

@@ -1,8 +1,8 @@
 //! Looks up the flow of a packet, and updates its TCP state and its timestamp.
 
-use swarm_common::conntrack::{tcp_state, tcp_window, timeout};
-use swarm_common::hdr::{icmp, ipproto, tcp};
-use swarm_common::maps::{
+use swarm_abi::conntrack::{tcp_state, tcp_window, timeout};
+use swarm_abi::hdr::{icmp, ipproto, tcp};
+use swarm_abi::maps::{
     FLOW_DSR, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, FLOW_RST, FlowValue, MASQUERADE_VNI,
 };
 

@@ -7,8 +7,8 @@
 //! Two CPUs may count at once, and a flow may end without a packet. The agent recounts every 30
 //! seconds, and halves the number of those that are not established.
 
-use swarm_common::flow::quota_key;
-use swarm_common::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage};
+use swarm_abi::flow::quota_key;
+use swarm_abi::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage};
 
 use super::ct_scratch::Scratch;
 use super::snat_ports;

@@ -9,9 +9,9 @@
 //! - Only the first fragment of a packet contains ports. Its translation is stored for the later
 //!   fragments.
 
-use swarm_common::hdr::{icmp, ipproto, ipv4};
-use swarm_common::maps::{FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
-use swarm_common::verdict::DropReason;
+use swarm_abi::hdr::{icmp, ipproto, ipv4};
+use swarm_abi::maps::{FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
+use swarm_abi::verdict::DropReason;
 
 use super::ct_scratch::scratch;
 use super::table::{Kind, Port};

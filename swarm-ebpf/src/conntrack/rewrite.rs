@@ -3,11 +3,11 @@
 //! Checksums are updated only by the kernel's helpers. Packets from tasks usually have a partial
 //! checksum, which the NIC is to complete (`CHECKSUM_PARTIAL`). The helpers handle both forms.
 
-use swarm_common::flow::FlowEntry;
-use swarm_common::hdr::{icmp, ipproto, ipv6, tcp};
-use swarm_common::maps::{FLOW_REPLY, FlowValue, PEER_NODES, is_outside};
-use swarm_common::verdict::DropReason;
-use swarm_common::{Addr, mac};
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::hdr::{icmp, ipproto, ipv6, tcp};
+use swarm_abi::maps::{FLOW_REPLY, FlowValue, PEER_NODES, is_outside};
+use swarm_abi::verdict::DropReason;
+use swarm_abi::{Addr, mac};
 
 use super::ct_scratch::scratch;
 use crate::global::global;

@@ -2,7 +2,7 @@
 
 use aya_ebpf::helpers::bpf_get_prandom_u32;
 use core::ptr;
-use swarm_common::config::{
+use swarm_abi::config::{
     DEFAULT_MASQUERADE_PORT_MAX, DEFAULT_MASQUERADE_PORT_MIN, FIRST_HIGH_PORT,
     FIRST_UNPRIVILEGED_PORT,
 };

@@ -4,10 +4,10 @@
 //! - Other flows get a port above the node's ephemeral range while one is free, because stateless
 //!   firewalls admit replies only to ports from 32768 up.
 
-use swarm_common::config::FIRST_UNPRIVILEGED_PORT;
-use swarm_common::conntrack::timeout;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{
+use swarm_abi::config::FIRST_UNPRIVILEGED_PORT;
+use swarm_abi::conntrack::timeout;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{
     FLOW_FORWARD, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI,
 };
 

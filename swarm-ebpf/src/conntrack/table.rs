@@ -2,9 +2,9 @@
 
 use core::hint::black_box;
 use core::ptr;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::FlowValue;
-use swarm_common::verdict::DropReason;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::FlowValue;
+use swarm_abi::verdict::DropReason;
 
 use super::ct_scratch::scratch;
 use super::fragments::Fragments;
@@ -20,7 +20,7 @@ use crate::packet::{Packet, Parsed};
 ///
 /// The functions are global BPF functions, and work on the `Scratch`.
 pub trait Kind {
-    /// Index in [`names::UNCONFIRMED`](swarm_common::maps::names::UNCONFIRMED) and in the map of
+    /// Index in [`names::UNCONFIRMED`](swarm_abi::maps::names::UNCONFIRMED) and in the map of
     /// LRU counters.
     const NUMBER: u32;
     /// Whether a flow keeps its client's source port unless that port is already in use.

@@ -1,9 +1,9 @@
 //! TCP sequence tracking in conntrack entries. An off-path sender can spoof the 5-tuple, but must
 //! guess the sequence numbers.
 
-use swarm_common::conntrack::tcp_window;
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{FLOW_DSR, FLOW_REPLIED, FlowValue, INGRESS_VNI};
+use swarm_abi::conntrack::tcp_window;
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{FLOW_DSR, FLOW_REPLIED, FlowValue, INGRESS_VNI};
 
 use super::ct_scratch::Scratch;
 use super::table::{Kind, read_established};

@@ -1,8 +1,8 @@
 //! Writes and removes entries of the unconfirmed maps, and counts both. The kernel does not say
 //! what an LRU map evicts; the agent computes it from these counts and the entries that are left.
 
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{FlowKey, FlowValue, LruCounters};
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{FlowKey, FlowValue, LruCounters};
 
 use super::table::Kind;
 use crate::maps::{self, LRU_COUNTERS};

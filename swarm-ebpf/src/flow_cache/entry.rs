@@ -2,10 +2,10 @@
 
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;
-use swarm_common::Addr;
-use swarm_common::endpoint_cache::Stamp;
-use swarm_common::maps::{FlowKey, FlowValue, ServiceStatsKey};
-use swarm_common::verdict::Verdict;
+use swarm_abi::Addr;
+use swarm_abi::endpoint_cache::Stamp;
+use swarm_abi::maps::{FlowKey, FlowValue, ServiceStatsKey};
+use swarm_abi::verdict::Verdict;
 
 use crate::forward::encap::Headers;
 use crate::forward::flow_notes::Egress;

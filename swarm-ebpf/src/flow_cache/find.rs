@@ -1,8 +1,8 @@
 //! Finds the entry of a packet, checks that the packet may follow it, and updates conntrack.
 
-use swarm_common::conntrack::{tcp_state, tcp_window};
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::verdict::Program;
+use swarm_abi::conntrack::{tcp_state, tcp_window};
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::verdict::Program;
 
 use super::entry::{self, Arrived, Entry, Tracking};
 use crate::conntrack::{self, Kind, Nat, Port, forwarded};

@@ -1,10 +1,10 @@
 //! Makes an entry from a packet that the slow path has sent.
 
-use swarm_common::csum;
-use swarm_common::flow::FlowEntry;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::VipClient;
-use swarm_common::verdict::Verdict;
+use swarm_abi::csum;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::VipClient;
+use swarm_abi::verdict::Verdict;
 
 use super::entry::{self, Entry, Tracking};
 use crate::conntrack::rewrite;

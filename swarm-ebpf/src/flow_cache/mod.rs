@@ -21,7 +21,7 @@ mod learn;
 mod send;
 
 use aya_ebpf::bindings::tcx_action_base::TCX_REDIRECT;
-use swarm_common::verdict::{DropReason, Program};
+use swarm_abi::verdict::{DropReason, Program};
 
 pub use self::learn::learn;
 use crate::observe::counters;

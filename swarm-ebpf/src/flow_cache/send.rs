@@ -1,7 +1,7 @@
 //! Does with a packet what its entry says.
 
-use swarm_common::hdr::ipproto;
-use swarm_common::verdict::{DropReason, Program};
+use swarm_abi::hdr::ipproto;
+use swarm_abi::verdict::{DropReason, Program};
 
 use super::entry::{self, Entry};
 use crate::forward::encap;

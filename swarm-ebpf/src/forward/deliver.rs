@@ -1,8 +1,8 @@
 //! Delivers packets to an endpoint on this node, or to the outside.
 
-use swarm_common::hdr::EthHdr;
-use swarm_common::maps::{ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointValue};
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::hdr::EthHdr;
+use swarm_abi::maps::{ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointValue};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::flow_notes::{self, Egress};
 use super::path_mtu;

@@ -1,11 +1,11 @@
 //! VXLAN encapsulation of packets to other nodes.
 
 use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
-use swarm_common::Addr;
-use swarm_common::flow::{self, FiveTuple};
-use swarm_common::hdr::{EthHdr, TunnelHdr, UdpHdr, VxlanHdr, ipv4, tcp};
-use swarm_common::maps::{INGRESS_RETURN_VNI, PEER_GRO, is_encrypted};
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::Addr;
+use swarm_abi::flow::{self, FiveTuple};
+use swarm_abi::hdr::{EthHdr, TunnelHdr, UdpHdr, VxlanHdr, ipv4, tcp};
+use swarm_abi::maps::{INGRESS_RETURN_VNI, PEER_GRO, is_encrypted};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::flow_notes::{self, Egress};
 use super::path_mtu;

@@ -1,11 +1,11 @@
 //! The per-CPU cache of the tc fast path: where packets between two addresses go.
-//! `swarm_common::endpoint_cache` explains when an entry is valid.
+//! `swarm_abi::endpoint_cache` explains when an entry is valid.
 
 use aya_ebpf::helpers::bpf_jiffies64;
-use swarm_common::Addr;
-use swarm_common::endpoint_cache::{PathIn, PathOut, Stamp, moment};
-use swarm_common::flow::FiveTuple;
-use swarm_common::maps::{EndpointValue, InterfaceValue};
+use swarm_abi::Addr;
+use swarm_abi::endpoint_cache::{PathIn, PathOut, Stamp, moment};
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::maps::{EndpointValue, InterfaceValue};
 
 use crate::global::global;
 use crate::maps::{self, PATHS_IN, PATHS_OUT};

@@ -2,7 +2,7 @@
 //!
 //! The functions are not inlined, so that the verifier need not follow their branches further.
 
-use swarm_common::maps::ServiceStatsKey;
+use swarm_abi::maps::ServiceStatsKey;
 
 use crate::scratch::{self, Slot};
 

@@ -6,10 +6,10 @@
 //! the number of bytes that were sent; the program removes these bytes from it. The copy may be
 //! fragmented again.
 
-use swarm_common::Addr;
-use swarm_common::hdr::{Ipv4Hdr, ipproto, ipv4, udp};
-use swarm_common::maps::INGRESS_VNI;
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::hdr::{Ipv4Hdr, ipproto, ipv4, udp};
+use swarm_abi::maps::INGRESS_VNI;
+use swarm_abi::verdict::DropReason;
 
 use super::path_mtu;
 use crate::global::global;

@@ -5,8 +5,8 @@
 //! The host may have a route through a container that is a router. It then also takes packets from
 //! behind that container, from the addresses that the route covers.
 
-use swarm_common::maps::{GATEWAY_VNI, HOST_ROUTED, InterfaceValue, ROUTER};
-use swarm_common::verdict::Verdict;
+use swarm_abi::maps::{GATEWAY_VNI, HOST_ROUTED, InterfaceValue, ROUTER};
+use swarm_abi::verdict::Verdict;
 
 use super::deliver;
 use crate::global::global;

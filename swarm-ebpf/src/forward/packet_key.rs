@@ -1,7 +1,7 @@
 //! The key of the flow caches, in tc and in XDP.
 
-use swarm_common::Addr;
-use swarm_common::hdr::{VxlanHdr, udp};
+use swarm_abi::Addr;
+use swarm_abi::hdr::{VxlanHdr, udp};
 
 use crate::ip::{self, Family, IpPeek};
 use crate::packet::{Bytes, Segment};

@@ -8,10 +8,10 @@ use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 use aya_ebpf::macros::btf_map;
 
-use swarm_common::Addr;
-use swarm_common::hdr::{ENCAP_LEN, WIREGUARD_LEN, icmp, ipproto, ipv6, tcp, udp};
-use swarm_common::maps::{PeerKey, is_encrypted};
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::Addr;
+use swarm_abi::hdr::{ENCAP_LEN, WIREGUARD_LEN, icmp, ipproto, ipv6, tcp, udp};
+use swarm_abi::maps::{PeerKey, is_encrypted};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family, icmp_error};

@@ -7,8 +7,8 @@
 
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;
-use swarm_common::endpoint_cache::Stamp;
-use swarm_common::maps::ServiceStatsKey;
+use swarm_abi::endpoint_cache::Stamp;
+use swarm_abi::maps::ServiceStatsKey;
 
 use super::encap::Headers;
 use super::packet_key::PacketKey;
@@ -19,7 +19,7 @@ use crate::packet::Bytes;
 const CAPACITY: usize = 1024;
 
 /// How many packets follow one lookup. They acknowledge far less than what
-/// [`is_in_window`](swarm_common::conntrack::tcp_window::is_in_window) allows for.
+/// [`is_in_window`](swarm_abi::conntrack::tcp_window::is_in_window) allows for.
 pub const USES: u32 = 16;
 
 /// Where the packets of one direction of a flow go.

@@ -4,9 +4,9 @@
 //! The packet itself becomes the message: truncated after the first eight bytes of its transport
 //! header and sent back where it came from. Without it a datagram would vanish.
 
-use swarm_common::csum;
-use swarm_common::hdr::{EthHdr, IcmpHdr, icmp, icmpv6, ipv4, ipv6, udp};
-use swarm_common::verdict::DropReason;
+use swarm_abi::csum;
+use swarm_abi::hdr::{EthHdr, IcmpHdr, icmp, icmpv6, ipv4, ipv6, udp};
+use swarm_abi::verdict::DropReason;
 
 use super::Family;
 use crate::global::global;

@@ -18,10 +18,10 @@ mod v4;
 mod v6;
 
 use aya_ebpf::bindings::bpf_sock_tuple;
-use swarm_common::hdr::{TunnelHdr, eth, icmp, ipproto, tcp};
-use swarm_common::maps::PEER_UNKNOWN;
-use swarm_common::verdict::DropReason;
-use swarm_common::{Addr, csum, mac};
+use swarm_abi::hdr::{TunnelHdr, eth, icmp, ipproto, tcp};
+use swarm_abi::maps::PEER_UNKNOWN;
+use swarm_abi::verdict::DropReason;
+use swarm_abi::{Addr, csum, mac};
 
 pub use self::transport::{csum_offset, peek_transport};
 pub use self::v4::V4;
@@ -31,7 +31,7 @@ use crate::packet::{Bytes, Inner, L3, Packet, Parsed};
 use crate::{config, scratch};
 
 /// End of the longest headers that the programs read of a packet that is not encapsulated.
-pub const HEADERS_END: usize = V6::L4 + swarm_common::hdr::ipv6::FRAGMENT_LEN + tcp::LEN;
+pub const HEADERS_END: usize = V6::L4 + swarm_abi::hdr::ipv6::FRAGMENT_LEN + tcp::LEN;
 
 /// Evaluates an expression with `$family` as the name of one family or the other.
 macro_rules! by_family {

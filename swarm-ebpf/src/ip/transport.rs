@@ -1,7 +1,7 @@
 //! The transport headers, which both families share.
 
-use swarm_common::hdr::{IcmpHdr, icmp, icmpv6, ipproto, tcp, udp};
-use swarm_common::verdict::DropReason;
+use swarm_abi::hdr::{IcmpHdr, icmp, icmpv6, ipproto, tcp, udp};
+use swarm_abi::verdict::DropReason;
 
 use crate::packet::{Bytes, Parsed, Segment};
 

@@ -1,8 +1,8 @@
 //! The header of IPv4 (RFC 791).
 
-use swarm_common::hdr::{Ipv4Hdr, eth, ipproto, ipv4};
-use swarm_common::verdict::DropReason;
-use swarm_common::{Addr, csum};
+use swarm_abi::hdr::{Ipv4Hdr, eth, ipproto, ipv4};
+use swarm_abi::verdict::DropReason;
+use swarm_abi::{Addr, csum};
 
 use super::{Family, IpPeek};
 use crate::config;

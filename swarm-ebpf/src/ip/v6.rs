@@ -2,9 +2,9 @@
 //! The others would hide the ports and the type of an ICMP message from every check (RFC 7113).
 //! ESP and AH count as protocols without ports.
 
-use swarm_common::hdr::{eth, ipproto, ipv6};
-use swarm_common::verdict::DropReason;
-use swarm_common::{Addr, csum};
+use swarm_abi::hdr::{eth, ipproto, ipv6};
+use swarm_abi::verdict::DropReason;
+use swarm_abi::{Addr, csum};
 
 use super::{Family, IpPeek};
 use crate::config;

@@ -1,8 +1,8 @@
-//! The marks of backends in the map `ejections`. `swarm_common::ejection` has their rules.
+//! The marks of backends in the map `ejections`. `swarm_abi::ejection` has their rules.
 
 use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
-use swarm_common::ejection::Rank;
-use swarm_common::maps::{EjectionKey, Ejections, MARKS, Mark};
+use swarm_abi::ejection::Rank;
+use swarm_abi::maps::{EjectionKey, Ejections, MARKS, Mark};
 
 use super::search::Search;
 use crate::global::global;

@@ -7,15 +7,13 @@
 //!
 //! If no backend takes the SYN, the hash's own gets it anyway, and its kernel refuses it.
 
-use swarm_common::Addr;
-use swarm_common::ejection::Rank;
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::lb::maglev_slot;
-use swarm_common::mac::{self, Handoff, HandoffStep};
-use swarm_common::maps::{
-    INGRESS_FORWARD_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
-};
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::ejection::Rank;
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::lb::maglev_slot;
+use swarm_abi::mac::{self, Handoff, HandoffStep};
+use swarm_abi::maps::{INGRESS_FORWARD_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table};
+use swarm_abi::verdict::DropReason;
 
 use super::search::{Ask, Origin, Search};
 use super::{ejections, maglev};

@@ -1,9 +1,9 @@
 //! Lookups in a service's Maglev table.
 
 use core::hint::black_box;
-use swarm_common::lb::maglev_slot;
-use swarm_common::maps::{BackendKey, BackendValue, MaglevKey};
-use swarm_common::verdict::DropReason;
+use swarm_abi::lb::maglev_slot;
+use swarm_abi::maps::{BackendKey, BackendValue, MaglevKey};
+use swarm_abi::verdict::DropReason;
 
 use crate::maps::Side;
 use crate::observe::explain::Reason;

@@ -10,11 +10,11 @@ mod search;
 pub use self::maglev::backend_in;
 pub use self::search::Search;
 
-use swarm_common::flow::FiveTuple;
-use swarm_common::maps::{
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::maps::{
     CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointValue, HOST_MODE, PublishedValue,
 };
-use swarm_common::verdict::DropReason;
+use swarm_abi::verdict::DropReason;
 
 use crate::conntrack::Scratch;
 use crate::global::global;

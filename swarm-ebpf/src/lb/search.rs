@@ -1,9 +1,9 @@
 //! The state of the search for a backend that takes a new flow.
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     CLIENT_AFFINITY, DSR, EjectionKey, HAS_FALLBACK, PublishedValue, ServiceValue,
 };
-use swarm_common::verdict::DropReason;
+use swarm_abi::verdict::DropReason;
 
 use crate::maps::Side;
 use crate::scratch::{self, Slot};
@@ -19,7 +19,7 @@ pub enum Origin {
     Unanswered,
 }
 
-/// What the backend's node is asked, see [`swarm_common::mac::HandoffStep`].
+/// What the backend's node is asked, see [`swarm_abi::mac::HandoffStep`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Ask {
     Nothing,
@@ -45,7 +45,7 @@ pub struct Search {
     /// The network and the IPv4 address of the backend that is asked next.
     pub vni: u32,
     pub backend_be: u32,
-    /// Its [`Rank`](swarm_common::ejection::Rank).
+    /// Its [`Rank`](swarm_abi::ejection::Rank).
     pub(super) rank: u32,
     /// Whether a retransmission stays with its backend until that is ejected. Affinity should
     /// outlive a lost packet. With DSR the backend's reply may have been lost instead, and the

@@ -1,10 +1,10 @@
 //! Which addresses belong to this node, to other nodes and to the ingress network.
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     ENDPOINT_HOST, EndpointKey, GATEWAY_VNI, INGRESS_VNI, InterfaceKey, InterfaceValue,
     LocalAddressKey,
 };
-use swarm_common::{Addr, config};
+use swarm_abi::{Addr, config};
 
 use super::Side;
 use super::endpoints::{Endpoint, endpoint, interface};

@@ -2,10 +2,10 @@
 //! map, each until the next lookup of its kind.
 
 use core::ops::Deref;
-use swarm_common::maps::{
+use swarm_abi::maps::{
     ENDPOINT_IPV6_ONLY, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue,
 };
-use swarm_common::{Addr, mac};
+use swarm_abi::{Addr, mac};
 
 use super::Side;
 use crate::global::global;

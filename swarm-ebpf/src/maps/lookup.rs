@@ -1,9 +1,9 @@
 //! Lookups in the agent's tables that return a number or a copy, for the packet programs.
 
 use aya_ebpf::btf_maps::lpm_trie::Key;
-use swarm_common::Addr;
-use swarm_common::allow_list::{AllowedClient, CLIENT_BITS};
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
+use swarm_abi::maps::{
     MemberKey, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, ServiceKey, ServiceValue,
     SourceKey,
 };

@@ -1,4 +1,4 @@
-//! The BPF maps. `swarm_common::maps` explains their entries and who writes them. The agent's are in
+//! The BPF maps. `swarm_abi::maps` explains their entries and who writes them. The agent's are in
 //! `tables`, and those that the programs write are here.
 
 mod addresses;
@@ -35,17 +35,17 @@ pub(crate) use self::vip_clients::{
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya_ebpf::macros::btf_map;
-use swarm_common::endpoint_cache::{self, PathIn, PathOut};
-use swarm_common::maps::{
+use swarm_abi::endpoint_cache::{self, PathIn, PathOut};
+use swarm_abi::maps::{
     Announcement, Counter, DropCount, EjectionKey, Ejections, Event, FlowKey, FlowValue, Frame,
     HostFlowKey, HostFlowValue, LruCounters, PolicyFlow, QuotaKey, QuotaUsage, ServiceStats,
     ServiceStatsKey, SocketLbRecord, Step, Traced, VerdictCount, VerdictKey, VipClient, Watched,
     capacity,
 };
-use swarm_common::maps::{
+use swarm_abi::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey,
 };
-use swarm_common::verdict;
+use swarm_abi::verdict;
 
 /// Flags of maps that allocate memory for an entry when it is written. Their capacity is for large
 /// clusters.

@@ -1,8 +1,8 @@
 //! Lookups in `nodes`: which addresses belong to nodes, and which of their ports have a policy.
 
 use aya_ebpf::btf_maps::lpm_trie::Key;
-use swarm_common::Addr;
-use swarm_common::maps::{NodeKey, NodePort, NodeValue};
+use swarm_abi::Addr;
+use swarm_abi::maps::{NodeKey, NodePort, NodeValue};
 
 use super::Side;
 use crate::global::global;

@@ -1,8 +1,8 @@
 //! Lookups of published ports. For the packet programs the result is in the scratch map, until the
 //! next lookup.
 
-use swarm_common::Addr;
-use swarm_common::maps::{NO_IPV4, NO_IPV6, PublishedKey, PublishedValue, ServiceKey};
+use swarm_abi::Addr;
+use swarm_abi::maps::{NO_IPV4, NO_IPV6, PublishedKey, PublishedValue, ServiceKey};
 
 use super::Side;
 use crate::global::global;

@@ -11,8 +11,8 @@ use aya_ebpf::btf_maps::ArrayOfMaps;
 use aya_ebpf::btf_maps::lpm_trie::{Key, LpmTrie};
 use aya_ebpf::btf_maps::{Array, HashMap};
 use aya_ebpf::macros::btf_map;
-use swarm_common::allow_list::{AllowedClient, AllowedValue};
-use swarm_common::maps::{
+use swarm_abi::allow_list::{AllowedClient, AllowedValue};
+use swarm_abi::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
     InterfaceKey, InterfaceValue, IpsecEnds, IpsecValue, LocalAddressKey, LocalAddressValue,
     MaglevKey, MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, NodePort, NodeValue,
@@ -89,7 +89,7 @@ impl Argument for Side {
 }
 
 /// Declares a table, and a method of [`Side`] that looks a key up in it. The host has one thread and
-/// one copy. The prefixes are those of `swarm_common::maps::names`.
+/// one copy. The prefixes are those of `swarm_abi::maps::names`.
 macro_rules! table {
     ($find:ident, $static:ident, $name:literal, $map:ty, $key:ty => $value:ty) => {
         #[btf_map(name = $name)]

@@ -1,7 +1,7 @@
 //! Which tasks have flows in the conntrack maps of VIPs. Packets of all others need no lookup there.
 
 use core::ptr;
-use swarm_common::maps::{VipClient, vip_client};
+use swarm_abi::maps::{VipClient, vip_client};
 
 use super::VIP_CLIENTS;
 

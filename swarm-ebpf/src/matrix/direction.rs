@@ -6,10 +6,10 @@
 
 use aya_ebpf::btf_maps::Array;
 use aya_ebpf::macros::btf_map;
-use swarm_common::Addr;
-use swarm_common::config::FIRST_UNPRIVILEGED_PORT;
-use swarm_common::hdr::{icmp, ipproto, tcp};
-use swarm_common::maps::{ENDPOINT_HOST, EdgeCounts, EdgeFlow, EdgeKey};
+use swarm_abi::Addr;
+use swarm_abi::config::FIRST_UNPRIVILEGED_PORT;
+use swarm_abi::hdr::{icmp, ipproto, tcp};
+use swarm_abi::maps::{ENDPOINT_HOST, EdgeCounts, EdgeFlow, EdgeKey};
 
 use super::edges;
 use crate::conntrack;

@@ -1,11 +1,11 @@
 //! The maps of the matrix. No edge is evicted for another: one that exceeds its limits counts for the
 //! other ports of its pair of parties, and if that does too, as overflow.
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeLimits, EdgeQuota, RTT_BUCKETS, rtt_bucket,
 };
-use swarm_common::maps::{EdgeKey, EdgeQuotaKey};
-use swarm_common::verdict::DropReason;
+use swarm_abi::maps::{EdgeKey, EdgeQuotaKey};
+use swarm_abi::verdict::DropReason;
 
 use crate::global::global;
 use crate::maps::{EDGE_DROPS, EDGE_OVERFLOW, EDGE_QUOTAS, EDGES};

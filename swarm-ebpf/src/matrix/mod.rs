@@ -16,9 +16,9 @@ mod direction;
 mod edges;
 mod parties;
 
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{EdgeCounts, PARTY_OUTSIDE, is_container_party, is_node_party};
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{EdgeCounts, PARTY_OUTSIDE, is_container_party, is_node_party};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use self::direction::Direction;
 use crate::global::{Outcome, global};

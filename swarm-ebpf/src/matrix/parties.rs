@@ -1,7 +1,7 @@
 //! Finds the parties of a packet's ends by their addresses, where no endpoint has named them.
 
-use swarm_common::Addr;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::maps::{
     HOST_MODE, PARTY_MULTICAST, PARTY_OUTSIDE, PARTY_UNKNOWN, ServiceValue, is_outside,
 };
 

@@ -13,11 +13,11 @@
 //! A node replies before it checks anything about the client, and the balancing node notes the
 //! reply before it looks for the client's flow. Otherwise a client could make a backend seem silent.
 
-use swarm_common::Addr;
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::mac::{self, Handoff, HandoffStep};
-use swarm_common::maps::{INGRESS_FORWARD_VNI, INGRESS_VNI};
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::Addr;
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::mac::{self, Handoff, HandoffStep};
+use swarm_abi::maps::{INGRESS_FORWARD_VNI, INGRESS_VNI};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{mesh, moved};
 use crate::forward::encap::{self, Tunnel};

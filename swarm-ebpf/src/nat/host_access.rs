@@ -20,13 +20,13 @@
 //! The sender's address is masqueraded as for the outside (see `masquerade`), and replies are
 //! translated back by the same flow.
 
-use swarm_common::flow::{FiveTuple, FlowEntry};
-use swarm_common::hdr::ipproto;
-use swarm_common::mac;
-use swarm_common::maps::{
+use swarm_abi::flow::{FiveTuple, FlowEntry};
+use swarm_abi::hdr::ipproto;
+use swarm_abi::mac;
+use swarm_abi::maps::{
     FlowValue, GATEWAY_VNI, INGRESS_VNI, PEER_NODES, PublishedValue, STANDALONE,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::conntrack::{self, Kind, Nat, Scratch, rewrite};
 use crate::forward::{deliver, encap};

@@ -7,13 +7,13 @@
 //! keeps its own (`snat_preferred`). Packets to the node's own addresses are masqueraded as well
 //! (see `host_access`).
 
-use swarm_common::flow::FlowEntry;
-use swarm_common::hdr::{icmp, ipproto, tcp};
-use swarm_common::maps::{
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::hdr::{icmp, ipproto, tcp};
+use swarm_abi::maps::{
     ENDPOINT_HOST, FLOW_REPLY, FlowValue, GATEWAY_VNI, INGRESS_VNI, InterfaceValue, MASQUERADE_VNI,
     NET_ADMIN,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::host_access;
 use crate::conntrack::{self, Nat, related, rewrite, snat_ports, snat_preferred};

@@ -4,11 +4,11 @@
 //! gets a flow, in which the first backend stands for the VIP, and each packet is translated as in
 //! `vip`. The task's other connections stay as they are.
 
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{
     ENDPOINT_HOST, FLOW_FORWARD, INGRESS_VNI, InterfaceValue, ServiceValue, SocketLbState,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{host_access, vip};
 use crate::conntrack::{self, Kind, Nat, Scratch, Vip};

@@ -1,10 +1,8 @@
 //! Finds the table to which a related packet (an ICMP error or a later fragment) belongs, and
 //! forwards it like a packet of that flow.
 
-use swarm_common::maps::{
-    FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI,
-};
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{host_access, masquerade, mesh};
 use crate::conntrack::{self, Nat, Port, related};

@@ -11,12 +11,12 @@
 //! itself: behind the node's address is the whole host with every listener on 0.0.0.0, past the
 //! host's firewall, so nothing comes in but replies, and the notifications of other agents.
 
-use swarm_common::flow;
-use swarm_common::hdr::tcp;
-use swarm_common::maps::{
+use swarm_abi::flow;
+use swarm_abi::hdr::tcp;
+use swarm_abi::maps::{
     ENDPOINT_HOST, EndpointValue, FLOW_FORWARD, FLOW_REPLY, InterfaceValue, ServiceValue,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::masquerade;
 use crate::conntrack::{self, Scratch, Vip, related, rewrite};

@@ -2,8 +2,8 @@
 
 use aya_ebpf::bindings::tcx_action_base::{TCX_DROP, TCX_NEXT, TCX_REDIRECT};
 use aya_ebpf::helpers::bpf_ktime_get_ns;
-use swarm_common::maps::FlowKey;
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::maps::FlowKey;
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use super::trace;
 use crate::global::Outcome;
@@ -39,7 +39,7 @@ pub fn finish(packet: Packet, program: Program, length: u32, outcome: Outcome) -
 /// Counts one verdict.
 #[inline(always)]
 pub fn verdict(program: Program, verdict: Verdict, length: u32) {
-    let index = swarm_common::verdict::counter_index(program, verdict);
+    let index = swarm_abi::verdict::counter_index(program, verdict);
     if let Some(counter) = COUNTERS.get_ptr_mut(index) {
         // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
         let counter = unsafe { &mut *counter };

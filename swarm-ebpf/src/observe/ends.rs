@@ -3,9 +3,9 @@
 //!
 //! The functions are not inlined, so that the verifier need not follow their branches further.
 
-use swarm_common::flow::FiveTuple;
-use swarm_common::maps::{EdgeKey, PARTY_OUTSIDE, PARTY_UNKNOWN, is_outside};
-use swarm_common::verdict::DropReason;
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::maps::{EdgeKey, PARTY_OUTSIDE, PARTY_UNKNOWN, is_outside};
+use swarm_abi::verdict::DropReason;
 
 use crate::global::global;
 use crate::ip;

@@ -4,12 +4,12 @@
 //! The code that decides has no stack left for a message. It notes two numbers, and the messages
 //! are written when the program ends. One statement writes all of them, because each statement of
 //! `aya-log` costs the verifier some ten thousand steps. A message has the time of its
-//! [`Step`](swarm_common::maps::Step), the two numbers, and a text with `#` in their places.
+//! [`Step`](swarm_abi::maps::Step), the two numbers, and a text with `#` in their places.
 
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;
 use core::hint::black_box;
-use swarm_common::maps::Traced;
+use swarm_abi::maps::Traced;
 
 use crate::config;
 use crate::maps::TRACED;

@@ -5,8 +5,8 @@ use aya_ebpf::btf_maps::Array;
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use aya_ebpf::macros::btf_map;
 
-use swarm_common::hdr::tcp;
-use swarm_common::maps::{ServiceStats, ServiceStatsKey};
+use swarm_abi::hdr::tcp;
+use swarm_abi::maps::{ServiceStats, ServiceStatsKey};
 
 use crate::global::global;
 use crate::maps::SERVICE_STATS;

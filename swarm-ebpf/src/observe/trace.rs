@@ -4,9 +4,9 @@
 
 use aya_ebpf::helpers::{bpf_ktime_get_ns, bpf_skb_load_bytes};
 use core::hint::black_box;
-use swarm_common::Addr;
-use swarm_common::maps::{FRAME_BYTES, FlowKey, Step, Traced};
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::Addr;
+use swarm_abi::maps::{FRAME_BYTES, FlowKey, Step, Traced};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use super::explain;
 use crate::global::{Outcome, global};

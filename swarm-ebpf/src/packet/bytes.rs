@@ -1,10 +1,8 @@
 //! Reads and writes the contiguous part of a packet or an XDP frame, and checks its bounds.
 
 use core::ptr;
-use swarm_common::hdr::{
-    ArpHdr, EthHdr, IcmpHdr, Ipv4Hdr, TcpHdr, TunnelHdr, UdpHdr, VxlanHdr, eth,
-};
-use swarm_common::verdict::DropReason;
+use swarm_abi::hdr::{ArpHdr, EthHdr, IcmpHdr, Ipv4Hdr, TcpHdr, TunnelHdr, UdpHdr, VxlanHdr, eth};
+use swarm_abi::verdict::DropReason;
 
 /// For BPF the compiler splits an access that it knows to be unaligned into bytes.
 mod unaligned {

@@ -28,8 +28,8 @@ use aya_ebpf::helpers::{
 use core::ffi::c_void;
 use core::mem::MaybeUninit;
 use core::ptr;
-use swarm_common::hdr::{ENCAP_LEN, ENCAP_LEN_V6, eth};
-use swarm_common::verdict::DropReason;
+use swarm_abi::hdr::{ENCAP_LEN, ENCAP_LEN_V6, eth};
+use swarm_abi::verdict::DropReason;
 
 use crate::config;
 use crate::global::{Argument, global};

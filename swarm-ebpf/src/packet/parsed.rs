@@ -1,9 +1,9 @@
 //! The headers of a packet as `Family::parse` returns them, independent of the IP family.
 
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::{icmp, ipproto, tcp};
-use swarm_common::maps::{FlowKey, INGRESS_FORWARD_VNI, MASQUERADE_VNI};
-use swarm_common::verdict::DropReason;
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::hdr::{icmp, ipproto, tcp};
+use swarm_abi::maps::{FlowKey, INGRESS_FORWARD_VNI, MASQUERADE_VNI};
+use swarm_abi::verdict::DropReason;
 
 use crate::scratch::{self, Slot};
 

@@ -1,13 +1,13 @@
 //! Who may reach a network, a restricted port, or the node itself.
 
-use swarm_common::allow_list::ROUTED_SUBNETS;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{
+use swarm_abi::allow_list::ROUTED_SUBNETS;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{
     ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointValue, INGRESS_VNI, INTERNAL, ISOLATED,
     InterfaceValue, PublishedValue,
 };
-use swarm_common::verdict::DropReason;
-use swarm_common::{Addr, notifications};
+use swarm_abi::verdict::DropReason;
+use swarm_abi::{Addr, notifications};
 
 use crate::packet::{Packet, Parsed};
 use crate::{config, maps, route};

@@ -1,13 +1,13 @@
-//! Banned clients reach no published port. `swarm_common::bans` explains the maps.
+//! Banned clients reach no published port. `swarm_abi::bans` explains the maps.
 
 use aya_ebpf::btf_maps::Array;
 use aya_ebpf::btf_maps::lpm_trie::{Key, LpmTrie};
 use aya_ebpf::macros::btf_map;
-use swarm_common::Addr;
-use swarm_common::allow_list::{AllowedClient, CLIENT_BITS};
-use swarm_common::bans::{self, BanFilterPage, BanValue, PAGE_WORDS};
-use swarm_common::maps::capacity;
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
+use swarm_abi::bans::{self, BanFilterPage, BanValue, PAGE_WORDS};
+use swarm_abi::maps::capacity;
+use swarm_abi::verdict::DropReason;
 
 use crate::global::global;
 use crate::packet::Parsed;

@@ -6,9 +6,9 @@
 //! `struct sk_buff`.
 
 use aya_ebpf::helpers::generated::bpf_probe_read_kernel;
-use swarm_common::config::SkbLayout;
-use swarm_common::hdr::{icmp, ipproto, tcp, udp};
-use swarm_common::verdict::DropReason;
+use swarm_abi::config::SkbLayout;
+use swarm_abi::hdr::{icmp, ipproto, tcp, udp};
+use swarm_abi::verdict::DropReason;
 
 use crate::config;
 use crate::global::global;

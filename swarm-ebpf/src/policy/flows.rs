@@ -3,9 +3,9 @@
 //! `policy_flows` has the flows that such tasks have begun. For TCP the task's own sockets count as
 //! well, so a connection depends on no entry: it outlives an eviction, and the first rule.
 
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::{icmp, ipproto, tcp};
-use swarm_common::maps::{FLOW_REPLY, FlowKey, InterfaceValue, PolicyFlow};
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::hdr::{icmp, ipproto, tcp};
+use swarm_abi::maps::{FLOW_REPLY, FlowKey, InterfaceValue, PolicyFlow};
 
 use crate::conntrack;
 use crate::global::global;

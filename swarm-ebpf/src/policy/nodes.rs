@@ -4,11 +4,11 @@
 //! So this node judges it by the policy of the published port there, and the other node admits what
 //! comes from a node. Both go by the map `nodes`, which they fill from the same assignments.
 
-use swarm_common::Addr;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::maps::{
     InterfaceValue, NODE_JUDGES, NODE_PROTECTED, NodeValue, PEER_NODES, PEER_OUTSIDE, PEER_POLICY,
 };
-use swarm_common::verdict::DropReason;
+use swarm_abi::verdict::DropReason;
 
 use super::flows;
 use super::rules::{count, find_rule, traffic};

@@ -3,14 +3,14 @@
 //! a new rule also counts for connections that exist.
 
 use aya_ebpf::btf_maps::lpm_trie::Key;
-use swarm_common::Addr;
-use swarm_common::allow_list::{AllowedClient, CLIENT_BITS};
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{
     InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, RULE_AUDITED,
     RULE_DENIED, Traffic, VerdictCount, VerdictKey,
 };
-use swarm_common::verdict::DropReason;
+use swarm_abi::verdict::DropReason;
 
 use super::flows;
 use crate::conntrack;

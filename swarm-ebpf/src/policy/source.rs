@@ -1,9 +1,9 @@
 //! Anti-spoofing: whether the sender of a packet may use its source address.
 
-use swarm_common::hdr::{icmp, ipproto};
-use swarm_common::mac;
-use swarm_common::maps::{ENDPOINT_HOST, HOST_MODE, InterfaceValue, ROUTER};
-use swarm_common::verdict::DropReason;
+use swarm_abi::hdr::{icmp, ipproto};
+use swarm_abi::mac;
+use swarm_abi::maps::{ENDPOINT_HOST, HOST_MODE, InterfaceValue, ROUTER};
+use swarm_abi::verdict::DropReason;
 
 use crate::conntrack::snat_ports;
 use crate::global::global;

@@ -3,9 +3,9 @@
 //! would then take them for the node's. So they get neither into the ingress network nor to the
 //! port on which a node accepts VXLAN.
 
-use swarm_common::hdr::{UdpHdr, udp};
-use swarm_common::maps::{ENDPOINT_HOST, InterfaceValue};
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::hdr::{UdpHdr, udp};
+use swarm_abi::maps::{ENDPOINT_HOST, InterfaceValue};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::global::{Outcome, global};
 use crate::ip::{Family, by_family};

@@ -2,10 +2,10 @@
 //! node trusts the VNI in a packet of a peer, so any sender that can send from a peer's address to
 //! that port reaches every network.
 
-use swarm_common::Addr;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{PeerKey, ROUTER, is_encrypted};
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{PeerKey, ROUTER, is_encrypted};
+use swarm_abi::verdict::DropReason;
 
 use crate::global::global;
 use crate::observe::ends;

@@ -8,7 +8,7 @@
 
 use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
-use swarm_common::verdict::Program;
+use swarm_abi::verdict::Program;
 
 use crate::socket::SockAddr;
 use crate::socket_lb;

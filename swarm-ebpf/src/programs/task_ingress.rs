@@ -21,13 +21,13 @@
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
-use swarm_common::endpoint_cache::Stamp;
-use swarm_common::hdr::{arp, eth, icmp};
-use swarm_common::mac;
-use swarm_common::maps::{
+use swarm_abi::endpoint_cache::Stamp;
+use swarm_abi::hdr::{arp, eth, icmp};
+use swarm_abi::mac;
+use swarm_abi::maps::{
     ENDPOINT_HOST, HOST_ROUTED, InterfaceValue, MASQUERADE_VNI, ROUTER, ServiceValue, is_encrypted,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use crate::forward::{encap, endpoint_cache, flow_notes, host_route};
 use crate::global::{Outcome, global};

@@ -9,7 +9,7 @@ use aya_ebpf::helpers::bpf_get_socket_cookie;
 use aya_ebpf::macros::sock_ops;
 use aya_ebpf::programs::SockOpsContext;
 use core::ffi::c_void;
-use swarm_common::maps::SocketLbRecord;
+use swarm_abi::maps::SocketLbRecord;
 
 use crate::maps::TCP_SOCKETS;
 use crate::socket::state;

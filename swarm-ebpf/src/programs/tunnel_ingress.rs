@@ -4,7 +4,7 @@
 use aya_ebpf::bindings::tcx_action_base::TCX_NEXT;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
-use swarm_common::hdr::EthHdr;
+use swarm_abi::hdr::EthHdr;
 
 use crate::ip::{Family, V4, V6, by_family};
 use crate::observe::explain::Reason;

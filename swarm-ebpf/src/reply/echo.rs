@@ -1,9 +1,9 @@
 //! Replies to echo requests for a network's gateway, which has no host of its own.
 
-use swarm_common::hdr::{EthHdr, icmp, icmpv6};
-use swarm_common::mac;
-use swarm_common::maps::InterfaceValue;
-use swarm_common::verdict::Verdict;
+use swarm_abi::hdr::{EthHdr, icmp, icmpv6};
+use swarm_abi::mac;
+use swarm_abi::maps::InterfaceValue;
+use swarm_abi::verdict::Verdict;
 
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};

@@ -1,10 +1,10 @@
 //! ARP and neighbour discovery (RFC 4861) of tasks. No such packet reaches another task: the
 //! program replies for every endpoint, VIP and gateway, and tells the agent of announcements.
 
-use swarm_common::hdr::{ArpHdr, EthHdr, eth, icmp, icmpv6, ipproto, ipv4, ipv6};
-use swarm_common::maps::{Announcement, InterfaceValue, ServiceValue};
-use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, csum, mac};
+use swarm_abi::hdr::{ArpHdr, EthHdr, eth, icmp, icmpv6, ipproto, ipv4, ipv6};
+use swarm_abi::maps::{Announcement, InterfaceValue, ServiceValue};
+use swarm_abi::verdict::{DropReason, Verdict};
+use swarm_abi::{Addr, csum, mac};
 
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, V6};

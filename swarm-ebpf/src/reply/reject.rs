@@ -5,9 +5,9 @@
 //! is closed. The packet itself becomes the reply, so there is never more to send than was
 //! received. `rate_limit` limits how many there are.
 
-use swarm_common::csum;
-use swarm_common::hdr::{EthHdr, TcpHdr, icmp, ipproto, ipv4, tcp};
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::csum;
+use swarm_abi::hdr::{EthHdr, TcpHdr, icmp, ipproto, ipv4, tcp};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family, icmp_error};

@@ -11,11 +11,11 @@
 
 use aya_ebpf::bindings::{bpf_fib_lookup, bpf_fib_lookup__bindgen_ty_1};
 use core::ffi::c_void;
-use swarm_common::Addr;
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::{EthHdr, ipproto};
-use swarm_common::maps::LocalAddressKey;
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::hdr::{EthHdr, ipproto};
+use swarm_abi::maps::LocalAddressKey;
+use swarm_abi::verdict::DropReason;
 
 use super::ipsec;
 use crate::global::global;

@@ -10,10 +10,10 @@
 //! | VXLAN, decrypted in transport mode | arrives through the VXLAN device |
 
 use aya_ebpf::btf_maps::lpm_trie::Key;
-use swarm_common::Addr;
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{
     IPSEC_BYPASS, IPSEC_IN, IPSEC_OUT, IPSEC_REQUIRED, IpsecEnds, IpsecKey, IpsecSelector,
 };
 

@@ -6,9 +6,9 @@ use aya_ebpf::helpers::bpf_jiffies64;
 use aya_ebpf::macros::btf_map;
 use core::ffi::c_void;
 
-use swarm_common::Addr;
-use swarm_common::maps::NIC_UNTRUSTED;
-use swarm_common::verdict::DropReason;
+use swarm_abi::Addr;
+use swarm_abi::maps::NIC_UNTRUSTED;
+use swarm_abi::verdict::DropReason;
 
 use super::fib::{self, Route};
 use super::ipsec;

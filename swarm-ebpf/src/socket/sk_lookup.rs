@@ -3,8 +3,8 @@
 use aya_ebpf::bindings::{BPF_TCP_LISTEN, BPF_TCP_SYN_SENT, bpf_sock, bpf_sock_tuple};
 use aya_ebpf::helpers::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp};
 use core::ffi::c_void;
-use swarm_common::Addr;
-use swarm_common::hdr::ipproto;
+use swarm_abi::Addr;
+use swarm_abi::hdr::ipproto;
 
 use crate::ip;
 

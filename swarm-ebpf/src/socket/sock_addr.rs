@@ -4,7 +4,7 @@ use aya_ebpf::bindings::{bpf_sock, bpf_sock_addr};
 use aya_ebpf::helpers::{bpf_get_netns_cookie, bpf_get_socket_cookie};
 use core::ffi::c_void;
 use core::hint::black_box;
-use swarm_common::Addr;
+use swarm_abi::Addr;
 
 use crate::{config, ip};
 

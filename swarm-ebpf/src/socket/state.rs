@@ -1,7 +1,7 @@
 //! What socket-level load balancing keeps with a task's socket.
 
 use core::ffi::c_void;
-use swarm_common::maps::SocketLbState;
+use swarm_abi::maps::SocketLbState;
 
 use super::SockAddr;
 use super::sk_lookup::Query;
@@ -16,7 +16,7 @@ mod storage {
     use aya_ebpf::macros::btf_map;
     use core::ffi::c_void;
     use core::ptr;
-    use swarm_common::maps::SocketLbState;
+    use swarm_abi::maps::SocketLbState;
 
     #[btf_map(name = "connected")]
     static SOCKET_LB_STATE: SkStorage<SocketLbState> = SkStorage::new();

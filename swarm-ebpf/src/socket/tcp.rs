@@ -12,7 +12,7 @@ mod kernel {
     use aya_ebpf::macros::btf_map;
     use core::ffi::c_void;
     use core::ptr;
-    use swarm_common::maps::Retransmits;
+    use swarm_abi::maps::Retransmits;
 
     #[btf_map(name = "retransmits")]
     static RETRANSMITS: SkStorage<Retransmits> = SkStorage::new();
@@ -45,7 +45,7 @@ mod kernel {
 mod kernel {
     use aya_ebpf::bindings::bpf_tcp_sock;
     use core::ffi::c_void;
-    use swarm_common::maps::Retransmits;
+    use swarm_abi::maps::Retransmits;
 
     pub fn info(_: *mut c_void) -> Option<&'static bpf_tcp_sock> {
         None

@@ -2,8 +2,8 @@
 //! listen on port 53. Where no such resolver listens, as in containers of other engines, nothing is
 //! changed.
 
-use swarm_common::Addr;
-use swarm_common::resolver::{ADDRESS, PORT, QUERY_PORT};
+use swarm_abi::Addr;
+use swarm_abi::resolver::{ADDRESS, PORT, QUERY_PORT};
 
 use crate::socket::SockAddr;
 use crate::socket::sk_lookup::Query;

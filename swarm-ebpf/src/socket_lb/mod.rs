@@ -13,7 +13,7 @@ mod packets;
 mod published_ports;
 mod vip;
 
-use swarm_common::verdict::{Program, Verdict};
+use swarm_abi::verdict::{Program, Verdict};
 
 pub use self::packets::{count_packet, is_balanced};
 use crate::socket::SockAddr;

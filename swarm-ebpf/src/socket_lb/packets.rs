@@ -2,8 +2,8 @@
 //! counted for the service as those of a translated flow are.
 
 use aya_ebpf::helpers::bpf_get_socket_cookie;
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{ServiceStatsKey, SocketLbRecord, SocketLbState};
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{ServiceStatsKey, SocketLbRecord, SocketLbState};
 
 use crate::conntrack;
 use crate::forward::flow_notes;

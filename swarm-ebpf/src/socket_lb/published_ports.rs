@@ -11,14 +11,14 @@
 //! their own. IPv6 sockets get IPv4-mapped addresses, which the kernel allows only in `connect`.
 
 use core::ffi::c_void;
-use swarm_common::Addr;
-use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::flow::FiveTuple;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{
     CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI, InterfaceKey,
     LocalAddressKey, PublishedValue, STANDALONE,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use crate::global::global;
 use crate::lb::{self, Search, ejections, failover};

@@ -7,14 +7,14 @@
 //! task that is its own backend, because no program would see them on the loopback interface.
 
 use aya_ebpf::helpers::bpf_get_prandom_u32;
-use swarm_common::Addr;
-use swarm_common::hdr::ipproto;
-use swarm_common::lb::maglev_slot;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::lb::maglev_slot;
+use swarm_abi::maps::{
     CLIENT_AFFINITY, EndpointKey, FlowKey, MAGLEV_SIZE, MaglevKey, PER_PACKET, SOCKET_LB_NETWORKS,
     ServiceKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
 };
-use swarm_common::verdict::{Program, Verdict};
+use swarm_abi::verdict::{Program, Verdict};
 
 use crate::global::global;
 use crate::lb::{self, Search, ejections, failover};

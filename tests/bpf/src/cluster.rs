@@ -6,11 +6,11 @@ use anyhow::{Context as _, Result};
 use aya::programs::LinkOrder;
 use aya::programs::tc::{self, NlOptions, SchedClassifier, TcAttachOptions, TcAttachType};
 use aya::util::KernelVersion;
+use swarm_abi::Addr;
+use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
+use swarm_abi::hdr::ENCAP_LEN;
+use swarm_abi::maps::{INGRESS_VNI, NicKey, NicValue, names};
 use swarm_agent_datapath::btf;
-use swarm_common::Addr;
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
-use swarm_common::hdr::ENCAP_LEN;
-use swarm_common::maps::{INGRESS_VNI, NicKey, NicValue, names};
 
 use swarm_testkit::netns::offload;
 
@@ -150,7 +150,7 @@ impl Mtu {
 
 /// The one that goes with an address, as `ip` takes it.
 pub fn mac_address(addr: [u8; 4]) -> String {
-    swarm_common::mac::of(addr)
+    swarm_abi::mac::of(addr)
         .map(|octet| format!("{octet:02x}"))
         .join(":")
 }

@@ -9,15 +9,15 @@ use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
 use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
-use swarm_agent_datapath::BanMaps;
-pub use swarm_agent_datapath::{OBJECT, link_tables};
-use swarm_common::allow_list::{AllowedClient, AllowedKey, AllowedValue};
-use swarm_common::config::{CONFIG_GLOBAL, Config};
-use swarm_common::maps::{
+use swarm_abi::allow_list::{AllowedClient, AllowedKey, AllowedValue};
+use swarm_abi::config::{CONFIG_GLOBAL, Config};
+use swarm_abi::maps::{
     Counter, DropCount, Meta, NodePort, NodeValue, PublishedKey, PublishedValue, VipClient, names,
     vip_client,
 };
-use swarm_common::verdict::{COUNTERS, DropReason, Program, Verdict};
+use swarm_abi::verdict::{COUNTERS, DropReason, Program, Verdict};
+use swarm_agent_datapath::BanMaps;
+pub use swarm_agent_datapath::{OBJECT, link_tables};
 use swarm_core::bans::BanPlan;
 use swarm_core::model::Ban;
 use swarm_tests_packets::maps::Maps;
@@ -192,7 +192,7 @@ impl Fixture {
             allowed.remove(&entry)?;
         }
         for (first, prefix_len) in sources {
-            let subnet = AllowedKey::subnet(LIST, swarm_common::Addr::v4(*first), *prefix_len);
+            let subnet = AllowedKey::subnet(LIST, swarm_abi::Addr::v4(*first), *prefix_len);
             let entry = Key::new(subnet.prefix_len, subnet.client);
             allowed.insert(&entry, AllowedValue::default(), 0)?;
         }
@@ -216,8 +216,8 @@ impl Fixture {
     /// Records in the maps that a local task is attached to a subnet.
     pub fn has_tasks_in(&mut self, first: [u8; 4], prefix_len: u8) -> Result<()> {
         self.add_to_list(AllowedKey::subnet(
-            swarm_common::allow_list::TASK_SUBNETS,
-            swarm_common::Addr::v4(first),
+            swarm_abi::allow_list::TASK_SUBNETS,
+            swarm_abi::Addr::v4(first),
             prefix_len,
         ))
     }

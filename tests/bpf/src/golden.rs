@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, CpuSet, sched_setaffinity, unshare};
 use nix::unistd::Pid;
-use swarm_common::Addr;
-use swarm_common::config::Config;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{FlowKey, FlowValue};
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::Addr;
+use swarm_abi::config::Config;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{FlowKey, FlowValue};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use crate::fixture::{Fixture, Outcome};
 use crate::packet::{Ip, diff};

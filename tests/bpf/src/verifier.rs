@@ -14,9 +14,9 @@ use aya::Ebpf;
 use aya_obj::generated::{bpf_attach_type, bpf_attr, bpf_cmd, bpf_prog_type};
 use aya_obj::{Function, Object, ProgramSection};
 use nix::libc;
+use swarm_abi::Addr;
+use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_agent_datapath::btf;
-use swarm_common::Addr;
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 
 use crate::fixture::map_data;
 

@@ -4,8 +4,8 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use swarm_common::maps::INGRESS_FORWARD_VNI;
-use swarm_common::verdict::{DropReason, Program};
+use swarm_abi::maps::INGRESS_FORWARD_VNI;
+use swarm_abi::verdict::{DropReason, Program};
 use swarm_core::model::Ban;
 use swarm_core::time::Timestamp;
 use swarm_tests_bpf::golden::Bench;

@@ -9,8 +9,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use aya::programs::{CgroupAttachMode, CgroupSockAddr};
-use swarm_common::resolver;
-use swarm_common::verdict::{Program, Verdict};
+use swarm_abi::resolver;
+use swarm_abi::verdict::{Program, Verdict};
 use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::fixture::{CGROUP, Fixture};
 use swarm_tests_bpf::netns::Netns;

@@ -1,9 +1,9 @@
 //! Per-client quotas: a client cannot fill the maps of established flows, which evict nothing, and
 //! its flows do not keep others out of the maps that do.
 
-use swarm_common::config::{Config, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT};
-use swarm_common::maps::{FlowKey, FlowValue, capacity, names};
-use swarm_common::verdict::Program;
+use swarm_abi::config::{Config, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT};
+use swarm_abi::maps::{FlowKey, FlowValue, capacity, names};
+use swarm_abi::verdict::Program;
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{self, CLIENT, NODE_A, ONE, TARGET, TWO, VIP, VNI};

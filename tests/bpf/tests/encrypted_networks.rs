@@ -1,8 +1,8 @@
 //! Packets of encrypted networks, between the programs and the tunnels.
 
-use swarm_common::Addr;
-use swarm_common::maps::{ENCRYPTED, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, names};
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::Addr;
+use swarm_abi::maps::{ENCRYPTED, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, names};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{Body, Ip, ip};
 use swarm_tests_bpf::world::{Attachment, FAR, NODE_B, ONE, VNI, add_local, endpoint};
@@ -22,9 +22,9 @@ fn bench(program: Program) -> Bench {
         flags: 0,
     };
     add_local(&mut bench.fixture, one).expect("room in the maps");
-    let far = swarm_common::maps::EndpointValue {
+    let far = swarm_abi::maps::EndpointValue {
         node: Addr::v4(NODE_B),
-        mac: swarm_common::mac::of(FAR),
+        mac: swarm_abi::mac::of(FAR),
         ..Default::default()
     };
     let key = endpoint(SECRET, FAR);

@@ -5,12 +5,12 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use swarm_common::endpoint_cache::{PathIn, PathOut, Stamp};
-use swarm_common::maps::{
+use swarm_abi::endpoint_cache::{PathIn, PathOut, Stamp};
+use swarm_abi::maps::{
     EndpointKey, EndpointValue, InterfaceKey, InterfaceValue, PeerKey, PeerValue, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
+use swarm_abi::{Addr, mac};
 use swarm_tests_bpf::golden::{Bench, while_the_clock_stands};
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{self, CLIENT, FAR, NODE_A, NODE_B, ONE, TWO, VNI, endpoint};

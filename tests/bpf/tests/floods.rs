@@ -10,12 +10,12 @@ use std::time::Instant;
 
 use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
-use swarm_common::Addr;
-use swarm_common::mac::MeshProbe;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::mac::MeshProbe;
+use swarm_abi::maps::{
     BackendNodeKey, BackendNodeValue, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI, names,
 };
-use swarm_common::verdict::{Program, Verdict};
+use swarm_abi::verdict::{Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{

@@ -5,12 +5,12 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     FLOW_FIN_FORWARD, FLOW_REPLIED, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI,
     LocalAddressKey, LocalAddressValue, PublishedKey, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{Addr, lb};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
+use swarm_abi::{Addr, lb};
 use swarm_tests_bpf::golden::{Bench, while_the_clock_stands};
 use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, SYN, ip, too_long};
 use swarm_tests_bpf::world::{

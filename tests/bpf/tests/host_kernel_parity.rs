@@ -6,8 +6,8 @@
 )]
 
 use nix::sched::{CloneFlags, unshare};
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{FlowKey, FlowValue, LruCounters, names};
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{FlowKey, FlowValue, LruCounters, names};
 use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::ip;
 use swarm_tests_bpf::packet::diff;

@@ -8,7 +8,7 @@
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
-use swarm_common::maps::INGRESS_VNI;
+use swarm_abi::maps::INGRESS_VNI;
 use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::netns::Netns;
 use swarm_tests_bpf::packet::{Body, ip};

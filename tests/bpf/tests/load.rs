@@ -5,11 +5,11 @@
 )]
 
 use aya_obj::btf::BtfKind;
-use swarm_common::allow_list::{AllowedKey, AllowedValue};
-use swarm_common::bans::{BanFilterPage, BanValue};
-use swarm_common::config::Config;
-use swarm_common::endpoint_cache::{PathIn, PathOut};
-use swarm_common::maps::{
+use swarm_abi::allow_list::{AllowedKey, AllowedValue};
+use swarm_abi::bans::{BanFilterPage, BanValue};
+use swarm_abi::config::Config;
+use swarm_abi::endpoint_cache::{PathIn, PathOut};
+use swarm_abi::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
     EndpointValue, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
     LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, MemberKey,
@@ -18,12 +18,10 @@ use swarm_common::maps::{
     ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
     SourceKey, SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
 };
-use swarm_common::maps::{
+use swarm_abi::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey, Retransmits,
 };
-use swarm_common::maps::{
-    EjectionKey, Ejections, IpsecKey, IpsecValue, NodeKey, NodeValue, Watched,
-};
+use swarm_abi::maps::{EjectionKey, Ejections, IpsecKey, IpsecValue, NodeKey, NodeValue, Watched};
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
 use swarm_tests_bpf::verifier::{self, INSTRUCTION_LIMIT, Stats};

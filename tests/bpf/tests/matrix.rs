@@ -11,7 +11,7 @@ use std::time::Instant;
 use std::{fs, thread};
 
 use aya::maps::PerCpuHashMap;
-use swarm_common::maps::{EdgeCounts, EdgeKey, PARTY_OUTSIDE, names};
+use swarm_abi::maps::{EdgeCounts, EdgeKey, PARTY_OUTSIDE, names};
 use swarm_testkit::connection::DEADLINE;
 use swarm_testkit::wait;
 use swarm_tests_bpf::cluster::Cluster;

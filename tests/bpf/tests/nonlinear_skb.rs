@@ -9,8 +9,8 @@ use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use swarm_common::mac;
-use swarm_common::verdict::{Program, Verdict};
+use swarm_abi::mac;
+use swarm_abi::verdict::{Program, Verdict};
 use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::Netns;

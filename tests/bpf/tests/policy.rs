@@ -5,12 +5,12 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     ENDPOINT_PROTECTED, EndpointKey, EndpointValue, FIRST_PEER, InterfaceKey, InterfaceValue,
     RuleKey, RuleValue, Traffic, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
+use swarm_abi::{Addr, mac};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{Body, Ip, SYN, ethernet, ip, vxlan};
 use swarm_tests_bpf::world::{FAR, NODE_A, NODE_B, ONE, VNI};

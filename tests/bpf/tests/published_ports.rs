@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::UdpSocket;
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     CLIENT_AFFINITY, DSR, EndpointKey, EndpointValue, FlowKey, FlowValue, INGRESS_FORWARD_VNI,
     PublishedKey, PublishedValue, ServiceKey, ServiceValue, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
+use swarm_abi::{Addr, mac};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::fixture::Fixture;
@@ -41,7 +41,7 @@ fn reset(from: [u8; 4], to: [u8; 4], ports: (u16, u16), seq: u32, ack: u32, flag
     segment.extend_from_slice(&ack.to_be_bytes());
     segment.extend_from_slice(&[5 << 4, flags, 0, 0, 0, 0, 0, 0]);
     let pseudo = [&from[..], &to, &[0, 6, 0, 20], &segment].concat();
-    let sum = swarm_common::csum::checksum(&pseudo);
+    let sum = swarm_abi::csum::checksum(&pseudo);
     segment[16..18].copy_from_slice(&sum.to_ne_bytes());
     let header = Ip {
         payload: segment.len(),
@@ -55,7 +55,7 @@ fn reset(from: [u8; 4], to: [u8; 4], ports: (u16, u16), seq: u32, ack: u32, flag
 fn unreachable(datagram: &Ip) -> Vec<u8> {
     let mut message = vec![3, 3, 0, 0, 0, 0, 0, 0];
     message.extend_from_slice(&datagram.bytes()[..28]);
-    let sum = swarm_common::csum::checksum(&message);
+    let sum = swarm_abi::csum::checksum(&message);
     message[2..4].copy_from_slice(&sum.to_ne_bytes());
     let header = Ip {
         payload: message.len(),

@@ -11,8 +11,8 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use swarm_common::Addr;
-use swarm_common::allow_list::{AllowedKey, SUB_INTERFACES};
+use swarm_abi::Addr;
+use swarm_abi::allow_list::{AllowedKey, SUB_INTERFACES};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_tests_bpf::cluster::{Cluster, attach};
 use swarm_tests_bpf::netns::{Netns, veth};

@@ -6,17 +6,17 @@
 
 use std::collections::BTreeSet;
 
-use swarm_common::config::{
+use swarm_abi::config::{
     Config, DEFAULT_MASQUERADE_PORT_MAX as LAST_PORT, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT,
     FIRST_HIGH_PORT, HOST_GATEWAY,
 };
-use swarm_common::csum::checksum;
-use swarm_common::maps::{
+use swarm_abi::csum::checksum;
+use swarm_abi::maps::{
     EndpointKey, EndpointValue, FlowKey, FlowValue, INGRESS_VNI, INTERNAL, MASQUERADE_VNI,
     PublishedKey, PublishedValue, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{Addr, lb, mac};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
+use swarm_abi::{Addr, lb, mac};
 use swarm_tests_bpf::fixture::Outcome;
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, RST, SYN, ip, unreachable};
@@ -190,7 +190,7 @@ fn the_ports_of_datagrams_cannot_be_foreseen() {
 #[test]
 fn a_masqueraded_connection_that_is_tried_again_keeps_its_port() {
     let mut bench = bench();
-    for flags in [SYN, swarm_common::hdr::tcp::RST, SYN] {
+    for flags in [SYN, swarm_abi::hdr::tcp::RST, SYN] {
         let packet = ip(ONE, CLIENT, tcp(5000, 443, flags));
         assert_eq!(sport(&mut bench, &packet), FIRST_PORT, "{flags}");
     }

@@ -7,15 +7,15 @@
 
 use std::net::UdpSocket;
 
-use swarm_common::Addr;
-use swarm_common::allow_list::{AllowedKey, ROUTED_SUBNETS};
-use swarm_common::config::PORTS_CLIENT;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::allow_list::{AllowedKey, ROUTED_SUBNETS};
+use swarm_abi::config::PORTS_CLIENT;
+use swarm_abi::maps::{
     ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointValue, FlowKey, GATEWAY_VNI, HOST_MODE,
     HOST_ROUTED, INGRESS_VNI, INTERNAL, NIC_UNTRUSTED, NicKey, NicValue, PublishedKey,
     PublishedValue, ServiceKey, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_testkit::connection::{DEADLINE, at};
 use swarm_testkit::netns::offload;
 use swarm_tests_bpf::cluster::Cluster;

@@ -1,13 +1,13 @@
 //! Stale conntrack entries, whose backend, port or address has changed. Datagrams get a new entry
 //! at once, connections are reset.
 
-use swarm_common::Addr;
-use swarm_common::hdr::tcp::FIN;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::hdr::tcp::FIN;
+use swarm_abi::maps::{
     EndpointKey, EndpointValue, LocalAddressKey, LocalAddressValue, PublishedKey, PublishedValue,
     names,
 };
-use swarm_common::verdict::{Program, Verdict};
+use swarm_abi::verdict::{Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{

@@ -4,14 +4,14 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use swarm_common::config::DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT;
-use swarm_common::flow::vip_client_port;
-use swarm_common::maps::{
+use swarm_abi::config::DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT;
+use swarm_abi::flow::vip_client_port;
+use swarm_abi::maps::{
     INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, ServiceStats, ServiceStatsKey, SourceKey,
     SourceValue, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{Addr, lb, mac};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
+use swarm_abi::{Addr, lb, mac};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, SYN, arp, ethernet, ip, too_long};
 use swarm_tests_bpf::world::{
@@ -152,11 +152,9 @@ fn an_unknown_interface_sends_nothing() {
     let packet = ip(ONE, TWO, Body::Udp(1, 2)).sent();
     bench
         .fixture
-        .map::<swarm_common::maps::InterfaceKey, swarm_common::maps::InterfaceValue>(
-            names::INTERFACES,
-        )
+        .map::<swarm_abi::maps::InterfaceKey, swarm_abi::maps::InterfaceValue>(names::INTERFACES)
         .unwrap()
-        .remove(&swarm_common::maps::InterfaceKey::v4(1))
+        .remove(&swarm_abi::maps::InterfaceKey::v4(1))
         .unwrap();
     bench.drops("no identity", &packet, DropReason::UnknownInterface);
 }
@@ -360,7 +358,7 @@ fn a_packet_in_the_middle_of_a_forgotten_flow_goes_where_the_hash_says() {
 
 #[test]
 fn a_flow_whose_backend_was_removed_gets_another() {
-    use swarm_common::maps::{EndpointKey, EndpointValue};
+    use swarm_abi::maps::{EndpointKey, EndpointValue};
     let mut bench = bench();
     let sport = sport_for(0, |sport| Body::Udp(sport, 53));
     let packet = ip(ONE, VIP, Body::Udp(sport, 53));

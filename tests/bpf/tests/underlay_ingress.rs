@@ -1,12 +1,12 @@
 //! Expected results of `tc_underlay_ingress`, the program for packets that arrive from the
 //! underlay, on node a.
 
-use swarm_common::Addr;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::maps::{
     FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{lb, mac};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
+use swarm_abi::{lb, mac};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ethernet, ip, too_long, vxlan};
 use swarm_tests_bpf::world::{

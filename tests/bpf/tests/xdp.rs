@@ -9,8 +9,8 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use aya::programs::{Xdp, XdpMode};
-use swarm_common::maps::{DSR, FlowKey, FlowValue, PublishedKey, PublishedValue, names};
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::maps::{DSR, FlowKey, FlowValue, PublishedKey, PublishedValue, names};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_testkit::netns::offload;
 use swarm_testkit::wait;

@@ -5,10 +5,10 @@
 //! packet in the wrong network arrives somewhere and is seen.
 
 use anyhow::Result;
-use swarm_common::config::Config;
-use swarm_common::mac;
-use swarm_common::maps::INGRESS_VNI;
-use swarm_common::verdict::{Program, Verdict, counter_index};
+use swarm_abi::config::Config;
+use swarm_abi::mac;
+use swarm_abi::maps::INGRESS_VNI;
+use swarm_abi::verdict::{Program, Verdict, counter_index};
 use swarm_fake_kernel::bindings::tcx_action_base::{TCX_DROP, TCX_NEXT, TCX_REDIRECT};
 use swarm_fake_kernel::kernel::Redirect;
 use swarm_fake_kernel::{Frame, Outcome};

@@ -13,8 +13,8 @@
 //! another one.
 
 use fastrand::Rng;
-use swarm_common::Addr;
-use swarm_common::config::Config;
+use swarm_abi::Addr;
+use swarm_abi::config::Config;
 
 use crate::cluster::{Cluster, Event, Fate, Party};
 use crate::dual_stack::DualStack;

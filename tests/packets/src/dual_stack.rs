@@ -1,13 +1,13 @@
 //! Gives the world of [`crate::cluster`] IPv6, and its services identities and policies.
 
 use anyhow::Result;
-use swarm_common::maps::{
+use swarm_abi::maps::{
     ENDPOINT_HOST, ENDPOINT_PROTECTED, EndpointKey, EndpointValue, INGRESS_VNI, InterfaceKey,
     InterfaceValue, LocalAddressKey, LocalAddressValue, NODE_JUDGES, NicKey, NicValue, NodeKey,
     NodePort, NodeValue, PEER_FAILOVER, PEER_NODES, PEER_POLICY, PeerKey, PeerValue, PublishedKey,
     PublishedValue, ServiceKey, ServiceValue, names,
 };
-use swarm_common::{Addr, mac};
+use swarm_abi::{Addr, mac};
 
 use crate::cluster::{NODES, OWN, OWN_ADDRESSES, TASKS};
 use crate::ipv6;

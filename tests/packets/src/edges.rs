@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_common::maps::{EdgeCounts, EdgeKey};
-use swarm_common::verdict::DropReason;
+use swarm_abi::maps::{EdgeCounts, EdgeKey};
+use swarm_abi::verdict::DropReason;
 use swarm_ebpf::maps::{EDGE_DROPS, EDGE_OVERFLOW, EDGES};
 
 use crate::cluster::Cluster;

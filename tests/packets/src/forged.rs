@@ -2,7 +2,7 @@
 //! network, or a node's own processes.
 
 use fastrand::Rng;
-use swarm_common::maps::INGRESS_VNI;
+use swarm_abi::maps::INGRESS_VNI;
 
 use crate::cluster::{Cluster, Fate, Party, TASKS};
 use crate::ipv6;

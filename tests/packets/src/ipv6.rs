@@ -3,8 +3,8 @@
 //! The IPv6 address for `a.b.c.d` is `64:ff9b::a.b.c.d`. The words of that prefix add up to zero,
 //! so checksums of TCP and UDP are the same in both families, and a wrong one stays wrong.
 
-use swarm_common::Addr;
-use swarm_common::csum::checksum;
+use swarm_abi::Addr;
+use swarm_abi::csum::checksum;
 
 const PREFIX: [u8; 12] = [0, 0x64, 0xff, 0x9b, 0, 0, 0, 0, 0, 0, 0, 0];
 const ICMP: u8 = 1;

@@ -4,8 +4,8 @@ use std::any::Any;
 
 use anyhow::{Result, anyhow, bail};
 use aya::Pod;
-use swarm_common::allow_list::AllowedKey;
-use swarm_common::maps::{NodeKey, RuleKey, names};
+use swarm_abi::allow_list::AllowedKey;
+use swarm_abi::maps::{NodeKey, RuleKey, names};
 use swarm_ebpf::maps::tables;
 use swarm_fake_kernel::btf_maps::{AnyMap, lpm_trie::Key};
 

@@ -2,10 +2,10 @@
 
 use anyhow::{Result, anyhow};
 use aya::Pod;
-use swarm_common::config::Config;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{Meta, names};
-use swarm_common::verdict::Program;
+use swarm_abi::config::Config;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{Meta, names};
+use swarm_abi::verdict::Program;
 use swarm_ebpf::{config, maps, programs};
 use swarm_fake_kernel::{Frame, Outcome, run};
 use swarm_fake_kernel::{kernel, machine::Machine};

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use swarm_common::csum::checksum;
-use swarm_common::flow::{FiveTuple, outer_sport_be};
-use swarm_common::{Addr, mac};
+use swarm_abi::csum::checksum;
+use swarm_abi::flow::{FiveTuple, outer_sport_be};
+use swarm_abi::{Addr, mac};
 
 use crate::world;
 

@@ -3,9 +3,9 @@
 
 use anyhow::Result;
 use fastrand::Rng;
-use swarm_common::Addr;
-use swarm_common::allow_list::AllowedKey;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::allow_list::AllowedKey;
+use swarm_abi::maps::{
     FIRST_PEER, PEER_ANY, PEER_NODES, PEER_OUTSIDE, RangeValue, RuleKey, RuleValue, Traffic, names,
 };
 use swarm_core::labels::policy::check::{Client, Dialled, End, Member, Path, verdict};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use swarm_common::csum::{fold, words};
+use swarm_abi::csum::{fold, words};
 
 use crate::ipv6::as_ipv4_frame;
 use crate::packet::{Body, Ip};

@@ -11,10 +11,10 @@
 //! ```
 
 use anyhow::Result;
-use swarm_common::Addr;
-use swarm_common::config::Config;
-use swarm_common::mac;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::config::Config;
+use swarm_abi::mac;
+use swarm_abi::maps::{
     BackendKey, BackendValue, ENDPOINT_HOST, EndpointKey, EndpointValue, FIRST_PARTY, INGRESS_VNI,
     InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey,
     MaglevTable, PARTY_NODE, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey,
@@ -97,7 +97,7 @@ pub struct Attachment {
     pub addr: [u8; 4],
     /// Interface.
     pub ifindex: u32,
-    /// [`ENDPOINT_HOST`], or [`INTERNAL`](swarm_common::maps::INTERNAL).
+    /// [`ENDPOINT_HOST`], or [`INTERNAL`](swarm_abi::maps::INTERNAL).
     pub flags: u32,
 }
 

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
-use swarm_common::Addr;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::maps::{
     BackendKey, BackendValue, DSR, INGRESS_VNI, InterfaceValue, NET_ADMIN, PublishedValue, names,
 };
-use swarm_common::verdict::{Program, Verdict, counter_index};
+use swarm_abi::verdict::{Program, Verdict, counter_index};
 use swarm_ebpf::maps::EJECTIONS;
 use swarm_ebpf::maps::tables::{self, INTERFACES};
 use swarm_fake_kernel::kernel::{self, Socket};

@@ -13,10 +13,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     DSR, ENDPOINT_DRAINING, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
 };
-use swarm_common::{Addr, mac, notifications};
+use swarm_abi::{Addr, mac, notifications};
 use swarm_tests_packets::cluster::{Cluster, Fate, Party};
 use swarm_tests_packets::conversations::Conversations;
 use swarm_tests_packets::maps::Maps as _;

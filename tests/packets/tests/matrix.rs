@@ -6,11 +6,11 @@
 
 use std::net::Ipv4Addr;
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     EdgeKey, EdgeLimits, INGRESS_VNI, InterfaceKey, PARTY_MULTICAST, PARTY_OUTSIDE, PARTY_UNKNOWN,
     names,
 };
-use swarm_common::verdict::DropReason;
+use swarm_abi::verdict::DropReason;
 use swarm_ebpf::maps::{EDGE_FLOWS, EDGES, tables};
 use swarm_fake_kernel::kernel::{self, Socket};
 use swarm_tests_packets::cluster::{Cluster, Fate, OTHER_VNI, Party};

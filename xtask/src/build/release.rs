@@ -31,7 +31,7 @@ fn cache() -> PathBuf {
 
 /// The newest version in `releases`.
 pub(crate) fn previous() -> anyhow::Result<String> {
-    let all = fs::read_dir(workspace::root().join("releases"))?.flatten();
+    let all = fs::read_dir(workspace::root().join("tests/releases"))?.flatten();
     let versions = all.filter_map(|entry| entry.file_name().into_string().ok());
     let numbers =
         |it: &String| -> Vec<Option<u32>> { it.split('.').map(|part| part.parse().ok()).collect() };
@@ -43,7 +43,8 @@ pub(crate) fn previous() -> anyhow::Result<String> {
 /// The git tree of a release, which stays the same when commits are rebased, and the directory for
 /// its binaries. Fails if neither is there.
 pub(crate) fn locate(version: &str) -> anyhow::Result<(String, PathBuf)> {
-    let tree = fs::read_to_string(workspace::root().join(format!("releases/{version}/source")))?;
+    let tree =
+        fs::read_to_string(workspace::root().join(format!("tests/releases/{version}/source")))?;
     let tree = tree.trim();
     let kept = cache().join(format!("{version}-{tree}"));
     if !kept.exists() {

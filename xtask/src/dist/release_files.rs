@@ -1,4 +1,4 @@
-//! `cargo xtask release-files`: what this version writes to disk, kept in `releases/` for the tests
+//! `cargo xtask release-files`: what this version writes to disk, kept in `tests/releases/` for the tests
 //! of all later ones.
 
 use std::fs;
@@ -22,7 +22,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     setup::run(&[])?;
     let tree = process::output(process::command("git").args(["rev-parse", "HEAD^{tree}"]))?;
     let directory = workspace::root()
-        .join("releases")
+        .join("tests/releases")
         .join(env!("CARGO_PKG_VERSION"));
     fs::create_dir_all(&directory)?;
     fs::write(directory.join("source"), tree)?;

@@ -23,7 +23,7 @@ pub(crate) fn check() -> anyhow::Result<bool> {
             shared = false;
             let name = &package.name;
             println!(
-                "{name} alone builds {dependency}: name its features in workspace-hack/Cargo.toml"
+                "{name} alone builds {dependency}: name its features in lib/workspace-hack/Cargo.toml"
             );
         }
     }

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{BPF_FS_MAGIC, statfs};
-use swarm_common::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
-use swarm_common::maps::names;
+use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
+use swarm_abi::maps::names;
 
 use crate::error::DataPathError;
 

@@ -5,7 +5,7 @@ mod reader;
 
 use std::io::{Error, Result};
 
-use swarm_common::config::SkbLayout;
+use swarm_abi::config::SkbLayout;
 
 use self::reader::{Btf, STRUCT, UNION};
 

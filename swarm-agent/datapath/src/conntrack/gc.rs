@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{
     EndpointKey, FLOW_FORWARD, FlowKey, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI, names,
 };
-use swarm_common::{Addr, conntrack::timeout::Expiry, mac};
+use swarm_abi::{Addr, conntrack::timeout::Expiry, mac};
 
 /// Collects the flows to remove while all flows of one map are read.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ fn touches(gone: &BTreeSet<EndpointKey>, FlowEntry { key, value }: &FlowEntry) -
 mod tests {
     use std::convert::Infallible;
 
-    use swarm_common::maps::FlowValue;
+    use swarm_abi::maps::FlowValue;
 
     use super::*;
 

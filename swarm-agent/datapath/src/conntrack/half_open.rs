@@ -13,12 +13,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{
+use swarm_abi::conntrack::timeout::Expiry;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{
     EndpointKey, FLOW_FIN_REPLY, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI, SocketLbRecord,
 };
-use swarm_common::{Addr, mac};
+use swarm_abi::{Addr, mac};
 use swarm_core::datapath::{DesiredMaps, has_lost_backend};
 
 use super::keepalive::{Keepalive, Veth};
@@ -55,7 +55,7 @@ pub(crate) fn for_lost_backend(
 ) -> Option<Keepalive> {
     let FlowEntry { key, value } = half;
     // A client that has closed its own side still waits for the response.
-    if key.proto != swarm_common::hdr::ipproto::TCP
+    if key.proto != swarm_abi::hdr::ipproto::TCP
         || key.direction != FLOW_FORWARD
         || value.state & FLOW_FIN_REPLY != 0
     {
@@ -113,7 +113,7 @@ pub(crate) fn for_closing(
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::maps::{
+    use swarm_abi::maps::{
         EndpointValue, FLOW_REPLIED, FlowKey, FlowValue, INGRESS_RETURN_VNI, LocalAddressKey,
         LocalAddressValue,
     };
@@ -135,7 +135,7 @@ mod tests {
                 dst: Addr::v4(dst),
                 sport_be: 4000_u16.to_be(),
                 dport_be: 80_u16.to_be(),
-                proto: swarm_common::hdr::ipproto::TCP,
+                proto: swarm_abi::hdr::ipproto::TCP,
                 ..FlowKey::default()
             },
             value: FlowValue {
@@ -169,7 +169,7 @@ mod tests {
         let mut closing = to_vip;
         closing.value.state |= FLOW_FIN_REPLY;
         let mut datagrams = to_vip;
-        datagrams.key.proto = swarm_common::hdr::ipproto::UDP;
+        datagrams.key.proto = swarm_abi::hdr::ipproto::UDP;
         let mut forwarded = flow(
             INGRESS_FORWARD_VNI,
             OUTSIDE,
@@ -216,7 +216,7 @@ mod tests {
             tcp_state: 1,
             ..SocketLbRecord::default()
         };
-        (socket.state.vni, socket.state.proto) = (VNI, swarm_common::hdr::ipproto::TCP);
+        (socket.state.vni, socket.state.proto) = (VNI, swarm_abi::hdr::ipproto::TCP);
         (socket.state.client, socket.state.backend) = (Addr::v4(CLIENT), Addr::v4(BACKEND));
         let mut maps = DesiredMaps::default();
         let mut has_keepalive_with = |addr| {

@@ -9,8 +9,8 @@ use nix::sys::socket::{
     AddressFamily, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrLike,
     SockaddrStorage, sendto, socket,
 };
-use swarm_common::hdr::{Ipv4Hdr, eth, icmp, icmpv6, ipproto, ipv4, tcp};
-use swarm_common::{Addr, csum, mac};
+use swarm_abi::hdr::{Ipv4Hdr, eth, icmp, icmpv6, ipproto, ipv4, tcp};
+use swarm_abi::{Addr, csum, mac};
 
 /// A keepalive to send: to a client whose backend is gone, or to one end of a closing connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_common::flow::{FlowEntry, quota_key};
-use swarm_common::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage, names};
+use swarm_abi::flow::{FlowEntry, quota_key};
+use swarm_abi::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage, names};
 
 use crate::error::StoreError;
 use crate::maps::pressure::MapPressure;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aya::maps::{Array, MapData};
-use swarm_common::maps::{EndpointKey, FLOW_FORWARD, VipClient, names, vip_client};
+use swarm_abi::maps::{EndpointKey, FLOW_FORWARD, VipClient, names, vip_client};
 
 use crate::error::{StoreError, failed};
 use crate::maps::kernel::KernelMaps;

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_common::flow::FlowEntry;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{
     FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_RST, INGRESS_RETURN_VNI,
     INGRESS_VNI, LocalAddressKey, LocalAddressValue, SocketLbRecord, names,
 };
-use swarm_common::{Addr, mac};
+use swarm_abi::{Addr, mac};
 use swarm_core::datapath::SocketPhase;
 
 use crate::bpf::syscall;
@@ -182,7 +182,7 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
+    use swarm_abi::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
 
     use super::*;
 

@@ -6,8 +6,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
 use aya::maps::{Array, MapData, RingBuf};
-use swarm_common::maps::{Event, Watched, names};
-use swarm_common::verdict::{DropReason, Program};
+use swarm_abi::maps::{Event, Watched, names};
+use swarm_abi::verdict::{DropReason, Program};
 
 use crate::error::{DataPathError, StoreError, failed};
 use crate::inspect::observer::Observer;

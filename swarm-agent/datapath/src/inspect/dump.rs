@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use swarm_common::allow_list::{AllowedClient, ROUTED_SUBNETS, SUB_INTERFACES, TASK_SUBNETS};
-use swarm_common::maps::{
+use swarm_abi::allow_list::{AllowedClient, ROUTED_SUBNETS, SUB_INTERFACES, TASK_SUBNETS};
+use swarm_abi::maps::{
     ENDPOINT_DRAINING, ENDPOINT_HOST, IPSEC_IN, IpsecEnds, NIC_UNTRUSTED, PublishedKey,
     PublishedValue, Traffic,
 };
@@ -297,9 +297,9 @@ fn protocol(number: u8) -> String {
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::Addr;
-    use swarm_common::allow_list::{AllowedKey, AllowedValue};
-    use swarm_common::maps::{EndpointKey, EndpointValue};
+    use swarm_abi::Addr;
+    use swarm_abi::allow_list::{AllowedKey, AllowedValue};
+    use swarm_abi::maps::{EndpointKey, EndpointValue};
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use aya::maps::MapInfo;
 use aya::programs::loaded_programs;
 use aya_log::EbpfLogger;
-use swarm_common::maps::{Step, names};
+use swarm_abi::maps::{Step, names};
 
 use crate::bpf::bpffs;
 use crate::error::{DataPathError, failed};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use swarm_common::maps::names;
+use swarm_abi::maps::names;
 
 use crate::error::StoreError;
 use crate::maps::kernel::KernelMaps;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use swarm_common::layout::PIN_DIRECTORY;
-use swarm_common::maps::{EjectionKey, Mark, VerdictKey};
+use swarm_abi::layout::PIN_DIRECTORY;
+use swarm_abi::maps::{EjectionKey, Mark, VerdictKey};
 use swarm_core::datapath::DesiredMaps;
 
 use crate::error::DataPathError;

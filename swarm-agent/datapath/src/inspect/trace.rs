@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
 use aya::maps::{Array, Map, MapData, RingBuf};
-use swarm_common::maps::{Frame, Step, Traced, names};
+use swarm_abi::maps::{Frame, Step, Traced, names};
 
 use crate::bpf::bpffs;
 use crate::error::{DataPathError, StoreError, failed};

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
 use aya::maps::{MapData, RingBuf};
-use swarm_common::maps::names;
+use swarm_abi::maps::names;
 
 use crate::error::{StoreError, failed};
 use crate::maps::kernel::KernelMaps;

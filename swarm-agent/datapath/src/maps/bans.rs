@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use aya::maps::{Array, HashMap, Map, MapData};
-use swarm_common::allow_list::AllowedKey;
-use swarm_common::bans::{self, BanFilterPage, BanValue, PAGE_WORDS};
-use swarm_common::maps::names;
+use swarm_abi::allow_list::AllowedKey;
+use swarm_abi::bans::{self, BanFilterPage, BanValue, PAGE_WORDS};
+use swarm_abi::maps::names;
 use swarm_core::bans::BanPlan;
 use swarm_core::datapath::diff;
 use swarm_core::model::AddressRange;

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use aya::maps::MapError;
-use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
-use swarm_common::maps::{Meta, names};
+use swarm_abi::layout::{LAYOUT_HASH, SCHEMA_VERSION};
+use swarm_abi::maps::{Meta, names};
 use swarm_core::datapath::diff;
 
 use crate::bpf::{bpffs, syscall};

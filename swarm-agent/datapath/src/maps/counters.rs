@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_common::maps::{Counter, DropCount, ServiceStats, ServiceStatsKey};
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::maps::{Counter, DropCount, ServiceStats, ServiceStatsKey};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 /// All counters at one moment; entries that are zero are left out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::os::fd::AsFd as _;
 
 use aya::Pod;
 use aya::maps::{Map, MapData, MapError, PerCpuHashMap};
-use swarm_common::maps::{
+use swarm_abi::maps::{
     Counter, EdgeCounts, EdgeDropKey, EdgeDrops, EdgeKey, EdgeQuota, EdgeQuotaKey, names,
 };
 use swarm_core::datapath::{EdgeReading, IdleEdges, edge_quotas};

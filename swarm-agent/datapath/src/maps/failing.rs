@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use aya::maps::MapError;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey, names};
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey, names};
 
 use super::fake::MemoryStore;
 use super::{Counters, MapStore, StoreError, Table};

@@ -8,8 +8,8 @@ use std::io;
 
 use aya::maps::MapError;
 use nix::libc;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
 use swarm_core::datapath::DesiredMaps;
 
 use super::{Counters, MapStore, StoreError, Table};

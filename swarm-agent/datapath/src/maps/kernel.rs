@@ -6,12 +6,12 @@ use std::path::Path;
 
 use aya::Pod;
 use aya::maps::{HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap};
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{
     Counter, DropCount, EjectionKey, Ejections, FlowKey, FlowValue, Mark, Meta, QuotaKey,
     QuotaUsage, ServiceStats, ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
 };
-use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
+use swarm_abi::verdict::{DropReason, Program, Verdict, counter_index};
 
 use crate::bpf::{bpffs, syscall};
 use crate::error::{StoreError, failed};

@@ -2,7 +2,7 @@
 //! entries that were added and neither removed nor are still there.
 
 use aya::maps::{Map, MapData, MapError, PerCpuArray, PerCpuValues};
-use swarm_common::maps::{LruCounters, names};
+use swarm_abi::maps::{LruCounters, names};
 
 use crate::error::{StoreError, failed};
 

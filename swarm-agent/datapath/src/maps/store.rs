@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_common::flow::FlowEntry;
+use swarm_abi::flow::FlowEntry;
 #[cfg(doc)]
-use swarm_common::maps::names;
-use swarm_common::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
+use swarm_abi::maps::names;
+use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
 use swarm_core::datapath::DesiredMaps;
 
 use crate::error::StoreError;

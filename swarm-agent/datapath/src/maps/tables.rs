@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use aya::Pod;
-use swarm_common::allow_list::{AllowedKey, AllowedValue};
-use swarm_common::maps::{
+use swarm_abi::allow_list::{AllowedKey, AllowedValue};
+use swarm_abi::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
     InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey,
     MaglevTable, MemberKey, MemberValue, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
     PublishedValue, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceValue, SocketLbKey,
     SocketLbValue, SourceKey, SourceValue, names,
 };
-use swarm_common::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
+use swarm_abi::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
 use swarm_core::datapath::DesiredMaps;
 
 /// One map written by the agent.

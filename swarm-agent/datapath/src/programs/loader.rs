@@ -8,8 +8,8 @@ use aya::maps::MapInfo;
 use aya::programs::{CgroupSockAddr, Program, ProgramError, SchedClassifier, SockOps, Xdp};
 use aya::{Ebpf, EbpfLoader};
 use aya_obj::Object;
-use swarm_common::config::{CONFIG_GLOBAL, Config};
-use swarm_common::maps::names;
+use swarm_abi::config::{CONFIG_GLOBAL, Config};
+use swarm_abi::maps::names;
 
 use crate::bpf::bpffs;
 use crate::error::DataPathError;

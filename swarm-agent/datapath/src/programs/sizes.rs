@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use swarm_common::config::{Config, REMOTE_FLOWS_PER_SECOND};
-use swarm_common::maps::{capacity, names};
+use swarm_abi::config::{Config, REMOTE_FLOWS_PER_SECOND};
+use swarm_abi::maps::{capacity, names};
 
 /// The maps that are smaller on a small host, with their full capacities. None of them limits the
 /// size of the swarm.

@@ -5,7 +5,7 @@ use std::thread;
 
 use aya::Ebpf;
 use aya::maps::{Map, MapError};
-use swarm_common::maps::names;
+use swarm_abi::maps::names;
 
 use crate::bpf::syscall;
 use crate::error::{StoreError, failed};

@@ -9,8 +9,8 @@ pub mod report;
 
 use std::collections::BTreeSet;
 
-use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::maps::{ENDPOINT_DRAINING, EndpointKey, names};
+use swarm_abi::conntrack::timeout::Expiry;
+use swarm_abi::maps::{ENDPOINT_DRAINING, EndpointKey, names};
 use swarm_core::datapath::{DesiredMaps, MapDelta, diff};
 
 use crate::conntrack::gc::{self, Collector};

@@ -1,9 +1,9 @@
 //! Reconciles the fake maps, also failing ones. `tests/kernel` runs a contract over the kernel's
 //! maps as well.
 
-use swarm_common::Addr;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{
     BackendKey, BackendValue, EndpointValue, FLOW_FIN_FORWARD, FlowKey, FlowValue, InterfaceKey,
     InterfaceValue, MAGLEV_SIZE, PeerKey, PeerValue, ServiceKey, ServiceStats, ServiceStatsKey,
     ServiceValue, names,
@@ -157,7 +157,7 @@ fn flow(backend: u8) -> FlowEntry {
             src: addr(9),
             dst: addr(2),
             sport_be: backend.into(),
-            proto: swarm_common::hdr::ipproto::TCP,
+            proto: swarm_abi::hdr::ipproto::TCP,
             ..FlowKey::default()
         },
         value: FlowValue {

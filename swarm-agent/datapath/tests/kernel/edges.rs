@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use aya::maps::{HashMap, Map, MapData, PerCpuHashMap};
-use swarm_agent_datapath::DataPath;
-use swarm_common::layout::PIN_DIRECTORY;
-use swarm_common::maps::{
+use swarm_abi::layout::PIN_DIRECTORY;
+use swarm_abi::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeKey, EdgeQuota, EdgeQuotaKey, names,
 };
+use swarm_agent_datapath::DataPath;
 use swarm_core::datapath::{EdgeReading, IdleEdges, edge_quotas};
 
 use crate::host::{Host, on_a_fresh_host};

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use crate::host::{Host, VNI, on_a_fresh_host, plan};
 use aya::maps::{HashMap, Map, MapData, PerCpuArray};
-use swarm_agent_datapath::DataPath;
-use swarm_common::Addr;
-use swarm_common::flow::FlowEntry;
-use swarm_common::layout::FLOW_PIN_DIRECTORY;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::layout::FLOW_PIN_DIRECTORY;
+use swarm_abi::maps::{
     FlowKey, FlowValue, LocalAddressKey, LocalAddressValue, LruCounters, capacity, names,
 };
+use swarm_agent_datapath::DataPath;
 
 /// Flows of a client, each with two entries.
 const FLOWS: u16 = 60_000;

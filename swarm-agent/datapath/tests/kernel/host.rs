@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use aya::programs::{SchedClassifier, TcAttachType};
 use nix::mount::{MntFlags, umount2};
+use swarm_abi::Addr;
+use swarm_abi::config::Config;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::maps::{EndpointKey, EndpointValue, InterfaceKey, InterfaceValue};
 use swarm_agent_datapath::{AttachMode, DataPathConfig, DesiredMaps, IngressHook, MapStore};
 use swarm_agent_net::netlink::link::VethPair;
 use swarm_agent_net::sandbox::AppliedSandbox;
 use swarm_agent_net::{Attachment, Mac, Netlink, NetnsDir, Sandboxes, TaskSandbox, netns};
-use swarm_common::Addr;
-use swarm_common::config::Config;
-use swarm_common::flow::FlowEntry;
-use swarm_common::maps::{EndpointKey, EndpointValue, InterfaceKey, InterfaceValue};
 use swarm_core::datapath::Nic;
 use tokio::runtime::Runtime;
 
@@ -140,7 +140,7 @@ pub(crate) fn plan(tasks: &[(u8, u32)]) -> DesiredMaps {
     let mut maps = DesiredMaps::default();
     for (last, ifindex) in tasks {
         let octets = [10, 0, 1, *last];
-        let (addr, mac) = (Addr::v4(octets), swarm_common::mac::of(octets));
+        let (addr, mac) = (Addr::v4(octets), swarm_abi::mac::of(octets));
         maps.endpoints.insert(
             EndpointKey { vni: VNI, addr },
             EndpointValue {

@@ -7,19 +7,19 @@ mod fake;
 use self::fake::MemoryStore;
 use crate::host::{Host, VNI, flows, on_a_fresh_host, plan};
 use aya::maps::{Array, HashMap, Map, MapData};
+use swarm_abi::Addr;
+use swarm_abi::allow_list::{AllowedKey, AllowedValue};
+use swarm_abi::layout::PIN_DIRECTORY;
+use swarm_abi::maps::{
+    BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, Meta,
+    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue,
+    SourceKey, SourceValue, names,
+};
 use swarm_agent_datapath::maps::kernel::KernelMaps;
 use swarm_agent_datapath::maps::store::read_all;
 use swarm_agent_datapath::maps::tables::{Endpoints, Maglev, Peers, Table};
 use swarm_agent_datapath::reconcile::report::DifferenceKind;
 use swarm_agent_datapath::{Counters, DataPath, DesiredMaps, MapStore, Reconciler, StoreError};
-use swarm_common::Addr;
-use swarm_common::allow_list::{AllowedKey, AllowedValue};
-use swarm_common::layout::PIN_DIRECTORY;
-use swarm_common::maps::{
-    BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, Meta,
-    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue,
-    SourceKey, SourceValue, names,
-};
 
 /// Every map has something in it.
 fn full_plan() -> DesiredMaps {

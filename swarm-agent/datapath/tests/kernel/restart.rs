@@ -8,13 +8,13 @@ use std::time::Duration;
 use crate::host::{Host, VNI, flows, on_a_fresh_host, plan, programs_on};
 use aya::maps::{Array, HashMap, Map, MapData};
 use aya::programs::{SchedClassifier, TcAttachType};
+use swarm_abi::Addr;
+use swarm_abi::flow::FlowEntry;
+use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
+use swarm_abi::maps::{FlowKey, FlowValue, VipClient, names, vip_client};
+use swarm_abi::verdict::Verdict;
 use swarm_agent_datapath::maps::kernel::KernelMaps;
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, IngressHook};
-use swarm_common::Addr;
-use swarm_common::flow::FlowEntry;
-use swarm_common::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
-use swarm_common::maps::{FlowKey, FlowValue, VipClient, names, vip_client};
-use swarm_common::verdict::Verdict;
 
 #[test]
 fn a_restart_replaces_the_programs_and_keeps_the_maps() {

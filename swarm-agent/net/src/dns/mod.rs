@@ -25,10 +25,10 @@ pub use upstream::Servers;
 
 /// Address of the resolver inside a task, as in Docker.
 pub const RESOLVER_ADDRESS: std::net::Ipv4Addr = {
-    let [a, b, c, d] = swarm_common::resolver::ADDRESS;
+    let [a, b, c, d] = swarm_abi::resolver::ADDRESS;
     std::net::Ipv4Addr::new(a, b, c, d)
 };
 /// Port of DNS servers.
-pub const DNS_PORT: u16 = swarm_common::resolver::QUERY_PORT;
+pub const DNS_PORT: u16 = swarm_abi::resolver::QUERY_PORT;
 /// Seconds a task may cache a reply, as in Docker.
 pub const TTL_SECONDS: u32 = 600;

@@ -110,7 +110,7 @@ impl Service {
 /// The port can be shared with another resolver, so that the next one is there before this one
 /// goes.
 fn bind() -> io::Result<(UdpSocket, TcpListener)> {
-    let address = SocketAddrV4::new(RESOLVER_ADDRESS, swarm_common::resolver::PORT);
+    let address = SocketAddrV4::new(RESOLVER_ADDRESS, swarm_abi::resolver::PORT);
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
     let udp = socket(AddressFamily::Inet, SockType::Datagram, flags, None)?;
     setsockopt(&udp, ReusePort, &true)?;

@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use nix::libc::{AF_INET, AF_INET6, EINVAL, EPERM, EPROTONOSUPPORT};
 use rtnetlink::sys::protocols::NETLINK_XFRM;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, TokioSocket};
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{
     IPSEC_BYPASS, IPSEC_IN, IPSEC_KERNEL, IPSEC_OUT, IPSEC_REQUIRED, IpsecPolicy, IpsecSelector,
 };
 

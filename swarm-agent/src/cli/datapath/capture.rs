@@ -12,11 +12,11 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use nix::time::{ClockId, clock_gettime};
-use swarm_agent_datapath::inspect::trace::Watch;
-use swarm_common::{
+use swarm_abi::{
     maps::{FRAME_BYTES, Frame, Traced},
     verdict::Program,
 };
+use swarm_agent_datapath::inspect::trace::Watch;
 
 use super::{
     interrupt::Interrupt,

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
+use swarm_abi::Addr;
 use swarm_agent_datapath::{Counters, Dump};
-use swarm_common::Addr;
 
 use crate::{
     cli::output::put,
@@ -86,7 +86,7 @@ fn service_line(service: &str, backend: &str, numbers: [String; 4], network: &st
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::{
+    use swarm_abi::{
         maps::{Counter, DropCount, ServiceStats, ServiceStatsKey},
         verdict::{DropReason, Program, Verdict},
     };

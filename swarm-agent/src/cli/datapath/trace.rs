@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use swarm_core::datapath::Policies;
 
 use anyhow::{Context as _, bail};
-use swarm_agent_datapath::inspect::{explain::Explanations, trace::Watch};
-use swarm_common::{
+use swarm_abi::{
     Addr,
     maps::{FlowKey, Step, Traced},
     verdict::{DropReason, Program, Verdict},
 };
+use swarm_agent_datapath::inspect::{explain::Explanations, trace::Watch};
 
 use super::interrupt::Interrupt;
 use crate::{

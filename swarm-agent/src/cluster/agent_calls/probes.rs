@@ -7,8 +7,8 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use swarm_abi::{maps::DropCount, verdict::DropReason};
 use swarm_agent_datapath::DataPath;
-use swarm_common::{maps::DropCount, verdict::DropReason};
 use swarm_core::{
     agent_call::{CallInput, ProbeLink, ProbeObservations, ProbeRequest, ReplyItem},
     network_test::{Fixture, Prober, ROUND},

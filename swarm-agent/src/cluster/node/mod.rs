@@ -5,9 +5,9 @@ mod connection;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use swarm_abi::hdr::WIREGUARD_LEN;
 use swarm_agent_net::NetError;
 use swarm_agent_session::{DesiredRole, SessionStatus, announce_start};
-use swarm_common::hdr::WIREGUARD_LEN;
 use swarm_core::{
     id::NodeId,
     model::{NodeTls, Role},

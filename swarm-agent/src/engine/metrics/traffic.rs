@@ -111,7 +111,7 @@ fn rtt(counts: &Counts) -> Histogram {
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::{hdr::ipproto, verdict::DropReason};
+    use swarm_abi::{hdr::ipproto, verdict::DropReason};
     use swarm_core::matrix::{DropPackets, Party, PartyKind};
 
     use super::*;

@@ -11,7 +11,7 @@ use alloc::{borrow::ToOwned as _, collections::BTreeSet, format, string::String,
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
-use swarm_common::maps::{GATEWAY_VNI, LOCAL_VNI};
+use swarm_abi::maps::{GATEWAY_VNI, LOCAL_VNI};
 
 pub use self::{
     config_only::{ConfigPools, PoolLease, find_config, inherit},

@@ -6,7 +6,7 @@ use alloc::{
     string::String,
 };
 
-use swarm_common::maps::{PARTY_MULTICAST, PARTY_OUTSIDE};
+use swarm_abi::maps::{PARTY_MULTICAST, PARTY_OUTSIDE};
 
 use crate::{
     datapath::{

@@ -9,7 +9,7 @@ mod tests;
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
-use swarm_common::{
+use swarm_abi::{
     maps::{
         EdgeCounts, EdgeDropKey, EdgeKey, EdgeQuota, EdgeQuotaKey, RULE_AUDITED, RULE_DENIED,
         VerdictKey, is_node_party,

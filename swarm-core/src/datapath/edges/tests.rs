@@ -1,6 +1,6 @@
 use alloc::{format, string::String, vec};
 
-use swarm_common::{
+use swarm_abi::{
     hdr::ipproto,
     maps::{PARTY_OUTSIDE, PEER_UNKNOWN, Traffic},
 };

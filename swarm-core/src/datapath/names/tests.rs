@@ -97,7 +97,7 @@ fn resolve(names: &TaskNames, name: &str) -> Option<Vec<u8>> {
     Some(
         found
             .iter()
-            .map(|address| swarm_common::Addr::from(*address).v4_octets()[3])
+            .map(|address| swarm_abi::Addr::from(*address).v4_octets()[3])
             .collect(),
     )
 }

@@ -7,7 +7,7 @@ use alloc::{
 };
 use core::{cmp::Reverse, mem::take, net::IpAddr};
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     maps::{
         ENDPOINT_HOST, EndpointKey, EndpointValue, GATEWAY_VNI, HOST_ROUTED, INGRESS_VNI,

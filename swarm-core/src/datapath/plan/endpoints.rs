@@ -5,7 +5,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::mem::take;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     maps::{EndpointKey, EndpointValue},
 };

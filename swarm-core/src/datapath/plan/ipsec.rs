@@ -9,7 +9,7 @@ use alloc::{
 use core::{cmp::Reverse, net::IpAddr};
 
 use ipnet::IpNet;
-use swarm_common::maps::{
+use swarm_abi::maps::{
     IPSEC_IN, IPSEC_KERNEL, IPSEC_OUT, IPSEC_SELECTORS, IpsecEnds, IpsecKey, IpsecPolicy,
     IpsecSelector, IpsecValue,
 };
@@ -86,7 +86,7 @@ fn value(mut policies: Vec<&IpsecPolicy>) -> IpsecValue {
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::maps::{IPSEC_BYPASS, IPSEC_REQUIRED};
+    use swarm_abi::maps::{IPSEC_BYPASS, IPSEC_REQUIRED};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The entries of `interfaces` for IPv6. They are copies of the finished ones for IPv4, so that
 //! every flag holds for both families.
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     maps::{InterfaceKey, InterfaceValue},
 };

@@ -4,7 +4,7 @@
 
 use alloc::vec::Vec;
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     maps::{NODE_JUDGES, NODE_PROTECTED, NodeKey, NodePort, NodeValue},
 };

@@ -6,7 +6,7 @@ use alloc::{collections::BTreeMap, vec::Vec};
 use core::net::Ipv4Addr;
 
 use ipnet::IpNet;
-use swarm_common::{
+use swarm_abi::{
     Addr,
     allow_list::{AllowedKey, AllowedValue},
     maps::{

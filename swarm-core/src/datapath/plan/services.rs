@@ -6,7 +6,7 @@ use alloc::{
     vec::Vec,
 };
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     BackendNodeKey, BackendNodeValue, HAS_FALLBACK, NO_IPV6, PublishedKey, PublishedValue,
     ServiceKey, ServiceValue, fallback_table,
 };

@@ -7,7 +7,7 @@ use alloc::{
 };
 use core::mem::take;
 
-use swarm_common::maps::{BackendKey, BackendValue, MAGLEV_SIZE};
+use swarm_abi::maps::{BackendKey, BackendValue, MAGLEV_SIZE};
 
 use super::draft::Draft;
 use crate::{

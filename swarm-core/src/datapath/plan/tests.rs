@@ -11,11 +11,11 @@ use alloc::{
 };
 use core::net::{IpAddr, Ipv4Addr};
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     BackendKey, ENDPOINT_HOST, EndpointKey, HAS_FALLBACK, INTERNAL, InterfaceKey, LOCAL_VNI,
     PublishedKey, PublishedValue, ServiceKey, SourceKey, SourceValue, fallback_table,
 };
-use swarm_common::maps::{
+use swarm_abi::maps::{
     CLIENT_AFFINITY, DSR, ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, INGRESS_VNI, MAGLEV_SIZE,
 };
 

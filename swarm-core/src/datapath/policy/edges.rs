@@ -2,7 +2,7 @@
 
 use alloc::{format, string::String, vec::Vec};
 
-use swarm_common::maps::{
+use swarm_abi::maps::{
     PARTY_OUTSIDE, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, RULE_AUDITED, RULE_DENIED, VerdictKey,
 };
 

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeMap, format, vec, vec::Vec};
 
 use ipnet::IpNet;
-use swarm_common::{
+use swarm_abi::{
     allow_list::AllowedKey,
     hdr::ipproto,
     maps::{

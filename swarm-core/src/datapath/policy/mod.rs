@@ -10,7 +10,7 @@ mod tests;
 use alloc::collections::BTreeMap;
 use core::ops::RangeInclusive;
 
-use swarm_common::maps::{FIRST_PEER, PEER_UNKNOWN, RULE_AUDITED};
+use swarm_abi::maps::{FIRST_PEER, PEER_UNKNOWN, RULE_AUDITED};
 
 pub(super) use self::{edges::End, entries::plan_policies};
 use super::numbers::{LISTS, numbers_in};

@@ -6,7 +6,7 @@ use alloc::{
 };
 use core::net::IpAddr;
 
-use swarm_common::{
+use swarm_abi::{
     hdr::ipproto,
     maps::{PEER_NODES, PEER_OUTSIDE, RULE_AUDITED, RULE_DENIED, VerdictKey},
 };

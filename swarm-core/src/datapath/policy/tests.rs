@@ -2,7 +2,7 @@ use alloc::{format, string::String, vec::Vec};
 use core::net::IpAddr;
 
 use proptest::prelude::*;
-use swarm_common::{
+use swarm_abi::{
     Addr,
     allow_list::{AllowedClient, AllowedKey},
     maps::{PEER_ANY, PEER_OUTSIDE, Traffic},

@@ -9,7 +9,7 @@ use alloc::{
 };
 use core::{cmp::Reverse, net::Ipv4Addr};
 
-use swarm_common::maps::is_encrypted;
+use swarm_abi::maps::is_encrypted;
 
 use crate::{
     allocator::local_networks::{self, BRIDGE_NETWORK, HOST_NETWORK, NetworkRecord},

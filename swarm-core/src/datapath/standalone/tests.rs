@@ -2,7 +2,7 @@
 
 use alloc::{collections::BTreeMap, format, string::String, vec, vec::Vec};
 
-use swarm_common::{
+use swarm_abi::{
     Addr,
     allow_list::AllowedKey,
     config::PORTS_GATEWAY,

@@ -1,10 +1,10 @@
 //! The mesh on the backend node: translates a client's packet that the ingress node has forwarded.
 
-use swarm_common::conntrack::tcp_state;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::{FLOW_FORWARD, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_VNI};
-use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::conntrack::tcp_state;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_VNI};
+use swarm_abi::verdict::{DropReason, Verdict};
+use swarm_abi::{Addr, mac};
 
 use super::{accepts_reopen, backend_of, prepare_local_flow, to_task};
 use crate::conntrack::{self, Port, Scratch, related};

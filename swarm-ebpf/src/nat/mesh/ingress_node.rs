@@ -1,13 +1,13 @@
 //! The mesh on the ingress node: selects a backend for a client's packet, and delivers it here or
 //! forwards it to the backend node.
 
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{
     DSR, EndpointValue, FLOW_DSR, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI,
     INGRESS_VNI, IPSEC_OUT, MASQUERADE_VNI, PublishedValue,
 };
-use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::verdict::{DropReason, Verdict};
+use swarm_abi::{Addr, mac};
 
 use super::{accepts_reopen, backend_of, prepare_local_flow, probe, to_task};
 use crate::conntrack::{self, Kind, Port, Scratch, forwarded, fragments, unconfirmed};

@@ -29,13 +29,13 @@ pub use self::ingress_node::{create_remote_flow, keeps_backend, record_decision}
 pub use self::replies::is_from_former_backend;
 pub use self::replies::{from_backend_node, from_task, to_client};
 
-use swarm_common::allow_list::TASK_SUBNETS;
-use swarm_common::conntrack::tcp_state;
-use swarm_common::maps::{
+use swarm_abi::allow_list::TASK_SUBNETS;
+use swarm_abi::conntrack::tcp_state;
+use swarm_abi::maps::{
     ENDPOINT_DRAINING, ENDPOINT_PROTECTED, EndpointValue, FlowValue, HOST_MODE, INGRESS_VNI,
     MASQUERADED, PublishedValue,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::conntrack::{self, rewrite};
 use crate::forward::deliver;

@@ -8,15 +8,15 @@
 //! result ([`MeshProbe`]). Nothing is stored before the end. If no node has the connection, the
 //! hash decides.
 
-use swarm_common::Addr;
-use swarm_common::conntrack::tcp_window;
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::mac::MeshProbe;
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::conntrack::tcp_window;
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::mac::MeshProbe;
+use swarm_abi::maps::{
     BackendNodeKey, FLOW_CONTINUED, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI,
     PublishedValue,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{backend_of, ingress_node};
 use crate::conntrack::{self, Port, Scratch};

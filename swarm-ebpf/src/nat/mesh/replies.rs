@@ -1,12 +1,12 @@
 //! Replies of published ports: from the task through the ingress node to the client, or straight to
 //! the client with direct server return (DSR).
 
-use swarm_common::hdr::tcp;
-use swarm_common::maps::{
+use swarm_abi::hdr::tcp;
+use swarm_abi::maps::{
     FLOW_REPLIED, FLOW_REPLY, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
 };
-use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::verdict::{DropReason, Verdict};
+use swarm_abi::{Addr, mac};
 
 use super::backend_of;
 use crate::conntrack::{self, Port, forwarded, related, rewrite};

@@ -2,14 +2,14 @@
 //! passes the packet on to a task or to the routing mesh.
 
 use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
-use swarm_common::Addr;
-use swarm_common::endpoint_cache::Stamp;
-use swarm_common::hdr::{TunnelHdr, VxlanHdr, udp};
-use swarm_common::mac::{Handoff, HandoffStep, MeshProbe};
-use swarm_common::maps::{
+use swarm_abi::Addr;
+use swarm_abi::endpoint_cache::Stamp;
+use swarm_abi::hdr::{TunnelHdr, VxlanHdr, udp};
+use swarm_abi::mac::{Handoff, HandoffStep, MeshProbe};
+use swarm_abi::maps::{
     ENDPOINT_HOST, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, ROUTER,
 };
-use swarm_common::verdict::{DropReason, Verdict};
+use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::forward::encap::{self, Tunnel};
 use crate::forward::{endpoint_cache, flow_notes};

@@ -16,10 +16,10 @@ mod decap;
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
-use swarm_common::allow_list::SUB_INTERFACES;
-use swarm_common::hdr::ipproto;
-use swarm_common::maps::MASQUERADE_VNI;
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::allow_list::SUB_INTERFACES;
+use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::MASQUERADE_VNI;
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use self::decap::decapsulate;
 use crate::conntrack::fragments;

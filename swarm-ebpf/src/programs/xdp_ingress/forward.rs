@@ -1,12 +1,12 @@
 //! A client's packet to a published port: on to the backend node.
 
-use swarm_common::hdr::{TunnelHdr, ipproto, tcp};
-use swarm_common::maps::{
+use swarm_abi::hdr::{TunnelHdr, ipproto, tcp};
+use swarm_abi::maps::{
     DSR, FLOW_DSR, FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, IPSEC_IN, IPSEC_OUT,
     MASQUERADE_VNI, PublishedValue,
 };
-use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, mac};
+use swarm_abi::verdict::{DropReason, Verdict};
+use swarm_abi::{Addr, mac};
 
 use super::frame::{self, Frame, NotSent, only_if};
 use super::is_mid_flow;

@@ -2,7 +2,7 @@
 
 use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::helpers::bpf_xdp_adjust_head;
-use swarm_common::verdict::DropReason;
+use swarm_abi::verdict::DropReason;
 
 use crate::global::{Argument, global};
 use crate::ip;

@@ -12,8 +12,8 @@ mod returned;
 use aya_ebpf::bindings::xdp_action::{XDP_ABORTED, XDP_PASS, XDP_TX};
 use aya_ebpf::macros::xdp;
 use aya_ebpf::programs::XdpContext;
-use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use self::frame::{Frame, NotSent, only_if};
 use crate::forward::packet_key::PacketKey;

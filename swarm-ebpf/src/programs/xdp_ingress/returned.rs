@@ -1,8 +1,8 @@
 //! A reply from a backend node: without its encapsulation on to the client.
 
-use swarm_common::hdr::{EthHdr, tcp};
-use swarm_common::maps::{INGRESS_RETURN_VNI, IPSEC_IN};
-use swarm_common::verdict::Verdict;
+use swarm_abi::hdr::{EthHdr, tcp};
+use swarm_abi::maps::{INGRESS_RETURN_VNI, IPSEC_IN};
+use swarm_abi::verdict::Verdict;
 
 use super::frame::{self, Frame, NotSent, only_if};
 use super::is_mid_flow;

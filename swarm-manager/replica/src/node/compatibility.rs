@@ -2,7 +2,7 @@
 //! newer fields and fail at unknown variants, so such a transaction is refused while they are
 //! members.
 //!
-//! `releases/VERSION/raft/specs.json` lists the fields that a release knows. To check a
+//! `tests/releases/VERSION/raft/specs.json` lists the fields that a release knows. To check a
 //! specification, all other fields are removed from it and the rest is read again. The result must
 //! be equal, so a newer field may only have its default value. This applies to what users write.
 //! Fields that the leader writes by itself are not checked: earlier releases lose them, which must
@@ -24,10 +24,10 @@ use crate::types::{decode, encode};
 /// The known fields of the specifications, one entry per feature level below the current one,
 /// starting with level 1.
 const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
-    include_str!("../../../../releases/0.1.0/raft/specs.json"),
-    include_str!("../../../../releases/0.2.0/raft/specs.json"),
-    include_str!("../../../../releases/0.3.0/raft/specs.json"),
-    include_str!("../../../../releases/0.4.0/raft/specs.json"),
+    include_str!("../../../../tests/releases/0.1.0/raft/specs.json"),
+    include_str!("../../../../tests/releases/0.2.0/raft/specs.json"),
+    include_str!("../../../../tests/releases/0.3.0/raft/specs.json"),
+    include_str!("../../../../tests/releases/0.4.0/raft/specs.json"),
 ];
 
 /// Refuses a transaction that some member may not be able to read completely.

@@ -1,5 +1,5 @@
 //! Managers of several releases share a log, and a manager can start with the state that an earlier
-//! release left on its disk. `releases/` contains these files of every release, in `raft/`:
+//! release left on its disk. `tests/releases/` contains these files of every release, in `raft/`:
 //!
 //! ```text
 //! log.cbor        the log entries in sequence, as the database contains them after decryption

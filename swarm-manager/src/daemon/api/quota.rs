@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use swarm_common::config::DEFAULT_MASQUERADE_PORT_MAX;
+use swarm_abi::config::DEFAULT_MASQUERADE_PORT_MAX;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// The processes or the tasks of one machine. The connections of tasks carry their node's address,

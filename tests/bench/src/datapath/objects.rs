@@ -9,7 +9,7 @@ use nix::{
     mount::{MsFlags, mount},
     net::if_::if_nameindex,
 };
-use swarm_common::{
+use swarm_abi::{
     Addr,
     config::{CONFIG_GLOBAL, Config},
     maps::names,

@@ -7,7 +7,7 @@ use aya::{
     programs::ProgramInfo,
     sys::{Stats, enable_stats},
 };
-use swarm_common::{config::Config, verdict::Program};
+use swarm_abi::{config::Config, verdict::Program};
 use swarm_testkit::traffic::{Endpoint, Frontend, Rounds};
 use swarm_tests_bpf::{
     cluster::Cluster,

@@ -4,7 +4,7 @@
 
 use anyhow::Result;
 use aya::{Ebpf, EbpfLoader};
-use swarm_common::config::CONFIG_GLOBAL;
+use swarm_abi::config::CONFIG_GLOBAL;
 use swarm_tests_bpf::{fixture::OBJECT, stack, verifier};
 
 fn main() -> Result<()> {

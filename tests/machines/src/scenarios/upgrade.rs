@@ -8,7 +8,7 @@ use super::{host, install};
 use crate::{load::Load, report::Aborted, run::Run, swarm::Swarm};
 
 /// The git tree of the release.
-const SOURCE: &str = include_str!("../../../../releases/0.2.0/source");
+const SOURCE: &str = include_str!("../../../releases/0.2.0/source");
 /// An option that the operator has set before the upgrade.
 const OPTION: &str = "SWARM_IMAGE_KEEP_DAYS=30";
 /// The installation of 0.2.0, whose unit does not wait for the API.

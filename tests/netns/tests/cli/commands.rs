@@ -13,7 +13,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use swarm_common::{
+use swarm_abi::{
     layout::PIN_DIRECTORY,
     maps::{PublishedKey, PublishedValue, names},
 };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use swarm_common::verdict::DropReason;
+use swarm_abi::verdict::DropReason;
 use swarm_testkit::{
     lab::Host,
     netns::run,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
-use swarm_common::conntrack::tcp_window::is_in_window;
+use swarm_abi::conntrack::tcp_window::is_in_window;
 use swarm_testkit::{
     connection::{at, connect_from, listen, next_numbers},
     lab::{Host, Lab, Plan},

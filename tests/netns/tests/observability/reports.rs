@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream, UdpSocket};
 use anyhow::Context as _;
 use aya::maps::{HashMap, Map, MapData};
 use serde_json::Value;
-use swarm_common::{
+use swarm_abi::{
     layout::PIN_DIRECTORY,
     maps::{PublishedKey, PublishedValue, names},
 };

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Context as _;
 use aya::maps::{Array, Map, MapData};
-use swarm_common::{
+use swarm_abi::{
     layout::PIN_DIRECTORY,
     maps::{Traced, names},
 };

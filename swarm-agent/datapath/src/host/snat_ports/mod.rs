@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use swarm_common::config::{
+use swarm_abi::config::{
     Config, DEFAULT_MASQUERADE_PORT_MIN, FIRST_HIGH_PORT, FIRST_UNPRIVILEGED_PORT,
 };
 

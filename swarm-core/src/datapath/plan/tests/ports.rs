@@ -1,6 +1,6 @@
 //! Host-mode ports, port ranges and allow-lists.
 
-use swarm_common::allow_list::{AllowedKey, SUB_INTERFACES};
+use swarm_abi::allow_list::{AllowedKey, SUB_INTERFACES};
 
 use super::*;
 

@@ -96,7 +96,7 @@ fn requests_per_second(text: &str) -> Result<f64> {
 
 /// Queries per second that a task's resolver answers, with 32 in flight. `queries` lists them.
 pub(super) fn dnsperf(from: &Netns, queries: &Path) -> Result<f64> {
-    let resolver = Ipv4Addr::from(swarm_common::resolver::ADDRESS).to_string();
+    let resolver = Ipv4Addr::from(swarm_abi::resolver::ADDRESS).to_string();
     let mut dnsperf = from.command("dnsperf");
     dnsperf.args(["-q", "32", "-l", "0.5", "-s", &resolver, "-d"]);
     queries_per_second(&run(dnsperf.arg(queries))?)

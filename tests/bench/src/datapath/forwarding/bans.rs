@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use anyhow::Result;
 use aya::maps::{Array, Map, MapData};
-use swarm_common::{
+use swarm_abi::{
     Addr,
     bans::{BanFilterPage, PAGE_WORDS, SWITCH, bit},
     maps::names,

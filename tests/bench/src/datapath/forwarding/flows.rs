@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use swarm_common::mac;
+use swarm_abi::mac;
 use swarm_tests_bpf::{
     packet::{ACK, Body, Ip, SYN, ip},
     world::{NODE_A, NODE_B, PUBLISHED, TARGET},

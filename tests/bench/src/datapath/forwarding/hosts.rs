@@ -6,7 +6,7 @@ use std::{fmt::Write as _, fs, net::Ipv4Addr, ops::Range};
 use anyhow::{Result, ensure};
 use aya::programs::Xdp;
 use aya_obj::programs::xdp::XdpAttachType;
-use swarm_common::{
+use swarm_abi::{
     config::Config,
     maps::{FlowKey, FlowValue, INGRESS_RETURN_VNI, PublishedKey, PublishedValue, names},
     verdict::Program,

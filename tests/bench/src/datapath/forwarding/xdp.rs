@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use aya::programs::Xdp;
 use aya_obj::programs::xdp::XdpAttachType;
-use swarm_common::maps::names;
+use swarm_abi::maps::names;
 use swarm_tests_bpf::live::{Always, always};
 
 use super::{

@@ -1,6 +1,6 @@
 //! `#[docker]` makes a struct part of Docker's JSON. Serde then uses Go's names for its fields, and
 //! the macro generates the conversions from and to a core type, field by field.
-//! `swarm-api/src/json/convert.rs` contains the rules for converting between two types.
+//! `lib/api/src/json/convert.rs` contains the rules for converting between two types.
 //!
 //! ```text
 //! #[docker(omitempty, model::RestartPolicy)]

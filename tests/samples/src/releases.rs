@@ -13,7 +13,7 @@ use serde_json::Value;
 /// first.
 const WRITE: &str = "SWARM_WRITE_RELEASE_FILES";
 
-/// `releases/VERSION/PART` of every release since the first that has this part, the oldest first.
+/// `tests/releases/VERSION/PART` of every release since the first that has this part, the oldest first.
 /// What a release wrote is never written again.
 pub fn releases(
     part: &str,
@@ -40,7 +40,7 @@ pub fn releases_and_present(
 }
 
 fn released(part: &str, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<Vec<PathBuf>> {
-    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../releases");
+    let all = Path::new(env!("CARGO_MANIFEST_DIR")).join("../releases");
     if env::var_os(WRITE).is_some() {
         let new = all.join(env!("CARGO_PKG_VERSION"));
         fs::create_dir_all(&new)?;
