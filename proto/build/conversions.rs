@@ -10,31 +10,31 @@ use prost_types::{
     OneofDescriptorProto, field_descriptor_proto::Type,
 };
 
-/// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has
+/// Core types outside `swarm_model::types`, by module. `message=Type` means that the core type has
 /// another name than the message.
 const ELSEWHERE: [(&str, &str); 14] = [
     (
-        "swarm_core::agent_call",
+        "swarm_model::agent_call",
         "ProbePath ProbeRequest ProbePartner ProbeObservations ProbeLink NetworkTestReport ProbeResult NetworkProblem UntestedNode",
     ),
     (
-        "swarm_core::model",
+        "swarm_model::types",
         "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
     ),
     (
-        "swarm_core::matrix",
+        "swarm_model::matrix",
         "MatrixQuery EdgeFilter MatrixCoverage=Coverage EdgeRow EdgeSample=Sample EdgeKey Party PartyKind EdgeCounts=Counts DropPackets VerdictPackets",
     ),
-    ("swarm_core::volumes", "VolumeReport VolumeFact"),
-    ("swarm_core::secret_drivers", "SecretReply"),
-    ("swarm_core::network_plugins", "PluginLeftover=Leftover"),
-    ("swarm_core::import", "CopyVerdict=Verdict"),
+    ("swarm_model::volumes", "VolumeReport VolumeFact"),
+    ("swarm_model::requests", "SecretReply"),
+    ("swarm_model::requests", "PluginLeftover=Leftover"),
+    ("swarm_model::import", "CopyVerdict=Verdict"),
     (
-        "swarm_core::agent_call",
+        "swarm_model::agent_call",
         "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault HostUsage TaskUsage",
     ),
     (
-        "swarm_core::dispatch",
+        "swarm_model::assignments",
         "Assignment AssignmentKey EndpointInfo ServiceInfo Peer ProtectedPort FileInfo VolumeInfo AttachRequest WantedNetwork Resume HeldItem",
     ),
     (
@@ -46,11 +46,11 @@ const ELSEWHERE: [(&str, &str); 14] = [
         "LogSelector LogMessage LogBatch LogSubscription LogPublication",
     ),
     (
-        "swarm_core::logs::query",
+        "swarm_model::logs::query",
         "LogOptions=LogQuery LogStream=LogSource",
     ),
     (
-        "swarm_core::control",
+        "swarm_model::requests",
         "ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem",
     ),
     (
@@ -61,7 +61,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
 
 /// The core types of a `oneof` that is not the only field of its message. One without a row is
 /// converted by hand.
-const CHOICES: [(&str, &str); 1] = [("ServiceSpec.mode", "swarm_core::model::ServiceMode")];
+const CHOICES: [(&str, &str); 1] = [("ServiceSpec.mode", "swarm_model::types::ServiceMode")];
 
 /// Messages with the fields of one variant of a core enum. The variants of those in [`TUPLES`] have
 /// no field names.
@@ -130,7 +130,7 @@ fn core_type(name: &str, model: bool) -> Option<String> {
             }
         }
     }
-    (model && !VARIANTS.contains(&name)).then(|| format!("swarm_core::model::{name}"))
+    (model && !VARIANTS.contains(&name)).then(|| format!("swarm_model::types::{name}"))
 }
 
 fn wire_impl(core: &str, message: &str, to_wire: &str, from_wire: &str) -> String {

@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 
 /// The current time by this host's clock. A clock before 1970 counts as 1970.
 pub fn now() -> Timestamp {

@@ -3,8 +3,8 @@
 
 use std::error::Error;
 
-use swarm_core::{
-    control::{Code, ControlError, Reason},
+use swarm_model::{
+    error::{Code, ControlError, Reason},
     limits::shorten,
 };
 use tonic::{Status, metadata::MetadataValue};

@@ -14,12 +14,12 @@ use rcgen::{
     DnType, IsCa, Issuer, KeyPair, date_time_ymd,
 };
 use swarm_agent_net::Netlink;
-use swarm_core::{
+use swarm_fake_executor::FakeExecutor;
+use swarm_model::{
     autolock::{KeyId, NamedKey, SecretKey},
     id::NodeId,
-    model::Role,
+    types::Role,
 };
-use swarm_fake_executor::FakeExecutor;
 use swarm_proto::{
     Wire as _,
     client::{ManagerState, NodeCertificate, Phase},

@@ -1,6 +1,6 @@
 //! The clock and the random numbers of this process. `swarm-core` gets both as arguments.
 
-use swarm_core::id::Random;
+use swarm_model::id::Random;
 pub(crate) use swarm_proto::now;
 
 /// The operating system's random number generator.

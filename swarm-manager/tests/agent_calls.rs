@@ -3,14 +3,14 @@
 use std::{future::pending, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use swarm_core::{
+use swarm_model::{
     agent_call::{
         AgentRequest, CallFailure, CallInput, Connection, ExecRequest, PluginCall, Reply, ReplyItem,
     },
-    control::Code,
+    error::Code,
     feature_level,
     id::NodeId,
-    model::{FeatureLevel, NodeDescription, Role},
+    types::{FeatureLevel, NodeDescription, Role},
 };
 use swarm_proto::{
     MAX_MESSAGE_BYTES,

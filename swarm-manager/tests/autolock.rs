@@ -1,17 +1,18 @@
 //! Tests of autolock with the real binary: a restarted manager waits for its key, only the right
 //! key unlocks it, and no key is disclosed.
 
-use crate::host::{Host, within};
 use futures::StreamExt as _;
-use swarm_core::{
+use swarm_model::{
     autolock::{LOCKED, NOT_LOCKED, SecretKey},
-    control::Code,
-    model::ClusterSpec,
+    error::Code,
+    types::ClusterSpec,
 };
 use swarm_proto::{
     client::{ControlClient, Phase, TokenRotation},
     tls::{Credentials, KEY_FILE, NodeKeys, reseal_key},
 };
+
+use crate::host::{Host, within};
 
 const WRONG: &str = "swarm could not be unlocked: invalid key provided";
 

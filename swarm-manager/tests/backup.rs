@@ -1,9 +1,9 @@
 //! Backup and restore with the real binary.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use swarm_core::{
+use swarm_model::{
     autolock::SecretKey,
-    model::{Annotations, Availability, ClusterSpec, FileKind, FileSpec},
+    types::{Annotations, Availability, ClusterSpec, FileKind, FileSpec},
 };
 use swarm_proto::client::{Phase, RestoreRequest};
 

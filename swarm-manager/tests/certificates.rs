@@ -6,16 +6,10 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use crate::fake_agent::Agent;
-use crate::host::{
-    Host,
-    fixtures::{a_root, three},
-    until, within,
-};
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     id::NodeId,
-    model::{Availability, CertificateIssuer, Cluster, Role, RootCa},
+    types::{Availability, CertificateIssuer, Cluster, Role, RootCa},
 };
 use swarm_proto::{
     client::{CaClient, ControlClient, SigningRoot, TokenRotation},
@@ -28,13 +22,24 @@ use swarm_proto::{
 use tokio::io::AsyncReadExt as _;
 use tonic::{Request, Response, Status, transport::Channel};
 
+use crate::{
+    fake_agent::Agent,
+    host::{
+        Host,
+        fixtures::{a_root, three},
+        until, within,
+    },
+};
+
 async fn cluster(control: &ControlClient) -> Cluster {
     control.cluster().await.unwrap()
 }
 
 async fn token(control: &ControlClient, role: Role) -> String {
     let root = cluster(control).await.root_ca;
-    swarm_core::ca::join_token(&root, role).unwrap().to_string()
+    swarm_model::ca::join_token(&root, role)
+        .unwrap()
+        .to_string()
 }
 
 /// Sends the request of `swarm ca --rotate`.
@@ -63,7 +68,7 @@ async fn waited_for(control: &ControlClient) -> usize {
     let nodes = control.nodes().await.unwrap();
     let waited_for = nodes
         .iter()
-        .filter(|node| swarm_core::ca::is_waited_for(&rotation, node));
+        .filter(|node| swarm_manager_core::ca::is_waited_for(&rotation, node));
     waited_for.count()
 }
 
@@ -279,7 +284,7 @@ async fn a_rotation_survives_the_leader_and_ends_when_every_node_has_a_new_certi
     let joined = first.join_credentials(&control, Role::Worker).await;
     let facts = Identity::new(&joined).unwrap().facts();
     let rotation = cluster(&control).await.root_ca.rotation.unwrap();
-    assert!(swarm_core::ca::is_issued_by(&facts, &rotation.issuer));
+    assert!(swarm_model::ca::is_issued_by(&facts, &rotation.issuer));
     let joined = Agent::start(joined, None, &addrs).await;
 
     let first = first.killed().await;
@@ -567,7 +572,7 @@ async fn after_a_cancelled_rotation_no_node_uses_the_new_root() {
         let nodes = control.nodes().await.unwrap();
         let described = nodes.iter().filter_map(|node| node.description.as_ref());
         described
-            .filter(|found| swarm_core::ca::is_issued_by(&found.tls, to))
+            .filter(|found| swarm_model::ca::is_issued_by(&found.tls, to))
             .count()
             == count
     };

@@ -3,16 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::host::{
-    Host,
-    fixtures::{service, slow_heartbeats},
-    within,
-};
-use swarm_core::{
-    control::{Code, Reason},
-    dispatch::{Assignment, Assignments, tasks},
+use swarm_model::{
+    assignments::{Assignment, Assignments, tasks},
+    error::{Code, Reason},
     logs::query::{LogQuery, LogSource},
-    model::{ClusterSpec, NodeDescription, NodeState, Role, Service, TaskState, TaskStatus},
+    types::{ClusterSpec, NodeDescription, NodeState, Role, Service, TaskState, TaskStatus},
 };
 use swarm_proto::{
     client::{
@@ -20,6 +15,12 @@ use swarm_proto::{
         LogSelector, LogsClient, ManagerEvent, SessionReceiver, SessionSender, TokenRotation,
     },
     tls::{self, new_csr},
+};
+
+use crate::host::{
+    Host,
+    fixtures::{service, slow_heartbeats},
+    within,
 };
 
 /// The agent's side of a session, with its current assignments.
@@ -62,7 +63,7 @@ impl Agent {
                         assert!(delta.index > self.index);
                         assert_eq!(delta.snapshot, self.index == 0);
                         self.index = delta.index;
-                        swarm_core::dispatch::apply(&mut self.held, delta);
+                        swarm_model::assignments::apply(&mut self.held, delta);
                         let done = AgentEvent::Programmed(self.index);
                         self.sender.send(&done).await.unwrap();
                     }
@@ -107,7 +108,9 @@ fn task_count(held: &Assignments) -> usize {
 
 async fn token(control: &ControlClient, role: Role) -> String {
     let root = control.cluster().await.unwrap().root_ca;
-    swarm_core::ca::join_token(&root, role).unwrap().to_string()
+    swarm_model::ca::join_token(&root, role)
+        .unwrap()
+        .to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +121,7 @@ async fn joining_needs_a_valid_token_of_this_clusters_root() {
     let good = token(&control, Role::Worker).await;
     let addr = host.addr.to_string();
     let csr = new_csr().unwrap();
-    let availability = swarm_core::model::Availability::Active;
+    let availability = swarm_model::types::Availability::Active;
     let join = async |token: &str| CaClient::join(&addr, token, &csr, availability).await;
 
     let refused = join("SWMTKN-1-nonsense").await.unwrap_err();
@@ -245,7 +248,7 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
     let stale = control
         .update_service(
             &made.id,
-            swarm_core::model::Version(1),
+            swarm_model::types::Version(1),
             &service("web", 3),
             false,
         )
@@ -256,7 +259,7 @@ async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() 
     host.kill_and_restart().await;
     let control = host.control();
     assert_eq!(control.cluster().await.unwrap(), cluster);
-    let ids = |tasks: &[swarm_core::model::Task]| -> Vec<_> {
+    let ids = |tasks: &[swarm_model::types::Task]| -> Vec<_> {
         tasks.iter().map(|task| task.id.clone()).collect()
     };
     let after = control.tasks_of_service(&made.id).await.unwrap();
@@ -393,7 +396,7 @@ async fn logs_reach_their_reader() {
         service: made.id.clone(),
         task: tasks(&agent.held).next().unwrap().id.clone(),
         node: identity.this_node().node_id,
-        timestamp: swarm_core::time::Timestamp(5),
+        timestamp: swarm_model::time::Timestamp(5),
         stream: LogSource::Stdout,
         data: b"hello\n".to_vec(),
         attributes: BTreeMap::new(),

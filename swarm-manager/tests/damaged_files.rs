@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use swarm_core::model::ClusterSpec;
+use swarm_model::types::ClusterSpec;
 use swarm_proto::{
     MANAGER_FAILURE_FILE,
     client::{Phase, TokenRotation},

@@ -7,9 +7,9 @@ use std::{
 };
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use swarm_core::{
-    control::ControlError,
-    model::{ClusterSpec, Role},
+use swarm_model::{
+    error::ControlError,
+    types::{ClusterSpec, Role},
 };
 use swarm_proto::client::ControlClient;
 

@@ -7,20 +7,21 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use crate::host::{
-    Host,
-    fixtures::{service, slow_heartbeats, three},
-    within,
-};
 use futures::future::try_join_all;
-use swarm_core::{
-    control::ControlError,
-    dispatch::{Assignments, tasks},
-    model::{NodeDescription, Role, Service, TaskState, TaskStatus},
+use swarm_model::{
+    assignments::{Assignments, tasks},
+    error::ControlError,
+    types::{NodeDescription, Role, Service, TaskState, TaskStatus},
 };
 use swarm_proto::{
     client::{AgentEvent, ControlClient, DispatcherClient, Hello, ManagerEvent},
     tls,
+};
+
+use crate::host::{
+    Host,
+    fixtures::{service, slow_heartbeats, three},
+    within,
 };
 
 /// Creates a service and repeats the request until it is confirmed, as a user does when the result
@@ -34,11 +35,7 @@ async fn written(control: &ControlClient, name: &str) -> Service {
                     if let Ok(made) = control.service(name).await {
                         return made; // the request took effect despite the error
                     }
-                    assert_eq!(
-                        error.code,
-                        swarm_core::control::Code::Unavailable,
-                        "{error}"
-                    );
+                    assert_eq!(error.code, swarm_model::error::Code::Unavailable, "{error}");
                 }
             }
         }
@@ -174,7 +171,7 @@ async fn many_reports_of_an_agent_need_few_writes() {
     within("all tasks", async {
         while tasks(&held).count() < usize::try_from(TASKS).unwrap() {
             if let Some(ManagerEvent::Assignments(delta)) = receiver.next().await.unwrap() {
-                swarm_core::dispatch::apply(&mut held, delta);
+                swarm_model::assignments::apply(&mut held, delta);
             }
         }
     })

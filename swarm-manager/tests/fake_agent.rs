@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use swarm_core::{ca::is_issued_by, control::ControlError, model::NodeDescription};
+use swarm_model::{ca::is_issued_by, error::ControlError, types::NodeDescription};
 use swarm_proto::{
     client::{AgentEvent, CaClient, DispatcherClient, Hello, LocalClient, ManagerEvent, Trust},
     tls::{self, Credentials, Identity, new_csr},

@@ -7,18 +7,19 @@ use std::{
     time::Duration,
 };
 
-use crate::host::{
-    self, Host,
-    fixtures::{service, three},
-    within,
-};
-use swarm_core::{
-    control::{Code, ControlError, Reason},
-    model::{ClusterSpec, Node, NodeDescription, Reachability, Role},
+use swarm_model::{
+    error::{Code, ControlError, Reason},
+    types::{ClusterSpec, Node, NodeDescription, Reachability, Role},
 };
 use swarm_proto::{
     client::{ControlClient, DispatcherClient, Hello, ManagerEvent, TokenRotation},
     tls,
+};
+
+use crate::host::{
+    self, Host,
+    fixtures::{service, three},
+    within,
 };
 
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
@@ -150,7 +151,7 @@ async fn a_minority_refuses_reads_and_writes_quickly_and_rejoins() {
         assert_eq!(write.message, NO_LEADER, "attempt {attempt}");
     }
     let first = first.restart().await;
-    let name = |service: &swarm_core::model::Service| service.spec.annotations.name.clone();
+    let name = |service: &swarm_model::types::Service| service.spec.annotations.name.clone();
     let back = within("a response", async {
         loop {
             if let Ok(services) = control.services().await {

@@ -10,18 +10,12 @@ use std::{
     time::Instant,
 };
 
-use crate::host::{
-    Host,
-    fixtures::{service, three},
-    until, within,
-};
 use futures::{StreamExt as _, stream::BoxStream};
-use swarm_core::{
-    ca::RemovedNodes,
-    control::{self, ControlError, Reason},
+use swarm_model::{
+    error::{self, ControlError, Reason},
     feature_level::CURRENT,
     id::NodeId,
-    model::Role,
+    types::{RemovedNodes, Role},
 };
 use swarm_proto::{
     Wire as _,
@@ -36,6 +30,12 @@ use swarm_proto::{
     },
 };
 use tonic::{Code, Request, Response, Status, Streaming};
+
+use crate::host::{
+    Host,
+    fixtures::{service, three},
+    until, within,
+};
 
 /// How a manager treated a message from another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,7 +151,7 @@ async fn messages_of_a_removed_manager_are_refused_during_a_silence_and_after_a_
             .unwrap_err();
         assert_eq!(refused.reason, Some(Reason::NotMember), "{refused}");
         let refused = renew_for(&removed, &node_id(&own), host.addr).await;
-        assert_eq!(refused.code, control::Code::PermissionDenied, "{refused}");
+        assert_eq!(refused.code, error::Code::PermissionDenied, "{refused}");
         assert_eq!(
             refused.reason, None,
             "the reason is only for the removed node itself"
@@ -198,7 +198,7 @@ struct Witness {
 impl Witness {
     /// A manager that reports this node as removed, with an entry that never expires.
     fn against(node: NodeId) -> Self {
-        let later = swarm_core::time::Timestamp(u64::MAX);
+        let later = swarm_model::time::Timestamp(u64::MAX);
         Self {
             removed: [(node, later)].into_iter().collect(),
             ..Self::default()

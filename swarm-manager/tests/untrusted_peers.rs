@@ -8,13 +8,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::host::{Host, within};
 use bytes::Bytes;
 use http_body_util::Full;
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject as _};
-use swarm_core::{
-    control::{Code, ControlError},
-    model::{Availability, Role},
+use swarm_model::{
+    error::{Code, ControlError},
+    types::{Availability, Role},
 };
 use swarm_proto::{
     client::{CaClient, ControlClient, NodeCertificate},
@@ -29,6 +28,8 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tokio_stream::StreamExt as _;
 use tonic::{Request, Response, Status, body::Body};
 use tower::ServiceExt as _;
+
+use crate::host::{Host, within};
 
 /// Up to `most` random bytes.
 fn some_bytes(rng: &mut fastrand::Rng, most: usize) -> Vec<u8> {
@@ -45,7 +46,9 @@ async fn join(addr: SocketAddr, token: &str) -> Result<NodeCertificate, ControlE
 
 async fn token(control: &ControlClient, role: Role) -> String {
     let root = control.cluster().await.unwrap().root_ca;
-    swarm_core::ca::join_token(&root, role).unwrap().to_string()
+    swarm_model::ca::join_token(&root, role)
+        .unwrap()
+        .to_string()
 }
 
 /// A server that reads some bytes and then sends `response` to every client, or nothing.
@@ -414,7 +417,7 @@ async fn random_messages_to_every_service_change_nothing() {
     }
     assert_serves(&mut host, "random messages").await;
     assert_eq!(control.nodes().await.unwrap().len(), before);
-    let leads = |node: &swarm_core::model::Node| node.manager.as_ref().is_some_and(|it| it.leader);
+    let leads = |node: &swarm_model::types::Node| node.manager.as_ref().is_some_and(|it| it.leader);
     assert!(control.nodes().await.unwrap().iter().any(leads));
     let log = host.stop().await;
     assert!(!log.contains("panicked"), "{log}");

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use swarm_core::model::{AddressRange, Ban, BanChange};
+use swarm_model::types::{AddressRange, Ban, BanChange};
 
 use crate::{HttpError, json::rfc3339};
 

@@ -7,7 +7,7 @@
 use core::fmt::Display;
 
 use serde::{Deserialize, Serialize};
-use swarm_core::control::{Code, ControlError, Reason};
+use swarm_model::error::{Code, ControlError, Reason};
 
 /// An error response: the status code and the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-pub use swarm_core::logs::query::{LogQuery, LogSource};
-use swarm_core::{
+pub use swarm_model::logs::query::{LogQuery, LogSource};
+use swarm_model::{
     id::{NodeId, ServiceId, TaskId},
     time::Timestamp,
 };

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
-    model::{Labels, VolumeDriver},
-    time::Timestamp,
-};
 use swarm_derive::docker;
+use swarm_model::{
+    time::Timestamp,
+    types::{Labels, VolumeDriver},
+};
 
 use crate::{
     HttpError,

@@ -109,7 +109,7 @@ fn responses_survive_our_types() {
 }
 
 /// The core specification of a captured request.
-fn read_spec(request: &Value) -> swarm_core::model::ServiceSpec {
+fn read_spec(request: &Value) -> swarm_model::types::ServiceSpec {
     let spec = ServiceSpec::from_json(request.to_string().as_bytes()).unwrap();
     let id = "17l2pm6ul2p6y47l2qcnmefpa".parse().unwrap();
     let networks: ResolvedNetworks = spec

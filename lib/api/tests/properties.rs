@@ -12,31 +12,31 @@ use swarm_api::{
         service_spec::ServiceSpec,
     },
 };
-use swarm_core::model::{self, MountKind, Protocol};
+use swarm_model::types::{self, MountKind, Protocol};
 use swarm_samples::distinct_samples;
 
 /// Specifications with every field and variant that the API can say: without credentials, and with
 /// words that exist.
-fn specs() -> Vec<model::ServiceSpec> {
+fn specs() -> Vec<types::ServiceSpec> {
     let mut specs = distinct_samples().unwrap();
     specs.iter_mut().for_each(make_sayable);
-    specs.push(model::ServiceSpec::replicated("web", "web:1", 0));
+    specs.push(types::ServiceSpec::replicated("web", "web:1", 0));
     specs
 }
 
-fn make_sayable(spec: &mut model::ServiceSpec) {
+fn make_sayable(spec: &mut types::ServiceSpec) {
     spec.task.container.registry_auth.clear();
     spec.task.local_image = None;
     spec.notation.clear();
     for config in spec.update.iter_mut().chain(&mut spec.rollback) {
         config.max_failure_ratio_ppm %= 1_000_001;
         if config.monitor_left_out {
-            config.monitor = model::UpdateConfig::default().monitor;
+            config.monitor = types::UpdateConfig::default().monitor;
         }
     }
     if let Some(policy) = &mut spec.task.restart {
         if policy.delay_left_out {
-            policy.delay = model::RestartPolicy::default().delay;
+            policy.delay = types::RestartPolicy::default().delay;
         }
         if policy.window_left_out {
             policy.window = Duration::ZERO;
@@ -55,7 +55,7 @@ fn make_sayable(spec: &mut model::ServiceSpec) {
     }
 }
 
-pub(crate) fn read(request: &Value) -> Result<model::ServiceSpec, swarm_api::HttpError> {
+pub(crate) fn read(request: &Value) -> Result<types::ServiceSpec, swarm_api::HttpError> {
     let spec = ServiceSpec::from_json(request.to_string().as_bytes())?;
     let id = |target: &str| Some((target.to_owned(), target.parse().ok()?));
     let networks = spec.network_targets().filter_map(id).collect();
@@ -91,23 +91,23 @@ fn services_survive_in_any_capitals() {
 
 #[test]
 fn the_settings_of_nodes_and_clusters_survive() {
-    for node in distinct_samples::<model::Node>().unwrap() {
+    for node in distinct_samples::<types::Node>().unwrap() {
         let shown = serde_json::to_vec(&Node::from_core(&node).spec).unwrap();
         let read: NodeSpec = parse(&shown).unwrap();
         assert_eq!(read.into_core(), Ok(node.spec));
     }
-    for mut cluster in distinct_samples::<model::Cluster>().unwrap() {
+    for mut cluster in distinct_samples::<types::Cluster>().unwrap() {
         // Docker's defaults are stored as 0.
         cluster.spec.election_tick |= 64;
         cluster.spec.heartbeat_tick |= 128;
         let view = ClusterView {
             cluster,
             join_tokens: JoinTokens::default(),
-            tls: model::NodeTls::default(),
+            tls: types::NodeTls::default(),
         };
         let shown = serde_json::to_vec(&ClusterInfo::from_core(&view).spec).unwrap();
         let read: ClusterSpec = parse(&shown).unwrap();
-        let spec = read.into_core(&model::ClusterSpec::default());
+        let spec = read.into_core(&types::ClusterSpec::default());
         assert_eq!(spec, Ok(view.cluster.spec));
     }
 }

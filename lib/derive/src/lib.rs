@@ -3,7 +3,7 @@
 //! `lib/api/src/json/convert.rs` contains the rules for converting between two types.
 //!
 //! ```text
-//! #[docker(omitempty, model::RestartPolicy)]
+//! #[docker(omitempty, types::RestartPolicy)]
 //! pub struct RestartPolicy {
 //!     pub condition: String,
 //!     #[range(0.., "TaskSpec: restart-delay cannot be negative")]

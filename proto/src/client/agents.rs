@@ -8,14 +8,14 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::{
         AgentRequest, CallFailure, CallInput, ImageInfo, NetworkTestReport, Reply, ReplyItem,
         VolumePass,
     },
-    control::ControlError,
+    error::ControlError,
     id::{FileId, NodeId, TaskId},
-    secret_drivers::SecretReply,
+    requests::SecretReply,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;

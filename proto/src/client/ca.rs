@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use swarm_core::{
+use swarm_model::{
     ca::{InvalidToken, JoinToken},
-    control::{Code, ControlError, Reason, check_clock},
+    error::{Code, ControlError, Reason},
     id::NodeId,
-    model::{Availability, Role},
+    requests::check_clock,
     time::Timestamp,
+    types::{Availability, Role},
 };
 use tonic::transport::Channel;
 

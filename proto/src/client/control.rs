@@ -3,21 +3,19 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream::BoxStream};
-use swarm_core::{
+use swarm_model::{
     autolock::SecretKey,
     ca::SigningRoot,
-    control::{
-        Code, ControlError, Preview, Problem, RebalancePlan, Rotation, TokenRotation, VolumeChange,
-    },
+    error::{Code, ControlError},
     feature_level,
     id::{FileId, NetworkId, NodeId, ServiceId},
-    model::{
+    requests::{Leftover, Preview, Problem, RebalancePlan, Rotation, TokenRotation, VolumeChange},
+    time::Timestamp,
+    types::{
         BanChange, BanOutcome, BanShard, Cluster, ClusterSpec, FileData, FileKind, FileSpec,
         Network, NetworkSpec, Node, NodeSpec, Service, ServiceSpec, StoredFile, Task, Version,
         Volume,
     },
-    network_plugins::Leftover,
-    time::Timestamp,
 };
 use tonic::{Request, metadata::AsciiMetadataValue, transport::Channel};
 use zeroize::Zeroize as _;

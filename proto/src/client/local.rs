@@ -6,11 +6,11 @@ use futures::{
     FutureExt as _, StreamExt as _,
     stream::{self, BoxStream},
 };
-use swarm_core::{
+use swarm_model::{
     autolock::{KeyId, SecretKey},
-    control::ControlError,
+    error::ControlError,
     id::NodeId,
-    model::{Availability, ClusterSpec, Subnet},
+    types::{Availability, ClusterSpec, Subnet},
 };
 use tonic::transport::Channel;
 

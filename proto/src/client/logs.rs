@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     id::{NodeId, ServiceId, TaskId},
     logs::query::{LogQuery, LogSource},
     time::Timestamp,

@@ -11,16 +11,9 @@ mod users;
 
 use std::time::Duration;
 
-pub use agents::{
-    AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls, ReplySender, ReplyStream,
-};
-pub use ca::{CaClient, NodeCertificate};
-pub use control::{AUTHOR_KEY, ClusterEvent, ControlClient, ServiceCounts};
-pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};
-use swarm_core::control::{Code, ControlError};
-pub use swarm_core::{ca::SigningRoot, control::TokenRotation};
+use swarm_model::error::{Code, ControlError};
+pub use swarm_model::{ca::SigningRoot, requests::TokenRotation};
 use tonic::{Response, Status, Streaming};
-pub use users::ApiCertificate;
 
 pub use self::{
     logs::{
@@ -32,6 +25,13 @@ pub use self::{
     },
 };
 use crate::{ConvertError, Wire, status};
+pub use agents::{
+    AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls, ReplySender, ReplyStream,
+};
+pub use ca::{CaClient, NodeCertificate};
+pub use control::{AUTHOR_KEY, ClusterEvent, ControlClient, ServiceCounts};
+pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};
+pub use users::ApiCertificate;
 
 /// Time limit for a call that waits for a Raft commit at most.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,13 +9,13 @@ use std::{
 
 use bytes::Bytes;
 use prost::Message as _;
-use swarm_core::{
-    control::{Code, ControlError},
-    dispatch::{Assignment, AttachRequest, Delta, Resume},
+use swarm_model::{
+    assignments::{Assignment, AttachRequest, Delta, Resume},
+    error::{Code, ControlError},
     feature_level,
     id::{NodeId, TaskId},
     limits::shorten,
-    model::{
+    types::{
         AttachedContainer, Availability, CertificateIssuer, NodeDescription, Role, TaskStatus,
     },
     volumes::VolumeReport,
@@ -272,7 +272,7 @@ impl SessionReceiver {
     }
 
     /// The digest of the delta that [`next`](Self::next) has just returned, see
-    /// [`swarm_core::dispatch::Held`].
+    /// [`swarm_model::assignments::Held`].
     pub const fn digest(&self) -> Option<u64> {
         self.digest
     }
@@ -428,7 +428,7 @@ fn chunks_by_size(items: Vec<Bytes>) -> Vec<Vec<Bytes>> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{dispatch::AssignmentKey, model::Network};
+    use swarm_model::{assignments::AssignmentKey, types::Network};
 
     use super::*;
 

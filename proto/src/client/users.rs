@@ -1,9 +1,10 @@
 //! The calls of the control service about users.
 
-use swarm_core::{
-    control::{Code, ControlError, Grant},
+use swarm_model::{
+    error::{Code, ControlError},
     feature_level,
-    model::{User, UserSpec},
+    requests::Grant,
+    types::{User, UserSpec},
 };
 
 use super::{CALL_TIMEOUT, ControlClient, collect, read, within};

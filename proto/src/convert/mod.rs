@@ -12,10 +12,13 @@ mod scalar;
 #[cfg(test)]
 mod tests;
 
-use field::{Choice, Field, read};
-use swarm_core::{ca::RemovedNodes, id::TaskId, model::TaskStatus};
+use swarm_model::{
+    id::TaskId,
+    types::{RemovedNodes, TaskStatus},
+};
 
 use crate::wire;
+use field::{Choice, Field, read};
 
 /// Why a message cannot be converted to a core type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,7 +63,7 @@ pub enum ConvertError {
     Encoding(#[from] prost::DecodeError),
     /// The text is not an identifier.
     #[error(transparent)]
-    Id(#[from] swarm_core::id::InvalidId),
+    Id(#[from] swarm_model::id::InvalidId),
 }
 
 impl ConvertError {

@@ -1,6 +1,6 @@
 //! The kind of a mount, which has one more variant in messages than in the model.
 
-use swarm_core::model::{MountKind, VolumeDriver};
+use swarm_model::types::{MountKind, VolumeDriver};
 
 use super::{ConvertError, Wire, field::read};
 use crate::wire::mount::Kind;
@@ -43,7 +43,7 @@ impl Wire for VolumeDriver {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::model::{Mount, VolumeMount};
+    use swarm_model::types::{Mount, VolumeMount};
 
     use super::*;
 

@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use swarm_core::{
+use swarm_model::{
     feature_level,
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId, VolumeId},
-    model::{FeatureLevel, FileData, NetworkDriver, Version},
     time::Timestamp,
+    types::{FeatureLevel, FileData, NetworkDriver, Version},
 };
 
 use super::{ConvertError, Wire};

@@ -2,12 +2,12 @@ use std::fmt::Debug;
 
 use prost::Message;
 use serde::de::DeserializeOwned;
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem},
+    assignments::{Assignment, AssignmentKey, AttachRequest},
     autolock::ManagerLock,
-    dispatch::{Assignment, AssignmentKey, AttachRequest},
     id::NodeId,
-    model::{
+    types::{
         Cluster, Network, Node, PortConfig, Service, ServiceSpec, StoredFile, Task, TaskSpec,
         TaskState,
     },
@@ -44,10 +44,10 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<Node>();
     survives::<Network>();
     survives::<StoredFile>();
-    survives::<swarm_core::control::VolumeChange>();
-    survives::<swarm_core::model::BanChange>();
-    survives::<swarm_core::model::BanOutcome>();
-    survives::<swarm_core::model::User>();
+    survives::<swarm_model::requests::VolumeChange>();
+    survives::<swarm_model::types::BanChange>();
+    survives::<swarm_model::types::BanOutcome>();
+    survives::<swarm_model::types::User>();
     survives::<RemovedNodes>();
     survives::<Assignment>();
     survives::<AssignmentKey>();
@@ -63,14 +63,14 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<CallInput>();
     survives::<ReplyItem>();
     survives::<CallFailure>();
-    survives::<swarm_core::agent_call::NetworkTestReport>();
+    survives::<swarm_model::agent_call::NetworkTestReport>();
     survives::<InitRequest>();
     survives::<Initialized>();
     survives::<ManagerState>();
     survives::<NodeCertificate>();
     survives::<ServiceCounts>();
     survives::<ClusterEvent>();
-    survives::<swarm_core::control::Problem>();
+    survives::<swarm_model::requests::Problem>();
 }
 
 #[test]

@@ -12,8 +12,8 @@ use std::{
 use futures::future::select_ok;
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, pki_types::ServerName};
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     id::NodeId,
 };
 use tokio::net::{TcpStream, UnixStream};

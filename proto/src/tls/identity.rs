@@ -17,9 +17,9 @@ use rustls::{
     },
     sign::CertifiedKey,
 };
-use swarm_core::{
+use swarm_model::{
     id::NodeId,
-    model::{CertificateIssuer, NodeTls, Role},
+    types::{CertificateIssuer, NodeTls, Role},
 };
 
 use super::{

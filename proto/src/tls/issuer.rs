@@ -1,6 +1,6 @@
 //! The issuer of a certificate, as `node inspect` shows it.
 
-use swarm_core::model::CertificateIssuer;
+use swarm_model::types::CertificateIssuer;
 use x509_parser::certificate::X509Certificate;
 
 use super::{TlsError, verify::parse_chain};

@@ -4,7 +4,7 @@
 //! Every certificate contains the node's identifier (CN, and a DNS name equal to it), its role (OU,
 //! and the DNS name `swarm-worker` or `swarm-manager`) and its cluster (O). A client accepts a
 //! server by one of these names: "any manager" or "exactly this node". A server learns the node and
-//! the role of its caller. `swarm_core::ca` decides which calls a role may make.
+//! the role of its caller. `swarm_model::ca` decides which calls a role may make.
 //!
 //! Session resumption is disabled on both sides. Otherwise a removed node could reconnect with its
 //! old identity.

@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt as _, future::ready, stream::BoxStream};
 use swarm_agent_engine_api::{BuiltImage, HostError};
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 use tokio::{sync::broadcast, time::timeout};
 use tokio_stream::wrappers::BroadcastStream;
 use tonic::{Request, Response, Status};

@@ -8,7 +8,7 @@ use swarm_api::{
     build::cache::{CachePrune, CacheRecord},
     json::rfc3339,
 };
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 use tonic::{Request, Status};
 
 use crate::{

@@ -10,7 +10,7 @@ use prost::{
     encoding::{DecodeContext, decode_key, skip_field},
 };
 use swarm_api::build::request::parse_tag;
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 use tonic::Status;
 
 use crate::grpc::{

@@ -15,27 +15,41 @@ use aya::Ebpf;
 use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_abi::conntrack::timeout::Expiry;
 use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
-use swarm_core::bans::BanPlan;
-use swarm_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
+use swarm_agent_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
+use swarm_model::bans::BanPlan;
 
-use crate::bpf::{bpffs, syscall};
-use crate::conntrack::keepalive::{self, Keepalive};
-use crate::conntrack::{half_open, vip_clients};
-use crate::error::{DataPathError, StoreError};
-use crate::host::feature_probe::probe;
-use crate::host::snat_ports::{self, Reserved, SnatRange};
-use crate::host::xdp::IngressHook;
-use crate::host::{ethtool, fib_lookup, neighbours};
-use crate::inspect::{observer::Observer, trace};
-use crate::maps::bans::BanMaps;
-use crate::maps::counters::Counters;
-use crate::maps::kernel::KernelMaps;
-use crate::maps::pressure::MapPressure;
-use crate::maps::store::{MapStore, read_all};
-use crate::programs::links::{self, AttachMode, Hook, Links};
-use crate::programs::loader;
-use crate::reconcile::report::{ApplyReport, VerifyReport};
-use crate::reconcile::{MAX_KEEPALIVES, Reconciler};
+use crate::{
+    bpf::{bpffs, syscall},
+    conntrack::{
+        half_open,
+        keepalive::{self, Keepalive},
+        vip_clients,
+    },
+    error::{DataPathError, StoreError},
+    host::{
+        ethtool,
+        feature_probe::probe,
+        fib_lookup, neighbours,
+        snat_ports::{self, Reserved, SnatRange},
+        xdp::IngressHook,
+    },
+    inspect::{observer::Observer, trace},
+    maps::{
+        bans::BanMaps,
+        counters::Counters,
+        kernel::KernelMaps,
+        pressure::MapPressure,
+        store::{MapStore, read_all},
+    },
+    programs::{
+        links::{self, AttachMode, Hook, Links},
+        loader,
+    },
+    reconcile::{
+        MAX_KEEPALIVES, Reconciler,
+        report::{ApplyReport, VerifyReport},
+    },
+};
 
 /// Where and how to run.
 #[derive(Debug, Clone)]

@@ -34,6 +34,8 @@ pub mod maps;
 mod programs;
 pub mod reconcile;
 
+pub use swarm_agent_core::datapath::DesiredMaps;
+
 pub use datapath::{DataPath, DataPathConfig};
 pub use error::{DataPathError, StoreError};
 pub use host::feature_probe::{Probe, probe};
@@ -54,4 +56,3 @@ pub use programs::loader::OBJECT;
 pub use programs::tables::link_tables;
 pub use reconcile::Reconciler;
 pub use reconcile::report::{ApplyReport, Difference, DifferenceKind, VerifyReport};
-pub use swarm_core::datapath::DesiredMaps;

@@ -14,13 +14,14 @@ use swarm_api::{
     },
     system::events::Event,
 };
-pub use swarm_core::control::TokenRotation;
-use swarm_core::{
+pub use swarm_model::requests::TokenRotation;
+use swarm_model::{
     agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
-    control::{ControlError, Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
+    error::ControlError,
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    model::{
+    requests::{Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
+    types::{
         ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
         ServiceSpec, StoredFile, Task, User, UserSpec, Version, Volume,
     },

@@ -15,7 +15,7 @@ use swarm_api::{
         metrics::{CONTENT_TYPE, Kind, Metrics},
     },
 };
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 use tokio::{net::TcpListener, sync::Mutex};
 
 use crate::{Api, HostError, TaskScope, http::error::ApiError};

@@ -5,7 +5,7 @@ use swarm_api::{
     HttpError,
     system::facts::{Membership, MembershipState},
 };
-use swarm_core::model::{Node, Reachability};
+use swarm_model::types::{Node, Reachability};
 
 use crate::{HostError, http::error::ApiError};
 
@@ -161,7 +161,7 @@ fn may_not_leave(reason: &str) -> HttpError {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::model::{ManagerStatus, Meta, NodeSpec, NodeStatus};
+    use swarm_model::types::{ManagerStatus, Meta, NodeSpec, NodeStatus};
 
     use super::*;
 

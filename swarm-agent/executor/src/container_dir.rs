@@ -21,11 +21,11 @@ use nix::{
     mount::{MntFlags, umount2},
 };
 use serde::{Deserialize, Serialize};
-use swarm_core::model::MountKind;
 use swarm_disk::Survives;
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::damaged_file::report_damage;
 use swarm_executor_base::sys::{dir_tree, time};
+use swarm_model::types::MountKind;
 
 use crate::spec::{ContainerId, ContainerSetup};
 use crate::{Error, Exit, Timestamp};

@@ -12,10 +12,10 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarm_agent_images::image::ImageDefaults;
 use swarm_agent_logs::{LogQuery, LogSource, LogStream};
-use swarm_core::devices::HostAccess;
-use swarm_core::model::{ContainerSpec, LogDriver, ResourceRequirements, VolumeDriver};
-use swarm_core::standalone::runtime::RuntimeOptions;
-use swarm_core::worker::{Health, HealthPlan, HealthStatus};
+use swarm_model::devices::HostAccess;
+use swarm_model::health_check::{Health, HealthPlan, HealthStatus};
+use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::{ContainerSpec, LogDriver, ResourceRequirements, VolumeDriver};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec};

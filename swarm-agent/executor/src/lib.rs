@@ -32,6 +32,23 @@ mod secrets_tmpfs;
 mod signal;
 mod spec;
 
+pub use swarm_agent_copier as copier;
+pub use swarm_agent_images::registry::{
+    InsecureRegistry, InvalidRegistry, Mirror, Registries, RegistryTimeouts, ResolvedImage,
+    download, list_tags, log_in, resolve_image, search,
+};
+pub use swarm_agent_images::{
+    BlobInfo, BlobSource, BlobStream, ByteStream, Image, ImageBlobs, ImageOperations,
+    ImageRetention, ImageStore, NewImage, PullOutcome, PullProgress, PullStep, PushStep,
+};
+pub use swarm_agent_logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
+pub use swarm_agent_logs::{LogLine, LogQuery, LogSource, LogStream};
+pub use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
+pub use swarm_agent_volumes::{Volume, VolumeDisk};
+pub use swarm_executor_base::sys::keyed_lock::KeyedLock;
+pub use swarm_executor_base::{Error, PullFailure, UserError, proxy::Proxies};
+pub use swarm_model::{image_reference::ImageReference, time::Timestamp};
+
 pub use archive::{ContainerFiles, FileStat, UnpackOptions};
 pub use containerd::plugins::{
     PluginMount, PluginPackage, PluginProcess, PluginRunner, RemotePlugin,
@@ -49,22 +66,6 @@ pub use spec::{
     AttachSpec, ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,
     RegistryCredentials,
 };
-pub use swarm_agent_copier as copier;
-pub use swarm_agent_images::registry::{
-    InsecureRegistry, InvalidRegistry, Mirror, Registries, RegistryTimeouts, ResolvedImage,
-    download, list_tags, log_in, resolve_image, search,
-};
-pub use swarm_agent_images::{
-    BlobInfo, BlobSource, BlobStream, ByteStream, Image, ImageBlobs, ImageOperations,
-    ImageRetention, ImageStore, NewImage, PullOutcome, PullProgress, PullStep, PushStep,
-};
-pub use swarm_agent_logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
-pub use swarm_agent_logs::{LogLine, LogQuery, LogSource, LogStream};
-pub use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
-pub use swarm_agent_volumes::{Volume, VolumeDisk};
-pub use swarm_core::{image_reference::ImageReference, time::Timestamp};
-pub use swarm_executor_base::sys::keyed_lock::KeyedLock;
-pub use swarm_executor_base::{Error, PullFailure, UserError, proxy::Proxies};
 
 /// The checks and defaults that every [`Executor`] applies, for implementations in other crates.
 pub mod rules {

@@ -8,12 +8,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 pub use swarm_agent_images::{PullRequest, RegistryCredentials};
 pub use swarm_agent_logs::LogRotation;
-use swarm_core::devices::HostAccess;
-use swarm_core::model::{
+pub use swarm_executor_base::ContainerId;
+use swarm_model::devices::HostAccess;
+use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::{
     ContainerSpec, DEFAULT_STOP_GRACE_PERIOD, FileData, LogDriver, MountKind, ResourceRequirements,
 };
-use swarm_core::standalone::runtime::RuntimeOptions;
-pub use swarm_executor_base::ContainerId;
 
 use crate::Error;
 use crate::signal::{SIGTERM, parse_signal};

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use swarm_core::image_reference::ImageReference;
 use swarm_executor_base::{ContainerId, Error};
+use swarm_model::image_reference::ImageReference;
 use tokio::sync::mpsc;
 
 use crate::{BlobInfo, Image, NewImage, PullRequest};

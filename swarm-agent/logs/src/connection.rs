@@ -5,7 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::time::{Duration, Instant};
 
-use swarm_core::logs::driver::SyslogTls;
+use swarm_model::logs::driver::SyslogTls;
 
 use super::{stream::Stream, tls};
 

@@ -8,10 +8,10 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use swarm_core::logs::driver::{LogPlan, LogTarget, SyslogFormat};
-use swarm_core::model::LogDriver;
 use swarm_executor_base::sys::time;
 use swarm_executor_base::{Error, Timestamp};
+use swarm_model::logs::driver::{LogPlan, LogTarget, SyslogFormat};
+use swarm_model::types::LogDriver;
 
 use super::connection::{Connection, IO_TIMEOUT};
 use super::{LogSource, tls};

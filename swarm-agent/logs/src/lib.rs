@@ -31,8 +31,8 @@ pub(crate) mod writer;
 use std::collections::BTreeMap;
 
 use futures::stream::BoxStream;
-pub use swarm_core::logs::query::{LogQuery, LogSource};
 use swarm_executor_base::{Error, Timestamp};
+pub use swarm_model::logs::query::{LogQuery, LogSource};
 
 pub use self::rotation::LogRotation;
 

@@ -18,10 +18,10 @@ use std::sync::{Arc, Mutex, Weak};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use serde::{Deserialize, Serialize};
-use swarm_core::logs::driver::LogTarget;
 use swarm_executor_base::Timestamp;
 use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::time;
+use swarm_model::logs::driver::LogTarget;
 
 use super::LogSource;
 use super::collector::{self, Delivery, Environment, Warn, plugin};
@@ -50,7 +50,7 @@ pub struct LogShimConfig {
     pub rotation: LogRotation,
     pub target: LogTarget,
     pub origin: Origin,
-    /// These three are as in [`swarm_core::logs::driver::LogPlan`].
+    /// These three are as in [`swarm_model::logs::driver::LogPlan`].
     #[serde(default)]
     pub compress: bool,
     #[serde(default)]

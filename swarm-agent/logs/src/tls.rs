@@ -6,9 +6,9 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
-use swarm_core::logs::driver::SyslogTls;
 use swarm_executor_base::tls::Verifier;
 use swarm_executor_base::tls::pem::{certificates, unusable};
+use swarm_model::logs::driver::SyslogTls;
 
 /// Reads the files that the options name. The error says which one cannot be used.
 pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {

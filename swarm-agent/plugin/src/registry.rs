@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde::Deserialize;
-use swarm_core::model::{Drivers, is_plugin_named};
+use swarm_model::types::{Drivers, is_plugin_named};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},

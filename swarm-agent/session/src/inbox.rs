@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use swarm_core::dispatch::{Delta, Held, Resume};
+use swarm_model::assignments::{Delta, Held, Resume};
 use tokio::sync::mpsc::UnboundedSender;
 use tracing::warn;
 

@@ -11,12 +11,11 @@ mod startup;
 use std::{future::pending, io, net::SocketAddr, sync::Arc, thread, time::Duration};
 
 use serde::{Deserialize, Serialize};
-use swarm_core::model::Announcements;
-use swarm_core::{
-    control::{Code, ControlError, Reason},
-    dispatch::Delta,
+use swarm_model::{
+    assignments::Delta,
+    error::{Code, ControlError, Reason},
     id::NodeId,
-    model::{Drivers, HeldPort, NodeTls, Role, TunnelKey},
+    types::{Announcements, Drivers, HeldPort, NodeTls, Role, TunnelKey},
 };
 use swarm_proto::{
     client::{
@@ -110,7 +109,7 @@ pub struct Session {
     /// Warnings about this host for operators.
     pub warnings: watch::Receiver<Vec<String>>,
     /// The tasks to which this node sends no new connections.
-    pub ejections: watch::Receiver<Vec<swarm_core::model::Ejection>>,
+    pub ejections: watch::Receiver<Vec<swarm_model::types::Ejection>>,
     pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     /// The multicast groups and floating addresses of the containers, for the other nodes.
     pub announcements: watch::Receiver<Announcements>,

@@ -2,7 +2,7 @@
 //! message: a starting task passes five states, and a message costs the leader far more than a
 //! state does.
 
-use swarm_core::model::TaskState;
+use swarm_model::types::TaskState;
 use swarm_proto::client::AgentEvent;
 use tokio::sync::mpsc;
 
@@ -57,9 +57,9 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{
+    use swarm_model::{
         id::TaskId,
-        model::{
+        types::{
             TaskState::{Accepted, Failed, Running, Starting},
             TaskStatus,
         },

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use swarm_core::backoff::Backoff;
+use swarm_model::backoff::Backoff;
 
 /// Pauses between attempts. SwarmKit waits up to 8 s. A manager that restarts is back in less than
 /// one, and its nodes count as unknown until their agents are connected again.

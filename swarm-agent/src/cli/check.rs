@@ -1,5 +1,5 @@
 //! `swarm-agent check`: gathers facts about the host and prints what
-//! [`swarm_core::host_check`] finds. It works with or without a running agent.
+//! [`swarm_agent_core::host_check`] finds. It works with or without a running agent.
 
 use std::{
     fs,
@@ -11,12 +11,12 @@ use std::{
 
 use anyhow::ensure;
 use containerd_client::services::v1::version_client::VersionClient;
+use swarm_agent_core::host_check::{Finding, Host, Interface, Verdict, findings};
 use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, xdp_nics};
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
-use swarm_core::{
-    dispatch::Assignment,
-    host_check::{Finding, Host, Interface, Verdict, findings},
-    model::{DEFAULT_ADDRESS_POOL, DEFAULT_DATA_PATH_PORT, HeldPort, Protocol, Subnet},
+use swarm_model::{
+    assignments::Assignment,
+    types::{DEFAULT_ADDRESS_POOL, DEFAULT_DATA_PATH_PORT, HeldPort, Protocol, Subnet},
 };
 use tabwriter::TabWriter;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_agent_net::{Netlink, NetlinkMonitor};
-use swarm_core::model::Role;
+use swarm_model::types::Role;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
+use swarm_agent_core::network_encryption::peers_of;
 use swarm_agent_session::SessionStatus;
-use swarm_core::{
-    control::{Code, ControlError},
-    dispatch::{Assignment, AssignmentKey, Assignments, AttachRequest},
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Assignments, AttachRequest},
+    error::{Code, ControlError},
     id::NodeId,
-    model::{AttachedContainer, Attachment, Network},
-    network_encryption::peers_of,
+    types::{AttachedContainer, Attachment, Network},
 };
 use swarm_proto::client::DispatcherClient;
 use tokio::{sync::watch, time::timeout};

@@ -1,7 +1,7 @@
 //! This node's certificate. A new one is written to disk together with its key and root, and all
 //! connections use it from then on. It is renewed before it expires, when the managers ask for it,
 //! and when its private key was on disk unsealed before the swarm was locked.
-//! [`swarm_core::ca::Renewal`] decides when to renew.
+//! [`swarm_model::ca::Renewal`] decides when to renew.
 
 use std::{
     sync::{
@@ -11,12 +11,12 @@ use std::{
     time::Duration,
 };
 
-use swarm_core::{
+use swarm_model::{
     ca::{Renewal, Validity},
-    control::ControlError,
+    error::ControlError,
     id::Random,
-    model::{CertificateIssuer, NodeTls, Role},
     time::Timestamp,
+    types::{CertificateIssuer, NodeTls, Role},
 };
 use swarm_proto::{
     client::{CaClient, Trust},
@@ -288,16 +288,13 @@ impl Renewer {
     }
 
     fn is_of_another(&self, issuer: &CertificateIssuer) -> bool {
-        !swarm_core::ca::is_issued_by(&self.certificates.identity.facts(), issuer)
+        !swarm_model::ca::is_issued_by(&self.certificates.identity.facts(), issuer)
     }
 
     /// Asks the managers in turn until one issues a certificate.
     async fn renew(&self) -> Result<(), CertificateError> {
         let managers = self.managers.borrow().clone();
-        let none = ControlError::new(
-            swarm_core::control::Code::Unavailable,
-            "no manager is known",
-        );
+        let none = ControlError::new(swarm_model::error::Code::Unavailable, "no manager is known");
         let mut failure = CertificateError::from(none);
         for manager in managers {
             match self.certificates.renew(&manager.addr.to_string()).await {
@@ -423,7 +420,7 @@ mod tests {
         let certificates = Certificates::of(&options, &key, identity).unwrap();
         let mut facts = certificates.facts();
         let known = KnownManager {
-            node_id: swarm_core::id::NodeId::default(),
+            node_id: swarm_model::id::NodeId::default(),
             addr,
         };
         let _renewing = renew(&certificates, vec![known]);

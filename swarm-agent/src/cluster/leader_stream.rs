@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::control::{Code, ControlError};
+use swarm_model::error::{Code, ControlError};
 use swarm_proto::tls::{self, Identity};
 use tokio::{sync::watch, time::sleep};
 use tonic::transport::Channel;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use swarm_core::{
+use swarm_model::{
     id::{NodeId, ServiceId, TaskId},
     logs::query::LogSource,
 };

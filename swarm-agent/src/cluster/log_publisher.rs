@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt, stream::SelectAll};
 use swarm_agent_executor::{Error, Executor, LogLine};
-use swarm_core::{control::ControlError, id::NodeId};
+use swarm_model::{error::ControlError, id::NodeId};
 use swarm_proto::{
     client::{LogMessage, LogPublisher, LogSubscription, LogsClient},
     tls::Identity,

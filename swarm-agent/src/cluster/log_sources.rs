@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::{StreamExt, stream::BoxStream};
 use swarm_agent_executor::{Container, ContainerId, Error, Event, Executor, LogLine};
-use swarm_core::id::{NodeId, ServiceId, TaskId};
+use swarm_model::id::{NodeId, ServiceId, TaskId};
 use swarm_proto::client::LogSubscription;
 
 use crate::worker::spec::TASK_LABEL;

@@ -11,7 +11,7 @@ use std::{
 
 use futures::StreamExt as _;
 use rustls::pki_types::{CertificateDer, pem::PemObject as _};
-use swarm_core::{control::ControlError, model::Role};
+use swarm_model::{error::ControlError, types::Role};
 use swarm_proto::{
     client::LocalClient,
     tls::{
@@ -253,7 +253,7 @@ impl NodeKey {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::autolock::KeyId;
+    use swarm_model::autolock::KeyId;
 
     use super::*;
     use crate::testing::{self, FakeManager, keys};

@@ -1,5 +1,5 @@
 //! The WireGuard tunnels in which packets of encrypted networks travel to other nodes, and the
-//! rotation of their keys. `swarm_core::network_encryption` decides.
+//! rotation of their keys. `swarm_agent_core::network_encryption` decides.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,14 +9,10 @@ use std::{
     time::Duration,
 };
 
+use swarm_agent_core::network_encryption::{Needs, RotationState, Step, turn};
 use swarm_agent_encryption::{Tunnel, TunnelError, WireGuardPeer};
 use swarm_agent_net::{NetError, Netlink, vxlan::WIREGUARD_PREFIX};
-use swarm_core::{
-    dispatch::Peer,
-    id::NodeId,
-    model::TunnelKey,
-    network_encryption::{Needs, RotationState, Step, turn},
-};
+use swarm_model::{assignments::Peer, id::NodeId, types::TunnelKey};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},

@@ -8,7 +8,7 @@ use swarm_agent_executor::{
     ContainerdConfig, ContainerdExecutor, Error, ImageRetention, LogRotation,
 };
 use swarm_agent_plugin::Plugins;
-use swarm_core::model::Ulimit;
+use swarm_model::types::Ulimit;
 
 use crate::config::{Options, log_driver::LogDriverOptions};
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use swarm_core::{
+use swarm_model::{
     devices,
-    model::{DeviceOffer, GenericResource},
+    types::{DeviceOffer, GenericResource},
 };
 
 /// What the labels of a service's containers may ask for on this host.

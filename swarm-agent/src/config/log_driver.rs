@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use swarm_core::{
+use swarm_model::{
     logs::driver::{DEFAULT_DRIVER, LogPlan, SPLUNK_TOKEN},
-    model::LogDriver,
+    types::LogDriver,
 };
 
 /// The log driver of containers and tasks that name none.

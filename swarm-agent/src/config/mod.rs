@@ -19,7 +19,7 @@ use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
 use swarm_agent_datapath::{IngressHook, SnatRange};
 use swarm_agent_executor::{InsecureRegistry, Mirror, Proxies, Registries};
-use swarm_core::labels::traffic;
+use swarm_model::labels::traffic;
 use swarm_proto::{client::LocalClient, tls};
 use tonic::transport::Channel;
 use tracing_subscriber::EnvFilter;
@@ -314,7 +314,7 @@ fn log_filter(text: &str) -> Result<String, tracing_subscriber::filter::ParseErr
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    swarm_core::byte_size::parse(text).map(i64::cast_unsigned)
+    swarm_go::byte_size::parse(text).map(i64::cast_unsigned)
 }
 
 impl Options {

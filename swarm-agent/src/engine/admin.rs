@@ -17,7 +17,7 @@ use crate::{inspect::verify, plugins::ManagedPlugins};
 pub(crate) const SOCKET: &str = "maintenance.sock";
 /// Compare the kernel's maps with the plan and repair them.
 pub(crate) const VERIFY: &str = "verify";
-/// The same, with a [`Verification`](swarm_core::agent_call::Verification) as JSON.
+/// The same, with a [`Verification`](swarm_model::agent_call::Verification) as JSON.
 pub(crate) const VERIFY_JSON: &str = "verify-json";
 /// Rotate the keys of encrypted networks.
 pub(crate) const RENEW_KEYS: &str = "renew-keys";

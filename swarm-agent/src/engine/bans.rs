@@ -7,10 +7,10 @@ use swarm_api::{
     bans::{BanInfo, BanList, Scope},
     system::facts::MembershipState,
 };
-use swarm_core::{
-    bans, control,
-    dispatch::Assignment,
-    model::{AddressRange, BanChange, BanShard},
+use swarm_model::{
+    assignments::Assignment,
+    bans,
+    types::{AddressRange, BanChange, BanShard},
 };
 use swarm_proto::now;
 
@@ -30,7 +30,7 @@ impl Bans for LocalHost {
             match tokio::try_join!(manager.bans(), manager.nodes()) {
                 Ok((stored, nodes)) => {
                     swarm = stored;
-                    warnings.extend(control::unenforced_bans(&nodes));
+                    warnings.extend(bans::unenforced_bans(&nodes));
                 }
                 Err(error) => warnings.push(format!(
                     "showing the swarm's bans as this node has last got them: {error}"

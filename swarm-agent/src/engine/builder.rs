@@ -6,11 +6,11 @@ use async_trait::async_trait;
 use swarm_agent_build::{BuildKit, Node};
 use swarm_agent_engine_api::{Builder, HostError};
 use swarm_agent_executor::{APPARMOR_PROFILE, ContainerId, Error};
-use swarm_core::{
-    allocator::local_networks::BRIDGE_NETWORK,
+use swarm_model::{
     labels::traffic::Rules,
-    model::ContainerSpec,
+    local_networks::BRIDGE_NETWORK,
     standalone::networking::{EndpointConfig, Networking},
+    types::ContainerSpec,
 };
 
 use super::LocalHost;

@@ -18,13 +18,14 @@ use swarm_api::{
     },
     system::events::Event,
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, ImportReply, ImportRequest, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
-    control::{Code, ControlError, Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
+    error::{Code, ControlError},
     id::{FileId, NetworkId, NodeId, ServiceId},
-    model::{
+    requests::{Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
+    types::{
         CertificateIssuer, ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node,
         NodeSpec, NodeTls, Role, Service, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
         Volume,
@@ -65,7 +66,7 @@ impl ControlPlane for Cluster {
             manager: token(Role::Manager).unwrap_or_default(),
         };
         // During a rotation SwarmKit shows the old root as trusted and the new one as the issuer.
-        let mut issuer = swarm_core::ca::issuer(&cluster.root_ca).clone();
+        let mut issuer = swarm_model::ca::issuer(&cluster.root_ca).clone();
         if issuer == CertificateIssuer::default() {
             // The cluster was made by a version that did not store the issuer.
             let unreadable = |error: TlsError| ControlError::new(Code::Unknown, error.to_string());

@@ -1,9 +1,9 @@
 //! Requests flows and traffic as release 0.2.0 does: as a log whose lines are JSON. Used when the
 //! node or the leader is of that release. `cluster::legacy_reports` is the other end.
 
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, Connection, Reply, ReplyItem},
-    control::ControlError,
+    error::ControlError,
     id::NodeId,
     logs::query::LogQuery,
 };

@@ -13,7 +13,7 @@ use swarm_api::{
         create::{ContainerCreate, ContainerCreated, ContainerUpdate},
     },
 };
-use swarm_core::standalone::networking::EndpointConfig;
+use swarm_model::standalone::networking::EndpointConfig;
 
 use super::{LocalHost, containers::container_id};
 use crate::{

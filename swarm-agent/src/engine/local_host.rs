@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use swarm_agent_core::datapath::Owner;
 use swarm_agent_executor as executor;
-use swarm_core::{
-    datapath::Owner,
-    dispatch::Assignment,
-    model::{Network, Task},
+use swarm_model::{
+    assignments::Assignment,
+    types::{Network, Task},
 };
 
 use crate::{

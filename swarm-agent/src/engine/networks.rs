@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use swarm_agent_core::datapath::Owner;
 use swarm_agent_engine_api::{HostError, Networks};
 use swarm_agent_net::Mac;
 use swarm_api::container::{Container, ContainerNetwork, ContainerState, TASK_ID_LABEL};
-use swarm_core::{
-    allocator::local_networks::NetworkRecord,
-    datapath::Owner,
-    model::{Network, NetworkSpec},
+use swarm_model::{
+    local_networks::NetworkRecord,
+    types::{Network, NetworkSpec},
 };
 
 use super::LocalHost;

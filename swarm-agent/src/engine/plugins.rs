@@ -12,7 +12,7 @@ use swarm_api::{
     HttpError,
     plugin::{Plugin, PluginPrivilege},
 };
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 

@@ -15,10 +15,10 @@ use swarm_api::{
     swarm::address::InterfaceAddress,
     system::facts::{Membership, MembershipState},
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::NetworkTestReport,
     autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
-    control::{Code, ControlError},
+    error::{Code, ControlError},
     feature_level,
     id::{NodeId, TaskId},
 };
@@ -26,8 +26,7 @@ use swarm_proto::client::{AgentsClient, Phase};
 use tokio::sync::mpsc;
 
 use super::{LocalHost, task_exec};
-use crate::cluster::manager_process::failure;
-use crate::cluster::membership::failed;
+use crate::cluster::{manager_process::failure, membership::failed};
 
 #[async_trait]
 impl Swarm for LocalHost {

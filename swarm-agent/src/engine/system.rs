@@ -72,7 +72,7 @@ fn add_runtime(facts: &mut HostFacts, runtime: executor::Runtime) {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::time::Timestamp;
+    use swarm_model::time::Timestamp;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 use swarm_agent_engine_api::{ExecSession, HostError};
 use swarm_api::{container::exec::ExecCreate, logs::LogSource};
-use swarm_core::{
+use swarm_model::{
     agent_call::{
         AgentRequest, CallFailure, CallInput, ExecRequest, ReplyItem, STDIN_CHUNK_BYTES,
         STDIN_WINDOW,

@@ -7,7 +7,7 @@ use swarm_api::{
     HttpError,
     volume::{NodeVolume, VolumeCreate},
 };
-use swarm_core::model::VolumeDriver;
+use swarm_model::types::VolumeDriver;
 
 use super::LocalHost;
 use crate::cluster::membership::failed;

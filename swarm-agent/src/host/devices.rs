@@ -4,7 +4,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use swarm_agent_executor::missing_devices;
-use swarm_core::{devices::exclusive, model::NodeDescription};
+use swarm_model::{devices::exclusive, types::NodeDescription};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tracing::{info, warn};
 

@@ -8,15 +8,14 @@ use sha2::{Digest, Sha256};
 use swarm_agent_datapath::{IngressHook, xdp_nics};
 use swarm_agent_net::sandbox::is_overlay_interface;
 use swarm_api::system::facts;
-use swarm_core::model::Announcements;
-use swarm_core::{
+use swarm_model::{
     feature_level,
     labels::table::{INGRESS_HOOK, NODE_ALLOW_LIST},
-    model::{
-        DeviceOffer, Drivers, GenericResource, Labels, NodeDescription, NodeTls, Platform,
-        Resources,
-    },
     time::Timestamp,
+    types::{
+        Announcements, DeviceOffer, Drivers, GenericResource, Labels, NodeDescription, NodeTls,
+        Platform, Resources,
+    },
 };
 
 use crate::config::Options;

@@ -2,7 +2,7 @@
 
 use std::{process::Stdio, time::Duration};
 
-use swarm_core::host_firewall::{CHAINS, DOCKER, Rules};
+use swarm_agent_core::host_firewall::{CHAINS, DOCKER, Rules};
 use tokio::{
     process::Command,
     sync::watch,

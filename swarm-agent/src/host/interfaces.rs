@@ -6,6 +6,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
 };
 
+use swarm_agent_core::datapath::{HostNetwork, Nic};
 use swarm_agent_net::{
     NetError, Netlink,
     netlink::{
@@ -15,10 +16,7 @@ use swarm_agent_net::{
     sandbox::is_overlay_interface,
     vxlan::WIREGUARD_PREFIX,
 };
-use swarm_core::{
-    datapath::{HostNetwork, Nic},
-    model::MIN_UNDERLAY_MTU,
-};
+use swarm_model::types::MIN_UNDERLAY_MTU;
 
 use super::route::{default_source, source_towards};
 

@@ -4,15 +4,13 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use swarm_abi::notifications;
+use swarm_agent_core::worker::HostPortReporter;
 use swarm_agent_net::{
     NetError,
     netlink::sock_diag::{ListeningPorts, Sockets},
     sysctl,
 };
-use swarm_core::{
-    model::{HeldPort, Protocol},
-    worker::HostPortReporter,
-};
+use swarm_model::types::{HeldPort, Protocol};
 use swarm_proto::now;
 use tokio::{sync::watch, time::sleep};
 use tracing::{info, warn};

@@ -4,13 +4,13 @@
 use std::net::IpAddr;
 
 use swarm_abi::maps::{IPSEC_BYPASS, IPSEC_OUT, IpsecPolicy};
+use swarm_agent_core::datapath::{HostNetwork, HostRules, RoutingRule, RuleInput};
 use swarm_agent_net::{
     NetError, Netlink,
     netlink::{link::Link, rules::Rule, xfrm},
     sandbox::is_overlay_interface,
     sysctl,
 };
-use swarm_core::datapath::{HostNetwork, HostRules, RoutingRule, RuleInput};
 
 use super::interfaces::{self, is_nat_bridge};
 

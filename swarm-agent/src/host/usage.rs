@@ -2,7 +2,7 @@
 
 use std::{fs, io};
 
-use swarm_core::agent_call::HostUsage;
+use swarm_model::agent_call::HostUsage;
 
 const NANO_CPUS: u64 = 1_000_000_000;
 

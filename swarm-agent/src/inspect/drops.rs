@@ -10,7 +10,7 @@ use swarm_abi::{
     maps::DropCount,
     verdict::{DropReason, Program},
 };
-use swarm_core::agent_call::DropReport;
+use swarm_model::agent_call::DropReport;
 
 use super::{Inspector, names::Names, protocol};
 

@@ -1,14 +1,14 @@
 //! The connections in the conntrack tables, with the names of their services and tasks.
 
 use std::collections::BTreeMap;
-use swarm_abi::maps::FlowKey;
 
+use swarm_abi::maps::FlowKey;
 use swarm_agent_datapath::{
     DataPathError,
     inspect::connections::{self, Address, Kind, State},
     maps::tables::Published,
 };
-use swarm_core::agent_call::{Connection, ConnectionState};
+use swarm_model::agent_call::{Connection, ConnectionState};
 
 use super::{Inspector, names::ServiceOn};
 

@@ -14,10 +14,10 @@ use swarm_agent_datapath::{
     DataPathError, Observer,
     maps::tables::{Published, Services},
 };
-use swarm_core::{
-    dispatch::{Assignment, Assignments, EndpointInfo, ServiceInfo},
+use swarm_model::{
+    assignments::{Assignment, Assignments, EndpointInfo, ServiceInfo},
     id::NetworkId,
-    model::{NetworkAllocation, is_placeholder},
+    types::{NetworkAllocation, is_placeholder},
 };
 
 use super::containers::ContainerName;
@@ -271,9 +271,9 @@ fn port(key: PublishedKey) -> String {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{
-        dispatch::AssignmentKey,
-        model::{Attachment, Network, NetworkAllocation},
+    use swarm_model::{
+        assignments::AssignmentKey,
+        types::{Attachment, Network, NetworkAllocation},
     };
 
     use super::*;

@@ -3,10 +3,9 @@
 use std::net::IpAddr;
 
 use swarm_abi::{Addr, maps::FlowKey};
+use swarm_agent_core::datapath::Policies;
 use swarm_agent_datapath::{DataPathError, Observer};
-use swarm_core::{
-    agent_call::PolicyTraffic, datapath::Policies, dispatch::Assignment, labels::policy::Party,
-};
+use swarm_model::{agent_call::PolicyTraffic, assignments::Assignment, labels::policy::Party};
 
 use super::names::Names;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use swarm_abi::maps::ServiceStats;
 use swarm_agent_datapath::{DataPathError, inspect::connections::State};
-use swarm_core::agent_call::ServiceTraffic;
+use swarm_model::agent_call::ServiceTraffic;
 
 use super::{Inspector, names::ServiceOn};
 

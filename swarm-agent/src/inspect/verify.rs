@@ -1,7 +1,7 @@
 //! Has the running data plane compare its maps with the plan, and converts its report.
 
 use swarm_agent_datapath::{Difference, DifferenceKind};
-use swarm_core::agent_call::{MapDifference, Verification};
+use swarm_model::agent_call::{MapDifference, Verification};
 
 use crate::network::datapath::{DataPlane, DataPlaneError};
 

@@ -11,12 +11,12 @@ use std::{
     time::Duration,
 };
 
+use swarm_agent_core::datapath::{EndpointSpec, InterfaceSpec, Owner};
 use swarm_agent_datapath::AnnouncementRing;
 use swarm_agent_net::{AppliedSandbox, NetError, Netlink, NetlinkMonitor, Sandboxes, multicast};
-use swarm_core::{
-    datapath::{EndpointSpec, InterfaceSpec, Owner},
+use swarm_model::{
     id::NetworkId,
-    model::{Announcements, FloatingAddress, GroupMembership},
+    types::{Announcements, FloatingAddress, GroupMembership},
 };
 use tokio::{
     io::{Interest, unix::AsyncFd},

@@ -3,10 +3,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use swarm_core::{
+use swarm_model::{
     bans::{self, BanPlan},
-    control::{Code, ControlError},
-    model::{BanChange, BanOutcome, BanShard},
+    error::{Code, ControlError},
+    types::{BanChange, BanOutcome, BanShard},
 };
 use tracing::error;
 

@@ -7,6 +7,9 @@ use std::{
     time::Duration,
 };
 
+use swarm_agent_core::datapath::{
+    EndpointSpec, Grant, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu,
+};
 use swarm_agent_net::{
     AppliedSandbox, Attachment, Mac, NetError, NetnsDir, TaskSandbox,
     dns::{Resolver, Servers, SharedNames},
@@ -14,12 +17,7 @@ use swarm_agent_net::{
     netns::Netns,
     sysctl,
 };
-use swarm_core::{
-    datapath::{
-        EndpointSpec, Grant, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu,
-    },
-    sub_interface::Parent,
-};
+use swarm_model::sub_interface::Parent;
 use tracing::{debug, warn};
 
 use super::{Network, NetworkError, datapath::Attached, lock, parents, plugins::Begun};

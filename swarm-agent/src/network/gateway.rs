@@ -8,16 +8,15 @@ use std::{
 };
 
 use ipnet::IpNet;
+use swarm_agent_core::datapath::{
+    LocalInterface, Owner, link_local, standalone::gateway_interfaces,
+};
 use swarm_agent_net::{
     NetError, Netlink,
     host_pair::{self, GATEWAY_DATAPATH_NAME, GATEWAY_NAME, HostPairIndexes},
     sysctl,
 };
-use swarm_core::{
-    allocator::LocalNetwork,
-    datapath::{LocalInterface, Owner, link_local, standalone::gateway_interfaces},
-    model::Subnet,
-};
+use swarm_model::{local_networks::LocalNetwork, types::Subnet};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;

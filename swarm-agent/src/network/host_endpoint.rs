@@ -7,15 +7,13 @@ use std::{
     time::Duration,
 };
 
+use swarm_agent_core::datapath::{LocalInterface, Owner, host_interface, link_local};
 use swarm_agent_net::{
     Netlink, NetlinkMonitor,
     host_pair::{self, HostPair, HostPairIndexes},
     sysctl,
 };
-use swarm_core::{
-    datapath::{LocalInterface, Owner, host_interface, link_local},
-    model::MIN_IPV6_MTU,
-};
+use swarm_model::types::MIN_IPV6_MTU;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},

@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use swarm_abi::{Addr, config::Config};
+use swarm_agent_core::datapath::{HostNetwork, LocalFacts, container_mtu};
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig};
 use swarm_agent_net::{NetError, host_pair, netlink::addr::Underlay, netns::current_cookie, vxlan};
-use swarm_core::{
-    datapath::{HostNetwork, LocalFacts, container_mtu},
-    dispatch::Assignments,
-};
+use swarm_model::assignments::Assignments;
 use tokio::task::JoinSet;
 use tracing::warn;
 

@@ -41,15 +41,15 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock, atomic::AtomicBool},
 };
 
+use swarm_agent_core::datapath::Owner;
 use swarm_agent_net::{NetError, Netlink, Sandboxes};
 use swarm_agent_plugin::Plugins;
-use swarm_core::{
-    allocator::{LocalAllocator, LocalNetwork, local_networks::ConfigPools},
-    datapath::Owner,
-    dispatch::Assignments,
-    model::Announcements,
-};
 pub(crate) use swarm_executor_base::sys::mutex::lock;
+use swarm_model::{
+    assignments::Assignments,
+    local_networks::{ConfigPools, LocalAllocator, LocalNetwork},
+    types::Announcements,
+};
 use tokio::sync::watch;
 
 use self::{

@@ -8,15 +8,15 @@ use std::{
     path::Path,
 };
 
+use swarm_agent_core::datapath::{NameChanges, TaskNames};
 use swarm_agent_executor::ContainerId;
 use swarm_agent_net::dns::{
     NameTable, NetworkNames, SharedNames,
     etc_files::{self, ResolvConf},
 };
-use swarm_core::{
-    allocator::LocalNetwork,
-    datapath::{NameChanges, TaskNames},
-    model::{ContainerSpec, HOST_GATEWAY},
+use swarm_model::{
+    local_networks::LocalNetwork,
+    types::{ContainerSpec, HOST_GATEWAY},
 };
 
 /// What the host's own processes go by.

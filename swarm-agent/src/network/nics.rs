@@ -4,9 +4,9 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use swarm_agent_core::datapath::HostNetwork;
 use swarm_agent_datapath::enable_fib_lookup;
 use swarm_agent_net::{Netlink, NetlinkMonitor};
-use swarm_core::datapath::HostNetwork;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 

@@ -3,8 +3,9 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
+use swarm_agent_core::datapath::Owner;
 use swarm_agent_net::netlink::addr::Underlay;
-use swarm_core::{datapath::Owner, dispatch::Assignments};
+use swarm_model::assignments::Assignments;
 
 use super::{Network, NetworkError, datapath::DataPlaneError, load::Loaded, lock};
 use crate::state::NodeState;

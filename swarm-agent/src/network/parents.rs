@@ -1,14 +1,12 @@
 //! The parent interfaces of macvlan and ipvlan networks. One that has to be created is lost at a
 //! reboot, so every container makes sure of it.
 
+use swarm_agent_core::datapath::EndpointSpec;
 use swarm_agent_net::{
     NetError,
     netlink::sub_interface::{self as net, IpVlanFlags, IpVlanMode, MacVlanMode, SubInterface},
 };
-use swarm_core::{
-    datapath::EndpointSpec,
-    sub_interface::{self, IpvlanFlag, IpvlanMode, MacvlanMode, Mode, Parent},
-};
+use swarm_model::sub_interface::{self, IpvlanFlag, IpvlanMode, MacvlanMode, Mode, Parent};
 
 use super::{Network, NetworkError, lock};
 

@@ -9,11 +9,9 @@ use std::{
     task::{Context, Poll},
 };
 
+use swarm_agent_core::network_test::{Datagram, Fixture, PREFIX_LEN, Role};
 use swarm_agent_net::probe_namespace::{ProbeInterface, ProbeNamespace};
-use swarm_core::{
-    agent_call::ProbeRequest,
-    network_test::{Datagram, Fixture, PREFIX_LEN, PROBE_PORT, Role},
-};
+use swarm_model::agent_call::{PROBE_PORT, ProbeRequest};
 use tokio::{io::ReadBuf, net::UdpSocket};
 use tracing::{debug, warn};
 

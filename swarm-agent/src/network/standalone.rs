@@ -5,14 +5,14 @@
 //!   adopt, for each running container ─► the node starts, if there is one ─► resume
 //! ```
 
-use ipnet::IpNet;
 use std::sync::{Arc, atomic::Ordering};
 
+use ipnet::IpNet;
 use swarm_agent_net::{NetError, Sandboxes};
-use swarm_core::{
-    allocator::{LocalNetwork, local_networks::HostSubnets},
-    dispatch::Assignment,
+use swarm_model::{
+    assignments::Assignment,
     id::TaskId,
+    local_networks::{HostSubnets, LocalNetwork},
 };
 use tracing::{error, warn};
 

@@ -12,12 +12,12 @@ use std::{
 };
 
 use nix::mount::{MntFlags, umount2};
+use swarm_agent_core::datapath::{EndpointSpec, InterfaceSpec, NetworkMode};
 use swarm_agent_net::{
     NetnsDir,
     dns::{NameTable, SharedNames},
     netns::Netns,
 };
-use swarm_core::datapath::{EndpointSpec, InterfaceSpec, NetworkMode};
 use tokio::task::JoinSet;
 
 use super::*;

@@ -3,7 +3,7 @@
 use swarm_agent_executor::{Container, Status};
 use swarm_agent_plugin::Kind;
 use swarm_api::HttpError;
-use swarm_core::{logs::driver, model::is_plugin_named};
+use swarm_model::{logs::driver, types::is_plugin_named};
 
 use super::{ManagedPlugins, conflict, failed, store::Stored};
 

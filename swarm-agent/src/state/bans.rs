@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fs};
 
-use swarm_core::{bans::SHARDS, model::BanShard};
+use swarm_model::{bans::SHARDS, types::BanShard};
 
 use super::{StateDir, StateError, make_dir, remove, write_json};
 
@@ -61,7 +61,7 @@ impl StateDir {
 mod tests {
     use std::{io, path::Path};
 
-    use swarm_core::{model::Ban, time::Timestamp};
+    use swarm_model::{time::Timestamp, types::Ban};
     use swarm_samples::{copy_release, releases_and_present};
 
     use super::*;

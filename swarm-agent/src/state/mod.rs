@@ -17,11 +17,11 @@ use std::{
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 pub(crate) use swarm_agent_session::KnownManager;
-use swarm_core::{
-    dispatch::{Assignment, AssignmentKey, Assignments},
+use swarm_disk::Survives;
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Assignments},
     id::NodeId,
 };
-use swarm_disk::Survives;
 
 pub(crate) use self::bans::{BanList, BanScope};
 pub(crate) use self::tasks::{LocalTask, LocalTasks};

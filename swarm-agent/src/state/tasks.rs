@@ -4,10 +4,10 @@
 use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
-use swarm_core::{
-    allocator::local_networks::PoolLease,
+use swarm_model::{
     id::TaskId,
-    model::{TaskState, TaskStatus},
+    local_networks::PoolLease,
+    types::{TaskState, TaskStatus},
 };
 
 /// A task as this node knows it.

@@ -1,9 +1,9 @@
 //! The agent's files: those of every release, and damaged ones.
 
 use serde_json::Value;
-use swarm_core::{
-    dispatch::{FileInfo, key_of},
-    model::Task,
+use swarm_model::{
+    assignments::{FileInfo, key_of},
+    types::Task,
 };
 use swarm_samples::{demands, lost, releases, samples};
 

@@ -3,16 +3,18 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use swarm_agent_executor::ContainerId;
-use swarm_agent_net::dns::SharedNames;
-use swarm_core::{
+use swarm_agent_core::{
     datapath::Owner,
-    dispatch::{Assignment, AssignmentKey},
-    id::NetworkId,
-    model::{Network, Task, TaskState},
     worker::{adopt, needs_local_address},
 };
+use swarm_agent_executor::ContainerId;
+use swarm_agent_net::dns::SharedNames;
 use swarm_executor_base::sys::random::random;
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey},
+    id::NetworkId,
+    types::{Network, Task, TaskState},
+};
 use swarm_proto::client::AgentEvent;
 use tokio::sync::watch;
 

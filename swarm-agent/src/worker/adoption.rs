@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use swarm_agent_executor::{Container, Status};
-use swarm_core::{
+use swarm_agent_core::{
     datapath::Owner,
-    dispatch::{self, AssignmentKey},
-    id::TaskId,
-    model::{Task, TaskState},
     worker::{ContainerState, adopt},
+};
+use swarm_agent_executor::{Container, Status};
+use swarm_model::{
+    assignments::{self, AssignmentKey},
+    id::TaskId,
+    types::{Task, TaskState},
 };
 use tracing::{error, info};
 
@@ -24,7 +26,7 @@ impl Worker {
     /// Returns whether the kernel's maps are programmed.
     pub(super) async fn adopt_tasks(&mut self) -> bool {
         Volumes::follow(&self.host, &self.assignments, true);
-        let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
+        let tasks: Vec<Task> = assignments::tasks(&self.assignments).cloned().collect();
         let runners: Vec<Runner> = tasks
             .into_iter()
             .filter_map(|task| self.runner(task))

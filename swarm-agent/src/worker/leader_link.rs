@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use swarm_core::control::{Code, ControlError};
+use swarm_model::error::{Code, ControlError};
 use swarm_proto::{
     client::AgentsClient,
     tls::{self, Identity},

@@ -21,35 +21,36 @@ mod volumes;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-pub(crate) use adoption::restore_leases;
-pub(crate) use leader_link::LeaderLink;
-use persist::Persister;
-use shutdown::Shutdown;
+use swarm_agent_core::{
+    datapath::Owner,
+    notifications::{Notification, PeerNotifications},
+};
 use swarm_agent_executor::{Container, Executor, KeyedLock};
 use swarm_agent_net::dns::SharedNames;
 pub(crate) use swarm_agent_session::WorkerCommand as Command;
-use swarm_core::{
-    datapath::Owner,
-    dispatch::{
-        self, Assignment, AssignmentKey, Assignments, Delta, Notification, PeerNotifications,
-    },
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Assignments, Delta},
     id::TaskId,
-    model::{NodeDescription, Task, TaskState},
+    types::{NodeDescription, Task, TaskState},
 };
 use swarm_proto::client::AgentEvent;
-pub(crate) use sweep::{remove_containers, stop_containers};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, MissedTickBehavior, interval},
 };
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
-pub(crate) use volumes::Volumes;
 
 use crate::{
     network::Network,
     state::{LocalTask, LocalTasks, StateDir, StateError},
 };
+pub(crate) use adoption::restore_leases;
+pub(crate) use leader_link::LeaderLink;
+use persist::Persister;
+use shutdown::Shutdown;
+pub(crate) use sweep::{remove_containers, stop_containers};
+pub(crate) use volumes::Volumes;
 
 /// Time between two sweeps for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);
@@ -284,7 +285,7 @@ impl Worker {
                 bans.clear();
             }
             bans.extend(delta.take_bans());
-            dispatch::apply(&mut self.assignments, delta);
+            swarm_model::assignments::apply(&mut self.assignments, delta);
         }
         self.host.network.bans().assign(bans, snapshot).await;
         self.persister.assignments_changed();
@@ -389,7 +390,9 @@ impl Worker {
                 false
             }
         };
-        let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
+        let tasks: Vec<Task> = swarm_model::assignments::tasks(&self.assignments)
+            .cloned()
+            .collect();
         for task in tasks {
             self.set_desired_state(task);
         }
@@ -411,7 +414,7 @@ impl Worker {
         self.own_notification
             .send_replace(Notification::of(&self.assignments, own.clone()));
         let ended = own.chain(self.peer_notifications.ended());
-        dispatch::withdraw(&self.assignments, ended)
+        swarm_agent_core::notifications::withdraw(&self.assignments, ended)
     }
 
     /// Passes the desired state on to the task's runner. A task without a runner gets one.

@@ -5,14 +5,16 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
+use swarm_agent_core::{
+    datapath::{self, NameChanges},
+    worker::{has_resolver, uses_host_network},
+};
 use swarm_agent_executor::ContainerId;
 use swarm_agent_net::dns::{NameTable, Servers};
-use swarm_core::{
-    datapath::{self, NameChanges},
-    dispatch::{Assignment, AssignmentKey, Assignments},
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Assignments},
     id::NetworkId,
-    model::{Network, Task, addresses},
-    worker::{has_resolver, uses_host_network},
+    types::{Network, Task, addresses},
 };
 
 use super::Worker;
@@ -93,7 +95,7 @@ impl Worker {
 #[cfg(test)]
 mod tests {
     use swarm_agent_net::dns::etc_files::ResolvConf;
-    use swarm_core::model::{Attachment, NodeNetwork};
+    use swarm_model::types::{Attachment, NodeNetwork};
 
     use super::*;
 

@@ -10,11 +10,9 @@ use std::{
 
 use futures::future::OptionFuture;
 use swarm_abi::notifications::PORT;
+use swarm_agent_core::notifications::Notification;
 use swarm_agent_net::host_pair;
-use swarm_core::{
-    dispatch::Notification,
-    id::{ID_LEN, TaskId},
-};
+use swarm_model::id::{ID_LEN, TaskId};
 use tokio::{
     net::UdpSocket,
     sync::{mpsc, watch},

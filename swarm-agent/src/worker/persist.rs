@@ -2,7 +2,7 @@
 //! seconds. What changes during a write is written together by the next one, so a hundred starting
 //! tasks cost a few syncs.
 
-use swarm_core::dispatch::Assignments;
+use swarm_model::assignments::Assignments;
 use tokio::task::JoinHandle;
 use tracing::error;
 

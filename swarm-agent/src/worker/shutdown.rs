@@ -2,11 +2,11 @@
 
 use std::{future::pending, time::Duration};
 
-use swarm_core::{
-    dispatch::{Assignment, AssignmentKey},
+use swarm_agent_core::worker::{ShutdownStep, shutdown_step};
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey},
     id::TaskId,
-    model::TaskState,
-    worker::{ShutdownStep, shutdown_step},
+    types::TaskState,
 };
 use tokio::{
     sync::oneshot,

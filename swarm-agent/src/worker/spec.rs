@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use swarm_agent_core::worker::uses_host_network;
 use swarm_agent_executor::{ContainerFile, ContainerSetup, PullRequest};
-use swarm_core::{
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Assignments, FileInfo},
     devices::HostAccess,
-    dispatch::{Assignment, AssignmentKey, Assignments, FileInfo},
     id::FileId,
-    model::{self, NodeDescription, Task},
     spec_templates::Context,
-    worker::uses_host_network,
+    types::{self, NodeDescription, Task},
 };
 
 use super::registry_auth::credentials;
@@ -31,7 +31,7 @@ pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> C
     spec.hostname = names.hostname;
     spec.labels.extend(labels(task));
     spec.env
-        .extend(model::resource_variables(&task.generic_resources));
+        .extend(types::resource_variables(&task.generic_resources));
     // The prepared namespace has them already.
     let of_netns = spec
         .sysctls
@@ -131,7 +131,7 @@ fn labels(task: &Task) -> [(String, String); 6] {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{dispatch::key_of, id::ID_LEN, model::FileReference};
+    use swarm_model::{assignments::key_of, id::ID_LEN, types::FileReference};
 
     use super::*;
 
@@ -143,7 +143,7 @@ mod tests {
     fn a_container_learns_which_resources_are_its_own() {
         let mut task = task();
         task.generic_resources =
-            model::GenericResource::parse_all(&["gpu=a", "gpu=b", "ssd=2"]).unwrap();
+            types::GenericResource::parse_all(&["gpu=a", "gpu=b", "ssd=2"]).unwrap();
         let setup = container_spec(&task, PathBuf::new(), NameFiles::default());
         let expected = ["DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=2"];
         assert_eq!(setup.spec.env, expected);
@@ -188,19 +188,19 @@ mod tests {
     fn task() -> Task {
         Task {
             id: id("t"),
-            meta: model::Meta::default(),
-            spec: model::TaskSpec::default(),
+            meta: types::Meta::default(),
+            spec: types::TaskSpec::default(),
             spec_version: 1,
             service: id("s"),
-            service_annotations: model::Annotations::default(),
+            service_annotations: types::Annotations::default(),
             slot: 1,
             node: id("n"),
-            status: model::TaskStatus::default(),
-            desired_state: model::TaskState::Running,
+            status: types::TaskStatus::default(),
+            desired_state: types::TaskState::Running,
             attachments: Vec::new(),
             endpoint: None,
             draining: false,
-            start_after: swarm_core::time::Timestamp::default(),
+            start_after: swarm_model::time::Timestamp::default(),
             started: None,
             early_ends: 0,
             serves: false,

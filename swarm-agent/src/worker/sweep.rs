@@ -5,8 +5,8 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
+use swarm_agent_core::worker::{Stray as Action, stray};
 use swarm_agent_executor::{Container, ContainerId, Error as ExecutorError, Executor, Status};
-use swarm_core::worker::{Stray as Action, stray};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use swarm_agent_executor::ImageStore;
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest, Status};
-use swarm_core::{
-    model::{Endpoint, GenericResource, Healthcheck, PortConfig, TaskStatus},
-    worker::HealthStatus,
-};
 use swarm_fake_executor::{Availability, Behaviour, FailingExecutor, FakeExecutor, Reaction};
+use swarm_model::{
+    health_check::HealthStatus,
+    types::{Endpoint, GenericResource, Healthcheck, PortConfig, TaskStatus},
+};
 use tokio::time::timeout;
 
 use super::*;
@@ -72,7 +72,7 @@ impl Bench {
             leader: LeaderLink::default(),
             resolv_conf: self.dir.path().join("resolv.conf"),
             volumes: Volumes::new(
-                swarm_core::id::NodeId::default(),
+                swarm_model::id::NodeId::default(),
                 swarm_agent_executor::VolumeDisk::new(self.dir.path()),
             ),
         })
@@ -118,8 +118,8 @@ impl Session {
     /// Sends the whole set of assignments.
     fn assign(&self, index: u64, tasks: &[Task]) {
         let assignments = tasks.iter().cloned().map(Assignment::Task);
-        let assignments = assignments.map(|item| (dispatch::key_of(&item), item));
-        let snapshot = dispatch::snapshot(&assignments.collect(), index);
+        let assignments = assignments.map(|item| (assignments::key_of(&item), item));
+        let snapshot = assignments::snapshot(&assignments.collect(), index);
         self.worker.send(Command::Assignments(snapshot)).unwrap();
     }
 
@@ -158,7 +158,7 @@ async fn until(mut reached: impl AsyncFnMut() -> bool) {
 async fn a_node_that_has_not_opted_in_rejects_a_privileged_task() {
     let bench = Bench::new();
     let mut task = task(TASK, TaskState::Running);
-    task.spec.container.labels = [(swarm_core::devices::PRIVILEGED.into(), "true".into())].into();
+    task.spec.container.labels = [(swarm_model::devices::PRIVILEGED.into(), "true".into())].into();
     let mut session = bench.start().await;
     session.assign(1, &[task]);
     let status = session.status(|it| it.state >= TaskState::Running).await;
@@ -349,7 +349,7 @@ async fn a_task_is_on_the_disk_before_it_runs() {
         };
         timeout(AT_MOST, reported).await.unwrap();
         let kept = bench.state().assignments().unwrap().unwrap();
-        let kept: Vec<&str> = dispatch::tasks(&kept)
+        let kept: Vec<&str> = assignments::tasks(&kept)
             .map(|task| task.id.as_str())
             .collect();
         assert_eq!(kept, [id]);

@@ -1,5 +1,5 @@
 //! The files by which a node takes part in the homes and moves of volumes. What to do with them is
-//! decided by [`swarm_core::volumes::node_step`].
+//! decided by [`swarm_agent_core::volumes::node_step`].
 //!
 //! ```text
 //! NAME/home.json            the stamp: which data this is, and its seal
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
+use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
 use swarm_disk::Survives;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;

@@ -11,11 +11,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use swarm_core::model::VolumeDriver;
 use swarm_executor_base::sys::blocking::sync_tree;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::{dir_tree, mount_table};
 use swarm_executor_base::{Error, Timestamp};
+use swarm_model::types::VolumeDriver;
 
 use self::record::Record;
 

@@ -6,7 +6,7 @@
 use std::io;
 
 use swarm_api::logs::BadStream;
-use swarm_core::template::TemplateError;
+use swarm_go::template::TemplateError;
 
 /// The outcome of a command.
 pub(crate) type Outcome = Result<(), CliError>;

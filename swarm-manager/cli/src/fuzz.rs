@@ -2,7 +2,7 @@
 //! input, beside that it ends without a panic.
 
 use jiff::{Timestamp, tz::TimeZone};
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use crate::{
     client::Address,
@@ -77,7 +77,7 @@ pub fn flag_values(bytes: &[u8]) {
     ));
     drop(swarm_api::dockerignore::Ignore::parse(text));
     drop(Address::parse(text));
-    drop(swarm_core::byte_size::parse(text));
+    drop(swarm_go::byte_size::parse(text));
     drop(since::parse(text, Timestamp::UNIX_EPOCH, &TimeZone::UTC));
     let row = serde_json::json!({"Name": "wé b", "Ports": [80, 443], "Labels": {"a": "b"}});
     drop(Template::parse(text).and_then(|format| format.execute(&row, Mode::Strict)));

@@ -3,7 +3,7 @@
 //! depose the leader with a vote request, or append entries. Messages from a node that is known to
 //! be removed are always rejected.
 
-use swarm_core::id::NodeId;
+use swarm_model::id::NodeId;
 
 use crate::types::{Membership, RaftId};
 

@@ -2,7 +2,7 @@
 //! policy cannot change after the start, but the settings can.
 
 use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
-use swarm_core::log_compaction::{Compaction, LogExtent, compaction};
+use swarm_manager_core::log_compaction::{Compaction, LogExtent, compaction};
 
 use crate::{node::RaftNode, platform::Platform, timing::METRICS_PAUSE};
 

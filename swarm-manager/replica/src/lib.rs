@@ -5,7 +5,7 @@
 //! ```text
 //!   calls ─► write ─► node ─► openraft ─► log ─► LogDisk
 //!              ▲       ▲         └─► state_machine ─► Snapshots
-//!            drive ────┘ the leader's loop; decides with swarm_core::leader
+//!            drive ────┘ the leader's loop; decides with swarm_manager_core::leader
 //! ```
 //!
 //! Time, sleeps and random numbers come from the [`Platform`]. Where code waits for several things

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use openraft::storage::RaftStateMachine;
-use swarm_core::{
-    id::Random, leader::RETENTION, orchestrator::REBALANCE_AFTER, store::Capacity, time::Timestamp,
-};
+use swarm_manager_core::{leader::RETENTION, orchestrator::REBALANCE_AFTER};
+use swarm_model::{id::Random, store::Capacity, time::Timestamp};
 
 use crate::types::{Snapshot, Types};
 

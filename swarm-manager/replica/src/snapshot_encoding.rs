@@ -4,7 +4,7 @@
 use std::io::{self, Read, Write};
 
 use serde::{Deserialize, Serialize};
-use swarm_core::{
+use swarm_model::{
     feature_level::{self, TooNew},
     store::{Object, Store},
 };

@@ -1,4 +1,4 @@
-//! The state machine: `swarm_core::store::Store` in memory. At a start, the entries after the last
+//! The state machine: `swarm_model::store::Store` in memory. At a start, the entries after the last
 //! snapshot are replayed from the log. Readers share the store, and can wait for a change of the
 //! applied index.
 
@@ -9,12 +9,12 @@ use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
 };
-use swarm_core::{
+use swarm_model::{
     author,
-    ca::RemovedNodes,
-    control::ControlError,
+    error::ControlError,
     feature_level,
     store::{Change, ObjectId, Store, Transaction, size_of},
+    types::RemovedNodes,
 };
 
 use crate::{

@@ -5,13 +5,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard},
 };
 
-use swarm_core::{
-    ca::RemovedNodes,
+use swarm_manager_core::log_compaction::LogSizes;
+use swarm_model::{
     id::NodeId,
-    log_compaction::LogSizes,
-    model::FeatureLevel,
     store::{Event, Store},
     time::Timestamp,
+    types::{FeatureLevel, RemovedNodes},
 };
 use tokio::sync::{broadcast, watch};
 

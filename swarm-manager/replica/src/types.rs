@@ -3,9 +3,12 @@
 
 use std::{fmt, io, sync::Arc};
 
-use openraft::{EntryPayload, RaftTypeConfig, impls, impls::leader_id_adv};
+use openraft::{
+    EntryPayload, RaftTypeConfig,
+    impls::{self, leader_id_adv},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use swarm_core::{control::ControlError, store::Transaction};
+use swarm_model::{error::ControlError, store::Transaction};
 
 /// Number of a Raft member. It is never reused for another member.
 pub type RaftId = u64;

@@ -15,8 +15,8 @@ use std::io::{self, BufRead, Read, Write};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use swarm_core::{
-    autolock::SecretKey, feature_level, model::FeatureLevel, store::Store, time::Timestamp,
+use swarm_model::{
+    autolock::SecretKey, feature_level, store::Store, time::Timestamp, types::FeatureLevel,
 };
 
 use crate::raft::storage::snapshot::{read_store, write_store};

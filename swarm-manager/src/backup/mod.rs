@@ -6,9 +6,9 @@ pub(crate) mod file;
 mod tests;
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
-use swarm_core::{
+use swarm_model::{
     autolock::SecretKey,
-    control::{Code, ControlError},
+    error::{Code, ControlError},
     store::Store,
 };
 use tokio::sync::mpsc;

@@ -1,11 +1,11 @@
 use std::{fs, path::Path};
 
-use swarm_core::{
+use swarm_model::{
     autolock::SecretKey,
     feature_level,
-    model::{Annotations, FeatureLevel, FileSpec, StoredFile},
     store::{Object, Store},
     time::Timestamp,
+    types::{Annotations, FeatureLevel, FileSpec, StoredFile},
 };
 use swarm_samples::releases;
 

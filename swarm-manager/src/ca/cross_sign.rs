@@ -5,9 +5,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer,
     KeyIdMethod, KeyPair, KeyUsagePurpose,
 };
-use swarm_core::{
+use swarm_model::{
     ca::SigningRoot,
-    model::{RootCa, RootRotation},
+    types::{RootCa, RootRotation},
 };
 use swarm_proto::tls::{self, TlsError};
 use time::OffsetDateTime;

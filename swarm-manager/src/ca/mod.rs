@@ -1,5 +1,5 @@
 //! Keys and signatures of the certificate authority. `daemon/api/ca.rs` decides with
-//! `swarm_core::ca` who gets a certificate.
+//! `swarm_model::ca` who gets a certificate.
 
 mod cross_sign;
 mod node_certificate;

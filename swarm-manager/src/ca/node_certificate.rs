@@ -7,10 +7,10 @@ use rcgen::{
     Certificate, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SerialNumber,
 };
-use swarm_core::{
-    ca::signer,
+use swarm_manager_core::ca::signer;
+use swarm_model::{
     id::{ClusterId, NodeId},
-    model::{Role, RootCa},
+    types::{Role, RootCa},
 };
 use swarm_proto::tls::{MANAGER_NAME, WORKER_NAME};
 use time::OffsetDateTime;
@@ -106,7 +106,7 @@ pub(super) fn serial() -> Result<SerialNumber, SignError> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::id::Random as _;
+    use swarm_model::id::Random as _;
     use swarm_proto::tls::{Credentials, Identity, new_csr};
 
     use super::{super::new_root, *};
@@ -121,7 +121,7 @@ mod tests {
             cert_pem: keys.cert_pem.clone(),
             key_pem: keys.key_pem,
             cert_digest: String::new(),
-            issuer: swarm_core::model::CertificateIssuer::default(),
+            issuer: swarm_model::types::CertificateIssuer::default(),
             worker_secret: String::new(),
             manager_secret: String::new(),
             rotation: None,
@@ -165,7 +165,7 @@ mod tests {
             cert_pem: keys.cert_pem,
             key_pem: keys.key_pem,
             cert_digest: String::new(),
-            issuer: swarm_core::model::CertificateIssuer::default(),
+            issuer: swarm_model::types::CertificateIssuer::default(),
             worker_secret: String::new(),
             manager_secret: String::new(),
             rotation: None,

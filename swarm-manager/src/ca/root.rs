@@ -6,7 +6,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256,
 };
-use swarm_core::ca::SigningRoot;
+use swarm_model::ca::SigningRoot;
 use swarm_proto::tls::CA_NAME;
 use time::OffsetDateTime;
 

@@ -1,9 +1,13 @@
 //! The effect of an update on the root certificate. `swarm-core` decides; the keys are made here.
 
-use swarm_core::{
-    ca::{RootAction, SigningRoot, root_action},
-    control::{Code, ControlError, RootChange},
-    model::Cluster,
+use swarm_manager_core::{
+    ca::{RootAction, root_action},
+    control::RootChange,
+};
+use swarm_model::{
+    ca::SigningRoot,
+    error::{Code, ControlError},
+    types::Cluster,
 };
 use swarm_proto::tls;
 
@@ -37,10 +41,10 @@ fn refused(error: &CrossSignError) -> ControlError {
 mod tests {
     use std::time::Duration;
 
-    use swarm_core::{
-        ca::trust_bundle,
+    use swarm_manager_core::ca::trust_bundle;
+    use swarm_model::{
         id::{ClusterId, NodeId},
-        model::{Role, RootCa},
+        types::{Role, RootCa},
     };
     use swarm_proto::tls::{Credentials, Identity, new_csr};
 

@@ -3,10 +3,8 @@
 
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject as _};
-use swarm_core::{
-    ca::{SigningRoot, ends_too_soon},
-    time::Timestamp,
-};
+use swarm_manager_core::ca::ends_too_soon;
+use swarm_model::{ca::SigningRoot, time::Timestamp};
 use x509_parser::pem::parse_x509_pem;
 
 use super::pkcs8;
@@ -207,11 +205,11 @@ mod tests {
             let text = String::from_utf8(out.stdout).unwrap();
             let given = supplied_root(&text, &text, now()).unwrap().unwrap();
             let present = new_root().unwrap();
-            let present = swarm_core::model::RootCa {
+            let present = swarm_model::types::RootCa {
                 cert_pem: present.cert_pem,
                 key_pem: present.key_pem,
                 cert_digest: String::new(),
-                issuer: swarm_core::model::CertificateIssuer::default(),
+                issuer: swarm_model::types::CertificateIssuer::default(),
                 worker_secret: String::new(),
                 manager_secret: String::new(),
                 rotation: None,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rcgen::{Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose};
 use sha2::{Digest as _, Sha256};
-use swarm_core::model::{UserRoot, UserSpec};
+use swarm_model::types::{UserRoot, UserSpec};
 
 use super::{
     node_certificate::{SignError, issue, leaf_params},

@@ -1,15 +1,15 @@
 //! Keeps the encryption of this manager's disk in step with the cluster's lock.
-//! `swarm_core::autolock` decides each step, and this module executes it. It also gives the agent
+//! `swarm_model::autolock` decides each step, and this module executes it. It also gives the agent
 //! the key that encrypts the node's private key. The key file contains the cluster's feature level,
 //! too.
 
 use std::{io, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future};
-pub(crate) use swarm_core::autolock::{LOCKED, NOT_LOCKED};
-use swarm_core::{
+pub(crate) use swarm_model::autolock::{LOCKED, NOT_LOCKED};
+use swarm_model::{
     autolock::{DiskKeys, KeyId, ManagerLock, NodeKeySeal, Step, next_step},
-    model::{Cluster, FeatureLevel},
+    types::{Cluster, FeatureLevel},
 };
 use swarm_proto::tls::NodeKeys;
 use tokio::sync::watch;
@@ -217,7 +217,7 @@ async fn read_disk_state(db: &StateDb, node_key: Option<NodeKeySeal>) -> io::Res
 async fn replace(
     db: &StateDb,
     lock: ManagerLock,
-    ring: swarm_core::autolock::KeyRing,
+    ring: swarm_model::autolock::KeyRing,
 ) -> io::Result<()> {
     let sealer = db.sealer().clone();
     blocking(move || sealer.replace(lock, ring).map_err(io::Error::other)).await

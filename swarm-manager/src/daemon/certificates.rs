@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use rustls::pki_types::pem::{PemObject as _, SectionKind};
-use swarm_core::control::{Code, ControlError};
+use swarm_model::error::{Code, ControlError};
 use swarm_proto::tls::{CA_FILE, CERT_FILE, Credentials, Identity, KEY_FILE, NodeKeys};
 
 use super::{DaemonError, Manager};

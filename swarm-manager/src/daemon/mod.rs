@@ -23,17 +23,17 @@ use std::{
 use arc_swap::ArcSwapOption;
 use futures::{Stream, StreamExt as _};
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver as _};
-use swarm_core::{
-    autolock::SecretKey,
-    control::{Code, ControlError, Reason},
-    id::NodeId,
-    model::{Node, Reachability},
-    store::Store,
-};
 use swarm_manager_replica::{
     compaction,
     drive::{self, DriveHandle},
     timing::UNREACHABLE_AFTER,
+};
+use swarm_model::{
+    autolock::SecretKey,
+    error::{Code, ControlError, Reason},
+    id::NodeId,
+    store::Store,
+    types::{Node, Reachability},
 };
 use swarm_proto::{
     Wire as _,

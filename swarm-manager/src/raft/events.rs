@@ -7,8 +7,8 @@ use swarm_api::system::{
     event_history::History,
     events::{AUTHOR, Event},
 };
-use swarm_core::store::{self, Object};
 use swarm_manager_replica::{Applied, SharedStore};
+use swarm_model::store::{self, Object};
 
 /// What a transaction changed: only tasks, or everything else.
 pub(crate) fn events_of(applied: &Applied, tasks: bool) -> impl Iterator<Item = Event> {

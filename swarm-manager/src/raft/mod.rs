@@ -1,5 +1,5 @@
 //! Consensus between managers: `swarm_manager_replica` with an encrypted log on disk and gRPC. The
-//! log contains changes to objects, and the state machine is `swarm_core::store::Store`.
+//! log contains changes to objects, and the state machine is `swarm_model::store::Store`.
 //!
 //! ```text
 //!   propose ─► openraft ─► log_store (redb, sealed, fsynced) ─► transport (gRPC, mutual TLS) ─► other managers

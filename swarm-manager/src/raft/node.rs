@@ -135,9 +135,9 @@ impl RaftNode {
 mod tests {
     use std::{sync::mpsc, time::Duration};
 
-    use swarm_core::{
+    use swarm_model::{
         id::{ClusterId, NodeId},
-        model::{Role, RootCa},
+        types::{Role, RootCa},
     };
     use swarm_proto::tls::{Credentials, new_csr};
 

@@ -1,7 +1,7 @@
 //! The production environment of the Raft replica: tokio, the host's clock and the encrypted disk.
 
-use swarm_core::{id::Random, time::Timestamp};
 use swarm_manager_replica::Platform;
+use swarm_model::{id::Random, time::Timestamp};
 
 use super::{storage::StateDb, types::TypeConfig};
 use crate::clock::{SystemRandom, now};

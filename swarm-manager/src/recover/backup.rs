@@ -3,8 +3,8 @@
 
 use std::{io, path::Path};
 
-use swarm_core::autolock::SecretKey;
 use swarm_disk::Survives;
+use swarm_model::autolock::SecretKey;
 
 use super::{RecoverError, plan::plan};
 use crate::{

@@ -17,8 +17,8 @@ use std::{
 
 use clap::Parser;
 use redb::Database;
-use swarm_core::{autolock::SecretKey, id::NodeId};
 use swarm_manager_replica::new_raft_id;
+use swarm_model::{autolock::SecretKey, id::NodeId};
 use swarm_proto::tls::{Credentials, Identity, NodeKeys};
 
 use self::{

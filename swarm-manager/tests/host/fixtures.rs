@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_core::model::{ClusterSpec, ServiceSpec};
+use swarm_model::types::{ClusterSpec, ServiceSpec};
 use swarm_proto::client::SigningRoot;
 
 use super::Host;

@@ -15,9 +15,9 @@ use std::{
     time::Duration,
 };
 
-use swarm_core::{
-    control::ControlError,
-    model::{Availability, ClusterSpec, Role},
+use swarm_model::{
+    error::ControlError,
+    types::{Availability, ClusterSpec, Role},
 };
 use swarm_proto::{
     client::{CaClient, ControlClient, InitRequest, Initialized, LocalClient},
@@ -247,7 +247,9 @@ impl Host {
         at: &SocketAddr,
     ) -> Credentials {
         let root = control.cluster().await.unwrap().root_ca;
-        let token = swarm_core::ca::join_token(&root, role).unwrap().to_string();
+        let token = swarm_model::ca::join_token(&root, role)
+            .unwrap()
+            .to_string();
         let csr = new_csr().unwrap();
         let joined = CaClient::join(&at.to_string(), &token, &csr, Availability::Active).await;
         joined.unwrap().into_credentials(csr.key_pem)

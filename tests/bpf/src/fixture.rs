@@ -18,8 +18,8 @@ use swarm_abi::maps::{
 use swarm_abi::verdict::{COUNTERS, DropReason, Program, Verdict};
 use swarm_agent_datapath::BanMaps;
 pub use swarm_agent_datapath::{OBJECT, link_tables};
-use swarm_core::bans::BanPlan;
-use swarm_core::model::Ban;
+use swarm_model::bans::BanPlan;
+use swarm_model::types::Ban;
 use swarm_tests_packets::maps::Maps;
 
 /// Programs at traffic control hooks.

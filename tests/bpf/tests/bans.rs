@@ -6,8 +6,8 @@
 
 use swarm_abi::maps::INGRESS_FORWARD_VNI;
 use swarm_abi::verdict::{DropReason, Program};
-use swarm_core::model::Ban;
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
+use swarm_model::types::Ban;
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, SYN, ip};
 use swarm_tests_bpf::world::{CLIENT, NODE_A, NODE_B, PUBLISHED, TWO_INGRESS, publish};

@@ -19,7 +19,7 @@ use swarm_agent_net::dns::{
 use swarm_api::{
     container::create::ContainerCreate, filters::Filters, swarm::service_spec::ServiceSpec,
 };
-use swarm_core::{constraint::Constraint, image_reference::ImageReference, model, spec_templates};
+use swarm_model::{constraint::Constraint, image_reference::ImageReference, spec_templates, types};
 
 /// The bodies that create a service or a container, and the small languages of other requests. A
 /// specification that was accepted is accepted again as `inspect` shows it, because updates send it
@@ -41,7 +41,7 @@ pub fn api_request(input: &[u8]) {
     drop(swarm_api::image::request::NewImage::imported(&[
         text.to_string()
     ]));
-    drop(text.parse::<swarm_core::ca::JoinToken>());
+    drop(text.parse::<swarm_model::ca::JoinToken>());
     let _moment = swarm_api::json::parse_timestamp(&text);
 }
 
@@ -138,7 +138,7 @@ pub fn journal(input: &[u8]) {
 
 /// A template in a service's environment, and as the content of a config.
 pub fn template(input: &[u8]) {
-    let mut spec = model::ServiceSpec::replicated("web", "web:1", 1);
+    let mut spec = types::ServiceSpec::replicated("web", "web:1", 1);
     spec.annotations.labels = [("a".to_owned(), "b c".to_owned())].into();
     let text = String::from_utf8_lossy(input);
     spec.task.container.env = vec![format!("A={text}")];

@@ -8,9 +8,9 @@ use swarm_abi::allow_list::AllowedKey;
 use swarm_abi::maps::{
     FIRST_PEER, PEER_ANY, PEER_NODES, PEER_OUTSIDE, RangeValue, RuleKey, RuleValue, Traffic, names,
 };
-use swarm_core::labels::policy::check::{Client, Dialled, End, Member, Path, verdict};
-use swarm_core::labels::policy::{ALLOW, EGRESS, Ports};
-use swarm_core::model::{Annotations, PortConfig, Protocol};
+use swarm_model::labels::policy::check::{Client, Dialled, End, Member, Path, verdict};
+use swarm_model::labels::policy::{ALLOW, EGRESS, Ports};
+use swarm_model::types::{Annotations, PortConfig, Protocol};
 
 use crate::cluster::Party;
 use crate::ipv6;

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use swarm_core::time::Timestamp;
 use swarm_derive::docker;
+use swarm_model::time::Timestamp;
 
 use crate::{
     HttpError,

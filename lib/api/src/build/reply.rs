@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::request::BuildRequest;
 

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde::de::DeserializeOwned;
-use swarm_core::{image_reference::ImageReference, model::HOST_GATEWAY};
 use swarm_derive::docker;
+use swarm_model::{image_reference::ImageReference, types::HOST_GATEWAY};
 
 use crate::{
     HttpError,

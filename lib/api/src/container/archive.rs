@@ -3,8 +3,8 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};
-use swarm_core::time::Timestamp;
 use swarm_derive::docker;
+use swarm_model::time::Timestamp;
 
 use crate::{HttpError, container::Container, json::rfc3339};
 

@@ -16,14 +16,14 @@ use core::{net::Ipv4Addr, time::Duration};
 use std::collections::BTreeMap;
 
 use sha2::{Digest as _, Sha256};
-use swarm_core::{
+use swarm_derive::docker;
+use swarm_model::{
     devices::HostAccess,
-    model::{ContainerSpec, Labels, LogDriver, NodeNetwork, PortConfig, ResourceRequirements},
+    health_check::{Health, HealthPlan, HealthStatus},
     standalone::networking::{Connected, Networking},
     time::Timestamp,
-    worker::{Health, HealthPlan, HealthStatus},
+    types::{ContainerSpec, Labels, LogDriver, NodeNetwork, PortConfig, ResourceRequirements},
 };
-use swarm_derive::docker;
 
 use self::create::ContainerCreate;
 use crate::HttpError;
@@ -194,7 +194,7 @@ pub struct ContainerNetwork {
     /// Additional DNS names on the network.
     pub aliases: Vec<String>,
     /// `None` without IPv6.
-    pub ipv6: Option<swarm_core::model::Ipv6Link>,
+    pub ipv6: Option<swarm_model::types::Ipv6Link>,
     /// The identifier by which the network's plugins know the attachment.
     pub plugin_endpoint: Option<String>,
 }
@@ -208,7 +208,7 @@ impl ContainerNetwork {
 
     /// Its IPv4 address, unless the network has only IPv6.
     pub fn ipv4(&self) -> Option<Ipv4Addr> {
-        Some(self.address).filter(|it| !swarm_core::model::is_placeholder(*it))
+        Some(self.address).filter(|it| !swarm_model::types::is_placeholder(*it))
     }
 }
 

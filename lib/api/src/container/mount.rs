@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::model::{
+use swarm_derive::docker;
+use swarm_model::types::{
     self, BindMount, Labels, MountKind, ReadOnlyBelow, TmpfsMount, VolumeMount,
 };
-use swarm_derive::docker;
 
 use crate::{
     HttpError,
@@ -99,7 +99,7 @@ pub struct TmpfsOptions {
 }
 
 impl Mount {
-    pub(super) fn into_core(self) -> Result<model::Mount, HttpError> {
+    pub(super) fn into_core(self) -> Result<types::Mount, HttpError> {
         let source = self.source;
         let kind = match self.kind.to_ascii_lowercase().as_str() {
             "" | "bind" => {
@@ -124,7 +124,7 @@ impl Mount {
             }
             _ => return Err(HttpError::unknown_variant("MountType", &self.kind)),
         };
-        Ok(model::Mount {
+        Ok(types::Mount {
             target: self.target,
             read_only: self.read_only,
             kind,
@@ -189,7 +189,7 @@ fn known_propagation(value: String) -> Result<String, HttpError> {
     }
 }
 
-impl FromJson<Vec<Mount>, Struct> for Vec<model::Mount> {
+impl FromJson<Vec<Mount>, Struct> for Vec<types::Mount> {
     fn set_from_json(&mut self, json: Vec<Mount>) -> Result<(), HttpError> {
         *self = json
             .into_iter()
@@ -199,7 +199,7 @@ impl FromJson<Vec<Mount>, Struct> for Vec<model::Mount> {
     }
 }
 
-impl ToJson<Mount, Struct> for model::Mount {
+impl ToJson<Mount, Struct> for types::Mount {
     fn to_json(&self) -> Mount {
         let mut mount = Mount {
             target: self.target.clone(),

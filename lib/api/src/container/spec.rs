@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use swarm_core::model::{self, Labels, SeccompMode};
 use swarm_derive::docker;
+use swarm_model::types::{self, Labels, SeccompMode};
 
 use crate::{
     HttpError,
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The specification of a task's container. It does not include registry credentials.
-#[docker(omitempty, model::ContainerSpec)]
+#[docker(omitempty, types::ContainerSpec)]
 pub struct ContainerSpec {
     /// Image reference.
     pub image: String,
@@ -82,7 +82,7 @@ pub struct ContainerSpec {
 }
 
 /// Security settings of a container.
-#[docker(model::Privileges)]
+#[docker(types::Privileges)]
 pub struct Privileges {
     /// Credentials on Windows.
     #[unsupported]
@@ -107,7 +107,7 @@ pub struct Privileges {
 }
 
 /// Labels of SELinux. Containers have none.
-#[docker(model::Privileges)]
+#[docker(types::Privileges)]
 pub struct SelinuxContext {
     /// Whether there are none.
     #[core(selinux_disabled)]
@@ -143,7 +143,7 @@ pub struct AppArmor {
     pub mode: String,
 }
 
-impl ToJson<Seccomp, Struct> for model::Privileges {
+impl ToJson<Seccomp, Struct> for types::Privileges {
     fn to_json(&self) -> Seccomp {
         if self.seccomp == SeccompMode::Default && self.seccomp_profile.bytes().is_empty() {
             return Seccomp::default();
@@ -155,7 +155,7 @@ impl ToJson<Seccomp, Struct> for model::Privileges {
     }
 }
 
-impl FromJson<Seccomp, Struct> for model::Privileges {
+impl FromJson<Seccomp, Struct> for types::Privileges {
     fn set_from_json(&mut self, json: Seccomp) -> Result<(), HttpError> {
         if !json.mode.is_empty() {
             set_from_json(&mut self.seccomp, json.mode)?;
@@ -164,7 +164,7 @@ impl FromJson<Seccomp, Struct> for model::Privileges {
     }
 }
 
-impl ToJson<AppArmor, Struct> for model::Privileges {
+impl ToJson<AppArmor, Struct> for types::Privileges {
     fn to_json(&self) -> AppArmor {
         let mode = if self.apparmor_disabled {
             "disabled"
@@ -177,7 +177,7 @@ impl ToJson<AppArmor, Struct> for model::Privileges {
     }
 }
 
-impl FromJson<AppArmor, Struct> for model::Privileges {
+impl FromJson<AppArmor, Struct> for types::Privileges {
     fn set_from_json(&mut self, json: AppArmor) -> Result<(), HttpError> {
         self.apparmor_disabled = match json.mode.as_str() {
             "" | "default" => false,
@@ -189,7 +189,7 @@ impl FromJson<AppArmor, Struct> for model::Privileges {
 }
 
 /// A health check. Durations are in nanoseconds; 0 means the image's value.
-#[docker(omitempty, model::Healthcheck)]
+#[docker(omitempty, types::Healthcheck)]
 #[derive(Eq)]
 pub struct Healthcheck {
     /// `NONE`, or `CMD` or `CMD-SHELL` followed by the command. Empty means the image's command.
@@ -211,7 +211,7 @@ pub struct Healthcheck {
 }
 
 /// A secret that the container can read as a file.
-#[docker(model::FileReference)]
+#[docker(types::FileReference)]
 pub struct SecretReference {
     /// The file.
     #[core(self)]
@@ -226,7 +226,7 @@ pub struct SecretReference {
 }
 
 /// A configuration that the container can read as a file, or that the container's runtime reads.
-#[docker(model::FileReference)]
+#[docker(types::FileReference)]
 pub struct ConfigReference {
     /// The file.
     #[omitempty]
@@ -260,7 +260,7 @@ pub struct ReferenceFile {
     pub mode: u32,
 }
 
-impl ToJson<ReferenceFile, Struct> for model::FileReference {
+impl ToJson<ReferenceFile, Struct> for types::FileReference {
     fn to_json(&self) -> ReferenceFile {
         ReferenceFile {
             name: self.target.clone(),
@@ -271,7 +271,7 @@ impl ToJson<ReferenceFile, Struct> for model::FileReference {
     }
 }
 
-impl FromJson<ReferenceFile, Struct> for model::FileReference {
+impl FromJson<ReferenceFile, Struct> for types::FileReference {
     fn set_from_json(&mut self, json: ReferenceFile) -> Result<(), HttpError> {
         self.target = json.name;
         self.uid = user_number("UID", &json.uid)?;
@@ -291,7 +291,7 @@ fn user_number(kind: &str, value: &str) -> Result<u32, HttpError> {
 }
 
 /// Resolver settings.
-#[docker(omitempty, model::DnsConfig)]
+#[docker(omitempty, types::DnsConfig)]
 pub struct DnsConfig {
     /// DNS servers.
     pub nameservers: Vec<String>,
@@ -302,7 +302,7 @@ pub struct DnsConfig {
 }
 
 /// A limit of setrlimit(2).
-#[docker(model::Ulimit)]
+#[docker(types::Ulimit)]
 #[derive(Eq)]
 pub struct Ulimit {
     /// Name.

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use swarm_core::time::Timestamp;
 use swarm_derive::docker;
+use swarm_model::time::Timestamp;
 
 use crate::{
     container::Container,

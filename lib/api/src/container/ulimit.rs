@@ -2,7 +2,7 @@
 
 use std::num::{IntErrorKind, ParseIntError};
 
-use swarm_core::model::ULIMITS;
+use swarm_model::types::ULIMITS;
 
 use crate::container::spec::Ulimit;
 

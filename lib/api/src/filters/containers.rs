@@ -1,7 +1,7 @@
 //! Filters of containers.
 
 use serde_json::Value;
-use swarm_core::{model::Protocol, time::Timestamp};
+use swarm_model::{time::Timestamp, types::Protocol};
 
 use super::{Filters, matches_pattern};
 use crate::{
@@ -172,7 +172,7 @@ fn is_in_range(range: &str, (port, protocol): (u16, Protocol)) -> bool {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use swarm_core::standalone::networking::{BoundPort, Connected, EndpointConfig};
+    use swarm_model::standalone::networking::{BoundPort, Connected, EndpointConfig};
 
     use super::*;
     use crate::container::{Phase, Standalone};

@@ -1,7 +1,7 @@
 //! Filters of the lists of a host: images and volumes, and of the calls that remove unused objects.
 
 use serde_json::Value;
-use swarm_core::{model::Labels, time::Timestamp};
+use swarm_model::{time::Timestamp, types::Labels};
 
 use super::Filters;
 use crate::{

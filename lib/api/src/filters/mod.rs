@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Regex;
 use serde::Deserialize;
-use swarm_core::model::Labels;
+use swarm_model::types::Labels;
 
 use crate::{HttpError, network::NetworkResource};
 
@@ -203,7 +203,7 @@ fn check_value(kind: &str, value: &str) -> Result<(), HttpError> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::time::Timestamp;
+    use swarm_model::time::Timestamp;
 
     use super::*;
     use crate::container::{Container, TASK_ID_LABEL};

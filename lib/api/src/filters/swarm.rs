@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use swarm_core::{
+use swarm_model::{
     id::{NodeId, ServiceId},
-    model::{self, Labels, Role, ServiceMode, TaskState},
-    orchestrator::is_task_dirty,
+    rollout::is_task_dirty,
+    types::{self, Labels, Role, ServiceMode, TaskState},
 };
 
 use super::Filters;
@@ -16,7 +16,7 @@ pub const NODES: &[&str] = &["id", "label", "node.label", "membership", "name", 
 
 /// Whether a node matches. Every node in the store is a member, so `membership=pending` matches
 /// none.
-pub fn node(filters: &Filters, node: &model::Node) -> bool {
+pub fn node(filters: &Filters, node: &types::Node) -> bool {
     let description = node.description.as_ref();
     let hostname = description.map_or("", |description| description.hostname.as_str());
     let name = match node.spec.annotations.name.as_str() {
@@ -38,7 +38,7 @@ pub fn node(filters: &Filters, node: &model::Node) -> bool {
 pub const SERVICES: &[&str] = &["id", "label", "mode", "name", "runtime"];
 
 /// Whether a service matches.
-pub fn service(filters: &Filters, service: &model::Service) -> bool {
+pub fn service(filters: &Filters, service: &types::Service) -> bool {
     let mode = match service.spec.mode {
         ServiceMode::Replicated { .. } => "replicated",
         ServiceMode::Global => "global",
@@ -115,9 +115,9 @@ impl TaskFilters {
     /// its `node` still fits.
     pub fn matches(
         &self,
-        task: &model::Task,
-        service: Option<&model::Service>,
-        node: Option<&model::Node>,
+        task: &types::Task,
+        service: Option<&types::Service>,
+        node: Option<&types::Node>,
     ) -> bool {
         let current = service.is_some_and(|service| !is_task_dirty(service, task, node));
         self.filters.prefix("id", task.id.as_str())
@@ -146,7 +146,7 @@ impl TaskFilters {
 pub const FILES: &[&str] = &["id", "label", "name", "names"];
 
 /// Whether a secret or config matches.
-pub fn file(filters: &Filters, file: &model::StoredFile) -> bool {
+pub fn file(filters: &Filters, file: &types::StoredFile) -> bool {
     let annotations = &file.spec.annotations;
     filters.prefix("id", file.id.as_str())
         && filters.prefix("name", &annotations.name)

@@ -10,12 +10,12 @@ mod words;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarm_core::{
-    image_reference::ImageReference,
-    model::{Labels, Platform},
-    time::Timestamp,
-};
 use swarm_derive::docker;
+use swarm_model::{
+    image_reference::ImageReference,
+    time::Timestamp,
+    types::{Labels, Platform},
+};
 
 pub use self::removal::{ImageDeleted, ImagesPruned, Removal, is_prunable};
 use crate::{

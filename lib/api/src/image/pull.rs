@@ -1,8 +1,8 @@
 //! The messages that the engine sends while it pulls, pushes, loads or imports an image.
 
 use serde_json::{Value, json};
-use swarm_core::image_reference::ImageReference;
 use swarm_derive::docker;
+use swarm_model::image_reference::ImageReference;
 
 use super::Image;
 

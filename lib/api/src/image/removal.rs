@@ -131,7 +131,7 @@ pub fn is_prunable(image: &Image, containers: &[Container], all: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::time::Timestamp;
+    use swarm_model::time::Timestamp;
 
     use super::super::tests::{image, user};
     use super::*;

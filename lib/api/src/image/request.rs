@@ -1,7 +1,7 @@
 //! The parameters of tag, push, save, import, commit and search.
 
 use serde::Deserialize;
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::{Image, settings::Settings};
 use crate::{

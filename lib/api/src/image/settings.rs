@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_core::model::Labels;
 use swarm_derive::docker;
+use swarm_model::types::Labels;
 
 use super::words::{expand, split};
 use crate::{HttpError, container::spec::Healthcheck};

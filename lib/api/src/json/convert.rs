@@ -11,10 +11,10 @@ use core::{
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use swarm_core::{
+use swarm_model::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
-    model::{FileData, Subnet},
     time::Timestamp,
+    types::{FileData, Subnet},
 };
 
 use crate::{

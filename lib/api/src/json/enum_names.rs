@@ -1,6 +1,6 @@
 //! Docker's names for the variants of core enums.
 
-use swarm_core::model::{
+use swarm_model::types::{
     Availability, EndpointMode, FailureAction, NodeNetwork, NodeState, Outcome, Protocol,
     PublishMode, Reachability, RestartCondition, Role, RunState, SeccompMode, TaskState,
     UpdateOrder, UpdateState,

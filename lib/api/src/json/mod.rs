@@ -10,7 +10,7 @@ pub(crate) mod unsupported_fields;
 
 use serde::Serializer;
 use serde_json::Value;
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 
 pub use crate::json::{
     changes::changed_members,

@@ -1,6 +1,6 @@
 //! The driver and the scope that a new network gets.
 
-use swarm_core::model::{NetworkDriver, Scopes};
+use swarm_model::types::{NetworkDriver, Scopes};
 
 use super::NetworkCreate;
 use crate::HttpError;

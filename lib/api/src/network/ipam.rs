@@ -4,7 +4,7 @@ use core::{fmt::Display, net::IpAddr, str::FromStr};
 use std::collections::BTreeMap;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
-use swarm_core::model::{self, NetworkAllocation, NetworkSpec, Subnet};
+use swarm_model::types::{self, NetworkAllocation, NetworkSpec, Subnet};
 
 use super::IpamConfig;
 use crate::HttpError;
@@ -47,7 +47,7 @@ impl IpamConfig {
         })
     }
 
-    pub(super) fn into_ipv4(self) -> Result<model::IpamConfig, HttpError> {
+    pub(super) fn into_ipv4(self) -> Result<types::IpamConfig, HttpError> {
         let Parsed {
             subnet,
             gateway,
@@ -58,7 +58,7 @@ impl IpamConfig {
             address: it.addr(),
             prefix_len: it.prefix_len(),
         };
-        Ok(model::IpamConfig {
+        Ok(types::IpamConfig {
             subnet: convert(subnet),
             gateway,
             range: range.map(convert),
@@ -72,9 +72,9 @@ impl IpamConfig {
 pub(super) fn ipv6(
     is_enabled: Option<bool>,
     mut pools: Vec<IpamConfig>,
-) -> Result<[Option<model::Ipv6Config>; 2], HttpError> {
+) -> Result<[Option<types::Ipv6Config>; 2], HttpError> {
     let Some(pool) = pools.pop() else {
-        let enabled = (is_enabled == Some(true)).then(model::Ipv6Config::default);
+        let enabled = (is_enabled == Some(true)).then(types::Ipv6Config::default);
         return Ok([enabled, None]);
     };
     if !pools.is_empty() {
@@ -88,7 +88,7 @@ pub(super) fn ipv6(
         range,
         reserved,
     } = pool.parse::<Ipv6Net, _>()?;
-    let config = Some(model::Ipv6Config {
+    let config = Some(types::Ipv6Config {
         subnet: Some(subnet.into()),
         gateway,
         range: range.map(Into::into),

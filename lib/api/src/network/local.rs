@@ -1,10 +1,10 @@
 //! The networks `bridge`, `host` and `none` of the nodes. They have other identifiers for services
 //! than for their node.
 
-use swarm_core::{
+use swarm_model::{
     id::ID_LEN,
-    model::{NetworkDriver, NodeNetwork},
     time::Timestamp,
+    types::{NetworkDriver, NodeNetwork},
 };
 
 use crate::{

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::{
-    allocator::local_networks::{self, NetworkRecord},
-    id::NodeId,
-    model::{self, Labels, Subnet},
-};
 use swarm_derive::docker;
+use swarm_model::{
+    id::NodeId,
+    local_networks::{self, NetworkRecord},
+    types::{self, Labels, Subnet},
+};
 
 use crate::{
     HttpError,
@@ -24,7 +24,7 @@ use crate::{
 pub const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 /// Request to create a network.
-#[docker(model::NetworkSpec)]
+#[docker(types::NetworkSpec)]
 pub struct NetworkCreate {
     /// Name.
     #[core(annotations.name)]
@@ -48,7 +48,7 @@ pub struct NetworkCreate {
     /// Labels.
     #[core(annotations.labels)]
     pub labels: Labels,
-    /// Driver options, see [`swarm_core::network_options`].
+    /// Driver options, see [`swarm_model::network_options`].
     pub options: BTreeMap<String, String>,
     /// Whether this is only a configuration that other networks copy.
     #[core(none)]
@@ -116,7 +116,7 @@ impl NetworkCreate {
     }
 
     /// Converts the request to a core specification.
-    pub fn into_core(mut self) -> Result<model::NetworkSpec, HttpError> {
+    pub fn into_core(mut self) -> Result<types::NetworkSpec, HttpError> {
         let wanted = self.ipam.config.take().unwrap_or_default().into_iter();
         // Compose sends an empty entry for an `ipam` section without a subnet.
         let wanted = wanted.filter(|pool| *pool != IpamConfig::default());
@@ -129,7 +129,7 @@ impl NetworkCreate {
         // A stack file of Docker's client cannot enable IPv6 in another way than by a subnet.
         let default = self.is_local().then_some(false);
         let [ipv6, disabled_ipv6] = ipam::ipv6(self.enable_ipv6.or(with_ipv6).or(default), ipv6)?;
-        Ok(model::NetworkSpec {
+        Ok(types::NetworkSpec {
             driver: self.driver(),
             config_from: self.config_name().to_owned(),
             ipam,
@@ -169,7 +169,7 @@ pub fn parse_subnet(text: &str) -> Result<Subnet, HttpError> {
 }
 
 /// An entry of `/networks`.
-#[docker(output_only, model::Network)]
+#[docker(output_only, types::Network)]
 pub struct NetworkResource {
     /// Name.
     #[core(spec.annotations.name)]
@@ -305,7 +305,7 @@ pub struct NetworkTask {
 
 impl NetworkResource {
     /// Makes the entry of a network of the swarm. `containers` are this node's containers.
-    pub fn from_core(network: &model::Network, containers: &[Container]) -> Self {
+    pub fn from_core(network: &types::Network, containers: &[Container]) -> Self {
         let mut shown: Self = to_json(network);
         let mut options = network.spec.options.clone();
         options.extend(network.driver_options().clone());
@@ -361,9 +361,9 @@ impl NetworkResource {
     }
 
     /// Adds the nodes with a running container on the network; the ingress network reaches every node.
-    pub fn add_peers(&mut self, tasks: &[model::Task], nodes: &[model::Node]) {
+    pub fn add_peers(&mut self, tasks: &[types::Task], nodes: &[types::Node]) {
         let running = tasks.iter().filter(|task| {
-            task.status.state == model::TaskState::Running
+            task.status.state == types::TaskState::Running
                 && self.attachment(&task.attachments).is_some()
         });
         let mut peers: BTreeSet<&NodeId> = running.map(|task| &task.node).collect();
@@ -382,13 +382,13 @@ impl NetworkResource {
     /// Adds services, for an inspection with `verbose`.
     pub fn describe_use(
         &mut self,
-        services: &[model::Service],
-        tasks: &[model::Task],
-        nodes: &[model::Node],
+        services: &[types::Service],
+        tasks: &[types::Task],
+        nodes: &[types::Node],
     ) {
         for service in services {
             let live = tasks.iter().filter(|task| {
-                task.service == service.id && task.status.state == model::TaskState::Running
+                task.service == service.id && task.status.state == types::TaskState::Running
             });
             let vip = self.virtual_ip(service);
             let tasks: Vec<NetworkTask> = live
@@ -408,13 +408,13 @@ impl NetworkResource {
     }
 
     /// The virtual IP of a service on this network.
-    fn virtual_ip(&self, service: &model::Service) -> Option<String> {
+    fn virtual_ip(&self, service: &types::Service) -> Option<String> {
         let endpoint = service.endpoint.as_ref()?;
         self.attachment(&endpoint.virtual_ips).map(first_address)
     }
 
     /// Describes a task on this network.
-    fn describe_task(&self, task: &model::Task, nodes: &[model::Node]) -> Option<NetworkTask> {
+    fn describe_task(&self, task: &types::Task, nodes: &[types::Node]) -> Option<NetworkTask> {
         let endpoint_ip = first_address(self.attachment(&task.attachments)?);
         let host = underlay(nodes, &task.node).unwrap_or_default();
         Some(NetworkTask {
@@ -425,24 +425,24 @@ impl NetworkResource {
         })
     }
 
-    fn attachment<'a>(&self, all: &'a [model::Attachment]) -> Option<&'a model::Attachment> {
+    fn attachment<'a>(&self, all: &'a [types::Attachment]) -> Option<&'a types::Attachment> {
         all.iter()
             .find(|attachment| attachment.network.as_str() == self.id)
     }
 }
 
-fn ipam_options(spec: &model::NetworkSpec) -> Option<BTreeMap<String, String>> {
+fn ipam_options(spec: &types::NetworkSpec) -> Option<BTreeMap<String, String>> {
     (!spec.ipam_options.is_empty()).then(|| spec.ipam_options.clone())
 }
 
 /// The IPv4 address, unless there is only an IPv6 address.
-fn first_address(attachment: &model::Attachment) -> String {
-    let mut all = model::addresses(attachment.address, attachment.ipv6.map(|it| it.address));
+fn first_address(attachment: &types::Attachment) -> String {
+    let mut all = types::addresses(attachment.address, attachment.ipv6.map(|it| it.address));
     all.next().map(|it| it.to_string()).unwrap_or_default()
 }
 
 /// The address of a node on the underlay network.
-fn underlay(nodes: &[model::Node], id: &NodeId) -> Option<String> {
+fn underlay(nodes: &[types::Node], id: &NodeId) -> Option<String> {
     let node = nodes.iter().find(|candidate| candidate.id == *id)?;
     let address = node.status.data_path_addr.or(node.status.addr)?;
     Some(address.to_string())

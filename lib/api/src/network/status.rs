@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use swarm_core::model::{Network, Node, Service, Task};
+use swarm_model::types::{Network, Node, Service, Task};
 
 use super::NetworkResource;
 

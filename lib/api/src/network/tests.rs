@@ -173,22 +173,22 @@ fn other_drivers_are_plugins_whose_scope_decides_where_the_network_is() {
 #[test]
 fn the_status_counts_used_and_available_addresses() {
     let subnet = parse_subnet("10.8.0.0/24").unwrap();
-    let network = model::Network {
-        allocation: Some(model::NetworkAllocation {
+    let network = types::Network {
+        allocation: Some(types::NetworkAllocation {
             vni: 4097,
             subnet,
             gateway: subnet.host(1),
             next_host: 2,
             ipv6: None,
         }),
-        ..model::Network::default()
+        ..types::Network::default()
     };
-    let task = model::Task {
-        attachments: vec![model::Attachment {
+    let task = types::Task {
+        attachments: vec![types::Attachment {
             address: subnet.host(2),
-            ..model::Attachment::default()
+            ..types::Attachment::default()
         }],
-        ..model::Task::default()
+        ..types::Task::default()
     };
     let mut shown = NetworkResource::from_core(&network, &[]);
     shown.add_status(&network, &[], &[task], &[]);
@@ -229,7 +229,7 @@ fn settings_without_an_effect_are_kept_and_named() {
         assert_eq!(found, (has_ipv6, expected.to_owned()), "{fields}");
     }
     let own = parse_subnet("10.8.0.0/24").unwrap();
-    let allocation = model::NetworkAllocation {
+    let allocation = types::NetworkAllocation {
         vni: 4097,
         subnet: own,
         gateway: own.host(1),
@@ -256,9 +256,9 @@ fn options_of_the_ipam_driver_come_back_and_are_named_in_a_warning() {
             spec: spec.clone(),
             ..NetworkRecord::default()
         };
-        let of_swarm = model::Network {
+        let of_swarm = types::Network {
             spec,
-            ..model::Network::default()
+            ..types::Network::default()
         };
         for shown in [
             NetworkResource::from_local(&local, &[]),

@@ -1,10 +1,10 @@
 //! The settings of a new network that are accepted although they have no effect.
 
-use swarm_core::{
-    allocator::local_networks::is_bridge_option,
-    model::{NetworkDriver, NetworkSpec},
+use swarm_model::{
+    local_networks::is_bridge_option,
     network_options::{ENCRYPTED, MTU, resembles_encrypted},
     sub_interface,
+    types::{NetworkDriver, NetworkSpec},
 };
 
 const BRIDGE_NAME: &str = "com.docker.network.bridge.name";

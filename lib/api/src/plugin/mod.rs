@@ -3,12 +3,12 @@
 mod privileges;
 mod settings;
 
-pub use privileges::PluginPrivilege;
-pub use settings::{PluginChanges, PluginSettings};
-use swarm_core::image_reference::ImageReference;
 use swarm_derive::docker;
+use swarm_model::image_reference::ImageReference;
 
 use crate::{HttpError, filters::Filters};
+pub use privileges::PluginPrivilege;
+pub use settings::{PluginChanges, PluginSettings};
 
 /// Filters of `/plugins`.
 pub const FILTERS: &[&str] = &["capability", "enabled"];

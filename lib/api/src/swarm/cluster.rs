@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-pub use swarm_core::ca::SigningRoot;
-use swarm_core::model::{self, Labels, Subnet};
 use swarm_derive::docker;
+pub use swarm_model::ca::SigningRoot;
+use swarm_model::types::{self, Labels, Subnet};
 
 use crate::{
     HttpError,
@@ -24,7 +24,7 @@ pub const DATA_PATH_PORT_PATH: &str = "/swarm.v1/data-path-port";
 const DEFAULT_TICKS: [u64; 2] = [10, 1];
 
 /// Cluster settings.
-#[docker(model::ClusterSpec)]
+#[docker(types::ClusterSpec)]
 pub struct ClusterSpec {
     /// Name: `default`.
     #[omitempty]
@@ -55,14 +55,14 @@ pub struct ClusterSpec {
 }
 
 /// Settings of the task history.
-#[docker(omitempty, model::ClusterSpec)]
+#[docker(omitempty, types::ClusterSpec)]
 pub struct Orchestration {
     /// Number of tasks kept per slot.
     pub task_history_retention_limit: Option<i64>,
 }
 
 /// Settings of the Raft log and its snapshots.
-#[docker(omitempty, model::ClusterSpec)]
+#[docker(omitempty, types::ClusterSpec)]
 pub struct Raft {
     /// Number of log entries between snapshots.
     pub snapshot_interval: u64,
@@ -81,7 +81,7 @@ pub struct Raft {
 }
 
 /// Settings of heartbeats.
-#[docker(omitempty, model::ClusterSpec)]
+#[docker(omitempty, types::ClusterSpec)]
 pub struct Dispatcher {
     /// Interval between an agent's heartbeats, in nanoseconds.
     #[range(0.., "heartbeat time period cannot be a negative duration")]
@@ -89,7 +89,7 @@ pub struct Dispatcher {
 }
 
 /// Settings of certificates.
-#[docker(omitempty, model::ClusterSpec)]
+#[docker(omitempty, types::ClusterSpec)]
 pub struct CaConfig {
     /// Lifetime of node certificates, in nanoseconds.
     #[range(0.., "minimum certificate expiry time is: 1h0m0s")]
@@ -129,7 +129,7 @@ pub struct ExternalCa {
 }
 
 /// Defaults for tasks.
-#[docker(omitempty, model::ClusterSpec)]
+#[docker(omitempty, types::ClusterSpec)]
 pub struct TaskDefaults {
     /// Log driver for services that do not set one.
     #[core(task_log_driver)]
@@ -137,7 +137,7 @@ pub struct TaskDefaults {
 }
 
 /// Settings of the managers' lock.
-#[docker(model::ClusterSpec)]
+#[docker(types::ClusterSpec)]
 #[derive(Copy)]
 pub struct EncryptionConfig {
     /// Whether managers are locked after a restart.
@@ -158,7 +158,7 @@ impl ClusterSpec {
 
     /// Converts the settings. Omitted ones are taken from `base`: the current settings, or the
     /// defaults for a new cluster.
-    pub fn into_core(mut self, base: &model::ClusterSpec) -> Result<model::ClusterSpec, HttpError> {
+    pub fn into_core(mut self, base: &types::ClusterSpec) -> Result<types::ClusterSpec, HttpError> {
         self.labels = self.labels.filter(|labels| !labels.is_empty());
         let mut spec = base.clone();
         let stored = [&mut spec.election_tick, &mut spec.heartbeat_tick];
@@ -177,11 +177,11 @@ impl ClusterSpec {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterView {
     /// The cluster object. Keys and the secrets of tokens may be empty.
-    pub cluster: model::Cluster,
+    pub cluster: types::Cluster,
     /// The complete join tokens.
     pub join_tokens: JoinTokens,
     /// The trusted root and its issuer.
-    pub tls: model::NodeTls,
+    pub tls: types::NodeTls,
 }
 
 /// Join tokens.
@@ -197,7 +197,7 @@ pub struct JoinTokens {
 }
 
 /// The cluster in the form of `/info`.
-#[docker(output_only, model::Cluster)]
+#[docker(output_only, types::Cluster)]
 pub struct ClusterInfo {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -313,7 +313,7 @@ impl InitRequest {
         // The Docker client always sends a size. Docker stores, and shows, the default pool only if
         // a client sends none.
         if self.default_addr_pool.is_empty() && self.subnet_size == 0 {
-            return Ok(vec![model::DEFAULT_ADDRESS_POOL]);
+            return Ok(vec![types::DEFAULT_ADDRESS_POOL]);
         }
         let size = self.subnet_size();
         let pool = |text: &String| {
@@ -336,7 +336,7 @@ impl InitRequest {
     /// Prefix length of the subnets taken from the pools.
     pub fn subnet_size(&self) -> u8 {
         match self.subnet_size {
-            0 => model::DEFAULT_SUBNET_SIZE,
+            0 => types::DEFAULT_SUBNET_SIZE,
             size => size,
         }
     }
@@ -344,7 +344,7 @@ impl InitRequest {
     /// The port of the data path. It is checked by Docker's rules.
     pub fn port(&self) -> Result<u16, HttpError> {
         if self.data_path_port == 0 {
-            return Ok(model::DEFAULT_DATA_PATH_PORT);
+            return Ok(types::DEFAULT_DATA_PATH_PORT);
         }
         let port = u16::try_from(self.data_path_port).ok();
         let allowed = port.filter(|port| (1024..=49151).contains(port));
@@ -393,7 +393,7 @@ mod tests {
             "TaskDefaults":{},"EncryptionConfig":{"AutoLockManagers":false}},"AutoLockManagers":false,"Availability":"","DefaultAddrPool":[],"SubnetSize":24}"#;
         let request = InitRequest::from_json(body).unwrap();
         assert_eq!((request.port(), request.pools()), (Ok(4789), Ok(vec![])));
-        let defaults = model::ClusterSpec::default();
+        let defaults = types::ClusterSpec::default();
         assert_eq!(request.spec.into_core(&defaults), Ok(defaults));
     }
 
@@ -401,7 +401,7 @@ mod tests {
     fn raft_settings_are_converted() {
         let body = br#"{"Raft":{"KeepOldSnapshots":3,"SnapshotInterval":20}}"#;
         let spec = json::parse::<ClusterSpec>(body).unwrap();
-        let core = spec.into_core(&model::ClusterSpec::default()).unwrap();
+        let core = spec.into_core(&types::ClusterSpec::default()).unwrap();
         assert_eq!((core.keep_old_snapshots, core.snapshot_interval), (3, 20));
         let none = br#"{"Raft":{"KeepOldSnapshots":0}}"#;
         let spec = json::parse::<ClusterSpec>(none).unwrap();
@@ -422,7 +422,7 @@ mod tests {
             ),
         ] {
             let spec = json::parse::<ClusterSpec>(body.as_bytes()).unwrap();
-            let refusal = spec.into_core(&model::ClusterSpec::default()).unwrap_err();
+            let refusal = spec.into_core(&types::ClusterSpec::default()).unwrap_err();
             assert_eq!(
                 (refusal.status(), refusal.to_string()),
                 (
@@ -461,7 +461,7 @@ mod tests {
 
     #[test]
     fn the_default_pool_is_stored_if_the_client_sends_neither_pool_nor_size() {
-        for (subnet_size, pools) in [(0, vec![model::DEFAULT_ADDRESS_POOL]), (24, vec![])] {
+        for (subnet_size, pools) in [(0, vec![types::DEFAULT_ADDRESS_POOL]), (24, vec![])] {
             let request = InitRequest {
                 subnet_size,
                 ..InitRequest::default()

@@ -1,10 +1,10 @@
 //! The last and the next run of a cron job. Docker has no such field.
 
-use swarm_core::model;
 use swarm_derive::docker;
+use swarm_model::types;
 
 /// The state of a job with a schedule.
-#[docker(omitempty, output_only, model::CronStatus)]
+#[docker(omitempty, output_only, types::CronStatus)]
 pub struct CronStatus {
     /// When the next run is due. Absent if the job is suspended.
     pub next_run: Option<String>,
@@ -17,7 +17,7 @@ pub struct CronStatus {
 }
 
 /// One run of a cron job.
-#[docker(omitempty, output_only, model::CronRun)]
+#[docker(omitempty, output_only, types::CronRun)]
 pub struct CronRun {
     /// Its time in the schedule. Absent if a user has started it.
     pub scheduled_at: Option<String>,

@@ -1,10 +1,10 @@
 //! Our own member of a service: the latest decisions of the controllers about it.
 
-use swarm_core::model;
 use swarm_derive::docker;
+use swarm_model::types;
 
 /// What a controller has decided, and why.
-#[docker(omitempty, output_only, model::Decision)]
+#[docker(omitempty, output_only, types::Decision)]
 pub struct Decision {
     /// When.
     #[core(at)]

@@ -1,12 +1,12 @@
 //! How clients reach a service: DNS mode, published ports and virtual IPs.
 
-use swarm_core::model;
 use swarm_derive::docker;
+use swarm_model::types;
 
 use crate::json::convert::{Struct, ToJson};
 
 /// The user's specification of how clients reach a service.
-#[docker(omitempty, model::EndpointSpec)]
+#[docker(omitempty, types::EndpointSpec)]
 pub struct EndpointSpec {
     /// `vip` or `dnsrr`.
     pub mode: String,
@@ -15,7 +15,7 @@ pub struct EndpointSpec {
 }
 
 /// A published port.
-#[docker(omitempty, model::PortConfig)]
+#[docker(omitempty, types::PortConfig)]
 pub struct PortConfig {
     /// Optional name.
     pub name: String,
@@ -30,7 +30,7 @@ pub struct PortConfig {
 }
 
 /// The virtual IPs and published ports of a service.
-#[docker(output_only, model::Endpoint)]
+#[docker(output_only, types::Endpoint)]
 pub struct Endpoint {
     /// The specification that they were assigned for.
     pub spec: EndpointSpec,
@@ -54,7 +54,7 @@ pub struct VirtualIp {
     pub addr: String,
 }
 
-impl ToJson<VirtualIp, Struct> for model::Attachment {
+impl ToJson<VirtualIp, Struct> for types::Attachment {
     fn to_json(&self) -> VirtualIp {
         VirtualIp {
             network_id: self.network.to_string(),

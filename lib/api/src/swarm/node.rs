@@ -1,7 +1,7 @@
 //! Nodes: the API's representation, and the specification that operators change.
 
-use swarm_core::model::{self, Labels};
 use swarm_derive::docker;
+use swarm_model::types::{self, Labels};
 
 use crate::{
     HttpError,
@@ -18,7 +18,7 @@ pub fn import_path(node: &str) -> String {
 }
 
 /// A node.
-#[docker(output_only, model::Node)]
+#[docker(output_only, types::Node)]
 pub struct Node {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -46,7 +46,7 @@ pub struct Node {
 }
 
 /// The operator's specification.
-#[docker(omitempty, model::NodeSpec)]
+#[docker(omitempty, types::NodeSpec)]
 pub struct NodeSpec {
     /// Name. It is usually empty.
     #[core(annotations.name)]
@@ -64,7 +64,7 @@ pub struct NodeSpec {
 }
 
 /// The agent's report about its host.
-#[docker(output_only, model::NodeDescription)]
+#[docker(output_only, types::NodeDescription)]
 pub struct NodeDescription {
     /// Hostname.
     #[omitempty]
@@ -90,7 +90,7 @@ pub struct NodeDescription {
 }
 
 /// The devices and privileges that a node allows.
-#[docker(omitempty, output_only, model::DeviceOffer)]
+#[docker(omitempty, output_only, types::DeviceOffer)]
 pub struct DeviceOffer {
     /// Whether tasks may be privileged.
     pub privileged: bool,
@@ -122,7 +122,7 @@ pub struct Plugin {
 }
 
 /// The trusted root and the issuer of the certificate.
-#[docker(omitempty, output_only, model::NodeTls)]
+#[docker(omitempty, output_only, types::NodeTls)]
 pub struct TlsInfo {
     /// The trusted root certificate, PEM.
     pub trust_root: String,
@@ -135,7 +135,7 @@ pub struct TlsInfo {
 }
 
 /// Observed state.
-#[docker(omitempty, output_only, model::NodeStatus)]
+#[docker(omitempty, output_only, types::NodeStatus)]
 pub struct NodeStatus {
     /// State: `ready`, `down`, ...
     pub state: String,
@@ -147,7 +147,7 @@ pub struct NodeStatus {
 }
 
 /// Status of a manager.
-#[docker(omitempty, output_only, model::ManagerStatus)]
+#[docker(omitempty, output_only, types::ManagerStatus)]
 pub struct ManagerStatus {
     /// Whether it is the leader.
     pub leader: bool,
@@ -157,15 +157,15 @@ pub struct ManagerStatus {
     pub addr: String,
 }
 
-impl ToJson<Resources, Struct> for model::NodeDescription {
+impl ToJson<Resources, Struct> for types::NodeDescription {
     fn to_json(&self) -> Resources {
         resources(self.resources, &self.generic_resources)
     }
 }
 
-impl ToJson<Engine, Struct> for model::NodeDescription {
+impl ToJson<Engine, Struct> for types::NodeDescription {
     fn to_json(&self) -> Engine {
-        let all = swarm_core::drivers::with_built_in(&self.plugins, self.feature_level);
+        let all = swarm_model::drivers::with_built_in(&self.plugins, self.feature_level);
         let kinds = [
             ("Log", all.log),
             ("Network", all.network),
@@ -187,21 +187,21 @@ impl ToJson<Engine, Struct> for model::NodeDescription {
 
 impl Node {
     /// Makes the API's representation of a node.
-    pub fn from_core(node: &model::Node) -> Self {
+    pub fn from_core(node: &types::Node) -> Self {
         to_json(node)
     }
 }
 
 impl NodeSpec {
     /// Converts the request to a core specification.
-    pub fn into_core(self) -> Result<model::NodeSpec, HttpError> {
+    pub fn into_core(self) -> Result<types::NodeSpec, HttpError> {
         convert::new(self)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::model::{Availability, Role};
+    use swarm_model::types::{Availability, Role};
 
     use super::*;
 

@@ -58,7 +58,7 @@ pub(super) fn of(task: &TaskSpec) -> Vec<String> {
 }
 
 /// The model does not say whether the user has named the local driver.
-const LOCAL: &str = swarm_core::model::VolumeDriver::LOCAL;
+const LOCAL: &str = swarm_model::types::VolumeDriver::LOCAL;
 
 fn of_mount(mount: &Mount) -> impl Iterator<Item = &'static str> {
     let volume = mount.volume_options.as_ref();

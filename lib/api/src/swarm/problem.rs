@@ -1,7 +1,7 @@
 //! Our own route for what is wrong in the swarm.
 
 use serde::{Deserialize, Serialize};
-use swarm_core::control;
+use swarm_model::requests;
 
 use crate::json::rfc3339;
 
@@ -48,7 +48,7 @@ pub struct Problem {
 
 impl Problem {
     /// `is_redacted` leaves out a cause that could quote a password.
-    pub fn from_core(problem: control::Problem, is_redacted: bool) -> Self {
+    pub fn from_core(problem: requests::Problem, is_redacted: bool) -> Self {
         let severity = if problem.is_error { "error" } else { "warning" };
         Self {
             kind: problem.kind,

@@ -1,7 +1,7 @@
 //! Our own route that moves tasks to nodes with less load.
 
 use serde::{Deserialize, Serialize};
-use swarm_core::control;
+use swarm_model::requests;
 
 /// `POST`: takes a [`RebalanceRequest`], and returns a [`RebalancePlan`].
 pub const PATH: &str = "/swarm.v1/services/rebalance";
@@ -56,8 +56,8 @@ pub struct StayingService {
     pub waits: bool,
 }
 
-impl From<control::RebalancePlan> for RebalancePlan {
-    fn from(plan: control::RebalancePlan) -> Self {
+impl From<requests::RebalancePlan> for RebalancePlan {
+    fn from(plan: requests::RebalancePlan) -> Self {
         let moves = plan.moves.into_iter().map(|it| PlannedMove {
             service_id: it.service.to_string(),
             task: it.task,

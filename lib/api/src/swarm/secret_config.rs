@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
-    control,
-    model::{self, FileKind, Labels},
-};
 use swarm_derive::docker;
+use swarm_model::{
+    requests,
+    types::{self, FileKind, Labels},
+};
 
 use crate::{
     HttpError,
@@ -35,7 +35,7 @@ pub fn rotation_path(kind: FileKind, name: &str) -> String {
 pub const KEEP_CONTENT: &str = "keepContent";
 
 /// A secret or config.
-#[docker(output_only, model::StoredFile)]
+#[docker(output_only, types::StoredFile)]
 pub struct File {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -57,7 +57,7 @@ pub struct File {
 }
 
 /// The specification of a secret or config.
-#[docker(model::FileSpec)]
+#[docker(types::FileSpec)]
 pub struct FileSpec {
     /// Name.
     #[core(annotations.name)]
@@ -79,7 +79,7 @@ pub struct FileSpec {
 }
 
 /// A secret plugin.
-#[docker(omitempty, model::SecretDriver)]
+#[docker(omitempty, types::SecretDriver)]
 pub struct SecretDriver {
     /// The plugin's name.
     pub name: String,
@@ -119,14 +119,14 @@ impl FromJson<Option<Templating>, Struct> for bool {
 
 impl File {
     /// Makes the API's representation.
-    pub fn from_core(file: &model::StoredFile) -> Self {
+    pub fn from_core(file: &types::StoredFile) -> Self {
         to_json(&file.public())
     }
 }
 
 impl FileSpec {
     /// Parses the specification in a request.
-    pub fn from_json(body: &[u8]) -> Result<model::FileSpec, HttpError> {
+    pub fn from_json(body: &[u8]) -> Result<types::FileSpec, HttpError> {
         convert::new(json::parse::<Self>(body)?)
     }
 }
@@ -149,8 +149,8 @@ pub struct FileContent {
 
 impl FileContent {
     /// Parses the content in a request.
-    pub fn from_json(body: &[u8]) -> Result<model::FileData, HttpError> {
-        let spec: model::FileSpec = convert::new(FileSpec {
+    pub fn from_json(body: &[u8]) -> Result<types::FileData, HttpError> {
+        let spec: types::FileSpec = convert::new(FileSpec {
             data: json::parse::<Self>(body)?.data,
             ..FileSpec::default()
         })?;
@@ -182,8 +182,8 @@ pub struct RotatedService {
     pub job: bool,
 }
 
-impl From<control::Rotation> for FileRotation {
-    fn from(rotation: control::Rotation) -> Self {
+impl From<requests::Rotation> for FileRotation {
+    fn from(rotation: requests::Rotation) -> Self {
         let services = rotation.services.into_iter().map(|it| RotatedService {
             id: it.id.to_string(),
             name: it.name,
@@ -203,7 +203,7 @@ mod tests {
 
     use super::*;
 
-    fn read(spec: &Value) -> Result<model::FileSpec, String> {
+    fn read(spec: &Value) -> Result<types::FileSpec, String> {
         let read = FileSpec::from_json(spec.to_string().as_bytes());
         read.map_err(|refusal| refusal.to_string())
     }
@@ -217,10 +217,10 @@ mod tests {
         assert_eq!(spec.data.bytes(), b"topsecret");
         assert!(spec.is_template);
         let shown = |kind| {
-            let file = model::StoredFile {
+            let file = types::StoredFile {
                 kind,
                 spec: spec.clone(),
-                ..model::StoredFile::default()
+                ..types::StoredFile::default()
             };
             let shown = File::from_core(&file);
             assert!(!format!("{shown:?}").contains("dG9w"));

@@ -1,7 +1,7 @@
 //! Services: specifications, endpoint, progress of the last update, and numbers of tasks.
 
-use swarm_core::{control, model};
 use swarm_derive::docker;
+use swarm_model::{requests, types};
 
 use crate::{
     json::convert::to_json,
@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The version of an object: the Raft index of its last write.
-#[docker(omitempty, output_only, model::Version)]
+#[docker(omitempty, output_only, types::Version)]
 #[derive(Copy)]
 pub struct Version {
     /// The index.
@@ -18,7 +18,7 @@ pub struct Version {
 }
 
 /// A service.
-#[docker(output_only, model::Service)]
+#[docker(output_only, types::Service)]
 pub struct Service {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -65,7 +65,7 @@ pub struct Service {
 pub const PREVIEW_PATH: &str = "/swarm.v1/services/preview";
 
 /// Where the tasks of a service would run.
-#[docker(output_only, control::Preview)]
+#[docker(output_only, requests::Preview)]
 pub struct ServicePreview {
     /// The nodes that would get tasks.
     pub placed: Vec<PlacedTasks>,
@@ -78,7 +78,7 @@ pub struct ServicePreview {
 }
 
 /// Tasks on a node.
-#[docker(output_only, control::PlacedTasks)]
+#[docker(output_only, requests::PlacedTasks)]
 pub struct PlacedTasks {
     /// Hostname of the node.
     pub node: String,
@@ -87,7 +87,7 @@ pub struct PlacedTasks {
 }
 
 /// Nodes that cannot take a task for the same reason.
-#[docker(output_only, control::RefusedNodes)]
+#[docker(output_only, requests::RefusedNodes)]
 pub struct RefusedNodes {
     /// The reason.
     pub reason: String,
@@ -97,13 +97,13 @@ pub struct RefusedNodes {
 
 impl ServicePreview {
     /// Makes the API's representation.
-    pub fn from_core(preview: &control::Preview) -> Self {
+    pub fn from_core(preview: &requests::Preview) -> Self {
         to_json(preview)
     }
 }
 
 /// Status of a job.
-#[docker(output_only, model::JobStatus)]
+#[docker(output_only, types::JobStatus)]
 pub struct JobStatus {
     /// Number of the job's run. The tasks of this run have the same number.
     #[core(iteration)]
@@ -114,7 +114,7 @@ pub struct JobStatus {
 }
 
 /// Progress of an update.
-#[docker(omitempty, output_only, model::UpdateStatus)]
+#[docker(omitempty, output_only, types::UpdateStatus)]
 pub struct UpdateStatus {
     /// State: `updating`, `paused`, ...
     pub state: String,
@@ -158,7 +158,7 @@ pub struct ServiceUpdated {
 impl Service {
     /// Makes the API's representation of a service. `insert_defaults` adds the defaults of settings
     /// that the user omitted.
-    pub fn from_core(service: &model::Service, insert_defaults: bool) -> Self {
+    pub fn from_core(service: &types::Service, insert_defaults: bool) -> Self {
         let previous = service.previous_spec.as_ref();
         Self {
             spec: ServiceSpec::from_core(&service.spec, insert_defaults),

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
-    id::NetworkId,
-    model::{self, Labels},
-};
 use swarm_derive::docker;
+use swarm_model::{
+    id::NetworkId,
+    types::{self, Labels},
+};
 
 use crate::{
     HttpError,
@@ -28,7 +28,7 @@ use crate::{
 pub type ResolvedNetworks = BTreeMap<String, NetworkId>;
 
 /// A service's specification.
-#[docker(model::ServiceSpec)]
+#[docker(types::ServiceSpec)]
 pub struct ServiceSpec {
     /// Name. If it is empty, the engine chooses one.
     #[omitempty]
@@ -98,7 +98,7 @@ pub struct ReplicatedJob {
 pub struct Global {}
 
 /// How an update or rollback replaces tasks.
-#[docker(omitempty, model::UpdateConfig)]
+#[docker(omitempty, types::UpdateConfig)]
 pub struct UpdateConfig {
     /// Number of tasks that are replaced at the same time.
     #[no_omitempty]
@@ -157,7 +157,7 @@ impl ServiceSpec {
     pub fn into_core(
         mut self,
         networks: &ResolvedNetworks,
-    ) -> Result<model::ServiceSpec, HttpError> {
+    ) -> Result<types::ServiceSpec, HttpError> {
         if self.task_template.container_spec.is_none() {
             return Err(HttpError::invalid("mismatched Runtime and *Spec fields"));
         }
@@ -169,7 +169,7 @@ impl ServiceSpec {
             network.target = id.to_string();
         }
         let notation = notation::of(&self.task_template);
-        let mut spec: model::ServiceSpec = convert::new(self)?;
+        let mut spec: types::ServiceSpec = convert::new(self)?;
         spec.notation = notation;
         spec.task_networks_left_out = beside;
         Ok(spec)
@@ -177,7 +177,7 @@ impl ServiceSpec {
 
     /// Makes the API's representation. `insert_defaults` adds the defaults of settings that the
     /// user omitted.
-    pub fn from_core(spec: &model::ServiceSpec, insert_defaults: bool) -> Self {
+    pub fn from_core(spec: &types::ServiceSpec, insert_defaults: bool) -> Self {
         let mut spec = spec.clone();
         if insert_defaults {
             spec.insert_defaults();
@@ -192,7 +192,7 @@ impl ServiceSpec {
     }
 }
 
-impl FromJson<ServiceMode, Struct> for model::ServiceMode {
+impl FromJson<ServiceMode, Struct> for types::ServiceMode {
     fn set_from_json(&mut self, json: ServiceMode) -> Result<(), HttpError> {
         let jobs = (json.replicated_job, json.global_job);
         *self = match (json.replicated, json.global, jobs) {
@@ -214,7 +214,7 @@ impl FromJson<ServiceMode, Struct> for model::ServiceMode {
     }
 }
 
-impl ToJson<ServiceMode, Struct> for model::ServiceMode {
+impl ToJson<ServiceMode, Struct> for types::ServiceMode {
     fn to_json(&self) -> ServiceMode {
         match *self {
             Self::Replicated { replicas } => ServiceMode {
@@ -251,7 +251,7 @@ mod tests {
 
     use super::*;
 
-    fn read(value: &Value) -> Result<model::ServiceSpec, HttpError> {
+    fn read(value: &Value) -> Result<types::ServiceSpec, HttpError> {
         let spec = ServiceSpec::from_json(value.to_string().as_bytes())?;
         let networks: ResolvedNetworks = spec
             .network_targets()

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-pub use swarm_core::agent_call::TaskUsage;
-use swarm_core::{agent_call::ReplyItem, model::Node};
+pub use swarm_model::agent_call::TaskUsage;
+use swarm_model::{agent_call::ReplyItem, types::Node};
 
 use super::volume_home::hostname;
 use crate::traffic::{Failure, OfNode};

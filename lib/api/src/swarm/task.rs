@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use swarm_core::{
-    id::NetworkId,
-    model::{self, Labels},
-};
 use swarm_derive::docker;
+use swarm_model::{
+    id::NetworkId,
+    types::{self, Labels},
+};
 
 use crate::{
     json::convert::to_json,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A task.
-#[docker(output_only, model::Task)]
+#[docker(output_only, types::Task)]
 pub struct Task {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -73,7 +73,7 @@ pub struct Task {
 }
 
 /// What is known about a task.
-#[docker(omitempty, output_only, model::TaskStatus)]
+#[docker(omitempty, output_only, types::TaskStatus)]
 pub struct TaskStatus {
     /// When the state was observed.
     #[no_omitempty]
@@ -94,7 +94,7 @@ pub struct TaskStatus {
 }
 
 /// The container of a task.
-#[docker(output_only, model::ContainerStatus)]
+#[docker(output_only, types::ContainerStatus)]
 pub struct ContainerStatus {
     /// Identifier.
     #[serde(rename = "ContainerID")]
@@ -107,7 +107,7 @@ pub struct ContainerStatus {
 }
 
 /// Ports that are published only on the task's node.
-#[docker(omitempty, output_only, model::TaskStatus)]
+#[docker(omitempty, output_only, types::TaskStatus)]
 pub struct PortStatus {
     /// The ports.
     #[core(host_ports)]
@@ -127,12 +127,12 @@ pub struct NetworkAttachment {
 impl Task {
     /// Makes the API's representation of a task. Networks that no longer exist are shown only by
     /// their identifier.
-    pub fn from_core(task: &model::Task, networks: &BTreeMap<NetworkId, model::Network>) -> Self {
-        let removed = |id: &NetworkId| model::Network {
+    pub fn from_core(task: &types::Task, networks: &BTreeMap<NetworkId, types::Network>) -> Self {
+        let removed = |id: &NetworkId| types::Network {
             id: id.clone(),
-            ..model::Network::default()
+            ..types::Network::default()
         };
-        let attachment = |attachment: &model::Attachment| NetworkAttachment {
+        let attachment = |attachment: &types::Attachment| NetworkAttachment {
             network: networks.get(&attachment.network).map_or_else(
                 || SwarmNetwork::from_core(&removed(&attachment.network)),
                 SwarmNetwork::from_core,
@@ -154,9 +154,9 @@ mod tests {
     #[test]
     fn a_task_shows_the_resources_that_it_was_given() {
         let (kind, name) = (String::from("GPU"), String::from("a"));
-        let task = model::Task {
-            generic_resources: vec![model::GenericResource::Named { kind, name }],
-            ..model::Task::default()
+        let task = types::Task {
+            generic_resources: vec![types::GenericResource::Named { kind, name }],
+            ..types::Task::default()
         };
         let shown = serde_json::json!(Task::from_core(&task, &BTreeMap::new()));
         let gpu = serde_json::json!([{"NamedResourceSpec": {"Kind": "GPU", "Value": "a"}}]);
@@ -166,9 +166,9 @@ mod tests {
     /// Clients in Go refuse the whole list if a single time is no time.
     #[test]
     fn a_task_on_a_removed_network_has_valid_times() {
-        let task = model::Task {
-            attachments: vec![model::Attachment::default()],
-            ..model::Task::default()
+        let task = types::Task {
+            attachments: vec![types::Attachment::default()],
+            ..types::Task::default()
         };
         let shown = Task::from_core(&task, &BTreeMap::new());
         let network = &shown.networks_attachments[0].network;

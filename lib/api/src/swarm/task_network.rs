@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::model::{self, Labels};
 use swarm_derive::docker;
+use swarm_model::types::{self, Labels};
 
 use crate::{
     json::convert::to_json,
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The network that a task contains, in SwarmKit's format.
-#[docker(output_only, model::Network)]
+#[docker(output_only, types::Network)]
 pub struct SwarmNetwork {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -40,7 +40,7 @@ pub struct SwarmNetwork {
 }
 
 /// The user's specification in SwarmKit's format.
-#[docker(output_only, model::NetworkSpec)]
+#[docker(output_only, types::NetworkSpec)]
 pub struct SwarmNetworkSpec {
     /// Name.
     #[omitempty]
@@ -102,7 +102,7 @@ pub struct SwarmIpam {
 
 impl SwarmNetwork {
     /// Converts the network to SwarmKit's format.
-    pub fn from_core(network: &model::Network) -> Self {
+    pub fn from_core(network: &types::Network) -> Self {
         let mut shown: Self = to_json(network);
         shown.spec.set_drivers(&network.spec);
         if let Some(allocation) = network.allocation {
@@ -129,7 +129,7 @@ impl SwarmNetwork {
 impl SwarmNetworkSpec {
     /// Sets the drivers. The network of the routing mesh has none, because the cluster creates it
     /// without naming them.
-    fn set_drivers(&mut self, spec: &model::NetworkSpec) {
+    fn set_drivers(&mut self, spec: &types::NetworkSpec) {
         let driver = |name: &str| Driver::plain(if spec.ingress { "" } else { name });
         self.ipv6_enabled = spec.ipv6.is_some();
         self.config_from.network.clone_from(&spec.config_from);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::model;
 use swarm_derive::docker;
+use swarm_model::types;
 
 use crate::{
     HttpError,
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The specification of a service's tasks.
-#[docker(omitempty, model::TaskSpec)]
+#[docker(omitempty, types::TaskSpec)]
 pub struct TaskSpec {
     /// The container. Clients fail if it is missing.
     #[core(container)]
@@ -42,7 +42,7 @@ pub struct TaskSpec {
 }
 
 /// A log driver and its options.
-#[docker(omitempty, model::LogDriver)]
+#[docker(omitempty, types::LogDriver)]
 pub struct LogDriver {
     /// Name of the driver. Empty means the node's default.
     pub name: String,
@@ -51,7 +51,7 @@ pub struct LogDriver {
 }
 
 /// Limits and reservations.
-#[docker(omitempty, model::ResourceRequirements)]
+#[docker(omitempty, types::ResourceRequirements)]
 pub struct ResourceRequirements {
     /// Limits that the kernel enforces.
     #[core(self)]
@@ -111,7 +111,7 @@ pub struct Quantity<T> {
 }
 
 /// Core stores the number of processes in a separate field.
-impl ToJson<Limits, Struct> for model::ResourceRequirements {
+impl ToJson<Limits, Struct> for types::ResourceRequirements {
     fn to_json(&self) -> Limits {
         Limits {
             nano_cpus: self.limits.nano_cpus,
@@ -121,10 +121,10 @@ impl ToJson<Limits, Struct> for model::ResourceRequirements {
     }
 }
 
-impl FromJson<Limits, Struct> for model::ResourceRequirements {
+impl FromJson<Limits, Struct> for types::ResourceRequirements {
     fn set_from_json(&mut self, json: Limits) -> Result<(), HttpError> {
         self.pids_limit = json.pids;
-        self.limits = model::Resources {
+        self.limits = types::Resources {
             nano_cpus: json.nano_cpus,
             memory_bytes: json.memory_bytes,
         };
@@ -133,15 +133,15 @@ impl FromJson<Limits, Struct> for model::ResourceRequirements {
 }
 
 /// Core stores user-defined resources in a separate field.
-impl ToJson<Resources, Struct> for model::ResourceRequirements {
+impl ToJson<Resources, Struct> for types::ResourceRequirements {
     fn to_json(&self) -> Resources {
         resources(self.reservations, &self.generic_reservations)
     }
 }
 
-impl FromJson<Resources, Struct> for model::ResourceRequirements {
+impl FromJson<Resources, Struct> for types::ResourceRequirements {
     fn set_from_json(&mut self, json: Resources) -> Result<(), HttpError> {
-        self.reservations = model::Resources {
+        self.reservations = types::Resources {
             nano_cpus: json.nano_cpus,
             memory_bytes: json.memory_bytes,
         };
@@ -151,8 +151,8 @@ impl FromJson<Resources, Struct> for model::ResourceRequirements {
 
 /// Amounts and user-defined resources together.
 pub(crate) fn resources(
-    amounts: model::Resources,
-    generic: &Vec<model::GenericResource>,
+    amounts: types::Resources,
+    generic: &Vec<types::GenericResource>,
 ) -> Resources {
     Resources {
         nano_cpus: amounts.nano_cpus,
@@ -161,7 +161,7 @@ pub(crate) fn resources(
     }
 }
 
-impl ToJson<GenericResource, Struct> for model::GenericResource {
+impl ToJson<GenericResource, Struct> for types::GenericResource {
     fn to_json(&self) -> GenericResource {
         match self.clone() {
             Self::Named { kind, name } => GenericResource {
@@ -176,7 +176,7 @@ impl ToJson<GenericResource, Struct> for model::GenericResource {
     }
 }
 
-impl FromJson<GenericResource, Struct> for model::GenericResource {
+impl FromJson<GenericResource, Struct> for types::GenericResource {
     fn set_from_json(&mut self, json: GenericResource) -> Result<(), HttpError> {
         *self = match (json.named_resource_spec, json.discrete_resource_spec) {
             (Some(Quantity { kind, value }), None) => Self::Named { kind, name: value },
@@ -191,8 +191,8 @@ impl FromJson<GenericResource, Struct> for model::GenericResource {
     }
 }
 
-impl From<model::GenericResource> for GenericResource {
-    fn from(core: model::GenericResource) -> Self {
+impl From<types::GenericResource> for GenericResource {
+    fn from(core: types::GenericResource) -> Self {
         to_json(&core)
     }
 }
@@ -209,7 +209,7 @@ impl GenericResource {
 }
 
 /// Whether a task is replaced when it ends.
-#[docker(omitempty, model::RestartPolicy)]
+#[docker(omitempty, types::RestartPolicy)]
 pub struct RestartPolicy {
     /// `any`, `on-failure` or `none`.
     pub condition: String,
@@ -227,7 +227,7 @@ pub struct RestartPolicy {
 }
 
 /// On which nodes tasks may run.
-#[docker(omitempty, model::Placement)]
+#[docker(omitempty, types::Placement)]
 pub struct Placement {
     /// Expressions that a node must satisfy.
     pub constraints: Vec<String>,
@@ -272,7 +272,7 @@ impl FromJson<Preference, Struct> for String {
 }
 
 /// Operating system and architecture.
-#[docker(omitempty, model::Platform)]
+#[docker(omitempty, types::Platform)]
 pub struct Platform {
     /// Architecture.
     pub architecture: String,
@@ -282,7 +282,7 @@ pub struct Platform {
 }
 
 /// A requested attachment to a network.
-#[docker(omitempty, model::NetworkAttachmentConfig)]
+#[docker(omitempty, types::NetworkAttachmentConfig)]
 pub struct NetworkAttachmentConfig {
     /// In requests the name or identifier of the network, in responses its identifier.
     #[no_omitempty]
@@ -295,7 +295,7 @@ pub struct NetworkAttachmentConfig {
 }
 
 /// Core stores a network of the node itself apart from those of the swarm.
-impl ToJson<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
+impl ToJson<Vec<NetworkAttachmentConfig>, Struct> for types::TaskSpec {
     fn to_json(&self) -> Vec<NetworkAttachmentConfig> {
         let of_node = self.node_network.map(|network| NetworkAttachmentConfig {
             target: local::id(network),
@@ -307,7 +307,7 @@ impl ToJson<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
     }
 }
 
-impl FromJson<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
+impl FromJson<Vec<NetworkAttachmentConfig>, Struct> for types::TaskSpec {
     fn set_from_json(&mut self, json: Vec<NetworkAttachmentConfig>) -> Result<(), HttpError> {
         for attachment in json {
             let Some(network) = local::find(&attachment.target) else {

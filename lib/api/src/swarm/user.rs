@@ -12,7 +12,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
-use swarm_core::model::{UnknownRole, User, UserSpec};
+use swarm_model::types::{UnknownRole, User, UserSpec};
 
 use crate::{HttpError, json::rfc3339};
 

@@ -8,10 +8,10 @@
 //! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE[&empty=1][&pin=1]` | chooses the home; `DELETE` takes the pin back |
 
 use serde::{Deserialize, Serialize};
-use swarm_core::{
+use swarm_model::{
     agent_call,
     id::NodeId,
-    model::{Node, NodeState, Volume, VolumeData},
+    types::{Node, NodeState, Volume, VolumeData},
 };
 
 /// The path of the list.

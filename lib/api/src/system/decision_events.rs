@@ -1,11 +1,11 @@
 //! The controllers' decisions as events of their service. The action has the form of Docker's
 //! `health_status: healthy`, so `--filter event=cron` selects all decisions of a controller.
 
-use swarm_core::{
+use swarm_model::{
     id::TaskId,
-    model::Decision,
     store::{self, Object},
     time::Timestamp,
+    types::Decision,
 };
 
 use super::events::Event;
@@ -61,7 +61,7 @@ impl Event {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use swarm_core::model::{Controller, Service, ServiceSpec};
+    use swarm_model::types::{Controller, Service, ServiceSpec};
 
     use super::*;
     use crate::{

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use swarm_core::time::Timestamp;
 use swarm_derive::docker;
+use swarm_model::time::Timestamp;
 
 use crate::{
     HttpError,

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use swarm_core::author;
+use swarm_model::author;
 
 use super::events::{AUTHOR, Event};
 
@@ -79,7 +79,7 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::time::Timestamp;
+    use swarm_model::time::Timestamp;
 
     use super::*;
 

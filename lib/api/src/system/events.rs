@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use swarm_core::{
-    model::{Cluster, Endpoint, Labels, MovePhase, Network, ServiceMode, VolumeDriver},
+use swarm_model::{
     store::{self, Object},
     time::Timestamp,
+    types::{Cluster, Endpoint, Labels, MovePhase, Network, ServiceMode, VolumeDriver},
 };
 
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     version::{ApiVersion, V1_52},
 };
 
-/// The attribute of a swarm's event that says who made the change; see [`swarm_core::author`].
+/// The attribute of a swarm's event that says who made the change; see [`swarm_model::author`].
 pub const AUTHOR: &str = "author";
 
 /// Something that happened.
@@ -437,7 +437,7 @@ impl Event {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use swarm_core::model::{Availability, Node, Service, ServiceSpec, Task};
+    use swarm_model::types::{Availability, Node, Service, ServiceSpec, Task};
 
     use super::*;
     use crate::filters;

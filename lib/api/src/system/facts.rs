@@ -3,11 +3,11 @@
 use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeMap;
 
-use swarm_core::{
-    id::NodeId,
-    model::{Drivers, GenericResource, Labels},
-};
 use swarm_derive::docker;
+use swarm_model::{
+    id::NodeId,
+    types::{Drivers, GenericResource, Labels},
+};
 
 use crate::{container::Container, image::Image, swarm::cluster::ClusterInfo};
 

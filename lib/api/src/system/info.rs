@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarm_core::{feature_level, time::Timestamp};
+use swarm_model::{feature_level, time::Timestamp};
 
 use crate::{
     container::runtime_name,
@@ -213,7 +213,7 @@ impl Info {
         now: Timestamp,
     ) -> Self {
         let drivers =
-            swarm_core::drivers::with_built_in(&facts.socket_plugins, feature_level::CURRENT);
+            swarm_model::drivers::with_built_in(&facts.socket_plugins, feature_level::CURRENT);
         let label = |(key, value): (&String, &String)| format!("{key}={value}");
         let runtime = runtime_name(&facts.default_runtime);
         warnings.extend(facts.warnings.iter().map(|text| format!("WARNING: {text}")));

@@ -13,9 +13,9 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
-use swarm_core::{
-    model::{Node, NodeState, Task, TaskState},
-    orchestrator::NOT_ACKNOWLEDGED,
+use swarm_model::{
+    rollout::NOT_ACKNOWLEDGED,
+    types::{Node, NodeState, Task, TaskState},
 };
 
 use crate::{

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-pub use swarm_core::matrix::PartyKind;
-use swarm_core::{
+pub use swarm_model::matrix::PartyKind;
+use swarm_model::{
     matrix::{self, Counts, MergedEdge, RETENTION, SAMPLE_PERIOD},
-    model::Service,
+    types::Service,
 };
 
 use super::{Failure, OfNode};

@@ -5,8 +5,8 @@ pub mod matrix;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use swarm_core::agent_call::CallFailure;
-pub use swarm_core::agent_call::{
+use swarm_model::agent_call::CallFailure;
+pub use swarm_model::agent_call::{
     Connection, ConnectionState, DropReport, MapDifference, NetworkProblem, NetworkTestReport,
     PolicyTraffic, ProbePath, ProbeResult, ServiceTraffic, UntestedNode, Verification,
 };

@@ -1,7 +1,7 @@
 //! Encryption of a node's private key on disk while managers are locked. Only the unlocked manager
 //! knows the key for it.
 
-use swarm_core::autolock::{KeyId, NamedKey, SecretKey};
+use swarm_model::autolock::{KeyId, NamedKey, SecretKey};
 use zeroize::Zeroizing;
 
 use crate::{ConvertError, Wire, wire};

@@ -19,7 +19,7 @@ use swarm_abi::maps::{
     EndpointKey, FLOW_FIN_REPLY, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI, SocketLbRecord,
 };
 use swarm_abi::{Addr, mac};
-use swarm_core::datapath::{DesiredMaps, has_lost_backend};
+use swarm_agent_core::datapath::{DesiredMaps, has_lost_backend};
 
 use super::keepalive::{Keepalive, Veth};
 

@@ -11,7 +11,7 @@ use swarm_abi::maps::{
     INGRESS_VNI, LocalAddressKey, LocalAddressValue, SocketLbRecord, names,
 };
 use swarm_abi::{Addr, mac};
-use swarm_core::datapath::SocketPhase;
+use swarm_agent_core::datapath::SocketPhase;
 
 use crate::bpf::syscall;
 use crate::error::StoreError;

@@ -7,7 +7,7 @@ use swarm_abi::maps::{
     ENDPOINT_DRAINING, ENDPOINT_HOST, IPSEC_IN, IpsecEnds, NIC_UNTRUSTED, PublishedKey,
     PublishedValue, Traffic,
 };
-use swarm_core::datapath::DesiredMaps;
+use swarm_agent_core::datapath::DesiredMaps;
 
 /// Prints every map of a plan or of the kernel.
 #[derive(Debug, Clone, Copy)]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use swarm_abi::layout::PIN_DIRECTORY;
 use swarm_abi::maps::{EjectionKey, Mark, VerdictKey};
-use swarm_core::datapath::DesiredMaps;
+use swarm_agent_core::datapath::DesiredMaps;
 
 use crate::error::DataPathError;
 use crate::inspect::connections::{self, Connection};

@@ -11,10 +11,10 @@ use aya::maps::{Array, HashMap, Map, MapData};
 use swarm_abi::allow_list::AllowedKey;
 use swarm_abi::bans::{self, BanFilterPage, BanValue, PAGE_WORDS};
 use swarm_abi::maps::names;
-use swarm_core::bans::BanPlan;
-use swarm_core::datapath::diff;
-use swarm_core::model::AddressRange;
-use swarm_core::time::Timestamp;
+use swarm_agent_core::datapath::diff;
+use swarm_model::bans::BanPlan;
+use swarm_model::time::Timestamp;
+use swarm_model::types::AddressRange;
 
 use crate::bpf::syscall;
 use crate::error::{StoreError, failed};

@@ -21,7 +21,7 @@ use std::thread::{self, JoinHandle};
 use aya::maps::MapError;
 use swarm_abi::layout::{LAYOUT_HASH, SCHEMA_VERSION};
 use swarm_abi::maps::{Meta, names};
-use swarm_core::datapath::diff;
+use swarm_agent_core::datapath::diff;
 
 use crate::bpf::{bpffs, syscall};
 use crate::error::{StoreError, failed};

@@ -8,7 +8,7 @@ use aya::maps::{Map, MapData, MapError, PerCpuHashMap};
 use swarm_abi::maps::{
     Counter, EdgeCounts, EdgeDropKey, EdgeDrops, EdgeKey, EdgeQuota, EdgeQuotaKey, names,
 };
-use swarm_core::datapath::{EdgeReading, IdleEdges, edge_quotas};
+use swarm_agent_core::datapath::{EdgeReading, IdleEdges, edge_quotas};
 
 use crate::bpf::syscall;
 use crate::error::{StoreError, failed};

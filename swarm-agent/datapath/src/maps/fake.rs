@@ -10,7 +10,7 @@ use aya::maps::MapError;
 use nix::libc;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
-use swarm_core::datapath::DesiredMaps;
+use swarm_agent_core::datapath::DesiredMaps;
 
 use super::{Counters, MapStore, StoreError, Table};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use swarm_core::datapath::DesiredMaps;
+use swarm_agent_core::datapath::DesiredMaps;
 
 use crate::error::StoreError;
 use crate::maps::store::MapStore;

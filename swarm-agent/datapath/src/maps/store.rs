@@ -6,7 +6,7 @@ use swarm_abi::flow::FlowEntry;
 #[cfg(doc)]
 use swarm_abi::maps::names;
 use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
-use swarm_core::datapath::DesiredMaps;
+use swarm_agent_core::datapath::DesiredMaps;
 
 use crate::error::StoreError;
 use crate::maps::counters::Counters;

@@ -15,7 +15,7 @@ use swarm_abi::maps::{
     SocketLbValue, SourceKey, SourceValue, names,
 };
 use swarm_abi::maps::{IpsecKey, IpsecValue, NodeKey, NodeValue};
-use swarm_core::datapath::DesiredMaps;
+use swarm_agent_core::datapath::DesiredMaps;
 
 /// One map written by the agent.
 pub trait Table: 'static {

@@ -1,6 +1,6 @@
 //! Lists the differences between the contents of the maps and a plan, for `datapath verify`.
 
-use swarm_core::datapath::{DesiredMaps, diff};
+use swarm_agent_core::datapath::{DesiredMaps, diff};
 
 use crate::maps::tables::{ForEachTable, Table};
 use crate::reconcile::report::{Difference, DifferenceKind, VerifyReport};

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use swarm_abi::conntrack::timeout::Expiry;
 use swarm_abi::maps::{ENDPOINT_DRAINING, EndpointKey, names};
-use swarm_core::datapath::{DesiredMaps, MapDelta, diff};
+use swarm_agent_core::datapath::{DesiredMaps, MapDelta, diff};
 
 use crate::conntrack::gc::{self, Collector};
 use crate::conntrack::half_open;

@@ -7,8 +7,8 @@ use swarm_abi::layout::PIN_DIRECTORY;
 use swarm_abi::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeKey, EdgeQuota, EdgeQuotaKey, names,
 };
+use swarm_agent_core::datapath::{EdgeReading, IdleEdges, edge_quotas};
 use swarm_agent_datapath::DataPath;
-use swarm_core::datapath::{EdgeReading, IdleEdges, edge_quotas};
 
 use crate::host::{Host, on_a_fresh_host};
 

@@ -11,11 +11,11 @@ use swarm_abi::Addr;
 use swarm_abi::config::Config;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::maps::{EndpointKey, EndpointValue, InterfaceKey, InterfaceValue};
+use swarm_agent_core::datapath::Nic;
 use swarm_agent_datapath::{AttachMode, DataPathConfig, DesiredMaps, IngressHook, MapStore};
 use swarm_agent_net::netlink::link::VethPair;
 use swarm_agent_net::sandbox::AppliedSandbox;
 use swarm_agent_net::{Attachment, Mac, Netlink, NetnsDir, Sandboxes, TaskSandbox, netns};
-use swarm_core::datapath::Nic;
 use tokio::runtime::Runtime;
 
 pub(crate) const VNI: u32 = 4097;

@@ -9,7 +9,7 @@ use swarm_api::system::{
     decision_events::{DETAIL, MESSAGE},
     events::{AUTHOR, Event},
 };
-use swarm_core::{id::ServiceId, model::UserRole};
+use swarm_model::{id::ServiceId, types::UserRole};
 use tokio::net::UnixStream;
 
 /// A flood of refusals would use up the journal's rate limit, and changes would go unrecorded.
@@ -103,7 +103,7 @@ impl Refusals {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::time::Timestamp;
+    use swarm_model::time::Timestamp;
 
     use super::*;
 

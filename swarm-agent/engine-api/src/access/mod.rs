@@ -21,7 +21,7 @@ use axum::{
 use http_body_util::BodyExt as _;
 use serde_json::Value;
 use swarm_api::HttpError;
-pub use swarm_core::model::UserRole as Role;
+pub use swarm_model::types::UserRole as Role;
 
 pub use self::table::Route;
 use self::{audit::Entry, shapes::Shape};

@@ -6,7 +6,7 @@
 //! because they are what proxies look for.
 
 use serde_json::Value;
-use swarm_core::model::UserRole;
+use swarm_model::types::UserRole;
 
 /// A part of a JSON object.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use swarm_api::bans::BanList;
-use swarm_core::model::BanChange;
+use swarm_model::types::BanChange;
 
 use super::HostError;
 

@@ -1,7 +1,7 @@
 //! The error of every trait of the host, and its HTTP status.
 
 use swarm_api::HttpError;
-use swarm_core::control::ControlError;
+use swarm_model::error::ControlError;
 
 /// Why this node refused. The texts are Docker's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

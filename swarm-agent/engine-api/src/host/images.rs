@@ -9,7 +9,7 @@ use swarm_api::image::{
     pull::{LayerStep, PushStep},
     request::{NewImage, Search},
 };
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::{FileStream, HostError};
 

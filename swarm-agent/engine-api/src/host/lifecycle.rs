@@ -9,7 +9,7 @@ use swarm_api::container::{
     WaitResponse,
     create::{ContainerCreate, ContainerCreated, ContainerUpdate},
 };
-use swarm_core::standalone::networking::EndpointConfig;
+use swarm_model::standalone::networking::EndpointConfig;
 
 use super::HostError;
 

@@ -1,9 +1,9 @@
 //! This node's networks.
 
 use async_trait::async_trait;
-use swarm_core::{
-    allocator::local_networks::NetworkRecord,
-    model::{Network, NetworkSpec},
+use swarm_model::{
+    local_networks::NetworkRecord,
+    types::{Network, NetworkSpec},
 };
 
 use super::HostError;

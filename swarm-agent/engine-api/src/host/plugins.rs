@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use swarm_api::plugin::{Plugin, PluginPrivilege};
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::{FileStream, HostError, PullEvent, PushEvent};
 

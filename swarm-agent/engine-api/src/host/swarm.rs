@@ -7,11 +7,11 @@ use axum::body::Bytes;
 use swarm_api::{
     container::exec::ExecCreate, swarm::address::InterfaceAddress, system::facts::Membership,
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::NetworkTestReport,
     autolock::SecretKey,
     id::{NodeId, TaskId},
-    model::{Availability, ClusterSpec, Subnet},
+    types::{Availability, ClusterSpec, Subnet},
 };
 use tokio::sync::mpsc;
 

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use swarm_api::volume::{NodeVolume, VolumeCreate};
-use swarm_core::model::VolumeDriver;
+use swarm_model::types::VolumeDriver;
 
 use super::HostError;
 

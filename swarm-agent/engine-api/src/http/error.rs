@@ -36,7 +36,7 @@ impl IntoResponse for ApiError {
         let status =
             StatusCode::from_u16(self.0.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut message = self.0.to_string();
-        swarm_core::limits::shorten(&mut message);
+        swarm_model::limits::shorten(&mut message);
         if status.is_server_error() {
             tracing::warn!(%status, %message, "request failed");
         }

@@ -16,10 +16,10 @@ use futures::StreamExt as _;
 use http_body_util::BodyExt;
 use serde::Serialize;
 use swarm_api::{HttpError, filters::Filters};
-use swarm_core::{
+use swarm_model::{
     limits::{MAX_BODY_BYTES, MAX_JSON_DEPTH, MAX_JSON_VALUES},
-    model::Version,
     time::Timestamp,
+    types::Version,
 };
 
 use crate::{HostError, http::error::ApiError};

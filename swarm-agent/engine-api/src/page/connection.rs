@@ -17,7 +17,7 @@ use swarm_api::{
     swarm::page::{PageLogin, PageSession, SESSION_PATH},
     version,
 };
-use swarm_core::control::Grant;
+use swarm_model::requests::Grant;
 use tokio::{
     net::TcpStream,
     sync::mpsc,

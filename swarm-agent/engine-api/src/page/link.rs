@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use swarm_api::{HttpError, swarm::page::PageLinkRequest};
-use swarm_core::{control::Grant, model::UnknownRole};
+use swarm_model::{requests::Grant, types::UnknownRole};
 
 use super::{
     guard::{is_loopback, split_authority},

@@ -11,7 +11,7 @@ use std::{
 };
 
 use sha2::{Digest as _, Sha256};
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 use tokio_util::sync::CancellationToken;
 
 use crate::{

@@ -8,10 +8,7 @@ use swarm_api::{
     HttpError,
     system::{events::Event, facts::Membership},
 };
-use swarm_core::{
-    control::{Code, Grant},
-    id::NodeId,
-};
+use swarm_model::{error::Code, id::NodeId, requests::Grant};
 use tokio::time::{Instant, timeout};
 
 use super::{End, Quota};

@@ -10,7 +10,7 @@ use axum::{
 };
 use futures::stream;
 use swarm_api::HttpError;
-use swarm_core::{control::Grant, limits::MAX_SERVICE_BYTES};
+use swarm_model::{limits::MAX_SERVICE_BYTES, requests::Grant};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,

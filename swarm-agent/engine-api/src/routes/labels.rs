@@ -1,8 +1,8 @@
 //! What the warnings about labels need of the swarm, and where those go that no client prints.
 
-use swarm_core::{
+use swarm_model::{
     labels::policy,
-    model::{Annotations, Labels},
+    types::{Annotations, Labels},
 };
 use tracing::warn;
 

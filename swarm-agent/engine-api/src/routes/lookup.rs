@@ -6,11 +6,11 @@ use swarm_api::{
     HttpError,
     swarm::service_spec::{ResolvedNetworks, ServiceSpec},
 };
-use swarm_core::{
-    allocator::local_networks::NetworkRecord,
-    control::Code,
+use swarm_model::{
+    error::Code,
     id::NetworkId,
-    model::{Network, Node},
+    local_networks::NetworkRecord,
+    types::{Network, Node},
 };
 
 use crate::{Api, http::error::ApiError, preconditions};

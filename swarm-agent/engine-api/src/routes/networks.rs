@@ -14,11 +14,12 @@ use swarm_api::{
     system::{disk_usage::NetworksPruned, events::Event},
     version::{ApiVersion, V1_52},
 };
-use swarm_core::{
-    allocator::local_networks::{NetworkRecord, find_config},
-    control::{Code, find_network_among},
+use swarm_model::{
+    error::Code,
     labels::review,
-    model::Network,
+    local_networks::{NetworkRecord, find_config},
+    requests::find_network_among,
+    types::Network,
 };
 
 use crate::{

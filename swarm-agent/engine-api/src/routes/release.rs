@@ -1,9 +1,10 @@
-//! What the handlers with the permission `Release` check. [`swarm_core::control::release`] decides.
+//! What the handlers with the permission `Release` check. [`swarm_agent_core::release`] decides.
 
+use swarm_agent_core::release::{self, ReleaseRefusal};
 use swarm_api::{HttpError, json::changed_members, swarm::service_spec::ServiceSpec};
-use swarm_core::{
-    control::{self, Code, ControlError, ReleaseRefusal},
-    model::{self, Service, Version},
+use swarm_model::{
+    error::{Code, ControlError},
+    types::{self, Service, Version},
 };
 
 use crate::{Api, Role, access::Caller, http::error::ApiError};
@@ -25,7 +26,7 @@ pub(super) fn check_service(
     }
     // While a rollout waits, the earlier specification still makes tasks, and stays the target of
     // an automatic rollback.
-    if control::has_devices(service.serving_spec()) {
+    if release::has_devices(service.serving_spec()) {
         return Err(HttpError::new(403, ReleaseRefusal::Devices.to_string()));
     }
     if version > service.meta.version {
@@ -37,15 +38,15 @@ pub(super) fn check_service(
 /// The specification that the caller gets for asking for `wanted`.
 pub(super) fn permitted(
     caller: &Caller,
-    current: &model::ServiceSpec,
-    wanted: model::ServiceSpec,
-) -> Result<model::ServiceSpec, HttpError> {
+    current: &types::ServiceSpec,
+    wanted: types::ServiceSpec,
+) -> Result<types::ServiceSpec, HttpError> {
     if caller.role == Role::Admin {
         return Ok(wanted);
     }
-    control::release(current, &wanted).map_err(|refusal| {
+    release::release(current, &wanted).map_err(|refusal| {
         let text = if refusal == ReleaseRefusal::Frozen {
-            let fields = changed(&control::frozen(current), &control::frozen(&wanted));
+            let fields = changed(&release::frozen(current), &release::frozen(&wanted));
             format!("{refusal}, not {}", fields.join(", "))
         } else {
             refusal.to_string()
@@ -55,7 +56,7 @@ pub(super) fn permitted(
 }
 
 /// The members that differ, by their names in the API.
-pub(super) fn changed(before: &model::ServiceSpec, after: &model::ServiceSpec) -> Vec<String> {
+pub(super) fn changed(before: &types::ServiceSpec, after: &types::ServiceSpec) -> Vec<String> {
     let [before, after] = [before, after].map(|spec| ServiceSpec::from_core(spec, false));
     changed_members(&before, &after)
 }
@@ -67,7 +68,7 @@ pub(super) async fn check_image(api: &Api, caller: &Caller, image: &str) -> Resu
     }
     for id in &caller.services {
         let own = api.control.service(id.as_str()).await?.spec.task.container;
-        if control::is_same_repository(&own.image, image) {
+        if release::is_same_repository(&own.image, image) {
             return Ok(());
         }
     }

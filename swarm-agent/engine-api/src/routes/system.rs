@@ -17,7 +17,7 @@ use swarm_api::{
     },
     version::ApiVersion,
 };
-use swarm_core::control::ControlError;
+use swarm_model::error::ControlError;
 
 use super::events;
 use crate::{

@@ -12,7 +12,7 @@ use swarm_api::{
     system::events::Event,
     volume::{ANONYMOUS, NodeVolume, Volume, VolumeCreate, VolumeList, VolumesPruned, users},
 };
-use swarm_core::labels::{review, table::Kind};
+use swarm_model::labels::{review, table::Kind};
 
 use crate::{
     Containers, HostError, System, Volumes,

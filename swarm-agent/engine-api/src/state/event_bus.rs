@@ -135,7 +135,7 @@ impl EventBus {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::time::Timestamp;
+    use swarm_model::time::Timestamp;
 
     use super::*;
 

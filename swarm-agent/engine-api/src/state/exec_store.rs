@@ -10,7 +10,7 @@ use swarm_api::{
     container::exec::{ExecCreate, ExecState},
     system::events::Event,
 };
-use swarm_core::id::{NodeId, TaskId};
+use swarm_model::id::{NodeId, TaskId};
 use tokio::sync::mpsc;
 
 use crate::http::request::now;

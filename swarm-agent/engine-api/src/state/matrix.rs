@@ -7,7 +7,7 @@ use std::{
 };
 
 use swarm_api::traffic::matrix::{History, Matrix};
-use swarm_core::matrix::MatrixQuery;
+use swarm_model::matrix::MatrixQuery;
 use tokio::time::{Instant, sleep_until};
 
 use super::shared::Shared;

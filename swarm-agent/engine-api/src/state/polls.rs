@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_api::traffic::{Failure, LastNetworkTest, OfNode};
-use swarm_core::{agent_call::ReplyItem, id::NodeId, model::Node};
+use swarm_model::{agent_call::ReplyItem, id::NodeId, types::Node};
 use tokio::sync::watch;
 
 use super::shared::Shared;

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use swarm_core::{image_reference::ImageReference, model::LocalImage};
+use swarm_model::{image_reference::ImageReference, types::LocalImage};
 
 const CAPACITY: usize = 256;
 

@@ -2,7 +2,7 @@
 
 use hyper::Method;
 use serde_json::{Value, json};
-use swarm_core::autolock::SecretKey;
+use swarm_model::autolock::SecretKey;
 
 use crate::support::{
     Engine, NO_SWARM, WORKER_TEXT, refused, web, with_web,

@@ -8,7 +8,7 @@ use std::process::Stdio;
 
 use serde_json::Value;
 use swarm_api::logs::{LogLine, LogOrigin, LogSource};
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 use tokio::{io::AsyncWriteExt as _, process::Command};
 
 use crate::support::{

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use swarm_api::logs::{FrameDecoder, LogLine, LogOrigin, LogSource};
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 
 use crate::support::{
     Engine, refused, with_web,

@@ -1,7 +1,7 @@
 //! `/traffic/matrix`, over the fake's two agents: one that replies and one of an earlier release.
 
 use serde_json::json;
-use swarm_core::{
+use swarm_model::{
     agent_call::ReplyItem,
     matrix::{
         Counts, Coverage, DropPackets, EdgeKey, EdgeRow, MatrixQuery, Party, PartyKind, Sample,

@@ -3,7 +3,7 @@
 use hyper::Method;
 use serde_json::{Value, json};
 use swarm_agent_engine_api::Role;
-use swarm_core::model::TaskState;
+use swarm_model::types::TaskState;
 
 use crate::support::{Engine, client::exchange, with_web};
 

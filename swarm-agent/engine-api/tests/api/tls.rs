@@ -5,7 +5,7 @@ use hyper::Method;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use swarm_agent_engine_api::Role;
-use swarm_core::model::StartHold;
+use swarm_model::types::StartHold;
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,

@@ -1,7 +1,7 @@
 //! The `/traffic` routes, over the fake's two agents: one that replies and one that fails.
 
 use serde_json::{Value, json};
-use swarm_core::id::NodeId;
+use swarm_model::id::NodeId;
 
 use crate::support::{
     Engine, WORKER_TEXT, refused,

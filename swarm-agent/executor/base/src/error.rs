@@ -5,8 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use swarm_core::image_reference::InvalidReference;
-use swarm_core::logs::driver::LogRefusal;
+use swarm_model::image_reference::InvalidReference;
+use swarm_model::logs::driver::LogRefusal;
 
 use crate::ContainerId;
 

@@ -12,6 +12,7 @@ pub mod proxy;
 pub mod sys;
 pub mod tls;
 
+pub use swarm_model::time::Timestamp;
+
 pub use container_id::ContainerId;
 pub use error::{Error, PullFailure, UserError, root_cause};
-pub use swarm_core::time::Timestamp;

@@ -10,9 +10,9 @@ use swarm_agent_executor::{
     Exit, Image, ImageBlobs, ImageStore, LogQuery, LogStream, PullOutcome, PullProgress,
     PullRequest, Runtime, Volume,
 };
-use swarm_core::model::ResourceRequirements;
-use swarm_core::standalone::runtime::RuntimeOptions;
-use swarm_core::worker::Health;
+use swarm_model::health_check::Health;
+use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::ResourceRequirements;
 use tokio::sync::watch;
 
 /// The state of the fake containerd.

@@ -12,9 +12,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream;
-use swarm_core::model::ResourceRequirements;
-use swarm_core::standalone::runtime::RuntimeOptions;
-use swarm_core::worker::{Health, HealthPlan, HealthStatus};
+use swarm_model::health_check::{Health, HealthPlan, HealthStatus};
+use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::ResourceRequirements;
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio_stream::wrappers::{BroadcastStream, WatchStream};
 

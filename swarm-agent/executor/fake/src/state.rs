@@ -13,9 +13,9 @@ use swarm_agent_executor::{
     Volume,
     rules::{check_mount, check_name, check_options},
 };
-use swarm_core::{
-    model::{Mount, MountKind},
-    worker::Health,
+use swarm_model::{
+    health_check::Health,
+    types::{Mount, MountKind},
 };
 use tokio::sync::watch;
 

@@ -8,8 +8,8 @@ use containerd_client::services::v1::introspection_client::IntrospectionClient;
 use containerd_client::services::v1::{Plugin, PluginsRequest};
 use prost::Message;
 use prost_types::Any;
-use swarm_core::model::Ulimit;
 use swarm_executor_base::sys::blocking::blocking;
+use swarm_model::types::Ulimit;
 use tokio::net::UnixStream;
 
 use super::client::Api;

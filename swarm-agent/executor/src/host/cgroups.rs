@@ -5,8 +5,8 @@ use std::fs;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use swarm_core::model::ResourceRequirements;
-use swarm_core::standalone::runtime::{CgroupLimits, IoLimitKind};
+use swarm_model::standalone::runtime::{CgroupLimits, IoLimitKind};
+use swarm_model::types::ResourceRequirements;
 
 use super::{HostFeatures, Limit};
 use crate::Error;

@@ -7,8 +7,8 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use oci_spec::runtime::LinuxDeviceType;
-use swarm_core::model::is_cdi_name;
-use swarm_core::standalone::runtime::Device;
+use swarm_model::standalone::runtime::Device;
+use swarm_model::types::is_cdi_name;
 
 use super::cdi;
 use crate::Error;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use swarm_core::model::ResourceRequirements;
+use swarm_model::types::ResourceRequirements;
 
 /// The open-file limit of tasks, unless the service or the node names one. Without it they would
 /// inherit a billion from the unit of containerd 1.x, and 1024 from that of 2.x.

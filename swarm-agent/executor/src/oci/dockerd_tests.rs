@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use swarm_core::model::{BindMount, Mount, MountKind, TmpfsMount, VolumeMount};
+use swarm_model::types::{BindMount, Mount, MountKind, TmpfsMount, VolumeMount};
 
 use super::*;
 use crate::oci::user::{self, Accounts};

@@ -7,7 +7,7 @@ use oci_spec::runtime::{
     Hook, Hooks, Linux, LinuxBlockIo, LinuxNamespaceType, LinuxThrottleDevice,
     LinuxThrottleDeviceBuilder, LinuxWeightDeviceBuilder, Mount, Spec,
 };
-use swarm_core::standalone::runtime::{IoLimit, IoLimitKind};
+use swarm_model::standalone::runtime::{IoLimit, IoLimitKind};
 
 use super::mounts::{self, bind};
 use super::standalone::is_default_shm;

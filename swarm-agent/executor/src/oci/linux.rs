@@ -6,7 +6,7 @@ use oci_spec::runtime::{
     Capability, Linux, LinuxCpu, LinuxDevice, LinuxDeviceCgroup, LinuxDeviceType, LinuxMemory,
     LinuxNamespace, LinuxNamespaceType, LinuxPids, LinuxResources,
 };
-use swarm_core::model::{ResourceRequirements, SeccompMode};
+use swarm_model::types::{ResourceRequirements, SeccompMode};
 
 use super::{Prepared, mounts, seccomp, seccomp_profile, strings};
 use crate::Error;

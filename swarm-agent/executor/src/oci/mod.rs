@@ -39,7 +39,7 @@ use oci_spec::runtime::{Linux, Mount, Process, Root, Spec};
 use serde::Serialize;
 use serde_json::Value;
 use swarm_agent_images::image::ImageDefaults;
-use swarm_core::model::{ContainerSpec, Ulimit};
+use swarm_model::types::{ContainerSpec, Ulimit};
 
 use crate::Error;
 use crate::host::HostFeatures;
@@ -183,7 +183,7 @@ fn strings(texts: &[&str]) -> Vec<String> {
 #[cfg(test)]
 pub(crate) mod tests {
     use serde_json::json;
-    use swarm_core::model::{ResourceRequirements, Resources};
+    use swarm_model::types::{ResourceRequirements, Resources};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use oci_spec::runtime::Mount as OciMount;
-use swarm_core::model::{BindMount, Mount, MountKind, ReadOnlyBelow};
+use swarm_model::types::{BindMount, Mount, MountKind, ReadOnlyBelow};
 
 use super::{Prepared, strings};
 use crate::Error;
@@ -196,7 +196,7 @@ fn propagation(bind: &BindMount) -> &str {
 }
 
 /// Whether a read-only mount covers what is mounted below its source. With another propagation that
-/// may change later, so Docker leaves it as it is.
+/// may change later, so Docker leaves it is.
 fn is_read_only_below(bind: &BindMount) -> bool {
     match bind.read_only_below {
         ReadOnlyBelow::Never => false,
@@ -268,7 +268,7 @@ pub(crate) fn kind_name(kind: &MountKind) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::model::TmpfsMount;
+    use swarm_model::types::TmpfsMount;
 
     use super::*;
     use crate::oci::tests::prepared;

@@ -8,7 +8,7 @@ use oci_spec::runtime::{
     PosixRlimitType, Process, User,
 };
 use swarm_agent_images::image::ImageDefaults;
-use swarm_core::model::{ContainerSpec, Ulimit};
+use swarm_model::types::{ContainerSpec, Ulimit};
 
 use super::{Prepared, invalid};
 use crate::Error;
@@ -365,7 +365,7 @@ mod tests {
                 hard: 1,
             })
         };
-        for name in swarm_core::model::ULIMITS {
+        for name in swarm_model::types::ULIMITS {
             named(name).unwrap();
         }
         let error = named("files").unwrap_err();

@@ -5,10 +5,10 @@ use std::path::Path;
 use oci_spec::runtime::{
     Linux, LinuxCpu, LinuxNamespace, LinuxNamespaceType, LinuxResources, Mount, Spec,
 };
-use swarm_core::model::{ResourceRequirements, SeccompMode};
-use swarm_core::standalone::runtime::{
+use swarm_model::standalone::runtime::{
     CgroupLimits, DEFAULT_SHM_BYTES, Namespace, RuntimeOptions, Shm,
 };
+use swarm_model::types::{ResourceRequirements, SeccompMode};
 
 use super::{invalid, linux, process};
 use crate::Error;
@@ -209,7 +209,7 @@ fn overlay(resources: &mut LinuxResources, changes: &LinuxResources) {
 mod tests {
     use serde_json::{Value, json};
     use swarm_agent_images::image::ImageDefaults;
-    use swarm_core::standalone::runtime::DeviceRule;
+    use swarm_model::standalone::runtime::DeviceRule;
 
     use super::*;
     use crate::oci::build;

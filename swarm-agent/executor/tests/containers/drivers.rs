@@ -2,7 +2,7 @@
 
 use std::os::unix::net::UnixDatagram;
 
-use swarm_core::model::LogDriver;
+use swarm_model::types::LogDriver;
 
 use super::*;
 

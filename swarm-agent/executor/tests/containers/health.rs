@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use swarm_agent_executor::ContainerId;
-use swarm_core::model::Healthcheck;
-use swarm_core::worker::{Health, HealthStatus};
+use swarm_model::health_check::{Health, HealthStatus};
+use swarm_model::types::Healthcheck;
 use tokio::sync::watch;
 
 use super::*;

@@ -2,14 +2,14 @@
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use serde_json::json;
-use swarm_core::model::{
+use swarm_agent_executor::Executor as _;
+use swarm_model::types::{
     BindMount, ContainerSpec, Labels, Mount, MountKind, Privileges, ReadOnlyBelow, SeccompMode,
     SelinuxLabel, TmpfsMount, VolumeMount,
 };
 
 use super::with;
 use crate::support::{World, id, run_script};
-use swarm_agent_executor::Executor as _;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn privileges_limit_what_a_container_may_do() {

@@ -15,9 +15,6 @@ mod volumes;
 
 use std::os::unix::fs::{MetadataExt, symlink};
 
-use crate::support::{
-    DEADLINE, World, id, output, read, run_script, shell, standalone, wait_for_line, within,
-};
 use futures::StreamExt;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
@@ -28,9 +25,13 @@ use swarm_agent_executor::{
     ContainerSetup, ContainerdConfig, ContainerdExecutor, Event, ExecSpec, Executor, LogQuery,
     LogRotation,
 };
-use swarm_core::model::{
+use swarm_model::types::{
     BindMount, ContainerSpec, Labels, Mount, MountKind, ResourceRequirements, Resources,
     TmpfsMount, Ulimit, VolumeMount,
+};
+
+use crate::support::{
+    DEADLINE, World, id, output, read, run_script, shell, standalone, wait_for_line, within,
 };
 
 /// The same container with another specification.

@@ -6,11 +6,11 @@ use std::path::Path;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use serde_json::json;
 use swarm_agent_executor::{ContainerSetup, Error, ExecSpec, Executor};
-use swarm_core::model::{MountKind, ResourceRequirements};
-use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
-use swarm_core::standalone::runtime::{
+use swarm_model::standalone::ANONYMOUS_VOLUME_LABEL;
+use swarm_model::standalone::runtime::{
     CgroupLimits, Device, DeviceRule, Namespace, RuntimeOptions, Shm,
 };
+use swarm_model::types::{MountKind, ResourceRequirements};
 
 use crate::support::{World, id, run_script, shell};
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use swarm_agent_executor::{AttachSpec, Attachment, ContainerId};
-use swarm_core::model::LogDriver;
-use swarm_core::standalone::runtime::RuntimeOptions;
+use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::LogDriver;
 
 use super::transfer::{archive, archive_of, entries, unpack};
 use super::*;

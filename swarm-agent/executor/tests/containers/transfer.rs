@@ -8,7 +8,7 @@ use bytes::Bytes;
 use swarm_agent_executor::{
     ChangeKind, ContainerId, Executor, ImageStore, NewImage, UnpackOptions,
 };
-use swarm_core::model::ContainerSpec;
+use swarm_model::types::ContainerSpec;
 use tokio::sync::mpsc;
 
 use super::{bind, volume, with};

@@ -5,14 +5,15 @@ mod standalone;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::support::{World, id, output, within};
 use futures::StreamExt;
 use swarm_agent_executor::{
     ContainerId, ContainerSetup, Error, Event, ExecOutput, ExecSpec, Executor, LogLine, LogQuery,
     LogSource, PullFailure, PullOutcome, PullRequest, SIGKILL, SIGTERM, Status,
 };
-use swarm_core::model::{Mount, MountKind, TmpfsMount, VolumeMount};
 use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
+use swarm_model::types::{Mount, MountKind, TmpfsMount, VolumeMount};
+
+use crate::support::{World, id, output, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn real_executor_keeps_the_contract() {

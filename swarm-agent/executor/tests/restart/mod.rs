@@ -2,7 +2,6 @@
 
 mod power_cut;
 
-use crate::support::{DEADLINE, World, id, output, read, shell, wait_for_line, within};
 use futures::StreamExt;
 use nix::mount::{MsFlags, mount};
 use nix::sys::signal::{Signal, kill};
@@ -11,7 +10,9 @@ use swarm_agent_executor::{
     ContainerSetup, ContainerdExecutor, Error, Event, Executor, ImageStore, LogQuery, LogRotation,
     PullRequest, SIGKILL, SIGTERM, Status,
 };
-use swarm_core::model::{BindMount, Mount, MountKind};
+use swarm_model::types::{BindMount, Mount, MountKind};
+
+use crate::support::{DEADLINE, World, id, output, read, shell, wait_for_line, within};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_agent_finds_running_and_ended_containers_and_every_line() {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use containerd_client::services::v1::containers_client::ContainersClient;
 use containerd_client::services::v1::{GetContainerRequest, UpdateContainerRequest};
 use containerd_client::with_namespace;
-use swarm_core::model::{Labels, VolumeMount};
+use swarm_model::types::{Labels, VolumeMount};
 use tonic::Request;
 
 use super::*;

@@ -21,7 +21,7 @@ use swarm_agent_executor::{
     ContainerId, ContainerSetup, ContainerdConfig, ContainerdExecutor, Executor, LogQuery,
     LogSource, PullRequest,
 };
-use swarm_core::{model::ContainerSpec, standalone::runtime::RuntimeOptions};
+use swarm_model::{standalone::runtime::RuntimeOptions, types::ContainerSpec};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 

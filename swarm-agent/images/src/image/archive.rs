@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use swarm_core::image_reference::ImageReference;
 use swarm_executor_base::sys::decompress::Compression;
+use swarm_model::image_reference::ImageReference;
 
 use super::compose::{OCI_CONFIG, OCI_INDEX, OCI_LAYER};
 use super::{BlobInfo, ImageBlobs};

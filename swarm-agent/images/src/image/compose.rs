@@ -1,7 +1,7 @@
 //! Writes the configuration and the manifest of a new image. Pure.
 
 use serde_json::{Value, json};
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::BlobInfo;
 

@@ -1,6 +1,6 @@
 //! Finds an image by an ID or a digest. Pure.
 
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::Image;
 

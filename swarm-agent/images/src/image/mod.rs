@@ -12,8 +12,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use swarm_core::model::Healthcheck;
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
+use swarm_model::types::Healthcheck;
 
 /// An image in the local store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use swarm_core::image_reference::ImageReference;
 use swarm_executor_base::PullFailure;
+use swarm_model::image_reference::ImageReference;
 
 use super::platform::Platform;
 use crate::BlobInfo;

@@ -4,8 +4,8 @@
 use reqwest::header::LINK;
 use reqwest::{Method, StatusCode, Url};
 use serde_json::Value;
-use swarm_core::image_reference::ImageReference;
 use swarm_executor_base::{Error, PullFailure};
+use swarm_model::image_reference::ImageReference;
 
 use super::repository::{ATTEMPTS, Repository};
 use super::retry::Fault;

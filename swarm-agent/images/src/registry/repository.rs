@@ -3,8 +3,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use swarm_core::image_reference::ImageReference;
 use swarm_executor_base::PullFailure;
+use swarm_model::image_reference::ImageReference;
 use tokio::sync::OnceCell;
 
 use super::manifest::{Descriptor, Manifest};

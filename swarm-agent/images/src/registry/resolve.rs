@@ -1,8 +1,8 @@
 //! Resolves an image reference in its registry, without fetching the image: how a client pins a tag
 //! to a digest before it sends it to a cluster.
 
-use swarm_core::image_reference::ImageReference;
 use swarm_executor_base::{Error, PullFailure};
+use swarm_model::image_reference::ImageReference;
 
 use super::manifest::{Content, Manifest, version};
 use super::platform::Platform;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use swarm_core::backoff::Backoff;
 use swarm_executor_base::PullFailure;
+use swarm_model::backoff::Backoff;
 
 /// A registry that asks for a longer pause is not waited for: the task is better off elsewhere.
 const MAX_RETRY_AFTER: Duration = Duration::from_mins(2);

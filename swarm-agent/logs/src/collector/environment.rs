@@ -11,9 +11,9 @@ use nix::sched::{CloneFlags, setns};
 use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
-use swarm_core::logs::driver::Collector;
 use swarm_executor_base::proxy::Proxies;
 use swarm_executor_base::tls::{Verifier, pem};
+use swarm_model::logs::driver::Collector;
 
 const CA_FILE: &str = "SSL_CERT_FILE";
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rmp::{decode, encode};
 use rustls::ClientConfig;
-use swarm_core::logs::driver::Fluentd;
 use swarm_executor_base::sys::random::random;
+use swarm_model::logs::driver::Fluentd;
 
 use super::environment::Environment;
 use super::protocol::{Failure, Line, Policy, Protocol};

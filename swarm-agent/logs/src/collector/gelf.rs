@@ -7,9 +7,9 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::write::{GzEncoder, ZlibEncoder};
 use serde_json::{Value, json};
-use swarm_core::logs::driver::{Gelf, GelfCompression};
 use swarm_executor_base::sys::random::random;
 use swarm_executor_base::sys::time;
+use swarm_model::logs::driver::{Gelf, GelfCompression};
 
 use super::protocol::{Failure, Line, Policy, Protocol, hostname};
 use crate::LogSource;

@@ -17,8 +17,8 @@ mod splunk;
 
 use std::io;
 
-use swarm_core::logs::driver::Collector;
 use swarm_executor_base::Error;
+use swarm_model::logs::driver::Collector;
 
 pub(crate) use self::delivery::{Delivery, Warn};
 pub use self::environment::Environment;

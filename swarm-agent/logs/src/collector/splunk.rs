@@ -12,9 +12,9 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde::Serialize;
 use serde_json::value::RawValue;
-use swarm_core::logs::driver::{Splunk, SplunkFormat};
 use swarm_executor_base::sys::random::random;
 use swarm_executor_base::tls::{Verifier, pem};
+use swarm_model::logs::driver::{Splunk, SplunkFormat};
 
 use super::environment::Environment;
 use super::http::{Http, excerpt};

@@ -1,6 +1,6 @@
 //! `swarm-agent datapath drops`: a paragraph for each reason why packets were dropped.
 
-use swarm_core::agent_call::DropReport;
+use swarm_model::agent_call::DropReport;
 
 use crate::{
     cli::{Format, output::put_rows},

@@ -6,7 +6,7 @@ use std::{
     io::{IsTerminal as _, stdout},
 };
 
-use swarm_core::agent_call::ServiceTraffic;
+use swarm_model::agent_call::ServiceTraffic;
 
 use super::interrupt::Interrupt;
 use crate::{

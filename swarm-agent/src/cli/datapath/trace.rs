@@ -1,7 +1,6 @@
 //! `swarm-agent datapath trace`: what each program decides about live packets.
 
 use std::collections::BTreeSet;
-use swarm_core::datapath::Policies;
 
 use anyhow::{Context as _, bail};
 use swarm_abi::{
@@ -9,6 +8,7 @@ use swarm_abi::{
     maps::{FlowKey, Step, Traced},
     verdict::{DropReason, Program, Verdict},
 };
+use swarm_agent_core::datapath::Policies;
 use swarm_agent_datapath::inspect::{explain::Explanations, trace::Watch};
 
 use super::interrupt::Interrupt;

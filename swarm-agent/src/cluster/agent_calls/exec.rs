@@ -12,7 +12,7 @@ use nix::{
 use swarm_agent_executor::{
     ContainerId, Error as ExecutorError, ExecSpec, ExecStream, Executor, LogSource,
 };
-use swarm_core::agent_call::{CallInput, ExecRequest, ReplyItem, STDIN_WINDOW};
+use swarm_model::agent_call::{CallInput, ExecRequest, ReplyItem, STDIN_WINDOW};
 use swarm_proto::client::ReplySender;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

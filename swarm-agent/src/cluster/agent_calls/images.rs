@@ -3,9 +3,9 @@
 use anyhow::ensure;
 use futures::TryStreamExt as _;
 use swarm_agent_executor::{Error as ExecutorError, Executor, ImageBlobs, ImageReference};
-use swarm_core::{
+use swarm_model::{
     agent_call::{ImageInfo, ReplyItem},
-    model::{LocalImage, Platform},
+    types::{LocalImage, Platform},
 };
 use swarm_proto::client::ReplySender;
 

@@ -1,4 +1,4 @@
-//! Serves the calls of managers to this node's agent; see [`swarm_core::agent_call`].
+//! Serves the calls of managers to this node's agent; see [`swarm_model::agent_call`].
 
 mod exec;
 mod images;
@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
 use swarm_agent_plugin::Plugins;
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem},
-    control::ControlError,
-    model::Role,
+    error::ControlError,
+    types::Role,
 };
 use swarm_proto::{
     client::{AgentsClient, ReplySender},

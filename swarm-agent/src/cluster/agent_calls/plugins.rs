@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 use swarm_agent_plugin::{Error, Kind, Plugins};
-use swarm_core::agent_call::{
+use swarm_model::agent_call::{
     MAX_PLUGIN_REPLY_BYTES, PLUGIN_TIMEOUT, PluginCall, PluginFailure, PluginFault, PluginMethod,
     ReplyItem,
 };

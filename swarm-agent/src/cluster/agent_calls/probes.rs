@@ -1,4 +1,4 @@
-//! This node's part in a network test; [`swarm_core::network_test`] decides.
+//! This node's part in a network test; `swarm_manager_core::network_test` decides.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -8,11 +8,9 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use swarm_abi::{maps::DropCount, verdict::DropReason};
+use swarm_agent_core::network_test::{Fixture, Prober, ROUND};
 use swarm_agent_datapath::DataPath;
-use swarm_core::{
-    agent_call::{CallInput, ProbeLink, ProbeObservations, ProbeRequest, ReplyItem},
-    network_test::{Fixture, Prober, ROUND},
-};
+use swarm_model::agent_call::{CallInput, ProbeLink, ProbeObservations, ProbeRequest, ReplyItem};
 use swarm_proto::client::ReplySender;
 use tokio::{
     sync::{Semaphore, mpsc},

@@ -8,7 +8,7 @@ use std::{
 
 use swarm_agent_executor::{Container, Executor, Status};
 use swarm_api::container::stats::{MemoryStats, ResourceUsage};
-use swarm_core::agent_call::{ReplyItem, TaskUsage};
+use swarm_model::agent_call::{ReplyItem, TaskUsage};
 use tokio::sync::Mutex;
 
 use crate::{

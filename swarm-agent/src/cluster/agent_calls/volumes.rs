@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use swarm_agent_executor::{Executor, VolumeDisk, copier};
 use swarm_api::volume::ANONYMOUS;
-use swarm_core::agent_call::{ReplyItem, VolumeCopy, VolumePass};
+use swarm_model::agent_call::{ReplyItem, VolumeCopy, VolumePass};
 use swarm_proto::client::ReplySender;
 use tokio::{
     sync::mpsc,

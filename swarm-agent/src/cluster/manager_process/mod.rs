@@ -27,7 +27,7 @@ use nix::{
     unistd::Pid,
 };
 use rustix::{io::Errno, process};
-use swarm_core::backoff::Backoff;
+use swarm_model::backoff::Backoff;
 use tokio::{
     io::{Interest, unix::AsyncFd},
     sync::watch,

@@ -5,7 +5,7 @@ use std::{net::IpAddr, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit, preconditions::NotManager};
 use swarm_api::HttpError;
-use swarm_core::model::Role;
+use swarm_model::types::Role;
 use swarm_proto::{
     client::InitRequest,
     tls::{self, Credentials, Csr, new_csr},

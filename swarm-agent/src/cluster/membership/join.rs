@@ -12,11 +12,11 @@ use std::{
 use swarm_agent_engine_api::{HostError, HostJoin};
 use swarm_agent_session::SessionStatus;
 use swarm_api::HttpError;
-use swarm_core::{
+use swarm_model::{
     ca::JoinToken,
-    control::{Code, ControlError, Reason},
+    error::{Code, ControlError, Reason},
     id::NodeId,
-    model::Role,
+    types::Role,
 };
 use swarm_proto::{client::CaClient, tls::new_csr};
 use tokio::{

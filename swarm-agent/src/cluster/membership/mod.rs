@@ -17,7 +17,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use swarm_agent_engine_api::{HostError, HostInit};
 use swarm_agent_session::{DesiredRole, SessionStatus};
 use swarm_api::{HttpError, system::facts::Membership};
-use swarm_core::{autolock::SecretKey, control::ControlError, id::NodeId, model::Role};
+use swarm_model::{autolock::SecretKey, error::ControlError, id::NodeId, types::Role};
 use swarm_proto::{
     client::{ControlClient, LocalClient, LogsClient},
     tls::Credentials,

@@ -10,7 +10,7 @@ use std::{
 
 use swarm_agent_session::SessionStatus;
 use swarm_api::system::facts::{Membership, MembershipState};
-use swarm_core::{id::NodeId, model::Role};
+use swarm_model::{id::NodeId, types::Role};
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tracing::error;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use swarm_agent_engine_api::{HostError, HostJoin};
 use swarm_api::HttpError;
-use swarm_core::{ca::JoinToken, control::Reason, model::Availability};
+use swarm_model::{ca::JoinToken, error::Reason, types::Availability};
 use swarm_proto::{
     client::CaClient,
     tls::{self, Identity, new_csr},

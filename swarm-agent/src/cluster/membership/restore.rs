@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use swarm_agent_engine_api::{HostError, HostRestore};
 use swarm_api::HttpError;
-use swarm_core::{control::Code, id::NodeId, model::Role};
+use swarm_model::{error::Code, id::NodeId, types::Role};
 use swarm_proto::{
     client::{NodeCertificate, RestoreRequest},
     tls::Csr,

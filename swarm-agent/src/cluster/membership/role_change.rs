@@ -7,11 +7,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_session::DesiredRole;
-use swarm_core::backoff::Backoff;
-use swarm_core::{
+use swarm_model::{
     autolock,
-    control::{Code, ControlError},
-    model::Role,
+    backoff::Backoff,
+    error::{Code, ControlError},
+    types::Role,
 };
 use swarm_proto::client::{ManagerState, Phase as ManagerPhase};
 use tokio::{sync::mpsc, time::timeout};

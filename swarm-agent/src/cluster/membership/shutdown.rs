@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use swarm_agent_engine_api::HostError;
-use swarm_core::{id::NodeId, model::NodeState};
+use swarm_model::{id::NodeId, types::NodeState};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 

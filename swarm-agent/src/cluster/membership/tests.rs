@@ -3,14 +3,12 @@
 
 use std::{fs, path::Path};
 
+use swarm_agent_core::datapath::Owner;
 use swarm_agent_engine_api::HostJoin;
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest};
 use swarm_api::system::facts::MembershipState;
-use swarm_core::{
-    datapath::Owner,
-    model::{Availability, TaskState},
-};
 use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
+use swarm_model::types::{Availability, TaskState};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::UnixStream,

@@ -5,8 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use swarm_agent_executor::Executor;
 use swarm_agent_session::{DesiredRole, Session, SessionStatus};
-use swarm_core::model::Announcements;
-use swarm_core::model::{Drivers, TunnelKey};
+use swarm_model::types::{Announcements, Drivers, TunnelKey};
 use swarm_proto::client::Hello;
 use tokio::sync::{mpsc, watch};
 use tracing::error;
@@ -32,7 +31,7 @@ pub(super) struct Connection {
     pub(super) opened: watch::Sender<Option<Arc<Certificates>>>,
     pub(super) facts: HostFacts,
     pub(super) warnings: watch::Receiver<Vec<String>>,
-    pub(super) ejections: watch::Receiver<Vec<swarm_core::model::Ejection>>,
+    pub(super) ejections: watch::Receiver<Vec<swarm_model::types::Ejection>>,
     pub(super) addresses: watch::Receiver<Vec<IpAddr>>,
     pub(super) calls: CallHandler,
     pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,

@@ -8,9 +8,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use swarm_abi::hdr::WIREGUARD_LEN;
 use swarm_agent_net::NetError;
 use swarm_agent_session::{DesiredRole, SessionStatus, announce_start};
-use swarm_core::{
+use swarm_model::{
     id::NodeId,
-    model::{NodeTls, Role},
+    types::{NodeTls, Role},
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},

@@ -13,7 +13,7 @@ use swarm_api::{
         archive::{self, CopyOptions, PathChange, PathStat},
     },
 };
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 

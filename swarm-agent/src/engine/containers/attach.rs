@@ -14,7 +14,7 @@ use swarm_api::{
     container::{WaitResponse, attach::AttachOptions},
     logs::{LogLine, LogQuery},
 };
-use swarm_core::control::{Code, ControlError};
+use swarm_model::error::{Code, ControlError};
 
 use super::container_error;
 use crate::{engine::LocalHost, standalone::containers::Phase};

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use swarm_agent_core::worker::uses_host_network;
 use swarm_agent_executor::{self as executor, Status};
 use swarm_agent_net::Mac;
 use swarm_api::container::{
     Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState,
 };
-use swarm_core::model::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task};
-use swarm_core::sub_interface::Parent;
-use swarm_core::worker::uses_host_network;
+use swarm_model::sub_interface::Parent;
+use swarm_model::types::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task};
 
 /// The ports of this node that lead to a container. On the node's own network there are none.
 fn host_ports(task: Option<&Task>, state: &ContainerState) -> Vec<PortConfig> {
@@ -114,7 +114,7 @@ fn state(status: &Status) -> (ContainerState, String) {
 }
 
 fn attachments(task: &Task, networks: &BTreeMap<String, Network>) -> Vec<ContainerNetwork> {
-    let of = |index: usize, attached: &swarm_core::model::Attachment| {
+    let of = |index: usize, attached: &swarm_model::types::Attachment| {
         let network = networks.get(attached.network.as_str());
         let parent = network.and_then(|it| Parent::of(it.id.as_str(), &it.spec));
         let is_routed = parent.is_some_and(|it| it.mode.is_routed());

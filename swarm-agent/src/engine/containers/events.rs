@@ -12,7 +12,7 @@ use swarm_api::{
     json::enum_names::EnumName as _,
     system::events::Event,
 };
-use swarm_core::{time::Timestamp, worker::HealthStatus};
+use swarm_model::{health_check::HealthStatus, time::Timestamp};
 use swarm_proto::now;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 

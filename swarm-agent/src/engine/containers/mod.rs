@@ -10,6 +10,7 @@ mod standalone;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use swarm_agent_core::datapath::Owner;
 use swarm_agent_engine_api::{
     AttachSession, Containers, ExecSession, FileStream, HostError, LogStream, Volumes as _,
 };
@@ -28,7 +29,6 @@ use swarm_api::{
     logs::LogQuery,
     system::events::Event,
 };
-use swarm_core::datapath::Owner;
 use tokio::sync::mpsc;
 
 use self::convert::container;

@@ -6,7 +6,7 @@ use swarm_api::{
     container::{self as api, Container, ContainerNetwork, ContainerState, Standalone},
     system::events::Event,
 };
-use swarm_core::standalone::networking::{ConnectedEndpoint, ConnectedInterface, EndpointConfig};
+use swarm_model::standalone::networking::{ConnectedEndpoint, ConnectedInterface, EndpointConfig};
 use swarm_proto::now;
 
 use super::convert;

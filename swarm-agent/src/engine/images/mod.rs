@@ -3,8 +3,6 @@
 
 mod operations;
 
-pub(super) use operations::push_step;
-
 use std::{io, pin::pin, sync::Arc};
 
 use async_trait::async_trait;
@@ -29,9 +27,9 @@ use swarm_api::{
     },
     json::parse_rfc3339,
 };
-use swarm_core::{
-    model::{Labels, Platform},
+use swarm_model::{
     time::Timestamp,
+    types::{Labels, Platform},
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -39,6 +37,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use self::operations::{new_image, refusal};
 use super::LocalHost;
 use crate::{cluster::membership::failed, worker::registry_auth::credentials};
+pub(super) use operations::push_step;
 
 /// Messages about a pull or a push that a slow client may be behind. Further ones wait.
 const BACKLOG: usize = 64;

@@ -3,12 +3,12 @@
 mod traffic;
 
 use std::{path::Path, time::Duration};
-use swarm_core::agent_call::PolicyTraffic;
 
 use swarm_abi::{maps::ServiceStats, verdict::DropReason};
 use swarm_agent_datapath::{Counters, DataPath, DataPathError, inspect::map_usage::UsageTable};
 use swarm_agent_engine_api::HostError;
 use swarm_api::system::metrics::{Kind, Metrics};
+use swarm_model::agent_call::PolicyTraffic;
 
 use crate::{
     cluster::membership::{Member, failed},

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use swarm_api::system::metrics::{Histogram, Kind, Metrics};
-use swarm_core::matrix::{Counts, EdgeKey, RTT_BOUNDS_US, Totals};
+use swarm_model::matrix::{Counts, EdgeKey, RTT_BOUNDS_US, Totals};
 
 /// The most edges that get series, 23 each, and the most series of drops. The others are left out
 /// and not summed: such a sum would fall when an edge leaves it, which reads as a counter's reset.
@@ -112,7 +112,7 @@ fn rtt(counts: &Counts) -> Histogram {
 #[cfg(test)]
 mod tests {
     use swarm_abi::{hdr::ipproto, verdict::DropReason};
-    use swarm_core::matrix::{DropPackets, Party, PartyKind};
+    use swarm_model::matrix::{DropPackets, Party, PartyKind};
 
     use super::*;
 

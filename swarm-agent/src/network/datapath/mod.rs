@@ -16,17 +16,18 @@ use std::{
     time::Duration,
 };
 
-use swarm_agent_datapath::{DataPathConfig, VerifyReport};
-use swarm_core::{
-    bans::BanPlan,
+use swarm_agent_core::{
     datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
-    dispatch::Assignments,
-    id::NodeId,
-    matrix::Totals,
-    model::Ejection,
-    model::FloatingAddress,
     network_encryption::Needs,
     network_test::Fixture,
+};
+use swarm_agent_datapath::{DataPathConfig, VerifyReport};
+use swarm_model::{
+    assignments::Assignments,
+    bans::BanPlan,
+    id::NodeId,
+    matrix::Totals,
+    types::{Ejection, FloatingAddress},
 };
 use tokio::sync::{oneshot, watch};
 use tracing::debug;

@@ -10,16 +10,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure, VerifyReport};
-use swarm_core::{
+use swarm_agent_core::{
     datapath::{
         DesiredMaps, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule, Owner,
         Planner, ejected_tasks, plan,
     },
-    dispatch::{Assignment, Assignments},
-    model::NodeDescription,
     network_encryption::Needs,
     network_test::Fixture,
+};
+use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure, VerifyReport};
+use swarm_model::{
+    assignments::{Assignment, Assignments},
+    types::NodeDescription,
 };
 use tracing::{error, warn};
 

@@ -7,11 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use swarm_agent_core::datapath::{EdgeReader, EdgeReading, IdleEdges, LocalFacts};
 use swarm_agent_datapath::{DataPath, DataPathError};
-use swarm_core::{
+use swarm_model::{
     agent_call::ReplyItem,
-    datapath::{EdgeReader, EdgeReading, IdleEdges, LocalFacts},
-    dispatch::Assignments,
+    assignments::Assignments,
     id::NodeId,
     matrix::{EdgeKey, History, MatrixQuery, Totals, VerdictPackets},
 };

@@ -10,12 +10,12 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
+use swarm_agent_core::datapath::{Grant, PluginLink, StaticRoute};
 use swarm_agent_net::{Mac, sandbox::is_overlay_interface};
 use swarm_agent_plugin::{Error, Plugin};
-use swarm_core::{
-    datapath::{Grant, PluginLink, StaticRoute},
-    model::{NetworkSpec, Protocol, is_placeholder},
+use swarm_model::{
     standalone::networking::{EndpointConfig, PortBinding},
+    types::{NetworkSpec, Protocol, is_placeholder},
 };
 use tracing::debug;
 

@@ -5,14 +5,12 @@
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
 use serde_json::json;
+use swarm_agent_core::datapath::{Grant, InterfaceSpec, Owner};
 use swarm_agent_plugin::{Error, Kind, Plugin};
-use swarm_core::{
-    allocator::local_networks::NetworkRecord,
-    datapath::{Grant, InterfaceSpec, Owner},
-    model::Ipv6Cidr,
-    standalone::networking::EndpointConfig,
-};
 use swarm_executor_base::sys::random::random;
+use swarm_model::{
+    local_networks::NetworkRecord, standalone::networking::EndpointConfig, types::Ipv6Cidr,
+};
 use tokio::time::timeout;
 use tracing::warn;
 

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use swarm_agent_net::Mac;
 use swarm_agent_plugin::{Error, Kind, Plugin};
-use swarm_core::model::is_plugin_named;
+use swarm_model::types::is_plugin_named;
 use tracing::warn;
 
 use super::{

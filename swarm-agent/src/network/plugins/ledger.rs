@@ -11,7 +11,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use swarm_core::datapath::Grant;
+use swarm_agent_core::datapath::Grant;
 use swarm_disk::Survives;
 use tokio::sync::watch;
 use tracing::warn;
@@ -209,7 +209,7 @@ impl Ledger {
 mod tests {
     use std::path::Path;
 
-    use swarm_core::datapath::{PluginLink, StaticRoute};
+    use swarm_agent_core::datapath::{PluginLink, StaticRoute};
     use swarm_samples::{copy_release, lost_from, releases_and_present};
 
     use super::*;

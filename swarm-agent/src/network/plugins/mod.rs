@@ -26,12 +26,10 @@ use std::{
     time::Duration,
 };
 
+use swarm_agent_core::datapath::{Grant, Owner};
 use swarm_agent_net::{NetError, Netlink};
 use swarm_agent_plugin::{Kind, Plugin, Plugins};
-use swarm_core::{
-    datapath::{Grant, Owner},
-    model::is_plugin_named,
-};
+use swarm_model::types::is_plugin_named;
 use tokio::{
     sync::{OwnedMutexGuard, broadcast},
     time::{sleep, timeout},

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
 use serde_json::json;
-use swarm_core::{
-    allocator::local_networks::{NULL_IPAM, NetworkRecord},
-    model::{Network, NetworkSpec},
+use swarm_model::{
+    local_networks::{NULL_IPAM, NetworkRecord},
+    types::{Network, NetworkSpec},
 };
 
 use super::{

@@ -5,10 +5,10 @@
 use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use serde_json::json;
+use swarm_agent_core::datapath::Owner;
 use swarm_agent_net::{NetnsDir, netlink::plugin_link};
 use swarm_agent_plugin::{Error, Kind};
-use swarm_core::backoff::Backoff;
-use swarm_core::datapath::Owner;
+use swarm_model::backoff::Backoff;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarm_agent_engine_api::HostError;
 use swarm_api::{HttpError, container::create::ContainerUpdate};
-use swarm_core::standalone::networking::EndpointConfig;
+use swarm_model::standalone::networking::EndpointConfig;
 use tracing::warn;
 
 use super::{Change, Containers, Entry, State, error::container_error, store::Record};

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{ContainerId, Status};
-use swarm_core::{
+use swarm_model::{
     labels::traffic::{InvalidRule, Rules},
     standalone::{networking::Connected, parse_port},
 };

@@ -11,14 +11,14 @@ use swarm_api::{
     HttpError,
     container::create::{ContainerCreate, ContainerCreated},
 };
-use swarm_core::{
-    allocator::local_networks::BRIDGE_NETWORK,
-    labels::{review, table::Kind},
-    logs::driver::with_default,
-    model::{LogDriver, Mount, MountKind, NetworkDriver},
-    standalone::{Definition, restart::Supervision, runtime::Namespace},
-};
 use swarm_executor_base::sys::random::random;
+use swarm_model::{
+    labels::{review, table::Kind},
+    local_networks::BRIDGE_NETWORK,
+    logs::driver::with_default,
+    standalone::{Definition, restart::Supervision, runtime::Namespace},
+    types::{LogDriver, Mount, MountKind, NetworkDriver},
+};
 use tracing::warn;
 
 use super::{

@@ -3,7 +3,7 @@
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{self as executor, ContainerId, Status};
 use swarm_api::{HttpError, container::WaitResponse};
-use swarm_core::{
+use swarm_model::{
     standalone::{networking::Connected, restart::RestartDelay},
     time::Timestamp,
 };

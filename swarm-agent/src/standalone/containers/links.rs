@@ -1,7 +1,7 @@
 //! The environment variables that `--link` gives a container on the default `bridge` network.
 
 use swarm_agent_engine_api::HostError;
-use swarm_core::standalone::links::{Linked, environment};
+use swarm_model::standalone::links::{Linked, environment};
 
 use super::{Containers, Entry, error::container_error};
 

@@ -32,8 +32,8 @@ use std::{
 };
 
 use swarm_agent_executor::{self as executor, ContainerId, Executor};
-use swarm_core::model::{LogDriver, VolumeDriver};
-use swarm_core::standalone::networking::{ConnectedEndpoint, EndpointConfig};
+use swarm_model::standalone::networking::{ConnectedEndpoint, EndpointConfig};
+use swarm_model::types::{LogDriver, VolumeDriver};
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 

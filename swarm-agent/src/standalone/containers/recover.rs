@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use futures::future::join_all;
 use swarm_agent_engine_api::StopOptions;
 use swarm_agent_executor::{Executor, Status};
-use swarm_core::standalone::restart::Next;
+use swarm_model::standalone::restart::Next;
 use tokio::sync::broadcast;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};

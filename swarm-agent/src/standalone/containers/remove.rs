@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use swarm_agent_engine_api::{HostError, RemoveOptions};
 use swarm_agent_executor::{self as executor, SIGKILL};
-use swarm_core::model::VolumeDriver;
+use swarm_model::types::VolumeDriver;
 use tracing::warn;
 
 use super::{

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{self as executor, ContainerId, Status};
 use swarm_api::HttpError;
-use swarm_core::{standalone::restart::RestartDelay, time::Timestamp};
+use swarm_model::{standalone::restart::RestartDelay, time::Timestamp};
 use swarm_proto::now;
 use tokio::time::sleep;
 use tracing::warn;

@@ -8,7 +8,7 @@ use swarm_agent_executor::{
     self as executor, ContainerId, Executor, SIGKILL, parse_signal, rules::stop_grace_period,
 };
 use swarm_api::container::WaitResponse;
-use swarm_core::standalone::restart::is_stop_signal;
+use swarm_model::standalone::restart::is_stop_signal;
 use tokio::sync::MutexGuard;
 
 use super::{

@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
 use swarm_api::container::create::ContainerCreate;
-use swarm_core::standalone::{
+use swarm_disk::Survives;
+use swarm_model::standalone::{
     networking::{Connected, Networking},
     restart::Supervision,
 };
-use swarm_disk::Survives;
 
 use crate::{cluster::membership::failed_text, config::Options, state::make_dir};
 
@@ -181,7 +181,7 @@ fn stop_marker(record: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::standalone::restart::RestartPolicy;
+    use swarm_model::standalone::restart::RestartPolicy;
     use swarm_samples::{copy_release, distinct_samples, lost_from, releases};
 
     use super::*;

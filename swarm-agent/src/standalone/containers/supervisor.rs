@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use swarm_agent_executor::{self as executor, ContainerId};
-use swarm_core::{standalone::restart::Next, time::Timestamp};
+use swarm_model::{standalone::restart::Next, time::Timestamp};
 use swarm_proto::now;
 use tokio::time::sleep;
 use tracing::{info, warn};

@@ -8,16 +8,16 @@ use std::{
     sync::Arc,
 };
 
+use swarm_agent_core::datapath::{
+    Owner,
+    standalone::{self, Lease},
+};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
 use swarm_agent_net::netns::NetnsDir;
 use swarm_api::HttpError;
-use swarm_core::{
-    allocator::local_networks::{self, BRIDGE_NETWORK, HOST_NETWORK, NetworkRecord, PoolLease},
-    datapath::{
-        Owner,
-        standalone::{self, Lease},
-    },
+use swarm_model::{
+    local_networks::{self, BRIDGE_NETWORK, HOST_NETWORK, NetworkRecord, PoolLease},
     standalone::networking::{BoundPort, Connected, ConnectedEndpoint, EndpointConfig},
 };
 use tracing::{error, warn};

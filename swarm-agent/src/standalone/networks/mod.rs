@@ -24,21 +24,18 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
+use swarm_agent_core::{datapath::standalone::Lease, host_ports};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
 use swarm_agent_net::dns::SharedNames;
 use swarm_api::HttpError;
-use swarm_core::{
-    allocator::{
-        host_ports,
-        local_networks::{self, NetworkRecord, Refusal},
-    },
-    control::find_network_among,
-    datapath::standalone::Lease,
-    dispatch::{Assignment, Assignments},
+use swarm_model::{
+    assignments::{Assignment, Assignments},
     labels::traffic::Rules,
-    model::{ContainerSpec, NetworkDriver, Protocol},
+    local_networks::{self, NetworkRecord, Refusal},
+    requests::find_network_among,
     standalone::networking::{Connected, Networking},
+    types::{ContainerSpec, NetworkDriver, Protocol},
 };
 
 use self::ports::Port;

@@ -7,15 +7,15 @@ use std::{
     sync::Arc,
 };
 
+use swarm_agent_core::datapath::{
+    InterfaceSpec, NameChanges, NetworkNames, TaskNames,
+    standalone::{Lease, Named, local_names, swarm_names},
+};
 use swarm_agent_net::dns::etc_files::ResolvConf;
 use swarm_api::HttpError;
-use swarm_core::{
-    allocator::local_networks::{BRIDGE_NETWORK, HOST_NETWORK},
-    datapath::{
-        InterfaceSpec, NameChanges, NetworkNames, TaskNames,
-        standalone::{Lease, Named, local_names, swarm_names},
-    },
-    dispatch::Assignments,
+use swarm_model::{
+    assignments::Assignments,
+    local_networks::{BRIDGE_NETWORK, HOST_NETWORK},
     standalone::networking::Link,
 };
 use tracing::debug;

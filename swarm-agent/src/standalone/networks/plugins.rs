@@ -8,19 +8,19 @@ use std::{
 };
 
 use ipnet::IpNet;
+use swarm_agent_core::datapath::{
+    GATEWAY_PREFIX,
+    standalone::{self, Lease},
+};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
 use swarm_agent_plugin::Error;
 use swarm_api::HttpError;
-use swarm_core::{
-    allocator::local_networks::{self, BRIDGE_NETWORK, HostSubnets, NetworkRecord, Refusal},
-    datapath::{
-        GATEWAY_PREFIX,
-        standalone::{self, Lease},
-    },
+use swarm_model::{
     labels::traffic::Rules,
-    model::{NetworkAllocation, NetworkSpec},
+    local_networks::{self, BRIDGE_NETWORK, HostSubnets, NetworkRecord, Refusal},
     standalone::networking::EndpointConfig,
+    types::{NetworkAllocation, NetworkSpec},
 };
 
 use super::{

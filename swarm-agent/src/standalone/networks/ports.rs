@@ -8,14 +8,16 @@ use std::{
     sync::Arc,
 };
 
+use swarm_agent_core::{
+    datapath::standalone::Lease,
+    host_ports::{self, TakenPorts},
+};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_net::sysctl;
-use swarm_core::{
-    allocator::host_ports::{self, TakenPorts},
-    datapath::standalone::Lease,
-    dispatch::{self, Assignment},
-    model::{Protocol, PublishMode},
+use swarm_model::{
+    assignments::{self, Assignment},
     standalone::networking::{BoundPort, PortBinding},
+    types::{Protocol, PublishMode},
 };
 use tokio::net::TcpSocket;
 use tracing::warn;
@@ -124,8 +126,10 @@ impl Networks {
             taken.insert(bound.protocol, bound.host_port, bound.host_address);
         }
         let assignments = Arc::clone(&self.network.assignments().borrow());
-        let live = dispatch::tasks(&assignments).filter(|task| !task.status.state.is_terminal());
-        let mut ports: Vec<_> = live.flat_map(swarm_core::model::Task::host_ports).collect();
+        let live = assignments::tasks(&assignments).filter(|task| !task.status.state.is_terminal());
+        let mut ports: Vec<_> = live
+            .flat_map(swarm_model::types::Task::host_ports)
+            .collect();
         for item in assignments.values() {
             if let Assignment::Service(service) = item
                 && !service.removed

@@ -8,13 +8,13 @@ use std::{
 use anyhow::Context as _;
 use swarm_agent_engine_api::HostError;
 use swarm_api::HttpError;
-use swarm_core::{
-    allocator::local_networks::{self, HostSubnets, NetworkRecord},
-    model::NetworkSpec,
-    sub_interface::PARENT,
-};
 use swarm_disk::Survives;
 use swarm_executor_base::sys::random::random;
+use swarm_model::{
+    local_networks::{self, HostSubnets, NetworkRecord},
+    sub_interface::PARENT,
+    types::NetworkSpec,
+};
 use tracing::warn;
 
 use super::{Networks, plugins, refused};

@@ -4,15 +4,15 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use swarm_agent_core::datapath::standalone::Lease;
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
 use swarm_api::HttpError;
-use swarm_core::{
-    allocator::local_networks::{self, NetworkRecord, PoolLease},
-    datapath::standalone::Lease,
-    dispatch::{Assignment, AssignmentKey, AttachRequest, WantedNetwork, corrections},
-    model::{AttachedContainer, Attachment, Network},
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, AttachRequest, WantedNetwork, corrections},
+    local_networks::{self, NetworkRecord, PoolLease},
     standalone::networking::{ConnectedInterface, EndpointConfig},
+    types::{AttachedContainer, Attachment, Network},
 };
 use swarm_proto::client::session::ATTACH_WAIT;
 use tokio::{

@@ -2,7 +2,7 @@
 //! container whose task it has forgotten, as after a restore or a rejoin.
 
 use swarm_agent_executor::{Container, ContainerId, Status};
-use swarm_core::devices::exclusive;
+use swarm_model::devices::exclusive;
 use tokio::sync::OwnedMutexGuard;
 
 use super::Runner;

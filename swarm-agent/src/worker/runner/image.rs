@@ -9,11 +9,11 @@ use swarm_agent_executor::{
     BlobSource, BlobStream, Error as ExecutorError, ImageReference, PullFailure, PullOutcome,
     PullRequest,
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::{CallFailure, ImageInfo, ReplyItem},
-    control::ControlError,
+    error::ControlError,
     id::NodeId,
-    model::{LocalImage, Task},
+    types::{LocalImage, Task},
 };
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -243,7 +243,7 @@ impl BlobSource for NoSource {
 mod tests {
     use std::sync::Mutex;
 
-    use swarm_core::id::ID_LEN;
+    use swarm_model::id::ID_LEN;
 
     use super::*;
 

@@ -4,12 +4,13 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use swarm_agent_core::worker::{Outcome, uses_host_network};
 use swarm_agent_executor::{Container, Error as ExecutorError, Exit, Status, rules::uses_volume};
-use swarm_core::backoff::Backoff;
-use swarm_core::{
+use swarm_model::{
+    backoff::Backoff,
     devices::HostAccess,
-    model::Task,
-    worker::{Health, HealthStatus, Outcome, uses_host_network},
+    health_check::{Health, HealthStatus},
+    types::Task,
 };
 use tokio::{sync::watch, time::sleep};
 

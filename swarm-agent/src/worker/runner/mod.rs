@@ -12,14 +12,16 @@ mod stopping;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
+use swarm_agent_core::{
+    datapath::Owner,
+    worker::{Action, Outcome, conclude, has_resolver, task_step},
+};
 use swarm_agent_executor::{ContainerId, Error as ExecutorError};
 use swarm_agent_net::{NetError, dns::SharedNames};
-use swarm_core::{
-    datapath::Owner,
+use swarm_model::{
     devices::HostAccess,
     id::NetworkId,
-    model::{ContainerStatus, Network, Task, TaskState, TaskStatus},
-    worker::{Action, Outcome, conclude, has_resolver, task_step},
+    types::{ContainerStatus, Network, Task, TaskState, TaskStatus},
 };
 use swarm_proto::now;
 use tokio::{

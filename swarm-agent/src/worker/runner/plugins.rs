@@ -1,10 +1,10 @@
 //! A task's endpoints on the networks of plugins.
 
-use swarm_core::{
+use swarm_agent_core::{
     datapath::EndpointSpec,
-    standalone::networking::EndpointConfig,
     worker::{Outcome, needs_gateway, task_endpoint},
 };
+use swarm_model::standalone::networking::EndpointConfig;
 
 use super::Runner;
 use crate::network::{

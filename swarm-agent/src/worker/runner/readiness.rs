@@ -3,9 +3,9 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use swarm_agent_core::worker::{OpenPorts, Outcome, Readiness, ReadinessCheck};
 use swarm_agent_net::{NetError, netlink::sock_diag::Sockets};
-use swarm_core::backoff::Backoff;
-use swarm_core::worker::{OpenPorts, Outcome, Readiness, ReadinessCheck};
+use swarm_model::backoff::Backoff;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 

@@ -1,9 +1,7 @@
 //! Asks the leader for the values of a task's secrets that have a driver.
 
-use swarm_core::{
-    model::{FileData, FileReference},
-    secret_drivers::{Step, step},
-};
+use swarm_agent_core::secret_drivers::{Step, step};
+use swarm_model::types::{FileData, FileReference};
 use tokio::time::sleep;
 
 use super::{Runner, StepError, lifecycle::RETRY};

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
+use swarm_agent_core::worker::{Outcome, Pending, SocketDrain, Unfinished};
 use swarm_agent_net::NetError;
-use swarm_core::backoff::Backoff;
-use swarm_core::worker::{Outcome, Pending, SocketDrain, Unfinished};
+use swarm_model::backoff::Backoff;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 

@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
+use swarm_agent_core::volumes::NodeStep;
 use swarm_agent_executor::{Status, copier, rules::uses_volume};
-use swarm_core::{
-    dispatch::VolumeInfo,
-    model::{MovePhase, Volume},
-    volumes::{NodeStep, VolumeFact, VolumeReport},
+use swarm_model::{
+    assignments::VolumeInfo,
+    types::{MovePhase, Volume},
+    volumes::{VolumeFact, VolumeReport},
 };
 use tokio::{
     task::{block_in_place, spawn_blocking},

@@ -9,14 +9,15 @@ use std::{
     sync::{Arc, Mutex},
 };
 
+use swarm_agent_core::volumes::{NodeStep, OnDisk, admit, node_step, stray_step};
 use swarm_agent_executor::{Error, KeyedLock, VolumeDisk};
-use swarm_core::{
-    dispatch::{self, Assignments, VolumeInfo},
-    id::NodeId,
-    model::{Task, Volume},
-    volumes::{self, NodeStep, OnDisk, VolumeFact, VolumeReport},
-};
 use swarm_executor_base::sys::mutex::lock;
+use swarm_model::{
+    assignments::{self, Assignments, VolumeInfo},
+    id::NodeId,
+    types::{Task, Volume},
+    volumes::{VolumeFact, VolumeReport, mounted},
+};
 use swarm_proto::client::AgentEvent;
 use tokio::{
     sync::{mpsc::UnboundedSender, watch},
@@ -71,7 +72,7 @@ impl Volumes {
             let leftovers = host.volumes.disk.leftovers();
             wanted.extend(leftovers.into_iter().map(|name| (name, None)));
         }
-        let assigned = dispatch::volumes(assignments);
+        let assigned = assignments::volumes(assignments);
         wanted.extend(assigned.map(|info| (info.volume.name.clone(), Some(info))));
         for (name, info) in wanted {
             match entries.entry(name.clone()) {
@@ -118,7 +119,7 @@ impl Volumes {
 
     /// The task's assigned volumes, and whether it writes to each.
     fn of_task(&self, task: &Task) -> Vec<(Arc<Assigned>, bool)> {
-        let mounts = volumes::mounted(task).into_iter();
+        let mounts = mounted(task).into_iter();
         let entries = lock(&self.entries);
         let found =
             mounts.filter_map(|it| Some((Arc::clone(entries.get(&it.name)?), it.is_writable)));
@@ -139,7 +140,7 @@ impl Volumes {
             if step == NodeStep::Report(VolumeFact::Present) {
                 self.report(&volume, VolumeFact::Present);
             }
-            let step = volumes::admit(&volume, &self.node, &disk)?;
+            let step = admit(&volume, &self.node, &disk)?;
             let applied = block_in_place(|| self.disk.apply(&volume.name, &step));
             applied.map_err(|error| error.to_string())?;
             let is_local = !disk.copy.is_some_and(|copy| copy.has_options);
@@ -158,8 +159,8 @@ impl Volumes {
             loop {
                 let found = disk.read(name)?;
                 let step = match &info {
-                    Some(info) => volumes::node_step(&info.volume, &self.node, &found),
-                    None => volumes::stray_step(&found),
+                    Some(info) => node_step(&info.volume, &self.node, &found),
+                    None => stray_step(&found),
                 };
                 if !disk.apply(name, &step)? {
                     return Ok((info, found, step));

@@ -9,13 +9,14 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use futures::TryStreamExt as _;
+use swarm_agent_core::volumes::Incoming;
 use swarm_agent_executor::copier;
-use swarm_core::backoff::Backoff;
-use swarm_core::{
+use swarm_model::{
     agent_call::{CallFailure, ReplyItem, VolumePass},
-    dispatch::VolumeInfo,
-    model::Volume,
-    volumes::{Incoming, VolumeFact},
+    assignments::VolumeInfo,
+    backoff::Backoff,
+    types::Volume,
+    volumes::VolumeFact,
 };
 use tokio::{
     sync::mpsc,

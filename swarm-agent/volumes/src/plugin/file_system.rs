@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::mount::{MsFlags, mount};
-use swarm_core::model::VolumeDriver;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::{dir_tree::descriptor_path, keyed_lock::KeyedLock};
+use swarm_model::types::VolumeDriver;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 

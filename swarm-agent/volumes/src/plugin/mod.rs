@@ -22,10 +22,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use swarm_agent_plugin::{Kind, Plugins};
-use swarm_core::model::{VolumeDriver, is_plugin_named};
 use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::{keyed_lock::KeyedLock, time};
 use swarm_executor_base::{ContainerId, Error};
+use swarm_model::types::{VolumeDriver, is_plugin_named};
 use tokio::sync::OwnedMutexGuard;
 
 pub use self::file_system::Source;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_agent_plugin::{Error as CallError, Kind};
-use swarm_core::backoff::Backoff;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::{ContainerId, Error};
+use swarm_model::backoff::Backoff;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, sleep_until, timeout};

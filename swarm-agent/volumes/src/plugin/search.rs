@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use swarm_agent_plugin::{Error as CallError, Kind};
-use swarm_core::model::is_plugin_named;
 use swarm_executor_base::Error;
+use swarm_model::types::is_plugin_named;
 
 use super::protocol::{Described, Driver};
 use super::{PluginVolumes, error_of, taken};

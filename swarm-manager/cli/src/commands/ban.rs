@@ -1,8 +1,8 @@
 //! `ban`: the clients that reach no published port. Docker has no such commands.
 
 use swarm_api::bans::{ADD_PATH, BanInfo, BanList, BanRequest, BansChanged, PATH, REMOVE_PATH};
-use swarm_core::limits::MAX_BANS;
-use swarm_core::model::AddressRange;
+use swarm_model::limits::MAX_BANS;
+use swarm_model::types::AddressRange;
 
 use super::{Arguments, Command, handler, leaf, list_format};
 use crate::app::App;

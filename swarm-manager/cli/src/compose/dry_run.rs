@@ -9,11 +9,12 @@ use serde::Serialize;
 use swarm_api::network::{self, Ipam, NetworkCreate, NetworkResource};
 use swarm_api::swarm::secret_config::FileSpec;
 use swarm_api::swarm::service_spec::{ResolvedNetworks, ServiceSpec};
-use swarm_core::control::{ControlError, create_file, create_network, create_service};
-use swarm_core::id::{FileId, NetworkId, Random};
-use swarm_core::model::{self, FileKind};
-use swarm_core::store::{Object, Store, Transaction};
-use swarm_core::time::Timestamp;
+use swarm_manager_core::control::{create_file, create_network, create_service};
+use swarm_model::error::ControlError;
+use swarm_model::id::{FileId, NetworkId, Random};
+use swarm_model::store::{Object, Store, Transaction};
+use swarm_model::time::Timestamp;
+use swarm_model::types::{self, FileKind};
 
 use super::limits;
 use crate::values::input::MIB;
@@ -66,11 +67,11 @@ impl DryRun {
             }
         }
         if swarm.store.ingress_network().is_none() {
-            let mut spec = model::NetworkSpec {
+            let mut spec = types::NetworkSpec {
                 ingress: true,
-                ..model::NetworkSpec::default()
+                ..types::NetworkSpec::default()
             };
-            model::INGRESS_NETWORK.clone_into(&mut spec.annotations.name);
+            types::INGRESS_NETWORK.clone_into(&mut spec.annotations.name);
             swarm.add_network(spec)?;
         }
         Ok(swarm)
@@ -81,7 +82,7 @@ impl DryRun {
         if self.store.network_by_name(name).is_some() {
             return Ok(());
         }
-        let mut spec = model::NetworkSpec::default();
+        let mut spec = types::NetworkSpec::default();
         name.clone_into(&mut spec.annotations.name);
         self.add_network(spec)
     }
@@ -91,20 +92,20 @@ impl DryRun {
         if self.store.file_by_name(kind, name).is_some() {
             return Ok(());
         }
-        let mut file = model::StoredFile {
+        let mut file = types::StoredFile {
             id: FileId::random(&mut Counter(&self.ids)),
             kind,
-            ..model::StoredFile::default()
+            ..types::StoredFile::default()
         };
         name.clone_into(&mut file.spec.annotations.name);
         self.apply(Transaction::new(NOW).create(Object::File(file)))
     }
 
-    fn add_network(&mut self, spec: model::NetworkSpec) -> Result<(), String> {
-        let network = model::Network {
+    fn add_network(&mut self, spec: types::NetworkSpec) -> Result<(), String> {
+        let network = types::Network {
             id: NetworkId::random(&mut Counter(&self.ids)),
             spec,
-            ..model::Network::default()
+            ..types::Network::default()
         };
         self.apply(Transaction::new(NOW).create(Object::Network(network)))
     }

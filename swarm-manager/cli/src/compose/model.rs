@@ -299,7 +299,7 @@ fn nanoseconds<'de, D: Deserializer<'de>>(source: D) -> Result<Option<i64>, D::E
 }
 
 fn bytes<'de, D: Deserializer<'de>>(source: D) -> Result<Option<i64>, D::Error> {
-    read(source, swarm_core::byte_size::parse)
+    read(source, swarm_go::byte_size::parse)
 }
 
 fn billionths<'de, D: Deserializer<'de>>(source: D) -> Result<Option<i64>, D::Error> {

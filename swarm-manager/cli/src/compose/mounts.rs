@@ -54,7 +54,7 @@ pub(super) fn tmpfs(text: &str) -> Result<(Mount, Vec<&str>), String> {
             ("noexec", "") => options.options.clear(),
             ("size", share) if share.ends_with('%') => ignored.push(option),
             ("size", size) => {
-                options.size_bytes = swarm_core::byte_size::parse(size).map_err(|_| invalid())?;
+                options.size_bytes = swarm_go::byte_size::parse(size).map_err(|_| invalid())?;
             }
             ("mode", mode) => options.mode = u32::from_str_radix(mode, 8).map_err(|_| invalid())?,
             (name, _) if IGNORED.contains(&name) => ignored.push(option),

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use swarm_api::network::{NetworkCreate, NetworkResource};
 use swarm_api::swarm::secret_config::FileSpec;
 use swarm_api::swarm::service_spec::ServiceSpec;
-use swarm_core::model::FileKind;
-use swarm_core::store::Transaction;
+use swarm_model::store::Transaction;
+use swarm_model::types::FileKind;
 
 use super::dry_run::DryRun;
 use super::error_location::located;

@@ -19,7 +19,7 @@ use swarm_api::swarm::task_spec::{
     GenericResource, Limits, LogDriver, NetworkAttachmentConfig, Placement, Preference, Quantity,
     ResourceRequirements, Resources, RestartPolicy, SpreadOver, TaskSpec,
 };
-use swarm_core::model::{Labels, NetworkDriver, Scopes};
+use swarm_model::types::{Labels, NetworkDriver, Scopes};
 
 use super::model::{
     Amounts, Attachment, Check, Deploy, Limit, Network, Project, Reference, Restart, Service,
@@ -31,9 +31,9 @@ use crate::values::capabilities_of;
 use crate::values::input::MAX_CONTENT;
 
 /// The label of every object of a stack. Its value is the stack's name.
-pub(crate) const NAMESPACE: &str = swarm_core::model::STACK_LABEL;
+pub(crate) const NAMESPACE: &str = swarm_model::types::STACK_LABEL;
 /// The label of a service that has its image as the file names it, without a digest.
-pub(crate) const IMAGE: &str = swarm_core::model::STACK_IMAGE_LABEL;
+pub(crate) const IMAGE: &str = swarm_model::types::STACK_IMAGE_LABEL;
 
 /// The network of services that name none.
 const DEFAULT_NETWORK: &str = "default";

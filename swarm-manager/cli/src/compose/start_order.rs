@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use swarm_core::labels::start::{self, AFTER};
-use swarm_core::model::Labels;
+use swarm_model::labels::start::{self, AFTER};
+use swarm_model::types::Labels;
 
 use super::node::Node;
 use super::stack::Stack;

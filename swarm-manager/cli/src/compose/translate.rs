@@ -1,8 +1,8 @@
 //! Turns `depends_on`, `devices` and `privileged` into the labels that have their effect. Docker's
 //! stacks ignore these fields and many files have them, so this happens only on request.
 
-use swarm_core::devices::{DEVICES, PRIVILEGED};
-use swarm_core::labels::start::{AFTER, Condition, Dependency};
+use swarm_model::devices::{DEVICES, PRIVILEGED};
+use swarm_model::labels::start::{AFTER, Condition, Dependency};
 
 use super::node::{Node, Problem, quoted};
 use super::schema::{TRANSLATABLE, TRANSLATE};

@@ -7,16 +7,15 @@ mod field;
 mod parse;
 mod usage;
 
-pub(crate) use field::Field;
-pub(crate) use parse::{FlagError, Matches, parse};
-pub(crate) use usage::usage;
-
-use swarm_core::byte_size;
-use swarm_core::model::FileKind;
+use swarm_go::byte_size;
+use swarm_model::types::FileKind;
 
 use crate::values::{
     attachment, check, container, cpus, duration, file, go, mount, publish, shell, ulimit,
 };
+pub(crate) use field::Field;
+pub(crate) use parse::{FlagError, Matches, parse};
+pub(crate) use usage::usage;
 
 /// The type of a flag's value. It decides the type name in the help text, and how the value is
 /// checked when the flag is parsed.

@@ -4,8 +4,8 @@ use ipnet::IpNet;
 use serde_json::json;
 use swarm_api::network::{NetworkCreate, NetworkResource, VNI_OPTION, local};
 use swarm_api::swarm::secret_config::{File, FileSpec};
-use swarm_core::labels::table::IMPORT_ID;
-use swarm_core::model::{FileKind, Labels};
+use swarm_model::labels::table::IMPORT_ID;
+use swarm_model::types::{FileKind, Labels};
 
 use super::plugins;
 use super::world::{Engine, Host, World};

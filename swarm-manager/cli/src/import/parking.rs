@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_api::swarm::endpoint::PortConfig;
-use swarm_core::import::Phase;
+use swarm_model::import::Phase;
 
 /// Docker's service has a [`Record`] in this label. Ours has the version of Docker's service that
 /// it was made of.
-pub(crate) const LABEL: &str = swarm_core::labels::table::IMPORT_PARKED;
+pub(crate) const LABEL: &str = swarm_model::labels::table::IMPORT_PARKED;
 /// A global service has no number of replicas that could be zero.
 pub(super) const NOWHERE: &str = "node.id==none";
 

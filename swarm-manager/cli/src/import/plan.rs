@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::import::{Phase, Stage};
-use swarm_core::model::Labels;
+use swarm_model::import::{Phase, Stage};
+use swarm_model::types::Labels;
 
 use super::objects::{self, Action, Object};
 use super::service::Candidate;

@@ -1,6 +1,6 @@
 //! The volumes of plugins. Their data stays where it is: each engine only records their names.
 
-use swarm_core::model::VolumeDriver;
+use swarm_model::types::VolumeDriver;
 
 use super::plugins::has_plugin;
 use super::service::{Candidate, mounts};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use swarm_api::network::{DEFAULT_IPAM, NetworkResource};
 use swarm_api::swarm::node::Node;
-use swarm_core::logs;
-use swarm_core::model::{LogDriver, NetworkDriver, is_plugin_named};
+use swarm_model::logs;
+use swarm_model::types::{LogDriver, NetworkDriver, is_plugin_named};
 
 use super::service::Candidate;
 use super::world::{Engine, World};

@@ -9,10 +9,12 @@ use swarm_api::container::mount::Mount;
 use swarm_api::network::local;
 use swarm_api::swarm::{service::Service, service_spec::ServiceSpec, task::Task};
 use swarm_api::{HttpError, json::parse_request};
-use swarm_core::agent_call::SurveyedVolume;
-use swarm_core::import::{self, Docker, Own, Stage};
-use swarm_core::labels::table::IMPORT_DATA;
-use swarm_core::model::FileKind;
+use swarm_model::{
+    agent_call::SurveyedVolume,
+    import::{self, Docker, Own, Stage},
+    labels::table::IMPORT_DATA,
+    types::FileKind,
+};
 
 use super::objects::ENGINE_PREFIX;
 use super::parking::{self, LABEL, NOWHERE, Record};

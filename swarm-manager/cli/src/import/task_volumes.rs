@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_api::container::mount::Mount;
 use swarm_api::swarm::service::Service;
-use swarm_core::import::{HELD_AT, holder_prefix, is_anonymous, saved_name, slot_volume};
-use swarm_core::model::Annotations;
+use swarm_model::import::{HELD_AT, holder_prefix, is_anonymous, saved_name, slot_volume};
+use swarm_model::types::Annotations;
 
 use super::world::{Host, World};
 

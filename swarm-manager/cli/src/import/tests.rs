@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 use swarm_api::json::parse_response;
-use swarm_core::agent_call::{Survey, SurveyedContainer, SurveyedVolume};
-use swarm_core::import::{Phase, Verdict};
+use swarm_model::agent_call::{Survey, SurveyedContainer, SurveyedVolume};
+use swarm_model::import::{Phase, Verdict};
 
 use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use swarm_core::agent_call::{SurveyedContainer, SurveyedVolume};
-use swarm_core::import::{self, Verdict};
+use swarm_model::agent_call::{SurveyedContainer, SurveyedVolume};
+use swarm_model::import::{self, Verdict};
 
 use super::parking::LABEL;
 use super::service::{Candidate, mounts};

@@ -6,8 +6,10 @@ use serde_json::Value;
 use swarm_api::network::NetworkResource;
 use swarm_api::swarm::volume_home::VolumeHome;
 use swarm_api::swarm::{node::Node, secret_config::File, service::Service, task::Task};
-use swarm_core::agent_call::{Survey, SurveyedContainer, SurveyedVolume};
-use swarm_core::model::FileKind;
+use swarm_model::{
+    agent_call::{Survey, SurveyedContainer, SurveyedVolume},
+    types::FileKind,
+};
 
 /// What the Engine API of a manager lists.
 #[derive(Clone, Debug, Default)]

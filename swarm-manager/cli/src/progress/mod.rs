@@ -13,7 +13,7 @@ use swarm_api::{
     json::parse_rfc3339,
     swarm::{node::Node, service::Service, task::Task},
 };
-use swarm_core::{model::Controller, time::Timestamp};
+use swarm_model::{time::Timestamp, types::Controller};
 
 use modes::Mode;
 pub(crate) use screen::Screen;

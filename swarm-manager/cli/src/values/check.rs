@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::duration;
 
@@ -97,7 +97,7 @@ pub(crate) fn host(value: &str) -> Result<String, String> {
         .strip_prefix('[')
         .and_then(|address| address.strip_suffix(']'));
     let address = inner.unwrap_or(address);
-    if address != swarm_core::model::HOST_GATEWAY && ip(address).is_err() {
+    if address != swarm_model::types::HOST_GATEWAY && ip(address).is_err() {
         return Err(format!("invalid IP address in add-host: {address:?}"));
     }
     Ok(format!("{address} {name}"))

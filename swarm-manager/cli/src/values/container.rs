@@ -7,8 +7,8 @@ use swarm_api::container::create::{
     DeviceMapping, DeviceRequest, RestartPolicy, ThrottleDevice, WeightDevice,
 };
 use swarm_api::container::spec::Ulimit;
-use swarm_core::byte_size;
-use swarm_core::standalone::runtime::Device;
+use swarm_go::byte_size;
+use swarm_model::standalone::runtime::Device;
 
 use super::{csv, go, input, mount, pairs, publish, ulimit};
 

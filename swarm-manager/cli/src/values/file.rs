@@ -2,7 +2,7 @@
 //! same form.
 
 use swarm_api::container::spec::ReferenceFile;
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use super::{csv, go};
 

@@ -1,7 +1,7 @@
 //! Image references as the command line sends them and as tables show them. A text that is not a
 //! reference stays as it is: the server says why it refuses it.
 
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 /// Adds `:latest` when neither tag nor digest is given.
 pub(crate) fn with_tag(text: &str) -> String {

@@ -19,7 +19,7 @@ pub(crate) mod shell;
 pub(crate) mod since;
 
 pub(crate) use swarm_api::container::ulimit;
-pub(crate) use swarm_core::go_duration as duration;
+pub(crate) use swarm_go::duration;
 
 /// `key=value` texts as a map. A text without `=` has an empty value; the last text of a key wins.
 pub(crate) fn pairs(texts: &[String]) -> BTreeMap<String, String> {

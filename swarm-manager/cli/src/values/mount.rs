@@ -3,7 +3,7 @@
 use swarm_api::container::mount::{
     BindOptions, ImageOptions, Mount, TmpfsOptions, VolumeDriver, VolumeOptions,
 };
-use swarm_core::byte_size;
+use swarm_go::byte_size;
 
 use super::{csv, go, input};
 

@@ -3,12 +3,12 @@
 
 use std::net::IpAddr;
 
-use swarm_core::{
-    control::{Code, ControlError},
-    dispatch::AttachRequest,
+use swarm_manager_core::leader::{Left, SessionId};
+use swarm_model::{
+    assignments::AttachRequest,
+    error::{Code, ControlError},
     id::{NetworkId, NodeId, TaskId},
-    leader::{Left, SessionId},
-    model::{NodeDescription, TaskStatus},
+    types::{NodeDescription, TaskStatus},
     volumes::VolumeReport,
 };
 use tokio::sync::{mpsc, oneshot, watch};
@@ -132,7 +132,7 @@ impl DriveHandle {
 
     /// The highest index of the store that the loop waits for nodes' kernels to reflect. A session
     /// reports what its node's reflects up to that, see
-    /// [`swarm_core::dispatch::Progress::take_update`].
+    /// [`swarm_manager_core::dispatch::Progress::take_update`].
     pub fn awaited(&self) -> watch::Receiver<u64> {
         self.awaited.clone()
     }

@@ -1,5 +1,5 @@
 //! The leader's event loop: it takes events, lets `swarm-core` decide, and commits the decisions.
-//! All of its inputs are in the replicated store or in `swarm_core::leader::Leader`, which each new
+//! All of its inputs are in the replicated store or in `swarm_manager_core::leader::Leader`, which each new
 //! leader creates afresh.
 
 mod event;
@@ -8,10 +8,13 @@ mod reports;
 use std::time::Duration;
 
 use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
-use swarm_core::{
-    control::{self, Code, ControlError, MemberFix},
-    feature_level,
+use swarm_manager_core::{
+    control::{self, MemberFix},
     leader::{Leader, Report},
+};
+use swarm_model::{
+    error::{Code, ControlError},
+    feature_level,
     store::Transaction,
 };
 use tokio::sync::{mpsc, watch};
@@ -193,7 +196,7 @@ impl<P: Platform> Drive<P> {
         }
     }
 
-    fn step(&self, leader: &mut Leader) -> swarm_core::leader::Step {
+    fn step(&self, leader: &mut Leader) -> swarm_manager_core::leader::Step {
         let mut random = self.raft.platform().random();
         let (now, uptime) = (self.raft.now(), self.raft.uptime());
         leader.step(&self.raft.store().read(), now, uptime, &mut random)

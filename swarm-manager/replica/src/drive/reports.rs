@@ -7,11 +7,11 @@
 use std::collections::VecDeque;
 
 use openraft::type_config::TypeConfigExt as _;
-use swarm_core::{
-    control::{Code, ControlError},
-    dispatch::AttachRequest,
+use swarm_manager_core::leader::{Leader, Left, Pace, Report};
+use swarm_model::{
+    assignments::AttachRequest,
+    error::{Code, ControlError},
     id::NodeId,
-    leader::{Leader, Left, Pace, Report},
     time::Timestamp,
 };
 use tokio::sync::oneshot;

@@ -12,11 +12,11 @@ use std::{collections::BTreeMap, io};
 
 use ciborium::Value;
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     feature_level,
-    model::FeatureLevel,
     store::{Change, Object, Store, Transaction},
+    types::FeatureLevel,
 };
 
 use crate::types::{decode, encode};
@@ -187,7 +187,7 @@ fn differing(one: &Value, other: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::model::{Mount, MountKind, RestartPolicy, ServiceSpec, UpdateConfig};
+    use swarm_model::types::{Mount, MountKind, RestartPolicy, ServiceSpec, UpdateConfig};
     use swarm_samples::samples;
 
     use super::*;

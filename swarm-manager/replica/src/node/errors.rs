@@ -3,7 +3,7 @@
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError,
 };
-use swarm_core::control::{Code, ControlError, NO_LEADER, Reason};
+use swarm_model::error::{Code, ControlError, NO_LEADER, Reason};
 
 use crate::types::Types;
 

@@ -3,12 +3,13 @@
 
 use std::net::SocketAddr;
 
-use swarm_core::{
-    control::{self, Code, ControlError},
+use swarm_manager_core::control;
+use swarm_model::{
+    error::{Code, ControlError},
     feature_level,
     id::{NodeId, Random},
-    model::{FeatureLevel, ManagerStatus, Role},
     store::Store,
+    types::{FeatureLevel, ManagerStatus, Role},
 };
 
 use crate::{

@@ -12,10 +12,13 @@ use openraft::{
     errors::{ClientWriteError, RaftError},
     type_config::TypeConfigExt as _,
 };
-use swarm_core::{
-    control::{Code, ControlError, RaftMember, UnreadableMember, check_quorum_without},
-    id::NodeId,
+use swarm_manager_core::{
+    control::{RaftMember, UnreadableMember, check_quorum_without},
     leader::Lost,
+};
+use swarm_model::{
+    error::{Code, ControlError},
+    id::NodeId,
 };
 
 use crate::{

@@ -25,12 +25,12 @@ use openraft::{
     },
     type_config::TypeConfigExt as _,
 };
-use swarm_core::{
-    ca::RemovedNodes,
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     id::NodeId,
     store::Transaction,
     time::Timestamp,
+    types::RemovedNodes,
 };
 
 use crate::{

@@ -1,7 +1,7 @@
 //! The write path of a request on the leader: decide, then commit.
 
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     store::{Store, Transaction},
     time::Timestamp,
 };

@@ -5,17 +5,17 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use openraft::EntryPayload;
 use serde::de::DeserializeOwned;
-use swarm_core::{
+use swarm_manager_replica::types::{Command, Entry, LogId, Member, Payload, Vote};
+use swarm_model::{
     feature_level::CURRENT,
     id::ServiceId,
-    model::{
+    store::{Change, Object, ObjectId, Transaction},
+    time::Timestamp,
+    types::{
         Cluster, FileReference, Network, NetworkAttachmentConfig, Node, Role, START_AFTER_LABEL,
         Service, StoredFile, Task, TaskProgress, Version,
     },
-    store::{Change, Object, ObjectId, Transaction},
-    time::Timestamp,
 };
-use swarm_manager_replica::types::{Command, Entry, LogId, Member, Payload, Vote};
 use swarm_samples::samples;
 
 /// A transaction, and whether the store refuses it.

@@ -19,11 +19,11 @@ use std::{fs, io, path::Path};
 
 use ciborium::Value;
 use openraft::EntryPayload;
-use swarm_core::store::{Store, Transaction};
 use swarm_manager_replica::{
     snapshot_encoding::{read_store, write_store},
     types::{Entry, Member, decode, encode},
 };
+use swarm_model::store::{Store, Transaction};
 use swarm_samples::{demands, lost, releases};
 
 /// Applies a log to an empty store. Returns the store and the indexes of the refused entries.

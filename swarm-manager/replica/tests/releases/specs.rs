@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ciborium::Value;
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_core::model::{ClusterSpec, FileSpec, NetworkSpec, NodeSpec, ServiceSpec};
 use swarm_manager_replica::types::{decode, encode};
+use swarm_model::types::{ClusterSpec, FileSpec, NetworkSpec, NodeSpec, ServiceSpec};
 use swarm_samples::{TEXT, samples};
 
 /// The trees, by kind of object.

@@ -1,7 +1,7 @@
 //! The lifetime of a stream on which an agent listens to the leader, for log requests or calls.
 
-use swarm_core::{
-    control::{Code, ControlError, Reason},
+use swarm_model::{
+    error::{Code, ControlError, Reason},
     id::NodeId,
     store::Store,
 };

@@ -3,13 +3,17 @@
 
 use std::sync::Arc;
 
-use swarm_core::{
+use swarm_manager_core::{
+    ca::trust_bundle,
+    control::{self, NewNode},
+};
+use swarm_model::{
     author,
-    ca::{JoinToken, role_of_secret, trust_bundle},
-    control::{self, Code, ControlError, NewNode, Reason},
+    ca::{JoinToken, role_of_secret},
+    error::{Code, ControlError, Reason},
     id::NodeId,
-    model::{Availability, Cluster, Role},
     store::Store,
+    types::{Availability, Cluster, Role},
 };
 use swarm_proto::{
     Wire,

@@ -6,10 +6,10 @@
 use std::net::{IpAddr, SocketAddr};
 
 use http::{HeaderMap, HeaderValue};
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     id::NodeId,
-    model::Role,
+    types::Role,
 };
 use swarm_proto::tls::Peer;
 use tonic::{Request, Status};

@@ -4,10 +4,10 @@
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
-use swarm_core::{
+use swarm_model::{
     autolock::{InvalidUnlockKey, KeyId, SecretKey},
-    control::{Code, ControlError},
-    model::Availability,
+    error::{Code, ControlError},
+    types::Availability,
 };
 use swarm_proto::{
     Wire,

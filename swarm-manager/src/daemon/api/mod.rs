@@ -18,7 +18,7 @@ pub(crate) mod network_plugins;
 mod quota;
 pub(crate) mod raft;
 
-use swarm_core::control::ControlError;
+use swarm_model::error::ControlError;
 use swarm_proto::{ConvertError, status};
 use tonic::{Status, metadata::MetadataValue};
 

@@ -12,15 +12,15 @@ use openraft::{
     storage::Snapshot,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_core::{
-    control::{Code, ControlError},
-    feature_level,
-    id::NodeId,
-    model::FeatureLevel,
-};
 use swarm_manager_replica::{
     Message,
     timing::{REACH_TIMEOUT, STALL},
+};
+use swarm_model::{
+    error::{Code, ControlError},
+    feature_level,
+    id::NodeId,
+    types::FeatureLevel,
 };
 use swarm_proto::{
     Wire,

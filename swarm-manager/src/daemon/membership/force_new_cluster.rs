@@ -4,11 +4,11 @@
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
-use swarm_core::{
-    autolock::SecretKey,
-    control::{Code, ControlError},
-};
 use swarm_manager_replica::new_raft_id;
+use swarm_model::{
+    autolock::SecretKey,
+    error::{Code, ControlError},
+};
 use swarm_proto::client::{InitRequest, Initialized};
 use tokio::time::{Instant, sleep};
 

@@ -6,16 +6,16 @@ mod restore;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use swarm_core::{
+use swarm_manager_core::control::{self, NewNode};
+use swarm_manager_replica::{new_raft_id, timing::CATCH_UP_TIMEOUT};
+use swarm_model::{
     author,
-    ca::RemovedNodes,
-    control::{self, Code, ControlError, NewNode},
+    error::{Code, ControlError},
     feature_level,
     id::NodeId,
-    model::{Cluster, Role},
     store::{Change, Object, Transaction},
+    types::{Cluster, RemovedNodes, Role},
 };
-use swarm_manager_replica::{new_raft_id, timing::CATCH_UP_TIMEOUT};
 use swarm_proto::{
     Wire as _,
     client::{InitRequest, Initialized, within},

@@ -9,23 +9,23 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use swarm_core::{
-    autolock::SecretKey,
-    control::{self, Code, ControlError, NewNode},
-    id::NodeId,
-    model::Role,
-    store::Store,
-};
+use swarm_manager_core::control::{self, NewNode};
 use swarm_manager_replica::new_raft_id;
+use swarm_model::{
+    autolock::SecretKey,
+    error::{Code, ControlError},
+    id::NodeId,
+    store::Store,
+    types::Role,
+};
 use swarm_proto::{
     client::{NodeCertificate, RestoreRequest},
     tls::Credentials,
 };
 use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
 
-use crate::backup::file;
 use crate::{
-    backup::Chunks,
+    backup::{Chunks, file},
     clock::{SystemRandom, now},
     daemon::{
         Manager,

@@ -28,7 +28,7 @@ use redb::{
     Builder, Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use swarm_core::{ca::RemovedNodes, feature_level};
+use swarm_model::{feature_level, types::RemovedNodes};
 
 pub(crate) use self::{dir_lock::DirLock, error::StateError};
 use self::{

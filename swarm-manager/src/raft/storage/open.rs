@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path, sync::Arc};
 
 use redb::Database;
-use swarm_core::autolock::SecretKey;
+use swarm_model::autolock::SecretKey;
 
 use super::{
     DirLock, FILE, StateDb, StateError, builder,

@@ -9,12 +9,9 @@
 use std::{collections::BTreeMap, io, net::SocketAddr};
 
 use openraft::{EntryPayload, Membership};
-use swarm_core::{
-    control::{self, ControlError},
-    id::NodeId,
-    model::ManagerStatus,
-    store::Store,
-    time::Timestamp,
+use swarm_manager_core::control;
+use swarm_model::{
+    error::ControlError, id::NodeId, store::Store, time::Timestamp, types::ManagerStatus,
 };
 
 use super::{

@@ -5,7 +5,7 @@
 use std::io;
 
 use redb::{ReadableDatabase as _, ReadableTable as _};
-use swarm_core::autolock::KeyId;
+use swarm_model::autolock::KeyId;
 
 use super::{
     LOG, META, StateDb, log_context, meta_context, put,
@@ -101,7 +101,7 @@ fn is_older(sealed: &[u8], first: Option<KeyId>) -> bool {
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    use swarm_core::autolock::{KeyRing, ManagerLock, SecretKey};
+    use swarm_model::autolock::{KeyRing, ManagerLock, SecretKey};
 
     use super::*;
     use crate::{clock::SystemRandom, raft::storage::tests::fixture};

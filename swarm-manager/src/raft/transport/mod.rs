@@ -23,11 +23,11 @@ use openraft::{
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_core::{feature_level, id::NodeId, store::size_of};
 use swarm_manager_replica::{
     SharedStore, appends,
     timing::{APPEND_TIMEOUT, STALL},
 };
+use swarm_model::{feature_level, id::NodeId, store::size_of};
 use swarm_proto::{
     MAX_MESSAGE_BYTES, tls,
     wire::{self, RaftMessage, raft_client::RaftClient},

@@ -5,12 +5,12 @@
 use std::{io, sync::Arc};
 
 use futures::future::join_all;
-use swarm_core::{
-    ca::RemovedNodes,
-    control::{Code, ControlError},
-    id::NodeId,
-};
 use swarm_manager_replica::timing::REMOVAL_SYNC_TIMEOUT;
+use swarm_model::{
+    error::{Code, ControlError},
+    id::NodeId,
+    types::RemovedNodes,
+};
 use swarm_proto::{
     Wire as _,
     client::within,

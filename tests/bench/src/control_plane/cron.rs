@@ -4,9 +4,9 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::Context as _;
-use swarm_core::{
+use swarm_model::{
     labels::cron::{SCHEDULE, TIMEZONE},
-    model::{Role, RunState, Service, ServiceMode, ServiceSpec, TaskState},
+    types::{Role, RunState, Service, ServiceMode, ServiceSpec, TaskState},
 };
 use swarm_proto::client::ControlClient;
 use tokio::time::{sleep, timeout};

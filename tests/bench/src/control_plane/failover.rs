@@ -6,9 +6,9 @@ use std::{fmt::Write as _, path::Path, time::Duration};
 
 use anyhow::bail;
 use serde_json::json;
-use swarm_core::{
-    control::ControlError,
-    model::{NodeDescription, ServiceSpec},
+use swarm_model::{
+    error::ControlError,
+    types::{NodeDescription, ServiceSpec},
 };
 use swarm_proto::{
     client::{ControlClient, DispatcherClient, Hello},

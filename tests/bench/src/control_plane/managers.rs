@@ -15,7 +15,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use swarm_core::model::{Availability, ClusterSpec, Role};
+use swarm_model::types::{Availability, ClusterSpec, Role};
 use swarm_proto::{
     client::{CaClient, ControlClient, InitRequest, LocalClient, Phase},
     tls::{self, Credentials, Identity, KEY_FILE, new_csr},
@@ -188,7 +188,8 @@ impl Managers {
     /// The token with which nodes join.
     pub(crate) async fn token(&self, role: Role) -> anyhow::Result<String> {
         let root = self.all[0].control().cluster().await?.root_ca;
-        let token = swarm_core::ca::join_token(&root, role).context("the cluster has no tokens")?;
+        let token =
+            swarm_model::ca::join_token(&root, role).context("the cluster has no tokens")?;
         Ok(token.to_string())
     }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use swarm_core::{id::NodeId, model::Node};
+use swarm_model::{id::NodeId, types::Node};
 use swarm_proto::client::ControlClient;
 
 use crate::{

@@ -6,12 +6,12 @@ mod world;
 
 use std::net::{IpAddr, SocketAddr};
 
-use swarm_core::{
+use swarm_model::{
     labels::policy::{
         Ports,
         check::{Client, Dialled, End, Path, Way, verdict},
     },
-    model::{Protocol, PublishMode},
+    types::{Protocol, PublishMode},
 };
 
 use self::{

@@ -2,9 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use swarm_core::{
+use swarm_model::{
     labels::policy::check::{End, Member, Segment},
-    model::{Annotations, PortConfig, Protocol, PublishMode},
+    types::{Annotations, PortConfig, Protocol, PublishMode},
 };
 use swarm_testkit::{
     lab::{Lab, Plan, ipv6_of},

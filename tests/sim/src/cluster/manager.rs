@@ -7,20 +7,21 @@ use std::{
 };
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use swarm_core::{
-    ca::RemovedNodes,
-    control::{Code, ControlError},
-    dispatch::{Assignment, Feed, digest_json},
-    feature_level::CURRENT,
-    id::{NodeId, Random},
-    store::{Capacity, Store, Transaction},
-    time::Timestamp,
-};
+use swarm_manager_core::dispatch::Feed;
 use swarm_manager_replica::{
     Leadership, LogStore, Platform, Written, compaction, config,
     drive::{self, DriveHandle},
     timing::{LEADER_WAIT_TIMEOUT, REACH_TIMEOUT},
     write,
+};
+use swarm_model::{
+    assignments::{Assignment, digest_json},
+    error::{Code, ControlError},
+    feature_level::CURRENT,
+    id::{NodeId, Random},
+    store::{Capacity, Store, Transaction},
+    time::Timestamp,
+    types::RemovedNodes,
 };
 
 use crate::{

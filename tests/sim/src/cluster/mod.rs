@@ -24,10 +24,10 @@ use std::{
     time::Duration,
 };
 
-use swarm_core::{
+use swarm_model::{
     id::{NodeId, TaskId},
-    model::{Role, TaskState},
     time::Timestamp,
+    types::{Role, TaskState},
 };
 
 use crate::{

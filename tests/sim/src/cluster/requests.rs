@@ -5,16 +5,18 @@ use std::{sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
-use swarm_core::{
-    control::{self, Code, ControlError, VolumeChange},
+use swarm_manager_core::control;
+use swarm_model::{
+    error::{Code, ControlError},
     id::NodeId,
-    model::{
+    requests::VolumeChange,
+    store::{Store, Transaction},
+    time::Timestamp,
+    types::{
         Annotations, Availability, ClusterSpec, ContainerSpec, EndpointSpec, FileKind,
         FileReference, FileSpec, NetworkAttachmentConfig, NetworkSpec, PortConfig, PublishMode,
         Role, ServiceMode, ServiceSpec, TaskSpec,
     },
-    store::{Store, Transaction},
-    time::Timestamp,
 };
 
 use crate::{
@@ -109,13 +111,13 @@ fn service_spec(store: &Store, request: &Request) -> Result<ServiceSpec, Control
     let network = network
         .as_ref()
         .and_then(|name| store.network_by_name(name));
-    let attachment = |network: &swarm_core::model::Network| NetworkAttachmentConfig {
+    let attachment = |network: &swarm_model::types::Network| NetworkAttachmentConfig {
         network: network.id.clone(),
         ..NetworkAttachmentConfig::default()
     };
     let ports = port.map(|published_port| PortConfig {
         name: String::new(),
-        protocol: swarm_core::model::Protocol::Tcp,
+        protocol: swarm_model::types::Protocol::Tcp,
         target_port: 80,
         published_port,
         publish_mode: PublishMode::Ingress,
@@ -190,7 +192,7 @@ impl Process {
                 image.clone_into(&mut spec.task.container.image);
             }),
             Request::RemoveService { name } => {
-                let id = control::find_service(store, name)?.id.clone();
+                let id = swarm_model::requests::find_service(store, name)?.id.clone();
                 control::remove_service(store, &id, now)
             }
             Request::CreateNetwork { name } => {
@@ -213,10 +215,12 @@ impl Process {
                 Ok(made)
             }
             Request::RemoveNetwork { name } => {
-                let id = control::find_network(store, name)?.id.clone();
+                let id = swarm_model::requests::find_network(store, name)?.id.clone();
                 let mut removed = control::remove_network(store, &id, now)?;
                 let kind = FileKind::Secret;
-                let id = control::find_file(store, kind, name)?.id.clone();
+                let id = swarm_model::requests::find_file(store, kind, name)?
+                    .id
+                    .clone();
                 let secret = control::remove_file(store, kind, &id, now)?;
                 removed.changes.extend(secret.changes);
                 Ok(removed)
@@ -264,7 +268,7 @@ impl Process {
         let mut update = control::ClusterUpdate {
             version: cluster.meta.version,
             spec: cluster.spec.clone(),
-            rotate: control::TokenRotation::default(),
+            rotate: swarm_model::requests::TokenRotation::default(),
             root: control::RootChange::Keep,
         };
         change(&mut update);
@@ -276,9 +280,9 @@ impl Process {
         store: &Store,
         id: &NodeId,
         now: Timestamp,
-        change: impl FnOnce(&mut swarm_core::model::NodeSpec),
+        change: impl FnOnce(&mut swarm_model::types::NodeSpec),
     ) -> Result<Transaction, ControlError> {
-        let node = control::find_node(store, id.as_str())?;
+        let node = swarm_model::requests::find_node(store, id.as_str())?;
         let (version, mut spec) = (node.meta.version, node.spec.clone());
         change(&mut spec);
         control::update_node(store, id, version, spec, &self.unreachable(), now)
@@ -291,7 +295,7 @@ fn update(
     now: Timestamp,
     change: impl FnOnce(&mut ServiceSpec),
 ) -> Result<Transaction, ControlError> {
-    let service = control::find_service(store, name)?;
+    let service = swarm_model::requests::find_service(store, name)?;
     let mut spec = service.spec.clone();
     change(&mut spec);
     control::update_service(store, &service.id, service.meta.version, spec, false, now)

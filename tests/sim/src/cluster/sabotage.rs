@@ -1,10 +1,9 @@
 //! The planted bugs that stand for a wrong decision of the leader. Each changes a committed
 //! transaction before it is applied, on every member alike, so the product has no hook for them.
 
-use swarm_core::{
-    ca::RemovedNodes,
-    model::{Service, StartHold, Task, TaskState, TimeRange},
+use swarm_model::{
     store::{Change, Object, ObjectId, Store, Transaction},
+    types::{RemovedNodes, Service, StartHold, Task, TaskState, TimeRange},
 };
 
 use crate::env::Sabotage;

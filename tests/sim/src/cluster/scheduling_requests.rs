@@ -1,11 +1,12 @@
 //! The requests that only the operators of the scheduling features send.
 
-use swarm_core::{
-    control::{self, ControlError},
+use swarm_manager_core::control;
+use swarm_model::{
+    error::ControlError,
     id::Random,
-    model::{FileData, FileKind, FileSpec},
     store::{Store, Transaction},
     time::Timestamp,
+    types::{FileData, FileKind, FileSpec},
 };
 
 /// A request. Objects are given by their names.
@@ -31,7 +32,7 @@ impl SchedulingRequest {
         rng: &mut dyn Random,
     ) -> Result<Transaction, ControlError> {
         let update = |name, rollback| {
-            let service = control::find_service(store, name)?;
+            let service = swarm_model::requests::find_service(store, name)?;
             let mut spec = service.spec.clone();
             spec.task.force_update = store.index();
             let version = service.meta.version;

@@ -6,16 +6,17 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use swarm_core::{
-    dispatch::{
-        self, Assignment, Assignments, Cursor, Delta, HeartbeatTimes, Held, Progress, Resume,
-    },
-    id::{NodeId, TaskId},
+use swarm_manager_core::{
+    dispatch::{self, Cursor, HeartbeatTimes, Progress},
     leader::{Left, SessionId},
-    model::{NodeDescription, Platform, Resources, TaskStatus},
-    volumes::VolumeReport,
 };
 use swarm_manager_replica::drive::{Event, Registration};
+use swarm_model::{
+    assignments::{Assignment, Assignments, Delta, Held, Resume},
+    id::{NodeId, TaskId},
+    types::{NodeDescription, Platform, Resources, TaskStatus},
+    volumes::VolumeReport,
+};
 
 use crate::{
     cluster::{Cluster, DesiredRole, Host, manager::Process},
@@ -197,7 +198,7 @@ impl Process {
             }
             let received = delta.upserts.iter();
             let received = received
-                .map(|item| (dispatch::key_of(item), item.clone()))
+                .map(|item| (swarm_model::assignments::key_of(item), item.clone()))
                 .collect();
             let verdict = secrets_do_not_leak::check(&store, node_id, &received);
             lock(&self.cluster.history.inner).record_verdict(verdict);
@@ -220,7 +221,7 @@ fn describe(host: &Host) -> NodeDescription {
             nano_cpus: 4_000_000_000,
             memory_bytes: 8 << 30,
         },
-        feature_level: swarm_core::feature_level::CURRENT,
+        feature_level: swarm_model::feature_level::CURRENT,
         ..NodeDescription::default()
     }
 }
@@ -399,7 +400,7 @@ async fn exchange(
         held.note(&delta, received.digest);
         let history = &mut *lock(&cluster.history.inner);
         let programmed = history.programmed.entry(this.node_id.clone()).or_default();
-        dispatch::apply(programmed, delta);
+        swarm_model::assignments::apply(programmed, delta);
         let has_files = (history.scheduling.versions).check_node(&history.store, programmed);
         if let Some(snapshot) = received.snapshot {
             let verdict = resumed_equals_snapshot::check(&this.node_id, programmed, &snapshot);

@@ -3,8 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::model::Role;
 use swarm_manager_replica::Snapshots as _;
+use swarm_model::types::Role;
 
 use crate::{
     cluster::{Cluster, DesiredRole, Host, manager::Process},

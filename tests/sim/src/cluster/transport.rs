@@ -14,8 +14,8 @@ use openraft::{
     },
 };
 use openraft_rt_sim::SimRuntime;
-use swarm_core::id::NodeId;
 use swarm_manager_replica::{Message, appends, timing::APPEND_TIMEOUT};
+use swarm_model::id::NodeId;
 
 use crate::{
     cluster::{
@@ -25,8 +25,6 @@ use crate::{
     env::{lock, sleep, spawn, within},
     invariants::removed_nodes_rejected,
     network::HostId,
-};
-use crate::{
     raft_types::{Member, RaftId, TypeConfig, Vote},
     storage::snapshot::SnapshotData,
 };

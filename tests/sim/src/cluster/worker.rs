@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::{
-    dispatch::{Assignment, Assignments, Delta, apply},
+use swarm_agent_core::worker::{Action, Outcome, adopt, conclude, task_step};
+use swarm_model::{
+    assignments::{Assignment, Assignments, Delta, apply},
     id::TaskId,
-    model::{Task, TaskState, TaskStatus},
     time::Timestamp,
-    worker::{Action, Outcome, adopt, conclude, task_step},
+    types::{Task, TaskState, TaskStatus},
 };
 
 use crate::{cluster::volumes::Volumes, env::Env};

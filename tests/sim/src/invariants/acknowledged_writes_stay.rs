@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::store::{Store, Transaction};
+use swarm_model::store::{Store, Transaction};
 
 use crate::invariants::history::History;
 
@@ -97,7 +97,7 @@ pub(crate) fn check_end(history: &History, store: &Store) -> Result<(), String> 
         let Some(service) = store.service_by_name(name) else {
             continue;
         };
-        let swarm_core::model::ServiceMode::Replicated { replicas: found } = service.spec.mode
+        let swarm_model::types::ServiceMode::Replicated { replicas: found } = service.spec.mode
         else {
             continue;
         };

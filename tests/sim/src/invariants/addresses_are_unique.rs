@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::{
-    model::{Attachment, PublishMode},
+use swarm_model::{
     store::Store,
+    types::{Attachment, PublishMode},
 };
 
 /// Checks a state.
@@ -57,7 +57,7 @@ fn addresses(store: &Store) -> Result<(), String> {
 }
 
 fn networks(store: &Store) -> Result<(), String> {
-    let allocated = |network: &swarm_core::model::Network| {
+    let allocated = |network: &swarm_model::types::Network| {
         let allocation = network.allocation?;
         let first = u32::from(allocation.subnet.address);
         let last = first

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_core::{model::TaskState, store::Store};
+use swarm_model::{store::Store, types::TaskState};
 
 use super::addresses_are_unique::holders;
 use crate::storage::snapshot::SnapshotData;

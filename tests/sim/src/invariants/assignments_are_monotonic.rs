@@ -2,7 +2,7 @@
 //! (`docs/internals/consensus.md`, rule 7): a manager that was cut off and believes that it leads
 //! would have it stop what was started since.
 
-use swarm_core::id::NodeId;
+use swarm_model::id::NodeId;
 
 /// A node is sent the state at `index`; `last` is the latest it received before.
 pub(crate) fn check(last: &mut u64, node: &NodeId, index: u64) -> Result<(), String> {

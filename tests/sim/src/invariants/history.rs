@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use swarm_core::{dispatch::Assignments, id::NodeId, store::Store};
+use swarm_model::{assignments::Assignments, id::NodeId, store::Store};
 
 use crate::{
     env::{Env, lock},

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
+use swarm_model::{
     id::NodeId,
-    model::{MovePhase, TaskState, VolumeData},
     store::{Event, Object, Store},
+    types::{MovePhase, TaskState, VolumeData},
     volumes::mounted,
 };
 

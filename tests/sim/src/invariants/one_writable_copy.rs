@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::id::NodeId;
+use swarm_model::id::NodeId;
 
 use crate::storage::volumes::VolumeDisk;
 

@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use swarm_core::{
+use swarm_model::{
     id::NodeId,
-    model::NodeState,
     store::{Change, Object, Store},
+    types::NodeState,
 };
 
 use crate::{env::elapsed, raft_types::Command};

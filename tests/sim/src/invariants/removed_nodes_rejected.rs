@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
+use swarm_manager_replica::Message;
+use swarm_model::{
     id::NodeId,
     store::{Change, ObjectId},
 };
-use swarm_manager_replica::Message;
 
 use crate::{
     invariants::history::History,

@@ -1,10 +1,10 @@
 //! After the first delta of a resumed session, a node has the assignments that a snapshot would
 //! have given it.
 
-use swarm_core::{
-    dispatch::{Assignment, Assignments},
+use swarm_model::{
+    assignments::{Assignment, Assignments},
     id::NodeId,
-    model::{Meta, TaskState, TaskStatus},
+    types::{Meta, TaskState, TaskStatus},
 };
 
 /// Checks what a node has after that delta.

@@ -1,7 +1,7 @@
 //! Members that have applied the same index have applied the same entries and hold the same state
 //! (`docs/internals/consensus.md`, rules 3, 4 and 5).
 
-use swarm_core::store::Store;
+use swarm_model::store::Store;
 
 use crate::{
     invariants::history::{Applied, History},

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use swarm_core::{
-    dispatch::{Assignment, Assignments},
+use swarm_model::{
+    assignments::{Assignment, Assignments},
     id::{FileId, NodeId},
     store::Store,
 };
@@ -70,11 +70,11 @@ pub(crate) fn check(store: &Store, node: &NodeId, received: &Assignments) -> Res
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{
+    use swarm_manager_core::{
         control::{self, InitRequest, NewNode},
         dispatch::assignments_for,
-        model::{Availability, ClusterSpec, Role},
     };
+    use swarm_model::types::{Availability, ClusterSpec, Role};
 
     use super::*;
     use crate::env::{Env, Rng};
@@ -91,7 +91,7 @@ mod tests {
             root_cert_pem: "certificate".to_owned(),
             root_key_pem: "the private key".to_owned(),
             root_cert_digest: "ab".repeat(32),
-            root_issuer: swarm_core::model::CertificateIssuer::default(),
+            root_issuer: swarm_model::types::CertificateIssuer::default(),
             node: NewNode {
                 id: id.clone(),
                 role: Role::Manager,
@@ -100,18 +100,18 @@ mod tests {
                 manager: None,
             },
         };
-        let now = swarm_core::time::Timestamp(1);
+        let now = swarm_model::time::Timestamp(1);
         let first = control::bootstrap(request, now, &mut Rng(&env)).unwrap();
         let mut store = Store::new();
         store.apply(1, first).unwrap();
         let mut received = assignments_for(&store, &id);
         assert_eq!(check(&store, &id, &received), Ok(()));
-        let leak = Assignment::Peer(swarm_core::dispatch::Peer {
+        let leak = Assignment::Peer(swarm_model::assignments::Peer {
             node: id.clone(),
             hostname: "the private key".to_owned(),
-            ..swarm_core::dispatch::Peer::default()
+            ..swarm_model::assignments::Peer::default()
         });
-        received.insert(swarm_core::dispatch::key_of(&leak), leak);
+        received.insert(swarm_model::assignments::key_of(&leak), leak);
         let found = check(&store, &id, &received);
         assert!(found.unwrap_err().contains("a secret of the cluster"));
     }

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use swarm_core::{
+use swarm_model::{
     id::{NodeId, TaskId},
-    model::{NodeState, Service, ServiceMode, TaskState},
     store::Store,
+    types::{NodeState, Service, ServiceMode, TaskState},
 };
 
 /// Checks a state at rest; `runs` tells what really runs on a node.

@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
-    dispatch::{self, Assignment, Assignments, Phase},
+use swarm_model::{
+    assignments::{self, Assignment, Assignments, Phase},
     id::NodeId,
-    model::{Node, NodeState, Task, TaskState},
     store::{Event, Object, Store},
+    types::{Node, NodeState, Task, TaskState},
 };
 
 /// Checks the changes of an entry that was just applied to `store`.
@@ -55,7 +55,7 @@ fn check_node(
             .task(&client.id)
             .is_some_and(|known| !known.status.state.is_terminal())
     };
-    let clients = dispatch::tasks(programmed).filter(is_live);
+    let clients = assignments::tasks(programmed).filter(is_live);
     let attachments = clients
         .flat_map(|client| &client.attachments)
         .chain(&node.attachment);

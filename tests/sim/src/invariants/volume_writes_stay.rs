@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{id::NodeId, store::Store, volumes::Stamp};
+use swarm_agent_core::volumes::Stamp;
+use swarm_model::{id::NodeId, store::Store};
 
 use crate::storage::volumes::{Content, VolumeDisk, Writes};
 

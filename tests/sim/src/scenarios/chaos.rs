@@ -8,11 +8,11 @@ use std::{
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft_rt_sim::SimJoinError;
-use swarm_core::{
-    control::{self, InitRequest, NewNode},
+use swarm_manager_core::control::{self, InitRequest, NewNode};
+use swarm_model::{
     id::NodeId,
-    model::{Availability, ClusterSpec, Role},
     store::Transaction,
+    types::{Availability, ClusterSpec, Role},
 };
 
 use crate::{
@@ -250,7 +250,7 @@ fn first_transaction(cluster: &Cluster, host: &Host, raft_id: u64) -> Result<Tra
         root_cert_pem: "the certificate of the root".to_owned(),
         root_key_pem: "the private key of the root".to_owned(),
         root_cert_digest: "ab".repeat(32),
-        root_issuer: swarm_core::model::CertificateIssuer::default(),
+        root_issuer: swarm_model::types::CertificateIssuer::default(),
         node: NewNode {
             id: host.node_id.clone(),
             role: Role::Manager,

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use swarm_core::model::{Availability, Role, ServiceMode};
+use swarm_model::types::{Availability, Role, ServiceMode};
 
 use crate::{
     cluster::{

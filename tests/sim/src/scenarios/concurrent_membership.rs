@@ -6,10 +6,10 @@ use std::sync::Arc;
 use futures::channel::oneshot;
 use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     feature_level::CURRENT,
-    model::Role,
+    types::Role,
 };
 
 use crate::{

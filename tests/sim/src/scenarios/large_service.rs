@@ -5,15 +5,16 @@ use std::{sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
-use swarm_core::{
-    control::{self, ControlError},
+use swarm_manager_core::control;
+use swarm_model::{
+    error::ControlError,
     id::ServiceId,
-    model::{
+    store::{Store, Transaction},
+    time::Timestamp,
+    types::{
         IpamConfig, NetworkAttachmentConfig, NetworkSpec, ServiceSpec, Task, TaskState,
         UpdateConfig, UpdateState,
     },
-    store::{Store, Transaction},
-    time::Timestamp,
 };
 
 use crate::{
@@ -64,7 +65,9 @@ async fn life(leader: &Arc<Process>, fate: Fate) -> Result<(), String> {
     .await?;
     spec.task.force_update += 1;
     write(leader, |store, now| {
-        let version = control::find_service(store, id.as_str())?.meta.version;
+        let version = swarm_model::requests::find_service(store, id.as_str())?
+            .meta
+            .version;
         control::update_service(store, &id, version, spec.clone(), false, now)
     })
     .await?;

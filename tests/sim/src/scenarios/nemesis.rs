@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft_rt_sim::SimJoinError;
-use swarm_core::model::{Availability, Role};
+use swarm_model::types::{Availability, Role};
 
 use crate::{
     cluster::{

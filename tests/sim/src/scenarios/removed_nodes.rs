@@ -4,8 +4,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::id::NodeId;
 use swarm_manager_replica::Message;
+use swarm_model::id::NodeId;
 
 use crate::{
     cluster::{

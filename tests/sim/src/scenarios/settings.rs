@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
-use swarm_core::{
+use swarm_model::{
     id::TaskId,
-    model::{Annotations, ClusterSpec, LogDriver, ServiceMode, TaskState},
+    types::{Annotations, ClusterSpec, LogDriver, ServiceMode, TaskState},
 };
 
 use crate::{

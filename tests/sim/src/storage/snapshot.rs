@@ -2,11 +2,11 @@
 
 use std::{io, sync::Arc};
 
-use swarm_core::{ca::RemovedNodes, store::Store};
 use swarm_manager_replica::{
     Snapshots,
     snapshot_encoding::{read_store, write_store},
 };
+use swarm_model::{store::Store, types::RemovedNodes};
 
 use super::disk::{StateDb, Write, key};
 use crate::raft_types::SnapshotMeta;

@@ -3,10 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::{
-    id::TaskId,
-    volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp},
-};
+use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
+use swarm_model::id::TaskId;
 
 /// The numbers of writes.
 pub(crate) type Writes = BTreeSet<u64>;

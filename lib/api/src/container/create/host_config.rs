@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::model::Labels;
 use swarm_derive::docker;
+use swarm_model::types::Labels;
 
 use crate::container::{mount::Mount, spec::Ulimit};
 

@@ -23,13 +23,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use serde_json::Value;
-use swarm_core::{
-    control::check_etc_files,
-    logs::driver::{LogPlan, LogRefusal},
-    model::{self, ContainerSpec, DnsConfig, Labels, LogDriver},
-    standalone::{Definition, restart},
-};
 use swarm_derive::docker;
+use swarm_model::{
+    logs::driver::{LogPlan, LogRefusal},
+    requests::check_etc_files,
+    standalone::{Definition, restart},
+    types::{self, ContainerSpec, DnsConfig, Labels, LogDriver},
+};
 
 pub(crate) use self::network::port_range;
 pub use self::{
@@ -265,7 +265,7 @@ impl ContainerCreate {
     }
 }
 
-fn healthcheck(check: &Healthcheck) -> Result<model::Healthcheck, HttpError> {
+fn healthcheck(check: &Healthcheck) -> Result<types::Healthcheck, HttpError> {
     for (name, nanoseconds) in [
         ("Interval", check.interval),
         ("Timeout", check.timeout),

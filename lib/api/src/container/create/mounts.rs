@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::{
-    model::{self, BindMount, MountKind, VolumeDriver, VolumeMount},
+use swarm_model::{
     standalone::VolumesFrom,
+    types::{self, BindMount, MountKind, VolumeDriver, VolumeMount},
 };
 
 use super::{HostConfig, require};
@@ -39,7 +39,7 @@ const TMPFS_VALUES: [&str; 7] = [
 ];
 
 /// `Binds` and `Mounts`.
-pub(super) fn read(host: &HostConfig) -> Result<Vec<model::Mount>, HttpError> {
+pub(super) fn read(host: &HostConfig) -> Result<Vec<types::Mount>, HttpError> {
     let driver = VolumeDriver::named(&host.volume_driver);
     let binds = host.binds.iter().map(|text| bind(text, &driver));
     let mounts = binds.chain(host.mounts.iter().map(mount));
@@ -120,7 +120,7 @@ pub(in crate::container) fn bind_mode<'a>(
 }
 
 /// Docker replies to an invalid entry with status 500.
-fn bind(text: &str, driver: &VolumeDriver) -> Result<model::Mount, HttpError> {
+fn bind(text: &str, driver: &VolumeDriver) -> Result<types::Mount, HttpError> {
     let invalid =
         |more: &str| HttpError::new(500, format!("invalid volume specification: '{text}'{more}"));
     let [source, path, mode] = split(text).ok_or_else(|| invalid(""))?;
@@ -150,14 +150,14 @@ fn bind(text: &str, driver: &VolumeDriver) -> Result<model::Mount, HttpError> {
             ..VolumeMount::default()
         }),
     };
-    Ok(model::Mount {
+    Ok(types::Mount {
         target: target(path).map_err(|reason| refuse(&reason))?,
         read_only: words.contains(&"ro"),
         kind,
     })
 }
 
-fn mount(mount: &Mount) -> Result<model::Mount, HttpError> {
+fn mount(mount: &Mount) -> Result<types::Mount, HttpError> {
     let kind = mount.kind.as_str();
     let invalid = |reason: &str| {
         HttpError::invalid(format!(
@@ -185,7 +185,7 @@ fn mount(mount: &Mount) -> Result<model::Mount, HttpError> {
     };
     fault.map_or(Ok(()), |reason| Err(invalid(reason)))?;
     check_options(mount)?;
-    Ok(model::Mount {
+    Ok(types::Mount {
         target: target(&mount.target).map_err(|reason| invalid(&reason))?,
         ..mount.clone().into_core()?
     })

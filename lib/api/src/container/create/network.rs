@@ -7,15 +7,15 @@ use core::{
 };
 use std::collections::BTreeMap;
 
-use swarm_core::{
-    model::{Protocol, is_placeholder},
+use swarm_derive::docker;
+use swarm_model::{
     standalone::{
         Definition,
         networking::{self, EndpointConfig, Link},
         parse_port,
     },
+    types::{Protocol, is_placeholder},
 };
-use swarm_derive::docker;
 
 use super::{ContainerCreate, HostConfig, PortBinding, require};
 use crate::HttpError;

@@ -1,8 +1,8 @@
 //! The cgroup limits of a request. The executor makes the checks that depend on the host.
 
-use swarm_core::{
-    model::{ResourceRequirements, Resources},
+use swarm_model::{
     standalone::runtime::{CgroupLimits, IoLimit, IoLimitKind},
+    types::{ResourceRequirements, Resources},
 };
 
 use super::{HostConfig, require};

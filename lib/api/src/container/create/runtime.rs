@@ -1,11 +1,11 @@
 //! The namespaces, devices and security options of a request.
 
-use swarm_core::{
-    model::SeccompMode,
+use swarm_model::{
     standalone::{
         Definition,
         runtime::{CgroupLimits, Device, DeviceRule, Namespace, RuntimeOptions, Shm},
     },
+    types::SeccompMode,
 };
 
 use super::{ContainerCreate, DeviceMapping, DeviceRequest, HostConfig, mounts, require};

@@ -1,13 +1,13 @@
 //! Tests of the requests. The messages and status codes are those of Docker 28.5.
 
 use serde_json::json;
-use swarm_core::{
-    model::{BindMount, Mount, MountKind, Protocol, SeccompMode, VolumeMount},
+use swarm_model::{
     standalone::{
         VolumesFrom,
         networking::{self, EndpointConfig, Link},
         runtime::{Device, DeviceRule, Namespace, RuntimeOptions, Shm},
     },
+    types::{BindMount, Mount, MountKind, Protocol, SeccompMode, VolumeMount},
 };
 
 use super::*;

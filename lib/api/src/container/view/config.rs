@@ -1,7 +1,7 @@
 //! `Config`: the container's own settings, merged with its image's.
 
 use serde_json::{Value, json};
-use swarm_core::worker::HealthPlan;
+use swarm_model::health_check::HealthPlan;
 
 use super::{exposed_ports, list, mac_text};
 use crate::{

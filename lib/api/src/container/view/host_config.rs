@@ -1,9 +1,9 @@
 //! `HostConfig`: a standalone container's request or a task's spec, with Docker's defaults.
 
 use serde_json::{Value, json};
-use swarm_core::{
-    model::{Privileges, SeccompMode},
+use swarm_model::{
     standalone::runtime::DEFAULT_SHM_BYTES,
+    types::{Privileges, SeccompMode},
 };
 
 use super::network;

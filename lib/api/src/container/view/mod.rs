@@ -7,13 +7,13 @@ mod network;
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_core::{
-    model::{Labels, MountKind},
+use swarm_derive::docker;
+use swarm_model::{
+    health_check::Probe,
     standalone::ANONYMOUS_VOLUME_LABEL,
     time::Timestamp,
-    worker::Probe,
+    types::{Labels, MountKind},
 };
-use swarm_derive::docker;
 
 pub(crate) use self::network::{exposed_ports, published_ports};
 use crate::{

@@ -4,12 +4,12 @@ use core::net::{IpAddr, Ipv4Addr};
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use swarm_core::{
-    model::Protocol,
+use swarm_model::{
     standalone::{
         networking::{BoundPort, ConnectedEndpoint, EndpointConfig},
         parse_port,
     },
+    types::Protocol,
 };
 
 use super::{

@@ -1,8 +1,8 @@
 //! Tests of how containers are shown.
 
-use swarm_core::{
-    model::{NodeNetwork, Protocol},
+use swarm_model::{
     standalone::networking::{BoundPort, Connected, ConnectedEndpoint},
+    types::{NodeNetwork, Protocol},
 };
 
 use super::*;

@@ -26,7 +26,7 @@ use swarm_api::{
     logs::LogSource,
     system::events::Event,
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::exec_container,
     id::{NodeId, TaskId},
 };

@@ -12,7 +12,7 @@ use swarm_api::{
     },
     logs::flag,
 };
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 use tokio::time::{Interval, interval};
 
 use crate::{

@@ -12,7 +12,7 @@ use swarm_api::{
         request::{Search, all_tags},
     },
 };
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::{Parameters, announce};
 use crate::{

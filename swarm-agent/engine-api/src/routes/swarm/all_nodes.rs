@@ -7,9 +7,9 @@ use swarm_api::{
     swarm::volume_home::hostname,
     traffic::{Failure, OfNode},
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, Reply},
-    model::{Node, NodeState},
+    types::{Node, NodeState},
 };
 
 use crate::{Api, state::polls::Replies};

@@ -11,7 +11,7 @@ use swarm_api::{
     HttpError,
     swarm::{address, backup as names},
 };
-use swarm_core::autolock::SecretKey;
+use swarm_model::autolock::SecretKey;
 use tokio::sync::mpsc;
 
 use crate::{

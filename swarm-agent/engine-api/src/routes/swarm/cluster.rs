@@ -14,10 +14,10 @@ use swarm_api::{
     },
     system::facts::MembershipState,
 };
-use swarm_core::{
+use swarm_model::{
     autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
-    control::{Code, ControlError},
-    model::{self, Availability},
+    error::{Code, ControlError},
+    types::{self, Availability},
 };
 
 use crate::{
@@ -57,7 +57,7 @@ pub(crate) async fn init(State(api): State<Api>, request: Request) -> HandlerRes
         availability: availability(&request.availability)?,
         address_pools: request.pools()?,
         subnet_size: request.subnet_size(),
-        spec: request.spec.into_core(&model::ClusterSpec::default())?,
+        spec: request.spec.into_core(&types::ClusterSpec::default())?,
         force_new_cluster: request.force_new_cluster,
     };
     let node = api.swarm.init(init).await?;

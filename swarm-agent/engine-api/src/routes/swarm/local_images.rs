@@ -1,17 +1,17 @@
 //! Finds out whether the name of a service's image means one that only nodes have. It asks the
-//! nodes and the registry; [`swarm_core::local_images`] decides.
+//! nodes and the registry; `swarm_manager_core::local_images` decides.
 
 use std::{pin::pin, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_api::image::ImageDigest;
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, ReplyItem},
-    control::ControlError,
+    error::ControlError,
     id::NodeId,
     image_reference::ImageReference,
     local_images::{self, Lookup, RegistryReply, Replies},
-    model::{LocalImage, Service, TaskSpec},
+    types::{LocalImage, Service, TaskSpec},
 };
 use tokio::time::{sleep, timeout};
 

@@ -15,7 +15,7 @@ use swarm_api::{
         matrix::{self, History, MAX_SINCE, Matrix},
     },
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, ReplyItem},
     matrix::{Coverage, EdgeFilter, EdgeRow, MatrixQuery, SAMPLE_PERIOD, Sample, merge, steps},
 };

@@ -30,7 +30,7 @@ use swarm_api::{
     },
     traffic as api_traffic,
 };
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use crate::access::{
     Permission::{self, Admin, Redacted, RedactedUnlessOwn, Release, View},

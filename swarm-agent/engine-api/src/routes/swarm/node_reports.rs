@@ -8,9 +8,9 @@ use swarm_api::{
     swarm::volume_home::hostname,
     traffic::{self, Failure, OfNode, Report},
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, ReplyItem},
-    model::{Node, NodeState},
+    types::{Node, NodeState},
 };
 
 use super::all_nodes;

@@ -9,7 +9,7 @@ use swarm_api::{
     logs::flag,
     swarm::node::{Node, NodeSpec},
 };
-use swarm_core::labels::{review, table::Kind};
+use swarm_model::labels::{review, table::Kind};
 
 use crate::{
     Api,

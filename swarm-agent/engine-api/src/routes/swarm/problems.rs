@@ -2,7 +2,10 @@
 
 use axum::{Extension, extract::State};
 use swarm_api::swarm::problem::{Problem, Problems};
-use swarm_core::control::{self, Code, Reason};
+use swarm_model::{
+    error::{Code, Reason},
+    requests,
+};
 
 use crate::{
     Api,
@@ -21,12 +24,12 @@ pub(crate) async fn list(
     let (has_quorum, found, warning) = match api.control.problems().await {
         Ok(found) => (true, found, None),
         Err(error) if error.reason == Some(Reason::NoLeader) => {
-            (false, vec![control::Problem::no_quorum()], None)
+            (false, vec![requests::Problem::no_quorum()], None)
         }
         Err(error) if error.code == Code::Unimplemented => (true, Vec::new(), Some(OLD_LEADER)),
         Err(error) => return Err(error.into()),
     };
-    let shown = |problem: control::Problem| {
+    let shown = |problem: requests::Problem| {
         let is_redacted = !caller.may_read_all(&problem.id);
         Problem::from_core(problem, is_redacted)
     };

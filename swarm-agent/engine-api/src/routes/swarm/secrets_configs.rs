@@ -11,7 +11,7 @@ use swarm_api::{
     logs::flag,
     swarm::secret_config::{File, FileContent, FileCreated, FileRotation, FileSpec, KEEP_CONTENT},
 };
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use crate::{
     Api,

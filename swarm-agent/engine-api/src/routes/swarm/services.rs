@@ -15,11 +15,12 @@ use swarm_api::{
         service_spec::ServiceSpec,
     },
 };
-use swarm_core::{
-    control::{Code, port_warnings},
+use swarm_model::{
+    error::Code,
     feature_level::{VOLUME_PLUGINS, not_yet},
     labels::review,
-    model,
+    requests::port_warnings,
+    types,
     volumes::service_warnings,
 };
 
@@ -86,7 +87,7 @@ fn random_name() -> String {
 async fn new_spec(
     api: &Api,
     request: Request,
-) -> Result<(model::ServiceSpec, Vec<String>), ApiError> {
+) -> Result<(types::ServiceSpec, Vec<String>), ApiError> {
     let (headers, body) = json_request(request).await?;
     manager(api).await?;
     let parsed = json::parse_request::<ServiceSpec>(&body)?;
@@ -145,13 +146,13 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
 /// Adds what the user should know about a service's labels, its published ports and its volumes.
 async fn warnings(
     api: &Api,
-    spec: &model::ServiceSpec,
+    spec: &types::ServiceSpec,
     mut warnings: Vec<String>,
 ) -> Result<Option<Vec<String>>, ApiError> {
     let services = labels::selectable(api, &spec.annotations.labels).await?;
     warnings.extend(review::service_warnings(spec, &services));
     let has_ports = spec.endpoint.iter().any(|spec| !spec.ports.is_empty());
-    let is_volume = |mount: &model::Mount| matches!(mount.kind, model::MountKind::Volume(_));
+    let is_volume = |mount: &types::Mount| matches!(mount.kind, types::MountKind::Volume(_));
     let has_volumes = spec.task.container.mounts.iter().any(is_volume);
     if !has_ports && !has_volumes {
         return Ok(Some(warnings).filter(|warnings| !warnings.is_empty()));
@@ -166,8 +167,8 @@ async fn warnings(
 
 async fn volume_warnings(
     api: &Api,
-    spec: &model::ServiceSpec,
-    nodes: &[model::Node],
+    spec: &types::ServiceSpec,
+    nodes: &[types::Node],
 ) -> Result<Vec<String>, ApiError> {
     let has_plugins = spec.task.container.volume_plugins().next().is_some();
     match api.control.volumes().await {

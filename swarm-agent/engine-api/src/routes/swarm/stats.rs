@@ -10,7 +10,7 @@ use swarm_api::{
     logs::flag,
     swarm::stats::{NODES, SERVICES, Stats, TASKS},
 };
-use swarm_core::agent_call::AgentRequest;
+use swarm_model::agent_call::AgentRequest;
 
 use super::all_nodes::{self, POLL_TIMEOUT};
 use crate::{

@@ -11,10 +11,10 @@ use swarm_api::{
     logs::LogOptions,
     swarm::task::Task,
 };
-use swarm_core::{
-    control::public_error,
+use swarm_model::{
     id::{NodeId, ServiceId},
-    model,
+    requests::public_error,
+    types,
 };
 
 use crate::{
@@ -65,7 +65,7 @@ pub(crate) async fn list(
 }
 
 /// The task with as much of its error as the caller may read.
-fn visible(mut task: model::Task, caller: &Caller) -> model::Task {
+fn visible(mut task: types::Task, caller: &Caller) -> types::Task {
     if !caller.may_read_all(task.service.as_str()) {
         task.status.err = public_error(&task);
     }

@@ -11,7 +11,7 @@ use swarm_api::{
     HttpError,
     swarm::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRequest},
 };
-use swarm_core::model::{Service, UserSpec};
+use swarm_model::types::{Service, UserSpec};
 
 use crate::{
     Api,

@@ -13,10 +13,10 @@ use swarm_api::{
     swarm::volume_home::{COPIES, EMPTY, NODE, PIN, VolumeCopy, VolumeHome, VolumeHomes, hostname},
     traffic::{Failure, OfNode},
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::{AgentRequest, ReplyItem},
-    control::VolumeChange,
-    model::{Node, NodeState},
+    requests::VolumeChange,
+    types::{Node, NodeState},
 };
 
 use super::all_nodes;

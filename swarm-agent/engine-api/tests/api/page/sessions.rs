@@ -4,7 +4,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 use swarm_agent_engine_api::Role;
 use swarm_api::swarm::page::{LINKS_PATH, SESSION_PATH};
-use swarm_core::model::User;
+use swarm_model::types::User;
 
 use super::browser::{Browser, STREAM, until_closed, with_page};
 use crate::support::{Engine, refused, web, world::now};

@@ -3,7 +3,7 @@
 use futures::SinkExt as _;
 use hyper::Method;
 use serde_json::json;
-use swarm_core::feature_level;
+use swarm_model::feature_level;
 use tokio_tungstenite::tungstenite::{Message, protocol::frame::coding::CloseCode};
 
 use super::browser::{Browser, STREAM, Socket, next, next_json, with_page};

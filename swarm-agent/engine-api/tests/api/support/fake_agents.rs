@@ -1,6 +1,6 @@
 //! What the agents of the fake cluster reply to the manager's calls.
 
-use swarm_core::{
+use swarm_model::{
     agent_call::{
         AgentRequest, CallFailure, Connection, DropReport, Reply, ReplyItem, ServiceTraffic,
         Verification,

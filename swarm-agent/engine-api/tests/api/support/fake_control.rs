@@ -19,12 +19,14 @@ use swarm_api::{
     },
     system::events::Event,
 };
-use swarm_core::{
+use swarm_manager_core::control;
+use swarm_model::{
     agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
     autolock::SecretKey,
-    control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
+    error::{Code, ControlError, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
-    model::{
+    requests::{PlacedTasks, Preview},
+    types::{
         ClusterSpec, FileData, FileKind, FileSpec, JobStatus, Network, NetworkSpec, Node, NodeSpec,
         Role, Service, ServiceMode, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
     },
@@ -308,12 +310,12 @@ impl ControlPlane for FakeControl {
         &self,
         references: &[String],
         _: bool,
-    ) -> Result<control::RebalancePlan> {
+    ) -> Result<swarm_model::requests::RebalancePlan> {
         let state = self.0.lock();
         for reference in references {
             Self::service_in(&state, reference)?;
         }
-        Ok(control::RebalancePlan::default())
+        Ok(swarm_model::requests::RebalancePlan::default())
     }
 
     async fn remove_service(&self, id: &ServiceId) -> Result<()> {
@@ -419,16 +421,16 @@ impl ControlPlane for FakeControl {
         Ok(Vec::new())
     }
 
-    async fn problems(&self) -> Result<Vec<control::Problem>> {
+    async fn problems(&self) -> Result<Vec<swarm_model::requests::Problem>> {
         let state = self.0.lock();
         if state.is_leaderless {
             return Err(ControlError::no_leader());
         }
-        let problem = |task: &Task| control::Problem {
+        let problem = |task: &Task| swarm_model::requests::Problem {
             id: task.service.to_string(),
             cause: task.status.err.clone(),
-            public_cause: control::public_error(task),
-            ..control::Problem::default()
+            public_cause: swarm_model::requests::public_error(task),
+            ..swarm_model::requests::Problem::default()
         };
         Ok(state.tasks.values().map(problem).collect())
     }
@@ -441,7 +443,7 @@ impl ControlPlane for FakeControl {
 
     async fn file(&self, kind: FileKind, reference: &str) -> Result<StoredFile> {
         let state = self.0.lock();
-        control::find_file(&state.files, kind, reference).map(StoredFile::public)
+        swarm_model::requests::find_file(&state.files, kind, reference).map(StoredFile::public)
     }
 
     async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId> {
@@ -474,7 +476,7 @@ impl ControlPlane for FakeControl {
         kind: FileKind,
         name: &str,
         data: FileData,
-    ) -> Result<control::Rotation> {
+    ) -> Result<swarm_model::requests::Rotation> {
         let mut state = self.0.lock();
         let (rotation, changed) =
             control::rotate_file(&state.files, kind, name, &data, now(), &mut OsRandom)?;
@@ -514,15 +516,15 @@ impl ControlPlane for FakeControl {
         Ok(stream::iter(lines).map(Ok).boxed())
     }
 
-    async fn volumes(&self) -> Result<Vec<swarm_core::model::Volume>> {
+    async fn volumes(&self) -> Result<Vec<swarm_model::types::Volume>> {
         Ok(Vec::new())
     }
 
     async fn change_volume(
         &self,
         name: &str,
-        change: control::VolumeChange,
-    ) -> Result<swarm_core::model::Volume> {
+        change: swarm_model::requests::VolumeChange,
+    ) -> Result<swarm_model::types::Volume> {
         Err(ControlError::new(
             Code::NotFound,
             format!("{name}: {change:?}"),
@@ -541,7 +543,7 @@ impl ControlPlane for FakeControl {
         Err(ControlError::new(Code::NotFound, name))
     }
 
-    async fn grant(&self, name: &str, fingerprint: &str) -> Result<control::Grant> {
+    async fn grant(&self, name: &str, fingerprint: &str) -> Result<swarm_model::requests::Grant> {
         let state = self.0.lock();
         if state.is_leaderless {
             return Err(ControlError::new(Code::Unavailable, "no leader"));

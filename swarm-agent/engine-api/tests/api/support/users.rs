@@ -1,12 +1,16 @@
 //! The users' root of the fake cluster, and clients of the TLS port.
 
-use std::{net::SocketAddr, sync::Arc, sync::LazyLock, time::Duration};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
 use swarm_agent_engine_api::{Role, ServerIdentity};
-use swarm_core::control::Grant;
+use swarm_model::requests::Grant;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 

@@ -15,17 +15,17 @@ use swarm_api::{
     },
     volume::NodeVolume,
 };
-use swarm_core::{
+use swarm_model::{
     id::{NetworkId, NodeId, Random, ServiceId, TaskId},
-    model::{
+    store::{Store, Transaction},
+    time::Timestamp,
+    types::{
         Annotations, Attachment, Availability, Cluster, ClusterSpec, ContainerStatus, Endpoint,
         FeatureLevel, Labels, ManagerStatus, Meta, Network, NetworkAllocation, NetworkSpec, Node,
         NodeDescription, NodeSpec, NodeState, NodeStatus, NodeTls, Platform, Reachability,
         Resources, Role, RootCa, Service, ServiceMode, Subnet, Task, TaskState, TaskStatus,
         Version,
     },
-    store::{Store, Transaction},
-    time::Timestamp,
 };
 
 pub(crate) const MANAGER: &str = "mkofyoqjyt1uf1y80h4ebumep";
@@ -44,7 +44,7 @@ pub(crate) struct State {
     pub(crate) membership: Membership,
     pub(crate) index: u64,
     pub(crate) cluster: Option<Cluster>,
-    pub(crate) unlock_key: Option<swarm_core::autolock::SecretKey>,
+    pub(crate) unlock_key: Option<swarm_model::autolock::SecretKey>,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) services: BTreeMap<ServiceId, Service>,
     pub(crate) tasks: BTreeMap<TaskId, Task>,
@@ -62,8 +62,8 @@ pub(crate) struct State {
     /// The container engine does not respond.
     pub(crate) containers_fail: bool,
     /// What users may do, by the fingerprints of their certificates.
-    pub(crate) grants: BTreeMap<String, swarm_core::control::Grant>,
-    pub(crate) users: Vec<swarm_core::model::User>,
+    pub(crate) grants: BTreeMap<String, swarm_model::requests::Grant>,
+    pub(crate) users: Vec<swarm_model::types::User>,
     /// No user can be checked.
     pub(crate) is_leaderless: bool,
     made: u64,
@@ -222,13 +222,13 @@ impl State {
                 cert_pem: tls().trust_root,
                 key_pem: String::new(),
                 cert_digest: String::new(),
-                issuer: swarm_core::model::CertificateIssuer::default(),
+                issuer: swarm_model::types::CertificateIssuer::default(),
                 worker_secret: String::new(),
                 manager_secret: String::new(),
                 rotation: None,
             },
-            lock: swarm_core::autolock::ManagerLock::default(),
-            removed: swarm_core::ca::RemovedNodes::default(),
+            lock: swarm_model::autolock::ManagerLock::default(),
+            removed: swarm_model::types::RemovedNodes::default(),
             removed_networks: Vec::new(),
             default_address_pools: Vec::new(),
             subnet_size: 24,

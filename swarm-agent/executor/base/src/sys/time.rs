@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 
 pub fn now() -> Timestamp {
     of_system(SystemTime::now())

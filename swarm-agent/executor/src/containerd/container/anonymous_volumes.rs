@@ -7,11 +7,11 @@ use std::io;
 use std::path::Path;
 
 use swarm_agent_volumes::copy::copy_tree;
-use swarm_core::model::{ContainerSpec, Labels, MountKind, VolumeDriver};
-use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_executor_base::sys::blocking::{blocking, sync_tree};
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::time;
+use swarm_model::standalone::ANONYMOUS_VOLUME_LABEL;
+use swarm_model::types::{ContainerSpec, Labels, MountKind, VolumeDriver};
 
 use crate::Error;
 use crate::containerd::Engine;

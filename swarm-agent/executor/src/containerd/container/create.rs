@@ -14,11 +14,11 @@ use swarm_agent_logs::collector::plugin as log_plugin;
 use swarm_agent_logs::forward::check_logger;
 use swarm_agent_volumes::copy::copy_tree;
 use swarm_agent_volumes::{VolumeStore, check_options};
-use swarm_core::logs::driver::with_default;
-use swarm_core::model::{BindMount, Mount, MountKind, Ulimit, VolumeDriver, VolumeMount};
-use swarm_core::standalone::runtime::RuntimeOptions;
-use swarm_core::worker::HealthPlan;
 use swarm_executor_base::sys::{mount_table, time};
+use swarm_model::health_check::HealthPlan;
+use swarm_model::logs::driver::with_default;
+use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::{BindMount, Mount, MountKind, Ulimit, VolumeDriver, VolumeMount};
 use tokio::sync::broadcast;
 use tonic::Code;
 

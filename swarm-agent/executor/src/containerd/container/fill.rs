@@ -1,6 +1,6 @@
 //! Fills an empty volume from a container's image.
 
-use swarm_core::model::{Mount, VolumeMount};
+use swarm_model::types::{Mount, VolumeMount};
 
 use super::rootfs::Root;
 use crate::{Error, Volume};

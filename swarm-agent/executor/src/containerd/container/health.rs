@@ -1,5 +1,5 @@
 //! Checks the health of running containers. Each has a monitor, which runs its probes one after
-//! another with `exec`. What a result means is decided in `swarm_core::worker`.
+//! another with `exec`. What a result means is decided in `swarm_agent_core::worker`.
 //!
 //! A monitor ends with its container. It does not survive the agent: the next one starts new
 //! monitors, which continue from "healthy" or "starting" and have no failed probes yet.
@@ -12,10 +12,10 @@ use containerd_client::types::v1::Status as TaskStatus;
 use futures::StreamExt;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use swarm_core::worker::{
+use swarm_executor_base::sys::time;
+use swarm_model::health_check::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };
-use swarm_executor_base::sys::time;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -3,16 +3,19 @@
 use swarm_agent_logs::collector::{Environment, plugin};
 use swarm_agent_logs::forward::Origin;
 use swarm_agent_logs::shim::LogShimConfig;
-use swarm_core::logs::driver::{LogPlan, LogTarget, TagFields};
 use swarm_disk::Survives;
 use swarm_executor_base::sys::{blocking::blocking, time};
+use swarm_model::logs::driver::{LogPlan, LogTarget, TagFields};
 
 use super::record::Record;
 use super::stdio::Stdio;
-use crate::container_dir::{ContainerDir, History, write_file};
-use crate::containerd::Engine;
-use crate::spec::{ContainerId, LogRotation};
-use crate::{Error, name_files, oci};
+use crate::{
+    Error,
+    container_dir::{ContainerDir, History, write_file},
+    containerd::Engine,
+    name_files, oci,
+    spec::{ContainerId, LogRotation},
+};
 
 const NO_LOGS: &str =
     "the log cannot be read: cache-disabled is set, and lines are not read back from a log plugin";

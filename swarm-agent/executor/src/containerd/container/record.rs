@@ -9,8 +9,8 @@ use oci_spec::runtime::{Mount as OciMount, Process, Spec};
 use prost_types::Any;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use swarm_core::model::{ContainerSpec, Labels, Mount, MountKind, VolumeMount};
-use swarm_core::worker::HealthPlan;
+use swarm_model::health_check::HealthPlan;
+use swarm_model::types::{ContainerSpec, Labels, Mount, MountKind, VolumeMount};
 
 use super::lifecycle::timestamp;
 use crate::containerd::Engine;
@@ -220,7 +220,7 @@ impl Engine {
 mod tests {
     use std::time::Duration;
 
-    use swarm_core::model::{BindMount, ResourceRequirements, Resources, TmpfsMount, Ulimit};
+    use swarm_model::types::{BindMount, ResourceRequirements, Resources, TmpfsMount, Ulimit};
 
     use super::*;
     use crate::LogRotation;

@@ -23,17 +23,17 @@ use nix::unistd::mkfifo;
 use swarm_agent_logs::collector::{self, Environment, plugin::Outcome};
 use swarm_agent_logs::live;
 use swarm_agent_logs::shim::{FIFO_NAMES, LOG_SHIM_COMMAND, LogShimConfig};
-use swarm_core::logs::driver::LogTarget;
-use swarm_core::model::ContainerSpec;
 use swarm_executor_base::sys::dir_tree;
+use swarm_model::{logs::driver::LogTarget, types::ContainerSpec};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
-use crate::Error;
-use crate::container_dir::write_file;
-use crate::containerd::client::unless_missing;
-use crate::containerd::{Engine, joined};
-use crate::spec::ContainerId;
+use crate::{
+    Error,
+    container_dir::write_file,
+    containerd::{Engine, client::unless_missing, joined},
+    spec::ContainerId,
+};
 
 /// The FIFO of stdin in a container's streams directory.
 pub(super) const STDIN: &str = "stdin";

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use swarm_agent_volumes::Kept;
-use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeMount};
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::time;
+use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::sync::OwnedMutexGuard;
 
 use super::fill::fill;

@@ -22,21 +22,25 @@ use nix::mount::{MsFlags, mount};
 use prost_types::Any;
 use swarm_agent_logs::{collector::Environment, forward::Origin, shim::LogShimConfig};
 use swarm_agent_plugin::{LOG_DIRECTORY, log_directory_in};
-use swarm_core::logs::driver::LogTarget;
-use swarm_core::standalone::runtime::Device;
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::random::random_hex;
 use swarm_executor_base::sys::{dir_tree, mount_table, mounts};
+use swarm_model::{logs::driver::LogTarget, standalone::runtime::Device};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use crate::containerd::client::{Api, unless_missing};
-use crate::containerd::container::create::SPEC_TYPE;
-use crate::containerd::container::stdio::logger_uri;
-use crate::containerd::runtime::stored_runtime;
-use crate::containerd::{ContainerdExecutor, Engine, cgroup, shims};
-use crate::host::devices;
-use crate::{ContainerId, Error, LogRotation, Registries, SIGKILL, SIGTERM, oci};
+use crate::{
+    ContainerId, Error, LogRotation, Registries, SIGKILL, SIGTERM,
+    containerd::{
+        ContainerdExecutor, Engine, cgroup,
+        client::{Api, unless_missing},
+        container::{create::SPEC_TYPE, stdio::logger_uri},
+        runtime::stored_runtime,
+        shims,
+    },
+    host::devices,
+    oci,
+};
 
 /// Every host with dockerd has it, so plugins such as sshfs mount it for their state.
 const DOCKERS_DIRECTORY: &str = "/var/lib/docker/plugins";

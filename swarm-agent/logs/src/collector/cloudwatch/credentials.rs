@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use aws_credential_types::Credentials;
-use swarm_core::logs::driver::CloudWatch;
+use swarm_model::logs::driver::CloudWatch;
 
 use crate::collector::environment::Environment;
 use crate::collector::protocol::Failure;
@@ -114,8 +114,8 @@ fn section(text: &str, name: &str) -> Vec<(String, String)> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::logs::driver::{Collector, LogPlan, LogTarget};
-    use swarm_core::model::LogDriver;
+    use swarm_model::logs::driver::{Collector, LogPlan, LogTarget};
+    use swarm_model::types::LogDriver;
 
     use super::*;
 

@@ -12,8 +12,8 @@ use aws_sigv4::http_request::{self as signing, SignableBody, SignableRequest, Si
 use aws_sigv4::sign::v4;
 use reqwest::{Method, RequestBuilder, Url};
 use serde_json::{Value, json};
-use swarm_core::logs::driver::CloudWatch;
 use swarm_executor_base::Timestamp;
+use swarm_model::logs::driver::CloudWatch;
 
 use self::credentials::Source;
 use self::events::Joiner;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use swarm_agent_plugin::{Kind, Location, Plugins};
-use swarm_core::logs::driver;
-use swarm_core::model::LogDriver;
 use swarm_executor_base::Error;
+use swarm_model::logs::driver;
+use swarm_model::types::LogDriver;
 
 /// After a boot, a socket plugin's service may start later than the agent.
 const ABSENCE_TIMEOUT: Duration = Duration::from_secs(10);

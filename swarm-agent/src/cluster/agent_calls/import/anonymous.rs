@@ -6,7 +6,7 @@
 
 use std::{fs, io};
 
-use swarm_core::import::{HELD_AT, Side, holder_prefix, is_anonymous, saved_name};
+use swarm_model::import::{HELD_AT, Side, holder_prefix, is_anonymous, saved_name};
 
 use super::{Importer, Progress, volumes::Names};
 

@@ -9,8 +9,8 @@ use std::{
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use swarm_agent_executor::{Volume, copier};
-use swarm_core::import::{Fingerprint, Side, Verdict, VolumeRecord};
 use swarm_disk::Survives;
+use swarm_model::import::{Fingerprint, Side, Verdict, VolumeRecord};
 
 /// Both are in the directory of our volume, beside `_data`.
 const RECORD: &str = "import.json";

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use swarm_agent_executor::{ByteStream, ImageReference, rules::check_name};
 use swarm_api::volume::{Volume, VolumeCreate};
-use swarm_core::agent_call::SurveyedContainer;
+use swarm_model::agent_call::SurveyedContainer;
 
 #[derive(Debug)]
 pub(super) struct Dockerd(pub(super) PathBuf);

@@ -12,7 +12,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _};
 use swarm_agent_executor::{Executor, PullRequest};
-use swarm_core::{
+use swarm_model::{
     agent_call::{ImportReply, ImportRequest, ReplyItem},
     import::Side,
 };

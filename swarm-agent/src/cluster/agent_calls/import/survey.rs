@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use nix::sys::statvfs::statvfs;
 use serde_json::Value;
 use swarm_agent_executor::{Error as ExecutorError, copier::allocated_bytes};
-use swarm_core::{
+use swarm_model::{
     agent_call::{Survey, SurveyedImage, SurveyedVolume},
     import::{Side, Verdict, is_anonymous},
 };

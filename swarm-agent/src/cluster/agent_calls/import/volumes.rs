@@ -1,13 +1,15 @@
-//! Copies a volume between the engines, as far as [`swarm_core::import::Verdict`] allows.
+//! Copies a volume between the engines, as far as [`swarm_model::import::Verdict`] allows.
 
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, bail, ensure};
 use swarm_agent_executor::{NewVolume, Status, Volume, rules::uses_volume};
 use swarm_api::volume::{ANONYMOUS, Volume as DockerVolume, VolumeCreate};
-use swarm_core::import::{Side, Verdict, aside_prefix};
-use swarm_core::labels::table::{IMPORT_FROM, IMPORT_REPLACED};
-use swarm_core::model::{VolumeDriver, is_plugin_named};
+use swarm_model::{
+    import::{Side, Verdict, aside_prefix},
+    labels::table::{IMPORT_FROM, IMPORT_REPLACED},
+    types::{VolumeDriver, is_plugin_named},
+};
 use tokio::task::spawn_blocking;
 
 use super::{

@@ -2,10 +2,10 @@
 
 use swarm_api::swarm::service::Service;
 use swarm_api::swarm::service_spec::ServiceSpec;
-use swarm_core::labels::policy::unmatched::{self, Services};
-use swarm_core::labels::table::Kind;
-use swarm_core::labels::{policy, review};
-use swarm_core::model::{Annotations, Labels};
+use swarm_model::labels::policy::unmatched::{self, Services};
+use swarm_model::labels::table::Kind;
+use swarm_model::labels::{policy, review};
+use swarm_model::types::{Annotations, Labels};
 
 use crate::app::App;
 use crate::error::Outcome;

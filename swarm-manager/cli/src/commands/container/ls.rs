@@ -6,17 +6,21 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use swarm_api::container::ContainerMount;
 use swarm_api::container::view::{ContainerSummary, SummaryPort};
-use swarm_core::{image_reference::ImageReference, model::VolumeDriver};
+use swarm_model::{image_reference::ImageReference, types::VolumeDriver};
 
-use crate::app::App;
-use crate::commands::{filter_flag, filter_query, list_format};
-use crate::error::{CliError, Outcome};
-use crate::flags::{Flag, Kind, Matches, flag};
-use crate::format::human;
-use crate::format::table::{self, Columns, Row, render};
-use crate::format::template::LABELS;
-use crate::format::text::{ellipsis, short_id};
-use crate::format::time;
+use crate::{
+    app::App,
+    commands::{filter_flag, filter_query, list_format},
+    error::{CliError, Outcome},
+    flags::{Flag, Kind, Matches, flag},
+    format::{
+        human,
+        table::{self, Columns, Row, render},
+        template::LABELS,
+        text::{ellipsis, short_id},
+        time,
+    },
+};
 
 const COLUMNS: Columns = Columns {
     headers: &[

@@ -5,11 +5,9 @@ mod history;
 pub(super) mod messages;
 mod registry;
 
-pub(super) use registry::{new_name, request_pull, with_tag};
-
 use serde_json::json;
 use swarm_api::image::{ImageDeleted, ImageSummary, ImagesPruned};
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::prune::{self, Prune};
 use super::{
@@ -23,6 +21,7 @@ use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::table::{Columns, Row, render};
 use crate::format::text::short_id;
 use crate::format::{human, time};
+pub(super) use registry::{new_name, request_pull, with_tag};
 
 pub(super) const IMAGES: Command = leaf(
     "images",

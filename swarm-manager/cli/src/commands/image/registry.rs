@@ -4,7 +4,7 @@ use std::io;
 
 use hyper::Response;
 use hyper::body::Incoming;
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::{CONTENT_TRUST, PLATFORM, messages, platform_json};
 use crate::app::App;

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use swarm_api::swarm::node::Node;
 use swarm_api::swarm::secret_config::{FileSpec, path};
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use super::raft::Values;
 use super::services;

@@ -7,14 +7,18 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 use swarm_api::swarm::node::import_path;
-use swarm_core::agent_call::{ImportReply, ImportRequest, Survey};
-use swarm_core::time::Timestamp;
+use swarm_model::{
+    agent_call::{ImportReply, ImportRequest, Survey},
+    time::Timestamp,
+};
 
-use crate::app::App;
-use crate::client::{Client, stream::Lines};
-use crate::error::{CliError, Outcome};
-use crate::import::{Transfer, report::size};
-use crate::progress::{Line, Screen};
+use crate::{
+    app::App,
+    client::{Client, stream::Lines},
+    error::{CliError, Outcome},
+    import::{Transfer, report::size},
+    progress::{Line, Screen},
+};
 
 pub(super) const CONCURRENT_CALLS: usize = 16;
 /// How often a file or pipe gets a line about a copy that goes on.

@@ -8,13 +8,15 @@ use serde_json::Value;
 use swarm_api::network::{NetworkResource, local};
 use swarm_api::swarm::volume_home::{self, VolumeHome, VolumeHomes};
 use swarm_api::swarm::{node::Node, secret_config::path, service::Service};
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use super::nodes::{self, CONCURRENT_CALLS};
 use super::raft::{self, Values};
-use crate::client::{Client, decode, filters};
-use crate::error::CliError;
-use crate::import::{Engine, Host, World, wanted_data};
+use crate::{
+    client::{Client, decode, filters},
+    error::CliError,
+    import::{Engine, Host, World, wanted_data},
+};
 
 /// The client of this host's dockerd, and all that the plan needs.
 pub(super) async fn world(client: &Client) -> Result<(Client, World), CliError> {

@@ -1,21 +1,25 @@
 //! Moves services from one engine to the other. All that can be done while they run comes first.
-//! The order of the later steps is what [`swarm_core::import`] relies on.
+//! The order of the later steps is what [`swarm_model::import`] relies on.
 
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use swarm_api::swarm::{service::Service, volume_home};
-use swarm_core::agent_call::ImportRequest;
-use swarm_core::import::{Phase, Stage};
-use swarm_core::time::Timestamp;
+use swarm_model::{
+    agent_call::ImportRequest,
+    import::{Phase, Stage},
+    time::Timestamp,
+};
 
 use super::raft::Values;
 use super::read::{homes, of_docker};
 use super::{nodes, services};
-use crate::app::App;
-use crate::client::Client;
-use crate::error::{CliError, Outcome};
-use crate::import::{Candidate, Engine, Group, Host, Plan, Request, Transfer, parking};
+use crate::{
+    app::App,
+    client::Client,
+    error::{CliError, Outcome},
+    import::{Candidate, Engine, Group, Host, Plan, Request, Transfer, parking},
+};
 
 const NOT_STOPPED: &str = "\nNo service has been stopped.";
 const UNFINISHED: &str =

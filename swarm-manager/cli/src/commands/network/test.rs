@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_api::traffic::{self, NetworkTestReport, ProbePath, ProbeResult};
-use swarm_core::network_test::NODE_FAILED;
+use swarm_manager_core::network_test::NODE_FAILED;
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};

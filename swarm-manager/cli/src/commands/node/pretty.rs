@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarm_api::swarm::node::{ManagerStatus, Node, NodeDescription, NodeStatus, TlsInfo};
-use swarm_core::model::is_cdi_name;
+use swarm_model::types::is_cdi_name;
 
 use crate::format::human;
 use crate::format::text::capitalise;

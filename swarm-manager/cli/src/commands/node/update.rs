@@ -1,7 +1,7 @@
 //! `node update`, `node promote` and `node demote`.
 
 use swarm_api::swarm::node::{Node, NodeSpec};
-use swarm_core::labels::table;
+use swarm_model::labels::table;
 
 use crate::app::App;
 use crate::commands::labels;

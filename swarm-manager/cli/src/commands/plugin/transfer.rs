@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::{Method, Response};
 use swarm_api::dockerignore::Ignore;
 use swarm_api::plugin::{Plugin, PluginPrivilege};
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use crate::app::App;
 use crate::archive::{Owners, Packer};

@@ -9,7 +9,7 @@ use swarm_api::container::spec::ContainerSpec;
 use swarm_api::swarm::secret_config::{
     File, FileCreated, FileSpec, KEEP_CONTENT, SecretDriver, Templating, path,
 };
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use super::{
     Arguments, Command, filter_flag, filter_query, inspect, inspect_format, leaf, list_format,

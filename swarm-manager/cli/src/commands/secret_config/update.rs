@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarm_api::swarm::secret_config::{FileContent, FileRotation, rotation_path};
 use swarm_api::swarm::service::Service;
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use super::content;
 use crate::app::App;

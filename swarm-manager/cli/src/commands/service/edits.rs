@@ -16,7 +16,7 @@ use swarm_api::container::spec::{ConfigReference, ReferenceFile, SecretReference
 use swarm_api::swarm::endpoint::PortConfig;
 use swarm_api::swarm::service_spec::{Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec};
 use swarm_api::swarm::task_spec::Preference;
-use swarm_core::model::{FileKind, GenericResource};
+use swarm_model::types::{FileKind, GenericResource};
 
 use super::row::{Edit, Given, read_all};
 use super::spec_fields::{container, reservations};

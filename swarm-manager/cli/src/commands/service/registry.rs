@@ -7,7 +7,7 @@ use serde_json::json;
 use swarm_api::image::{DistributionInspect, DistributionPlatform};
 use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_api::swarm::task_spec::Platform;
-use swarm_core::image_reference::ImageReference;
+use swarm_model::image_reference::ImageReference;
 
 use super::spec_fields::{container, placement};
 use crate::app::App;

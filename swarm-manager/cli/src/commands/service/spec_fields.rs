@@ -10,7 +10,7 @@ use swarm_api::swarm::task_spec::{
 
 /// An empty specification, with every group that has defaults.
 fn defaults() -> ServiceSpec {
-    ServiceSpec::from_core(&swarm_core::model::ServiceSpec::default(), true)
+    ServiceSpec::from_core(&swarm_model::types::ServiceSpec::default(), true)
 }
 
 pub(super) fn container(spec: &mut ServiceSpec) -> &mut ContainerSpec {

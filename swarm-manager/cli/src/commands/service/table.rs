@@ -3,7 +3,7 @@
 //! their checks follow from this table alone.
 
 use swarm_api::swarm::service_spec::ServiceSpec;
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use super::row::{Given, Row, both, field, list, map, option};
 use super::spec_fields::{

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 use swarm_api::network::{NetworkCreate, NetworkResource};
-use swarm_core::model::NetworkDriver;
+use swarm_model::types::NetworkDriver;
 
 /// The option that the managers add to every network.
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";

@@ -9,8 +9,8 @@ use swarm_api::network::{NetworkCreate, NetworkCreated};
 use swarm_api::swarm::secret_config::{File, path};
 use swarm_api::swarm::service::{Service, ServiceCreated};
 use swarm_api::swarm::service_spec::ServiceSpec;
-use swarm_core::labels::{policy, start};
-use swarm_core::model::FileKind;
+use swarm_model::labels::{policy, start};
+use swarm_model::types::FileKind;
 
 use super::ports::{self, Holders};
 use super::preflight::{self, Existing};

@@ -2,7 +2,7 @@
 //! stack owns.
 
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
-use swarm_core::model::FileKind;
+use swarm_model::types::FileKind;
 
 use super::preflight::{Existing, belongs};
 use crate::app::App;

@@ -8,8 +8,8 @@ use swarm_api::network::NetworkResource;
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
 use swarm_api::swarm::service::{PREVIEW_PATH, Service};
 use swarm_api::swarm::service_spec::{Replicated, ReplicatedJob, ServiceMode, ServiceSpec};
-use swarm_core::labels::{cron, start};
-use swarm_core::model::{FileKind, Labels};
+use swarm_model::labels::{cron, start};
+use swarm_model::types::{FileKind, Labels};
 
 use super::ports::{self, Holders};
 use crate::BINARY;

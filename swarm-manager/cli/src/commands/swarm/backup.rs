@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use swarm_api::swarm::backup as names;
 use swarm_api::swarm::cluster::Swarm;
 use swarm_api::swarm::node::Node;
-use swarm_core::autolock::SecretKey;
-use swarm_core::control::REJOIN_GRACE;
+use swarm_model::autolock::SecretKey;
+use swarm_model::requests::REJOIN_GRACE;
 
 use super::{address_flags, availability, init::with_hint};
 use crate::BINARY;

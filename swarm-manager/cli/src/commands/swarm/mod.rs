@@ -9,7 +9,7 @@ mod unlock;
 mod update;
 
 use swarm_api::swarm::cluster::{CaConfig, ClusterSpec, Swarm};
-use swarm_core::network_options::ENCRYPTED_BY_DEFAULT;
+use swarm_model::network_options::ENCRYPTED_BY_DEFAULT;
 
 use super::{Arguments, Command, handler, leaf, no_flags};
 use crate::app::App;
@@ -219,7 +219,7 @@ fn merge_spec(spec: &mut ClusterSpec, matches: &Matches) {
     if let Some(policy) = matches.given_text("volume-policy") {
         let labels = spec.labels.get_or_insert_default();
         labels.insert(
-            swarm_core::labels::volume::POLICY.to_owned(),
+            swarm_model::labels::volume::POLICY.to_owned(),
             policy.to_owned(),
         );
     }

@@ -6,16 +6,24 @@ use ipnet::IpNet;
 use swarm_api::bans::{self, BanList};
 use swarm_api::network::{NetworkResource, local};
 use swarm_api::swarm::{node::Node, service::Service, task::Task};
-use swarm_core::labels::policy::check::{End, Host, Member, Segment, Swarm};
-use swarm_core::labels::policy::{Ports, split_ports};
-use swarm_core::labels::{table::NODE_ALLOW_LIST, traffic};
-use swarm_core::model::{
-    AddressRange, Annotations, NetworkDriver, PortConfig, Protocol, PublishMode,
+use swarm_model::{
+    labels::{
+        policy::{
+            Ports,
+            check::{End, Host, Member, Segment, Swarm},
+            split_ports,
+        },
+        table::NODE_ALLOW_LIST,
+        traffic,
+    },
+    types::{AddressRange, Annotations, NetworkDriver, PortConfig, Protocol, PublishMode},
 };
 
-use crate::app::App;
-use crate::error::{CliError, Outcome};
-use crate::flags::Matches;
+use crate::{
+    app::App,
+    error::{CliError, Outcome},
+    flags::Matches,
+};
 
 /// Fails unless there is a way on which packets pass.
 pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {

@@ -4,19 +4,23 @@ pub(super) mod homes;
 
 use serde_json::json;
 use swarm_api::volume::{Volume, VolumeCreate, VolumeList, VolumesPruned};
-use swarm_core::{labels::table, model::VolumeDriver};
+use swarm_model::{labels::table, types::VolumeDriver};
 
 use super::prune::{self, Prune};
 use super::{
     Arguments, Command, filter_query, handler, inspect, inspect_format, labels, leaf, list_format,
 };
-use crate::app::App;
-use crate::error::{CliError, Outcome, join};
-use crate::flags::{Flag, Kind, Matches, flag};
-use crate::format::table::{Columns, Row, render};
-use crate::format::template::LABELS;
-use crate::format::{human, natural};
-use crate::values::pairs;
+use crate::{
+    app::App,
+    error::{CliError, Outcome, join},
+    flags::{Flag, Kind, Matches, flag},
+    format::{
+        human, natural,
+        table::{Columns, Row, render},
+        template::LABELS,
+    },
+    values::pairs,
+};
 
 pub(super) const COMMANDS: &[Command] = &[
     leaf(

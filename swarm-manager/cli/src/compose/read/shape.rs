@@ -1,6 +1,6 @@
 //! Checks a value against its shape in the schema, and gives it the long form.
 
-use swarm_core::spelling::distance;
+use swarm_model::spelling::distance;
 
 use crate::compose::limits::Size;
 use crate::compose::node::{Data, Members, Node, Problem};

@@ -73,11 +73,8 @@ impl Scalar {
                 ratio.filter(|ratio| (0.0..=1.0).contains(ratio))?.into()
             }
             Self::Duration => duration::parse(text).ok().map(|_| text)?.into(),
-            Self::Bytes => swarm_core::byte_size::parse(text).ok()?.into(),
-            Self::Memory => swarm_core::byte_size::parse(text)
-                .ok()
-                .map(|_| text)?
-                .into(),
+            Self::Bytes => swarm_go::byte_size::parse(text).ok()?.into(),
+            Self::Memory => swarm_go::byte_size::parse(text).ok().map(|_| text)?.into(),
             Self::Cpus if text.is_empty() => "0".into(),
             Self::Cpus if cpus::parse(text).is_ok_and(|cpus| cpus >= 0) => text.into(),
             Self::Cpus => {

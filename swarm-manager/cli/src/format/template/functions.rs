@@ -1,7 +1,7 @@
 //! The functions that Docker's client adds to those of Go's templates.
 
 use serde_json::Value;
-use swarm_core::template::{Functions, is_hidden, show};
+use swarm_go::template::{Functions, is_hidden, show};
 
 use crate::format::json;
 

@@ -4,11 +4,12 @@
 mod functions;
 mod zeros;
 
-use functions::DockerFunctions;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use swarm_core::template;
-pub(crate) use swarm_core::template::{LABELS, Mode, TemplateError};
+use swarm_go::template;
+pub(crate) use swarm_go::template::{LABELS, Mode, TemplateError};
+
+use functions::DockerFunctions;
 
 /// A parsed template.
 #[derive(Debug, Clone)]

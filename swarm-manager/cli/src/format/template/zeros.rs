@@ -10,7 +10,7 @@
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{Deserialize, Deserializer, IntoDeserializer, Visitor};
 use serde_json::{Error, Map, Value};
-use swarm_core::template::ABSENT;
+use swarm_go::template::ABSENT;
 
 /// Adds the fields of `T` that an object of the Engine API left out, with their zero values.
 pub(super) fn complete<'de, T: Deserialize<'de>>(object: &mut Value) {

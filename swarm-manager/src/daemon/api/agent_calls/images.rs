@@ -11,11 +11,11 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
-use swarm_core::{
+use swarm_manager_core::local_images::Transfer;
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, ImageInfo, ReplyItem},
-    control::{Code, ControlError},
+    error::{Code, ControlError},
     id::{NodeId, TaskId},
-    local_images::Transfer,
 };
 use swarm_proto::{Wire as _, client::AGENT_CALL_TIMEOUT, wire};
 use tokio::{

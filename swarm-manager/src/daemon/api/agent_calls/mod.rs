@@ -12,11 +12,11 @@ mod volumes;
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
-use swarm_core::{
+use swarm_manager_core::ca::check_node_role;
+use swarm_model::{
     agent_call::{CallFailure, VolumePass},
-    ca::check_node_role,
     id::{FileId, NodeId, TaskId},
-    model::Role,
+    types::Role,
 };
 use swarm_proto::{
     Wire as _,

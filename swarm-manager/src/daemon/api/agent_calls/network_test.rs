@@ -8,11 +8,11 @@ use std::{
 };
 
 use futures::future::join_all;
-use swarm_core::{
+use swarm_manager_core::network_test::{Member, NetworkTest, Outcome, report};
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, CallInput, NetworkTestReport, ReplyItem},
-    control::{Code, ControlError},
+    error::{Code, ControlError},
     id::{NodeId, Random as _},
-    network_test::{Member, NetworkTest, Outcome, report},
 };
 use swarm_proto::Wire as _;
 use tokio::time::{Instant, sleep, timeout};

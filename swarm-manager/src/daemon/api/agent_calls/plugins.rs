@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_core::agent_call::{
+use swarm_model::agent_call::{
     AgentRequest, CallFailure, MAX_PLUGIN_REPLY_BYTES, PLUGIN_TIMEOUT, PluginCall, PluginFailure,
     PluginFault, PluginMethod, ReplyItem,
 };

@@ -11,11 +11,11 @@ use std::{
 };
 
 use prost::Message as _;
-use swarm_core::{
+use swarm_model::{
     agent_call::CallFailure,
     feature_level,
     id::{NodeId, Random as _},
-    model::{Node, NodeState},
+    types::{Node, NodeState},
 };
 use swarm_proto::{
     Wire as _,

@@ -1,10 +1,11 @@
 //! Gets the value of a secret from its driver, for the node of a task. Nothing is kept.
 
-use swarm_core::{
+use swarm_manager_core::secret_drivers;
+use swarm_model::{
     agent_call::PluginMethod,
-    control::ControlError,
+    error::ControlError,
     id::{FileId, NodeId, TaskId},
-    secret_drivers::{self, SecretReply},
+    requests::SecretReply,
 };
 
 use super::call_plugin;

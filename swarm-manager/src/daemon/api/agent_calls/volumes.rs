@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, atomic::AtomicUsize};
 
-use swarm_core::{
+use swarm_manager_core::control::volume_source;
+use swarm_model::{
     agent_call::{AgentRequest, CallFailure, VolumePass},
-    control::volume_source,
     id::NodeId,
     store::Store,
 };

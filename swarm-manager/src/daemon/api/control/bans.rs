@@ -1,10 +1,7 @@
 //! The control service's calls for the swarm's bans.
 
-use swarm_core::{
-    bans,
-    control::{self, ControlError},
-    model::BanChange,
-};
+use swarm_manager_core::control;
+use swarm_model::{bans, error::ControlError, types::BanChange};
 use swarm_proto::{Wire as _, wire};
 use tonic::{Response, Status};
 

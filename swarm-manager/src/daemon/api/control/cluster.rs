@@ -1,10 +1,11 @@
 //! The control service's calls for the cluster object, its unlock key and its backup.
 
 use futures::TryStreamExt as _;
-use swarm_core::{
-    control::{self, Code, ControlError},
-    model::{Cluster, ClusterSpec, Version},
+use swarm_manager_core::control;
+use swarm_model::{
+    error::{Code, ControlError},
     store::Store,
+    types::{Cluster, ClusterSpec, Version},
 };
 use swarm_proto::{Wire as _, convert::required, wire};
 use tonic::Response;
@@ -27,7 +28,7 @@ pub(super) async fn update(
     request: wire::UpdateClusterRequest,
 ) -> Reply<wire::Cluster> {
     let spec: ClusterSpec = required(request.spec, "spec").map_err(malformed)?;
-    let rotate = control::TokenRotation {
+    let rotate = swarm_model::requests::TokenRotation {
         worker: request.rotate_worker_token,
         manager: request.rotate_manager_token,
         unlock_key: request.rotate_manager_unlock_key,

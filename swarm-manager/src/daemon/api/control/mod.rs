@@ -17,13 +17,13 @@ mod volumes;
 use std::{pin::Pin, sync::Arc};
 
 use futures::Stream;
-use swarm_core::{
+use swarm_manager_replica::write;
+use swarm_model::{
     author,
-    control::{Code, ControlError},
+    error::{Code, ControlError},
     store::{Store, Transaction},
     time::Timestamp,
 };
-use swarm_manager_replica::write;
 use swarm_proto::{
     Wire,
     client::AUTHOR_KEY,

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use swarm_core::{
-    control::{self, Code, ControlError},
+use swarm_manager_core::control;
+use swarm_model::{
+    error::{Code, ControlError},
     id::NetworkId,
-    model::{Network, NetworkSpec},
-    network_plugins::Leftover,
+    requests::Leftover,
+    types::{Network, NetworkSpec},
 };
 use swarm_proto::{Wire as _, convert::required, wire};
 use tokio::time::timeout;
@@ -29,7 +30,7 @@ pub(super) async fn list(api: &ControlApi) -> Reply<Items<wire::Network>> {
 pub(super) async fn get(api: &ControlApi, request: wire::Reference) -> Reply<wire::Network> {
     let reference = request.text;
     let network: Network = api
-        .read(|store, _| control::find_network(store, &reference).cloned())
+        .read(|store, _| swarm_model::requests::find_network(store, &reference).cloned())
         .await?;
     Ok(Response::new(network.to_wire()))
 }
@@ -91,7 +92,9 @@ pub(super) async fn release_leftover(
 pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
     let reference = request.text;
     api.write(|store, now| {
-        let id = control::find_network(store, &reference)?.id.clone();
+        let id = swarm_model::requests::find_network(store, &reference)?
+            .id
+            .clone();
         control::remove_network(store, &id, now).map(|txn| ((), txn))
     })
     .await?;

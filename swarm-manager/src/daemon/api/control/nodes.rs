@@ -1,10 +1,10 @@
 //! The control service's calls for nodes.
 
-use swarm_core::{
-    control,
+use swarm_manager_core::control;
+use swarm_model::{
     id::NodeId,
-    model::{Node, NodeSpec, Version},
     store::Store,
+    types::{Node, NodeSpec, Version},
 };
 use swarm_proto::{Wire as _, convert::required, wire};
 use tonic::Response;
@@ -30,7 +30,8 @@ pub(super) async fn get(api: &ControlApi, request: wire::Reference) -> Reply<wir
     let reference = request.text;
     let node: Node = api
         .read(|store, running| {
-            control::find_node(store, &reference).map(|node| shown(store, running, node.clone()))
+            swarm_model::requests::find_node(store, &reference)
+                .map(|node| shown(store, running, node.clone()))
         })
         .await?;
     Ok(Response::new(node.to_wire()))
@@ -58,7 +59,9 @@ pub(super) async fn remove(
     request: wire::RemoveNodeRequest,
 ) -> Reply<wire::Empty> {
     api.write(|store, now| {
-        let id = control::find_node(store, &request.reference)?.id.clone();
+        let id = swarm_model::requests::find_node(store, &request.reference)?
+            .id
+            .clone();
         control::remove_node(store, &id, request.force, now).map(|txn| ((), txn))
     })
     .await?;
@@ -69,5 +72,8 @@ pub(super) async fn remove(
 pub(super) fn shown(store: &Store, running: &Running, node: Node) -> Node {
     let node = running.with_live_status(node).with_warnings();
     let node = control::with_unenforced_bans(store, node, now());
-    control::with_volume_moves(store, control::with_port_conflicts(store, node))
+    control::with_volume_moves(
+        store,
+        swarm_model::requests::with_port_conflicts(store, node),
+    )
 }

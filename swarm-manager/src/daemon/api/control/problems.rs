@@ -1,6 +1,6 @@
 //! The control service's call for what is wrong in the swarm.
 
-use swarm_core::control;
+use swarm_manager_core::control;
 use swarm_proto::wire;
 
 use super::{ControlApi, Items, Reply, nodes::shown};

@@ -1,9 +1,9 @@
 //! The control service's calls for secrets and configs.
 
-use swarm_core::{
-    control,
+use swarm_manager_core::control;
+use swarm_model::{
     id::FileId,
-    model::{FileKind, FileSpec, StoredFile, Version},
+    types::{FileKind, FileSpec, StoredFile, Version},
 };
 use swarm_proto::{Wire as _, convert::required, wire};
 use tonic::Response;
@@ -27,7 +27,9 @@ pub(super) async fn get(api: &ControlApi, request: wire::FileQuery) -> Reply<wir
     let wire::FileQuery { kind, reference } = request;
     let kind = FileKind::from_wire(kind).map_err(malformed)?;
     let file = api
-        .read(|store, _| control::find_file(store, kind, &reference).map(StoredFile::public))
+        .read(|store, _| {
+            swarm_model::requests::find_file(store, kind, &reference).map(StoredFile::public)
+        })
         .await?;
     Ok(Response::new(file.to_wire()))
 }
@@ -84,7 +86,9 @@ pub(super) async fn remove(api: &ControlApi, request: wire::FileQuery) -> Reply<
     let wire::FileQuery { kind, reference } = request;
     let kind = FileKind::from_wire(kind).map_err(malformed)?;
     api.write(|store, now| {
-        let id = control::find_file(store, kind, &reference)?.id.clone();
+        let id = swarm_model::requests::find_file(store, kind, &reference)?
+            .id
+            .clone();
         control::remove_file(store, kind, &id, now).map(|txn| ((), txn))
     })
     .await?;

@@ -1,10 +1,10 @@
 //! The control service's calls for services.
 
-use swarm_core::{
-    control,
+use swarm_manager_core::control;
+use swarm_model::{
     id::ServiceId,
-    model::{Service, ServiceSpec, Version},
     store::Store,
+    types::{Service, ServiceSpec, Version},
 };
 use swarm_proto::{Wire as _, client::ServiceCounts, convert::required, wire};
 use tonic::Response;
@@ -31,7 +31,7 @@ pub(super) async fn list_statuses(api: &ControlApi) -> Reply<Items<wire::Service
 pub(super) async fn get(api: &ControlApi, request: wire::Reference) -> Reply<wire::Service> {
     let reference = request.text;
     let service: Service = api
-        .read(|store, _| control::find_service(store, &reference).cloned())
+        .read(|store, _| swarm_model::requests::find_service(store, &reference).cloned())
         .await?;
     Ok(Response::new(service.to_wire()))
 }
@@ -76,7 +76,9 @@ pub(super) async fn update(
 pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
     let reference = request.text;
     api.write(|store, now| {
-        let id = control::find_service(store, &reference)?.id.clone();
+        let id = swarm_model::requests::find_service(store, &reference)?
+            .id
+            .clone();
         control::remove_service(store, &id, now).map(|txn| ((), txn))
     })
     .await?;

@@ -1,9 +1,9 @@
 //! The control service's calls for tasks.
 
-use swarm_core::{
-    control,
+use swarm_manager_core::control;
+use swarm_model::{
     id::{NodeId, ServiceId},
-    model::Task,
+    types::Task,
 };
 use swarm_proto::{Wire as _, wire};
 use tonic::Response;
@@ -27,7 +27,7 @@ pub(super) async fn list(
             let tasks = store.tasks_of_service(&service);
             tasks.filter(matching).cloned().collect()
         };
-        let held = control::PortConflicts::find(store);
+        let held = swarm_model::requests::PortConflicts::find(store);
         let (ejections, now) = (control::Ejections::find(store), now());
         let tasks = tasks.into_iter().map(|task| ejections.shown_in(task));
         let tasks = tasks.map(|task| control::shown_task(store, task, now));
@@ -40,10 +40,10 @@ pub(super) async fn get(api: &ControlApi, request: wire::Reference) -> Reply<wir
     let reference = request.text;
     let task: Task = api
         .read(|store, _| {
-            let task = control::find_task(store, &reference)?.clone();
+            let task = swarm_model::requests::find_task(store, &reference)?.clone();
             let task = control::Ejections::find(store).shown_in(task);
             let task = control::shown_task(store, task, now());
-            Ok(control::PortConflicts::find(store).shown_in(store, task))
+            Ok(swarm_model::requests::PortConflicts::find(store).shown_in(store, task))
         })
         .await?;
     Ok(Response::new(task.to_wire()))

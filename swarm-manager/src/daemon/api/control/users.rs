@@ -1,10 +1,11 @@
 //! The control service's calls for users, and the certificates that their root signs.
 
-use swarm_core::{
-    control::{self, Code, ControlError},
-    model::UserSpec,
+use swarm_manager_core::control;
+use swarm_model::{
+    error::{Code, ControlError},
     store::{Store, Transaction},
     time::Timestamp,
+    types::UserSpec,
 };
 use swarm_proto::{Wire as _, client::ApiCertificate, convert::required, wire};
 use tonic::Response;

@@ -1,6 +1,6 @@
 //! The control service's calls for the homes of volumes.
 
-use swarm_core::control;
+use swarm_manager_core::control;
 use swarm_proto::{convert::required, wire};
 
 use super::{ControlApi, Items, Reply};

@@ -8,13 +8,13 @@ mod session;
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::Stream;
-use swarm_core::{
-    dispatch::{AttachRequest, Resume},
+use swarm_manager_core::leader::SessionId;
+use swarm_manager_replica::drive::{Event, Registration};
+use swarm_model::{
+    assignments::{AttachRequest, Resume},
     feature_level,
     id::Random as _,
-    leader::SessionId,
 };
-use swarm_manager_replica::drive::{Event, Registration};
 use swarm_proto::{
     Wire,
     client::session::{ATTACH_WAIT, AgentEvent, Hello, Welcome},

@@ -10,12 +10,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use swarm_core::{
-    dispatch::{Feed, RoundPace, digest},
-    id::NodeId,
+use swarm_manager_core::{
+    dispatch::{Feed, RoundPace},
     leader::SessionId,
 };
 use swarm_manager_replica::SharedStore;
+use swarm_model::{assignments::digest, id::NodeId};
 use swarm_proto::client::session::encode;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},

@@ -4,15 +4,19 @@
 use std::{collections::BTreeMap, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use swarm_core::{
-    ca::{issuer, trust_bundle},
-    control::{Code, ControlError, Reason},
-    dispatch::{Cursor, Delta, HeartbeatTimes, Progress, Resume},
-    id::NodeId,
+use swarm_manager_core::{
+    ca::trust_bundle,
+    dispatch::{Cursor, HeartbeatTimes, Progress},
     leader::{Left, SessionId},
-    model::{Availability, CertificateIssuer, Role},
 };
 use swarm_manager_replica::drive::{DriveHandle, Event};
+use swarm_model::{
+    assignments::{Delta, Resume},
+    ca::issuer,
+    error::{Code, ControlError, Reason},
+    id::NodeId,
+    types::{Availability, CertificateIssuer, Role},
+};
 use swarm_proto::{
     Wire,
     client::session::{AgentEvent, ManagerInfo, Trust, Welcome, split_delta},
@@ -27,7 +31,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use crate::{daemon::Running, daemon::api::refuse};
+use crate::daemon::{Running, api::refuse};
 
 /// How long a full queue may take to accept the reason why the session ends.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(15);

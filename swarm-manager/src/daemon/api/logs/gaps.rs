@@ -5,11 +5,11 @@ use std::{
     time::Duration,
 };
 
-use swarm_core::{
+use swarm_model::{
     id::NodeId,
     logs::query::LogSource,
-    model::{NodeState, Task},
     store::Store,
+    types::{NodeState, Task},
 };
 use swarm_proto::{
     Wire as _,

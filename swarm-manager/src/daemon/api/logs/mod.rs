@@ -12,13 +12,13 @@ use std::{
 };
 
 use futures::Stream;
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_model::{
+    error::{Code, ControlError},
     id::{NodeId, Random as _},
     logs::query::LogQuery,
-    model::Task,
     store::Store,
     time::Timestamp,
+    types::Task,
 };
 use swarm_proto::{
     Wire,

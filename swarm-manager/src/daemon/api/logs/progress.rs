@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
+use swarm_model::{
     id::{NodeId, TaskId},
     logs::query::LogQuery,
     time::Timestamp,
@@ -90,7 +90,7 @@ impl Delivered {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{id::ID_LEN, logs::query::LogSource};
+    use swarm_model::{id::ID_LEN, logs::query::LogSource};
 
     use super::*;
 

@@ -1,14 +1,15 @@
 //! Authorization of a call: whether the caller's role allows it, and whether the caller's node
 //! still belongs to the cluster.
 
-use swarm_core::{
-    ca::{Method, Rejection, check_node_role, may_call},
-    control::{ControlError, Reason},
-    id::NodeId,
-    model::Role,
-    store::Store,
-};
+use swarm_manager_core::ca::{Rejection, check_node_role};
 use swarm_manager_replica::SharedStore;
+use swarm_model::{
+    ca::{Method, may_call},
+    error::{ControlError, Reason},
+    id::NodeId,
+    store::Store,
+    types::Role,
+};
 
 use super::routes::{Route, admit, denied};
 use crate::daemon::api::caller::{Caller, Origin, Principal};

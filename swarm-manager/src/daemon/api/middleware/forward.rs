@@ -10,8 +10,8 @@ use std::{
 
 use bytes::Bytes;
 use http_body_util::Full;
-use swarm_core::control::ControlError;
 use swarm_manager_replica::timing::LEADER_WAIT_TIMEOUT;
+use swarm_model::error::ControlError;
 use tokio::time::Instant;
 use tonic::{Status, body::Body, transport::Channel};
 use tower::{Service, ServiceExt as _};

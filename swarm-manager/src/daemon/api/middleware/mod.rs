@@ -16,11 +16,11 @@ use std::{
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use swarm_core::{
-    control::{Code, ControlError},
+use swarm_manager_replica::timing::LEADER_WAIT_TIMEOUT;
+use swarm_model::{
+    error::{Code, ControlError},
     id::NodeId,
 };
-use swarm_manager_replica::timing::LEADER_WAIT_TIMEOUT;
 use swarm_proto::tls;
 use tonic::{body::Body, transport::Channel};
 use tower::{Layer, Service};

@@ -1,9 +1,9 @@
 //! The table of gRPC paths: who may call each, which manager serves it, and how large its message
 //! may be.
 
-use swarm_core::{
+use swarm_model::{
     ca::{Method, may_call},
-    control::{Code, ControlError},
+    error::{Code, ControlError},
 };
 use swarm_proto::MAX_MESSAGE_BYTES;
 
@@ -120,7 +120,7 @@ pub(super) fn denied(text: &str) -> ControlError {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{id::NodeId, model::Role};
+    use swarm_model::{id::NodeId, types::Role};
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::{
-    control::{Code, ControlError},
-    network_plugins::Leftover,
+use swarm_model::{
+    error::{Code, ControlError},
+    requests::Leftover,
 };
 use swarm_proto::{client::ControlClient, tls};
 use tokio::time::sleep;

@@ -1,4 +1,4 @@
-//! Makes the calls that [`swarm_core::network_plugins`] chooses. Each network has a task of its
+//! Makes the calls that [`swarm_manager_core::network_plugins`] chooses. Each network has a task of its
 //! own, so a plugin that hangs delays nothing else.
 
 mod leftovers;
@@ -9,11 +9,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use swarm_core::{
-    control::{Code, ControlError},
-    dispatch::AttachRequest,
+use swarm_manager_core::network_plugins;
+use swarm_model::{
+    assignments::AttachRequest,
+    error::{Code, ControlError},
     id::{NetworkId, NodeId},
-    network_plugins,
 };
 
 pub(super) use self::leftovers::take as take_leftover;

@@ -7,16 +7,17 @@ use std::{
 };
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use swarm_core::{
-    agent_call::PluginFailure,
-    backoff::Backoff,
-    control::{Code, ControlError},
-    id::NetworkId,
-    network_plugins::{
-        self, Call, Fact, Leftover, Next, Purpose, Reply, Request, Session, Verdict,
-    },
+use swarm_manager_core::network_plugins::{
+    self, Call, Fact, Next, Purpose, Reply, Request, Session, Verdict,
 };
 use swarm_manager_replica::{timing::RETRY_PAUSE, write};
+use swarm_model::{
+    agent_call::PluginFailure,
+    backoff::Backoff,
+    error::{Code, ControlError},
+    id::NetworkId,
+    requests::Leftover,
+};
 use tokio::{sync::Mutex, time::sleep};
 
 use super::leftovers::hand_over;
@@ -218,7 +219,7 @@ impl Turn {
 }
 
 async fn release(running: &Running, leftover: &Leftover) {
-    let request = leftover.release(&running.raft.store().read());
+    let request = network_plugins::release_of(leftover, &running.raft.store().read());
     if let Some(request) = request
         && let Err(failure) = send(running, &request).await
     {

@@ -166,7 +166,7 @@ fn unusable(why: &dyn fmt::Display) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::feature_level;
+    use swarm_model::feature_level;
 
     use super::*;
     use crate::raft::storage::{StateDb, database_file, tests::fixture};

@@ -8,12 +8,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use swarm_core::{
+use swarm_disk::Survives;
+use swarm_model::{
     autolock::{InvalidUnlockKey, KeyRing, ManagerLock, SecretKey},
     feature_level,
-    model::FeatureLevel,
+    types::FeatureLevel,
 };
-use swarm_disk::Survives;
 use zeroize::Zeroizing;
 
 use super::Keys;

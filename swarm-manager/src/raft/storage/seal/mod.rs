@@ -1,7 +1,7 @@
 //! Encryption of everything that is written to disk ("sealing"): XChaCha20-Poly1305 with a random
 //! nonce per value. Each value is bound to the place where it is stored, so that values cannot be
 //! swapped. A sealed value begins with the identifier of its key, because keys are replaced while
-//! old values still exist. The keys are in `seal.key` ([`key_file`]). `swarm_core::autolock`
+//! old values still exist. The keys are in `seal.key` ([`key_file`]). `swarm_model::autolock`
 //! decides when a key is made or deleted.
 
 mod key_file;
@@ -16,12 +16,13 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-pub(crate) use key_file::KeyError;
-use swarm_core::{
+use swarm_model::{
     autolock::{KeyId, KeyRing, ManagerLock, SecretKey},
-    model::FeatureLevel,
+    types::FeatureLevel,
 };
 use swarm_proto::tls::NodeKeys;
+
+pub(crate) use key_file::KeyError;
 
 /// Name of the key's file in the state directory.
 pub(crate) const KEY_FILE: &str = "seal.key";

@@ -1,6 +1,6 @@
 use std::{collections::BTreeSet, fs, os::unix::fs::PermissionsExt as _};
 
-use swarm_core::feature_level;
+use swarm_model::feature_level;
 
 use super::*;
 use crate::clock::SystemRandom;

@@ -7,9 +7,9 @@ mod file;
 use std::io;
 
 use serde::{Deserialize, Serialize};
-use swarm_core::{ca::RemovedNodes, store::Store};
 use swarm_manager_replica::Snapshots;
 pub(crate) use swarm_manager_replica::snapshot_encoding::{read_store, write_store};
+use swarm_model::{store::Store, types::RemovedNodes};
 
 pub(crate) use self::{
     file::{FileInfo, SnapshotData, SnapshotDir},

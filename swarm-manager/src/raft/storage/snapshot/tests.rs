@@ -2,10 +2,10 @@
 
 use std::{fs, path::PathBuf};
 
-use swarm_core::{
-    model::{Annotations, Meta, Network, NetworkSpec},
+use swarm_model::{
     store::{Object, Store, Transaction},
     time::Timestamp,
+    types::{Annotations, Meta, Network, NetworkSpec},
 };
 use swarm_proto::{SNAPSHOT_CHUNK_BYTES, wire};
 
@@ -37,7 +37,7 @@ pub(crate) fn store_of(bytes: usize) -> Store {
     for index in 1..=(bytes / 4000).max(1) as u64 {
         let labels = [("label".to_owned(), label.clone())].into();
         let network = Network {
-            id: swarm_core::id::NetworkId::random(&mut SystemRandom),
+            id: swarm_model::id::NetworkId::random(&mut SystemRandom),
             meta: Meta::default(),
             spec: NetworkSpec {
                 annotations: Annotations {

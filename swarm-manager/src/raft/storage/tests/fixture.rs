@@ -4,19 +4,21 @@
 use std::{collections::BTreeMap, io};
 
 use openraft::EntryPayload;
-use swarm_core::{
-    model::{Annotations, Cluster, ClusterSpec, Meta, Network, NetworkSpec},
+use swarm_model::{
     store::{Object, Store, Transaction},
     time::Timestamp,
+    types::{Annotations, Cluster, ClusterSpec, Meta, Network, NetworkSpec},
 };
 
-use crate::clock::SystemRandom;
-use crate::raft::{
-    storage::{
-        StateDb, ThisMember, key,
-        snapshot::{self, Stored},
+use crate::{
+    clock::SystemRandom,
+    raft::{
+        storage::{
+            StateDb, ThisMember, key,
+            snapshot::{self, Stored},
+        },
+        types::{Command, Entry, LogId, Member, SnapshotMeta, StoredMembership, Vote},
     },
-    types::{Command, Entry, LogId, Member, SnapshotMeta, StoredMembership, Vote},
 };
 
 pub(crate) const NODE: &str = "0123456789abcdefghijklmno";
@@ -96,7 +98,7 @@ pub(crate) fn cluster() -> Cluster {
 }
 
 fn first_transaction() -> Transaction {
-    let request = swarm_core::control::InitRequest {
+    let request = swarm_manager_core::control::InitRequest {
         spec: ClusterSpec::default(),
         default_address_pools: Vec::new(),
         subnet_size: 24,
@@ -104,16 +106,16 @@ fn first_transaction() -> Transaction {
         root_cert_pem: String::new(),
         root_key_pem: String::new(),
         root_cert_digest: String::new(),
-        root_issuer: swarm_core::model::CertificateIssuer::default(),
-        node: swarm_core::control::NewNode {
+        root_issuer: swarm_model::types::CertificateIssuer::default(),
+        node: swarm_manager_core::control::NewNode {
             id: NODE.parse().unwrap(),
-            role: swarm_core::model::Role::Manager,
-            availability: swarm_core::model::Availability::Active,
+            role: swarm_model::types::Role::Manager,
+            availability: swarm_model::types::Availability::Active,
             addr: None,
             manager: Some((7, "10.0.0.1:2377".parse().unwrap())),
         },
     };
-    swarm_core::control::bootstrap(request, Timestamp(1), &mut SystemRandom).unwrap()
+    swarm_manager_core::control::bootstrap(request, Timestamp(1), &mut SystemRandom).unwrap()
 }
 
 /// The entry at an index: first the membership, then the cluster, then one network each.
@@ -218,7 +220,7 @@ pub(crate) fn observe(db: &StateDb) -> io::Result<Expected> {
 pub(crate) fn open_with_journal(dir: &std::path::Path) -> StateDb {
     let db = StateDb::open(dir).unwrap();
     db.sealer()
-        .raise(swarm_core::feature_level::CURRENT)
+        .raise(swarm_model::feature_level::CURRENT)
         .unwrap();
     db.put_meta(key::MEMBER, &this_member()).unwrap();
     db

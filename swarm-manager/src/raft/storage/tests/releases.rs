@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use swarm_core::{autolock::KeyRing, ca::RemovedNodes};
+use swarm_model::{autolock::KeyRing, types::RemovedNodes};
 use swarm_samples::{demands, releases, releases_and_present};
 
 use super::{

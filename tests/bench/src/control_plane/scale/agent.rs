@@ -8,12 +8,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
 };
 
+use swarm_agent_core::worker::{Outcome, conclude, task_step};
 use swarm_agent_session::{KnownManager, Session, SessionStatus, WorkerCommand};
-use swarm_core::{
-    dispatch::{Assignment, AssignmentKey, Delta},
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Delta},
     id::{NodeId, TaskId},
-    model::{ContainerStatus, NodeDescription, Resources, Task, TaskState, TaskStatus},
-    worker::{Outcome, conclude, task_step},
+    types::{ContainerStatus, NodeDescription, Resources, Task, TaskState, TaskStatus},
 };
 use swarm_proto::{
     client::{AgentEvent, Hello},
@@ -207,7 +207,7 @@ fn hello(identity: &Identity, number: usize) -> Hello {
                 memory_bytes: 256 << 30,
             },
             engine_version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level: swarm_core::feature_level::CURRENT,
+            feature_level: swarm_model::feature_level::CURRENT,
             tls: identity.facts(),
             ..NodeDescription::default()
         },
@@ -396,7 +396,7 @@ pub(super) fn note(number: usize, what: &dyn std::fmt::Display) {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::dispatch::{EndpointInfo, Peer};
+    use swarm_model::assignments::{EndpointInfo, Peer};
     use swarm_proto::client::session::encode;
 
     use super::*;

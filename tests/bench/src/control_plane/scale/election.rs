@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use swarm_core::dispatch::HeartbeatTimes;
+use swarm_manager_core::dispatch::HeartbeatTimes;
 use swarm_proto::client::ClusterEvent;
 use tokio::sync::oneshot;
 

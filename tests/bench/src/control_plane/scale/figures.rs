@@ -3,7 +3,8 @@
 use std::{fmt::Write as _, time::Duration};
 
 use serde_json::json;
-use swarm_core::{dispatch::HeartbeatTimes, model::ClusterSpec};
+use swarm_manager_core::dispatch::HeartbeatTimes;
+use swarm_model::types::ClusterSpec;
 
 pub(super) const PLACEMENTS: &str = "tasks that are placed";
 pub(super) const ENDPOINT_P99: &str = "endpoint change, p99";

@@ -15,10 +15,10 @@ use std::{
 };
 
 use anyhow::Context as _;
-use swarm_core::{
-    control::TokenRotation,
+use swarm_model::{
     limits::MAX_REPLICAS,
-    model::{EndpointSpec, PortConfig, Role, ServiceMode, ServiceSpec},
+    requests::TokenRotation,
+    types::{EndpointSpec, PortConfig, Role, ServiceMode, ServiceSpec},
 };
 use swarm_proto::tls::Identity;
 use tokio::{task::JoinSet, time::timeout};

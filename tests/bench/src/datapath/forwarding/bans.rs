@@ -11,7 +11,7 @@ use swarm_abi::{
     bans::{BanFilterPage, PAGE_WORDS, SWITCH, bit},
     maps::names,
 };
-use swarm_core::model::Ban;
+use swarm_model::types::Ban;
 use swarm_tests_bpf::{fixture::Fixture, world::CLIENT};
 
 use super::{

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use futures::{StreamExt as _, channel::mpsc};
-use swarm_core::dispatch::Delta;
+use swarm_model::assignments::Delta;
 use swarm_proto::{
     client::session::{encode, split_delta},
     tls::Identity,

@@ -18,10 +18,10 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use swarm_core::{
-    dispatch::{Assignment, AssignmentKey, Delta, EndpointInfo, ServiceInfo},
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Delta, EndpointInfo, ServiceInfo},
     id::{NetworkId, NodeId},
-    model::Attachment,
+    types::Attachment,
 };
 use swarm_proto::tls::{Credentials, Identity};
 use swarm_testkit::{

@@ -1,11 +1,14 @@
 //! Containers with volumes: they are admitted as by the agent's runner, and write while they run,
 //! with or without an agent.
 
-use swarm_core::{
-    id::TaskId,
-    model::{Task, TaskState},
-    volumes::{self, NodeStep, VolumeFact, mounted, node_step},
+use swarm_agent_core::{
+    volumes::{self, NodeStep, node_step},
     worker::{Action, Outcome},
+};
+use swarm_model::{
+    id::TaskId,
+    types::{Task, TaskState},
+    volumes::{VolumeFact, mounted},
 };
 
 use super::Volumes;

@@ -3,10 +3,11 @@
 
 use std::time::Duration;
 
-use swarm_core::{
-    dispatch::{self, Assignments},
-    model::{Labels, MovePhase, Volume},
-    volumes::{NodeStep, VolumeFact, node_step, stray_step},
+use swarm_agent_core::volumes::{NodeStep, node_step, stray_step};
+use swarm_model::{
+    assignments::{self, Assignments},
+    types::{Labels, MovePhase, Volume},
+    volumes::VolumeFact,
 };
 
 use super::{Volumes, source::Stream, transfer::Transfer};
@@ -51,11 +52,11 @@ impl Keeper {
 impl Volumes {
     /// Takes the assigned records.
     pub(crate) fn follow(&mut self, assignments: &Assignments) {
-        for info in dispatch::volumes(assignments) {
+        for info in assignments::volumes(assignments) {
             self.keepers.entry(info.volume.name.clone()).or_default();
         }
         for (name, keeper) in &mut self.keepers {
-            let mut assigned = dispatch::volumes(assignments).map(|info| &info.volume);
+            let mut assigned = assignments::volumes(assignments).map(|info| &info.volume);
             let volume = assigned.find(|volume| volume.name == *name);
             if keeper.volume.as_ref() != volume {
                 keeper.volume = volume.cloned();

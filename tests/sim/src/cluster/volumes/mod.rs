@@ -9,9 +9,9 @@ mod transfer;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use swarm_core::{
+use swarm_model::{
     id::NodeId,
-    model::Volume,
+    types::Volume,
     volumes::{VolumeFact, VolumeReport},
 };
 

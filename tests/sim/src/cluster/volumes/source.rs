@@ -3,7 +3,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::{agent_call::VolumePass, control::volume_source};
+use swarm_manager_core::control::volume_source;
+use swarm_model::agent_call::VolumePass;
 
 use super::Volumes;
 use crate::{

@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use swarm_core::{
-    agent_call::VolumePass,
-    model::Volume,
-    volumes::{Incoming, VolumeFact},
-};
+use swarm_agent_core::volumes::Incoming;
+use swarm_model::{agent_call::VolumePass, types::Volume, volumes::VolumeFact};
 
 use super::{
     Volumes,

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
+use swarm_model::{
     id::NodeId,
-    model::{Availability, Node, NodeState, Service, Task},
     store::{Event, Object, Store},
     time::Timestamp,
+    types::{Availability, Node, NodeState, Service, Task},
 };
 
 use crate::env::Env;

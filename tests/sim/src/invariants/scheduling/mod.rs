@@ -9,7 +9,7 @@ pub(crate) mod used_versions_stay;
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
+use swarm_model::{
     store::{Event, Store},
     time::Timestamp,
 };

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_core::{
+use swarm_model::{
     id::{NodeId, TaskId},
-    model::{NodeState, Task, TaskState},
     store::Store,
+    types::{NodeState, Task, TaskState},
 };
 
 use super::{

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use swarm_core::{
+use swarm_model::{
     labels::start::{AFTER, RELEASE},
-    model::{Service, ServiceMode, Task, TaskState, UpdateState, Version},
     store::Store,
+    types::{Service, ServiceMode, Task, TaskState, UpdateState, Version},
 };
 
 use super::{Count, commit::Commit};

@@ -7,10 +7,10 @@ use std::{
     time::Duration,
 };
 
-use swarm_core::{
+use swarm_model::{
     labels::cron::{OVERLAP, SUSPEND},
-    model::{Service, Task, TaskState, Version},
     time::Timestamp,
+    types::{Service, Task, TaskState, Version},
 };
 
 use super::{

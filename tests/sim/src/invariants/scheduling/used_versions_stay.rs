@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_core::{
-    dispatch::{self, Assignment, AssignmentKey, Assignments},
+use swarm_model::{
+    assignments::{self, Assignment, AssignmentKey, Assignments},
     id::FileId,
-    model::{ContainerSpec, FileData, FileKind, FileReference, Service},
     store::{Object, Store},
+    types::{ContainerSpec, FileData, FileKind, FileReference, Service},
 };
 
 use super::{
@@ -65,7 +65,7 @@ impl Versions {
         assignments: &Assignments,
     ) -> Result<(), String> {
         // A node is not sent the states that it has reported.
-        let tasks = dispatch::tasks(assignments).filter_map(|task| store.task(&task.id));
+        let tasks = assignments::tasks(assignments).filter_map(|task| store.task(&task.id));
         for task in tasks.filter(|task| task.is_wanted() && !task.status.state.is_terminal()) {
             for (_kind, used) in task.spec.container.files() {
                 let Some(content) = self.0.get(&used.file) else {

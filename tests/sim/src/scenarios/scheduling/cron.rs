@@ -5,11 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::{
+use swarm_model::{
     labels::cron::{DEADLINE, OVERLAP, SCHEDULE, SUSPEND, TIMEOUT, TIMEZONE},
-    model::{ServiceMode, ServiceSpec},
     store::Store,
     time::Timestamp,
+    types::{ServiceMode, ServiceSpec},
 };
 
 use super::operator::{eventually, insist, job, label, recovered, send, service, under_faults};

@@ -9,7 +9,7 @@ mod versions;
 
 use std::sync::Arc;
 
-use swarm_core::feature_level;
+use swarm_model::feature_level;
 
 use crate::{
     cluster::Cluster,

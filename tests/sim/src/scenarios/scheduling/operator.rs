@@ -6,7 +6,7 @@ use std::{
 };
 
 use openraft_rt_sim::SimJoinError;
-use swarm_core::model::{
+use swarm_model::types::{
     FailureAction, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateConfig,
     UpdateOrder,
 };

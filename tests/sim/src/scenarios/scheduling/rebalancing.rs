@@ -3,9 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::{
+use swarm_model::{
     labels::{rebalance::LABEL, volume::POLICY},
-    model::{Availability, BindMount, Mount, MountKind, ServiceSpec, VolumeMount},
+    types::{Availability, BindMount, Mount, MountKind, ServiceSpec, VolumeMount},
 };
 
 use super::operator::{

@@ -7,11 +7,11 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use swarm_core::{
+use swarm_model::{
     id::TaskId,
     labels::start::{AFTER, RELEASE},
-    model::{ServiceMode, ServiceSpec, Task, TaskState, UpdateState},
     store::Store,
+    types::{ServiceMode, ServiceSpec, Task, TaskState, UpdateState},
 };
 
 use super::operator::{eventually, insist, job, label, replicas, send, service, under_faults};

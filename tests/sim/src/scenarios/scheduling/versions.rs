@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use swarm_core::model::{
+use swarm_model::types::{
     Annotations, FailureAction, FileData, FileKind, FileReference, FileSpec, STACK_LABEL,
     ServiceMode, ServiceSpec,
 };

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use openraft_rt_sim::SimJoinError;
-use swarm_core::{control::VolumeChange, id::NodeId, model::Volume};
+use swarm_model::{id::NodeId, requests::VolumeChange, types::Volume};
 
 use super::operator;
 use crate::{

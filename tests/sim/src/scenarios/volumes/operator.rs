@@ -3,10 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use swarm_core::{
-    control::VolumeChange,
+use swarm_model::{
     id::NodeId,
-    model::{Availability, ServiceMode, Volume},
+    requests::VolumeChange,
+    types::{Availability, ServiceMode, Volume},
 };
 
 use super::stack::{ALONE, SERVICES, Stateful, TOGETHER};

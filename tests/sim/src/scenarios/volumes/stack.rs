@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use swarm_core::{
+use swarm_model::{
     labels::volume::{MAX_DOWNTIME, POLICY},
-    model::{Mount, MountKind, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount},
+    types::{Mount, MountKind, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount},
 };
 
 use crate::env::Env;

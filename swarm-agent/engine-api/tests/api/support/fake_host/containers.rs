@@ -20,7 +20,7 @@ use swarm_api::{
     logs::{LogLine, LogQuery, LogSource},
     system::events::Event,
 };
-use swarm_core::time::Timestamp;
+use swarm_model::time::Timestamp;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 

@@ -16,7 +16,7 @@ use swarm_api::{
         request::{NewImage, Search},
     },
 };
-use swarm_core::{image_reference::ImageReference, model::Platform};
+use swarm_model::{image_reference::ImageReference, types::Platform};
 
 use super::{FakeHost, Result};
 

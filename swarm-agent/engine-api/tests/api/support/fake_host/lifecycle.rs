@@ -10,7 +10,7 @@ use swarm_api::{
         create::{ContainerCreate, ContainerCreated, ContainerUpdate},
     },
 };
-use swarm_core::standalone::networking::EndpointConfig;
+use swarm_model::standalone::networking::EndpointConfig;
 
 use super::{FakeHost, Result};
 
@@ -61,7 +61,7 @@ impl Lifecycle for FakeHost {
 
     async fn remove_container(&self, id: &str, options: RemoveOptions) -> Result<()> {
         assert!(options.force, "all containers run");
-        let is_it = |status: &swarm_core::model::ContainerStatus| status.container_id == id;
+        let is_it = |status: &swarm_model::types::ContainerStatus| status.container_id == id;
         self.0
             .lock()
             .tasks

@@ -3,10 +3,10 @@
 use async_trait::async_trait;
 use swarm_agent_engine_api::Networks;
 use swarm_api::HttpError;
-use swarm_core::{
-    allocator::local_networks::NetworkRecord,
-    model::{Network, NetworkSpec},
+use swarm_model::{
+    local_networks::NetworkRecord,
     time::Timestamp,
+    types::{Network, NetworkSpec},
 };
 
 use super::{FakeHost, Result};

@@ -12,7 +12,7 @@ use swarm_api::{
     swarm::address::InterfaceAddress,
     system::facts::{Membership, MembershipState},
 };
-use swarm_core::{
+use swarm_model::{
     agent_call::NetworkTestReport,
     autolock::SecretKey,
     id::{NodeId, TaskId},

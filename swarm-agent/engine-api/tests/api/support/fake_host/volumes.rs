@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use swarm_agent_engine_api::Volumes;
 use swarm_api::volume::{NodeVolume, VolumeCreate};
-use swarm_core::{model::VolumeDriver, time::Timestamp};
+use swarm_model::{time::Timestamp, types::VolumeDriver};
 
 use super::{FakeHost, Result};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::future::select_all;
 use swarm_agent_volumes::plugin::Source;
-use swarm_core::model::{ContainerSpec, Mount, MountKind, VolumeMount};
 use swarm_executor_base::sys::blocking::blocking;
+use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::time::{sleep, timeout};
 
 use crate::containerd::container::fill::fill;

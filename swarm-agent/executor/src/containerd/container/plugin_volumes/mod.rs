@@ -9,17 +9,21 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
-use swarm_core::model::{ContainerSpec, MountKind, VolumeDriver, VolumeMount};
-use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
 use swarm_executor_base::sys::{blocking::blocking, random::random_hex};
+use swarm_model::{
+    standalone::ANONYMOUS_VOLUME_LABEL,
+    types::{ContainerSpec, MountKind, VolumeDriver, VolumeMount},
+};
 use tokio::sync::OwnedMutexGuard;
 
 pub(super) use self::file_systems::Sources;
 use super::standalone::Completed;
-use crate::Error;
-use crate::containerd::{Engine, tolerate};
-use crate::executor::Event;
-use crate::spec::ContainerId;
+use crate::{
+    Error,
+    containerd::{Engine, tolerate},
+    executor::Event,
+    spec::ContainerId,
+};
 
 /// How long a stop lets a start wait for a plugin.
 const INTERRUPT_DELAY: Duration = Duration::from_secs(2);

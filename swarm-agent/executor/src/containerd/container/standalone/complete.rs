@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use swarm_agent_images::image::ImageDefaults;
-use swarm_core::model::{ContainerSpec, Mount, MountKind, ResourceRequirements, VolumeMount};
-use swarm_core::standalone::ANONYMOUS_VOLUME_LABEL;
-use swarm_core::standalone::runtime::{CgroupLimits, RuntimeOptions};
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_executor_base::sys::random::random_hex;
+use swarm_model::standalone::ANONYMOUS_VOLUME_LABEL;
+use swarm_model::standalone::runtime::{CgroupLimits, RuntimeOptions};
+use swarm_model::types::{ContainerSpec, Mount, MountKind, ResourceRequirements, VolumeMount};
 
 use crate::Error;
 use crate::containerd::{Engine, runtime};

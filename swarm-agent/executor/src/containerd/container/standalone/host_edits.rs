@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use containerd_client::types::v1::Status as TaskStatus;
 use oci_spec::runtime::{LinuxNamespaceType, Mount, Spec};
-use swarm_core::standalone::runtime::{Namespace, RuntimeOptions, Shm};
 use swarm_executor_base::sys::blocking::blocking;
+use swarm_model::standalone::runtime::{Namespace, RuntimeOptions, Shm};
 
 use super::BASE_SPEC;
 use crate::Error;

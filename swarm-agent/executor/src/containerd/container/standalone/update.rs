@@ -4,8 +4,8 @@ use containerd_client::services::v1::UpdateTaskRequest;
 use containerd_client::types::v1::Status as TaskStatus;
 use oci_spec::runtime::LinuxResources;
 use prost_types::Any;
-use swarm_core::model::ResourceRequirements;
-use swarm_core::standalone::runtime::RuntimeOptions;
+use swarm_model::standalone::runtime::RuntimeOptions;
+use swarm_model::types::ResourceRequirements;
 
 use super::BASE_SPEC;
 use crate::Error;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use swarm_api::traffic::matrix::{Edge, EdgeVerdict, Matrix};
-use swarm_core::labels::policy::Verdict;
+use swarm_model::labels::policy::Verdict;
 
 use crate::error::CliError;
 use crate::format::human;

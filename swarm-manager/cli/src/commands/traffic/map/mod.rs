@@ -7,8 +7,9 @@ mod tests;
 
 use swarm_api::swarm::service::Service;
 use swarm_api::traffic::matrix::{self, MAX_SINCE, Matrix};
-use swarm_core::matrix::SAMPLE_PERIOD;
+use swarm_model::matrix::SAMPLE_PERIOD;
 
+pub(super) use self::cells::name;
 use self::graph::Graph;
 use crate::app::App;
 use crate::client::filters;
@@ -17,8 +18,6 @@ use crate::compose::NAMESPACE;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::values::duration;
-
-pub(super) use self::cells::name;
 
 pub(in crate::commands) const MAP: Command = leaf(
     "map",

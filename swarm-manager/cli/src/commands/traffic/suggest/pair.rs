@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use swarm_api::traffic::PolicyTraffic;
-use swarm_core::labels::policy::{ALLOW, EGRESS};
+use swarm_model::labels::policy::{ALLOW, EGRESS};
 
 use super::map;
 

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use swarm_api::swarm::service::Service;
 use swarm_api::traffic::PolicyTraffic;
 use swarm_api::traffic::matrix::Edge;
-use swarm_core::labels::policy::{
+use swarm_model::labels::policy::{
     ALLOW, EGRESS, Identity, MODE, Party, Policy, Ports, Protected, Selector, Verdict, digests,
 };
 

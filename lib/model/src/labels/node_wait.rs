@@ -1,0 +1,82 @@
+//! Services whose data is on their nodes, in a local volume for example. Their label
+//! `swarm.node.wait` says how long a slot waits for its node when that is down. Until then its
+//! tasks run there or nowhere. Docker has no option for this, and every client can set labels.
+//!
+//! | label | effect |
+//! |---|---|
+//! | `swarm.node.wait=10m` | a task is replaced on another node once its node has been down for ten minutes |
+//! | `swarm.node.wait=always` | a task never leaves its node by itself |
+
+use alloc::string::String;
+use core::time::Duration;
+
+use crate::{
+    time::Timestamp,
+    types::{Availability, Labels, Node, NodeState},
+};
+
+/// The label of a service.
+pub const WAIT: &str = "swarm.node.wait";
+/// The value of [`WAIT`] without an end.
+const ALWAYS: &str = "always";
+/// Stands for [`ALWAYS`]: a century.
+const NO_END: Duration = Duration::from_hours(24 * 365 * 100);
+
+/// The value of the label cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("label {WAIT}: {0:?} is neither \"{ALWAYS}\" nor a duration like 90s, 10m or 24h")]
+pub struct InvalidWait(String);
+
+/// How long the tasks of a service wait for their node; `None` if they do not.
+pub fn wait(labels: &Labels) -> Result<Option<Duration>, InvalidWait> {
+    let Some(value) = labels.get(WAIT) else {
+        return Ok(None);
+    };
+    if value == ALWAYS {
+        return Ok(Some(NO_END));
+    }
+    duration(value)
+        .map(Some)
+        .ok_or_else(|| InvalidWait(value.clone()))
+}
+
+/// Reads the value of a label: a whole number of seconds, minutes or hours.
+pub fn duration(value: &str) -> Option<Duration> {
+    let unit = value.char_indices().next_back()?;
+    let seconds = match unit.1 {
+        's' => 1,
+        'm' => 60,
+        'h' => 3600,
+        _ => return None,
+    };
+    let number = value.get(..unit.0).and_then(|digits| digits.parse().ok());
+    let number: u32 = number?;
+    let wait = Duration::from_secs(seconds).saturating_mul(number);
+    Some(wait.min(NO_END))
+}
+
+/// Whether tasks with this wait time are still pinned to the node.
+pub fn is_home(node: &Node, wait: Duration, now: Timestamp) -> bool {
+    let is_lost = node.status.state == NodeState::Down && now.since(node.status.since) >= wait;
+    node.spec.availability != Availability::Drain && !is_lost
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString as _;
+
+    use super::*;
+
+    #[test]
+    fn the_label_is_a_duration_or_always() {
+        let read = |value: &str| wait(&[(WAIT.to_string(), value.to_string())].into());
+        for (value, seconds) in [("90s", 90), ("10m", 600), ("24h", 86_400), ("0s", 0)] {
+            assert_eq!(read(value), Ok(Some(Duration::from_secs(seconds))));
+        }
+        assert_eq!(read("always"), Ok(Some(NO_END)));
+        for value in ["", "10", "m", "-1m", "1.5h", "10 m", "5d", "ever", "10µ"] {
+            assert_eq!(read(value), Err(InvalidWait(value.to_string())));
+        }
+        assert_eq!(wait(&Labels::default()), Ok(None));
+    }
+}

@@ -1,0 +1,594 @@
+//! The `swarm.traffic.*` labels, which configure a service's load balancing and access control.
+//! Docker has no options for this, and every client can set labels.
+//!
+//! | label | effect |
+//! |---|---|
+//! | `swarm.traffic.affinity=client-ip` | all connections of a client's address reach the same task |
+//! | `swarm.traffic.return=direct` | direct server return (DSR): replies bypass the ingress node |
+//! | `swarm.traffic.prefer=local` | a node gives connections to its own tasks of the service as long as it has one |
+//! | `swarm.traffic.translate=packet` | the VIP is translated in each packet, not once in the client's socket |
+//! | `swarm.traffic.translate=connect` | socket-level load balancing, which is the default |
+//! | `swarm.traffic.source=gateway` | tasks see their network's gateway in place of the clients of published ports |
+//! | `swarm.traffic.drain-timeout=30s` | a task is stopped after this time even if some nodes still send it new connections |
+//! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
+//! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
+//!
+//! A node may have the label `swarm.traffic.weight=3`: its tasks then get three times as many
+//! connections as others.
+//!
+//! A standalone container may have the `allow` labels. On a service, an unknown label with this
+//! prefix is refused: a list with a spelling mistake would protect nothing.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
+use core::{net::IpAddr, time::Duration};
+
+use ipnet::{AddrParseError, IpNet};
+
+use crate::{
+    standalone::{Definition, networking::BoundPort},
+    types::{EndpointMode, Labels, NodeNetwork, PortConfig, Protocol, PublishMode, ServiceSpec},
+};
+
+/// How all of these labels begin.
+pub(super) const PREFIX: &str = "swarm.traffic.";
+/// Behind [`PREFIX`]: all connections of a client reach the same task.
+const AFFINITY: &str = "affinity";
+/// Behind [`PREFIX`]: the return path of replies to clients of published ports.
+const RETURN: &str = "return";
+/// The value of [`RETURN`].
+const DIRECT: &str = "direct";
+/// Behind [`PREFIX`]: which tasks get connections first.
+const PREFER: &str = "prefer";
+/// The value of [`PREFER`].
+const LOCAL: &str = "local";
+/// Behind [`PREFIX`]: when the VIP is translated.
+const TRANSLATE: &str = "translate";
+/// The values of [`TRANSLATE`].
+const CONNECT: &str = "connect";
+const PACKET: &str = "packet";
+/// Behind [`PREFIX`], for nodes: how many connections its tasks get.
+const WEIGHT: &str = "weight";
+/// The highest value of [`WEIGHT`]. A table of backends has ten times as many slots.
+const MAX_WEIGHT: u32 = 100;
+/// Behind [`PREFIX`]: the sources that reach published ports.
+const ALLOW: &str = "allow";
+/// Behind [`PREFIX`]: how long a task that is to stop waits for the nodes.
+const DRAIN_TIMEOUT: &str = "drain-timeout";
+/// Behind [`PREFIX`]: the source address that tasks see for clients of published ports.
+const SOURCE: &str = "source";
+/// The value of [`SOURCE`].
+const GATEWAY: &str = "gateway";
+/// The value of [`AFFINITY`].
+const CLIENT_IP: &str = "client-ip";
+
+/// Why a label says nothing that can be carried out.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidRule {
+    /// No label has this name, or its suffix is no port.
+    #[error("label {0} is not known: only {PREFIX}{ALLOW} has a suffix, which is .PORT[/tcp|/udp]")]
+    Unknown(String),
+    /// There is one kind of affinity.
+    #[error("label {PREFIX}{AFFINITY}: {0:?} is not supported, only \"{CLIENT_IP}\"")]
+    Affinity(String),
+    /// There is one preference.
+    #[error("label {PREFIX}{PREFER}: {0:?} is not supported, only \"{LOCAL}\"")]
+    Preference(String),
+    /// A node has another label than `swarm.traffic.weight`, or its value is no number in the
+    /// range.
+    #[error(
+        "label {0} is not valid: a node takes only {PREFIX}{WEIGHT}, with a whole number from 1 to {MAX_WEIGHT}"
+    )]
+    OfNode(String),
+    /// The only value is `direct`.
+    #[error("label {PREFIX}{RETURN}: {0:?} is not supported, only \"{DIRECT}\"")]
+    Return(String),
+    /// The only value is `gateway`.
+    #[error("label {PREFIX}{SOURCE}: {0:?} is not supported, only \"{GATEWAY}\"")]
+    SeenSource(String),
+    /// The values are `connect` and `packet`.
+    #[error(
+        "label {PREFIX}{TRANSLATE}: {0:?} is not supported, only \"{CONNECT}\" and \"{PACKET}\""
+    )]
+    Translation(String),
+    /// Clients of published ports have their sockets elsewhere.
+    #[error(
+        "label {PREFIX}{TRANSLATE} needs a network, and can't be used with endpoint mode dnsrr"
+    )]
+    NothingTranslated,
+    /// The value is no duration.
+    #[error("label {PREFIX}{DRAIN_TIMEOUT}: {0:?} is not a duration like 30s or 2m")]
+    DrainTimeout(String),
+    /// A source is no subnet.
+    #[error(
+        "label {label}: {given:?} is not an IP address or subnet, such as 192.0.2.7 or 2001:db8::/32"
+    )]
+    Source {
+        /// The label.
+        label: String,
+        /// The source.
+        given: String,
+    },
+    /// A port is named that the service does not publish.
+    #[error("label {0} names a port that the service does not publish")]
+    NotPublished(String),
+    /// The service publishes nothing that could be restricted.
+    #[error("label {PREFIX}{0} needs a published port")]
+    NothingPublished(&'static str),
+    /// DSR applies only to ports of the routing mesh.
+    #[error("label {PREFIX}{RETURN} needs a port that is published with ingress mode")]
+    NothingReturned,
+    /// Without a VIP, clients choose the task themselves.
+    #[error(
+        "label {PREFIX}{0} needs a network or a port that is published with ingress mode, and can't be used with endpoint mode dnsrr"
+    )]
+    NoVip(&'static str),
+    /// Connections to the node's own interfaces do not pass the lists of a service.
+    #[error(
+        "label {PREFIX}{ALLOW} has no effect on the network host: a firewall on the nodes can limit who reaches these tasks"
+    )]
+    HostNetwork,
+}
+
+/// The labels that belong here.
+pub fn labels(all: &Labels) -> Labels {
+    let ours = all.iter().filter(|(name, _)| name.starts_with(PREFIX));
+    ours.map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+/// Whether the VIPs of a service with these labels are translated in each packet.
+pub fn is_per_packet(all: &Labels) -> bool {
+    all.iter().any(says_per_packet)
+}
+
+pub(super) fn says_per_packet((name, value): (&String, &String)) -> bool {
+    name.strip_prefix(PREFIX) == Some(TRANSLATE) && value == PACKET
+}
+
+/// Whether agents before level 3 would take a label for a mistake.
+pub(crate) fn is_of_level_3(name: &str, value: &str) -> bool {
+    let name = name.strip_prefix(PREFIX).unwrap_or_default();
+    name == SOURCE || (name.starts_with(ALLOW) && value.contains(':'))
+}
+
+/// Longest time that a task of a service with these labels drains before it is stopped.
+pub fn drain_timeout(labels: Option<&Labels>) -> Duration {
+    /// An agent that restarts acknowledges within a second or two. A node that is down is not
+    /// waited for.
+    const DEFAULT: Duration = Duration::from_secs(10);
+    let rules = labels.and_then(|labels| Rules::read(labels).ok());
+    rules
+        .and_then(|rules| rules.drain_timeout)
+        .unwrap_or(DEFAULT)
+}
+
+/// What the labels of a service say.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    /// Whether all connections of a client's address reach the same task.
+    pub by_client: bool,
+    /// Whether a node prefers its own tasks of the service.
+    pub prefer_local: bool,
+    /// Whether published ports use direct server return (DSR).
+    pub direct: bool,
+    /// Whether tasks see their gateway in place of the clients of published ports.
+    pub masquerades: bool,
+    /// Whether a label says where the VIP is translated.
+    names_translation: bool,
+    /// How long a task that is to stop waits for the nodes to take it out of service, if not the
+    /// usual time.
+    pub drain_timeout: Option<Duration>,
+    /// Sources that reach the ports without a list of their own. `None`: any source.
+    common: Option<Vec<IpNet>>,
+    /// Sources of single ports.
+    of_port: BTreeMap<(u16, Protocol), Vec<IpNet>>,
+}
+
+impl Rules {
+    /// Reads the labels of a service; others than ours are skipped.
+    pub fn read(labels: &Labels) -> Result<Self, InvalidRule> {
+        let mut rules = Self::default();
+        for (label, value) in labels {
+            let Some(name) = label.strip_prefix(PREFIX) else {
+                continue;
+            };
+            let unknown = || InvalidRule::Unknown(label.clone());
+            match name.split_once('.') {
+                None if name == AFFINITY && value == CLIENT_IP => rules.by_client = true,
+                None if name == AFFINITY => return Err(InvalidRule::Affinity(value.clone())),
+                None if name == PREFER && value == LOCAL => rules.prefer_local = true,
+                None if name == PREFER => return Err(InvalidRule::Preference(value.clone())),
+                None if name == RETURN && value == DIRECT => rules.direct = true,
+                None if name == RETURN => return Err(InvalidRule::Return(value.clone())),
+                None if name == TRANSLATE && [CONNECT, PACKET].contains(&value.as_str()) => {
+                    rules.names_translation = true;
+                }
+                None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
+                None if name == SOURCE && value == GATEWAY => rules.masquerades = true,
+                None if name == SOURCE => return Err(InvalidRule::SeenSource(value.clone())),
+                None if name == DRAIN_TIMEOUT => {
+                    let invalid = || InvalidRule::DrainTimeout(value.clone());
+                    rules.drain_timeout =
+                        Some(crate::labels::node_wait::duration(value).ok_or_else(invalid)?);
+                }
+                None if name == ALLOW => rules.common = Some(sources(label, value)?),
+                Some((ALLOW, port)) => {
+                    let (port, protocols) = port_and_protocols(port).ok_or_else(unknown)?;
+                    let sources = sources(label, value)?;
+                    for protocol in protocols {
+                        rules.of_port.insert((port, *protocol), sources.clone());
+                    }
+                }
+                None | Some(_) => return Err(unknown()),
+            }
+        }
+        Ok(rules)
+    }
+
+    /// Reads the allow-lists of a standalone container, on which the other labels have no effect.
+    pub fn of_container(labels: &Labels) -> Result<Self, InvalidRule> {
+        Self::read(&allow_lists(labels))
+    }
+
+    /// Rules that admit no source. They stand in for labels that cannot be read.
+    pub fn closed() -> Self {
+        Self {
+            common: Some(Vec::new()),
+            ..Self::default()
+        }
+    }
+
+    /// The sources that reach the published port of a standalone container; `None`: any source.
+    pub fn sources_of(&self, port: &BoundPort) -> Option<&[IpNet]> {
+        let own = self.of_port.get(&(port.host_port, port.protocol));
+        own.or(self.common.as_ref()).map(Vec::as_slice)
+    }
+
+    /// The sources that reach ports without a list of their own; `None`: any source.
+    pub fn common_sources(&self) -> Option<&[IpNet]> {
+        self.common.as_deref()
+    }
+
+    /// The sources that reach a published port, if it has a list of its own.
+    pub fn own_sources(&self, port: &PortConfig) -> Option<&[IpNet]> {
+        let own = self.of_port.get(&(port.published_port, port.protocol));
+        own.map(Vec::as_slice)
+    }
+
+    /// How many subnets the lists have together. Equal lists count once.
+    pub fn subnets(&self) -> usize {
+        let lists: BTreeSet<_> = self.common.iter().chain(self.of_port.values()).collect();
+        lists.into_iter().map(Vec::len).sum()
+    }
+}
+
+/// Those of the labels that restrict published ports.
+pub(super) fn allow_lists(all: &Labels) -> Labels {
+    let mut lists = labels(all);
+    lists.retain(|label, _| label.split('.').nth(2) == Some(ALLOW));
+    lists
+}
+
+/// The allow-lists among `earlier` for whose ports `wanted` has none.
+pub(super) fn dropped_lists(earlier: &Labels, wanted: &ServiceSpec) -> Labels {
+    let rules = Rules::read(&wanted.annotations.labels).unwrap_or_default();
+    let has_list = |number: u16, protocol: Protocol| {
+        let mut ports = wanted.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        rules.of_port.contains_key(&(number, protocol))
+            || (rules.common.is_some() && ports.any(|it| it.published() == (protocol, number)))
+    };
+    let mut lists = allow_lists(earlier);
+    lists.retain(|label, _| match named_port(label) {
+        Some((number, protocols)) => !protocols.iter().any(|it| has_list(number, *it)),
+        None => rules.common.is_none(),
+    });
+    lists
+}
+
+/// Whether such a label applies to one of the ports that a standalone container asks for.
+pub(super) fn restricts_one_of(label: &str, container: &Definition) -> bool {
+    let mut ports = container.networking.ports.iter();
+    let Some((port, protocols)) = named_port(label) else {
+        return ports.next().is_some() || container.publish_all;
+    };
+    ports.any(|it| {
+        let is_its = |(first, last): (u16, u16)| (first..=last).contains(&port);
+        protocols.contains(&it.protocol) && it.host_ports.is_some_and(is_its)
+    })
+}
+
+/// How many connections the tasks of a node with these labels get beside those of others. Fails if
+/// one of our labels means nothing.
+pub fn weight(node: &Labels) -> Result<u32, InvalidRule> {
+    let mut weight = 1;
+    for (label, value) in labels(node) {
+        let is_weight = label.strip_prefix(PREFIX) == Some(WEIGHT);
+        let given = value.parse().ok().filter(|_| is_weight);
+        let given = given.filter(|given| (1..=MAX_WEIGHT).contains(given));
+        weight = given.ok_or(InvalidRule::OfNode(label))?;
+    }
+    Ok(weight)
+}
+
+/// Checks that the labels of a service can be carried out with its networks and published ports.
+pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
+    let endpoint = spec.endpoint.as_ref();
+    let ports = endpoint.map_or(&[][..], |endpoint| endpoint.ports.as_slice());
+    let rules = Rules::read(&spec.annotations.labels)?;
+    for (is_set, label) in [(rules.by_client, AFFINITY), (rules.prefer_local, PREFER)] {
+        if is_set && !has_vip(spec) {
+            return Err(InvalidRule::NoVip(label));
+        }
+    }
+    if rules.names_translation && (spec.task.networks.is_empty() || !has_vip(spec)) {
+        return Err(InvalidRule::NothingTranslated);
+    }
+    let mut published = ports.iter().map(|port| port.publish_mode);
+    if rules.direct && !published.any(|mode| mode == PublishMode::Ingress) {
+        return Err(InvalidRule::NothingReturned);
+    }
+    for (is_set, label) in [(rules.common.is_some(), ALLOW), (rules.masquerades, SOURCE)] {
+        if is_set && ports.is_empty() {
+            return Err(InvalidRule::NothingPublished(label));
+        }
+    }
+    let restricts = rules.common.is_some() || !rules.of_port.is_empty();
+    if restricts && spec.task.node_network == Some(NodeNetwork::Host) {
+        return Err(InvalidRule::HostNetwork);
+    }
+    ports_exist(&spec.annotations.labels, ports)
+}
+
+/// A service has a VIP on each of its networks. Ports in ingress mode are on the ingress network.
+fn has_vip(spec: &ServiceSpec) -> bool {
+    let endpoint = spec.endpoint.as_ref();
+    let mode = endpoint.map_or(EndpointMode::Vip, |endpoint| endpoint.mode);
+    let mut ports = endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    let on_ingress = ports.any(|port| port.publish_mode == PublishMode::Ingress);
+    mode == EndpointMode::Vip && (on_ingress || !spec.task.networks.is_empty())
+}
+
+/// Checks that the service publishes every port that a label names.
+fn ports_exist(labels: &Labels, ports: &[PortConfig]) -> Result<(), InvalidRule> {
+    let published: BTreeSet<_> = ports.iter().map(PortConfig::published).collect();
+    for label in labels.keys() {
+        let Some((port, protocols)) = named_port(label) else {
+            continue;
+        };
+        if !protocols
+            .iter()
+            .any(|protocol| published.contains(&(*protocol, port)))
+        {
+            return Err(InvalidRule::NotPublished(label.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// The port in the suffix of a label.
+fn named_port(label: &str) -> Option<(u16, &'static [Protocol])> {
+    let (_allow, port) = label.strip_prefix(PREFIX)?.split_once('.')?;
+    port_and_protocols(port)
+}
+
+/// `8080` or `53/udp`.
+fn port_and_protocols(text: &str) -> Option<(u16, &'static [Protocol])> {
+    let (port, protocols): (_, &[Protocol]) = match text.split_once('/') {
+        None => (text, &[Protocol::Tcp, Protocol::Udp]),
+        Some((port, "tcp")) => (port, &[Protocol::Tcp]),
+        Some((port, "udp")) => (port, &[Protocol::Udp]),
+        Some(_) => return None,
+    };
+    let port = port.parse().ok().filter(|port| *port != 0)?;
+    Some((port, protocols))
+}
+
+fn sources(label: &str, text: &str) -> Result<Vec<IpNet>, InvalidRule> {
+    let read = |text: &str| {
+        source(text.trim()).map_err(|_| InvalidRule::Source {
+            label: String::from(label),
+            given: String::from(text.trim()),
+        })
+    };
+    text.split(',').map(read).collect()
+}
+
+/// An address or a subnet. Host bits are cleared.
+pub fn source(text: &str) -> Result<IpNet, AddrParseError> {
+    let address = text.parse::<IpAddr>().map(|it| it.to_canonical().into());
+    address.or_else(|_| text.parse().map(|net: IpNet| net.trunc()))
+}
+
+/// The addresses that are in both lists: of two subnets that overlap, one is inside the other.
+pub fn intersection(one: &[IpNet], other: &[IpNet]) -> Vec<IpNet> {
+    let pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
+    let mut common: Vec<IpNet> = pairs
+        .filter(|(a, b)| a.contains(b) || b.contains(a))
+        .map(|(a, b)| if b.contains(&a) { a } else { b })
+        .collect();
+    common.sort_unstable();
+    common.dedup();
+    common
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::{format, string::ToString, vec};
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{
+        fixtures::port,
+        types::{EndpointSpec, NetworkAttachmentConfig},
+    };
+
+    fn labels_of(pairs: &[(&str, &str)]) -> Labels {
+        let pairs = pairs.iter();
+        pairs
+            .map(|(name, value)| ((*name).to_string(), (*value).to_string()))
+            .collect()
+    }
+
+    fn shown(sources: Option<&[IpNet]>) -> String {
+        match sources {
+            None => String::from("any"),
+            Some(all) => {
+                let all: Vec<String> = all.iter().map(ToString::to_string).collect();
+                all.join(" ")
+            }
+        }
+    }
+
+    #[test]
+    fn a_port_has_its_own_list_or_the_services() {
+        let rules = Rules::read(&labels_of(&[
+            ("swarm.traffic.allow", "10.0.0.0/8, 192.0.2.7"),
+            ("swarm.traffic.allow.8080/tcp", "10.1.2.3/24"),
+            ("swarm.cronjob.enable", "true"),
+            ("com.example.owner", "me"),
+        ]))
+        .unwrap();
+        assert!(!rules.by_client);
+        assert_eq!(shown(rules.own_sources(&port(8080, 80))), "10.1.2.0/24");
+        let udp = PortConfig {
+            protocol: Protocol::Udp,
+            ..port(8080, 80)
+        };
+        assert_eq!(rules.own_sources(&udp), None);
+        assert_eq!(shown(rules.common_sources()), "10.0.0.0/8 192.0.2.7/32");
+        let none = Rules::read(&Labels::new()).unwrap();
+        assert_eq!(shown(none.common_sources()), "any");
+    }
+
+    #[test]
+    #[expect(clippy::too_many_lines, reason = "most of it is a table")]
+    fn what_cannot_be_carried_out_is_refused_with_the_reason() {
+        let service = |label: &str, value: &str, ports: &[PortConfig]| {
+            let mut spec = ServiceSpec::default();
+            spec.annotations.labels = labels_of(&[(&format!("swarm.traffic.{label}"), value)]);
+            spec.endpoint = Some(EndpointSpec {
+                ports: ports.to_vec(),
+                ..EndpointSpec::default()
+            });
+            spec
+        };
+        let web = [port(8080, 80)];
+        let of_node = [PortConfig {
+            publish_mode: PublishMode::Host,
+            ..port(8080, 80)
+        }];
+        let on_host = |label, value| {
+            let mut spec = service(label, value, &of_node);
+            spec.task.node_network = Some(NodeNetwork::Host);
+            spec
+        };
+        let mut dns = service("affinity", "client-ip", &web);
+        dns.endpoint.as_mut().unwrap().mode = EndpointMode::DnsRoundRobin;
+        let mut on_a_network = service("affinity", "client-ip", &[]);
+        on_a_network.task.networks = vec![NetworkAttachmentConfig::default()];
+        for (spec, expected) in vec![
+            (service("affinity", "client-ip", &web), ""),
+            (on_a_network, ""),
+            (service("affinity", "cookie", &web), "only \"client-ip\""),
+            (dns, "dnsrr"),
+            (
+                service("affinity", "client-ip", &of_node),
+                "needs a network",
+            ),
+            (on_host("affinity", "client-ip"), "needs a network"),
+            (service("prefer", "local", &web), ""),
+            (service("prefer", "remote", &web), "only \"local\""),
+            (service("prefer", "local", &of_node), "needs a network"),
+            (service("allow", "10.0.0.0/8", &web), ""),
+            (service("allow", "10.0.0.0/8", &of_node), ""),
+            (
+                service("allow", "10.0.0.0/8", &[]),
+                "needs a published port",
+            ),
+            (
+                on_host("allow", "10.0.0.0/8"),
+                "has no effect on the network host",
+            ),
+            (
+                on_host("allow.8080", "10.0.0.0/8"),
+                "has no effect on the network host",
+            ),
+            (service("allow", "", &web), "\"\" is not an IP address"),
+            (
+                service("allow", "10.0.0.0/33", &web),
+                "\"10.0.0.0/33\" is not",
+            ),
+            (service("allow", "::1,::/129", &web), "\"::/129\" is not"),
+            (service("allow.8080", "10.0.0.1", &web), ""),
+            (service("allow.8081", "10.0.0.1", &web), "does not publish"),
+            (
+                service("allow.8080/udp", "10.0.0.1", &web),
+                "does not publish",
+            ),
+            (service("allow.8080/sctp", "10.0.0.1", &web), "is not known"),
+            (service("allow.http", "10.0.0.1", &web), "is not known"),
+            (service("allow.0", "10.0.0.1", &web), "is not known"),
+            (service("alow", "10.0.0.1", &web), "is not known"),
+            (service("deny.8080", "10.0.0.1", &web), "is not known"),
+        ] {
+            let labels = &spec.annotations.labels;
+            let text = check(&spec).err().map(|error| error.to_string());
+            match text {
+                None => assert_eq!(expected, "", "{labels:?} was accepted"),
+                Some(text) => {
+                    assert!(!expected.is_empty(), "{labels:?}: {text}");
+                    assert!(text.contains(expected), "{labels:?}: {text}");
+                }
+            }
+        }
+    }
+
+    fn subnet() -> impl Strategy<Value = IpNet> {
+        (0..4_u8, 0..4_u8, 22..=32_u8).prop_map(|(third, last, prefix_len)| {
+            format!("10.0.{third}.{last}/{prefix_len}").parse().unwrap()
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn an_address_is_in_both_lists_if_it_is_in_each(
+            one in prop::collection::vec(subnet(), 0..5),
+            other in prop::collection::vec(subnet(), 0..5),
+            third in 0..4_u8,
+            last in 0..8_u8,
+        ) {
+            let address = IpAddr::from([10, 0, third, last]);
+            let is_in = |list: &[IpNet]| list.iter().any(|subnet| subnet.contains(&address));
+            prop_assert_eq!(is_in(&intersection(&one, &other)), is_in(&one) && is_in(&other));
+        }
+    }
+
+    #[test]
+    fn a_node_says_how_much_its_tasks_get() {
+        for (label, value, expected) in [
+            ("com.example.zone", "a", Some(1)),
+            ("swarm.traffic.weight", "3", Some(3)),
+            ("swarm.traffic.weight", "0", None),
+            ("swarm.traffic.weight", "101", None),
+            ("swarm.traffic.weight", "much", None),
+            ("swarm.traffic.wieght", "3", None),
+        ] {
+            let found = weight(&labels_of(&[(label, value)]));
+            assert_eq!(found.ok(), expected, "{label}={value}");
+        }
+    }
+
+    #[test]
+    fn only_our_labels_are_sent_to_nodes() {
+        let all = labels_of(&[("swarm.traffic.allow", "10.0.0.1"), ("other", "x")]);
+        assert_eq!(
+            labels(&all).keys().collect::<Vec<_>>(),
+            vec!["swarm.traffic.allow"]
+        );
+    }
+}

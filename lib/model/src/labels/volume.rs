@@ -1,0 +1,68 @@
+//! The labels that say what becomes of a service's local volumes. The swarm's own labels are the
+//! defaults.
+//!
+//! | label | effect |
+//! |---|---|
+//! | `swarm.volume.policy=keep` | tasks run only where their data is |
+//! | `swarm.volume.policy=move` | the same, and a drain moves the data |
+//! | `swarm.volume.policy=cache` | tasks are placed without regard to their volumes |
+//! | `swarm.volume.policy=none` | as without a label and without a default |
+//! | `swarm.volume.max-downtime=2m` | a move that keeps the tasks stopped for longer is aborted |
+
+use alloc::string::String;
+use core::time::Duration;
+
+use super::node_wait::duration;
+use crate::types::{Cluster, Labels, VolumePolicy};
+
+/// The label with a [`VolumePolicy`].
+pub const POLICY: &str = "swarm.volume.policy";
+/// The label that limits the last pass of a move.
+pub const MAX_DOWNTIME: &str = "swarm.volume.max-downtime";
+/// The limit without that label.
+pub const DEFAULT_MAX_DOWNTIME: Duration = Duration::from_mins(1);
+
+/// The value of a label cannot be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidLabel {
+    /// Of [`POLICY`].
+    #[error("label {POLICY}: {0:?} is not one of keep, move, cache and none")]
+    Policy(String),
+    /// Of [`MAX_DOWNTIME`].
+    #[error("label {MAX_DOWNTIME}: {0:?} is not a duration like 90s, 10m or 24h")]
+    MaxDowntime(String),
+}
+
+fn parse_policy(value: &str) -> Option<VolumePolicy> {
+    let all = [VolumePolicy::Keep, VolumePolicy::Move, VolumePolicy::Cache];
+    let named = all.into_iter().find(|policy| policy.name() == value);
+    named.or_else(|| (value == "none").then_some(VolumePolicy::Prefer))
+}
+
+/// Checks the labels of a service or of the swarm.
+pub fn check(labels: &Labels) -> Result<(), InvalidLabel> {
+    if let Some(value) = labels.get(POLICY).filter(|it| parse_policy(it).is_none()) {
+        return Err(InvalidLabel::Policy(value.clone()));
+    }
+    match labels.get(MAX_DOWNTIME).filter(|it| duration(it).is_none()) {
+        Some(value) => Err(InvalidLabel::MaxDowntime(value.clone())),
+        None => Ok(()),
+    }
+}
+
+fn value<'a>(name: &str, labels: &'a Labels, swarm: Option<&'a Cluster>) -> Option<&'a str> {
+    let default = || swarm?.spec.annotations.labels.get(name);
+    labels.get(name).or_else(default).map(String::as_str)
+}
+
+/// The policy of a service with these labels.
+pub fn policy(labels: &Labels, swarm: Option<&Cluster>) -> VolumePolicy {
+    let policy = value(POLICY, labels, swarm).and_then(parse_policy);
+    policy.unwrap_or_default()
+}
+
+/// How long a move may keep the tasks of a service stopped.
+pub fn max_downtime(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
+    let limit = value(MAX_DOWNTIME, labels, swarm).and_then(duration);
+    limit.unwrap_or(DEFAULT_MAX_DOWNTIME)
+}

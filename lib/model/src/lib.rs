@@ -1,0 +1,58 @@
+//! The model that managers and agents share, without I/O: the stored objects, the store, the
+//! messages between them, and the rules of specifications. The decisions are in
+//! `swarm-manager-core` and `swarm-agent-core`.
+//!
+//! Modules import only from their own row and the rows below it:
+//!
+//! | layer | modules |
+//! |---|---|
+//! | messages | `requests`, `assignments`, `agent_call`, `author`, `ca`, `import`, `local_images`, `rollout`, `volumes` |
+//! | rules of specs | `constraint`, `devices`, `drivers`, `feature_level`, `health_check`, `labels`, `local_networks`, `logs`, `spec_templates` |
+//! | helpers | `backoff`, `bans`, `error`, `image_reference`, `limits`, `matrix`, `network_options`, `spelling`, `standalone`, `sub_interface` |
+//! | replicated state | `store`, `types`, `autolock`, `id`, `time`, `hash` |
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+#[cfg(test)]
+extern crate std;
+// The cores share `fixtures`, which therefore names this crate as they do.
+#[cfg(test)]
+extern crate self as swarm_model;
+
+pub mod agent_call;
+pub mod assignments;
+pub mod author;
+pub mod autolock;
+pub mod backoff;
+pub mod bans;
+pub mod ca;
+pub mod constraint;
+pub mod devices;
+pub mod drivers;
+pub mod error;
+pub mod feature_level;
+#[cfg(test)]
+mod fixtures;
+pub mod hash;
+pub mod health_check;
+pub mod id;
+pub mod image_reference;
+pub mod import;
+pub mod labels;
+pub mod limits;
+pub mod local_images;
+pub mod local_networks;
+pub mod logs;
+pub mod matrix;
+pub mod network_options;
+pub mod requests;
+pub mod rollout;
+pub mod spec_templates;
+pub mod spelling;
+pub mod standalone;
+pub mod store;
+pub mod sub_interface;
+pub mod time;
+pub mod types;
+pub mod volumes;

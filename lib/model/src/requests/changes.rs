@@ -1,0 +1,57 @@
+//! Requests of the control API that are no specification of an object.
+
+use alloc::string::String;
+use core::{net::Ipv4Addr, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::NetworkId;
+
+/// Which secrets to replace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TokenRotation {
+    /// The worker token.
+    pub worker: bool,
+    /// The manager token.
+    pub manager: bool,
+    /// The key that unlocks managers, if they are locked.
+    pub unlock_key: bool,
+}
+
+/// A change of a volume's home. Nodes are named as users name them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeChange {
+    /// Copy the data to this node, with all that is mounted beside it.
+    Move(String),
+    /// Abort the move.
+    Cancel,
+    /// Make a node the home, and copy nothing.
+    Adopt {
+        /// The node.
+        node: String,
+        /// Whether to begin with an empty volume, and not with the node's copy.
+        is_empty: bool,
+        /// See [`Volume::is_pinned`].
+        is_pinned: bool,
+    },
+    /// Take that pin back.
+    Unpin,
+}
+
+/// An allocation to return to its plugin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Leftover {
+    /// The network for which it was requested.
+    pub network: NetworkId,
+    /// The plugin's name.
+    pub plugin: String,
+    /// The identifier of an IPAM plugin's pool. It is empty for a driver's allocation.
+    pub pool: String,
+    /// An address of that pool, or `None` for the pool itself.
+    pub address: Option<Ipv4Addr>,
+}
+
+/// How long the workers of a restored swarm keep their tasks without a session. The operator may
+/// have to point each one to the new manager, and a task that is moved meanwhile leaves its
+/// volumes behind.
+pub const REJOIN_GRACE: Duration = Duration::from_mins(15);

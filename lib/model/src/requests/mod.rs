@@ -1,0 +1,25 @@
+//! The control API as its clients see it: requests, replies, and the lookups, checks and warnings
+//! that an agent applies, too. The leader's `control` turns requests into transactions.
+
+mod changes;
+mod clock_skew;
+mod etc_files;
+mod lookup;
+pub mod port_conflicts;
+mod problem;
+mod public_error;
+mod replies;
+mod store_errors;
+
+pub use changes::{Leftover, REJOIN_GRACE, TokenRotation, VolumeChange};
+pub use clock_skew::check_clock;
+pub use etc_files::{check as check_etc_files, check_service as check_service_etc_files};
+pub use lookup::{find_file, find_network, find_network_among, find_node, find_service, find_task};
+pub use port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
+pub use problem::Problem;
+pub use public_error::public_error;
+pub use replies::{
+    Grant, PlacedTasks, PlannedMove, Preview, RebalancePlan, RefusedNodes, RotatedService,
+    Rotation, SecretReply, StayingService,
+};
+pub use store_errors::{LOSS_OF_QUORUM, last_manager};

@@ -1,0 +1,139 @@
+//! The named local volumes of a task.
+
+use alloc::{string::String, vec::Vec};
+
+use crate::{
+    id::NodeId,
+    labels,
+    spec_templates::Context,
+    store::Draft,
+    types::{
+        MountKind, NodeDescription, Service, ServiceMode, Task, TaskState, VolumeData, VolumePolicy,
+    },
+};
+
+/// Docker's rule for the name of a volume.
+pub fn is_name(name: &str) -> bool {
+    let mut bytes = name.bytes();
+    (2..=255).contains(&name.len())
+        && bytes.next().is_some_and(|it| it.is_ascii_alphanumeric())
+        && bytes.all(|it| it.is_ascii_alphanumeric() || b"_.-".contains(&it))
+}
+
+/// A volume that can have a home.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mounted {
+    /// The name, with its templates expanded.
+    pub name: String,
+    /// Whether each slot has another name.
+    pub is_per_slot: bool,
+    /// Whether the task can write to it.
+    pub is_writable: bool,
+}
+
+/// The task's named volumes that are directories. A name that depends on the node or on the task's
+/// identifier is left out.
+pub fn mounted(task: &Task) -> Vec<Mounted> {
+    let mounts = task.spec.container.mounts.iter().filter_map(|mount| {
+        let MountKind::Volume(volume) = &mount.kind else {
+            return None;
+        };
+        let source = Some(&volume.source).filter(|_| volume.is_directory())?;
+        let (name, is_per_slot) = if source.contains("{{") {
+            let name = expand(task, source, task.slot, 'a')?;
+            (expand(task, source, task.slot, 'b')? == name).then_some(())?;
+            let is_per_slot = expand(task, source, task.slot.saturating_add(1), 'a')? != name;
+            (name, is_per_slot)
+        } else {
+            (source.clone(), false)
+        };
+        is_name(&name).then_some(Mounted {
+            name,
+            is_per_slot,
+            is_writable: !mount.read_only,
+        })
+    });
+    mounts.collect()
+}
+
+/// The name in a slot, for a task and a node whose identifiers consist of `filler`.
+fn expand(task: &Task, template: &str, slot: u64, filler: char) -> Option<String> {
+    let text: String = core::iter::repeat_n(filler, crate::id::ID_LEN).collect();
+    let task = &Task {
+        id: text.parse().ok()?,
+        node: text.parse().ok()?,
+        slot,
+        service: task.service.clone(),
+        service_annotations: task.service_annotations.clone(),
+        ..Task::default()
+    };
+    let mut node = NodeDescription::default();
+    node.platform.architecture.clone_from(&text);
+    node.platform.os = String::from("linux");
+    node.hostname = text;
+    Context { task, node: &node }.text(template).ok()
+}
+
+/// The task that a slot would get now.
+pub fn prototype(service: &Service, slot: u64) -> Task {
+    let template = &service.serving_spec().task;
+    Task {
+        spec: template.clone(),
+        spec_version: service.spec_version,
+        service: service.id.clone(),
+        service_annotations: service.spec.annotations.clone(),
+        endpoint: service.endpoint.clone(),
+        log_driver: template.log_driver.clone(),
+        slot,
+        ..Task::default()
+    }
+}
+
+/// The service's own policy.
+pub fn policy_of(draft: &Draft<'_>, service: &Service) -> VolumePolicy {
+    labels::volume::policy(&service.spec.annotations.labels, draft.cluster())
+}
+
+/// The policy under which the service's tasks follow a volume. `None` if they do not: replicas that
+/// share a name spread as in Docker, unless a policy forbids it.
+pub fn policy_for(draft: &Draft<'_>, service: &Service, mount: &Mounted) -> Option<VolumePolicy> {
+    let tasks = match service.spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
+        ServiceMode::Global | ServiceMode::GlobalJob => return None,
+    };
+    let (own, volume) = (policy_of(draft, service), draft.volume(&mount.name));
+    let policy = volume.map_or(own, |volume| volume.policy().max(own));
+    let is_followed = policy.is_strict()
+        || volume.is_some_and(|volume| volume.moving.is_some())
+        || (own == VolumePolicy::Prefer && (tasks <= 1 || mount.is_per_slot));
+    let is_shared = volume.is_some_and(|volume| volume.data == VolumeData::Shared);
+    (is_followed && !is_shared && is_enabled(draft)).then_some(policy)
+}
+
+/// The volumes that a task follows, each with its policy.
+pub fn followed(draft: &Draft<'_>, task: &Task) -> Vec<(Mounted, VolumePolicy)> {
+    let with_policy = |mount| {
+        let policy = policy_for(draft, draft.service(&task.service)?, &mount)?;
+        Some((mount, policy))
+    };
+    mounted(task).into_iter().filter_map(with_policy).collect()
+}
+
+/// The tasks that a node was given, that mount a volume, and that have not ended.
+pub fn live_tasks<'d>(
+    draft: &'d Draft<'_>,
+    node: &'d NodeId,
+    name: &'d str,
+) -> impl Iterator<Item = &'d Task> {
+    draft.tasks_of_node(node).filter(move |task| {
+        (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
+            && mounted(task).iter().any(|mount| mount.name == name)
+    })
+}
+
+/// Whether every manager can store homes.
+pub fn is_enabled(draft: &Draft<'_>) -> bool {
+    let level = draft.cluster().map(|cluster| cluster.feature_level);
+    level >= Some(crate::feature_level::VOLUMES)
+}

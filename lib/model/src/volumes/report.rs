@@ -1,0 +1,68 @@
+//! A node's report about a volume.
+
+use alloc::string::String;
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::Volume;
+use crate::{id::VolumeId, types::Labels};
+
+/// A node's report about a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeReport {
+    /// See [`Volume::name`].
+    pub name: String,
+    /// See [`Volume::id`].
+    pub id: VolumeId,
+    /// The epoch in which the node has seen the fact. A report of another one is ignored.
+    pub epoch: u64,
+    /// The fact.
+    pub fact: VolumeFact,
+}
+
+impl VolumeReport {
+    /// A report about the volume as it was assigned.
+    pub fn of(volume: &Volume, fact: VolumeFact) -> Self {
+        Self {
+            name: volume.name.clone(),
+            id: volume.id.clone(),
+            epoch: volume.epoch,
+            fact,
+        }
+    }
+}
+
+/// What a node has found or done.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeFact {
+    /// It has the data.
+    Present,
+    /// It does not have the data.
+    Absent,
+    /// The operator has removed the volume there.
+    Removed,
+    /// Its volume has driver options.
+    Shared,
+    /// Its copy has the seal of a move that the managers do not know.
+    Blocked,
+    /// The source of a move can send the volume.
+    Measured {
+        /// The space that it takes.
+        bytes: u64,
+        /// Its labels.
+        labels: Labels,
+    },
+    /// The target has covered so many bytes in this pass.
+    Progress(u64),
+    /// The target is ready for the last pass. The one before has taken this long.
+    Copied(Duration),
+    /// The source's seal is on its disk.
+    Sealed,
+    /// The last pass is on the target's disk.
+    Synced,
+    /// The source or the target gives up.
+    Failed(String),
+    /// A former home has deleted its sealed copy, or marked its replaced one.
+    Deleted,
+}

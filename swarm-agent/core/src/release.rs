@@ -1,0 +1,190 @@
+//! What the role `release` may change in a service. Everything that is not named here is frozen,
+//! so a field that is added to a specification is safe by default.
+
+use alloc::{string::String, vec::Vec};
+
+use swarm_model::{
+    devices::HostAccess,
+    image_reference::ImageReference,
+    limits::MAX_RELEASED_REPLICAS,
+    types::{STACK_IMAGE_LABEL, ServiceMode, ServiceSpec},
+};
+
+/// Why a change needs the role `admin`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReleaseRefusal {
+    /// The image is from another repository.
+    #[error("the role release may change only the tag or digest of the image {0}")]
+    Repository(String),
+    /// There would be too many tasks.
+    #[error("the role release may not scale a service to more than {0} replicas")]
+    Replicas(u64),
+    /// Its image would run with the service's devices.
+    #[error(
+        "the role release may not change a service that is privileged, or has devices or generic resources"
+    )]
+    Devices,
+    /// Something else differs: compare what [`frozen`] leaves of both specifications.
+    #[error("the role release may change only the image and the replicas")]
+    Frozen,
+}
+
+/// The specification to store if a user with the role `release` asks for `wanted`. It is `current`
+/// with the permitted parts of `wanted`, so nothing that the comparison ignores takes effect.
+pub fn release(current: &ServiceSpec, wanted: &ServiceSpec) -> Result<ServiceSpec, ReleaseRefusal> {
+    if has_devices(current) {
+        return Err(ReleaseRefusal::Devices);
+    }
+    let image = &current.task.container.image;
+    if !is_same_repository(image, &wanted.task.container.image) {
+        let name = ImageReference::parse(image).map(|it| it.familiar_name());
+        return Err(ReleaseRefusal::Repository(name.unwrap_or_default()));
+    }
+    if frozen(current) != frozen(wanted) {
+        return Err(ReleaseRefusal::Frozen);
+    }
+    let limit = replicas(current).max(MAX_RELEASED_REPLICAS);
+    if replicas(wanted) > limit {
+        return Err(ReleaseRefusal::Replicas(limit));
+    }
+    let mut next = current.clone();
+    copy_permitted(wanted, &mut next);
+    Ok(next)
+}
+
+/// Whether the role `release` may not touch a specification. Every generic resource counts, because
+/// each node decides whether its items are devices.
+pub fn has_devices(spec: &ServiceSpec) -> bool {
+    !HostAccess::of(&spec.task.container).is_empty()
+        || !spec.task.resources.generic_reservations.is_empty()
+}
+
+/// Whether two references differ at most in their tag and digest.
+pub fn is_same_repository(one: &str, other: &str) -> bool {
+    let repository = |text| ImageReference::parse(text).map(|it| it.familiar_name());
+    one == other || repository(one).is_ok_and(|name| repository(other) == Ok(name))
+}
+
+/// What the role `release` may not change, without the differences that mean nothing: Docker's
+/// client sorts some lists in every update, and docker-py sends the defaults back.
+pub fn frozen(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone();
+    copy_permitted(&ServiceSpec::default(), &mut spec);
+    spec.notation = Vec::new();
+    spec.task_networks_left_out = false;
+    spec.insert_defaults();
+    spec.task.restart.get_or_insert_default().window_left_out = true;
+    let container = &mut spec.task.container;
+    container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+    container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
+    spec
+}
+
+fn copy_permitted(from: &ServiceSpec, to: &mut ServiceSpec) {
+    if let ServiceMode::Replicated { replicas: count } = &mut to.mode {
+        *count = replicas(from);
+    }
+    let labels = &mut to.annotations.labels;
+    labels.remove(STACK_IMAGE_LABEL);
+    let label = from.annotations.labels.get_key_value(STACK_IMAGE_LABEL);
+    labels.extend(label.map(|(name, value)| (name.clone(), value.clone())));
+    let (from, to) = (&from.task, &mut to.task);
+    to.force_update = from.force_update;
+    to.local_image.clone_from(&from.local_image);
+    to.placement.platforms.clone_from(&from.placement.platforms);
+    let (from, to) = (&from.container, &mut to.container);
+    to.image.clone_from(&from.image);
+    to.registry_auth.clone_from(&from.registry_auth);
+}
+
+fn replicas(spec: &ServiceSpec) -> u64 {
+    match spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::Global | ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use swarm_model::{
+        devices::{DEVICES, PRIVILEGED},
+        types::{GenericResource, Mount},
+    };
+
+    use super::*;
+
+    fn web(image: &str, replicas: u64) -> ServiceSpec {
+        let mut spec = ServiceSpec::replicated("web", image, replicas);
+        let mount = |target: &str| Mount {
+            target: target.into(),
+            ..Mount::default()
+        };
+        spec.task.container.mounts = vec![mount("/b"), mount("/a")];
+        spec
+    }
+
+    #[test]
+    fn a_release_takes_the_tag_and_the_replicas_and_keeps_the_rest_as_it_is_stored() {
+        let mut next = web("docker.io/shop/web:2", 100);
+        next.task.force_update = 1;
+        let label = (STACK_IMAGE_LABEL.into(), "shop/web:2".into());
+        next.annotations.labels.extend([label]);
+        let mut sent = next.clone();
+        sent.task.container.mounts.reverse();
+        sent.insert_defaults();
+        sent.notation.push("TaskTemplate.Resources".into());
+        assert_eq!(release(&web("shop/web:1", 2), &sent), Ok(next));
+        assert_eq!(release(&web("a", 500), &web("a", 400)), Ok(web("a", 400)));
+    }
+
+    /// A rollback asks for the previous specification in the same way.
+    #[test]
+    fn a_release_neither_adds_devices_nor_runs_its_image_with_them() {
+        let edits: [fn(&mut ServiceSpec); 3] = [
+            |it| it.task.container.labels = [(DEVICES.into(), "/dev/fuse".into())].into(),
+            |it| it.task.container.labels = [(PRIVILEGED.into(), "true".into())].into(),
+            |it| {
+                let gpu = GenericResource::parse_all(&["GPU=1"]);
+                it.task.resources.generic_reservations = gpu.unwrap();
+            },
+        ];
+        for edit in edits {
+            let [plain, mut with, mut newer] = ["a:1", "a:1", "a:2"].map(|image| web(image, 1));
+            edit(&mut with);
+            edit(&mut newer);
+            assert_eq!(release(&plain, &with), Err(ReleaseRefusal::Frozen));
+            assert_eq!(release(&with, &newer), Err(ReleaseRefusal::Devices));
+            assert_eq!(release(&with, &plain), Err(ReleaseRefusal::Devices));
+        }
+    }
+
+    #[test]
+    fn every_other_change_is_refused() {
+        let current = web("shop/web:1", 2);
+        for image in ["shop/web2:1", "evil.example/shop/web:1", "shop/web/x", ""] {
+            let refusal = ReleaseRefusal::Repository("shop/web".into());
+            assert_eq!(release(&current, &web(image, 2)), Err(refusal));
+        }
+        let many = web("shop/web:1", 101);
+        assert_eq!(release(&current, &many), Err(ReleaseRefusal::Replicas(100)));
+        let edits: [fn(&mut ServiceSpec); 5] = [
+            |it| it.mode = ServiceMode::Global,
+            |it| it.task.container.env.push("A=1".into()),
+            |it| it.task.container.mounts.truncate(1),
+            |it| {
+                it.task
+                    .placement
+                    .constraints
+                    .push("node.role==manager".into());
+            },
+            |it| drop(it.annotations.labels.insert("a".into(), "b".into())),
+        ];
+        for edit in edits {
+            let mut wanted = current.clone();
+            edit(&mut wanted);
+            assert_eq!(release(&current, &wanted), Err(ReleaseRefusal::Frozen));
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! What a node does with its copy of a volume: a function of the assigned record and of the disk.
+//! The agent repeats it until a step changes nothing on the disk, so it can be killed at any point.
+
+use alloc::{format, string::String};
+
+use serde::{Deserialize, Serialize};
+use swarm_model::{
+    id::{NodeId, VolumeId},
+    types::{MovePhase, Volume, VolumeData},
+    volumes::VolumeFact,
+};
+
+/// The file beside a volume's data that says which data it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Stamp {
+    /// See [`Volume::id`].
+    pub id: VolumeId,
+    /// The epoch of the move that brought this copy, or 0.
+    pub arrived: u64,
+    /// The epoch of the move that has sealed it, or 0. No container can mount a sealed copy.
+    pub sealed: u64,
+    /// Whether a prune leaves it alone.
+    pub is_kept: bool,
+    /// Whether `volume adopt` has chosen another copy. Only another adoption brings it back.
+    pub is_replaced: bool,
+}
+
+/// What a node has under the name of a volume.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OnDisk {
+    /// The volume itself.
+    pub copy: Option<LocalCopy>,
+    /// What a move has copied to this node so far.
+    pub incoming: Option<Incoming>,
+    /// The identifier of the data that `volume rm` has removed last.
+    pub removed: Option<VolumeId>,
+}
+
+/// A volume on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalCopy {
+    /// `None` if the swarm has never recorded it.
+    pub stamp: Option<Stamp>,
+    /// Whether it has no files.
+    pub is_empty: bool,
+    /// Whether it has driver options, or belongs to a plugin.
+    pub has_options: bool,
+}
+
+/// The staging directory of a move.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Incoming {
+    /// See [`Volume::id`].
+    pub id: VolumeId,
+    /// The epoch of the move.
+    pub epoch: u64,
+    /// Whether the last pass is on the disk. Nothing is written to the directory from then on.
+    pub is_complete: bool,
+}
+
+/// The next thing to do. Changes of the disk must survive a power cut before the next step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NodeStep {
+    /// Nothing.
+    Rest,
+    /// Report this.
+    Report(VolumeFact),
+    /// Measure the volume, and report [`VolumeFact::Measured`].
+    Measure,
+    /// Copy from the source into the staging directory. After the last pass, mark it as complete.
+    Copy {
+        /// Whether the source is sealed.
+        is_last: bool,
+    },
+    /// Write the stamp of the copy, and forget [`OnDisk::removed`].
+    Write(Stamp),
+    /// Create an empty volume with this stamp.
+    Create(Stamp),
+    /// Give the staging directory the volume's name, with this stamp.
+    Install(Stamp),
+    /// Give the copy another name.
+    SetAside,
+    /// Delete the copy.
+    Delete,
+    /// Make the staging directory a volume of another name.
+    SetAsideIncoming,
+    /// Delete the staging directory.
+    DeleteIncoming,
+}
+
+/// What to do with a staging directory that no assigned move has. A complete one may have been
+/// committed.
+pub fn stray_step(disk: &OnDisk) -> NodeStep {
+    match &disk.incoming {
+        Some(incoming) if incoming.is_complete => NodeStep::SetAsideIncoming,
+        Some(_) => NodeStep::DeleteIncoming,
+        None => NodeStep::Rest,
+    }
+}
+
+/// The next step of `node` for an assigned volume.
+pub fn node_step(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
+    let moving = volume.moving.as_ref().filter(|it| it.target == *node);
+    if let Some(incoming) = &disk.incoming {
+        let is_of = |epoch| incoming.id == volume.id && incoming.epoch == epoch;
+        let may_be_home = volume.node == *node || volume.node.is_empty();
+        let is_committed = may_be_home && incoming.is_complete && is_of(volume.arrived);
+        if is_committed && current(volume, disk).is_none() {
+            return install(volume, disk);
+        }
+        if moving.is_none() || !is_of(volume.epoch) {
+            return stray_step(disk);
+        }
+    }
+    if volume.node == *node {
+        return at_home(volume, disk);
+    }
+    if volume.node.is_empty() {
+        return search_step(volume, disk);
+    }
+    let is_complete = disk.incoming.as_ref().is_some_and(|it| it.is_complete);
+    match moving.map(|it| it.phase) {
+        Some(MovePhase::Copying) => NodeStep::Copy { is_last: false },
+        Some(MovePhase::Final) if is_complete => NodeStep::Report(VolumeFact::Synced),
+        Some(MovePhase::Final) => NodeStep::Copy { is_last: true },
+        Some(MovePhase::Checking | MovePhase::Stopping | MovePhase::Sealing) => NodeStep::Rest,
+        None => clean_up(volume, node, disk),
+    }
+}
+
+fn stamp(disk: &OnDisk) -> Option<&Stamp> {
+    disk.copy.as_ref()?.stamp.as_ref()
+}
+
+/// The stamp of the node's copy, if that is the volume's data as of the last move.
+fn current<'d>(volume: &Volume, disk: &'d OnDisk) -> Option<&'d Stamp> {
+    stamp(disk).filter(|stamp| stamp.id == volume.id && stamp.arrived >= volume.arrived)
+}
+
+fn new_stamp(volume: &Volume) -> Stamp {
+    Stamp {
+        id: volume.id.clone(),
+        arrived: volume.arrived,
+        sealed: 0,
+        is_kept: volume.policy().is_strict(),
+        is_replaced: false,
+    }
+}
+
+fn install(volume: &Volume, disk: &OnDisk) -> NodeStep {
+    match stamp(disk) {
+        _ if disk.copy.is_none() => NodeStep::Install(new_stamp(volume)),
+        // An earlier move has left it, and the data that returns descends from it.
+        Some(old) if old.id == volume.id && old.sealed != 0 => NodeStep::Delete,
+        Some(_) | None => NodeStep::SetAside,
+    }
+}
+
+/// Under a strict policy, any copy may be the one that the operator chooses.
+fn search_step(volume: &Volume, disk: &OnDisk) -> NodeStep {
+    let has_files = (disk.copy.as_ref()).is_some_and(|it| !it.is_empty && !it.has_options);
+    let stamp = stamp(disk).cloned().unwrap_or_default();
+    if has_files && volume.policy().is_strict() && !stamp.is_kept {
+        return NodeStep::Write(Stamp {
+            is_kept: true,
+            ..stamp
+        });
+    }
+    NodeStep::Report(search_reply(volume, disk))
+}
+
+fn search_reply(volume: &Volume, disk: &OnDisk) -> VolumeFact {
+    let has_copy = match &disk.copy {
+        Some(copy) if copy.has_options => return VolumeFact::Shared,
+        Some(_) if volume.is_lost() => {
+            current(volume, disk).is_some_and(|it| [0, volume.aborted].contains(&it.sealed))
+        }
+        Some(copy) => {
+            !copy.is_empty && stamp(disk).is_none_or(|it| it.sealed == 0 && !it.is_replaced)
+        }
+        None => false,
+    };
+    if has_copy {
+        VolumeFact::Present
+    } else {
+        VolumeFact::Absent
+    }
+}
+
+fn at_home(volume: &Volume, disk: &OnDisk) -> NodeStep {
+    let was_removed = disk.removed.as_ref() == Some(&volume.id);
+    let report = |fact, known| {
+        if volume.data == known && volume.moving.is_none() {
+            NodeStep::Rest
+        } else {
+            NodeStep::Report(fact)
+        }
+    };
+    let Some(copy) = &disk.copy else {
+        return match volume.data {
+            VolumeData::Empty => NodeStep::Create(new_stamp(volume)),
+            _ if was_removed => NodeStep::Report(VolumeFact::Removed),
+            VolumeData::Expected
+            | VolumeData::Chosen
+            | VolumeData::Arriving
+            | VolumeData::Present
+            | VolumeData::Missing
+            | VolumeData::Shared => NodeStep::Report(VolumeFact::Absent),
+        };
+    };
+    if copy.has_options && volume.data != VolumeData::Empty {
+        return report(VolumeFact::Shared, VolumeData::Shared);
+    }
+    if let Some(stamp) = current(volume, disk) {
+        return with_data(volume, stamp)
+            .unwrap_or_else(|| report(VolumeFact::Present, VolumeData::Present));
+    }
+    let is_sealed = stamp(disk).is_some_and(|it| it.sealed != 0);
+    let is_replaced = volume.policy().is_strict() && stamp(disk).is_some_and(|it| it.is_replaced);
+    let takes_it = match volume.data {
+        VolumeData::Empty => return NodeStep::SetAside,
+        VolumeData::Expected if is_sealed || is_replaced => return NodeStep::SetAside,
+        VolumeData::Expected | VolumeData::Chosen => true,
+        VolumeData::Shared => !is_sealed,
+        VolumeData::Arriving => false,
+        VolumeData::Present | VolumeData::Missing => {
+            !is_sealed && volume.moving.is_none() && (was_removed || !volume.policy().is_strict())
+        }
+    };
+    if takes_it {
+        NodeStep::Write(new_stamp(volume))
+    } else {
+        NodeStep::Report(VolumeFact::Absent)
+    }
+}
+
+/// The step of a home that has the data. `None` if the copy is as it should be.
+fn with_data(volume: &Volume, stamp: &Stamp) -> Option<NodeStep> {
+    let write = |sealed| {
+        NodeStep::Write(Stamp {
+            sealed,
+            is_kept: volume.policy().is_strict(),
+            ..stamp.clone()
+        })
+    };
+    let moving = volume.moving.as_ref();
+    let is_sealing = volume.phase() >= Some(MovePhase::Sealing);
+    let pending = moving.filter(|it| !it.is_done).map(|it| it.phase);
+    Some(match stamp.sealed {
+        0 if is_sealing => write(volume.epoch),
+        0 if stamp.is_kept != volume.policy().is_strict() => write(0),
+        0 if pending == Some(MovePhase::Checking) => NodeStep::Measure,
+        0 => return moving.map(|_| NodeStep::Rest),
+        sealed if sealed == volume.aborted => write(0),
+        sealed if sealed != volume.epoch || !is_sealing => NodeStep::Report(VolumeFact::Blocked),
+        _ if pending == Some(MovePhase::Sealing) => NodeStep::Report(VolumeFact::Sealed),
+        _ => NodeStep::Rest,
+    })
+}
+
+/// The step of a former home.
+fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
+    let mut copies = volume.old_copies.iter();
+    let Some(due) = copies.find(|copy| copy.node == *node && (copy.is_due || copy.is_replaced))
+    else {
+        return NodeStep::Rest;
+    };
+    if due.is_replaced {
+        // Without its identifier, no swarm that is restored from a backup takes it for the data.
+        let marked = Stamp {
+            id: VolumeId::default(),
+            is_replaced: true,
+            ..stamp(disk).cloned().unwrap_or_default()
+        };
+        let is_done = disk.copy.is_none() || stamp(disk) == Some(&marked);
+        return if is_done {
+            NodeStep::Report(VolumeFact::Deleted)
+        } else {
+            NodeStep::Write(marked)
+        };
+    }
+    match stamp(disk) {
+        Some(stamp) if stamp.id == volume.id && stamp.sealed == due.epoch => NodeStep::Delete,
+        Some(_) | None => NodeStep::Report(VolumeFact::Deleted),
+    }
+}
+
+/// Whether a task on `node` may mount the volume, once [`node_step`] has changed all it would.
+/// Returns the step that has to come first.
+pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, String> {
+    let name = &volume.name;
+    let is_home = volume.node == *node;
+    if stamp(disk).is_some_and(|stamp| stamp.sealed != 0) {
+        // Replicas that spread also come to a former home.
+        let is_free = !is_home && !volume.policy().is_strict();
+        let step = is_free.then_some(NodeStep::SetAside);
+        return step.ok_or_else(|| format!("volume {name} is sealed on this node by a move"));
+    }
+    let may_create =
+        volume.data == VolumeData::Expected || disk.removed.as_ref() == Some(&volume.id);
+    let has_data = match &disk.copy {
+        Some(copy) => copy.has_options || (is_home && current(volume, disk).is_some()),
+        None => is_home && may_create,
+    };
+    if has_data || !volume.policy().is_strict() {
+        Ok(NodeStep::Rest)
+    } else if volume.data == VolumeData::Shared {
+        let home = &volume.hostname;
+        Err(format!(
+            "volume {name} has driver options on {home}, but not on this node: create it here too"
+        ))
+    } else {
+        Err(format!("this node does not have the data of volume {name}"))
+    }
+}

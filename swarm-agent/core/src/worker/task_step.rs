@@ -1,0 +1,333 @@
+//! The life of a task on its node as two functions: from the observed and the desired state to the
+//! next action, and from the action's outcome to the next status. Both are defined for every
+//! combination of states.
+
+use alloc::{format, string::String};
+
+use swarm_model::types::TaskState;
+
+/// What to do next with a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Do nothing until the desired state changes.
+    Rest,
+    /// Report this state, which needs no work.
+    Advance(TaskState),
+    /// Pull the image, make the namespace and the container.
+    Prepare,
+    /// Start the container, and wait until it can serve.
+    Start,
+    /// Wait for the container to end or to become unhealthy.
+    Wait,
+    /// Stop the container if there is one.
+    Shutdown,
+}
+
+/// How an action ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The action succeeded.
+    Done,
+    /// The container runs, but its published ports stay closed. The text names them.
+    NotListening(String),
+    /// The container ended by itself.
+    Exited {
+        /// Its exit code.
+        code: i32,
+    },
+    /// The kernel killed the container because memory ran out.
+    OutOfMemory {
+        /// Its exit code.
+        code: i32,
+        /// The container's limit; 0 if it has none, so that it was the node's memory.
+        limit_bytes: i64,
+    },
+    /// The container was stopped because its health check failed.
+    Unhealthy {
+        /// Its exit code.
+        code: i32,
+    },
+    /// The action failed for this reason.
+    Failed(String),
+}
+
+/// The state in which a restarted agent finds a task's container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContainerState {
+    /// Created but never started.
+    Created,
+    /// Running.
+    Running,
+    /// Ended while the agent was away.
+    Exited {
+        /// Its exit code.
+        code: i32,
+    },
+}
+
+/// The next action for a task in the state `observed` with the desired state `desired`.
+///
+/// The order of the rules is SwarmKit's. Nothing is done for a dead task; stopping comes before
+/// progress; and progress is made one state at a time, so that every state is reported.
+pub fn task_step(observed: TaskState, desired: TaskState) -> Action {
+    if observed.is_terminal() {
+        return Action::Rest;
+    }
+    if desired >= TaskState::Shutdown {
+        return Action::Shutdown;
+    }
+    match observed {
+        TaskState::New | TaskState::Pending | TaskState::Assigned => {
+            Action::Advance(TaskState::Accepted)
+        }
+        TaskState::Accepted => Action::Advance(TaskState::Preparing),
+        TaskState::Preparing => Action::Prepare,
+        TaskState::Ready if desired < TaskState::Running => Action::Rest,
+        TaskState::Ready => Action::Advance(TaskState::Starting),
+        TaskState::Starting => Action::Start,
+        TaskState::Running => Action::Wait,
+        TaskState::Complete
+        | TaskState::Shutdown
+        | TaskState::Failed
+        | TaskState::Rejected
+        | TaskState::Remove
+        | TaskState::Orphaned => Action::Rest,
+    }
+}
+
+/// The state, message and error after `action` ended with `outcome`. `None` if nothing is to be
+/// reported.
+pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static str, String)> {
+    let text = |outcome: Outcome| match outcome {
+        Outcome::Failed(text) | Outcome::NotListening(text) => text,
+        Outcome::Exited { code } => format!("task: non-zero exit ({code})"),
+        Outcome::OutOfMemory {
+            code,
+            limit_bytes: 0,
+        } => format!("task: non-zero exit ({code}): out of memory: the node has no more"),
+        Outcome::OutOfMemory { code, limit_bytes } => format!(
+            "task: non-zero exit ({code}): out of memory: the limit is {} MiB (--limit-memory)",
+            limit_bytes >> 20
+        ),
+        Outcome::Unhealthy { code } => {
+            format!("task: non-zero exit ({code}): dockerexec: unhealthy container")
+        }
+        Outcome::Done => String::new(),
+    };
+    let failed = !matches!(
+        outcome,
+        Outcome::Done | Outcome::NotListening(_) | Outcome::Exited { code: 0 }
+    );
+    let ok = |state, message| Some((state, message, String::new()));
+    match action {
+        Action::Rest => None,
+        Action::Advance(state) => ok(state, message(state)),
+        // A task that fails before its container was started counts as rejected by the node.
+        Action::Prepare if failed => Some((TaskState::Rejected, "preparing", text(outcome))),
+        Action::Prepare => ok(TaskState::Ready, message(TaskState::Ready)),
+        Action::Start if failed => Some((TaskState::Failed, "starting", text(outcome))),
+        // The container ended with exit code 0 before it could serve.
+        Action::Start if matches!(outcome, Outcome::Exited { .. }) => {
+            ok(TaskState::Complete, message(TaskState::Complete))
+        }
+        Action::Start => Some((
+            TaskState::Running,
+            message(TaskState::Running),
+            text(outcome),
+        )),
+        Action::Wait if failed => Some((TaskState::Failed, "started", text(outcome))),
+        Action::Wait => ok(TaskState::Complete, message(TaskState::Complete)),
+        Action::Shutdown if failed => Some((TaskState::Failed, "shutting down", text(outcome))),
+        Action::Shutdown => ok(TaskState::Shutdown, message(TaskState::Shutdown)),
+    }
+}
+
+/// The state of a task after a restart of its agent, from the last reported state and the
+/// container.
+pub fn adopt(last: TaskState, container: Option<ContainerState>) -> TaskState {
+    if last.is_terminal() {
+        return last;
+    }
+    match container {
+        // It may not have been healthy yet. Starting a container again changes nothing, and returns
+        // its state.
+        Some(ContainerState::Running | ContainerState::Exited { .. })
+            if last == TaskState::Starting =>
+        {
+            TaskState::Starting
+        }
+        // Waiting for a container that has ended returns its exit code, so this case needs no other
+        // treatment.
+        Some(ContainerState::Running | ContainerState::Exited { .. }) => TaskState::Running,
+        Some(ContainerState::Created) if last >= TaskState::Starting => TaskState::Starting,
+        Some(ContainerState::Created) => TaskState::Ready,
+        None if last >= TaskState::Ready => TaskState::Failed,
+        None => last.min(TaskState::Preparing),
+    }
+}
+
+/// SwarmKit's message of a state.
+fn message(state: TaskState) -> &'static str {
+    match state {
+        TaskState::New => "created",
+        TaskState::Pending => "pending task scheduling",
+        TaskState::Assigned => "scheduler assigned task to node",
+        TaskState::Accepted => "accepted",
+        TaskState::Preparing => "preparing",
+        TaskState::Ready => "prepared",
+        TaskState::Starting => "starting",
+        TaskState::Running => "started",
+        TaskState::Complete => "finished",
+        TaskState::Shutdown => "shutdown",
+        TaskState::Failed => "failed",
+        TaskState::Rejected => "rejected",
+        TaskState::Remove => "removed",
+        TaskState::Orphaned => "orphaned",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString;
+
+    use TaskState::{
+        Accepted, Assigned, Complete, Failed, New, Orphaned, Pending, Preparing, Ready, Rejected,
+        Remove, Running, Shutdown, Starting,
+    };
+
+    use super::*;
+
+    const STATES: [TaskState; 14] = [
+        New, Pending, Assigned, Accepted, Preparing, Ready, Starting, Running, Complete, Shutdown,
+        Failed, Rejected, Remove, Orphaned,
+    ];
+
+    #[test]
+    fn every_step_towards_the_desired_state_running() {
+        for (observed, action) in [
+            (Assigned, Action::Advance(Accepted)),
+            (Accepted, Action::Advance(Preparing)),
+            (Preparing, Action::Prepare),
+            (Ready, Action::Advance(Starting)),
+            (Starting, Action::Start),
+            (Running, Action::Wait),
+            (Complete, Action::Rest),
+            (Shutdown, Action::Rest),
+            (Failed, Action::Rest),
+            (Rejected, Action::Rest),
+            (Orphaned, Action::Rest),
+        ] {
+            assert_eq!(task_step(observed, Running), action, "{observed:?}");
+        }
+        assert_eq!(task_step(Ready, Ready), Action::Rest);
+    }
+
+    #[test]
+    fn stopping_comes_before_progress_until_the_task_is_dead() {
+        for desired in [Shutdown, Remove] {
+            for observed in STATES {
+                let expected = if observed.is_terminal() {
+                    Action::Rest
+                } else {
+                    Action::Shutdown
+                };
+                assert_eq!(task_step(observed, desired), expected, "{observed:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn states_only_grow_whatever_happens() {
+        let outcomes = [
+            Outcome::Done,
+            Outcome::Exited { code: 0 },
+            Outcome::Exited { code: 3 },
+            Outcome::OutOfMemory {
+                code: 137,
+                limit_bytes: 0,
+            },
+            Outcome::Unhealthy { code: 0 },
+            Outcome::Failed("no".to_string()),
+        ];
+        for observed in STATES {
+            for desired in STATES {
+                for outcome in &outcomes {
+                    let action = task_step(observed, desired);
+                    if let Some((next, ..)) = conclude(action, outcome.clone()) {
+                        assert!(next > observed, "{observed:?} {desired:?} {outcome:?}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn outcomes_have_swarmkits_states_and_errors() {
+        for (action, outcome, state, err) in [
+            (
+                Action::Prepare,
+                Outcome::Failed("No such image: x".to_string()),
+                Rejected,
+                "No such image: x",
+            ),
+            (
+                Action::Start,
+                Outcome::Failed("boom".to_string()),
+                Failed,
+                "boom",
+            ),
+            (
+                Action::Wait,
+                Outcome::Exited { code: 137 },
+                Failed,
+                "task: non-zero exit (137)",
+            ),
+            (Action::Wait, Outcome::Exited { code: 0 }, Complete, ""),
+            (
+                Action::Wait,
+                Outcome::OutOfMemory {
+                    code: 137,
+                    limit_bytes: 64 << 20,
+                },
+                Failed,
+                "task: non-zero exit (137): out of memory: the limit is 64 MiB (--limit-memory)",
+            ),
+            (
+                Action::Wait,
+                Outcome::Unhealthy { code: 137 },
+                Failed,
+                "task: non-zero exit (137): dockerexec: unhealthy container",
+            ),
+            (Action::Start, Outcome::Done, Running, ""),
+            (Action::Start, Outcome::Exited { code: 0 }, Complete, ""),
+            (
+                Action::Start,
+                Outcome::Unhealthy { code: 0 },
+                Failed,
+                "task: non-zero exit (0): dockerexec: unhealthy container",
+            ),
+            (Action::Shutdown, Outcome::Done, Shutdown, ""),
+        ] {
+            let (found, _, text) = conclude(action, outcome).unwrap();
+            assert_eq!((found, text.as_str()), (state, err));
+        }
+    }
+
+    #[test]
+    fn a_restarted_agent_takes_the_state_from_the_container() {
+        for (last, container, expected) in [
+            (Running, Some(ContainerState::Running), Running),
+            (Starting, Some(ContainerState::Running), Starting),
+            (Running, Some(ContainerState::Exited { code: 1 }), Running),
+            (Starting, Some(ContainerState::Exited { code: 1 }), Starting),
+            (Ready, Some(ContainerState::Created), Ready),
+            (Starting, Some(ContainerState::Created), Starting),
+            (Running, None, Failed),
+            (Preparing, None, Preparing),
+            (Accepted, None, Accepted),
+            (Shutdown, Some(ContainerState::Running), Shutdown),
+        ] {
+            assert_eq!(adopt(last, container), expected, "{last:?} {container:?}");
+        }
+    }
+}

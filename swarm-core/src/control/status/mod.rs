@@ -1,8 +1,0 @@
-//! Status that is computed for each response and never stored.
-
-pub(crate) mod ejections;
-pub(crate) mod port_conflicts;
-pub(crate) mod problems;
-pub(crate) mod public_error;
-pub(crate) mod task_counts;
-pub(crate) mod volumes;

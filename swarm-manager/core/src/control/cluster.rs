@@ -1,0 +1,79 @@
+//! Cluster settings and join tokens.
+
+use swarm_model::{
+    ca::new_secret,
+    error::{Code, ControlError},
+    id::Random,
+    requests::TokenRotation,
+    store::{Object, Store, Transaction},
+    time::Timestamp,
+    types::{ClusterSpec, RootRotation, Version},
+};
+
+use super::{
+    check_version,
+    validate::{self, sizes},
+};
+
+/// What an update does to the root certificate; decided with [`crate::ca::root_action`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum RootChange {
+    /// Nothing.
+    #[default]
+    Keep,
+    /// Start a rotation to this root, in place of a running one.
+    Rotate(RootRotation),
+    /// Cancel a running rotation: the present root signs again.
+    Cancel,
+}
+
+/// What `swarm update` and `swarm ca --rotate` ask for.
+#[derive(Clone, Debug)]
+pub struct ClusterUpdate {
+    /// The version the caller has seen.
+    pub version: Version,
+    /// All settings.
+    pub spec: ClusterSpec,
+    /// Secrets to replace.
+    pub rotate: TokenRotation,
+    /// What to do to the root certificate.
+    pub root: RootChange,
+}
+
+/// `swarm update`: new settings, and new token secrets or a new root if asked for.
+pub fn update_cluster(
+    store: &Store,
+    update: ClusterUpdate,
+    now: Timestamp,
+    rng: &mut dyn Random,
+) -> Result<Transaction, ControlError> {
+    let cluster = store.cluster();
+    let cluster = cluster.ok_or_else(|| ControlError::new(Code::NotFound, "cluster not found"))?;
+    check_version(update.version, cluster.meta)?;
+    sizes::cluster(&update.spec, Some(&cluster.spec))?;
+    validate::cluster_spec(&update.spec)?;
+    let before = &cluster.spec.annotations.labels;
+    super::volume::check_volume_policy(store, &update.spec.annotations.labels, Some(before))?;
+    let mut cluster = cluster.clone();
+    let autolock = update.spec.auto_lock_managers;
+    if cluster.spec.node_cert_expiry != update.spec.node_cert_expiry {
+        let before = cluster.spec.node_cert_expiry;
+        cluster.removed.lifetime_changes(before, now);
+    }
+    cluster.lock = (cluster.lock).updated(autolock, update.rotate.unlock_key, now, rng);
+    cluster.spec = update.spec;
+    match update.root {
+        RootChange::Keep => {}
+        RootChange::Rotate(rotation) => cluster.root_ca.rotation = Some(rotation),
+        RootChange::Cancel => cluster.root_ca.rotation = None,
+    }
+    if update.rotate.worker {
+        cluster.root_ca.worker_secret = new_secret(rng);
+    }
+    if update.rotate.manager {
+        cluster.root_ca.manager_secret = new_secret(rng);
+    }
+    cluster.meta.note_new_spec();
+    let version = cluster.meta.version;
+    Ok(Transaction::new(now).put(Object::Cluster(cluster), version))
+}

@@ -1,0 +1,126 @@
+//! New content for a secret or config. It becomes another object with the same name, and the one
+//! before it is retired. Specs and tasks refer to versions by identifier, so services roll and roll
+//! back as with any other change. The leader removes the versions that nothing needs.
+
+mod rotation;
+#[cfg(test)]
+mod tests;
+
+use alloc::{collections::BTreeSet, format, vec::Vec};
+
+use swarm_model::{
+    error::ControlError,
+    feature_level::{self, FILE_VERSIONS},
+    id::{FileId, Random},
+    store::{Object, Store, Transaction},
+    time::Timestamp,
+    types::{
+        Controller, Decision, FileKind, FileSpec, Meta, STACK_LABEL, Service, ServiceSpec,
+        StoredFile, Version,
+    },
+};
+
+use super::{
+    secrets_configs::{find_current, update_file},
+    validate::{self, sizes},
+};
+pub use rotation::rotate_file;
+
+/// The update that `stack deploy` sends, and the identifier that the name has afterwards. A stack
+/// may replace the content of its own secrets and configs; otherwise only labels change. No service
+/// changes here, because the client resolves the names and updates its services next.
+pub fn deploy_file(
+    store: &Store,
+    kind: FileKind,
+    id: &FileId,
+    version: Version,
+    spec: &FileSpec,
+    now: Timestamp,
+    rng: &mut dyn Random,
+) -> Result<(FileId, Transaction), ControlError> {
+    let file = find_current(store, kind, id, version)?;
+    let (stored, wanted) = (&file.spec.annotations, &spec.annotations);
+    let stack = wanted.labels.get(STACK_LABEL);
+    let is_own =
+        stack.is_some() && stack == stored.labels.get(STACK_LABEL) && wanted.name == stored.name;
+    let has_content = !spec.data.bytes().is_empty() || spec.driver.is_some();
+    if is_own && has_content && !spec.has_content_of(&file.spec) {
+        return replace(store, file, spec.clone(), now, rng);
+    }
+    let relabelled = update_file(store, kind, id, version, spec, now)?;
+    Ok((id.clone(), relabelled))
+}
+
+/// Retires `current` for a version with `spec`. A retired one with that content returns, so that
+/// the services that still use it need not roll.
+fn replace(
+    store: &Store,
+    current: &StoredFile,
+    spec: FileSpec,
+    now: Timestamp,
+    rng: &mut dyn Random,
+) -> Result<(FileId, Transaction), ControlError> {
+    let kind = current.kind;
+    if feature_level::of(store) < FILE_VERSIONS {
+        let what = format!("new content for {} {}", kind.name(), spec.annotations.name);
+        return Err(feature_level::not_yet(&what, FILE_VERSIONS));
+    }
+    let before = Some(&current.spec.annotations);
+    sizes::object(kind.name(), &spec.annotations, before)?;
+    validate::file_spec(kind, &spec)?;
+    let mut old = current.clone();
+    old.retired = true;
+    old.meta.note_new_spec();
+    let mut versions = store.versions_of(current);
+    let (id, meta) = match versions.find(|it| it.retired && it.spec.has_content_of(&spec)) {
+        Some(earlier) => {
+            let mut meta = earlier.meta;
+            meta.note_new_spec();
+            (earlier.id.clone(), meta)
+        }
+        None => (FileId::random(rng), Meta::of_new_object(store.index())),
+    };
+    let new = StoredFile {
+        id: id.clone(),
+        meta,
+        kind,
+        spec,
+        retired: false,
+    };
+    let transaction = Transaction::new(now).put(Object::File(old), current.meta.version);
+    Ok((id, transaction.put(Object::File(new), meta.version)))
+}
+
+/// Records which secrets and configs the last update of a service has exchanged for another
+/// version of theirs.
+pub(super) fn note_versions(store: &Store, service: &mut Service, now: Timestamp) {
+    let Some(previous) = &service.previous_spec else {
+        return;
+    };
+    let ids: BTreeSet<_> = files(store, previous).map(|it| &it.id).collect();
+    let names: BTreeSet<_> = files(store, previous).map(StoredFile::lineage).collect();
+    let exchanged = files(store, &service.spec)
+        .filter(|it| !ids.contains(&it.id) && names.contains(&it.lineage()));
+    let exchanged: BTreeSet<_> = exchanged.map(|it| (it.lineage(), it.retired)).collect();
+    let decisions = exchanged.into_iter().map(|(it, old)| decision(it, old));
+    for decision in decisions.collect::<Vec<_>>() {
+        service.decide(now, decision);
+    }
+}
+
+/// The secrets and configs of a spec that exist.
+fn files<'a>(store: &'a Store, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a StoredFile> {
+    let references = spec.task.container.files();
+    references.filter_map(move |(kind, it)| store.file(kind, &it.file))
+}
+
+fn decision((kind, name): (FileKind, &str), is_retired: bool) -> Decision {
+    let (action, which) = if is_retired {
+        ("restore", "an earlier")
+    } else {
+        ("rotate", "the new")
+    };
+    let message = format!("new tasks get {which} version of a {}", kind.name());
+    let detail = format!("{} {name}", kind.name());
+    Decision::done(Controller::Versions, action, message).with_detail(detail)
+}

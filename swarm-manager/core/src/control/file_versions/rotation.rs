@@ -1,0 +1,171 @@
+//! `secret update` and `config update`: a new version and the updates of its services, in one
+//! transaction.
+
+use alloc::{boxed::Box, collections::BTreeSet, format, vec::Vec};
+use core::mem;
+
+use swarm_model::{
+    error::{Code, ControlError},
+    id::{FileId, Random},
+    limits::MAX_ROTATION_BYTES,
+    requests::{RotatedService, Rotation, find_file},
+    rollout::is_task_dirty,
+    store::{Object, Store, Transaction, size_of},
+    time::Timestamp,
+    types::{FileData, FileKind, FileSpec, Service, ServiceSpec, StoredFile, UpdateState},
+};
+
+use super::{decision, replace};
+use crate::{control::secrets_configs::check_current, orchestrator::start_order};
+
+/// Gives `data` to the secret or config that a user names, and to all its services. Equal content
+/// makes no version, and changes only the services that have a retired one, as after a rollback.
+pub fn rotate_file(
+    store: &Store,
+    kind: FileKind,
+    given: &str,
+    data: &FileData,
+    now: Timestamp,
+    rng: &mut dyn Random,
+) -> Result<(Rotation, Transaction), ControlError> {
+    let current = find_file(store, kind, given)?;
+    check_current(current)?;
+    check_no_driver(current)?;
+    let is_new = *data != current.spec.data;
+    let (file, mut transaction) = if is_new {
+        let spec = FileSpec {
+            data: data.clone(),
+            ..current.spec.clone()
+        };
+        replace(store, current, spec, now, rng)?
+    } else {
+        (current.id.clone(), Transaction::new(now))
+    };
+    let versions = store.versions_of(current).map(|it| &it.id);
+    let others: BTreeSet<&FileId> = versions.filter(|id| **id != file).collect();
+    let mut services = Vec::new();
+    for service in store.services() {
+        let Some(spec) = exchanged(&service.spec, kind, &others, &file) else {
+            continue;
+        };
+        check_not_paused(service)?;
+        let mut next = updated(store, service, spec);
+        next.decide(now, decision(current.lineage(), false));
+        start_order::on_update(service, &mut next, false, now);
+        // The previous spec of a held service is the one in force, also if its update is unfinished.
+        if service.start_hold.is_none() && next.spec_in_force().is_some() {
+            next.previous_spec = Some(service.spec.clone());
+        }
+        transaction = transaction.put(Object::Service(Box::new(next)), service.meta.version);
+        services.push(RotatedService {
+            id: service.id.clone(),
+            name: service.spec.annotations.name.clone(),
+            is_job: service.spec.mode.is_job(),
+        });
+    }
+    check_size(&transaction, services.len())?;
+    services.sort_by(|a, b| a.name.cmp(&b.name));
+    let rotation = Rotation {
+        file,
+        is_new,
+        services,
+    };
+    Ok((rotation, transaction))
+}
+
+/// The spec with the version `new` in the place of `others`, if it has one of them.
+fn exchanged(
+    spec: &ServiceSpec,
+    kind: FileKind,
+    others: &BTreeSet<&FileId>,
+    new: &FileId,
+) -> Option<ServiceSpec> {
+    let mut used = spec.task.container.files();
+    used.find(|(own, it)| *own == kind && others.contains(&it.file))?;
+    let mut spec = spec.clone();
+    let references = match kind {
+        FileKind::Secret => &mut spec.task.container.secrets,
+        FileKind::Config => &mut spec.task.container.configs,
+    };
+    for reference in references {
+        if others.contains(&reference.file) {
+            reference.file.clone_from(new);
+        }
+    }
+    Some(spec)
+}
+
+/// Unlike a user's update, this does not run a job. It also joins an update that is not finished,
+/// so that a rollback still leads to the last spec that has worked.
+fn updated(store: &Store, service: &Service, spec: ServiceSpec) -> Service {
+    let mut next = service.clone();
+    let outgoing = mem::replace(&mut next.spec, spec);
+    if next.previous_spec.is_none() || !is_unfinished(store, service) {
+        next.previous_spec = Some(outgoing);
+    }
+    next.spec_version = next.spec_version.saturating_add(1);
+    // A client may be waiting for a run that it has forced.
+    let run = next.cron.as_mut().and_then(|cron| cron.last_run.as_mut());
+    if let Some(run) =
+        run.filter(|it| it.ended_at.is_none() && it.spec_version == service.spec_version)
+    {
+        run.spec_version = next.spec_version;
+    }
+    next.update_status = None;
+    next.meta.note_new_spec();
+    next
+}
+
+fn is_unfinished(store: &Store, service: &Service) -> bool {
+    let Some(status) = &service.update_status else {
+        // The leader may not have begun yet.
+        let mut tasks = store.tasks_of_service(&service.id);
+        return !service.spec.mode.is_job()
+            && tasks.any(|it| it.is_wanted() && is_task_dirty(service, it, store.node(&it.node)));
+    };
+    matches!(status.state, UpdateState::Updating | UpdateState::Paused)
+}
+
+/// Refuses to resume an update that has failed, unless only content can have been the cause.
+fn check_not_paused(service: &Service) -> Result<(), ControlError> {
+    let without_versions = |spec: &ServiceSpec| {
+        let mut task = spec.task.clone();
+        let container = &mut task.container;
+        for reference in container.secrets.iter_mut().chain(&mut container.configs) {
+            reference.file = FileId::default();
+        }
+        task
+    };
+    let differs = |it: &ServiceSpec| without_versions(it) != without_versions(&service.spec);
+    let state = service.update_status.as_ref().map(|status| status.state);
+    if state != Some(UpdateState::Paused) || !service.previous_spec.as_ref().is_some_and(differs) {
+        return Ok(());
+    }
+    let name = &service.spec.annotations.name;
+    let text = format!(
+        "the update of service {name} is paused after a failure, and new content would resume it: roll the service back or update it first"
+    );
+    Err(ControlError::new(Code::FailedPrecondition, text))
+}
+
+fn check_no_driver(file: &StoredFile) -> Result<(), ControlError> {
+    let Some(driver) = &file.spec.driver else {
+        return Ok(());
+    };
+    let (name, driver) = (&file.spec.annotations.name, &driver.name);
+    let text = format!(
+        "secret {name} gets its content from the driver {driver}: change it there, then use \"service update --force\""
+    );
+    Err(ControlError::new(Code::InvalidArgument, text))
+}
+
+fn check_size(transaction: &Transaction, services: usize) -> Result<(), ControlError> {
+    if size_of(transaction) <= MAX_ROTATION_BYTES {
+        return Ok(());
+    }
+    let text = format!(
+        "cannot update {services} services at once: with the content, their specifications take more than {} MiB. Give the new content another name, and update them one by one",
+        MAX_ROTATION_BYTES >> 20
+    );
+    Err(ControlError::new(Code::InvalidArgument, text))
+}

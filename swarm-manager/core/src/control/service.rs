@@ -1,0 +1,275 @@
+//! Creating, updating, rolling back and removing services. The specification is checked by itself,
+//! and against the store where it depends on other objects (names, ports, networks).
+
+use alloc::{borrow::ToOwned as _, boxed::Box, collections::BTreeMap, format, vec::Vec};
+use core::mem::discriminant;
+
+use swarm_model::{
+    devices::HostAccess,
+    error::{Code, ControlError},
+    feature_level,
+    id::{Random, ServiceId},
+    labels::{self, node_wait, policy, traffic},
+    requests::check_service_etc_files,
+    store::{Object, ObjectId, Store, Transaction, check_references, overlap},
+    time::Timestamp,
+    types::{
+        FeatureLevel, JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, UpdateState,
+        UpdateStatus, Version,
+    },
+};
+
+use super::{
+    check_version,
+    validate::{self, ports, sizes},
+    volume::check_volume_policy,
+};
+use crate::orchestrator::{cron, start_order};
+
+/// Creates a service.
+pub fn create_service(
+    store: &Store,
+    spec: ServiceSpec,
+    now: Timestamp,
+    rng: &mut dyn Random,
+) -> Result<(ServiceId, Transaction), ControlError> {
+    sizes::service(&spec, None)?;
+    validate::service_spec(&spec)?;
+    check_service_etc_files(&spec, None)?;
+    let name = &spec.annotations.name;
+    if store.service_by_name(name).is_some() {
+        return Err(ControlError::new(
+            Code::AlreadyExists,
+            format!("name conflicts with an existing object: service {name} already exists"),
+        ));
+    }
+    check_needs(store, &spec, None)?;
+    check_schedule(&spec, now)?;
+    let cron = cron::on_create(&spec, now);
+    let job_status = spec.mode.is_job().then_some(JobStatus {
+        last_execution: now,
+        ..JobStatus::default()
+    });
+    let mut service = Service {
+        id: ServiceId::random(rng),
+        meta: Meta::of_new_object(store.index()),
+        spec,
+        spec_version: 1,
+        previous_spec: None,
+        endpoint: None,
+        update_status: None,
+        job_status,
+        pending_delete: false,
+        slot_nodes: BTreeMap::new(),
+        rebalance: None,
+        start_hold: None,
+        decisions: Vec::new(),
+        cron,
+    };
+    start_order::on_create(&mut service, now);
+    let id = service.id.clone();
+    Ok((
+        id,
+        Transaction::new(now).create(Object::Service(Box::new(service))),
+    ))
+}
+
+/// Changes a service that the caller saw at `version`. With `rollback` the previous specification
+/// comes back and `spec` is ignored.
+pub fn update_service(
+    store: &Store,
+    id: &ServiceId,
+    version: Version,
+    spec: ServiceSpec,
+    rollback: bool,
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    let current = find(store, id)?;
+    check_version(version, current.meta)?;
+    let mut service = current.clone();
+    let wanted = if rollback { previous(&service)? } else { spec };
+    sizes::service(&wanted, Some(&service.spec))?;
+    if !rollback {
+        validate::service_spec(&wanted)?;
+        check_schedule(&wanted, now)?;
+        check_service_etc_files(&wanted, Some(&service.spec))?;
+    }
+    check_update(&service.spec, &wanted)?;
+    check_some_node_allows(store, &service.spec, &wanted)?;
+    check_needs(store, &wanted, Some(id))?;
+    service.spec_version = service.spec_version.saturating_add(1);
+    service.previous_spec = Some(core::mem::replace(&mut service.spec, wanted));
+    service.job_status = service.job_status.map(|job| JobStatus {
+        iteration: Version(job.iteration.0.saturating_add(1)),
+        last_execution: now,
+        is_rollback: rollback && feature_level::of(store) >= feature_level::START_ORDER,
+    });
+    // A job is not updated task by task: it runs again.
+    let follows = rollback && service.job_status.is_none();
+    service.update_status = follows.then(|| UpdateStatus {
+        state: UpdateState::RollbackStarted,
+        started_at: now,
+        completed_at: None,
+        message: "manually requested rollback".to_owned(),
+    });
+    super::file_versions::note_versions(store, &mut service, now);
+    cron::on_update(store, current, &mut service, rollback, now);
+    start_order::on_update(current, &mut service, rollback, now);
+    service.meta.note_new_spec();
+    let current = service.meta.version;
+    Ok(Transaction::new(now).put(Object::Service(Box::new(service)), current))
+}
+
+/// Removes a service at once, as Docker does. The leader then stops the tasks, because they have no
+/// service any more.
+pub fn remove_service(
+    store: &Store,
+    id: &ServiceId,
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    let version = find(store, id)?.meta.version;
+    Ok(Transaction::new(now).remove(ObjectId::Service(id.clone()), version))
+}
+
+fn find<'a>(store: &'a Store, id: &ServiceId) -> Result<&'a Service, ControlError> {
+    store
+        .service(id)
+        .ok_or_else(|| ControlError::new(Code::NotFound, format!("service {id} not found")))
+}
+
+fn previous(service: &Service) -> Result<ServiceSpec, ControlError> {
+    service.previous_spec.clone().ok_or_else(|| {
+        ControlError::new(
+            Code::FailedPrecondition,
+            format!("service {} does not have a previous spec", service.id),
+        )
+    })
+}
+
+/// Refuses changes that an update cannot make: the name and the mode.
+fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError> {
+    if old.annotations.name != new.annotations.name {
+        return Err(ControlError::new(
+            Code::Unimplemented,
+            "renaming services is not supported",
+        ));
+    }
+    if discriminant(&old.mode) != discriminant(&new.mode) {
+        return Err(ControlError::new(
+            Code::Unimplemented,
+            "service mode change is not allowed",
+        ));
+    }
+    Ok(())
+}
+
+/// A global service loses its tasks at once on the nodes that do not allow its devices, and no
+/// update fails that could be rolled back. So a misspelt device must not end all of them.
+fn check_some_node_allows(
+    store: &Store,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+) -> Result<(), ControlError> {
+    let [old_access, access] = [old, new].map(|spec| HostAccess::of(&spec.task.container));
+    let is_offered = |it: &HostAccess| store.nodes().any(|node| it.refusal_of(node).is_none());
+    let label = access.label().filter(|_| new.mode == ServiceMode::Global);
+    match label.filter(|_| is_offered(&old_access) && !is_offered(&access)) {
+        Some(label) => Err(ControlError::new(
+            Code::FailedPrecondition,
+            format!(
+                "label {label}: no node offers what the containers ask for, so this global service would lose all its tasks"
+            ),
+        )),
+        None => Ok(()),
+    }
+}
+
+fn check_schedule(spec: &ServiceSpec, now: Timestamp) -> Result<(), ControlError> {
+    labels::cron::check(spec, now)
+        .map_err(|error| ControlError::new(Code::InvalidArgument, format!("{error}")))
+}
+
+/// Refuses labels that managers of an earlier release would accept without a check.
+fn check_labels(
+    store: &Store,
+    spec: &ServiceSpec,
+    own: Option<&ServiceId>,
+) -> Result<(), ControlError> {
+    const NEEDED: FeatureLevel = FeatureLevel(2);
+    let labels = &spec.annotations.labels;
+    if let Some(label) = feature_level::label_for_all_nodes(labels) {
+        feature_level::check_nodes(store, &format!("label {label}"), feature_level::POLICY)?;
+    }
+    if let Some(label) = HostAccess::of(&spec.task.container).label()
+        && feature_level::of(store) < feature_level::DEVICES
+    {
+        let what = format!("label {label}");
+        return Err(feature_level::not_yet(&what, feature_level::DEVICES));
+    }
+    if let Some(label) = labels::cron::any_label(labels)
+        && feature_level::of(store) < feature_level::CRON
+    {
+        let what = format!("label {label}");
+        return Err(feature_level::not_yet(&what, feature_level::CRON));
+    }
+    check_volume_policy(
+        store,
+        labels,
+        own.and_then(|id| store.service(id))
+            .map(|it| &it.spec.annotations.labels),
+    )?;
+    super::rebalance::check_label(store, labels, own)?;
+    let checked = traffic::labels(labels).into_keys();
+    let waits = labels.contains_key(node_wait::WAIT);
+    match checked.chain(waits.then(|| node_wait::WAIT.into())).next() {
+        Some(label) if feature_level::of(store) < NEEDED => {
+            Err(feature_level::not_yet(&format!("label {label}"), NEEDED))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Checks the specification against other objects. All but the kind of the networks is checked
+/// again when the transaction is applied.
+fn check_needs(
+    store: &Store,
+    spec: &ServiceSpec,
+    own: Option<&ServiceId>,
+) -> Result<(), ControlError> {
+    check_references(store, spec, own)?;
+    ports::check(store, spec, own)?;
+    check_labels(store, spec, own)?;
+    let current = own.and_then(|id| store.service(id));
+    validate::start_order::check(store, &spec.annotations, current)?;
+    check_networks(store, spec)
+}
+
+/// Refuses the ingress network, and networks on which one address would mean two tasks.
+fn check_networks(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
+    let refuse = |text| Err(ControlError::new(Code::InvalidArgument, text));
+    let attached = spec.task.networks.iter();
+    let attached = attached.filter_map(|attachment| store.network(&attachment.network));
+    let mut seen: Vec<&Network> = Vec::new();
+    for network in attached {
+        let name = &network.spec.annotations.name;
+        if network.spec.ingress {
+            return refuse(format!(
+                "Service cannot be explicitly attached to the ingress network \"{name}\""
+            ));
+        }
+        let driver = &network.spec.driver;
+        if driver.bypasses_data_path() && policy::is_set(&spec.annotations.labels) {
+            return refuse(format!(
+                "a policy has no effect on the {driver} network {name}: its packets bypass the data path"
+            ));
+        }
+        if let Some(other) = seen.iter().find(|other| overlap(network, other)) {
+            let other = &other.spec.annotations.name;
+            return refuse(format!(
+                "networks {other} and {name} have overlapping subnets: a service cannot be attached to both"
+            ));
+        }
+        seen.push(network);
+    }
+    Ok(())
+}

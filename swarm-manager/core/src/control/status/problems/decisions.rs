@@ -1,0 +1,88 @@
+//! The problems that controllers have found with a service: a run of a cron job that has failed or
+//! was missed, a rollout that cannot go on, and other failures that stand.
+
+use alloc::{format, string::String, vec::Vec};
+
+use swarm_model::{
+    requests::Problem,
+    store::Store,
+    time::Timestamp,
+    types::{Controller, Decision, Outcome, RunState, Service},
+};
+
+use super::{GRACE, services::with_error_of};
+
+/// The action of a rollout that waits for a service that does not exist.
+const MISSING: &str = "missing";
+
+pub(super) fn problems(store: &Store, service: &Service, now: Timestamp) -> Vec<Problem> {
+    let standing = service.standing_decisions();
+    let standing = standing.filter_map(|it| of_standing(service, it, now));
+    let runs = failed_run(store, service).or_else(|| missed_run(service));
+    standing.chain(runs).collect()
+}
+
+fn problem(service: &Service, kind: &str, summary: impl Into<String>) -> Problem {
+    let name = service.spec.annotations.name.as_str();
+    Problem::new(kind, ["service", service.id.as_str(), name], summary)
+}
+
+fn of_standing(service: &Service, decision: &Decision, now: Timestamp) -> Option<Problem> {
+    // The services of a stack arrive one by one.
+    let is_missing = decision.action == MISSING && now.since(decision.at) >= GRACE;
+    if decision.is_by(Controller::Cron) || !(decision.outcome == Outcome::Failed || is_missing) {
+        return None;
+    }
+    let found = if decision.is_by(Controller::Start) {
+        Problem {
+            is_error: service.spec_in_force().is_none() && !service.spec.mode.is_job(),
+            ..problem(service, "rollout-blocked", "the rollout is blocked")
+        }
+    } else if decision.is_by(Controller::Rebalance) {
+        problem(service, "rebalance-failed", "a task could not be moved")
+    } else if decision.is_by(Controller::Devices) {
+        problem(service, "no-devices", "no node offers what it needs")
+    } else {
+        let kind = format!("{}-failed", decision.controller);
+        problem(service, &kind, "a controller has failed")
+    };
+    Some(Problem {
+        task: decision.task.clone().unwrap_or_default(),
+        since: decision.at,
+        ..found.because(&decision.message)
+    })
+}
+
+/// It goes by the job's status, because other decisions can follow a failure before the next run.
+fn failed_run(store: &Store, service: &Service) -> Option<Problem> {
+    let run = service.cron.as_ref()?.last_run?;
+    let summary = match run.state {
+        RunState::Failed => "the last run has failed",
+        RunState::TimedOut => "the last run has timed out",
+        RunState::Running | RunState::Succeeded => return None,
+    };
+    let found = problem(service, "job-failed", summary);
+    let mut decisions = service.decisions.iter();
+    let decision =
+        decisions.rfind(|it| it.is_by(Controller::Cron) && it.outcome == Outcome::Failed);
+    let task = decision.and_then(|it| store.task(it.task.as_ref()?));
+    let found = match task {
+        Some(task) => with_error_of(found, task),
+        None => found.because(decision.map_or("", |it| it.message.as_str())),
+    };
+    Some(Problem {
+        since: run.ended_at.unwrap_or_default(),
+        ..found
+    })
+}
+
+fn missed_run(service: &Service) -> Option<Problem> {
+    let cron = service.cron.as_ref()?;
+    let last_start = cron.last_run.map(|run| run.started_at).unwrap_or_default();
+    let since = cron.missed.filter(|at| *at > cron.since.max(last_start))?;
+    let found = problem(service, "run-missed", "a run was missed");
+    Some(Problem {
+        since,
+        ..found.because("it could not start within its deadline")
+    })
+}

@@ -1,0 +1,226 @@
+//! The problems of one service, and the tasks that explain them.
+
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+
+use swarm_model::{
+    requests::{Problem, port_conflicts::name, public_error},
+    store::Store,
+    time::Timestamp,
+    types::{Node, NodeState, Service, Task, TaskState, UpdateState},
+};
+
+use super::GRACE;
+use crate::control::status::{ejections::Ejections, task_counts::task_counts};
+
+/// The crash-loop count from which a task is a problem even while it runs.
+const CRASH_LOOP: u32 = 2;
+
+/// The tasks that have held one place of a service, the newest first.
+type Slot<'a> = Vec<&'a Task>;
+
+struct Review<'a> {
+    store: &'a Store,
+    service: &'a Service,
+    slots: Vec<Slot<'a>>,
+    now: Timestamp,
+}
+
+pub(super) fn problems(
+    store: &Store,
+    service: &Service,
+    ejections: &Ejections,
+    now: Timestamp,
+) -> impl Iterator<Item = Problem> {
+    let review = Review {
+        store,
+        service,
+        slots: slots(store, service),
+        now,
+    };
+    let without_data = |task: &Task| Some(task.volume_warning.clone()).filter(|it| !it.is_empty());
+    let all = [
+        review.missing().or_else(|| review.crash_loop()),
+        review.paused_update(),
+        review.of_running("ejected", "without new connections", |it| ejections.of(it)),
+        review.of_running("without-data", "without the data of a volume", without_data),
+    ];
+    all.into_iter().flatten()
+}
+
+fn slots<'a>(store: &'a Store, service: &'a Service) -> Vec<Slot<'a>> {
+    let run = service.job_status.map(|job| job.iteration);
+    let mut slots = BTreeMap::<_, Slot<'_>>::new();
+    for task in store.tasks_of_service(&service.id) {
+        let counts = task.desired_state != TaskState::Remove && !service.is_on_trial(&task.id);
+        if counts && task.job_iteration == run {
+            let node = service.spec.mode.is_per_node().then_some(&task.node);
+            slots.entry((task.slot, node)).or_default().push(task);
+        }
+    }
+    let newest_first = |mut slot: Slot<'a>| {
+        slot.sort_by_key(|task| core::cmp::Reverse(task.meta.created_at));
+        slot
+    };
+    slots.into_values().map(newest_first).collect()
+}
+
+fn is_live(task: &Task) -> bool {
+    task.is_wanted() && !task.status.state.is_terminal()
+}
+
+/// The last task of a slot that has ended or is being stopped, if it has ended by itself.
+fn last_failure<'a>(slot: &[&'a Task]) -> Option<&'a Task> {
+    let last = slot.iter().copied().find(|task| !is_live(task))?;
+    let ends = [TaskState::Complete, TaskState::Failed, TaskState::Rejected];
+    ends.contains(&last.status.state).then_some(last)
+}
+
+pub(super) fn with_error_of(problem: Problem, task: &Task) -> Problem {
+    let problem = Problem {
+        cause: task.status.err.clone(),
+        public_cause: public_error(task),
+        task: task.id.clone(),
+        since: task.status.timestamp,
+        ..problem
+    };
+    if problem.cause.is_empty() && task.status.state == TaskState::Complete {
+        return problem.because("its process has exited with the code 0");
+    }
+    problem
+}
+
+impl Review<'_> {
+    fn problem(&self, kind: &str, summary: impl Into<String>) -> Problem {
+        let (id, name) = (
+            self.service.id.as_str(),
+            &self.service.spec.annotations.name,
+        );
+        Problem::new(kind, ["service", id, name], summary)
+    }
+
+    fn down_node(&self, task: &Task) -> Option<&Node> {
+        let node = self.store.node(&task.node);
+        node.filter(|node| node.status.state == NodeState::Down)
+    }
+
+    fn runs(&self, task: &Task) -> bool {
+        task.is_wanted()
+            && task.status.state == TaskState::Running
+            && self.down_node(task).is_none()
+    }
+
+    /// Whether no task is meant to run now: between the runs of a cron job, and while a first
+    /// rollout waits for other services.
+    fn is_idle(&self) -> bool {
+        let service = self.service;
+        let is_held = service.start_hold.is_some() && service.spec_in_force().is_none();
+        is_held || (service.cron.as_ref()).is_some_and(|it| it.running().is_none())
+    }
+
+    /// Replicas that merely start, as in a rollout, are no problem.
+    fn missing(&self) -> Option<Problem> {
+        if self.is_idle() {
+            return None;
+        }
+        let counts = task_counts(self.store, self.service, self.now);
+        let is_job = self.service.spec.mode.is_job();
+        let problem = if is_job {
+            self.problem("job-failed", "the job has not completed")
+        } else if counts.running < counts.desired {
+            let summary = format!("{} of {} replicas run", counts.running, counts.desired);
+            Problem {
+                is_error: counts.running == 0,
+                ..self.problem("missing-replicas", summary)
+            }
+        } else {
+            return None;
+        };
+        let is_done = |task: &Task| is_job && task.status.state == TaskState::Complete;
+        let is_empty = |slot: &&Slot<'_>| !slot.iter().any(|it| self.runs(it) || is_done(it));
+        let empty: Vec<&Slot<'_>> = self.slots.iter().filter(is_empty).collect();
+        self.explained(problem, &empty)
+    }
+
+    /// The problem with the most telling cause that one of its empty slots has.
+    fn explained(&self, problem: Problem, empty: &[&Slot<'_>]) -> Option<Problem> {
+        let all = empty.iter().flat_map(|slot| slot.iter().copied());
+        let mut waiting = all.filter(|task| is_live(task));
+        let stuck = waiting.clone().find(|task| !task.status.err.is_empty());
+        let failures = empty.iter().filter_map(|slot| last_failure(slot));
+        if let Some(task) = stuck.or_else(|| failures.max_by_key(|task| task.status.timestamp)) {
+            return Some(with_error_of(problem, task));
+        }
+        if let Some(node) = waiting.clone().find_map(|task| self.down_node(task)) {
+            let since = node.status.since;
+            return Some(
+                Problem { since, ..problem }.because(format!("node {} is down", name(node))),
+            );
+        }
+        let is_late =
+            |task: &&Task| task.early_ends > 0 || self.now.since(task.meta.created_at) >= GRACE;
+        let late = waiting.find(is_late)?;
+        let state = format!("{:?}", late.status.state).to_lowercase();
+        let cause = format!("task {} is still {state}", late.name());
+        Some(with_error_of(problem, late).because(cause))
+    }
+
+    /// Keeps a service in the list for the moments in which its failing tasks run.
+    fn crash_loop(&self) -> Option<Problem> {
+        self.slots.iter().find_map(|slot| {
+            let task = slot.iter().find(|task| self.runs(task))?;
+            let is_young = self.now.since(task.started?.seen) < GRACE;
+            let failure =
+                last_failure(slot).filter(|_| is_young && task.early_ends >= CRASH_LOOP)?;
+            let summary = format!(
+                "{} has ended {} times in a row",
+                task.name(),
+                task.early_ends
+            );
+            Some(with_error_of(self.problem("crash-loop", summary), failure))
+        })
+    }
+
+    fn paused_update(&self) -> Option<Problem> {
+        let update = self.service.update_status.as_ref()?;
+        let summary = match update.state {
+            UpdateState::Paused => "the update is paused",
+            UpdateState::RollbackPaused => "the rollback is paused",
+            UpdateState::Updating
+            | UpdateState::Completed
+            | UpdateState::RollbackStarted
+            | UpdateState::RollbackCompleted => return None,
+        };
+        // The message names the task, which later restarts push out of the history.
+        let mut tasks = self.slots.iter().flatten().copied();
+        let named = tasks.find(|task| update.message.contains(task.id.as_str()));
+        let failures = self.slots.iter().filter_map(|slot| last_failure(slot));
+        let mut failures = failures.filter(|task| task.spec_version == self.service.spec_version);
+        let problem = self.problem("update-paused", summary);
+        let problem = match named.or_else(|| failures.next()) {
+            Some(task) => with_error_of(problem, task),
+            None => problem.because(&update.message),
+        };
+        let since = update.started_at;
+        Some(Problem { since, ..problem })
+    }
+
+    /// One problem for all running tasks for which `cause` returns a text.
+    fn of_running(
+        &self,
+        kind: &str,
+        condition: &str,
+        cause: impl Fn(&Task) -> Option<String>,
+    ) -> Option<Problem> {
+        let running = self.slots.iter().flatten().filter(|task| self.runs(task));
+        let mut affected = running.filter_map(|task| Some((task, cause(task)?)));
+        let (first, text) = affected.next()?;
+        let summary = match affected.count() {
+            0 => format!("{} runs {condition}", first.name()),
+            more => format!("{} tasks run {condition}", more + 1),
+        };
+        Some(Problem {
+            task: first.id.clone(),
+            ..self.problem(kind, summary).because(text)
+        })
+    }
+}

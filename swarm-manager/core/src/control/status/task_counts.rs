@@ -1,0 +1,88 @@
+//! Tasks and their numbers as users see them. A task on a node that is down stays wanted in the
+//! store until its replacement runs, so that the node can keep it if it returns. For users it does
+//! not run, and is to be shut down.
+
+use alloc::collections::BTreeSet;
+
+use swarm_model::{
+    labels::node_wait,
+    store::Store,
+    time::Timestamp,
+    types::{Node, NodeState, Service, ServiceMode, Task, TaskState},
+};
+
+use crate::orchestrator::start_order;
+
+/// How many tasks of a service run, and how many should. Of a job, only the tasks of its current
+/// run count.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TaskCounts {
+    /// Tasks that are wanted, and run on a node that is not down.
+    pub running: u64,
+    /// Tasks that should run: the replicas, or the tasks of a job that may run at the same time. If
+    /// each node has its own task, the nodes whose task is wanted and has not succeeded.
+    pub desired: u64,
+    /// Tasks of a job that have succeeded.
+    pub completed: u64,
+}
+
+/// Counts the tasks of a service.
+pub fn task_counts(store: &Store, service: &Service, now: Timestamp) -> TaskCounts {
+    let run = service.job_status.map(|job| job.iteration);
+    let mut counts = TaskCounts::default();
+    let mut nodes = BTreeSet::new();
+    let tasks = store.tasks_of_service(&service.id);
+    for task in tasks.filter(|task| task.job_iteration == run) {
+        if run.is_some() && task.status.state == TaskState::Complete {
+            counts.completed += 1;
+        } else if task.is_wanted() && !is_lost(store, task, now) {
+            let runs = task.status.state == TaskState::Running;
+            counts.running += u64::from(runs && store.node(&task.node).is_some_and(is_up));
+            nodes.insert(&task.node);
+        }
+    }
+    counts.desired = match service.spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
+        ServiceMode::Global | ServiceMode::GlobalJob => nodes.len() as u64,
+    };
+    counts
+}
+
+/// A task as `service ps` shows it.
+pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
+    if task.is_wanted() && !task.status.state.is_terminal() && is_lost(store, &task, now) {
+        task.desired_state = TaskState::Shutdown;
+    }
+    with_start_order(store, super::volumes::with_volumes(store, task))
+}
+
+/// Docker's client shows only tasks, so those that an update is to replace say why it waits.
+fn with_start_order(store: &Store, mut task: Task) -> Task {
+    let service = store.service(&task.service);
+    let reason = service.filter(|it| it.spec_in_force().is_some());
+    if let Some(reason) = reason.and_then(start_order::reason)
+        && task.is_wanted()
+        && !task.status.state.is_terminal()
+    {
+        let parts = reason.split("; ").map(|it| alloc::format!("update {it}"));
+        super::volumes::append(&mut task.status.err, parts.collect());
+    }
+    task
+}
+
+fn is_up(node: &Node) -> bool {
+    node.status.state != NodeState::Down
+}
+
+/// Whether the task's node was removed, or is down and the service does not wait for it.
+fn is_lost(store: &Store, task: &Task, now: Timestamp) -> bool {
+    let Some(node) = store.node(&task.node) else {
+        return !task.node.is_empty();
+    };
+    let is_waited_for = |service: &Service| {
+        let wait = node_wait::wait(&service.spec.annotations.labels).unwrap_or_default();
+        wait.is_some_and(|wait| node_wait::is_home(node, wait, now))
+    };
+    !is_up(node) && !store.service(&task.service).is_some_and(is_waited_for)
+}

@@ -1,0 +1,275 @@
+//! Creating, removing and authenticating users. The users' root exists exactly while a user does,
+//! so every change of the users also writes the cluster, whose version orders them.
+
+use alloc::{collections::BTreeSet, format, string::String};
+use core::net::IpAddr;
+
+use swarm_model::{
+    error::{Code, ControlError},
+    feature_level,
+    limits::{MAX_ITEMS, MAX_USER_LIFETIME, MAX_USERS},
+    requests::Grant,
+    store::{Object, ObjectId, Store, Transaction},
+    time::Timestamp,
+    types::{Cluster, Meta, User, UserRole, UserRoot, UserSpec},
+};
+
+use super::validate;
+
+/// The longest common name of a certificate (RFC 5280, `ub-common-name`).
+const MAX_NAME_LEN: usize = 64;
+/// RFC 1035 section 2.3.4.
+const MAX_HOST_LEN: usize = 253;
+const MAX_HOST_LABEL_LEN: usize = 63;
+
+/// Refuses a user that cannot be created. It runs before the certificate is signed.
+pub fn check_user(store: &Store, spec: &UserSpec) -> Result<(), ControlError> {
+    if feature_level::of(store) < feature_level::USERS {
+        return Err(feature_level::not_yet("users", feature_level::USERS));
+    }
+    check_spec(spec).map_err(|text| ControlError::new(Code::InvalidArgument, text))?;
+    spec.services.iter().try_for_each(|it| validate::name(it))?;
+    if store.user(&spec.name).is_some() {
+        let text = format!("user {} already exists", spec.name);
+        return Err(ControlError::new(Code::AlreadyExists, text));
+    }
+    if store.users().count() >= MAX_USERS {
+        let text = format!("too many users: the limit is {MAX_USERS}");
+        return Err(ControlError::new(Code::FailedPrecondition, text));
+    }
+    Ok(())
+}
+
+fn check_spec(spec: &UserSpec) -> Result<(), String> {
+    let UserSpec { name, host, .. } = spec;
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "_.@-".contains(letter);
+    let begins_well = name.starts_with(|letter: char| letter.is_ascii_alphanumeric());
+    let may_release = spec.role == UserRole::Release;
+    if !begins_well || name.len() > MAX_NAME_LEN || !name.chars().all(is_allowed) {
+        Err(format!(
+            "invalid user name {name:?}: it has up to {MAX_NAME_LEN} letters, digits and characters of _.@- and begins with a letter or digit"
+        ))
+    } else if may_release && spec.services.is_empty() {
+        Err("the role release needs the services that it may change: use --service".into())
+    } else if !may_release && !spec.services.is_empty() {
+        Err("only the role release is limited to services".into())
+    } else if spec.services.len() > MAX_ITEMS {
+        Err(format!("too many services: the limit is {MAX_ITEMS}"))
+    } else if spec.lifetime.as_secs() == 0 || spec.lifetime > MAX_USER_LIFETIME {
+        Err("a user must expire after at least a second and at most 3650 days".into())
+    } else if !is_host(host) {
+        Err(format!("{host:?} is neither a DNS name nor an IP address"))
+    } else {
+        Ok(())
+    }
+}
+
+fn is_host(text: &str) -> bool {
+    let is_label = |label: &str| {
+        let inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+        (1..=MAX_HOST_LABEL_LEN).contains(&label.len())
+            && label.trim_matches('-') == label
+            && label.bytes().all(inner)
+    };
+    let last = text.rsplit('.').next().unwrap_or_default();
+    let is_name = text.len() <= MAX_HOST_LEN
+        && text.split('.').all(is_label)
+        && !last.bytes().all(|byte| byte.is_ascii_digit());
+    is_name || text.parse::<IpAddr>().is_ok_and(|it| !it.is_unspecified())
+}
+
+/// Adds a user whose certificate `root` has signed: the cluster's, or a new one if it has none.
+pub fn create_user(
+    store: &Store,
+    spec: UserSpec,
+    (root, fingerprint): (UserRoot, String),
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    check_user(store, &spec)?;
+    let user = User {
+        meta: Meta::of_new_object(store.index()),
+        expires_at: now + spec.lifetime,
+        spec,
+        fingerprint,
+    };
+    Ok(with_root(store, Some(root), now)?.create(Object::User(user)))
+}
+
+/// Removes a user. The root goes with the last one, which is how an operator replaces it.
+pub fn remove_user(store: &Store, name: &str, now: Timestamp) -> Result<Transaction, ControlError> {
+    let missing = || ControlError::new(Code::NotFound, format!("user {name} not found"));
+    let version = store.user(name).ok_or_else(missing)?.meta.version;
+    let root = user_root(store).filter(|_| store.users().count() > 1);
+    Ok(with_root(store, root.cloned(), now)?.remove(ObjectId::User(name.into()), version))
+}
+
+fn with_root(
+    store: &Store,
+    user_root: Option<UserRoot>,
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    let missing = || ControlError::new(Code::NotFound, "cluster not found");
+    let present = store.cluster().ok_or_else(missing)?;
+    let cluster = Cluster {
+        user_root,
+        ..present.clone()
+    };
+    Ok(Transaction::new(now).put(Object::Cluster(cluster), present.meta.version))
+}
+
+/// The users' root, if there is a user.
+pub fn user_root(store: &Store) -> Option<&UserRoot> {
+    store.cluster()?.user_root.as_ref()
+}
+
+/// What the holder of a certificate may do. The caller has verified that it has the private key.
+pub fn authenticate(
+    store: &Store,
+    name: &str,
+    fingerprint: &str,
+    now: Timestamp,
+) -> Result<Grant, ControlError> {
+    let refuse = |what| ControlError::new(Code::Unauthenticated, format!("user {name} {what}"));
+    let user = store.user(name).filter(|it| it.fingerprint == fingerprint);
+    let user = user.ok_or_else(|| refuse("has been removed"))?;
+    if now >= user.expires_at {
+        return Err(refuse("has expired"));
+    }
+    let services = user.spec.services.iter();
+    let services = services.filter_map(|name| store.service_by_name(name));
+    Ok(Grant {
+        role: user.spec.role,
+        services: services.map(|service| service.id.clone()).collect(),
+        expires_at: user.expires_at,
+    })
+}
+
+/// The names in the certificate of every manager's TLS port: the hosts that users connect to, and
+/// the managers' addresses, so that a context can be pointed to another manager.
+pub fn server_names(store: &Store) -> BTreeSet<String> {
+    let managers = store.members().filter_map(|node| node.manager.as_ref());
+    let addresses = managers.map(|manager| format!("{}", manager.addr.ip()));
+    let hosts = store.users().map(|user| user.spec.host.clone());
+    addresses.chain(hosts).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+    use core::time::Duration;
+
+    use swarm_model::types::FeatureLevel;
+
+    use super::*;
+    use crate::{fixtures::service_spec, testing::Cluster as World};
+
+    type Edit = fn(&mut UserSpec);
+
+    const DAY: Duration = Duration::from_hours(24);
+
+    fn spec(name: &str) -> UserSpec {
+        UserSpec {
+            name: name.into(),
+            lifetime: DAY,
+            host: "swarm.example".into(),
+            ..UserSpec::default()
+        }
+    }
+
+    fn creation(world: &World, spec: UserSpec, fingerprint: &str) -> Transaction {
+        let signed = (UserRoot::default(), fingerprint.into());
+        create_user(&world.store, spec, signed, world.now).unwrap()
+    }
+
+    #[test]
+    fn a_certificate_counts_only_while_its_own_user_exists_and_has_not_expired() {
+        let mut world = World::new(&["n1"]);
+        let web = world.create(service_spec("web", 0)).unwrap();
+        // A name that is only the beginning of an identifier grants nothing.
+        let other = world.create(service_spec("db", 0)).unwrap();
+        let services = vec!["web".into(), other.as_str()[..24].into()];
+        let wanted = UserSpec {
+            role: UserRole::Release,
+            services,
+            ..spec("ci")
+        };
+        world.commit(creation(&world, wanted, "first"));
+        let log_in = |world: &World, fingerprint, after| {
+            let grant = authenticate(&world.store, "ci", fingerprint, world.now + after);
+            grant
+                .map(|it| (it.role, it.services))
+                .map_err(|it| it.message)
+        };
+        let now = Duration::ZERO;
+        assert_eq!(
+            log_in(&world, "first", now),
+            Ok((UserRole::Release, vec![web]))
+        );
+        assert_eq!(
+            log_in(&world, "first", DAY),
+            Err("user ci has expired".into())
+        );
+        assert!(server_names(&world.store).contains("swarm.example"));
+
+        world.commit(remove_user(&world.store, "ci", world.now).unwrap());
+        world.commit(creation(&world, spec("ci"), "second"));
+        assert_eq!(
+            log_in(&world, "first", now),
+            Err("user ci has been removed".into())
+        );
+        assert_eq!(
+            log_in(&world, "second", now),
+            Ok((UserRole::Discover, vec![]))
+        );
+    }
+
+    #[test]
+    fn the_root_goes_with_the_last_user_and_never_from_under_a_new_one() {
+        let mut world = World::new(&["n1"]);
+        for name in ["a", "b"] {
+            world.commit(creation(&world, spec(name), name));
+        }
+        world.commit(remove_user(&world.store, "a", world.now).unwrap());
+        assert!(user_root(&world.store).is_some());
+        let overtaken = creation(&world, spec("c"), "c");
+        world.commit(remove_user(&world.store, "b", world.now).unwrap());
+        assert_eq!(user_root(&world.store), None);
+        let index = world.store.index() + 1;
+        world.store.apply(index, overtaken).unwrap_err();
+    }
+
+    #[test]
+    fn a_user_that_makes_no_sense_is_refused_with_the_reason() {
+        let mut world = World::new(&["n1"]);
+        world.commit(creation(&world, spec("taken"), "x"));
+        let rows: [(Edit, &str); 11] = [
+            (|it| it.name = "taken".into(), "already exists"),
+            (|it| it.name = "uid:0".into(), "invalid user name"),
+            (|it| it.name = "../x".into(), "invalid user name"),
+            (|it| it.name = "x".repeat(65), "invalid user name"),
+            (|it| it.role = UserRole::Release, "needs the services"),
+            (
+                |it| it.services = vec!["web".into()],
+                "only the role release",
+            ),
+            (|it| it.lifetime = Duration::ZERO, "at least a second"),
+            (|it| it.lifetime = 3651 * DAY, "at most 3650 days"),
+            (|it| it.host = "*.example".into(), "neither a DNS name"),
+            (|it| it.host = "192.0.2.300".into(), "neither a DNS name"),
+            (|it| it.host = "0.0.0.0".into(), "neither a DNS name"),
+        ];
+        for (edit, reason) in rows {
+            let mut wanted = spec("jo.doe@example.org");
+            assert_eq!(check_user(&world.store, &wanted), Ok(()));
+            edit(&mut wanted);
+            let refusal = check_user(&world.store, &wanted).unwrap_err().message;
+            assert!(refusal.contains(reason), "{reason}: {refusal}");
+        }
+        let mut cluster = world.store.cluster().unwrap().clone();
+        let version = cluster.meta.version;
+        cluster.feature_level = FeatureLevel(3);
+        world.commit(Transaction::new(world.now).put(Object::Cluster(cluster), version));
+        let refusal = check_user(&world.store, &spec("a")).unwrap_err().message;
+        assert!(refusal.contains("0.4.0 on every manager"), "{refusal}");
+    }
+}

@@ -1,0 +1,322 @@
+//! Converts store objects to the items of an assignment set.
+
+use alloc::{collections::BTreeSet, string::String, vec::Vec};
+use core::net::Ipv4Addr;
+
+use swarm_model::{
+    assignments::{
+        Assignment, EndpointInfo, FileInfo, Peer, ProtectedPort, ServiceInfo, VolumeInfo,
+    },
+    devices,
+    feature_level::SECRET_DRIVERS,
+    id::{ID_LEN, NetworkId, NodeId, ServiceId},
+    labels::{in_force, in_force_for_agents, policy, traffic},
+    spec_templates::Context,
+    store::{ObjectId, Store},
+    types::{
+        Attachment, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node, NodeState,
+        PublishMode, Service, StoredFile, Task, TaskState, Volume, VolumeData,
+    },
+    volumes::mounted,
+};
+
+/// Digits of a container's ID that Docker shows and resolves.
+const SHORT_ID_LEN: usize = 12;
+
+/// The tasks that a node has to know.
+pub(super) fn tasks<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item = &'s Task> {
+    let all = store.tasks_of_node(node);
+    all.filter(|task| task.status.state >= TaskState::Assigned)
+}
+
+/// The secrets and configs of the node's tasks. A task that has ended needs them no more.
+pub(super) fn files<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item = &'s StoredFile> {
+    let live = store.tasks_of_node(node).filter(|task| is_live(task));
+    let references = live.flat_map(|task| task.spec.container.files());
+    let files = references.filter_map(|(kind, reference)| store.file(kind, &reference.file));
+    // An agent that was downgraded must reject its task, and not start it with an empty file.
+    let description = store.node(node).and_then(|it| it.description.as_ref());
+    let knows_drivers = description.is_some_and(|it| it.feature_level >= SECRET_DRIVERS);
+    files.filter(move |file| knows_drivers || file.spec.driver.is_none())
+}
+
+/// A secret or config as a node gets it.
+pub(super) fn file(file: &StoredFile) -> Assignment {
+    Assignment::File(FileInfo {
+        id: file.id.clone(),
+        data: file.spec.data.clone(),
+        is_template: file.spec.is_template,
+        has_driver: file.spec.driver.is_some(),
+    })
+}
+
+/// The volumes that a node has a part in, those that all nodes are asked for, and the shares that
+/// its tasks must not create as directories.
+pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<Item = VolumeInfo> {
+    let searched = store.volumes_of_node(&NodeId::default());
+    let live = store.tasks_of_node(node).filter(|task| is_live(task));
+    let shares = live
+        .flat_map(mounted)
+        .filter_map(|it| store.volume(&it.name));
+    let shares = shares.filter(|it| it.data == VolumeData::Shared && it.policy().is_strict());
+    store
+        .volumes_of_node(node)
+        .chain(searched)
+        .chain(shares)
+        .map(|volume| {
+            let mut volume = Volume {
+                meta: Meta::default(),
+                search: Vec::new(),
+                retry: MoveRetry::default(),
+                message: String::new(),
+                ..volume.clone()
+            };
+            let mut tasks = Vec::new();
+            if let Some(moving) = &mut volume.moving {
+                moving.done_bytes = 0;
+                if moving.target == *node && moving.phase == MovePhase::Copying {
+                    let mounts =
+                        |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
+                    let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
+                    let running = live.filter(|task| task.status.state == TaskState::Running);
+                    tasks.extend(running.filter(mounts).cloned());
+                }
+            }
+            VolumeInfo { volume, tasks }
+        })
+}
+
+/// The networks that the node's tasks, its standalone containers and the mesh use.
+pub(super) fn networks_of(store: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
+    let live = store.tasks_of_node(node).filter(|task| is_live(task));
+    let standalone = store.node(node).into_iter().flat_map(Node::attachments);
+    let attachments = live.flat_map(|task| &task.attachments).chain(standalone);
+    let ingress = store.ingress_network().map(|ingress| &ingress.id);
+    let all = attachments.map(|attachment| &attachment.network);
+    all.chain(ingress)
+        .filter(|id| store.network(id).is_some_and(Network::is_allocated))
+        .cloned()
+        .collect()
+}
+
+/// The services of the node's tasks, whose labels have their policies and allow-lists.
+pub(super) fn services_on(store: &Store, node: &NodeId) -> BTreeSet<ServiceId> {
+    // A task that has ended stays, and so its end costs no delta.
+    tasks(store, node)
+        .map(|task| task.service.clone())
+        .collect()
+}
+
+/// The network as nodes see it. The allocator's cursor, and with it the version, changes with each
+/// address and means nothing to them, and so does the pool of an IPAM plugin.
+pub(super) fn network(network: &Network) -> Assignment {
+    let mut network = network.clone();
+    network.meta = Meta {
+        created_at: network.meta.created_at,
+        ..Meta::default()
+    };
+    if let Some(allocation) = &mut network.allocation {
+        allocation.next_host = 0;
+    }
+    network.plugins.pool = None;
+    network.plugins.error.clear();
+    Assignment::Network(network)
+}
+
+fn is_live(task: &Task) -> bool {
+    task.status.state >= TaskState::Assigned && !task.status.state.is_terminal()
+}
+
+/// What other nodes need to know about an address and the object that has it.
+pub(super) fn endpoint(
+    store: &Store,
+    network: &Network,
+    address: Ipv4Addr,
+    holder: &ObjectId,
+) -> Option<EndpointInfo> {
+    match holder {
+        ObjectId::Task(id) => {
+            let task = store.task(id).filter(|task| is_live(task))?;
+            let node = store.node(&task.node).filter(|node| is_reachable(node))?;
+            Some(task_endpoint(task, node, network, address))
+        }
+        ObjectId::Node(id) => {
+            let node = store.node(id).filter(|node| is_reachable(node))?;
+            Some(node_endpoint(node, network, address))
+        }
+        ObjectId::Cluster(_)
+        | ObjectId::Service(_)
+        | ObjectId::Network(_)
+        | ObjectId::File(..)
+        | ObjectId::Volume(_)
+        | ObjectId::Bans(_)
+        | ObjectId::User(_) => None,
+    }
+}
+
+fn is_reachable(node: &Node) -> bool {
+    node.status.state != NodeState::Down
+}
+
+/// The node's own address, or that of one of its standalone containers.
+fn node_endpoint(node: &Node, network: &Network, address: Ipv4Addr) -> EndpointInfo {
+    let mut endpoint = EndpointInfo {
+        network: network.id.clone(),
+        address,
+        node: node.id.clone(),
+        ..EndpointInfo::default()
+    };
+    let mut containers = node.containers_on(&network.id);
+    if let Some((container, attachment)) = containers.find(|(_, it)| it.address == address) {
+        let task = container.id.get(..ID_LEN).and_then(|id| id.parse().ok());
+        endpoint.task = Some(task.unwrap_or_default());
+        endpoint.names = [&container.names[..], &attachment.aliases].concat();
+        endpoint.serving = true;
+        endpoint.ipv6 = attachment.ipv6.map(|it| it.address);
+        endpoint.has_net_admin = container.has_net_admin;
+    }
+    endpoint
+}
+
+fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr) -> EndpointInfo {
+    let mut names = own_names(task, node);
+    let serving = task.status.state == TaskState::Running;
+    let container = task.status.container.as_ref();
+    let unhealthy = container.is_some_and(|container| container.unhealthy);
+    let draining = task.draining || !task.is_wanted() || unhealthy;
+    let mode = task.endpoint.as_ref().map(|endpoint| endpoint.spec.mode);
+    if mode == Some(EndpointMode::DnsRoundRobin) && serving && !draining {
+        // For the aliases that an update has taken from the service, and for agents of 0.2.0.
+        let mut attachments = task.attachments.iter();
+        let here = attachments.find(|found| found.network == network.id);
+        names.extend(
+            here.into_iter()
+                .flat_map(|found| found.aliases.iter().cloned()),
+        );
+    }
+    let discoverable = task.status.state == TaskState::Starting
+        && !draining
+        && container.is_some_and(|container| container.no_health_check);
+    EndpointInfo {
+        network: network.id.clone(),
+        address,
+        node: task.node.clone(),
+        task: Some(task.id.clone()),
+        service: Some(task.service.clone()),
+        names,
+        serving,
+        draining,
+        weight: traffic::weight(&node.spec.annotations.labels).unwrap_or(1),
+        discoverable,
+        ipv6: None, // that of its host number
+        has_net_admin: devices::has_net_admin(&task.spec.container),
+    }
+}
+
+/// The container's name, its hostname and its short ID, which is the default hostname.
+fn own_names(task: &Task, node: &Node) -> Vec<String> {
+    let context = node.description.as_ref().map(|node| Context { task, node });
+    let hostname = context.and_then(|context| context.hostname().ok());
+    // The ID is known from Ready on, which would cost every node of the network another delta.
+    let container = task.status.container.as_ref();
+    let container = container.filter(|_| task.status.state >= TaskState::Starting);
+    let short_id = container.and_then(|container| container.container_id.get(..SHORT_ID_LEN));
+    let names = [
+        Some(task.container_name()),
+        hostname.filter(|name| !name.is_empty()),
+        short_id.map(String::from),
+    ];
+    names.into_iter().flatten().collect()
+}
+
+/// A service as a node sees it that carries these networks.
+pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -> ServiceInfo {
+    let endpoint = service.endpoint.clone().unwrap_or_default();
+    let mut virtual_ips: Vec<Attachment> = endpoint.virtual_ips;
+    let mut dnsrr_networks = service.serving_spec().task.networks.clone();
+    if endpoint.spec.mode == EndpointMode::Vip {
+        dnsrr_networks.retain(|config| {
+            let mut vips = virtual_ips.iter();
+            vips.any(|vip| vip.network == config.network && !vip.has_address())
+        });
+    }
+    virtual_ips.retain(|attachment| attachment.has_address() && carried(&attachment.network));
+    ServiceInfo {
+        id: service.id.clone(),
+        name: service.spec.annotations.name.clone(),
+        mode: endpoint.spec.mode,
+        virtual_ips,
+        ports: endpoint.ports,
+        labels: in_force_for_agents(service),
+        label_digests: policy::digests(&service.spec.annotations.labels),
+        per_packet: traffic::is_per_packet(&service.spec.annotations.labels),
+        stack: service.spec.annotations.stack().into(),
+        dnsrr_networks,
+        removed: false,
+        former: Vec::new(),
+    }
+}
+
+fn publishes(service: &Service, mode: PublishMode) -> bool {
+    let mut ports = service.endpoint.iter().flat_map(|found| &found.ports);
+    ports.any(|port| port.publish_mode == mode)
+}
+
+/// Whether every node needs the service, because it publishes ports through the mesh, or because
+/// nodes judge what they send to its ports.
+pub(super) fn is_published(service: &Service) -> bool {
+    publishes(service, PublishMode::Ingress) || has_protected_ports(service)
+}
+
+/// Whether the service has `mode=host` ports and a policy for them.
+pub(super) fn has_protected_ports(service: &Service) -> bool {
+    publishes(service, PublishMode::Host) && {
+        let protected = policy::Protected {
+            labels: &in_force(service),
+            ..(&service.spec.annotations).into()
+        };
+        policy::Policy::incoming(Some(protected), None).is_some()
+    }
+}
+
+fn protected_ports(store: &Store, node: &NodeId) -> Vec<ProtectedPort> {
+    let is_protected = |task: &&Task| {
+        task.host_ports().next().is_some()
+            && is_live(task)
+            && (store.service(&task.service)).is_some_and(has_protected_ports)
+    };
+    let tasks = store.tasks_of_node(node).filter(is_protected);
+    let ports = tasks.flat_map(|task| {
+        task.host_ports().map(|port| ProtectedPort {
+            service: task.service.clone(),
+            port: port.clone(),
+        })
+    });
+    ports.collect()
+}
+
+/// A node as the others see it; `None` if packets cannot be sent to it.
+pub(super) fn peer(store: &Store, node: &Node) -> Option<Peer> {
+    let description = node.description.as_ref();
+    let peer = Peer {
+        node: node.id.clone(),
+        hostname: description
+            .map(|found| found.hostname.clone())
+            .unwrap_or_default(),
+        data_path_addr: node.status.data_path_addr?,
+        feature_level: description
+            .map(|found| found.feature_level)
+            .unwrap_or_default(),
+        tunnel_keys: description
+            .map(|found| found.tunnel_keys.clone())
+            .unwrap_or_default(),
+        announcements: description
+            .map(|found| found.announcements.clone())
+            .unwrap_or_default(),
+        addresses: description
+            .map(|found| found.addresses.clone())
+            .unwrap_or_default(),
+        protected_ports: protected_ports(store, &node.id),
+    };
+    is_reachable(node).then_some(peer)
+}

@@ -1,0 +1,124 @@
+//! Size limits for what agents report. Every manager stores it in the Raft log, so a faulty or
+//! compromised worker must not be able to fill their disks.
+
+use alloc::{format, string::String, vec::Vec};
+
+use swarm_model::{
+    error::{Code, ControlError},
+    limits::shorten,
+    store::size_of,
+    types::{Announcements, Drivers, NodeDescription, Task, TaskStatus},
+};
+
+/// Length of a container's identifier.
+const CONTAINER_ID: usize = 64;
+/// Most warnings of a host.
+const WARNINGS: usize = 16;
+/// Most ports of a host's processes that are stored.
+const HELD_PORTS: usize = 2048;
+/// Most keys for encrypted networks. A node has two while it changes from one to the next.
+const TUNNEL_KEYS: usize = 2;
+/// Largest description of a host besides its warnings and ports, as an approximate number of bytes.
+/// Most of it are the labels of the agent's configuration and the trusted root.
+const DESCRIPTION: usize = 64 * 1024;
+
+/// The status as it is stored.
+pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
+    shorten(&mut status.message);
+    shorten(&mut status.err);
+    if let Some(container) = &mut status.container {
+        truncate(&mut container.container_id, CONTAINER_ID);
+    }
+    status.host_ports.truncate(task.host_ports().count());
+    status
+}
+
+/// The description as it is stored. Too many labels are refused, because a part of them could be
+/// missed by a constraint.
+pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, ControlError> {
+    let mut stored = given.clone();
+    stored.warnings.truncate(WARNINGS);
+    for warning in &mut stored.warnings {
+        shorten(warning);
+    }
+    stored.held_ports.truncate(HELD_PORTS);
+    stored.tunnel_keys.truncate(TUNNEL_KEYS);
+    stored.ejections.truncate(swarm_model::types::Ejection::MAX);
+    stored.announcements.truncate();
+    stored.addresses.truncate(NodeDescription::MAX_ADDRESSES);
+    stored.plugins.truncate();
+    let rest = NodeDescription {
+        plugins: Drivers::default(),
+        warnings: Vec::new(),
+        held_ports: Vec::new(),
+        announcements: Announcements::default(),
+        ..stored.clone()
+    };
+    let size = size_of(&rest);
+    if size > DESCRIPTION {
+        let text = format!(
+            "the description of the host has about {size} bytes, at most {DESCRIPTION} are stored: does its agent have too many labels?"
+        );
+        return Err(ControlError::new(Code::InvalidArgument, text));
+    }
+    Ok(stored)
+}
+
+/// Shortens a text to at most this many bytes.
+fn truncate(text: &mut String, bytes: usize) {
+    text.truncate(text.floor_char_boundary(bytes));
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::{
+        limits::MAX_ERROR_BYTES,
+        types::{ContainerStatus, HeldPort, PortConfig},
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_status_cannot_be_larger_than_its_task_needs() {
+        let huge = TaskStatus {
+            message: "m".repeat(1 << 20),
+            err: "ü".repeat(1 << 20),
+            container: Some(ContainerStatus {
+                container_id: "c".repeat(1 << 20),
+                ..ContainerStatus::default()
+            }),
+            host_ports: alloc::vec![PortConfig::default(); 1 << 16],
+            ..TaskStatus::default()
+        };
+        let stored = status(&Task::default(), huge);
+        assert!(
+            size_of(&stored) < 3 * MAX_ERROR_BYTES,
+            "{}",
+            size_of(&stored)
+        );
+        let usual = TaskStatus {
+            err: "task: non-zero exit (1)".into(),
+            ..TaskStatus::default()
+        };
+        assert_eq!(status(&Task::default(), usual.clone()), usual);
+    }
+
+    #[test]
+    fn a_description_is_stored_up_to_a_size_or_refused() {
+        let mut host = NodeDescription {
+            warnings: alloc::vec!["w".repeat(1 << 16); 1000],
+            held_ports: alloc::vec![HeldPort::default(); 1 << 16],
+            plugins: Drivers {
+                volume: alloc::vec!["p".repeat(64); 1 << 16],
+                log: ["p".repeat(1 << 20)].into(),
+                ..Drivers::default()
+            },
+            ..NodeDescription::default()
+        };
+        let stored = description(&host).unwrap();
+        assert!(size_of(&stored) < 3 * DESCRIPTION, "{}", size_of(&stored));
+        host.engine_labels = [("label".into(), "x".repeat(1 << 20))].into();
+        let refused = description(&host).unwrap_err();
+        assert!(refused.message.contains("too many labels"), "{refused}");
+    }
+}

@@ -1,0 +1,135 @@
+//! The tasks of a cron job. The rules of the job's mode apply to those of the run in progress.
+//! Those of earlier runs are stopped, and stay with their logs.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+use core::time::Duration;
+
+use swarm_model::{
+    constraint::Constraint,
+    devices::HostAccess,
+    id::TaskId,
+    limits::MAX_TASK_HISTORY,
+    rollout::is_task_dirty,
+    store::Draft,
+    time::Timestamp,
+    types::{
+        Availability, CronStatus, DEFAULT_STOP_GRACE_PERIOD, Node, NodeState, Service, ServiceMode,
+        Task, TaskState,
+    },
+};
+
+use crate::orchestrator::{
+    Context, Plan, dirty_slots,
+    mode::job::has_succeeded,
+    reaper, restart,
+    slots::{Slot, SlotKey, Slots, is_of_current_run},
+};
+
+/// How long a run waits for a task of an earlier one, beyond that task's grace period.
+const STOP_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// How far the run in progress has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// A node works on one of its tasks.
+    Active,
+    /// No node has a task of it. The time is that of its newest task.
+    Unplaced(Option<Timestamp>),
+    Succeeded,
+    /// With a task that has not succeeded.
+    Failed(Option<TaskId>),
+}
+
+pub(super) fn progress(draft: &Draft<'_>, service: &Service) -> Progress {
+    let slots = Slots::of(dirty_slots::tasks(draft, &service.id, None), service);
+    let live = slots.by_key.values().flat_map(Slot::live);
+    let live = live.map(|task| task.status.state);
+    let furthest = live.filter(|state| !state.is_terminal()).max();
+    if furthest.is_some_and(|state| state >= TaskState::Assigned) {
+        return Progress::Active;
+    }
+    if furthest.is_some() || has_work_left(draft, service, &slots) {
+        let tasks = slots.by_key.values().filter_map(Slot::newest);
+        return Progress::Unplaced(tasks.map(|task| task.meta.created_at).max());
+    }
+    match slots.by_key.values().find(|slot| !has_succeeded(slot)) {
+        Some(slot) => Progress::Failed(slot.newest().map(|task| task.id.clone())),
+        None => Progress::Succeeded,
+    }
+}
+
+/// Whether a slot is still to get a task.
+fn has_work_left(draft: &Draft<'_>, service: &Service, slots: &Slots<'_>) -> bool {
+    let is_open = |key: SlotKey| {
+        let slot = slots.by_key.get(&key);
+        slot.is_none_or(|slot| !has_succeeded(slot) && !restart::is_finished(slot))
+    };
+    if let ServiceMode::ReplicatedJob {
+        total_completions, ..
+    } = service.spec.mode
+    {
+        return (0..total_completions).map(SlotKey::Number).any(is_open);
+    }
+    let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
+    let access = HostAccess::of(&service.spec.task.container);
+    // After an election, nodes accept no tasks until they have found the new leader.
+    let is_expected = |node: &&Node| {
+        node.status.state != NodeState::Down
+            && node.spec.availability == Availability::Active
+            && !node.is_shutting_down()
+            && access.refusal_of(node).is_none()
+            && constraints.iter().all(|it| it.matches(node))
+    };
+    let nodes = draft.nodes().filter(is_expected);
+    let mut keys = nodes.map(|node| SlotKey::Node(node.id.clone()));
+    slots.by_key.is_empty() || keys.any(is_open)
+}
+
+/// Stops and removes the tasks of runs that are over. Returns whether a run is in progress and may
+/// get tasks.
+pub(in crate::orchestrator) fn clear_the_way(
+    context: Context<'_>,
+    status: &CronStatus,
+    plan: &mut Plan,
+) -> bool {
+    let (service, run) = (context.service, status.running());
+    let tasks: Vec<&Task> = context.draft.tasks_of_service(&service.id).collect();
+    let runs: BTreeSet<_> = tasks.iter().map(|task| task.job_iteration).collect();
+    let kept = reaper::limit(context.draft).cast_unsigned();
+    let kept = usize::try_from(kept.clamp(1, MAX_TASK_HISTORY)).unwrap_or(usize::MAX);
+    let oldest = runs.into_iter().nth_back(kept - 1).flatten();
+    let mut is_clear = true;
+    for task in tasks {
+        let state = task.status.state;
+        if run.is_some() && is_of_current_run(service, task) {
+            // The update may be what lets it find a node.
+            let node = context.node(&task.node);
+            if state < TaskState::Assigned && is_task_dirty(service, task, node) {
+                plan.stop(&task.id, TaskState::Shutdown);
+            }
+            continue;
+        }
+        if task.job_iteration < oldest {
+            plan.stop(&task.id, TaskState::Remove);
+        } else if task.is_wanted() && state != TaskState::Complete {
+            plan.stop(&task.id, TaskState::Shutdown);
+        }
+        if let Some(run) = run.filter(|_| may_run(context, task)) {
+            let grace = task.spec.container.stop_grace_period;
+            let longest = STOP_TIMEOUT.saturating_add(grace.unwrap_or(DEFAULT_STOP_GRACE_PERIOD));
+            // A task that drains gets its stop signal later.
+            let end = run.started_at.max(task.meta.updated_at) + longest;
+            if context.now < end {
+                is_clear = false;
+                plan.wake_at(end);
+            }
+        }
+    }
+    run.is_some() && is_clear
+}
+
+/// Whether the task may have a process on a node that still reports.
+fn may_run(context: Context<'_>, task: &Task) -> bool {
+    let state = task.status.state;
+    state >= TaskState::Assigned && !state.is_terminal() && restart::reachable(context, &task.node)
+}

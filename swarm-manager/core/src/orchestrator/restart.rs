@@ -1,0 +1,305 @@
+//! What happens when a task ends or loses its node: its slot gets a replacement if the restart
+//! policy allows one.
+//!
+//! A task that ended by itself is replaced after a pause, see [`backoff`]. Its replacement is
+//! created at once with the desired state Ready, so that its node pulls the image during the pause,
+//! and is released when the pause is over and the old task has stopped. A replacement that ends
+//! during its pause is itself replaced only when the pause is over; otherwise an image that does
+//! not exist would make new tasks as fast as nodes can reject them.
+//!
+//! A task that lost its node (down, shutting down, drained, removed, constraints) did not fail: it
+//! is always replaced, without a pause. On a node that still works it may stay for a while, see
+//! [`super::node_drain`]. If the node was down and returns before the replacement runs, it keeps
+//! the task.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use swarm_model::{
+    id::NodeId,
+    labels::node_wait,
+    limits::MAX_TASK_HISTORY,
+    rollout::is_task_dirty,
+    types::{Availability, NodeState, RestartCondition, RestartPolicy, Task, TaskState},
+};
+
+use super::{
+    Action, Context, NewTask, Plan, backoff, constraint_enforcer,
+    slots::{Slot, SlotKey},
+    update::is_paused,
+};
+use crate::volumes::{self, Hold};
+
+/// How long a replacement waits at most for the old task to stop.
+const OLD_TASK_TIMEOUT: Duration = Duration::from_mins(1);
+/// How often a slot is tried again in one run of a cron job if the restart policy has no limit.
+const DEFAULT_RETRIES: u64 = 3;
+
+/// Whether a slot needs no new task: something in it is wanted, or its last task ended and is not
+/// to be replaced.
+pub(super) fn is_filled(slot: &Slot<'_>) -> bool {
+    slot.live().next().is_some() || is_finished(slot)
+}
+
+/// Whether the last task ended by itself and the policy does not allow another one.
+pub(super) fn is_finished(slot: &Slot<'_>) -> bool {
+    slot.newest()
+        .is_some_and(|task| ended_by_itself(task) && !should_restart(slot, task))
+}
+
+/// Whether the task's end counts for its restart policy: it was neither stopped nor taken off its
+/// node.
+pub(super) fn ended_by_itself(task: &Task) -> bool {
+    match task.status.state {
+        TaskState::Complete | TaskState::Failed => true,
+        TaskState::Rejected => task.status.err != constraint_enforcer::ENFORCED,
+        TaskState::New
+        | TaskState::Pending
+        | TaskState::Assigned
+        | TaskState::Accepted
+        | TaskState::Preparing
+        | TaskState::Ready
+        | TaskState::Starting
+        | TaskState::Running
+        | TaskState::Shutdown
+        | TaskState::Remove
+        | TaskState::Orphaned => false,
+    }
+}
+
+/// Whether the policy allows a replacement of a task that ended.
+fn should_restart(slot: &Slot<'_>, task: &Task) -> bool {
+    let default = RestartPolicy::default();
+    let policy = task.spec.restart.as_ref().unwrap_or(&default);
+    match policy.condition {
+        RestartCondition::None => return false,
+        RestartCondition::OnFailure if task.status.state == TaskState::Complete => return false,
+        RestartCondition::OnFailure | RestartCondition::Any => {}
+    }
+    if slot.is_of_cron_job {
+        return may_retry_in_run(slot, policy);
+    }
+    policy.max_attempts == 0 || restarts(slot, task, policy) < policy.max_attempts
+}
+
+/// Whether a cron job's slot may have another task after a failure. Every run must end, so
+/// neither the policy's window nor an update makes it forget a failure.
+fn may_retry_in_run(slot: &Slot<'_>, policy: &RestartPolicy) -> bool {
+    let retries = match policy.max_attempts {
+        0 => DEFAULT_RETRIES,
+        given => given.min(MAX_TASK_HISTORY),
+    };
+    let failures = slot.tasks.iter().filter(|it| ended_by_itself(it));
+    u64::try_from(failures.count()).is_ok_and(|failures| failures <= retries)
+}
+
+/// Replacements made in the slot for this version of the specification, within the window if there
+/// is one. All moments are on the managers' clocks; the task was last written when it ended.
+fn restarts(slot: &Slot<'_>, task: &Task, policy: &RestartPolicy) -> u64 {
+    let of_version = slot
+        .tasks
+        .iter()
+        .filter(|other| other.spec_version == task.spec_version);
+    // The first task of a version is no restart, nor is one that rebalancing has made.
+    let replacements = of_version.skip(1).filter(|other| !other.rebalanced);
+    let recent = replacements.filter(|other| {
+        policy.window.is_zero()
+            || task.meta.updated_at.since(other.meta.created_at) <= policy.window
+    });
+    u64::try_from(recent.count()).unwrap_or(u64::MAX)
+}
+
+/// Why a task cannot stay on its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Loss {
+    /// The node is removed, down, shutting down or drained, or the task's data leaves it.
+    Node,
+    /// The node no longer meets the constraints.
+    Constraints,
+}
+
+fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
+    if task.node.is_empty() {
+        return None;
+    }
+    let Some(node) = context.node(&task.node) else {
+        return Some(Loss::Node);
+    };
+    let hold = volumes::hold(context.draft, task);
+    if hold == Hold::Evicted {
+        return Some(Loss::Node);
+    }
+    let is_waited_for = || {
+        let wait = context.wait;
+        wait.is_some_and(|wait| node_wait::is_home(node, wait, context.now))
+    };
+    let is_down = node.status.state == NodeState::Down && !is_waited_for();
+    // A replacement that is bound to the node stays pending until the node is back.
+    let is_ending = node.is_shutting_down() && task.status.state >= TaskState::Assigned;
+    let is_free = hold == Hold::Free;
+    if is_down || is_ending || (is_free && node.spec.availability == Availability::Drain) {
+        return Some(Loss::Node);
+    }
+    (is_free && constraint_enforcer::violates(context, task, node)).then_some(Loss::Constraints)
+}
+
+/// Whether the task cannot stay on its node.
+pub(super) fn has_lost_node(context: Context<'_>, task: &Task) -> bool {
+    loss(context, task).is_some()
+}
+
+/// Reconciles one slot: replaces what ended or lost its node, and releases replacements whose delay
+/// is over.
+pub(super) fn reconcile_slot(
+    context: Context<'_>,
+    key: &SlotKey,
+    slot: &Slot<'_>,
+    may_create: bool,
+    plan: &mut Plan,
+) {
+    stop_surplus(context, slot, plan);
+    let staying = slot.live().find(|task| plan.staying.contains(&task.id));
+    let is_viable = |task: &&Task| {
+        let stays = staying.is_some_and(|staying| staying.id == task.id);
+        !task.status.state.is_terminal() && (stays || loss(context, task).is_none())
+    };
+    let mut covered = slot.live().any(|task| is_viable(&task));
+    let replaced = slot.live().any(|task| is_viable(&task) && runs(task));
+    for task in slot.live().filter(|task| !is_viable(task)) {
+        let ended = task.status.state.is_terminal();
+        if !covered && (!ended_by_itself(task) || should_restart(slot, task)) {
+            // Until it may be replaced, a task that ended stays the one that fills the slot.
+            if ended && !(may_create && may_replace(context, task, plan)) {
+                continue;
+            }
+            if may_create {
+                plan.create(replacement(context, key, task));
+                covered = true;
+            }
+        }
+        if !ended
+            && loss(context, task) == Some(Loss::Constraints)
+            && task.status.err != constraint_enforcer::ENFORCED
+        {
+            plan.actions.push(Action::Enforce {
+                task: task.id.clone(),
+            });
+        }
+        if ended || replaced || !may_return(context, task) {
+            plan.stop(&task.id, TaskState::Shutdown);
+        }
+    }
+    for task in slot.live().filter(is_viable) {
+        if task.desired_state == TaskState::Ready && !plan.stopping.contains(&task.id) {
+            release(context, slot, task, plan);
+        }
+    }
+}
+
+/// Stops all but one of a slot's tasks. There are several if the node was activated again or
+/// returned before the old one was stopped, and if an update was replaced by another one or paused
+/// while the slot had its turn. An update under way needs two: the old and the new one.
+fn stop_surplus(context: Context<'_>, slot: &Slot<'_>, plan: &mut Plan) {
+    let present = slot
+        .live()
+        .filter(|task| !task.status.state.is_terminal() && !has_lost_node(context, task));
+    let is_old = |task: &&Task| !is_paused(context.service) && is_outdated(context, task);
+    let (old, others): (Vec<&Task>, Vec<&Task>) = present.partition(is_old);
+    for tasks in [old, others] {
+        let kept = tasks
+            .iter()
+            .rfind(|task| runs(task))
+            .or_else(|| tasks.first());
+        for task in tasks.iter().filter(|task| Some(*task) != kept) {
+            plan.stop(&task.id, TaskState::Shutdown);
+        }
+    }
+}
+
+fn runs(task: &Task) -> bool {
+    task.status.state == TaskState::Running
+}
+
+/// Whether the task may still run on a node that is down. The node takes it back if it returns in
+/// time.
+fn may_return(context: Context<'_>, task: &Task) -> bool {
+    let node = context.node(&task.node);
+    let is_down = node.is_some_and(|node| {
+        node.status.state == NodeState::Down && node.spec.availability != Availability::Drain
+    });
+    let is_job = context.service.spec.mode.is_job();
+    runs(task) && is_down && !is_job && !is_outdated(context, task)
+}
+
+/// Whether the replacement of a task that ended may be created now.
+fn may_replace(context: Context<'_>, task: &Task, plan: &mut Plan) -> bool {
+    if !ended_by_itself(task) {
+        return true;
+    }
+    if is_outdated(context, task) {
+        // The update may come to the slot before; after the delay the slot gets the new
+        // specification in any case.
+        return plan.has_passed(task.meta.updated_at, delay(task), context.now);
+    }
+    let created_at = task.meta.created_at;
+    plan.has_passed(created_at, task.start_after.since(created_at), context.now)
+}
+
+fn replacement(context: Context<'_>, key: &SlotKey, task: &Task) -> NewTask {
+    let (pause, early_ends) = if !ended_by_itself(task) {
+        (Duration::ZERO, backoff::earlier_ends(task))
+    } else if is_outdated(context, task) {
+        (Duration::ZERO, 0)
+    } else {
+        // A task that ended during its own pause is treated as if it had ended at its start.
+        let ended_at = task.meta.updated_at.max(task.start_after);
+        let rest = backoff::pause(task).saturating_sub(context.now.since(ended_at));
+        (rest, backoff::early_ends(task))
+    };
+    NewTask {
+        slot: key.clone(),
+        waits: true,
+        start_after: context.now + pause,
+        early_ends,
+    }
+}
+
+/// Whether the service's specification has changed since the task was made: how the task ended says
+/// nothing about the new one.
+fn is_outdated(context: Context<'_>, task: &Task) -> bool {
+    is_task_dirty(context.service, task, context.node(&task.node))
+}
+
+fn delay(task: &Task) -> Duration {
+    let policy = task.spec.restart.as_ref();
+    policy.map_or_else(|| RestartPolicy::default().delay, |policy| policy.delay)
+}
+
+/// Releases a replacement after its pause, when the tasks before it have stopped or had their time.
+fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) {
+    let created_at = task.meta.created_at;
+    let pause = task.start_after.since(created_at);
+    if !plan.has_passed(created_at, pause, context.now) {
+        return;
+    }
+    let stopping = |other: &&Task| {
+        other.id != task.id
+            && !other.status.state.is_terminal()
+            // A draining task is about to be stopped: its desired state is written once the nodes
+            // have acknowledged.
+            && (!other.is_wanted() || other.draining || plan.stopping.contains(&other.id))
+            && reachable(context, &other.node)
+    };
+    let waits = slot.tasks.iter().any(stopping);
+    if waits && !plan.has_passed(created_at, pause + OLD_TASK_TIMEOUT, context.now) {
+        return;
+    }
+    plan.actions.push(Action::Release {
+        task: task.id.clone(),
+    });
+}
+
+pub(super) fn reachable(context: Context<'_>, node: &NodeId) -> bool {
+    let node = context.node(node);
+    node.is_some_and(|node| node.status.state != NodeState::Down)
+}

@@ -1,0 +1,179 @@
+//! Checks whether a node can take a task, in SwarmKit's order. The first failed check is the
+//! reason.
+
+use alloc::{string::String, vec::Vec};
+
+use swarm_model::{
+    constraint::Constraint,
+    devices::{HostAccess, Refusal},
+    feature_level,
+    id::ServiceId,
+    store::Draft,
+    types::{Drivers, FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
+};
+
+use super::{explain::Reason, placements::Usage};
+
+/// The requirements of a task, prepared once to check many nodes.
+pub(super) struct Filters {
+    service: ServiceId,
+    constraints: Vec<Constraint>,
+    reservations: Resources,
+    generic: Vec<GenericResource>,
+    access: HostAccess,
+    plugins: Drivers,
+    platforms: Vec<Platform>,
+    image_platform: Option<Platform>,
+    host_ports: Vec<PortConfig>,
+    max_replicas: u64,
+    level: FeatureLevel,
+}
+
+/// The plugins that a task needs. For built-in drivers, the node's feature level is checked.
+fn plugins(task: &Task, draft: &Draft<'_>) -> Drivers {
+    let container = &task.spec.container;
+    Drivers {
+        log: (task.log_driver.iter())
+            .filter_map(swarm_model::logs::driver::plugin)
+            .map(String::from)
+            .collect(),
+        network: (task.spec.networks.iter())
+            .filter_map(|wanted| draft.network(&wanted.network)?.spec.driver.plugin())
+            .map(String::from)
+            .collect(),
+        volume: container.volume_plugins().map(String::from).collect(),
+    }
+}
+
+fn generic_resources(node: &Node) -> &[GenericResource] {
+    (node.description.as_ref()).map_or(&[], |it| it.generic_resources.as_slice())
+}
+
+fn missing_devices(node: &Node) -> &[String] {
+    (node.description.as_ref()).map_or(&[], |it| it.devices.missing.as_slice())
+}
+
+impl Filters {
+    pub(super) fn new(task: &Task, draft: &Draft<'_>) -> Self {
+        let placement = &task.spec.placement;
+        let networks = task.spec.networks.iter();
+        let networks = networks.filter_map(|wanted| draft.network(&wanted.network));
+        let levels = networks.map(|network| feature_level::needed_for_network(&network.spec));
+        let labels = draft
+            .service(&task.service)
+            .map(|it| &it.spec.annotations.labels);
+        let label = labels.and_then(feature_level::label_for_all_nodes);
+        let levels = levels.chain(label.map(|_| feature_level::POLICY));
+        let files = task.spec.container.files();
+        let files = files.filter_map(|(kind, reference)| draft.file(kind, &reference.file));
+        let levels = levels.chain(files.map(|file| feature_level::needed_for_file(&file.spec)));
+        let network = levels.max().unwrap_or(feature_level::FIRST);
+        Self {
+            service: task.service.clone(),
+            constraints: Constraint::parse_all(&placement.constraints),
+            reservations: task.spec.resources.reservations,
+            generic: task.spec.resources.generic_reservations.clone(),
+            access: HostAccess::of(&task.spec.container),
+            plugins: plugins(task, draft),
+            platforms: placement.platforms.clone(),
+            image_platform: task.spec.local_image.as_ref().map(|it| it.platform.clone()),
+            host_ports: super::placements::host_ports(task).cloned().collect(),
+            max_replicas: placement.max_replicas,
+            level: feature_level::needed_on_node(&task.spec)
+                .max(network)
+                .max(feature_level::needed_for_logs(task.log_driver.as_ref())),
+        }
+    }
+
+    /// Checks a node.
+    pub(super) fn check(&self, node: &Node, usage: &Usage) -> Result<(), Reason> {
+        let devices = self.lacks_devices(node, usage);
+        let checks = [
+            (Reason::NotReady, node.accepts_tasks()),
+            (Reason::Version, self.is_known_to(node)),
+            (Reason::Resources, self.fits(node, usage)),
+            (Reason::Plugin, self.has_plugins(node)),
+            (
+                Reason::Constraints,
+                self.constraints.iter().all(|wanted| wanted.matches(node)),
+            ),
+            (devices.unwrap_or(Reason::DeviceMissing), devices.is_none()),
+            (Reason::Platform, self.runs_on(node)),
+            (Reason::HostPort, self.ports_free(usage)),
+            (Reason::MaxReplicas, self.below_limit(usage)),
+        ];
+        match checks.into_iter().find(|(_reason, passed)| !passed) {
+            None => Ok(()),
+            Some((reason, _passed)) => Err(reason),
+        }
+    }
+
+    /// The user-defined resources that the task gets on this node. `None` if too few are left.
+    pub(super) fn generic(&self, node: &Node, usage: &Usage) -> Option<Vec<GenericResource>> {
+        let missing = missing_devices(node);
+        if missing.is_empty() {
+            return usage.claimed.choose(&self.generic, generic_resources(node));
+        }
+        let mut present = generic_resources(node).to_vec();
+        let is_missing = |name: &str| missing.iter().any(|it| it == name);
+        present.retain(|item| !item.cdi_device().is_some_and(is_missing));
+        usage.claimed.choose(&self.generic, &present)
+    }
+
+    fn lacks_devices(&self, node: &Node, usage: &Usage) -> Option<Reason> {
+        match self.access.refusal_of(node) {
+            Some(Refusal::Privileged) => Some(Reason::Privileged),
+            Some(Refusal::NotAllowed(_)) => Some(Reason::DeviceNotAllowed),
+            Some(Refusal::Missing(_)) => Some(Reason::DeviceMissing),
+            None if missing_devices(node).is_empty() => None,
+            None => (self.generic(node, usage).is_none()).then_some(Reason::DeviceMissing),
+        }
+    }
+
+    fn fits(&self, node: &Node, usage: &Usage) -> bool {
+        let reserved = usage.reserved;
+        let have = node.description.as_ref().map(|found| found.resources);
+        let have = have.unwrap_or_default();
+        let wanted = self.reservations;
+        let enough = |wanted: i64, have: i64, reserved: i64| {
+            wanted == 0 || wanted <= have.saturating_sub(reserved)
+        };
+        enough(wanted.nano_cpus, have.nano_cpus, reserved.nano_cpus)
+            && enough(
+                wanted.memory_bytes,
+                have.memory_bytes,
+                reserved.memory_bytes,
+            )
+            && (usage.claimed.choose(&self.generic, generic_resources(node))).is_some()
+    }
+
+    /// Whether the node's agent knows everything that the task needs.
+    fn is_known_to(&self, node: &Node) -> bool {
+        let known = node.description.as_ref().map(|found| found.feature_level);
+        known.unwrap_or_default() >= self.level
+    }
+
+    fn has_plugins(&self, node: &Node) -> bool {
+        let none = Drivers::default();
+        let found = node.description.as_ref().map_or(&none, |it| &it.plugins);
+        found.contains(&self.plugins)
+    }
+
+    fn runs_on(&self, node: &Node) -> bool {
+        let runs = |wanted: &Platform| wanted.runs_on(node);
+        (self.platforms.is_empty() || self.platforms.iter().any(runs))
+            && self.image_platform.as_ref().is_none_or(runs)
+    }
+
+    fn ports_free(&self, usage: &Usage) -> bool {
+        let mut wanted = self.host_ports.iter();
+        wanted.all(|port| {
+            let key = (port.protocol, port.published_port);
+            !usage.host_ports.contains_key(&key)
+        })
+    }
+
+    fn below_limit(&self, usage: &Usage) -> bool {
+        self.max_replicas == 0 || usage.of_service(&self.service) < self.max_replicas
+    }
+}

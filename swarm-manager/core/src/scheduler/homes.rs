@@ -1,0 +1,105 @@
+//! Places a task whose volumes have a home, and checks the target of a move.
+
+use alloc::{format, string::String, vec::Vec};
+
+use swarm_model::{
+    id::NodeId,
+    store::Draft,
+    types::{Availability, Node, NodeState, Task},
+};
+
+use super::{Placements, explain::Reason, filter::Filters};
+use crate::volumes::{Wanted, hostname, wanted};
+
+/// What becomes of a task with volumes.
+pub(super) enum Verdict {
+    /// It is placed like any other.
+    Anywhere,
+    /// It goes to this node, which has passed the filters.
+    Home(NodeId),
+    /// It stays pending for this reason.
+    Wait(String),
+}
+
+pub(super) fn verdict(draft: &Draft<'_>, placements: &Placements, task: &Task) -> Verdict {
+    let (volume, node, is_required) = match wanted(draft, task) {
+        Wanted::Anywhere => return Verdict::Anywhere,
+        Wanted::Wait(reason) => return Verdict::Wait(reason),
+        // The node keeps rejecting the service's tasks, and has no data to stay for.
+        Wanted::Home {
+            node,
+            is_tentative: true,
+            ..
+        } if placements.failures(task, &node.id, draft.now()) > 0
+            && node.status.state == NodeState::Ready =>
+        {
+            return Verdict::Anywhere;
+        }
+        Wanted::Home {
+            volume,
+            node,
+            is_required,
+            ..
+        } => (volume, node, is_required),
+    };
+    let filters = Filters::new(task, draft);
+    let Err(reason) = filters.check(&node, placements.usage(&node.id)) else {
+        return Verdict::Home(node.id);
+    };
+    // The leader has changed or the agent restarts, or the task's predecessor has yet to end.
+    let mut later = (*node).clone();
+    if later.status.state != NodeState::Down {
+        later.status.state = NodeState::Ready;
+    }
+    let tasks = draft.tasks_of_node(&node.id);
+    let ending = tasks.filter(|other| {
+        let is_predecessor = other.service == task.service && other.slot == task.slot;
+        is_predecessor || other.draining || !other.is_wanted()
+    });
+    let usage = placements.usage_without(&node.id, ending);
+    if !is_required && filters.check(&later, &usage).is_err() {
+        return Verdict::Anywhere;
+    }
+    let (home, why) = (hostname(draft, &node.id), describe(reason, &node));
+    Verdict::Wait(format!("volume {volume} is on {home}, which {why}"))
+}
+
+/// Why a node cannot take all of these tasks.
+pub(crate) fn room_for(
+    draft: &Draft<'_>,
+    placements: &Placements,
+    tasks: &[Task],
+    node: &Node,
+) -> Result<(), &'static str> {
+    if !node.accepts_tasks() {
+        return Err(describe(Reason::NotReady, node));
+    }
+    let mut usage = placements.usage(&node.id).clone();
+    for task in tasks {
+        let filters = Filters::new(task, draft);
+        let checked = filters.check(node, &usage);
+        checked.map_err(|reason| describe(reason, node))?;
+        let claimed: Vec<_> = filters.generic(node, &usage).unwrap_or_default();
+        usage.add(task, &claimed);
+    }
+    Ok(())
+}
+
+pub(super) fn describe(reason: Reason, node: &Node) -> &'static str {
+    match (reason, node.status.state, node.spec.availability) {
+        (Reason::NotReady, NodeState::Down, _) => "is down",
+        (Reason::NotReady, _, Availability::Drain) => "is drained",
+        (Reason::NotReady, _, Availability::Pause) => "is paused",
+        (Reason::NotReady, _, Availability::Active) => "is not ready",
+        (Reason::Version, ..) => "has too old a version of swarm-agent",
+        (Reason::Resources, ..) => "has insufficient resources",
+        (Reason::Plugin, ..) => "lacks a plugin",
+        (Reason::Constraints, ..) => "does not meet the constraints",
+        (Reason::Privileged, ..) => "does not allow privileged tasks",
+        (Reason::DeviceNotAllowed, ..) => "does not allow a device",
+        (Reason::DeviceMissing, ..) => "lacks a device",
+        (Reason::Platform, ..) => "has an unsupported platform",
+        (Reason::HostPort, ..) => "has a host-mode port in use",
+        (Reason::MaxReplicas, ..) => "has the most replicas that a node may have",
+    }
+}

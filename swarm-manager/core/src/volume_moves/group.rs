@@ -1,0 +1,205 @@
+//! The volumes and tasks that mounts connect. They move together.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+use core::time::Duration;
+
+use swarm_model::{
+    constraint::Constraint,
+    id::NodeId,
+    labels,
+    store::Draft,
+    types::{Availability, Node, NodeState, Service, Task, Volume, VolumeData, VolumeMove},
+    volumes::{followed, mounted, prototype},
+};
+
+use crate::{
+    scheduler::{Placements, room_for},
+    volumes::{hostname, knows_homes, raise_epoch},
+};
+
+/// What moves together.
+#[derive(Debug)]
+pub(crate) struct Group {
+    home: NodeId,
+    /// Ordered by name.
+    pub(super) volumes: Vec<Volume>,
+    /// The tasks that the target will get.
+    tasks: Vec<Task>,
+}
+
+/// The next task of each slot of a service. A service without tasks has one, because its volumes
+/// should be where it can run; a job that has ended has none, unless it has a schedule.
+fn slots(draft: &Draft<'_>, service: &Service) -> Vec<Task> {
+    let tasks = draft.tasks_of_service(&service.id);
+    let live = tasks.filter(|task| task.is_wanted() && !task.status.state.is_terminal());
+    let mut slots: BTreeSet<u64> = live.map(|task| task.slot).collect();
+    if slots.is_empty() && !service.spec.mode.is_job() {
+        slots.insert(1);
+    } else if slots.is_empty() && service.cron.is_some() {
+        slots.insert(0);
+    }
+    let tasks = slots.into_iter().map(|slot| prototype(service, slot));
+    tasks.collect()
+}
+
+fn mounts(task: &Task, name: &str) -> bool {
+    mounted(task).iter().any(|mount| mount.name == name)
+}
+
+/// Whether the volume's home is drained, or does not meet the constraints of one of its services.
+pub(super) fn must_leave(draft: &Draft<'_>, volume: &Volume) -> bool {
+    let Some(home) = draft.node(&volume.node) else {
+        return false;
+    };
+    let misfits = |service: &Service| {
+        let constraints = Constraint::parse_all(&service.serving_spec().task.placement.constraints);
+        !constraints.iter().all(|it| it.matches(home))
+            && (slots(draft, service).iter()).any(|task| mounts(task, &volume.name))
+    };
+    let users = volume.users.iter();
+    let mut services = users.filter_map(|user| draft.service_by_name(&user.service));
+    home.spec.availability == Availability::Drain || services.any(misfits)
+}
+
+impl Group {
+    /// The group of a volume, or why it cannot move.
+    pub(crate) fn of(draft: &Draft<'_>, first: &Volume) -> Result<Self, String> {
+        let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
+        let services = draft.services().filter(has_mounts);
+        let mut others: Vec<Task> = services.flat_map(|it| slots(draft, it)).collect();
+        let (mut volumes, mut tasks) = (BTreeMap::new(), Vec::new());
+        let mut open = Vec::from([first]);
+        while let Some(volume) = open.pop() {
+            if volumes.insert(&volume.name, volume).is_some() {
+                continue;
+            }
+            check_volume(volume)?;
+            for task in others.extract_if(.., |task| mounts(task, &volume.name)) {
+                check_user(draft, &task, volume)?;
+                let beside = followed(draft, &task).into_iter();
+                let beside = beside.filter_map(|(mount, _)| draft.volume(&mount.name));
+                open.extend(beside.filter(|it| it.node == first.node));
+                tasks.push(task);
+            }
+        }
+        Ok(Self {
+            home: first.node.clone(),
+            volumes: volumes.into_values().cloned().collect(),
+            tasks,
+        })
+    }
+
+    /// The lowest limit among its services.
+    pub(super) fn max_downtime(&self, draft: &Draft<'_>) -> Duration {
+        let labels = self.tasks.iter().map(|it| &it.service_annotations.labels);
+        let limits = labels.map(|it| labels::volume::max_downtime(it, draft.cluster()));
+        limits.min().unwrap_or(labels::volume::DEFAULT_MAX_DOWNTIME)
+    }
+
+    /// Why the group cannot go to a node.
+    pub(crate) fn check_target(
+        &self,
+        draft: &Draft<'_>,
+        placements: &Placements,
+        target: &Node,
+    ) -> Result<(), String> {
+        let home = draft.node(&self.home);
+        let architecture = |node: &Node| Some(node.description.as_ref()?.platform.clone());
+        let mut ends = [target].into_iter().chain(home);
+        if let Some(old) = ends.find(|node| !knows_homes(node)) {
+            let name = hostname(draft, &old.id);
+            return Err(format!("the agent of {name} is too old: upgrade it"));
+        }
+        let name = hostname(draft, &target.id);
+        if home.and_then(architecture) != architecture(target) {
+            return Err(format!("{name} has another CPU architecture"));
+        }
+        room_for(draft, placements, &self.tasks, target).map_err(|why| format!("{name} {why}"))
+    }
+
+    /// The node with the fewest tasks that can take the group.
+    pub(super) fn best_target(
+        &self,
+        draft: &Draft<'_>,
+        placements: &Placements,
+    ) -> Result<NodeId, String> {
+        const NAMED: usize = 3;
+        let (mut fitting, mut refusals) = (Vec::new(), Vec::new());
+        let is_other = |node: &&Node| node.id != self.home;
+        for node in draft.nodes().filter(is_other) {
+            match self.check_target(draft, placements, node) {
+                Ok(()) => fitting.push(&node.id),
+                Err(reason) => refusals.push(reason),
+            }
+        }
+        let has_failed = |id: &NodeId| self.volumes.iter().any(|it| it.retry.target == *id);
+        let best = (fitting.into_iter()).min_by_key(|id| (has_failed(id), placements.tasks_on(id)));
+        refusals.truncate(NAMED);
+        best.cloned().ok_or_else(|| match refusals.as_slice() {
+            [] => String::from("there is no other node"),
+            refusals => format!("no suitable node ({})", refusals.join("; ")),
+        })
+    }
+
+    /// Writes the first phase.
+    pub(crate) fn begin(self, draft: &mut Draft<'_>, target: &NodeId, is_automatic: bool) {
+        for mut volume in self.volumes {
+            raise_epoch(&mut volume, draft.now());
+            volume.message.clear();
+            volume.retry.is_cancelled = false;
+            volume.moving = Some(VolumeMove {
+                target: target.clone(),
+                is_automatic,
+                ..VolumeMove::default()
+            });
+            draft.put_volume(volume);
+        }
+    }
+
+    /// Whether the home can send the data.
+    pub(crate) fn is_reachable(&self, draft: &Draft<'_>) -> bool {
+        let home = draft.node(&self.home);
+        home.is_some_and(|node| node.status.state != NodeState::Down)
+    }
+}
+
+fn check_volume(volume: &Volume) -> Result<(), String> {
+    let (name, home) = (&volume.name, &volume.hostname);
+    match volume.data {
+        VolumeData::Present if !volume.node.is_empty() => Ok(()),
+        VolumeData::Shared => Err(format!(
+            "volume {name} has driver options, or belongs to a plugin"
+        )),
+        _ if volume.node.is_empty() => Err(format!("no node is known to have volume {name}")),
+        VolumeData::Expected
+        | VolumeData::Chosen
+        | VolumeData::Empty
+        | VolumeData::Arriving
+        | VolumeData::Present
+        | VolumeData::Missing => Err(format!(
+            "{home} has not confirmed that it has volume {name}"
+        )),
+    }
+}
+
+/// Refuses a service whose tasks would not follow the volume, and would find it sealed.
+fn check_user(draft: &Draft<'_>, task: &Task, volume: &Volume) -> Result<(), String> {
+    let (name, service) = (&volume.name, &task.service_annotations.name);
+    let spec = draft.service(&task.service).map(|it| &it.spec);
+    if spec.is_some_and(|spec| spec.mode.is_per_node()) {
+        return Err(format!("the global service {service} mounts volume {name}"));
+    }
+    let is_followed = followed(draft, task).iter().any(|(it, _)| it.name == *name);
+    if is_followed {
+        return Ok(());
+    }
+    let label = labels::volume::POLICY;
+    Err(format!(
+        "the tasks of {service} do not follow volume {name}: give it the label {label}=keep"
+    ))
+}

@@ -1,0 +1,87 @@
+//! The homes of named local volumes: the swarm records which node has a volume's data, and tasks
+//! follow it. `volume_moves` takes the data to another node.
+//!
+//! | module | who decides | what |
+//! |---|---|---|
+//! | `mounts` | all | which volumes a task has, and which of them it follows |
+//! | `users` | the leader | the services of a volume, and the record of one that existed before |
+//! | `search` | the leader | which node has a volume without a home |
+//! | `placement` | the scheduler, the orchestrators | where a task may run |
+//! | `reports` | the leader | what the nodes' reports change |
+//! | `node` | the agent | what to do with the copy on its disk |
+//! | `warnings` | the API | what users should know about their tasks and nodes |
+
+mod placement;
+mod reports;
+mod search;
+#[cfg(test)]
+pub(crate) mod tests;
+mod users;
+
+use alloc::{
+    string::{String, ToString as _},
+    vec::Vec,
+};
+use swarm_model::volumes::is_enabled;
+
+use swarm_model::{
+    feature_level,
+    id::{NodeId, Random, VolumeId},
+    store::Draft,
+    time::Timestamp,
+    types::{MoveRetry, Node, Volume, VolumeData},
+};
+
+pub(crate) use placement::{Hold, Home, Wanted, hold, home_of, is_exclusive, note_placed, wanted};
+pub(crate) use reports::take_report;
+pub(crate) use search::conclude_searches;
+pub(crate) use users::follow_service;
+
+/// Whether the node's agent takes part in searches and moves.
+pub(crate) fn knows_homes(node: &Node) -> bool {
+    node.description.as_ref().map(|it| it.feature_level) >= Some(feature_level::VOLUMES)
+}
+
+/// A node as messages name it.
+pub(crate) fn hostname(draft: &Draft<'_>, id: &NodeId) -> String {
+    let description = draft.node(id).and_then(|node| node.description.as_ref());
+    description.map_or_else(|| id.to_string(), |it| it.hostname.clone())
+}
+
+/// Epochs follow the clock, so that a swarm that was restored from a backup does not use one again
+/// that is on a node's disk.
+pub(crate) fn raise_epoch(volume: &mut Volume, now: Timestamp) {
+    volume.epoch = volume.epoch.saturating_add(1).max(epoch_at(now));
+}
+
+fn epoch_at(time: Timestamp) -> u64 {
+    time.0 / 1_000_000
+}
+
+/// The volume with other data: what `node` has or makes. Copies of the earlier data are left alone.
+pub(crate) fn with_new_home(
+    draft: &Draft<'_>,
+    before: Volume,
+    node: &NodeId,
+    rng: &mut dyn Random,
+) -> Volume {
+    let mut old_copies = before.old_copies.clone();
+    old_copies.retain(|copy| copy.is_replaced && copy.node != *node);
+    let mut volume = Volume {
+        id: VolumeId::random(rng),
+        node: node.clone(),
+        hostname: hostname(draft, node),
+        data: VolumeData::Expected,
+        arrived: 0,
+        aborted: 0,
+        adopted_at: 0,
+        search: Vec::new(),
+        moving: None,
+        retry: MoveRetry::default(),
+        old_copies,
+        message: String::new(),
+        ..before
+    };
+    raise_epoch(&mut volume, draft.now());
+    volume
+}
