@@ -6,6 +6,7 @@ use std::path::Path;
 use swarm_agent_executor::ImageStore;
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest, Status};
 use swarm_fake_executor::{Availability, Behaviour, FailingExecutor, FakeExecutor, Reaction};
+use swarm_model::assignments;
 use swarm_model::{
     health_check::HealthStatus,
     types::{Endpoint, GenericResource, Healthcheck, PortConfig, TaskStatus},

@@ -173,7 +173,10 @@ fn a_ban_stops_a_connection_on_the_fast_path_until_it_is_removed() {
         mut server,
     } = opened.unwrap();
     transfer(&mut client, &mut server);
-    cluster.node_a.ban(&crate::bans::bans("192.0.2.3")).unwrap();
+    cluster
+        .node_a
+        .ban(&crate::filtering::bans::bans("192.0.2.3"))
+        .unwrap();
     client.write_all(b"x").unwrap();
     wait::until_true("the segment to be dropped", DEADLINE, || {
         let drops = cluster.node_a.drops().unwrap();

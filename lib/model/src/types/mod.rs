@@ -1,25 +1,20 @@
 //! The object model, with SwarmKit's objects. The user's specification (`*Spec`) is kept apart from
 //! what managers decided or observed.
 
-mod announcement;
 mod ban;
 pub mod cluster;
 mod drivers;
-mod endpoint;
 pub mod health;
-mod ipv6;
 mod local_image;
 pub mod logs;
 mod mount;
 pub mod network;
-mod network_driver;
 pub mod node;
 mod privileges;
 pub mod removed_nodes;
 mod resources;
 pub mod secret_config;
 pub mod service;
-mod subnet;
 pub mod task;
 pub mod transition;
 mod user;
@@ -27,18 +22,19 @@ mod volume;
 
 use alloc::{collections::BTreeMap, string::String};
 
-pub use announcement::*;
 pub use ban::*;
 pub use cluster::*;
 pub use drivers::*;
-pub use endpoint::*;
 pub use health::*;
-pub use ipv6::*;
 pub use local_image::LocalImage;
 pub use logs::*;
 pub use mount::*;
+pub use network::announcement::*;
+pub use network::driver::{NetworkDriver, Scopes};
+pub use network::endpoint::*;
+pub use network::ipv6::*;
+pub use network::subnet::InvalidSubnet;
 pub use network::*;
-pub use network_driver::{NetworkDriver, Scopes};
 pub use node::*;
 pub use privileges::*;
 pub use removed_nodes::RemovedNodes;
@@ -46,7 +42,6 @@ pub use resources::*;
 pub use secret_config::*;
 use serde::{Deserialize, Serialize};
 pub use service::*;
-pub use subnet::InvalidSubnet;
 pub use task::*;
 pub use user::*;
 pub use volume::*;

@@ -9,7 +9,7 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 use sha2::{Digest as _, Sha256};
-use swarm_api::{HttpError, swarm::page::PageLinkRequest};
+use swarm_api::{HttpError, swarm::extensions::page::PageLinkRequest};
 use tokio_rustls::TlsAcceptor;
 
 pub(super) struct Certificate {

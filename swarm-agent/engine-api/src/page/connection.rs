@@ -14,7 +14,7 @@ use futures::FutureExt as _;
 use swarm_api::{
     HttpError,
     json::rfc3339,
-    swarm::page::{PageLogin, PageSession, SESSION_PATH},
+    swarm::extensions::page::{PageLogin, PageSession, SESSION_PATH},
     version,
 };
 use swarm_model::requests::Grant;

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use swarm_api::{HttpError, swarm::page::PageLinkRequest};
+use swarm_api::{HttpError, swarm::extensions::page::PageLinkRequest};
 use swarm_model::{requests::Grant, types::UnknownRole};
 
 use super::{

@@ -22,7 +22,7 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc};
 use async_trait::async_trait;
 use swarm_api::{
     HttpError,
-    swarm::page::{DEFAULT_LISTEN, PageLink, PageLinkRequest},
+    swarm::extensions::page::{DEFAULT_LISTEN, PageLink, PageLinkRequest},
 };
 use tokio::{net::TcpListener, sync::Mutex};
 use tokio_util::task::AbortOnDropHandle;

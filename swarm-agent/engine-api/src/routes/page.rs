@@ -7,7 +7,7 @@ use axum::{
 };
 use swarm_api::{
     HttpError,
-    swarm::page::{LINKS_PATH, PATH},
+    swarm::extensions::page::{LINKS_PATH, PATH},
 };
 
 use crate::{

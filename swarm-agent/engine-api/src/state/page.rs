@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use swarm_api::{
     HttpError,
-    swarm::page::{PageLink, PageLinkRequest},
+    swarm::extensions::page::{PageLink, PageLinkRequest},
 };
 
 use super::Api;

@@ -8,14 +8,16 @@ use swarm_agent_engine_api::list_routes;
 use swarm_api::{
     bans::{BanInfo, BanList, BanRequest, BansChanged},
     swarm::{
-        page::{PageLink, PageLinkRequest, PageLogin, PageSession, SESSION_PATH},
-        problem::{Problem, Problems},
-        rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
+        extensions::{
+            page::{PageLink, PageLinkRequest, PageLogin, PageSession, SESSION_PATH},
+            problem::{Problem, Problems},
+            rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
+            stats::{NodeUsage, ServiceUsage, TaskUsage},
+            user::{UserCreated, UserInfo, UserRequest},
+            volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove},
+        },
         secret_config::{FileContent, FileRotation, RotatedService},
         service::{PlacedTasks, RefusedNodes, ServicePreview},
-        stats::{NodeUsage, ServiceUsage, TaskUsage},
-        user::{UserCreated, UserInfo, UserRequest},
-        volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove},
     },
     traffic::{
         Connection, DropReport, Failure, LastNetworkTest, MapDifference, NetworkProblem,

@@ -49,7 +49,7 @@ use tokio_stream::wrappers::BroadcastStream;
 use self::client::Api;
 use self::container::attach::Attachments;
 use self::container::health::{Monitors, ProbeCounters};
-use self::container::volume_mounts::Claims;
+use self::container::volumes::mounts::Claims;
 use self::image::pull::Pulls;
 use crate::container_dir::ContainerDirs;
 use crate::executor::{

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use swarm_api::swarm::page::{DEFAULT_LISTEN, LINKS_PATH, PATH, PageLink, PageLinkRequest};
+use swarm_api::swarm::extensions::page::{
+    DEFAULT_LISTEN, LINKS_PATH, PATH, PageLink, PageLinkRequest,
+};
 
 use super::{Arguments, Command, handler, leaf};
 use crate::app::App;

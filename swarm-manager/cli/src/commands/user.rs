@@ -6,7 +6,7 @@ use std::path::Path;
 
 use rcgen::{CertificateParams, KeyPair};
 use swarm_api::logs::LogSource;
-use swarm_api::swarm::user::{PATH, UserCreated, UserInfo, UserRequest};
+use swarm_api::swarm::extensions::user::{PATH, UserCreated, UserInfo, UserRequest};
 use tempfile::NamedTempFile;
 
 use super::files::STANDARD;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use swarm_api::network::NetworkResource;
-use swarm_api::swarm::volume_home::VolumeHome;
+use swarm_api::swarm::extensions::volume_home::VolumeHome;
 use swarm_api::swarm::{node::Node, secret_config::File, service::Service, task::Task};
 use swarm_model::{
     agent_call::{Survey, SurveyedContainer, SurveyedVolume},

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use swarm_api::{
-    swarm::volume_home::hostname,
+    swarm::extensions::volume_home::hostname,
     traffic::{Failure, OfNode},
 };
 use swarm_model::{

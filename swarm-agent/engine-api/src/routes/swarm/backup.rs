@@ -9,7 +9,7 @@ use axum::{
 use futures::StreamExt as _;
 use swarm_api::{
     HttpError,
-    swarm::{address, backup as names},
+    swarm::{address, extensions::backup as names},
 };
 use swarm_model::autolock::SecretKey;
 use tokio::sync::mpsc;

@@ -9,7 +9,7 @@ use std::{
 use axum::extract::State;
 use swarm_api::{
     HttpError,
-    swarm::volume_home::hostname,
+    swarm::extensions::volume_home::hostname,
     traffic::{
         Failure, OfNode,
         matrix::{self, History, MAX_SINCE, Matrix},

@@ -20,13 +20,15 @@ mod volumes;
 
 use swarm_api::{
     swarm::{
-        backup::{BACKUP_PATH, RESTORE_PATH},
         cluster::DATA_PATH_PORT_PATH,
-        node,
-        problem::PATH as PROBLEMS_PATH,
-        rebalance, secret_config, service,
-        stats::PATH as STATS_PATH,
-        user, volume_home,
+        extensions::{
+            backup::{BACKUP_PATH, RESTORE_PATH},
+            problem::PATH as PROBLEMS_PATH,
+            rebalance,
+            stats::PATH as STATS_PATH,
+            user, volume_home,
+        },
+        node, secret_config, service,
     },
     traffic as api_traffic,
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::extract::State;
 use serde::Serialize;
 use swarm_api::{
-    swarm::volume_home::hostname,
+    swarm::extensions::volume_home::hostname,
     traffic::{self, Failure, OfNode, Report},
 };
 use swarm_model::{

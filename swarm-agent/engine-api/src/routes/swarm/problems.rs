@@ -1,7 +1,7 @@
 //! `/swarm.v1/problems`: what is wrong in the swarm, also while it has no leader.
 
 use axum::{Extension, extract::State};
-use swarm_api::swarm::problem::{Problem, Problems};
+use swarm_api::swarm::extensions::problem::{Problem, Problems};
 use swarm_model::{
     error::{Code, Reason},
     requests,

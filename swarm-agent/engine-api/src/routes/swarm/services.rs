@@ -10,7 +10,7 @@ use swarm_api::{
     HttpError, filters, json,
     logs::{LogOptions, flag},
     swarm::{
-        rebalance::{DRY_RUN, RebalancePlan, RebalanceRequest},
+        extensions::rebalance::{DRY_RUN, RebalancePlan, RebalanceRequest},
         service::{Service, ServiceCreated, ServicePreview, ServiceUpdated},
         service_spec::ServiceSpec,
     },

@@ -8,7 +8,7 @@ use std::{
 use axum::extract::State;
 use swarm_api::{
     logs::flag,
-    swarm::stats::{NODES, SERVICES, Stats, TASKS},
+    swarm::extensions::stats::{NODES, SERVICES, Stats, TASKS},
 };
 use swarm_model::agent_call::AgentRequest;
 

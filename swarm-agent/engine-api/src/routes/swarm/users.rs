@@ -9,7 +9,7 @@ use axum::{
 };
 use swarm_api::{
     HttpError,
-    swarm::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRequest},
+    swarm::extensions::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRequest},
 };
 use swarm_model::types::{Service, UserSpec};
 

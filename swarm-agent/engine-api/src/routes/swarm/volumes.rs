@@ -10,7 +10,9 @@ use futures::FutureExt as _;
 use swarm_api::{
     HttpError,
     logs::flag,
-    swarm::volume_home::{COPIES, EMPTY, NODE, PIN, VolumeCopy, VolumeHome, VolumeHomes, hostname},
+    swarm::extensions::volume_home::{
+        COPIES, EMPTY, NODE, PIN, VolumeCopy, VolumeHome, VolumeHomes, hostname,
+    },
     traffic::{Failure, OfNode},
 };
 use swarm_model::{

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, net::SocketAddr};
 use futures::StreamExt as _;
 use hyper::{Method, header::HeaderName};
 use serde_json::{Value, json};
-use swarm_api::swarm::page::{LINKS_PATH, SESSION_PATH};
+use swarm_api::swarm::extensions::page::{LINKS_PATH, SESSION_PATH};
 use tokio::{net::TcpStream, time::timeout};
 use tokio_tungstenite::{
     WebSocketStream, client_async,

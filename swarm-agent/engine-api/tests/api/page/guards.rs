@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hyper::Method;
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
 use serde_json::{Value, json};
-use swarm_api::swarm::page::{LINKS_PATH, PATH, SESSION_PATH};
+use swarm_api::swarm::extensions::page::{LINKS_PATH, PATH, SESSION_PATH};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 

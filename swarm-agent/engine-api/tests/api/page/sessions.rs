@@ -3,7 +3,7 @@
 use hyper::Method;
 use serde_json::{Value, json};
 use swarm_agent_engine_api::Role;
-use swarm_api::swarm::page::{LINKS_PATH, SESSION_PATH};
+use swarm_api::swarm::extensions::page::{LINKS_PATH, SESSION_PATH};
 use swarm_model::types::User;
 
 use super::browser::{Browser, STREAM, until_closed, with_page};

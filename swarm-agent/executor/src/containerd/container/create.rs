@@ -22,10 +22,10 @@ use swarm_model::types::{BindMount, Mount, MountKind, Ulimit, VolumeDriver, Volu
 use tokio::sync::broadcast;
 use tonic::Code;
 
-use super::fill::{COPY, fill};
 use super::init_files;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
+use super::volumes::fill::{COPY, fill};
 use crate::Error;
 use crate::container_dir::{ContainerDir, write_file};
 use crate::containerd::image::content::KEEPS_IMAGE;

@@ -13,14 +13,12 @@
 //! | `storage`, `files` | disk usage; `docker cp` |
 //! | `diff`, `commit` | `docker diff`; `docker commit` |
 
-mod anonymous_volumes;
 pub(crate) mod attach;
 mod commit;
 pub(crate) mod create;
 pub(crate) mod diff;
 pub(crate) mod exec;
 pub(crate) mod files;
-mod fill;
 pub(crate) mod health;
 mod init_files;
 pub(crate) mod lifecycle;
@@ -35,4 +33,4 @@ mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;
 pub(crate) mod storage;
-pub(crate) mod volume_mounts;
+pub(crate) mod volumes;

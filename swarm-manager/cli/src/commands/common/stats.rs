@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use swarm_api::swarm::stats::{PATH, Stats};
+use swarm_api::swarm::extensions::stats::{PATH, Stats};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::app::App;

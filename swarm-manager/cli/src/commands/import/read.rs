@@ -6,7 +6,7 @@ use std::path::Path;
 use futures_util::{StreamExt as _, stream};
 use serde_json::Value;
 use swarm_api::network::{NetworkResource, local};
-use swarm_api::swarm::volume_home::{self, VolumeHome, VolumeHomes};
+use swarm_api::swarm::extensions::volume_home::{self, VolumeHome, VolumeHomes};
 use swarm_api::swarm::{node::Node, secret_config::path, service::Service};
 use swarm_model::types::FileKind;
 

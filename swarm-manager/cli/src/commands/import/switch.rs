@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use swarm_api::swarm::{service::Service, volume_home};
+use swarm_api::swarm::{extensions::volume_home, service::Service};
 use swarm_model::{
     agent_call::ImportRequest,
     import::{Phase, Stage},

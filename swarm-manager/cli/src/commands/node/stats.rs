@@ -1,6 +1,6 @@
 //! `node stats`: what each host uses and has, and the part of its tasks.
 
-use swarm_api::swarm::stats::{NODES, NodeUsage, Stats};
+use swarm_api::swarm::extensions::stats::{NODES, NodeUsage, Stats};
 
 use crate::app::App;
 use crate::commands::list_format;

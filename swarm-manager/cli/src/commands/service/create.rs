@@ -6,9 +6,12 @@ use swarm_api::swarm::service::ServiceCreated;
 use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_api::swarm::task_spec::{Limits, Placement, ResourceRequirements, Resources, TaskSpec};
 
-use super::row::Given;
-use super::spec_fields::container;
-use super::{edits, network_id, preview, registry, table, wait};
+use super::flags::row::Given;
+use super::flags::spec_fields::container;
+use super::{
+    flags::{edits, table},
+    network_id, preview, registry, wait,
+};
 use crate::app::App;
 use crate::commands::secret_config;
 use crate::error::{CliError, Outcome};

@@ -3,9 +3,8 @@
 mod create;
 mod cron;
 mod decisions;
-mod edits;
 mod exec;
-mod health;
+mod flags;
 mod inspect;
 mod logs;
 mod ls;
@@ -14,13 +13,8 @@ mod preview;
 mod ps;
 mod rebalance;
 pub(super) mod registry;
-mod row;
 mod scale;
-mod spec_fields;
 mod stats;
-mod table;
-#[cfg(test)]
-mod tests;
 mod update;
 
 use swarm_api::network::NetworkResource;
@@ -39,7 +33,7 @@ pub(super) const COMMANDS: &[Command] = &[
         "Create a new service",
         "[OPTIONS] IMAGE [COMMAND] [ARG...]",
         Arguments::AtLeast(1),
-        (table::create_flags, handler!(create::run)),
+        (flags::table::create_flags, handler!(create::run)),
     )
     .flags_first(),
     leaf(
@@ -120,7 +114,7 @@ pub(super) const COMMANDS: &[Command] = &[
         "Update a service",
         "[OPTIONS] SERVICE",
         Arguments::Exactly(1),
-        (table::update_flags, handler!(update::run)),
+        (flags::table::update_flags, handler!(update::run)),
     ),
 ];
 

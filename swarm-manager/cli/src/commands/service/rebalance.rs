@@ -1,6 +1,6 @@
 //! `service rebalance`. The leader makes the moves, so the command ends once it has shown them.
 
-use swarm_api::swarm::rebalance::{DRY_RUN, PATH, RebalancePlan, RebalanceRequest};
+use swarm_api::swarm::extensions::rebalance::{DRY_RUN, PATH, RebalancePlan, RebalanceRequest};
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};
@@ -59,7 +59,7 @@ fn text(plan: &RebalancePlan, is_dry: bool) -> Result<String, CliError> {
 
 #[cfg(test)]
 mod tests {
-    use swarm_api::swarm::rebalance::StayingService;
+    use swarm_api::swarm::extensions::rebalance::StayingService;
 
     use super::*;
 

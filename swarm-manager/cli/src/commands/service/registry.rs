@@ -9,7 +9,7 @@ use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_api::swarm::task_spec::Platform;
 use swarm_model::image_reference::ImageReference;
 
-use super::spec_fields::{container, placement};
+use super::flags::spec_fields::{container, placement};
 use crate::app::App;
 use crate::credentials::{Store, key};
 use crate::error::CliError;

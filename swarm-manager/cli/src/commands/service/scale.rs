@@ -1,6 +1,6 @@
 //! `service scale`.
 
-use super::{DETACH, Extras, edits, fetch, send, wait};
+use super::{DETACH, Extras, fetch, flags::edits, send, wait};
 use crate::BINARY;
 use crate::app::App;
 use crate::error::{CliError, Outcome, join};

@@ -1,6 +1,6 @@
 //! `service stats`: what the tasks on all nodes use.
 
-use swarm_api::swarm::stats::{SERVICES, Stats, TASKS, TaskUsage};
+use swarm_api::swarm::extensions::stats::{SERVICES, Stats, TASKS, TaskUsage};
 use swarm_api::traffic::OfNode;
 
 use crate::app::App;

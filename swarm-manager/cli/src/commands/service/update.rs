@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::row::Given;
-use super::spec_fields::container;
-use super::{DETACH, Extras, QUIET, fetch, network_id, registry, send, table, wait};
+use super::flags::row::Given;
+use super::flags::spec_fields::container;
+use super::{DETACH, Extras, QUIET, fetch, flags::table, network_id, registry, send, wait};
 use crate::app::App;
 use crate::commands::{labels, secret_config};
 use crate::error::{CliError, Outcome};

@@ -2,8 +2,8 @@
 
 use std::fs::{self, File};
 
-use swarm_api::swarm::backup as names;
 use swarm_api::swarm::cluster::Swarm;
+use swarm_api::swarm::extensions::backup as names;
 use swarm_api::swarm::node::Node;
 use swarm_model::autolock::SecretKey;
 use swarm_model::requests::REJOIN_GRACE;

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use swarm_api::swarm::node::Node;
-use swarm_api::swarm::volume_home::{
+use swarm_api::swarm::extensions::volume_home::{
     COPIES, EMPTY, NODE, PATH, VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, path,
 };
+use swarm_api::swarm::node::Node;
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};

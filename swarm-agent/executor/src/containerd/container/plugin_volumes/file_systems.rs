@@ -13,10 +13,10 @@ use swarm_executor_base::sys::blocking::blocking;
 use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::time::{sleep, timeout};
 
-use crate::containerd::container::fill::fill;
 use crate::containerd::container::record::Record;
 use crate::containerd::container::rootfs::{Mounted, Root};
 use crate::containerd::container::start::start_failure;
+use crate::containerd::container::volumes::fill::fill;
 use crate::containerd::{Engine, cgroup};
 use crate::spec::ContainerId;
 use crate::{Error, Volume};

@@ -13,8 +13,8 @@ use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::sync::OwnedMutexGuard;
 
 use super::fill::fill;
-use super::plugin_volumes::Sources;
-use super::rootfs::{Mounted, Root};
+use crate::containerd::container::plugin_volumes::Sources;
+use crate::containerd::container::rootfs::{Mounted, Root};
 use crate::containerd::{Engine, joined};
 use crate::executor::{Container, Status};
 use crate::spec::{ContainerId, uses_volume};
@@ -26,11 +26,15 @@ use crate::{Error, Volume};
 pub(crate) struct Claims(Mutex<BTreeMap<ContainerId, ContainerSpec>>);
 
 /// Ends when it is dropped.
-pub(super) struct Claim<'a>(&'a Claims, &'a ContainerId);
+pub(in crate::containerd::container) struct Claim<'a>(&'a Claims, &'a ContainerId);
 
 impl Claims {
     /// The caller holds the container's lock.
-    pub(super) fn claim<'a>(&'a self, id: &'a ContainerId, spec: &ContainerSpec) -> Claim<'a> {
+    pub(in crate::containerd::container) fn claim<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        spec: &ContainerSpec,
+    ) -> Claim<'a> {
         self.all().insert(id.clone(), spec.clone());
         Claim(self, id)
     }
@@ -104,7 +108,7 @@ impl Engine {
 
     /// Makes what a container that does not run is to mount. The caller holds the locks of the
     /// container and of the volumes.
-    pub(super) async fn make_mount_sources(
+    pub(in crate::containerd::container) async fn make_mount_sources(
         &self,
         id: &ContainerId,
         spec: &ContainerSpec,
@@ -123,7 +127,7 @@ impl Engine {
     }
 
     /// The container's root file system, if its volumes have not been filled yet.
-    pub(super) async fn image_to_fill_from(
+    pub(in crate::containerd::container) async fn image_to_fill_from(
         &self,
         id: &ContainerId,
     ) -> Result<Option<Mounted>, Error> {
@@ -245,7 +249,11 @@ impl Engine {
     }
 
     /// Unmounts the volumes of a container that does not run, unless another one needs them.
-    pub(super) async fn release_volumes(&self, id: &ContainerId, spec: &ContainerSpec) {
+    pub(in crate::containerd::container) async fn release_volumes(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+    ) {
         let mut mounted = self.mounted_volumes(spec).unwrap_or_default();
         // A start holds the lock for as long as it waits for the volume's server.
         mounted.retain(|name| !self.claims.has_other(name, id));
@@ -257,7 +265,11 @@ impl Engine {
 
     /// Unmounts those of these volumes that no other container than `id` needs. The caller holds
     /// their locks. A failure is only logged, and the next start tries again.
-    pub(super) async fn unmount_unused(&self, names: &BTreeSet<String>, id: &ContainerId) {
+    pub(in crate::containerd::container) async fn unmount_unused(
+        &self,
+        names: &BTreeSet<String>,
+        id: &ContainerId,
+    ) {
         for name in names {
             let unmounted = async {
                 match self.volumes.get(name)?.filter(Volume::needs_mount) {

@@ -5,7 +5,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Attachment;
+use crate::types::Attachment;
 
 /// First port of the range from which unspecified published ports are allocated.
 pub const FIRST_DYNAMIC_PORT: u16 = 30_000;

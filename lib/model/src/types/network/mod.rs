@@ -1,5 +1,11 @@
 //! A network and what attaches to it.
 
+pub(super) mod announcement;
+pub(super) mod driver;
+pub(super) mod endpoint;
+pub(super) mod ipv6;
+pub(super) mod subnet;
+
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     format,

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use swarm_api::swarm::service_spec::ServiceSpec;
 
-use super::create::new_spec;
 use super::row::Given;
 use super::table;
 use crate::client::decode;
+use crate::commands::service::create::new_spec;
 use crate::flags::{Flag, Kind, parse};
 
 /// The specification that `service create` sends.

@@ -34,7 +34,7 @@ impl Engine {
 
     /// Releases before 0.4.0 ignored the options of an unnamed volume. What such a task has written
     /// was meant for a share, so it is kept, and `volume prune` spares it.
-    pub(super) fn recover_misplaced_data(
+    pub(in crate::containerd::container) fn recover_misplaced_data(
         &self,
         id: &ContainerId,
         spec: &ContainerSpec,

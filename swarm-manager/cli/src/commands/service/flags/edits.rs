@@ -25,7 +25,7 @@ use crate::flags::Matches;
 use crate::values::{attachment, capabilities_of, env_file, file, key, ulimit};
 
 /// The mode of a new service, without its counts.
-pub(super) fn mode(matches: &Matches) -> Result<ServiceMode, CliError> {
+pub(in crate::commands::service) fn mode(matches: &Matches) -> Result<ServiceMode, CliError> {
     let mut mode = ServiceMode::default();
     match matches.text("mode") {
         "global" => mode.global = Some(Global {}),
@@ -52,7 +52,7 @@ pub(super) fn mode(matches: &Matches) -> Result<ServiceMode, CliError> {
 }
 
 /// Sets the number of tasks. Returns whether the mode has one.
-pub(super) fn scale(mode: &mut ServiceMode, count: u64) -> bool {
+pub(in crate::commands::service) fn scale(mode: &mut ServiceMode, count: u64) -> bool {
     if let Some(replicated) = &mut mode.replicated {
         replicated.replicas = Some(count);
     } else if let Some(job) = &mut mode.replicated_job {
@@ -65,7 +65,7 @@ pub(super) fn scale(mode: &mut ServiceMode, count: u64) -> bool {
 }
 
 /// `--replicas`.
-pub(super) fn replicas(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn replicas(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     match given.matches.uint("replicas") {
         Some(count) if !scale(&mut spec.mode, count) => Err(CliError::refused(
             "replicas can only be used with replicated mode",
@@ -75,7 +75,10 @@ pub(super) fn replicas(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
 }
 
 /// `--max-concurrent`.
-pub(super) fn concurrency(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn concurrency(
+    spec: &mut ServiceSpec,
+    given: &Given<'_>,
+) -> Outcome {
     let job = spec.mode.replicated_job.as_mut().ok_or_else(|| {
         CliError::refused("max-concurrent can only be used with replicated-job mode")
     })?;
@@ -84,13 +87,13 @@ pub(super) fn concurrency(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome 
 }
 
 /// `--force`: a task with another number than its service is replaced, though nothing else differs.
-pub(super) fn force(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn force(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     spec.task_template.force_update += u64::from(given.matches.on("force"));
     Ok(())
 }
 
 /// A list that is a set: constraints, groups, resolver settings.
-pub(super) fn set(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
+pub(in crate::commands::service) fn set(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
     list.extend(edit.added);
     list.retain(|item| !edit.removed.contains(item));
     list.sort();
@@ -100,7 +103,10 @@ pub(super) fn set(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
 
 /// Placement preferences, which are removed by what they spread over. The first one counts most, so
 /// they keep their order.
-pub(super) fn preferences(list: &mut Vec<Preference>, edit: Edit<Preference>) -> Outcome {
+pub(in crate::commands::service) fn preferences(
+    list: &mut Vec<Preference>,
+    edit: Edit<Preference>,
+) -> Outcome {
     list.retain(|known| !edit.removed.contains(&known.spread.spread_descriptor));
     for preference in edit.added {
         if !list.contains(&preference) {
@@ -111,7 +117,7 @@ pub(super) fn preferences(list: &mut Vec<Preference>, edit: Edit<Preference>) ->
 }
 
 /// Mounts, which are known by their target: an added one replaces the one that is there.
-pub(super) fn mounts(list: &mut Vec<Mount>, edit: Edit<Mount>) -> Outcome {
+pub(in crate::commands::service) fn mounts(list: &mut Vec<Mount>, edit: Edit<Mount>) -> Outcome {
     let targets: BTreeSet<&String> = edit.added.iter().map(|mount| &mount.target).collect();
     if targets.len() < edit.added.len() {
         return Err(CliError::refused("duplicate mount target"));
@@ -124,7 +130,10 @@ pub(super) fn mounts(list: &mut Vec<Mount>, edit: Edit<Mount>) -> Outcome {
 }
 
 /// Published ports. `--publish-rm` names a port in the container, its protocol and its mode.
-pub(super) fn ports(list: &mut Vec<PortConfig>, edit: Edit<PortConfig>) -> Outcome {
+pub(in crate::commands::service) fn ports(
+    list: &mut Vec<PortConfig>,
+    edit: Edit<PortConfig>,
+) -> Outcome {
     let target = |port: &PortConfig| {
         let (protocol, mode) = (port.protocol.clone(), port.publish_mode.clone());
         (port.target_port, protocol, mode)
@@ -148,7 +157,7 @@ pub(super) fn ports(list: &mut Vec<PortConfig>, edit: Edit<PortConfig>) -> Outco
 
 /// Lines of `/etc/hosts`. `--host-rm` takes a name out of all lines, or out of those with one
 /// address. The first line with a name counts, so they keep their order.
-pub(super) fn hosts(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
+pub(in crate::commands::service) fn hosts(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
     for text in &edit.removed {
         let (gone, address) = text.split_once(':').unwrap_or((text, ""));
         for line in list.iter_mut() {
@@ -172,7 +181,7 @@ pub(super) fn hosts(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
 }
 
 /// `--ulimit`: one limit of each name.
-pub(super) fn ulimits(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn ulimits(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let matches = given.matches;
     let list = &mut container(spec).ulimits;
     let removed = matches.list("ulimit-rm");
@@ -191,7 +200,10 @@ pub(super) fn ulimits(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
 }
 
 /// `--env` and `--env-file`: one value of each name.
-pub(super) fn environment(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn environment(
+    spec: &mut ServiceSpec,
+    given: &Given<'_>,
+) -> Outcome {
     let matches = given.matches;
     let list = &mut container(spec).env;
     let mut variables = Vec::new();
@@ -218,7 +230,7 @@ pub(super) fn environment(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome 
 }
 
 /// `--network`, by the networks' identifiers.
-pub(super) fn networks(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn networks(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let matches = given.matches;
     let id = |name: &String| given.networks.get(name).unwrap_or(name).clone();
     spec.gather_networks();
@@ -246,7 +258,7 @@ pub(super) fn networks(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
 
 /// `--secret`, by the names of the secrets: the commands look up the identifiers. An added file
 /// replaces the one that is in its place.
-pub(super) fn secrets(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn secrets(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let removed = given.matches.list("secret-rm");
     let list = &mut container(spec).secrets;
     list.retain(|known| !removed.contains(&known.secret_name));
@@ -262,7 +274,7 @@ pub(super) fn secrets(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
 }
 
 /// `--config`, like `--secret`.
-pub(super) fn configs(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn configs(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let removed = given.matches.list("config-rm");
     let list = &mut container(spec).configs;
     list.retain(|known| !removed.contains(&known.config_name));
@@ -306,7 +318,10 @@ fn added_files(
 }
 
 /// `--generic-resource`: one number of each kind.
-pub(super) fn generic_resources(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn generic_resources(
+    spec: &mut ServiceSpec,
+    given: &Given<'_>,
+) -> Outcome {
     let matches = given.matches;
     let list = &mut reservations(spec).generic_resources;
     for flag in ["generic-resource", "generic-resource-add"] {
@@ -343,7 +358,10 @@ const RESET: &str = "RESET";
 
 /// `--cap-add` and `--cap-drop`. Adding a capability that the service drops only ends the dropping,
 /// and the other way round; a capability that is both added and dropped is added.
-pub(super) fn capabilities(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn capabilities(
+    spec: &mut ServiceSpec,
+    given: &Given<'_>,
+) -> Outcome {
     let container = container(spec);
     let mut added = capabilities_of(&container.capability_add);
     let mut dropped = capabilities_of(&container.capability_drop);

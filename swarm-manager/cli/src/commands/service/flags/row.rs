@@ -13,16 +13,16 @@ use crate::flags::{Field, Flag, Matches};
 use crate::values::{key, mount, pairs, publish};
 
 /// What a row has to work with besides the specification.
-pub(super) struct Given<'a> {
+pub(in crate::commands::service) struct Given<'a> {
     /// The values of the flags.
-    pub(super) matches: &'a Matches,
+    pub(in crate::commands::service) matches: &'a Matches,
     /// Identifiers of the networks in the flags, by the name or identifier that the user wrote.
-    pub(super) networks: BTreeMap<String, String>,
+    pub(in crate::commands::service) networks: BTreeMap<String, String>,
 }
 
 impl<'a> Given<'a> {
     /// Flags without networks, or with networks that stay names.
-    pub(super) fn new(matches: &'a Matches) -> Self {
+    pub(in crate::commands::service) fn new(matches: &'a Matches) -> Self {
         Self {
             matches,
             networks: BTreeMap::new(),
@@ -31,14 +31,14 @@ impl<'a> Given<'a> {
 }
 
 /// One flag, or a few that belong together.
-pub(super) struct Row {
+pub(in crate::commands::service) struct Row {
     /// The flags that `service create` has.
-    pub(super) create: Vec<Flag>,
+    pub(in crate::commands::service) create: Vec<Flag>,
     /// The flags that `service update` has.
-    pub(super) update: Vec<Flag>,
+    pub(in crate::commands::service) update: Vec<Flag>,
     /// Writes the flags that were given into the specification: the one of a new service, which has
     /// only its defaults, or the one that a service has now.
-    pub(super) apply: Apply,
+    pub(in crate::commands::service) apply: Apply,
 }
 
 type Apply = Box<dyn Fn(&mut ServiceSpec, &Given<'_>) -> Outcome>;
@@ -48,7 +48,7 @@ type Place<T> = fn(&mut ServiceSpec) -> &mut T;
 
 impl Row {
     /// Flags whose effect is a function of its own.
-    pub(super) fn new(
+    pub(in crate::commands::service) fn new(
         create: impl Into<Vec<Flag>>,
         update: impl Into<Vec<Flag>>,
         apply: impl Fn(&mut ServiceSpec, &Given<'_>) -> Outcome + 'static,
@@ -61,7 +61,7 @@ impl Row {
     }
 
     /// Leaves the flags out of `service update`.
-    pub(super) fn create_only(self) -> Self {
+    pub(in crate::commands::service) fn create_only(self) -> Self {
         Self {
             update: Vec::new(),
             ..self
@@ -69,7 +69,7 @@ impl Row {
     }
 
     /// Leaves the flags out of `service create`.
-    pub(super) fn update_only(self) -> Self {
+    pub(in crate::commands::service) fn update_only(self) -> Self {
         Self {
             create: Vec::new(),
             ..self
@@ -79,7 +79,7 @@ impl Row {
 
 /// Flags of both commands. `service update` shows no default, because what is not given stays as it
 /// is.
-pub(super) fn both<const N: usize>(
+pub(in crate::commands::service) fn both<const N: usize>(
     flags: [Flag; N],
     apply: impl Fn(&mut ServiceSpec, &Given<'_>) -> Outcome + 'static,
 ) -> Row {
@@ -87,12 +87,12 @@ pub(super) fn both<const N: usize>(
 }
 
 /// A flag that has no place in the specification: the command itself reads it.
-pub(super) fn option(flag: Flag) -> Row {
+pub(in crate::commands::service) fn option(flag: Flag) -> Row {
     both([flag], |_, _| Ok(()))
 }
 
 /// A flag whose value replaces one value of the specification.
-pub(super) fn field<T: Field + 'static>(flag: Flag, place: Place<T>) -> Row {
+pub(in crate::commands::service) fn field<T: Field + 'static>(flag: Flag, place: Place<T>) -> Row {
     both([flag], move |spec, given| {
         if let Some(text) = given.matches.given_text(flag.name) {
             *place(spec) = T::read(flag.kind, text).map_err(CliError::refused)?;
@@ -103,7 +103,10 @@ pub(super) fn field<T: Field + 'static>(flag: Flag, place: Place<T>) -> Row {
 
 /// The three flags of a map: `--X` to create, `--X-add` and `--X-rm` to update. Removing comes
 /// first, so a key that is removed and added has the new value.
-pub(super) fn map([create, add, remove]: [Flag; 3], place: Place<BTreeMap<String, String>>) -> Row {
+pub(in crate::commands::service) fn map(
+    [create, add, remove]: [Flag; 3],
+    place: Place<BTreeMap<String, String>>,
+) -> Row {
     Row::new([create], [add, remove], move |spec, given| {
         let map = place(spec);
         for text in given.matches.list(remove.name) {
@@ -117,7 +120,7 @@ pub(super) fn map([create, add, remove]: [Flag; 3], place: Place<BTreeMap<String
 
 /// The three flags of a list: `--X` to create, `--X-add` and `--X-rm` to update. A new service has
 /// the values in the order they were given; `edit` says what an update does.
-pub(super) fn list<T: Item + 'static>(
+pub(in crate::commands::service) fn list<T: Item + 'static>(
     [create, add, remove]: [Flag; 3],
     place: Place<Vec<T>>,
     edit: fn(&mut Vec<T>, Edit<T>) -> Outcome,
@@ -137,19 +140,21 @@ pub(super) fn list<T: Item + 'static>(
 }
 
 /// What an update adds to a list, and the values of its `--X-rm` flag.
-pub(super) struct Edit<T> {
-    pub(super) added: Vec<T>,
-    pub(super) removed: Vec<String>,
+pub(in crate::commands::service) struct Edit<T> {
+    pub(in crate::commands::service) added: Vec<T>,
+    pub(in crate::commands::service) removed: Vec<String>,
 }
 
 /// The items that the values of a flag stand for.
-pub(super) fn read_all<T: Item>(texts: &[String]) -> Result<Vec<T>, CliError> {
+pub(in crate::commands::service) fn read_all<T: Item>(
+    texts: &[String],
+) -> Result<Vec<T>, CliError> {
     let read: Result<Vec<Vec<T>>, String> = texts.iter().map(|text| T::read(text)).collect();
     Ok(read.map_err(CliError::refused)?.concat())
 }
 
 /// An item of a list of the specification.
-pub(super) trait Item: Clone {
+pub(in crate::commands::service) trait Item: Clone {
     /// Reads one value of a flag, which may stand for several items.
     fn read(text: &str) -> Result<Vec<Self>, String>;
 }

@@ -1,8 +1,13 @@
 //! Conntrack: translated connections live as long as their two ends want, whatever else passes.
+
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
 )]
+
+mod client_quotas;
+mod floods;
+mod stale_flows;
 
 use std::io::Read as _;
 use std::net::{TcpListener, TcpStream};

@@ -4,7 +4,7 @@ use core::{fmt, net::Ipv4Addr, str::FromStr};
 
 use ipnet::{IpNet, Ipv4Net};
 
-use super::Subnet;
+use crate::types::Subnet;
 
 /// Why a text is not a subnet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

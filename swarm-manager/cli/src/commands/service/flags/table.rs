@@ -10,7 +10,8 @@ use super::spec_fields::{
     container, dns, endpoint, limits, placement, reservations, resources, restart, rollbacks,
     updates,
 };
-use super::{DETACH, QUIET, edits, health};
+use super::{edits, health};
+use crate::commands::service::{DETACH, QUIET};
 use crate::error::Outcome;
 use crate::flags::{Flag, Kind, flag};
 
@@ -197,17 +198,17 @@ fn rows() -> Vec<Row> {
 }
 
 /// The flags of `service create`.
-pub(super) fn create_flags() -> Vec<Flag> {
+pub(in crate::commands::service) fn create_flags() -> Vec<Flag> {
     rows().into_iter().flat_map(|row| row.create).collect()
 }
 
 /// The flags of `service update`.
-pub(super) fn update_flags() -> Vec<Flag> {
+pub(in crate::commands::service) fn update_flags() -> Vec<Flag> {
     rows().into_iter().flat_map(|row| row.update).collect()
 }
 
 /// Writes the flags that were given into a specification. The rest of it stays as it is.
-pub(super) fn apply(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn apply(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let changed = |flag: &Flag| given.matches.changed(flag.name);
     let rows = rows().into_iter();
     rows.filter(|row| row.create.iter().chain(&row.update).any(changed))

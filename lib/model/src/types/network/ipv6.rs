@@ -13,7 +13,7 @@ use core::{
 use ipnet::Ipv6Net;
 use serde::{Deserialize, Serialize};
 
-use super::{NetworkAllocation, NetworkSpec, Subnet};
+use crate::types::{NetworkAllocation, NetworkSpec, Subnet};
 
 /// The subnet of every network without IPv4. It is reserved (RFC 1112 section 4).
 pub const PLACEHOLDERS: Subnet = Subnet {
@@ -175,7 +175,8 @@ impl NetworkSpec {
                 "an IPv4 subnet cannot be given when IPv4 is disabled"
             }
             Some(_)
-                if self.is_configured_by_nodes() || self.driver == super::NetworkDriver::Null =>
+                if self.is_configured_by_nodes()
+                    || self.driver == crate::types::NetworkDriver::Null =>
             {
                 "IPv6 is not supported with configuration networks"
             }

@@ -2,14 +2,14 @@
 
 use swarm_model::types::{Mount, VolumeMount};
 
-use super::rootfs::Root;
+use crate::containerd::container::rootfs::Root;
 use crate::{Error, Volume};
 
 /// The operation in an error of filling a volume.
-pub(super) const COPY: &str = "copy the image's content to";
+pub(in crate::containerd::container) const COPY: &str = "copy the image's content to";
 
 /// Gives the part of a volume that a container sees what the image has there, if it is empty.
-pub(super) fn fill(
+pub(in crate::containerd::container) fn fill(
     volume: &Volume,
     mount: &Mount,
     wanted: &VolumeMount,

@@ -12,7 +12,7 @@ use crate::commands::health;
 use crate::error::{CliError, Outcome};
 use crate::values::pairs;
 
-pub(super) fn check(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn check(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let check = container(spec).healthcheck.get_or_insert_default();
     health::apply(check, given.matches).map_err(CliError::refused)
 }
@@ -22,7 +22,10 @@ pub(super) fn check(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     clippy::unnecessary_wraps,
     reason = "the rows of the table call all of these functions in the same way"
 )]
-pub(super) fn log_driver(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
+pub(in crate::commands::service) fn log_driver(
+    spec: &mut ServiceSpec,
+    given: &Given<'_>,
+) -> Outcome {
     let matches = given.matches;
     let mut driver = spec.task_template.log_driver.take().unwrap_or_default();
     if let Some(name) = matches.given_text("log-driver") {

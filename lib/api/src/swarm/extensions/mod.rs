@@ -1,0 +1,9 @@
+//! The swarm's routes that Docker's API does not have.
+
+pub mod backup;
+pub mod page;
+pub mod problem;
+pub mod rebalance;
+pub mod stats;
+pub mod user;
+pub mod volume_home;

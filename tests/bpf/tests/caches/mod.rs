@@ -1,0 +1,4 @@
+//! The programs' per-CPU caches.
+
+mod endpoint_cache;
+mod flow_cache;

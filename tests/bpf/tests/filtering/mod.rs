@@ -1,0 +1,6 @@
+//! Packets that must not pass: bans, policies, isolation and spoofing.
+
+pub(crate) mod bans;
+mod isolation;
+mod policy;
+mod spoofing;
