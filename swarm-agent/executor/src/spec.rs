@@ -1,4 +1,4 @@
-//! What a caller asks for. A container is described by `swarm-core`'s own specification; what that
+//! What a caller asks for. A container is described by `swarm-model`'s own specification; what that
 //! means for the kernel is decided in `oci`, what it means for containerd in `containerd`.
 
 use std::collections::BTreeMap;

@@ -8,8 +8,7 @@
 //! | `standalone` | the settings that only standalone containers have |
 //! | `record`, `list` | what is stored about a container, and its state |
 //! | `exec`, `health` | exec processes and health checks |
-//! | `volume_mounts`, `anonymous_volumes` | volumes during a run; those that outlive their task |
-//! | `plugin_volumes` | the volumes of plugins |
+//! | `volumes` | volumes during a run, those of plugins, and those that outlive their task |
 //! | `storage`, `files` | disk usage; `docker cp` |
 //! | `diff`, `commit` | `docker diff`; `docker commit` |
 
@@ -24,7 +23,6 @@ mod init_files;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
 pub(crate) mod pause;
-pub(crate) mod plugin_volumes;
 mod prepare_start;
 pub(crate) mod record;
 pub(crate) mod rootfs;

@@ -1,5 +1,6 @@
-//! A container's volumes: anonymous ones, those with driver options, and their first content.
+//! A container's volumes: anonymous ones, those with driver options or a plugin, and their first content.
 
 pub(super) mod anonymous;
 pub(super) mod fill;
 pub(crate) mod mounts;
+pub(crate) mod plugin;

@@ -13,7 +13,7 @@ use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::sync::OwnedMutexGuard;
 
 use super::fill::fill;
-use crate::containerd::container::plugin_volumes::Sources;
+use super::plugin::Sources;
 use crate::containerd::container::rootfs::{Mounted, Root};
 use crate::containerd::{Engine, joined};
 use crate::executor::{Container, Status};

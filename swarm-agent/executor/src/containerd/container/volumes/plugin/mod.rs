@@ -16,8 +16,8 @@ use swarm_model::{
 };
 use tokio::sync::OwnedMutexGuard;
 
-pub(super) use self::file_systems::Sources;
-use super::standalone::Completed;
+pub(in crate::containerd::container) use self::file_systems::Sources;
+use crate::containerd::container::standalone::Completed;
 use crate::{
     Error,
     containerd::{Engine, tolerate},
@@ -29,10 +29,10 @@ use crate::{
 const INTERRUPT_DELAY: Duration = Duration::from_secs(2);
 
 /// The anonymous volumes of a new container. They are removed unless it comes about.
-pub(super) struct NewVolumes(PluginVolumes, Vec<String>);
+pub(in crate::containerd::container) struct NewVolumes(PluginVolumes, Vec<String>);
 
 impl NewVolumes {
-    pub(super) fn keep(mut self) {
+    pub(in crate::containerd::container) fn keep(mut self) {
         self.1.clear();
     }
 }
@@ -45,7 +45,7 @@ impl Drop for NewVolumes {
 
 impl Engine {
     /// Makes the volumes of a new container that are plugins'.
-    pub(super) async fn create_plugin_volumes(
+    pub(in crate::containerd::container) async fn create_plugin_volumes(
         &self,
         id: &ContainerId,
         spec: &mut ContainerSpec,
@@ -103,7 +103,7 @@ impl Engine {
 
     /// Has each volume of a container that does not run mounted once, for `holder`. The caller
     /// holds the container's lock, and no lock of a volume.
-    pub(super) async fn mount_plugin_volumes(
+    pub(in crate::containerd::container) async fn mount_plugin_volumes(
         &self,
         id: &ContainerId,
         holder: &str,
@@ -134,7 +134,10 @@ impl Engine {
     }
 
     /// A warning for each volume that was made with other options than the container names.
-    pub(super) fn ignored_plugin_options(&self, spec: &ContainerSpec) -> Vec<String> {
+    pub(in crate::containerd::container) fn ignored_plugin_options(
+        &self,
+        spec: &ContainerSpec,
+    ) -> Vec<String> {
         let differs = |wanted: &VolumeMount| {
             let made = self.plugin_volumes.recorded(&wanted.source);
             !wanted.options.is_empty() && made.is_some_and(|it| it.options != wanted.options)
@@ -155,13 +158,16 @@ impl Engine {
         }
     }
 
-    pub(super) async fn interrupted(&self, id: &ContainerId) {
+    pub(in crate::containerd::container) async fn interrupted(&self, id: &ContainerId) {
         let mut interrupts = self.interrupts.subscribe();
         while !interrupts.recv().await.is_ok_and(|it| it == *id) {}
     }
 
     /// The lock of a container that is to be stopped or removed.
-    pub(super) async fn lock_to_end(&self, id: &ContainerId) -> OwnedMutexGuard<()> {
+    pub(in crate::containerd::container) async fn lock_to_end(
+        &self,
+        id: &ContainerId,
+    ) -> OwnedMutexGuard<()> {
         tokio::select! {
             lock = self.containers.lock(id.as_str()) => lock,
             never = self.interrupt(id) => match never {},
@@ -170,7 +176,7 @@ impl Engine {
 
     /// Removes the anonymous volumes of a deleted task, as Docker does, unless another container
     /// has them.
-    pub(super) async fn remove_task_volumes(&self, id: &ContainerId) {
+    pub(in crate::containerd::container) async fn remove_task_volumes(&self, id: &ContainerId) {
         let mut unused = Vec::new();
         for name in self.plugin_volumes.of_task(id) {
             if self.volume_users(&name).await.is_ok_and(|it| it.is_empty()) {
