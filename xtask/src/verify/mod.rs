@@ -2,6 +2,7 @@
 //! every check, so none is left out.
 
 mod import_cycles;
+mod layers;
 mod markdown;
 pub(crate) mod rustc_wrapper;
 mod shared_builds;
@@ -59,6 +60,7 @@ fn check_sources() -> anyhow::Result<()> {
         ("Python formatting", tool("ruff format --check --no-cache")?),
         ("shared builds", shared_builds::check()?),
         ("import cycles", import_cycles::check()?),
+        ("layers", layers::check()?),
         ("Markdown pages", markdown::check()?),
     ])
 }
