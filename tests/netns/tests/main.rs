@@ -12,6 +12,7 @@ mod cli;
 mod clients;
 mod cluster;
 mod dns;
+mod evidence;
 mod examples;
 mod host;
 mod host_rules;

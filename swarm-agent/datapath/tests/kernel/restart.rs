@@ -85,6 +85,19 @@ fn a_restart_replaces_the_programs_and_keeps_the_maps() {
 }
 
 #[test]
+fn the_data_path_of_the_first_release_is_refused_by_name_and_keeps_running() {
+    on_a_fresh_host("first-release", |host| {
+        drop(DataPath::open(host.config.clone()).unwrap());
+        let former = host.config.bpffs.join("v0000000000000001");
+        std::fs::create_dir_all(former.join("conntrack")).unwrap();
+        let before = programs_on("under0");
+        let refusal = DataPath::open(host.config.clone()).unwrap_err().to_string();
+        assert!(refusal.contains("release 0.1.0"), "{refusal}");
+        assert_eq!((programs_on("under0"), former.exists()), (before, true));
+    });
+}
+
+#[test]
 fn what_an_agent_left_is_removed_without_opening_it() {
     on_a_fresh_host("remains", |host| {
         let task = host.task(6);
