@@ -1,4 +1,4 @@
-//! The clock and the random numbers of this process. `swarm-core` gets both as arguments.
+//! The clock and the random numbers of this process. The core gets both as arguments.
 
 use swarm_model::id::Random;
 pub(crate) use swarm_proto::now;

@@ -59,7 +59,7 @@ fn listed(words: &[&str]) -> anyhow::Result<Vec<Package>> {
     Ok(packages)
 }
 
-/// Reads `swarm-core v0.1.0 (/directory/of/swarm-core)`. A crate from elsewhere has no directory.
+/// Reads `swarm-model v0.1.0 (/directory/of/swarm-model)`. A crate from elsewhere has no directory.
 fn parse(line: &str) -> Option<Package> {
     let (name, rest) = line.trim_end_matches(" (*)").split_once(' ')?;
     let (_, directory) = rest.strip_suffix(')')?.rsplit_once('(')?;
@@ -92,18 +92,18 @@ mod tests {
     #[test]
     fn lines_with_a_directory_are_crates_of_the_workspace() {
         let core = Package {
-            name: "swarm-core".to_owned(),
-            directory: "/a/swarm-core".into(),
+            name: "swarm-model".to_owned(),
+            directory: "/a/swarm-model".into(),
         };
         assert_eq!(
-            parse("swarm-core v0.1.0 (/a/swarm-core)"),
+            parse("swarm-model v0.1.0 (/a/swarm-model)"),
             Some(core.clone())
         );
         assert_eq!(
-            parse("swarm-core v0.1.0 (/a/swarm-core) (*)"),
+            parse("swarm-model v0.1.0 (/a/swarm-model) (*)"),
             Some(core.clone())
         );
-        let derived = "swarm-core v0.1.0 (proc-macro) (/a/swarm-core)";
+        let derived = "swarm-model v0.1.0 (proc-macro) (/a/swarm-model)";
         assert_eq!(parse(derived), Some(core));
         assert_eq!(parse("serde v1.0.229"), None);
         assert_eq!(parse("serde_derive v1.0.229 (proc-macro)"), None);

@@ -1,6 +1,6 @@
 //! The agent's part of the eBPF data plane. It loads the programs, pins programs and maps, attaches
 //! the programs to interfaces and the cgroup, and writes the contents that the planner in
-//! `swarm-core` has computed into the maps.
+//! `swarm-agent-core` has computed into the maps.
 //!
 //! ```text
 //! planner -> DesiredMaps -> reconcile -> MapStore -> kernel maps (pinned)

@@ -1,4 +1,4 @@
-//! The effect of an update on the root certificate. `swarm-core` decides; the keys are made here.
+//! The effect of an update on the root certificate. The core decides; the keys are made here.
 
 use swarm_manager_core::{
     ca::{RootAction, root_action},

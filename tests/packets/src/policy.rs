@@ -1,5 +1,5 @@
 //! Random policies for the services of [`crate::cluster`], as entries of the maps and as labels,
-//! from which `swarm_core` says which conversations may begin.
+//! from which `swarm_model` says which conversations may begin.
 
 use anyhow::Result;
 use fastrand::Rng;

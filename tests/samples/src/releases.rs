@@ -1,4 +1,4 @@
-//! The directory `releases`: what each release wrote to disk, for the tests that read it with
+//! The directory `tests/releases`: what each release wrote to disk, for the tests that read it with
 //! today's code.
 
 use std::{

@@ -29,7 +29,7 @@ fn cache() -> PathBuf {
     }
 }
 
-/// The newest version in `releases`.
+/// The newest version in `tests/releases`.
 pub(crate) fn previous() -> anyhow::Result<String> {
     let all = fs::read_dir(workspace::root().join("tests/releases"))?.flatten();
     let versions = all.filter_map(|entry| entry.file_name().into_string().ok());

@@ -1,5 +1,5 @@
 //! `docs/reference.md`: its tables of the agent's options and commands are generated from the
-//! agent's help. A test in `swarm-core` holds its table of labels equal to the code's.
+//! agent's help. A test in `swarm-model` holds its table of labels equal to the code's.
 
 use std::{fs, path::Path};
 

@@ -253,7 +253,7 @@ impl<P: Platform> RaftNode<P> {
         members.collect()
     }
 
-    /// The Raft members in `swarm-core`'s form.
+    /// The Raft members in the core's form.
     pub(crate) fn members_for_core(&self) -> Result<Vec<RaftMember>, UnreadableMember> {
         let voters = self.voters();
         let members = self.members().into_iter();

@@ -30,7 +30,7 @@ const DIRECT: [(Kind, u16); 7] = [
     (Kind::Ping, 0),
 ];
 
-/// A probe of one source, and what `swarm_core` expects of it.
+/// A probe of one source, and what `swarm_model` expects of it.
 #[derive(Debug)]
 struct Cell {
     kind: Kind,

@@ -1,4 +1,4 @@
-//! A host's worker: follows its assignments with the task steps of `swarm-core`; containers are
+//! A host's worker: follows its assignments with the task steps of the agent's core; containers are
 //! simulated.
 
 use std::collections::{BTreeMap, BTreeSet};
