@@ -17,6 +17,7 @@ use rustls::{
 };
 use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
+use x509_parser::x509::X509Version;
 
 #[derive(Debug)]
 struct Trust {
@@ -27,7 +28,12 @@ struct Trust {
 impl Trust {
     fn of(certificates: Vec<CertificateDer<'static>>) -> Self {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates.iter().cloned());
+        // webpki lets any trusted certificate sign. X.509 v1 cannot say that it is a CA's.
+        let may_sign = |der: &&CertificateDer<'_>| {
+            let parsed = parse_x509_certificate(der).ok();
+            parsed.is_none_or(|(_, it)| it.is_ca() || it.version() == X509Version::V1)
+        };
+        roots.add_parsable_certificates(certificates.iter().filter(may_sign).cloned());
         Self {
             certificates,
             roots,
@@ -167,5 +173,43 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+    use super::*;
+
+    fn params(name: &str, is_ca: IsCa) -> CertificateParams {
+        let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = is_ca;
+        params
+    }
+
+    #[test]
+    fn a_trusted_certificate_stands_for_its_own_name_and_signs_only_if_it_is_a_cas() {
+        for (is_ca, may_sign) in [
+            (IsCa::Ca(BasicConstraints::Unconstrained), true),
+            (IsCa::ExplicitNoCa, false),
+            (IsCa::NoCa, false),
+        ] {
+            let key = || KeyPair::generate().unwrap();
+            let trusted = CertifiedIssuer::self_signed(params("own", is_ca), key()).unwrap();
+            let signed = params("other", IsCa::NoCa)
+                .signed_by(&key(), &trusted)
+                .unwrap();
+            let verifier = Verifier::trusting_only(vec![trusted.der().clone()]);
+            let accepts = |leaf, name: &'static str| {
+                let (name, now) = (name.try_into().unwrap(), UnixTime::now());
+                verifier
+                    .verify_server_cert(leaf, &[], &name, &[], now)
+                    .is_ok()
+            };
+            assert!(accepts(trusted.der(), "own") && !accepts(trusted.der(), "other"));
+            assert_eq!(accepts(signed.der(), "other"), may_sign);
+        }
     }
 }
