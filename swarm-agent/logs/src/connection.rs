@@ -126,6 +126,7 @@ impl Socket {
         match &mut self {
             Self::Plain(stream) => {
                 stream.set_deadline(IO_TIMEOUT);
+                stream.poll()?;
                 stream.send(entry)?;
             }
             Self::Tls(stream) => send_over_tls(stream, entry)?,
@@ -191,6 +192,28 @@ mod tests {
         let mut buffer = [0; 9];
         let length = udp.recv(&mut buffer).unwrap();
         assert_eq!(&buffer[..length], b"one\n");
+    }
+
+    #[test]
+    fn the_line_after_a_server_has_closed_the_connection_is_not_lost() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut connection =
+            Connection::to(&format!("tcp://{}", server.local_addr().unwrap()), None);
+        connection.send(b"one\n");
+        io::Read::read_exact(&mut server.accept().unwrap().0, &mut [0; 4]).unwrap();
+        // The FIN has arrived when a read returns.
+        let Some(Socket::Plain(stream)) = &mut connection.socket else {
+            panic!("there is a connection");
+        };
+        stream.set_timeouts(None, None).unwrap();
+        assert_eq!(io::read_to_string(stream).unwrap(), "");
+        connection.send(b"two\n");
+        drop(connection);
+        server.set_nonblocking(true).unwrap();
+        assert_eq!(
+            io::read_to_string(server.accept().unwrap().0).unwrap(),
+            "two\n"
+        );
     }
 
     #[test]

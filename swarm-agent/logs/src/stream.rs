@@ -137,7 +137,12 @@ fn handshake(
     let tls = ClientConnection::new(Arc::clone(config), name.map_err(io::Error::other)?);
     let mut tls = tls.map_err(io::Error::other)?;
     while tls.is_handshaking() {
-        tls.complete_io(socket)?;
+        match tls.complete_io(socket) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            progress => progress?,
+        };
     }
     Ok(tls)
 }
@@ -230,9 +235,6 @@ mod tests {
         let tls = Arc::new(Verifier::accepting_any().client().with_no_client_auth());
         let opened = Stream::connect_within(&format!("tcp://{address}"), Some(&tls), timeout);
         let kind = opened.unwrap_err().kind();
-        assert!(
-            matches!(kind, io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock),
-            "{kind}"
-        );
+        assert_eq!(kind, io::ErrorKind::TimedOut);
     }
 }
