@@ -29,7 +29,7 @@ pub(crate) struct PluginOptions {
     )]
     plugin_spec_dirs: Vec<PathBuf>,
     /// For tests: seconds that a plugin gets to finish the call of a crashed agent
-    #[arg(long, global = true, hide = true)]
+    #[arg(long, global = true, hide = true, env = "SWARM_ORPHANED_CALL_TIMEOUT")]
     orphaned_call_timeout: Option<u64>,
 }
 

@@ -87,7 +87,8 @@ impl Swarm {
         Self::with_defaults(Lab::start(&Plan::from_environment(hosts)?)?, managers)
     }
 
-    /// [`Self::with_managers`] with the default heartbeat, for tests of node failure and benchmarks.
+    /// [`Self::with_managers`] with the default heartbeat, for tests of node failure and
+    /// benchmarks.
     pub fn with_defaults(lab: Lab, managers: usize) -> anyhow::Result<Self> {
         Self::form(lab, managers, &[])
     }

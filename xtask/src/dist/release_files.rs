@@ -1,5 +1,5 @@
-//! `cargo xtask release-files`: what this version writes to disk, kept in `tests/releases/` for the tests
-//! of all later ones.
+//! `cargo xtask release-files`: what this version writes to disk, kept in `tests/releases/` for the
+//! tests of all later ones.
 
 use std::fs;
 

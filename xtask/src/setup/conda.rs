@@ -15,9 +15,9 @@ pub(super) const NODE: Package = ["nodejs", "22.21.1", "node", "node"];
 
 #[rustfmt::skip]
 const TOOLS: &[(Need, Package)] = &[
-    (Need::ThirdParty, ["docker-cli", "28.3.1", "docker", "docker-new"]),
-    (Need::ThirdParty, ["docker-buildx", "0.29.1", "docker-buildx", "buildx-new"]),
-    (Need::ThirdParty, ["docker-compose", "2.40.1", "docker-compose", "compose-new"]),
+    (Need::NewClient, ["docker-cli", "28.3.1", "docker", "docker-new"]),
+    (Need::NewClient, ["docker-buildx", "0.29.1", "docker-buildx", "buildx-new"]),
+    (Need::NewClient, ["docker-compose", "2.40.1", "docker-compose", "compose-new"]),
     (Need::ThirdParty, plain("traefik", "3.7.1")),
     (Need::ThirdParty, NODE),
     (Need::Browser, NODE),

@@ -35,6 +35,8 @@ pub(crate) enum Need {
     Nextest,
     /// `cargo xtask test`, beside a lab and the runner
     Test,
+    /// A recent Docker client with buildx and Compose
+    NewClient,
     /// The tests with third-party programs, beside those of `test`
     ThirdParty,
     /// The test of the web page in a browser
@@ -101,7 +103,12 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
                 npm::ensure()?;
             }
             Need::Arm64 => rust_src::ensure_arm64()?,
-            Need::Dist | Need::Nextest | Need::Test | Need::Browser | Need::Lint => {}
+            Need::Dist
+            | Need::Nextest
+            | Need::Test
+            | Need::NewClient
+            | Need::Browser
+            | Need::Lint => {}
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ const DURATIONS: &str = ".config/gate/durations.txt";
 const HOSTS_BINARY: &str = "swarm-tests-netns::hosts";
 
 /// The limit of the sum. Up to four tests run at a time on two cores.
-const BUDGET_SECONDS: f64 = 3600.0;
+const BUDGET_SECONDS: f64 = 3000.0;
 /// The cost of a unit test without a record.
 const UNIT_TEST_SECONDS: f64 = 0.05;
 /// A unit test gets a record from this duration on.

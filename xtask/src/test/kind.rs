@@ -126,9 +126,14 @@ impl Kind {
             Self::Sim => &[Need::Nextest],
             Self::Lint => &[Need::Lint, Need::Page],
             Self::FullLint => &[Need::Arm64],
-            Self::Main | Self::Gate | Self::Unit => {
-                &[Need::Nextest, Need::Lab, Need::Test, Need::Page]
-            }
+            Self::Gate => &[
+                Need::Nextest,
+                Need::Lab,
+                Need::Test,
+                Need::Page,
+                Need::NewClient,
+            ],
+            Self::Main | Self::Unit => &[Need::Nextest, Need::Lab, Need::Test, Need::Page],
             Self::FullSim | Self::FullProperties | Self::Bpf | Self::Kernels | Self::Containerd => {
                 &[Need::Nextest, Need::Lab, Need::Test]
             }
@@ -136,6 +141,7 @@ impl Kind {
                 Need::Nextest,
                 Need::Lab,
                 Need::Test,
+                Need::NewClient,
                 Need::ThirdParty,
                 Need::Dist,
                 Need::Page,

@@ -90,7 +90,7 @@ fn fill(swarm: &Swarm) {
     run("service update --force report");
     wait::until("the run to end", CONVERGE_TIMEOUT, || {
         let state = swarm.run("service inspect --format={{.CronStatus.LastRun.State}} report")?;
-        ensure!(state.trim() == "completed", "{state}");
+        ensure!(state.trim() == "succeeded", "{state}");
         Ok(())
     })
     .unwrap();
