@@ -85,7 +85,8 @@ const NETWORK_PLUGINS: FeatureLevel = FeatureLevel(4);
 /// secret or config, and with the label `swarm.traffic.translate=packet`.
 pub const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
 
-/// The first level whose agents fill Maglev tables by `swarm_agent_core::datapath::Weighting::Quotas`.
+/// The first level whose agents fill Maglev tables by
+/// `swarm_agent_core::datapath::Weighting::Quotas`.
 pub const MAGLEV_QUOTAS: FeatureLevel = FeatureLevel(4);
 
 /// The first level whose agents take part in a `swarm_manager_core::network_test`.

@@ -3,5 +3,5 @@
 //! again that `cargo build` has compiled before. Every crate of the workspace depends on this one,
 //! which asks for the union of features, so that every selection uses the same builds.
 //!
-//! `cargo xtask verify` names a dependency that is missing here. `swarm-core` and `swarm-abi`
+//! `cargo xtask verify` names a dependency that is missing here. The `no_std` crates
 //! ask for it in their tests only, and `xtask` not at all.

@@ -8,10 +8,10 @@ use alloc::{
 };
 use core::{net::Ipv4Addr, time::Duration};
 
-use swarm_model::assignments::{
-    Assignment, AssignmentKey, Assignments, EndpointInfo, Phase, key_of,
+use swarm_model::{
+    assignments::{Assignment, AssignmentKey, Assignments, EndpointInfo, Phase, key_of},
+    id::{NodeId, TaskId},
 };
-use swarm_model::id::{NodeId, TaskId};
 
 /// Lifetime of a notification. Its sender repeats it, and may restart within this time. A forged
 /// one does no lasting harm.

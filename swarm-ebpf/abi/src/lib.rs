@@ -4,8 +4,8 @@
 //! ([`maps`], [`allow_list`], [`endpoint_cache`]), the read-only configuration ([`config`]), the
 //! reasons and verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic
 //! over them ([`conntrack`], [`csum`], [`ejection`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O
-//! and no policy: the planner in `swarm-core` fills the maps, and the programs in `swarm-ebpf` act
-//! on them.
+//! and no policy: the planner in the agent's core fills the maps, and the programs in `swarm-ebpf`
+//! act on them.
 #![no_std]
 #![expect(
     clippy::inline_always,

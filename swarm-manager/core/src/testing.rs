@@ -1,4 +1,4 @@
-//! Builders, a random source and a simulated cluster for this crate's tests.
+//! A simulated cluster for this crate's tests.
 
 use alloc::{
     format,

@@ -13,8 +13,8 @@ use serde_json::Value;
 /// first.
 const WRITE: &str = "SWARM_WRITE_RELEASE_FILES";
 
-/// `tests/releases/VERSION/PART` of every release since the first that has this part, the oldest first.
-/// What a release wrote is never written again.
+/// `tests/releases/VERSION/PART` of every release since the first that has this part, the oldest
+/// first. What a release wrote is never written again.
 pub fn releases(
     part: &str,
     write: impl FnOnce(&Path) -> io::Result<()>,

@@ -2,7 +2,7 @@
 //! variables, pipelines and comparisons. What is not supported (`define`, `block`, `template`,
 //! `break`, `continue`) is an error with its place in the template.
 //!
-//! The command line uses it for `--format`, and [`spec_templates`](swarm_model::spec_templates) for the
+//! The command line uses it for `--format`, and the model's `spec_templates` for the
 //! specifications of services.
 
 mod eval;

@@ -144,7 +144,7 @@ impl Assignments {
         endpoints.filter(move |it| it.task.as_ref() == task)
     }
 
-    /// The items that have this among their [names](Assignment::names), in any letter case.
+    /// The items that have this among their names, in any letter case.
     pub fn named(&self, name: &str) -> impl Iterator<Item = &Assignment> {
         let found = self.tagged(name_tag(name));
         found.filter(move |item| item.names().any(|it| it.eq_ignore_ascii_case(name)))

@@ -1,5 +1,6 @@
-//! The policy of the certificate authority: join tokens, authorisation of calls, certificate
-//! renewal and root rotation. The shells make keys, signatures and hashes.
+//! The policy of the certificate authority: join tokens, authorisation of calls and certificate
+//! renewal. The rotation of the root is in the managers' core. The shells make keys, signatures and
+//! hashes.
 
 mod renewal;
 mod signing_root;

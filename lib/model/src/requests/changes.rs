@@ -31,7 +31,7 @@ pub enum VolumeChange {
         node: String,
         /// Whether to begin with an empty volume, and not with the node's copy.
         is_empty: bool,
-        /// See [`Volume::is_pinned`].
+        /// See [`crate::types::Volume::is_pinned`].
         is_pinned: bool,
     },
     /// Take that pin back.

@@ -51,7 +51,7 @@ pub struct RefusedNodes {
     pub nodes: Vec<String>,
 }
 
-/// What [`rotate_file`] changes.
+/// What `secret update` or `config update` changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotation {
     /// The version with the content.

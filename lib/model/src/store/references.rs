@@ -9,7 +9,8 @@
 //! ```
 //!
 //! These rules are frozen, like everything in this directory (see [`crate::store`]). All other
-//! conditions for a request belong to `swarm_manager_core::control`, which also has the messages for users.
+//! conditions for a request belong to `swarm_manager_core::control`, which also has the messages
+//! for users.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 

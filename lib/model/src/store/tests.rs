@@ -1,4 +1,5 @@
-//! The guard of the store's imports. Its other tests need a leader, and are in `swarm-manager-core`.
+//! The guard of the store's imports. Its other tests need a leader, and are in
+//! `swarm-manager-core`.
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 

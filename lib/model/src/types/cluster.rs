@@ -52,7 +52,8 @@ pub struct Cluster {
     pub lock: ManagerLock,
     /// Removed nodes whose certificates may still be valid.
     pub removed: RemovedNodes,
-    /// Removed networks for which plugins still hold something, see `swarm_manager_core::network_plugins`.
+    /// Removed networks for which plugins still hold something, see
+    /// `swarm_manager_core::network_plugins`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub removed_networks: Vec<Network>,
     /// Pools that overlay subnets are allocated from, in order of use. Empty means

@@ -2,8 +2,8 @@
 //!
 //! The agent announces the shutdown, and the leader stops the tasks as in every planned change:
 //! they drain first. But the host goes down with or without a leader. So the agent also sends its
-//! peers a [`Notification`](crate::notifications::Notification), and stops by itself what the leader
-//! does not.
+//! peers a [`Notification`](crate::notifications::Notification), and stops by itself what the
+//! leader does not.
 
 use core::time::Duration;
 

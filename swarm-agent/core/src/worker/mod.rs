@@ -1,4 +1,4 @@
-//! The agent's decisions about its tasks: the state machine, health checks, readiness and graceful
+//! The agent's decisions about its tasks: the state machine, readiness and graceful
 //! stops, and when to report the host's bound ports.
 
 mod endpoint;

@@ -129,12 +129,10 @@ pub fn finish_rotation<'a>(
 mod tests {
     use swarm_model::{
         ca::issuer,
-        types::{CertificateIssuer, NodeTls},
+        types::{CertificateIssuer, NodeDescription, NodeTls},
     };
 
     use alloc::{borrow::ToOwned as _, string::ToString as _, vec};
-
-    use swarm_model::types::NodeDescription;
 
     use super::*;
     use crate::{

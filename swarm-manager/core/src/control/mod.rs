@@ -16,8 +16,10 @@ mod user;
 mod validate;
 mod volume;
 
-use swarm_model::error::{Code, ControlError};
-use swarm_model::types::{Meta, Version};
+use swarm_model::{
+    error::{Code, ControlError},
+    types::{Meta, Version},
+};
 
 pub use ban::{change_bans, with_unenforced_bans};
 pub use bootstrap::{InitRequest, bootstrap};

@@ -1,5 +1,5 @@
 //! The dispatcher's data: the assignments that each node needs, sent as a snapshot and deltas.
-//! `feed` computes them on the leader, `delta` applies them on the agent. Sessions and heartbeats
+//! `feed` computes them; their types are in [`swarm_model::assignments`]. Sessions and heartbeats
 //! are in `leader::Leader`.
 
 mod feed;

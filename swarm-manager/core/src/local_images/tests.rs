@@ -1,13 +1,13 @@
 use alloc::{format, string::String, vec, vec::Vec};
 
-use swarm_model::local_images::{
-    Lookup, RegistryReply, Replies, beats_registry, choose, nodes_to_ask, prepare, settle,
-};
 use swarm_model::{
     agent_call::ImageInfo,
     error::Code,
     id::{NodeId, TaskId},
     image_reference::ImageReference,
+    local_images::{
+        Lookup, RegistryReply, Replies, beats_registry, choose, nodes_to_ask, prepare, settle,
+    },
     time::Timestamp,
     types::{
         FeatureLevel, LocalImage, Node, NodeState, Platform, Role, Service, ServiceSpec, TaskSpec,

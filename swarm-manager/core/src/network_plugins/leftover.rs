@@ -10,8 +10,8 @@ use swarm_model::{
 
 use super::{Call, Request, find};
 
-/// The call that returns a leftover. `None` if the network has it after all: its commit has succeeded,
-/// or the plugin has given the same to the next leader.
+/// The call that returns a leftover. `None` if the network has it after all: its commit has
+/// succeeded, or the plugin has given the same to the next leader.
 pub fn release_of(leftover: &Leftover, store: &Store) -> Option<Request> {
     let stored = find(store, &leftover.network);
     let pool = stored.and_then(|it| it.plugins.pool.as_ref());

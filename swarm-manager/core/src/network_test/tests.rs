@@ -10,11 +10,12 @@ use core::{
     time::Duration,
 };
 
-use swarm_agent_core::datapath::DesiredMaps;
-use swarm_agent_core::network_test::{Fixture, Prober, ROUND, Role};
-use swarm_model::agent_call::PROBE_PORT;
+use swarm_agent_core::{
+    datapath::DesiredMaps,
+    network_test::{Fixture, Prober, ROUND, Role},
+};
 use swarm_model::{
-    agent_call::{CallFailure, NetworkTestReport, ProbeObservations, ProbePath},
+    agent_call::{CallFailure, NetworkTestReport, PROBE_PORT, ProbeObservations, ProbePath},
     id::NodeId,
     types::{FeatureLevel, NodeState, Protocol},
 };

@@ -1,5 +1,5 @@
-//! Says which nodes a global service skips for its [devices](swarm_model::devices). It has no pending
-//! task there that could say so.
+//! Says which nodes a global service skips for its [devices](swarm_model::devices). It has no
+//! pending task there that could say so.
 
 use alloc::{format, vec::Vec};
 

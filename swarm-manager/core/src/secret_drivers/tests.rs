@@ -1,14 +1,13 @@
 use alloc::{vec, vec::Vec};
 
 use serde_json::{Value, json};
-use swarm_model::types::FileData;
 use swarm_model::{
     assignments::{Assignment, AssignmentKey, FileInfo},
     feature_level,
     store::{Object, Transaction},
     types::{
-        EndpointMode, FeatureLevel, FileReference, FileSpec, PortConfig, Protocol, PublishMode,
-        SecretDriver, ServiceSpec, TaskState,
+        EndpointMode, FeatureLevel, FileData, FileReference, FileSpec, PortConfig, Protocol,
+        PublishMode, SecretDriver, ServiceSpec, TaskState,
     },
 };
 

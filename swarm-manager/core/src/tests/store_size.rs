@@ -1,7 +1,6 @@
 //! The sizes of objects, in a cluster with a leader.
 
-use swarm_model::store::size_of;
-use swarm_model::store::{Object, Store};
+use swarm_model::store::{Object, Store, size_of};
 
 use crate::testing::Cluster;
 

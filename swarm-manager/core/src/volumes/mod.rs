@@ -1,15 +1,13 @@
 //! The homes of named local volumes: the swarm records which node has a volume's data, and tasks
-//! follow it. `volume_moves` takes the data to another node.
+//! follow it. `volume_moves` takes the data to another node. What a node does with its copy is in
+//! the agent's core.
 //!
 //! | module | who decides | what |
 //! |---|---|---|
-//! | `mounts` | all | which volumes a task has, and which of them it follows |
 //! | `users` | the leader | the services of a volume, and the record of one that existed before |
 //! | `search` | the leader | which node has a volume without a home |
 //! | `placement` | the scheduler, the orchestrators | where a task may run |
 //! | `reports` | the leader | what the nodes' reports change |
-//! | `node` | the agent | what to do with the copy on its disk |
-//! | `warnings` | the API | what users should know about their tasks and nodes |
 
 mod placement;
 mod reports;
@@ -22,7 +20,6 @@ use alloc::{
     string::{String, ToString as _},
     vec::Vec,
 };
-use swarm_model::volumes::is_enabled;
 
 use swarm_model::{
     feature_level,
@@ -30,6 +27,7 @@ use swarm_model::{
     store::Draft,
     time::Timestamp,
     types::{MoveRetry, Node, Volume, VolumeData},
+    volumes::is_enabled,
 };
 
 pub(crate) use placement::{Hold, Home, Wanted, hold, home_of, is_exclusive, note_placed, wanted};

@@ -1,6 +1,6 @@
 //! The leader's event loop: it takes events, lets the core decide, and commits the decisions.
-//! All of its inputs are in the replicated store or in `swarm_manager_core::leader::Leader`, which each new
-//! leader creates afresh.
+//! All of its inputs are in the replicated store or in `swarm_manager_core::leader::Leader`, which
+//! each new leader creates afresh.
 
 mod event;
 mod reports;

@@ -3,11 +3,10 @@
 use alloc::{string::String, vec::Vec};
 use core::time::Duration;
 
-use swarm_model::requests::Rotation;
 use swarm_model::{
     id::ServiceId,
     labels::start::AFTER,
-    requests::find_file,
+    requests::{Rotation, find_file},
     store::StoreError,
     types::{
         FailureAction, FeatureLevel, FileReference, SecretDriver, ServiceMode, Task, TaskState,

@@ -12,7 +12,7 @@ use swarm_model::{
 use crate::control::{NewNode, add_node};
 
 /// Adds the node that restores a backup. The backup's managers are down, so their tasks are
-/// rescheduled at once. Its workers get [`REJOIN_GRACE`]. Roles are left to
+/// rescheduled at once. Its workers get `REJOIN_GRACE`. Roles are left to
 /// [`force_new_cluster`](crate::control::force_new_cluster), which comes next.
 pub fn restore(store: &Store, new: NewNode, now: Timestamp) -> Result<Transaction, ControlError> {
     let mut transaction = add_node(store, new, now)?;
@@ -35,9 +35,7 @@ pub fn restore(store: &Store, new: NewNode, now: Timestamp) -> Result<Transactio
 mod tests {
     use core::time::Duration;
 
-    use swarm_model::requests::REJOIN_GRACE;
-
-    use swarm_model::types::Role;
+    use swarm_model::{requests::REJOIN_GRACE, types::Role};
 
     use super::*;
     use crate::{

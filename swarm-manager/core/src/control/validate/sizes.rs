@@ -1,5 +1,5 @@
-//! Refuses specifications beyond the [limits](swarm_model::limits). These checks come before all others,
-//! whose work they bound. An object that is beyond a limit already may stay so or shrink.
+//! Refuses specifications beyond the [limits](swarm_model::limits). These checks come before all
+//! others, whose work they bound. An object that is beyond a limit already may stay so or shrink.
 
 use alloc::format;
 

@@ -1,8 +1,10 @@
 //! The leader's clock is set while services run: the time stamps of newer tasks are then earlier
 //! than those of older ones.
 
-use swarm_model::time::Timestamp;
-use swarm_model::types::{ServiceSpec, Task};
+use swarm_model::{
+    time::Timestamp,
+    types::{ServiceSpec, Task},
+};
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Makes the calls that [`swarm_manager_core::network_plugins`] chooses. Each network has a task of its
-//! own, so a plugin that hangs delays nothing else.
+//! Makes the calls that [`swarm_manager_core::network_plugins`] chooses. Each network has a task of
+//! its own, so a plugin that hangs delays nothing else.
 
 mod leftovers;
 mod worker;

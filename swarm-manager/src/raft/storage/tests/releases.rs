@@ -1,5 +1,6 @@
 //! Tests that a manager can start with the state directory of every earlier release.
-//! `tests/releases/VERSION/manager/` contains such a directory with its keys, made by [`fixture::fill`].
+//! `tests/releases/VERSION/manager/` contains such a directory with its keys, made by
+//! [`fixture::fill`].
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! A container's volumes: anonymous ones, those with driver options or a plugin, and their first content.
+//! A container's volumes: anonymous ones, those with driver options or a plugin, and their first
+//! content.
 
 pub(super) mod anonymous;
 pub(super) mod fill;
