@@ -127,7 +127,7 @@ function restricted(shown, sent) {
 
 /** The request with every field, less those whose names match. */
 function whole(kind, leftOut) {
-  const text = read(`${ROOT}/swarm-api/tests/requests/${kind}.json`);
+  const text = read(`${ROOT}/lib/api/tests/requests/${kind}.json`);
   return JSON.parse(text, (name, value) => (leftOut.test(name) ? undefined : value));
 }
 
