@@ -51,7 +51,7 @@ pub struct RefusedNodes {
     pub nodes: Vec<String>,
 }
 
-/// What `secret update` or `config update` changes.
+/// The changes of a `secret update` or `config update`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotation {
     /// The version with the content.

@@ -70,7 +70,7 @@ fn forty_seeds_break_no_invariant() {
     assert_no_violation(0..GATE_SEEDS);
 }
 
-/// Those of the 200 seeds that have volumes.
+/// Runs the seeds with volumes among the 200.
 #[test]
 fn moves_under_faults_keep_one_writable_copy_and_every_acknowledged_write() {
     let (mut committed, mut aborted_in, mut writes) = (0, BTreeSet::new(), 0);
