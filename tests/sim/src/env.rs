@@ -59,7 +59,7 @@ pub enum Sabotage {
     TwoMovesAtOnce,
 }
 
-/// A scheduling feature that has a scenario of its own.
+/// A scheduling feature that has a scenario of its own, or all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Feature {
     /// Secrets and configs whose content changes.
@@ -70,6 +70,8 @@ pub enum Feature {
     StartOrder,
     /// Tasks that move to nodes that have returned.
     Rebalancing,
+    /// All commands together, with default settings.
+    Mixed,
 }
 
 /// Locks; a panic of another task has been reported by then.

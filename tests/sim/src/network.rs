@@ -1,7 +1,7 @@
 //! The network between hosts: delays, losses, copies, cuts in one direction or both.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -25,6 +25,8 @@ struct State {
     copied: u64,
     /// Delays in microseconds.
     delay: (u64, u64),
+    /// The hosts behind slow links, with their bytes per second.
+    rates: BTreeMap<HostId, u32>,
 }
 
 /// See the module.
@@ -66,6 +68,21 @@ impl Network {
     /// Cuts the link from one host to another.
     pub(crate) fn cut(&self, from: HostId, to: HostId) {
         lock(&self.state).cut.insert((from, to));
+    }
+
+    /// Limits the link of a host to so many bytes per second, or ends the limit.
+    pub(crate) fn set_rate(&self, host: HostId, rate: Option<u32>) {
+        let rates = &mut lock(&self.state).rates;
+        rates.remove(&host);
+        rates.extend(rate.map(|rate| (host, rate)));
+    }
+
+    /// Waits until a slow link has carried a message of the size that `bytes` returns.
+    pub(crate) async fn carry(&self, ends: [HostId; 2], bytes: impl FnOnce() -> usize) {
+        let rate = |host| lock(&self.state).rates.get(&host).copied();
+        if let Some(rate) = ends.into_iter().filter_map(rate).min() {
+            sleep(Duration::from_secs(bytes() as u64) / rate).await;
+        }
     }
 
     /// Takes all cuts away.

@@ -3,6 +3,7 @@
 //! agent's.
 
 pub(crate) mod manager;
+pub(crate) mod operator_requests;
 pub(crate) mod reachability;
 pub(crate) mod requests;
 mod sabotage;
@@ -271,6 +272,15 @@ impl Cluster {
         let leap = i64::try_from(time.since(clock(0)).as_nanos()).unwrap_or(0);
         for host in &self.hosts {
             host.leap.store(leap, Ordering::Relaxed);
+        }
+    }
+
+    /// Sets all clocks forward.
+    pub(crate) fn leap(&self, by: Duration) {
+        self.env.trace(format_args!("all clocks leap by {by:?}"));
+        let by = i64::try_from(by.as_nanos()).unwrap_or(0);
+        for host in &self.hosts {
+            host.leap.fetch_add(by, Ordering::Relaxed);
         }
     }
 

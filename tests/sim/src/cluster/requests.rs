@@ -20,13 +20,16 @@ use swarm_model::{
 };
 
 use crate::{
-    cluster::{Cluster, manager::Process, scheduling_requests::SchedulingRequest},
+    cluster::{Cluster, manager::Process, operator_requests::{Backup, Edit}, scheduling_requests::SchedulingRequest},
     env::{Sabotage, within},
     network::HostId,
 };
 
 /// How long a client waits.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// The author of requests that name none.
+pub(crate) const OPERATOR: &str = "admin";
 
 /// A request.
 #[derive(Clone, Debug)]
@@ -41,6 +44,12 @@ pub(crate) enum Request {
     /// Creates the service, or updates the one of its name.
     Deploy(Box<ServiceSpec>),
     Scheduling(SchedulingRequest),
+    Edit {
+        service: &'static str,
+        author: &'static str,
+        edit: Edit,
+    },
+    Restore(Backup),
     ChangeVolume {
         name: String,
         change: VolumeChange,
@@ -160,7 +169,13 @@ impl Process {
             }
             return Ok(Response::Read(self.store().read().index()));
         }
-        let decide = |store: &Store, now: Timestamp| self.decide(store, now, request);
+        let decide = |store: &Store, now: Timestamp| {
+            let mut transaction = self.decide(store, now, request)?;
+            if transaction.author.is_empty() {
+                transaction = transaction.by(OPERATOR);
+            }
+            Ok(transaction)
+        };
         let (index, transaction) = self.write(decide).await?;
         Ok(Response::Written(index, transaction))
     }
@@ -180,6 +195,10 @@ impl Process {
             }
             Request::Deploy(spec) => self.deploy(store, spec, now),
             Request::Scheduling(request) => request.decide(store, now, &mut rng),
+            Request::Edit { service, author, edit } => edit.decide(store, service, author, now),
+            Request::Restore(backup) => {
+                backup.restore(store, &self.cluster.host(self.host).node_id, now)
+            }
             Request::ChangeVolume { name, change } => {
                 control::change_volume(store, name, change, now, &mut rng)
             }

@@ -15,14 +15,14 @@ use openraft::{
 };
 use openraft_rt_sim::SimRuntime;
 use swarm_manager_replica::{Message, appends, timing::APPEND_TIMEOUT};
-use swarm_model::id::NodeId;
+use swarm_model::{id::NodeId, store::size_of};
 
 use crate::{
     cluster::{
         Cluster,
         manager::{Process, RaftNode},
     },
-    env::{lock, sleep, spawn, within},
+    env::{elapsed, lock, sleep, spawn, within},
     invariants::removed_nodes_rejected,
     network::HostId,
     raft_types::{Member, RaftId, TypeConfig, Vote},
@@ -156,8 +156,13 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         } else {
             option.hard_ttl().max(APPEND_TIMEOUT)
         };
+        let (network, began) = (&self.from.cluster.network, elapsed());
+        if let Some(to) = self.to.filter(|_| !rpc.entries.is_empty()) {
+            let carried = network.carry([self.from.host, to], || size_of(&rpc.entries));
+            within(limit, carried).await.ok_or_else(|| unreachable("the link is too slow"))?;
+        }
         self.call(
-            limit,
+            limit.saturating_sub(elapsed().saturating_sub(began)),
             sender_of(&rpc.vote, Message::Entries),
             rpc,
             |raft, rpc| async move { raft.append_entries(rpc).await.ok() },
@@ -226,6 +231,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             self.from.host, self.to
         ));
         sleep(cluster.env.millis(SNAPSHOT_DELAY_MS.0, SNAPSHOT_DELAY_MS.1)).await;
+        if let Some(to) = self.to {
+            let size = || snapshot.snapshot.size();
+            cluster.network.carry([self.from.host, to], size).await;
+        }
         let sent = self.call(
             option.hard_ttl(),
             sender_of(&vote, Message::Snapshot),

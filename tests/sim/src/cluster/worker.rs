@@ -11,7 +11,7 @@ use swarm_model::{
     types::{Task, TaskState, TaskStatus},
 };
 
-use crate::{cluster::volumes::Volumes, env::Env};
+use crate::{cluster::volumes::Volumes, env::Env, invariants::promises::changes::MISSING};
 
 /// Chance per tick, in thousandths, that a slow action of a task has ended.
 const DONE: u64 = 400;
@@ -21,6 +21,10 @@ const DIES: u64 = 2;
 const SUCCEEDS: u64 = 300;
 /// The command of a job whose tasks never end by themselves.
 pub(crate) const ENDLESS: [&str; 2] = ["sleep", "infinity"];
+/// The command of a job whose tasks take seconds to succeed, and to stop.
+pub(crate) const SLOW: [&str; 2] = ["sleep", "5"];
+/// Chance per tick, in thousandths, that such a task gets any further.
+const SLOW_STEP: u64 = 70;
 
 /// What survives a restart of the agent.
 #[derive(Debug)]
@@ -73,6 +77,13 @@ impl Worker {
         found.map(|(id, _)| id.clone()).collect()
     }
 
+    /// The tasks of jobs whose containers run.
+    pub(crate) fn running_jobs(&self) -> impl Iterator<Item = &Task> {
+        let runs = |task: &Task| (self.local.get(&task.id)).is_some_and(|it| it.state == TaskState::Running);
+        let tasks = swarm_model::assignments::tasks(&self.assignments);
+        tasks.filter(move |task| task.job_iteration.is_some() && runs(task))
+    }
+
     /// Ends every container, as a power loss does.
     pub(crate) fn power_loss(&mut self, now: Timestamp) {
         self.volumes.power_loss();
@@ -117,8 +128,15 @@ impl Worker {
         for task in tasks {
             let observed = self.observed(&task, now);
             let (id, action) = (task.id.clone(), task_step(observed, task.desired_state));
+            let container = &task.spec.container;
+            if container.command == SLOW && observed == TaskState::Running && !env.chance(SLOW_STEP) {
+                continue;
+            }
             let outcome = match action {
                 Action::Advance(_) => Outcome::Done,
+                Action::Prepare if container.image.contains(MISSING) => {
+                    Outcome::Failed("No such image".to_owned())
+                }
                 Action::Wait if chaos && env.chance(DIES) => Outcome::Exited { code: 1 },
                 Action::Wait if ends(&task) && env.chance(SUCCEEDS) => Outcome::Exited { code: 0 },
                 Action::Rest | Action::Wait => continue,

@@ -130,8 +130,7 @@ impl History {
                 Ok(events) => {
                     self.removals.committed(id.index, command);
                     self.moves.note(&self.env, &events);
-                    let now = command.0.now;
-                    let verdict = self.scheduling.check(&self.env, &self.store, &events, now);
+                    let verdict = self.scheduling.check(&self.env, &self.store, &events, &command.0);
                     self.record_verdict(verdict);
                     let verdict =
                         stopped_get_no_traffic::check(&self.store, &events, &self.programmed);

@@ -10,6 +10,7 @@ pub(crate) mod linearizable;
 pub(crate) mod moves_end;
 pub(crate) mod one_leader;
 pub(crate) mod one_writable_copy;
+pub(crate) mod promises;
 pub(crate) mod reachable_nodes_stay_up;
 pub(crate) mod removed_nodes_rejected;
 pub(crate) mod resumed_equals_snapshot;

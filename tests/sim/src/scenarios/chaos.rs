@@ -17,9 +17,9 @@ use swarm_model::{
 
 use crate::{
     cluster::{Cluster, Host, manager::Process, reachability, session, supervisor, volumes},
-    env::{Rng, Task, elapsed, lock, sleep, spawn, start, within},
+    env::{Env, Rng, Task, elapsed, lock, sleep, spawn, start, within},
     invariants::{
-        acknowledged_writes_stay, allocated_is_live, moves_end, same_state, services_run,
+        acknowledged_writes_stay, allocated_is_live, moves_end, one_writable_copy, same_state, services_run, volume_writes_stay,
     },
     scenarios::{
         clients, nemesis, removed_nodes,
@@ -27,6 +27,11 @@ use crate::{
     },
 };
 
+/// The invariants of volumes that all have the policy `keep` or `move`.
+pub(super) const KEPT_VOLUMES: volumes::Check = |history, disks| {
+    one_writable_copy::check(disks)?;
+    volume_writes_stay::check(&history.volume_writes, &history.store, disks)
+};
 const CLIENTS: usize = 3;
 /// Nodes that are removed while faults happen.
 const REMOVED_NODES: usize = 2;
@@ -51,7 +56,7 @@ const KEEP_ENTRIES: u64 = 20;
 pub(super) async fn whole_life(cluster: &Arc<Cluster>, with_volumes: bool) -> Result<(), String> {
     form(cluster).await?;
     if with_volumes {
-        spawn(volumes::run(Arc::clone(cluster)));
+        spawn(volumes::run(Arc::clone(cluster), KEPT_VOLUMES));
         operator::begin(cluster).await;
         until(cluster, "the deployment", || at_rest(cluster).is_ok()).await?;
     }
@@ -165,6 +170,11 @@ pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String
 
 /// The first manager makes the cluster, the other nodes join, two to four of them as managers.
 pub(super) async fn form(cluster: &Arc<Cluster>) -> Result<(), String> {
+    form_with(cluster, |env| 2 + env.below(3)).await
+}
+
+/// The same with another number of further managers.
+pub(super) async fn form_with(cluster: &Arc<Cluster>, managers: fn(&Env) -> u64) -> Result<(), String> {
     let first = cluster.host(0);
     let raft_id = cluster.env.below(1 << 48) + 1;
     *lock(&first.member) = Some(raft_id);
@@ -173,7 +183,7 @@ pub(super) async fn form(cluster: &Arc<Cluster>) -> Result<(), String> {
     made.map_err(|error| error.to_string())?;
     until(cluster, "the first election", || process.leads().is_some()).await?;
     propose(&process, first_transaction(cluster, first, raft_id)?).await?;
-    let managers = 2 + cluster.env.below(3);
+    let managers = managers(&cluster.env);
     for host in cluster.hosts.iter().skip(1) {
         let node = NewNode {
             id: host.node_id.clone(),

@@ -25,6 +25,10 @@ impl SnapshotData {
         Ok(Self { bytes })
     }
 
+    pub(crate) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     pub(crate) fn decode(&self) -> io::Result<Store> {
         read_store(self.bytes.as_slice())
     }

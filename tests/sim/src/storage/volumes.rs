@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
-use swarm_model::id::TaskId;
+use swarm_model::id::{TaskId, VolumeId};
 
 /// The numbers of writes.
 pub(crate) type Writes = BTreeSet<u64>;
@@ -71,16 +71,20 @@ pub(crate) struct Mount {
     /// The name of the task's service, and its slot.
     pub(crate) service: String,
     pub(crate) slot: u64,
+    pub(crate) is_writable: bool,
     /// The write that the container has yet to sync.
     pub(crate) pending: Option<u64>,
 }
 
-/// See the module. A copy that is set aside is gone, because no service gets it again.
+/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct VolumeDisk {
     pub(crate) copies: BTreeMap<String, Directory>,
     pub(crate) staging: BTreeMap<String, Staging>,
     pub(crate) mounts: Vec<Mount>,
+    /// The copies that were set aside, with their former names.
+    aside: Vec<(String, Content)>,
+    removed: BTreeMap<String, VolumeId>,
 }
 
 impl VolumeDisk {
@@ -93,7 +97,7 @@ impl VolumeDisk {
         OnDisk {
             copy,
             incoming: self.staging.get(name).map(|it| it.incoming.clone()),
-            removed: None,
+            removed: self.removed.get(name).cloned(),
         }
     }
 
@@ -101,23 +105,55 @@ impl VolumeDisk {
     pub(crate) fn apply(&mut self, name: &str, step: &NodeStep) -> bool {
         match step {
             NodeStep::Write(stamp) | NodeStep::Create(stamp) => {
+                self.removed.remove(name);
                 let content = self.copies.remove(name).unwrap_or_default().content;
                 (self.copies).insert(name.to_owned(), Directory::new(content, stamp));
             }
             NodeStep::Install(stamp) => {
+                self.removed.remove(name);
                 let content = self.staging.remove(name).map(|it| it.content);
                 let copy = Directory::new(content.unwrap_or_default(), stamp);
                 self.copies.insert(name.to_owned(), copy);
             }
-            NodeStep::SetAside | NodeStep::Delete => drop(self.copies.remove(name)),
-            NodeStep::SetAsideIncoming | NodeStep::DeleteIncoming => {
-                self.staging.remove(name);
+            NodeStep::SetAside => {
+                let copy = self.copies.remove(name);
+                self.aside.extend(copy.map(|it| (name.to_owned(), it.content)));
             }
+            NodeStep::SetAsideIncoming => {
+                let copy = self.staging.remove(name);
+                self.aside.extend(copy.map(|it| (name.to_owned(), it.content)));
+            }
+            NodeStep::Delete => drop(self.copies.remove(name)),
+            NodeStep::DeleteIncoming => drop(self.staging.remove(name)),
             NodeStep::Rest | NodeStep::Report(_) | NodeStep::Measure | NodeStep::Copy { .. } => {
                 return false;
             }
         }
         true
+    }
+
+    /// What each directory has that is, will be or was the volume.
+    pub(crate) fn contents(&self, name: &str) -> impl Iterator<Item = &Writes> {
+        let own = self.copies.get(name).map(|it| &it.content);
+        let staged = self.staging.get(name).map(|it| &it.content);
+        let aside = self.aside.iter().filter(move |it| it.0 == name);
+        let all = own.into_iter().chain(staged).chain(aside.map(|it| &it.1));
+        all.map(|content| &content.visible)
+    }
+
+    /// `volume prune --all`.
+    pub(crate) fn prune(&mut self) {
+        self.remove(|stamp| stamp.is_none_or(|it| !it.is_kept && it.sealed == 0));
+    }
+
+    /// `volume rm` of the copies that no container has, and whose stamps are `chosen`.
+    pub(crate) fn remove(&mut self, chosen: impl Fn(Option<&Stamp>) -> bool) {
+        let is_free = |name: &String| !self.mounts.iter().any(|it| it.volume == *name);
+        let removed = (self.copies).extract_if(.., |name, it| is_free(name) && chosen(it.stamp.as_ref()));
+        for (name, copy) in removed {
+            let id = copy.stamp.map(|it| it.id).filter(|id| !id.is_empty());
+            self.removed.extend(id.map(|id| (name, id)));
+        }
     }
 
     pub(crate) fn is_mounted(&self, name: &str) -> bool {

@@ -12,7 +12,7 @@ use swarm_model::{
 };
 
 use super::Volumes;
-use crate::{invariants::volume_writes_stay::Acknowledged, storage::volumes::Mount};
+use crate::storage::volumes::Mount;
 
 /// Chance per tick, in thousandths, that a container writes, or syncs its write.
 const WRITES: u64 = 400;
@@ -42,8 +42,9 @@ impl Volumes {
             if self.disk.mounts.iter().any(is_predecessor) {
                 return None;
             }
-            let mounts = names.into_iter().map(|volume| Mount {
-                volume,
+            let mounts = mounted(task).into_iter().map(|mount| Mount {
+                volume: mount.name,
+                is_writable: mount.is_writable,
                 task: task.id.clone(),
                 service: service.clone(),
                 slot: task.slot,
@@ -96,16 +97,15 @@ impl Volumes {
     }
 
     /// Lets the containers write, and acknowledges what they sync.
-    pub(super) fn write(&mut self, acknowledged: &mut Acknowledged) {
-        for mount in &mut self.disk.mounts {
+    pub(super) fn write(&mut self, mut acknowledge: impl FnMut(&Mount, u64)) {
+        for mount in self.disk.mounts.iter_mut().filter(|it| it.is_writable) {
             let copy = self.disk.copies.get_mut(&mount.volume);
             let Some(copy) = copy.filter(|_| self.env.chance(WRITES)) else {
                 continue;
             };
             if let Some(write) = mount.pending.take() {
                 copy.content.sync_one(write);
-                let writes = acknowledged.entry(mount.volume.clone()).or_default();
-                writes.insert(write);
+                acknowledge(mount, write);
             } else {
                 let write = *mount.pending.insert(self.env.below(u64::MAX));
                 copy.content.visible.insert(write);

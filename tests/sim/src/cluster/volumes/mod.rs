@@ -19,7 +19,7 @@ use self::{keeper::Keeper, source::Fetch};
 use crate::{
     cluster::Cluster,
     env::{Env, lock, sleep, spawn},
-    invariants::{one_writable_copy, volume_writes_stay},
+    invariants::history::History,
     network::HostId,
     storage::volumes::VolumeDisk,
 };
@@ -30,13 +30,16 @@ const WRITE_BACK: u64 = 3;
 /// Chance per tick, in thousandths, that an earlier message arrives again while faults happen.
 const LATE: u64 = 250;
 
+/// The invariants of a scenario about the disks of all hosts.
+pub(crate) type Check = fn(&mut History, &BTreeMap<&NodeId, &VolumeDisk>) -> Result<(), String>;
+
 /// The volumes of a host.
 #[derive(Debug)]
 pub(crate) struct Volumes {
     env: Arc<Env>,
     host: HostId,
     node: NodeId,
-    disk: VolumeDisk,
+    pub(crate) disk: VolumeDisk,
     keepers: BTreeMap<String, Keeper>,
     /// Not reported to a manager yet.
     outbox: Vec<VolumeReport>,
@@ -110,12 +113,17 @@ impl Volumes {
 }
 
 /// Runs the keepers and the containers of all hosts, and checks the disks after each round.
-pub(crate) async fn run(cluster: Arc<Cluster>) {
+pub(crate) async fn run(cluster: Arc<Cluster>, check: Check) {
     loop {
         sleep(TICK).await;
         for host in cluster.hosts.iter().filter(|host| host.is_powered()) {
             let volumes = &mut lock(&host.worker).volumes;
-            volumes.write(&mut lock(&cluster.history.inner).volume_writes);
+            volumes.write(|mount, write| {
+                let history = &mut *lock(&cluster.history.inner);
+                let writes = history.volume_writes.entry(mount.volume.clone());
+                writes.or_default().insert(write);
+                history.scheduling.promises.data.acknowledge(mount, write);
+            });
             if cluster.env.chance(WRITE_BACK) {
                 volumes.disk.write_back();
             }
@@ -133,9 +141,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         }
         with_disks(&cluster, |disks| {
             let history = &mut *lock(&cluster.history.inner);
-            let verdict = one_writable_copy::check(disks).and_then(|()| {
-                volume_writes_stay::check(&history.volume_writes, &history.store, disks)
-            });
+            let verdict = check(history, disks);
             history.record_verdict(verdict);
         });
     }

@@ -10,12 +10,11 @@ pub(crate) mod used_versions_stay;
 use std::collections::BTreeMap;
 
 use swarm_model::{
-    store::{Event, Store},
-    time::Timestamp,
+    store::{Event, Store, Transaction},
 };
 
 use self::commit::{Commit, Outages};
-use crate::env::{Env, Feature};
+use crate::{env::{Env, Feature}, invariants::promises::Promises};
 
 /// How often each case has happened that an invariant is about.
 type Exercised = BTreeMap<&'static str, u64>;
@@ -29,18 +28,19 @@ pub(crate) struct Scheduling {
     pub(crate) runs: runs_happen_once::Runs,
     rollouts: rollouts_wait::Rollouts,
     pub(crate) moves: moves_lose_nothing::TaskMoves,
+    pub(crate) promises: Promises,
     outages: Outages,
     pub(crate) exercised: Exercised,
 }
 
 impl Scheduling {
-    /// Checks an entry that was just applied to `store`. `now` is the time of its proposer.
+    /// Checks an entry that was just applied to `store`.
     pub(crate) fn check(
         &mut self,
         env: &Env,
         store: &Store,
         events: &[Event],
-        now: Timestamp,
+        transaction: &Transaction,
     ) -> Result<(), String> {
         let Some(feature) = self.feature else {
             return Ok(());
@@ -49,7 +49,7 @@ impl Scheduling {
         let commit = Commit {
             store,
             events,
-            now,
+            now: transaction.now,
             outages: &self.outages,
         };
         commit.trace(env);
@@ -59,9 +59,10 @@ impl Scheduling {
             Feature::Cron => self.runs.check(commit, &mut count),
             Feature::StartOrder => self.rollouts.check(commit, &mut count),
             Feature::Rebalancing => self.moves.check(commit, &mut count),
+            Feature::Mixed => (self.promises).check(store, events, &transaction.author, &mut count),
         }
     }
 }
 
 /// Counts a case in [`Exercised`].
-type Count<'c> = &'c mut dyn FnMut(&'static str);
+pub(crate) type Count<'c> = &'c mut dyn FnMut(&'static str);

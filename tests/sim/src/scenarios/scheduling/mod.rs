@@ -1,7 +1,8 @@
-//! A scenario for each scheduling feature. Each deploys its services, lets an operator use the
+//! A scenario for each scheduling feature, and `mixed` for all together. Each deploys its services, lets an operator use the
 //! feature while the nemesis works, and then checks what the feature promises once the faults end.
 
 mod cron;
+mod mixed;
 mod operator;
 mod rebalancing;
 mod start_order;
@@ -22,7 +23,12 @@ pub(super) async fn whole_life(
     feature: Feature,
     seed: u64,
 ) -> Result<(), String> {
-    chaos::form(cluster).await?;
+    if feature == Feature::Mixed {
+        // A single manager loses its quorum to a voter that is behind.
+        chaos::form_with(cluster, |env| 2 * env.below(2)).await?;
+    } else {
+        chaos::form(cluster).await?;
+    }
     let level = || feature_level::of(&lock(&cluster.history.inner).store);
     let is_current = || level() == feature_level::CURRENT;
     chaos::until(cluster, "the feature level", is_current).await?;
@@ -32,6 +38,7 @@ pub(super) async fn whole_life(
         Feature::Cron => cron::run(cluster, seed).await?,
         Feature::StartOrder => start_order::run(cluster).await?,
         Feature::Rebalancing => rebalancing::run(cluster).await?,
+        Feature::Mixed => mixed::run(cluster).await?,
     }
     chaos::come_to_rest(cluster).await
 }

@@ -1,0 +1,96 @@
+//! The requests that only the mixed scenario sends: changes with an author, and a restore.
+
+use std::sync::Arc;
+
+use swarm_manager_core::control;
+use swarm_model::{
+    error::ControlError,
+    id::NodeId,
+    requests::find_service,
+    store::{Change, Kind, Object, Store, Transaction},
+    time::Timestamp,
+    types::ServiceSpec,
+};
+
+use crate::invariants::promises::RESTORE;
+
+/// What an author changes in a service.
+#[derive(Clone, Debug)]
+pub(crate) enum Edit {
+    /// The image, and these labels.
+    Release(String, Vec<(&'static str, String)>),
+    /// One more environment variable.
+    AddVariable(String),
+    Force,
+    RollBack,
+}
+
+impl Edit {
+    pub(super) fn decide(
+        &self,
+        store: &Store,
+        service: &str,
+        author: &str,
+        now: Timestamp,
+    ) -> Result<Transaction, ControlError> {
+        let service = find_service(store, service)?;
+        let mut spec = service.spec.clone();
+        self.apply(&mut spec);
+        let (version, rollback) = (service.meta.version, matches!(self, Self::RollBack));
+        let _ = author;
+        control::update_service(store, &service.id, version, spec, rollback, now)
+    }
+
+    fn apply(&self, spec: &mut ServiceSpec) {
+        match self {
+            Self::Release(image, labels) => {
+                image.clone_into(&mut spec.task.container.image);
+                let labels = labels.iter().map(|(name, it)| ((*name).to_owned(), it.clone()));
+                spec.annotations.labels.extend(labels);
+            }
+            Self::AddVariable(text) => spec.task.container.env.push(text.clone()),
+            Self::Force => spec.task.force_update += 1,
+            Self::RollBack => {}
+        }
+    }
+}
+
+/// The state of the managers at some moment.
+#[derive(Clone)]
+pub(crate) struct Backup(pub(crate) Arc<Store>);
+
+impl std::fmt::Debug for Backup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "the backup of index {}", self.0.index())
+    }
+}
+
+impl Backup {
+    /// Returns services, tasks, secrets and volumes to this state, as a restore on `manager` leaves
+    /// them. The nodes and the log go on, so that the invariants of consensus still apply.
+    pub(super) fn restore(
+        &self,
+        store: &Store,
+        manager: &NodeId,
+        now: Timestamp,
+    ) -> Result<Transaction, ControlError> {
+        let mut restored = (*self.0).clone();
+        let status = store.node(manager).and_then(|node| node.manager.clone());
+        let status = status.ok_or_else(ControlError::no_leader)?;
+        let rebuilt = control::force_new_cluster(&restored, manager, status, now)?;
+        restored.apply(restored.index() + 1, rebuilt)?;
+        let returns = |it: &Object| {
+            matches!(it.id().kind(), Kind::Service | Kind::Task | Kind::File(_) | Kind::Volume)
+        };
+        let later = store.objects().filter(returns).map(|it| it.id());
+        let later = later.filter(|id| restored.version(id).is_none());
+        let removals = later.map(|id| Change::Remove { id, expect: None });
+        let mut objects: Vec<Object> = restored.objects().filter(returns).collect();
+        // A retired version gives its name up first.
+        objects.sort_by_key(|it| !matches!(it, Object::File(file) if file.retired));
+        let puts = objects.into_iter().map(|object| Change::Put { object, expect: None });
+        let mut transaction = Transaction::new(now).by(RESTORE);
+        transaction.changes.extend(removals.chain(puts));
+        Ok(transaction)
+    }
+}

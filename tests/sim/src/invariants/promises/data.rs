@@ -1,0 +1,135 @@
+//! An acknowledged write stays on some disk until the operator chooses a copy. A task starts
+//! without it only if the operator or a long outage has parted the two, and `service ps` says so.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_manager_core::control::shown_task;
+use swarm_model::{
+    id::{NodeId, TaskId},
+    store::{Event, Object, Store},
+    time::Timestamp,
+    types::NodeState,
+};
+
+use crate::{
+    invariants::scheduling::Count,
+    storage::volumes::{Mount, VolumeDisk, Writes},
+};
+
+/// The writes that users are owed.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// By volume, since its last adoption.
+    owed: BTreeMap<String, Writes>,
+    /// The node that the last adoption of a volume has chosen, until a task writes there.
+    chosen: BTreeMap<String, NodeId>,
+    /// The tasks whose copies an adoption has given up.
+    forfeited: BTreeSet<TaskId>,
+    /// The tasks whose start has been checked, with each volume.
+    started: BTreeSet<(TaskId, String)>,
+    /// The volumes that their tasks may have had to leave.
+    parted: BTreeSet<String>,
+}
+
+impl Ledger {
+    /// Notes that the tasks of a volume may start without its data from now on.
+    pub(crate) fn excuse(&mut self, volume: &str) {
+        self.parted.insert(volume.to_owned());
+    }
+
+    pub(crate) fn acknowledge(&mut self, mount: &Mount, write: u64) {
+        if !self.forfeited.contains(&mount.task) {
+            let owed = self.owed.entry(mount.volume.clone()).or_default();
+            owed.insert(write);
+        }
+    }
+
+    /// Notes the operator's adoptions in a committed entry.
+    pub(super) fn note(&mut self, store: &Store, events: &[Event], author: &str, count: Count<'_>) {
+        for event in events.iter().filter(|_| !author.is_empty()) {
+            if let Event::Updated {
+                old: Object::Volume(old),
+                new: Object::Volume(new),
+            } = event
+                && new.adopted_at != old.adopted_at
+            {
+                count("adoptions");
+                self.owed.remove(&new.name);
+                self.chosen.insert(new.name.clone(), new.node.clone());
+                let elsewhere = store.tasks().filter(|task| task.node != new.node);
+                let placed = elsewhere.filter(|task| !task.node.is_empty());
+                let mounting = placed.filter(|task| {
+                    let mounts = swarm_model::volumes::mounted(task);
+                    mounts.iter().any(|it| it.name == new.name)
+                });
+                self.forfeited.extend(mounting.map(|task| task.id.clone()));
+            }
+        }
+    }
+
+    /// Checks the disks of all hosts, and the containers that have started since the last call.
+    pub(crate) fn check(
+        &mut self,
+        store: &Store,
+        disks: &BTreeMap<&NodeId, &VolumeDisk>,
+        count: Count<'_>,
+    ) -> Result<(), String> {
+        // The managers may have forgotten the task of a container that still writes.
+        for (name, chosen) in std::mem::take(&mut self.chosen) {
+            let others = disks.iter().filter(|(node, _)| ***node != chosen);
+            let mounts = others.flat_map(|(_, disk)| &disk.mounts);
+            let mounts = mounts.filter(|mount| mount.volume == name);
+            self.forfeited.extend(mounts.map(|it| it.task.clone()));
+            self.owed.remove(&name);
+        }
+        for (name, owed) in &self.owed {
+            let copies: Vec<&Writes> = disks.values().flat_map(|it| it.contents(name)).collect();
+            let is_kept = |write| copies.iter().any(|copy| copy.contains(write));
+            if !copies.iter().any(|copy| owed.is_subset(copy)) && !owed.iter().all(is_kept) {
+                return Err(format!("no disk has the writes to volume {name} any more"));
+            }
+        }
+        for (node, disk) in disks {
+            for mount in &disk.mounts {
+                if (self.started).insert((mount.task.clone(), mount.volume.clone())) {
+                    self.check_start(store, node, disk, mount, count)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_start(
+        &self,
+        store: &Store,
+        node: &NodeId,
+        disk: &VolumeDisk,
+        mount: &Mount,
+        count: Count<'_>,
+    ) -> Result<(), String> {
+        let name = &mount.volume;
+        let Some((owed, copy)) = self.owed.get(name).zip(disk.copies.get(name)) else {
+            return Ok(());
+        };
+        // A node that is cut off starts what the managers have given up meanwhile.
+        let is_up = (store.node(node)).is_some_and(|it| it.status.state != NodeState::Down);
+        let task = store.task(&mount.task).filter(|it| it.is_wanted() && is_up);
+        let Some(task) = task.filter(|it| !it.draining && !self.forfeited.contains(&it.id)) else {
+            return Ok(());
+        };
+        if owed.is_subset(&copy.content.visible) {
+            count("starts with the data");
+            return Ok(());
+        }
+        count("starts without the data");
+        let start = format!("{} starts without the data of volume {name}", task.container_name());
+        let shown = shown_task(store, task.clone(), Timestamp::default());
+        if !self.parted.contains(name) {
+            Err(format!("{start}, although its home could have had it"))
+        } else if shown.status.err.contains(&format!("volume {name}")) {
+            Ok(())
+        } else {
+            Err(format!("{start} in silence"))
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! The invariants of the mixed scenario. They are the user's: they judge by disks, containers and
+//! what the commands show, and not by the controllers' records.
+//!
+//! | module | promise |
+//! |---|---|
+//! | `data` | An acknowledged write is never lost, and no task starts without its data in silence. |
+//! | `writers` | No volume has two writers without consent. |
+//! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. |
+//! | `changes` | No accepted change is undone, except by a rollback of that change. |
+//! | `named` | When the faults end, the swarm converges or names what it waits for. |
+
+pub(crate) mod changes;
+pub(crate) mod data;
+pub(crate) mod jobs;
+pub(crate) mod named;
+pub(crate) mod writers;
+
+use swarm_model::store::{Event, Store};
+
+use super::scheduling::Count;
+
+/// The author of the transaction that stands for a restore.
+pub(crate) const RESTORE: &str = "restore";
+
+/// What the invariants remember.
+#[derive(Debug, Default)]
+pub(crate) struct Promises {
+    pub(crate) data: data::Ledger,
+    pub(crate) jobs: jobs::Runs,
+}
+
+impl Promises {
+    /// Checks an entry that was just applied to `store`.
+    pub(crate) fn check(
+        &mut self,
+        store: &Store,
+        events: &[Event],
+        author: &str,
+        count: Count<'_>,
+    ) -> Result<(), String> {
+        if author == RESTORE {
+            count("restores");
+            self.jobs.excuse_all(store);
+            return Ok(());
+        }
+        self.data.note(store, events, author, count);
+        changes::check(events, author, count)
+    }
+}

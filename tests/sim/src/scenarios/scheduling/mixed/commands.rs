@@ -1,0 +1,196 @@
+//! The operator of the mixed scenario. Each seed uses a part of the commands, so that those meet
+//! often.
+
+use std::sync::Arc;
+
+use swarm_model::{
+    requests::VolumeChange,
+    types::{Availability, FileKind, Role, Volume},
+};
+
+use super::{
+    super::operator::send,
+    stack::{self, BACKUP, DATABASES, Database, MIGRATE, PLAIN, SECRET},
+};
+use crate::{
+    cluster::{
+        Cluster, Host,
+        operator_requests::{Backup, Edit},
+        requests::{OPERATOR, Request},
+        scheduling_requests::SchedulingRequest,
+    },
+    env::{lock, sleep},
+    invariants::promises::changes::{APP, MISSING},
+    scenarios::nemesis,
+};
+
+/// Time between two commands, milliseconds.
+const THINK_TIME_MS: (u64, u64) = (50, 2500);
+const MAX_MANAGERS: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Command {
+    Deploy,
+    /// An image that does not exist, perhaps with a constraint for another node.
+    DeployBadImage,
+    RollBack,
+    Scale,
+    RenameAndPrune,
+    PruneVolumes,
+    Drain,
+    Move,
+    /// `volume rm` of the copies that moves have sealed.
+    RemoveSealed,
+    Adopt,
+    RotateSecret,
+    Release,
+    ChangeEnvironment,
+    RunJob,
+    Promote,
+    Restore,
+}
+
+use Command::*;
+
+const COMMANDS: [Command; 16] = [
+    Deploy, DeployBadImage, RollBack, Scale, RenameAndPrune, PruneVolumes, Drain, Move, RemoveSealed,
+    Adopt, RotateSecret, Release, ChangeEnvironment, RunJob, Promote, Restore,
+];
+
+struct Operator {
+    cluster: Arc<Cluster>,
+    backup: Backup,
+    /// Counts the commands, and makes their values differ.
+    number: u64,
+    /// Whether the volume without a policy has had no service. A prune may take it then.
+    was_unused: bool,
+}
+
+/// Runs until the faults end.
+pub(super) async fn run(cluster: Arc<Cluster>) {
+    let env = Arc::clone(&cluster.env);
+    let used: Vec<Command> = COMMANDS.into_iter().filter(|_| env.chance(500)).collect();
+    let backup = take_backup(&cluster);
+    let mut operator = Operator { cluster, backup, number: 1, was_unused: false };
+    while operator.cluster.is_chaos() {
+        sleep(env.millis(THINK_TIME_MS.0, THINK_TIME_MS.1)).await;
+        let (database, host) = (&DATABASES[env.index(DATABASES.len())], env.index(operator.cluster.hosts.len()));
+        let (cluster, command) = (Arc::clone(&operator.cluster), *env.pick(&used).unwrap_or(&Deploy));
+        operator.number += 1;
+        for request in operator.requests(command, database, cluster.host(host)) {
+            let is_restore = matches!(request, Request::Restore(_));
+            let is_done = send(&cluster, request).await;
+            // The agents open new sessions with the restored manager, and report everything.
+            if let Some(leader) = cluster.leader().filter(|_| is_restore) {
+                nemesis::kill(&cluster, leader.host);
+            }
+            if !is_done {
+                break;
+            }
+        }
+    }
+}
+
+fn take_backup(cluster: &Cluster) -> Backup {
+    Backup(Arc::new(lock(&cluster.history.inner).store.clone()))
+}
+
+const fn edit(service: &'static str, edit: Edit) -> Request {
+    Request::Edit { service, author: OPERATOR, edit }
+}
+
+impl Operator {
+    fn requests(&mut self, command: Command, database: &Database, host: &Host) -> Vec<Request> {
+        let (env, number) = (Arc::clone(&self.cluster.env), self.number);
+        let name = database.name(&self.cluster);
+        let one_of = |names: &[&'static str]| names[env.index(names.len())];
+        let request = match command {
+            Deploy => database.spec(&env, name).into(),
+            DeployBadImage => {
+                let mut spec = database.spec(&env, name);
+                spec.task.container.image = format!("postgres:{MISSING}");
+                let constraint = format!("node.id=={}", host.node_id);
+                spec.task.placement.constraints.extend(env.chance(500).then_some(constraint));
+                spec.into()
+            }
+            RollBack => edit(one_of(&[name, APP]), Edit::RollBack),
+            Scale => {
+                let replicas = env.below(database.max_replicas + 1);
+                self.was_unused |= replicas == 0;
+                Request::Scale { name: name.to_owned(), replicas }
+            }
+            RenameAndPrune => {
+                self.was_unused = true;
+                let other = database.names[usize::from(name == database.names[0])];
+                let prune = Request::RemoveService { name: name.to_owned() };
+                return vec![prune, database.spec(&env, other).into()];
+            }
+            PruneVolumes | RemoveSealed => {
+                self.clean_up(command, host);
+                return Vec::new();
+            }
+            Drain => self.drain_or_activate(host),
+            Move | Adopt => return Vec::from_iter(self.change_volume(command, host)),
+            RotateSecret => {
+                let data = format!("content {number}.").into_bytes().into();
+                SchedulingRequest::RotateFile(FileKind::Secret, SECRET, data).into()
+            }
+            Release => return stack::release(number, one_of(&["", MISSING])).into(),
+            ChangeEnvironment => edit(APP, Edit::AddVariable(format!("V{number}=1"))),
+            RunJob => edit(one_of(&[MIGRATE, BACKUP]), Edit::Force),
+            Promote if self.cluster.managers().len() >= MAX_MANAGERS => return Vec::new(),
+            Promote => Request::SetRole { node: host.node_id.clone(), role: Role::Manager },
+            Restore if env.chance(400) => {
+                self.backup = take_backup(&self.cluster);
+                return Vec::new();
+            }
+            Restore => Request::Restore(self.backup.clone()),
+        };
+        vec![request]
+    }
+
+    fn clean_up(&self, command: Command, host: &Host) {
+        let disk = &mut lock(&host.worker).volumes.disk;
+        let history = lock(&self.cluster.history.inner);
+        let is_settled = history.store.volumes().all(|it| it.moving.is_none());
+        self.cluster.env.trace(format_args!("operator {command:?} on host {}", host.id));
+        if command == PruneVolumes && !self.was_unused {
+            disk.prune();
+        } else if command == RemoveSealed && is_settled {
+            // `volume ls --all-nodes` shows these copies beside a home that is ready.
+            let is_old = |epoch| {
+                let mut volumes = history.store.volumes();
+                volumes.any(|it| it.old_copies.iter().any(|old| old.epoch == epoch && old.node == host.node_id))
+            };
+            disk.remove(|stamp| stamp.is_some_and(|it| it.sealed != 0 && is_old(it.sealed)));
+        }
+    }
+
+    /// One node at a time is drained.
+    fn drain_or_activate(&self, host: &Host) -> Request {
+        let history = &mut *lock(&self.cluster.history.inner);
+        let mut nodes = history.store.nodes();
+        if let Some(drained) = nodes.find(|it| it.spec.availability == Availability::Drain) {
+            let (node, availability) = (drained.id.clone(), Availability::Active);
+            return Request::SetAvailability { node, availability };
+        }
+        history.scheduling.promises.data.excuse(PLAIN);
+        Request::SetAvailability { node: host.node_id.clone(), availability: Availability::Drain }
+    }
+
+    fn change_volume(&self, command: Command, host: &Host) -> Option<Request> {
+        let name = {
+            let history = lock(&self.cluster.history.inner);
+            let volumes: Vec<&Volume> = history.store.volumes().collect();
+            self.cluster.env.pick(&volumes)?.name.clone()
+        };
+        let node = host.node_id.to_string();
+        let change = if command == Move {
+            VolumeChange::Move(node)
+        } else {
+            lock(&host.worker).volumes.disk.copies.get(&name)?;
+            VolumeChange::Adopt { node, is_empty: false, is_pinned: false }
+        };
+        Some(Request::ChangeVolume { name, change })
+    }
+}

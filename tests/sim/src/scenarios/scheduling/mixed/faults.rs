@@ -1,0 +1,102 @@
+//! The faults of the mixed scenario, one after the other: those that a careful operator meets.
+
+use std::{sync::Arc, time::Duration};
+
+use openraft_rt_sim::SimJoinError;
+use swarm_model::types::{FileKind, Role};
+
+use super::{
+    super::operator::{insist, recovered, send},
+    stack::{self, PLAIN},
+};
+use crate::{
+    cluster::{Cluster, requests::Request},
+    env::{elapsed, lock, sleep},
+    network::HostId,
+    scenarios::nemesis,
+};
+
+/// Pause between two faults, milliseconds.
+const PAUSE_MS: (u64, u64) = (1000, 7000);
+/// A short outage is long enough for the node to be down.
+const OUTAGE_MS: (u64, u64) = (3000, 9000);
+/// What the clocks leap by in a long outage.
+const LONG: Duration = Duration::from_mins(6);
+/// Bytes per second. The swarm's state is as much smaller than a real one as this is slower.
+const SLOW_LINK: u32 = 40_000;
+const CONFIG_BYTES: usize = 150_000;
+/// How long a write may take without any fault but a slow link.
+const WRITE_TIME: Duration = Duration::from_secs(2);
+const PROMOTION_TIME: Duration = Duration::from_mins(1);
+
+pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
+    let env = &cluster.env;
+    let kinds = if env.chance(300) { 9 } else { 7 };
+    while cluster.is_chaos() {
+        sleep(env.millis(PAUSE_MS.0, PAUSE_MS.1)).await;
+        let (host, lasts) = (env.index(cluster.hosts.len()), env.millis(OUTAGE_MS.0, OUTAGE_MS.1));
+        let rest = match env.below(kinds) {
+            0..3 => nemesis::isolate(&cluster, host, lasts),
+            3 => nemesis::power_off(&cluster, host, lasts),
+            4 => nemesis::kill_agent(&cluster, host, lasts),
+            5 => nemesis::kill(&cluster, cluster.leader().map_or(host, |it| it.host)),
+            6 => {
+                env.trace(format_args!("FAULT slow link of host {host}"));
+                cluster.network.set_rate(host, Some(SLOW_LINK));
+                sleep(lasts).await;
+                cluster.network.set_rate(host, None);
+                Vec::new()
+            }
+            _ => long_outage(&cluster, host).await,
+        };
+        for rest in rest {
+            rest.await?;
+        }
+    }
+    Ok(())
+}
+
+/// Minutes pass while the host is cut off. They pass at once, and a new leader takes its timers from
+/// the clock.
+async fn long_outage(cluster: &Arc<Cluster>, host: HostId) -> nemesis::Rest {
+    let rest = nemesis::isolate(cluster, host, Duration::from_secs(14));
+    sleep(Duration::from_secs(5)).await;
+    {
+        let history = &mut *lock(&cluster.history.inner);
+        history.scheduling.promises.data.excuse(PLAIN);
+        history.scheduling.promises.jobs.excuse_all(&history.store);
+    }
+    cluster.leap(LONG);
+    if let Some(leader) = cluster.leader() {
+        nemesis::kill(cluster, leader.host);
+    }
+    rest
+}
+
+/// Gives a single manager two more, the first of them behind a slow link. The swarm must take
+/// writes all the while.
+pub(super) async fn promote_behind_slow_link(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let promote = |host| Request::SetRole { node: cluster.host(host).node_id.clone(), role: Role::Manager };
+    insist(cluster, stack::file(FileKind::Config, "large", vec![b'x'; CONFIG_BYTES])).await?;
+    cluster.network.set_rate(1, Some(SLOW_LINK));
+    insist(cluster, promote(1)).await?;
+    let give_up = elapsed() + PROMOTION_TIME;
+    let is_recorded = || {
+        let history = lock(&cluster.history.inner);
+        history.store.members().count() > 1
+    };
+    while !is_recorded() {
+        let began = elapsed();
+        let is_written = send(cluster, Request::RotateToken { role: Role::Worker }).await;
+        if !is_written || elapsed() > began + WRITE_TIME {
+            return Err("the swarm takes no writes during a promotion".to_owned());
+        }
+        if began > give_up {
+            return Err("the promotion does not end".to_owned());
+        }
+        sleep(Duration::from_millis(500)).await;
+    }
+    cluster.network.set_rate(1, None);
+    insist(cluster, promote(2)).await?;
+    recovered(cluster).await
+}

@@ -1,0 +1,156 @@
+//! The services of the mixed scenario. They have Docker's delays and monitors.
+
+use std::sync::Arc;
+
+use swarm_model::{
+    labels::{cron, start, volume::POLICY},
+    types::{
+        FailureAction, FileKind, FileReference, FileSpec, Mount, MountKind, RestartCondition,
+        RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount,
+    },
+};
+
+use super::super::operator::{insist, job, label, send};
+use crate::{
+    cluster::{
+        Cluster,
+        operator_requests::Edit,
+        requests::Request,
+        scheduling_requests::SchedulingRequest,
+        worker::SLOW,
+    },
+    env::{Env, lock},
+    invariants::promises::changes::APP,
+};
+
+pub(super) const MIGRATE: &str = "m-migrate";
+pub(super) const BACKUP: &str = "m-backup";
+pub(super) const SECRET: &str = "key";
+/// The author of releases.
+pub(super) const PIPELINE: &str = "ci";
+/// The volume without a policy.
+pub(super) const PLAIN: &str = "db";
+
+/// A service that writes to a volume.
+#[derive(Debug)]
+pub(super) struct Database {
+    /// A stack file renames it from one to the other.
+    pub(super) names: [&'static str; 2],
+    policy: Option<&'static str>,
+    volume: &'static str,
+    /// The most replicas that the operator asks for.
+    pub(super) max_replicas: u64,
+}
+
+pub(super) const DATABASES: [Database; 3] = [
+    Database { names: ["m-db", "m-postgres"], policy: None, volume: PLAIN, max_replicas: 1 },
+    Database { names: ["m-ledger", "m-books"], policy: Some("move"), volume: "ledger", max_replicas: 2 },
+    Database {
+        names: ["m-shards", "m-parts"],
+        policy: Some("keep"),
+        volume: "shard-{{.Task.Slot}}",
+        max_replicas: 2,
+    },
+];
+
+fn mount(source: &str, read_only: bool) -> Mount {
+    Mount {
+        target: "/data".to_owned(),
+        read_only,
+        kind: MountKind::Volume(VolumeMount { source: source.to_owned(), ..VolumeMount::default() }),
+    }
+}
+
+fn update_config(env: &Env, failure_action: FailureAction) -> UpdateConfig {
+    let order = if env.chance(500) { UpdateOrder::StartFirst } else { UpdateOrder::StopFirst };
+    UpdateConfig { order, failure_action, ..UpdateConfig::default() }
+}
+
+impl Database {
+    /// The name that it has now.
+    pub(super) fn name(&self, cluster: &Cluster) -> &'static str {
+        let history = lock(&cluster.history.inner);
+        self.names[usize::from(history.store.service_by_name(self.names[1]).is_some())]
+    }
+
+    /// One replica of a new image, whose updates have either order.
+    pub(super) fn spec(&self, env: &Env, name: &str) -> ServiceSpec {
+        let image = format!("postgres:{}", env.below(1000));
+        let mut spec = ServiceSpec::replicated(name, &image, 1);
+        if let Some(policy) = self.policy {
+            label(&mut spec, POLICY, policy);
+        }
+        spec.task.container.mounts.push(mount(self.volume, false));
+        let action = if env.chance(500) { FailureAction::Rollback } else { FailureAction::Pause };
+        spec.update = Some(update_config(env, action));
+        spec
+    }
+}
+
+fn slow_job(name: &str) -> ServiceSpec {
+    let mut spec = ServiceSpec::replicated(name, "shop:1", 1);
+    spec.mode = job(1);
+    spec.task.container.command = SLOW.map(str::to_owned).into();
+    let condition = RestartCondition::OnFailure;
+    spec.task.restart = Some(RestartPolicy { condition, ..RestartPolicy::default() });
+    spec
+}
+
+/// Creates a secret or config.
+pub(super) fn file(kind: FileKind, name: &str, data: Vec<u8>) -> Request {
+    let mut spec = FileSpec { data: data.into(), ..FileSpec::default() };
+    name.clone_into(&mut spec.annotations.name);
+    SchedulingRequest::DeployFile(kind, Box::new(spec)).into()
+}
+
+pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
+    insist(cluster, file(FileKind::Secret, SECRET, b"content 0.".into())).await?;
+    let secret = {
+        let history = lock(&cluster.history.inner);
+        let found = history.store.file_by_name(FileKind::Secret, SECRET);
+        found.ok_or("no secret")?.id.clone()
+    };
+    let (mut migrate, mut backup) = (slow_job(MIGRATE), slow_job(BACKUP));
+    migrate.task.container.command.clear();
+    label(&mut migrate, start::RELEASE, "1");
+    label(&mut backup, cron::SCHEDULE, "*/20 * * * * *");
+    backup.task.container.mounts.push(mount(PLAIN, true));
+    let mut app = ServiceSpec::replicated(APP, "shop:1", 1);
+    label(&mut app, start::AFTER, &format!("{MIGRATE}:completed"));
+    label(&mut app, start::RELEASE, "1");
+    app.update = Some(update_config(&cluster.env, FailureAction::Rollback));
+    app.task.container.secrets.push(FileReference {
+        file: secret,
+        name: SECRET.to_owned(),
+        target: SECRET.to_owned(),
+        ..FileReference::default()
+    });
+    let databases = DATABASES.each_ref().map(|it| it.spec(&cluster.env, it.names[0]));
+    for spec in databases.into_iter().chain([migrate, app, backup]) {
+        insist(cluster, spec.into()).await?;
+    }
+    Ok(())
+}
+
+/// The requests of a pipeline that releases an image: the migration, then the application.
+pub(super) fn release(number: u64, tag: &str) -> [Request; 2] {
+    let mut migrate = slow_job(MIGRATE);
+    label(&mut migrate, start::RELEASE, &number.to_string());
+    let labels = vec![(start::RELEASE, number.to_string())];
+    let edit = Edit::Release(format!("shop:{tag}{number}"), labels);
+    [migrate.into(), Request::Edit { service: APP, author: PIPELINE, edit }]
+}
+
+/// Deploys what works, and ends the schedule, so that the swarm can come to rest.
+pub(super) async fn repair(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let remove = |name: &str| Request::RemoveService { name: name.to_owned() };
+    send(cluster, remove(BACKUP)).await;
+    for request in release(u64::from(u32::MAX), "") {
+        insist(cluster, request).await?;
+    }
+    for database in &DATABASES {
+        let name = database.name(cluster);
+        insist(cluster, database.spec(&cluster.env, name).into()).await?;
+    }
+    Ok(())
+}
