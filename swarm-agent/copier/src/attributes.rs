@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 
-use rustix::fs::{AtFlags, CWD, FileType, Timespec, Timestamps, XattrFlags};
+use rustix::fs::{AtFlags, CWD, FallocateFlags, FileType, Timespec, Timestamps, XattrFlags};
 use rustix::io::Errno;
 
 use crate::frame::{Fields, MAX_BATCH_BYTES, invalid, put_fields};
@@ -15,8 +15,12 @@ use crate::walk::descriptor_path;
 /// The longest list of attribute names, and the longest value (xattr(7)).
 const XATTR_BYTES: usize = 64 * 1024;
 const ATIME_BYTES: usize = 16;
-/// The SELinux label belongs to the place of a file.
-const SELINUX: &[u8] = b"security.selinux";
+/// Prefixes of attributes that belong to the place of a file: its SELinux label, a property of
+/// btrfs, and the second name under which XFS lists each ACL.
+const OF_PLACE: [&[u8]; 3] = [b"security.selinux", b"btrfs.", b"trusted.SGI_ACL_"];
+/// Marks a file without holes, whose zeros are reserved space. No file system has this namespace,
+/// so a receiver of 0.4.0 skips the mark.
+const ALLOCATED: &[u8] = b"swarm.allocated";
 
 /// Encodes the attributes of a file, whose metadata was read before its content.
 pub(crate) fn read(file: &File, it: &Metadata) -> io::Result<Vec<u8>> {
@@ -29,6 +33,9 @@ pub(crate) fn read(file: &File, it: &Metadata) -> io::Result<Vec<u8>> {
         &[],
     );
     put_fields(&mut out, &[it.rdev()], &[]);
+    if it.is_file() && it.len() > 0 && !has_holes(it) {
+        put_fields(&mut out, &[], &[ALLOCATED, b""]);
+    }
     for name in xattr_names(&path)? {
         let mut value = vec![0_u8; XATTR_BYTES];
         match rustix::fs::getxattr(&path, &name, &mut value[..]) {
@@ -93,7 +100,12 @@ impl<'a> Attributes<'a> {
         }
         // Also a new file has some, if its directory has a default ACL.
         for name in xattr_names(&path)? {
-            optional(rustix::fs::removexattr(&path, name))?;
+            match rustix::fs::removexattr(&path, &name) {
+                Ok(()) | Err(Errno::NODATA) => {}
+                // A file on NFSv4 always has an ACL.
+                Err(_) if name == b"system.nfs4_acl" => {}
+                Err(errno) => return Err(refused("remove", &name, errno)),
+            }
         }
         // After the change of owner, which clears set-user-ID and file capabilities.
         if !present.is_symlink() {
@@ -102,22 +114,46 @@ impl<'a> Attributes<'a> {
         let mut xattrs = Fields(self.xattrs);
         while !xattrs.0.is_empty() {
             let (name, value) = (xattrs.string()?, xattrs.string()?);
-            if name != SELINUX {
-                optional(rustix::fs::setxattr(
-                    &path,
-                    name,
-                    value,
-                    XattrFlags::empty(),
-                ))?;
+            if name == ALLOCATED {
+                allocate(file, &present)?;
+            } else if !is_of_place(name) {
+                rustix::fs::setxattr(&path, name, value, XattrFlags::empty())
+                    .map_err(|errno| refused("store", name, errno))?;
             }
         }
-        optional(rustix::fs::utimensat(
+        Ok(rustix::fs::utimensat(
             CWD,
             &path,
             &self.times,
             AtFlags::empty(),
-        ))
+        )?)
     }
+}
+
+fn is_of_place(name: &[u8]) -> bool {
+    OF_PLACE.iter().any(|prefix| name.starts_with(prefix))
+}
+
+fn has_holes(file: &Metadata) -> bool {
+    file.blocks().saturating_mul(512) < file.len()
+}
+
+/// Reserves the space of the zeros, which the receiver does not write.
+fn allocate(file: &File, present: &Metadata) -> io::Result<()> {
+    if !present.is_file() || !has_holes(present) {
+        return Ok(());
+    }
+    match rustix::fs::fallocate(file, FallocateFlags::KEEP_SIZE, 0, present.len()) {
+        // A copy-on-write file system cannot promise space.
+        Ok(()) | Err(Errno::NOTSUP) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+fn refused(verb: &str, name: &[u8], errno: Errno) -> io::Error {
+    let name = String::from_utf8_lossy(name);
+    let text = format!("the file system cannot {verb} the extended attribute {name}: {errno}");
+    io::Error::new(errno.kind(), text)
 }
 
 /// Sorted, because file systems list them in different orders.
@@ -128,16 +164,8 @@ fn xattr_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {
     let mut list = vec![0_u8; XATTR_BYTES];
     let length = rustix::fs::listxattr(path, &mut list[..])?;
     let names = list[..length].split(|byte| *byte == 0);
-    let names = names.filter(|name| !name.is_empty() && *name != SELINUX);
+    let names = names.filter(|name| !name.is_empty() && !is_of_place(name));
     let mut names: Vec<_> = names.map(<[u8]>::to_vec).collect();
     names.sort_unstable();
     Ok(names)
-}
-
-/// Succeeds also if the file system cannot do this, as many network file systems cannot.
-fn optional(result: Result<(), Errno>) -> io::Result<()> {
-    match result {
-        Ok(()) | Err(Errno::NOTSUP | Errno::PERM | Errno::ACCESS | Errno::NOSYS) => Ok(()),
-        Err(errno) => Err(errno.into()),
-    }
 }

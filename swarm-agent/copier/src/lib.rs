@@ -2,8 +2,9 @@
 //! the source, and a short one after it has stopped. [`send`] and [`receive`] talk over a byte
 //! stream that has one direction, so the sender remembers what the receiver has.
 //!
-//! A copy keeps owners, modes, times, extended attributes (and so ACLs), hard links, holes and
-//! special files. No symbolic link is followed. Memory does not grow with the number or the size
+//! A copy keeps owners, modes, times, extended attributes (and so ACLs), hard links, holes,
+//! preallocated space and special files. An attribute that the destination refuses ends the pass.
+//! No symbolic link is followed. Memory does not grow with the number or the size
 //! of files.
 //!
 //! A module imports only from the rows below its own.
@@ -32,4 +33,4 @@ pub use frame::Summary;
 pub use local::copy;
 pub use receiver::receive;
 pub use sender::{Pass, send};
-pub use walk::allocated_bytes;
+pub use walk::{allocated_bytes, uncompressed_bytes};

@@ -9,7 +9,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Dir, Mode, OFlags, ResolveFlags, openat2, unlinkat};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, ResolveFlags, SeekFrom, openat2, unlinkat};
 use rustix::io::Errno;
 
 use crate::spool::Spool;
@@ -245,6 +245,38 @@ pub(crate) fn descriptor_path(file: &File) -> PathBuf {
 /// The space that the files in a directory take on its disk. What disappears meanwhile, or cannot
 /// be read, does not count.
 pub fn allocated_bytes(directory: &Path) -> u64 {
+    sum_of_files(directory, |_, file| file.blocks() * 512)
+}
+
+/// The space that a copy of the files takes on a disk that does not compress.
+pub fn uncompressed_bytes(directory: &Path) -> u64 {
+    sum_of_files(directory, |entry, file| {
+        let allocated = file.blocks() * 512;
+        // ZFS counts blocks after compression. Only the extents tell that from holes.
+        let is_short = file.is_file() && allocated < file.len();
+        let extents = is_short.then(|| extent_bytes(&entry.path()).ok()).flatten();
+        allocated.max(extents.unwrap_or(0))
+    })
+}
+
+fn extent_bytes(path: &Path) -> Result<u64, Errno> {
+    // The name may stand for a FIFO or a device by now, which must not be opened.
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let found = File::from(rustix::fs::open(path, flags, Mode::empty())?);
+    let is_file = found.metadata().is_ok_and(|it| it.is_file());
+    let file = is_file.then(|| open_to_read(&found).ok()).flatten();
+    let (file, mut bytes, mut hole) = (file.ok_or(Errno::INVAL)?, 0, 0);
+    loop {
+        let data = match rustix::fs::seek(&file, SeekFrom::Data(hole)) {
+            Err(Errno::NXIO) => return Ok(bytes),
+            found => found?,
+        };
+        hole = rustix::fs::seek(&file, SeekFrom::Hole(data))?.max(data + 1);
+        bytes += hole - data;
+    }
+}
+
+fn sum_of_files(directory: &Path, size: impl Fn(&fs::DirEntry, &fs::Metadata) -> u64) -> u64 {
     /// Deeper directories wait as paths, which take no descriptor.
     const MAX_OPEN: usize = 32;
     let (mut bytes, mut waiting) = (0_u64, vec![directory.to_owned()]);
@@ -258,7 +290,7 @@ pub fn allocated_bytes(directory: &Path) -> u64 {
             match entry.metadata() {
                 // Each name of a file counts for its share.
                 Ok(it) if !it.is_dir() => {
-                    bytes = bytes.saturating_add(it.blocks() * 512 / it.nlink().max(1));
+                    bytes = bytes.saturating_add(size(&entry, &it) / it.nlink().max(1));
                 }
                 Ok(_) if open.len() < MAX_OPEN => open.extend(fs::read_dir(entry.path())),
                 Ok(_) => waiting.push(entry.path()),

@@ -1,5 +1,6 @@
 //! Both ends together, on real directories.
 
+mod file_systems;
 mod hostile;
 mod passes;
 mod random;

@@ -50,14 +50,7 @@ fn owners_attributes_acls_and_all_kinds_of_files_are_kept() {
         lsetxattr(pair.from(name), "trusted.a", b"1", XattrFlags::empty()).unwrap();
     }
     fs::set_permissions(pair.from("sub/file"), Permissions::from_mode(0o4750)).unwrap();
-    // Version 2, then the owner, user 5, the group, the mask and the others.
-    let entries = [(1_u32, !0_u32), (2, 5), (4, !0), (16, !0), (32, !0)];
-    let words = entries.iter().flat_map(|(tag, id)| [tag | 7 << 16, *id]);
-    let acl: Vec<_> = [2]
-        .into_iter()
-        .chain(words)
-        .flat_map(u32::to_le_bytes)
-        .collect();
+    let acl = file_systems::acl(5);
     for name in ["system.posix_acl_access", "system.posix_acl_default"] {
         lsetxattr(pair.from("sub"), name, &acl, XattrFlags::empty()).unwrap();
     }

@@ -1,0 +1,124 @@
+//! Copies between file systems that differ in what they list and take.
+
+use std::process::Command;
+
+use rustix::fs::{FallocateFlags, XattrFlags, fallocate, lsetxattr};
+
+use super::*;
+use crate::{allocated_bytes, copy, uncompressed_bytes};
+
+/// A file system in a file, which is unmounted when this is dropped.
+struct Mounted(PathBuf);
+
+impl Mounted {
+    fn new(top: &Path, kind: &str) -> Self {
+        let (image, path) = (top.join(format!("{kind}.img")), top.join(kind));
+        fs::create_dir(&path).unwrap();
+        let run = |command: &mut Command| {
+            assert!(command.output().unwrap().status.success(), "{command:?}");
+        };
+        if kind == "ramfs" {
+            run(Command::new("mount").args(["-t", kind, kind]).arg(&path));
+        } else {
+            File::create(&image).unwrap().set_len(320 << 20).unwrap();
+            run(Command::new(format!("mkfs.{kind}")).arg("-q").arg(&image));
+            run(Command::new("mount")
+                .args(["-o", "loop"])
+                .arg(&image)
+                .arg(&path));
+        }
+        Self(path)
+    }
+}
+
+impl Drop for Mounted {
+    fn drop(&mut self) {
+        drop(Command::new("umount").arg(&self.0).status());
+    }
+}
+
+/// The ACL that gives one user all rights.
+pub(super) fn acl(user: u32) -> Vec<u8> {
+    // Version 2, then the owner, the user, the group, the mask and the others.
+    let entries = [(1_u32, !0_u32), (2, user), (4, !0), (16, !0), (32, !0)];
+    let words = entries.iter().flat_map(|(tag, id)| [tag | 7 << 16, *id]);
+    [2].into_iter()
+        .chain(words)
+        .flat_map(u32::to_le_bytes)
+        .collect()
+}
+
+fn set_acls(source: &Path, user: u32) {
+    let set = |path: &Path, name| lsetxattr(path, name, &acl(user), XattrFlags::empty()).unwrap();
+    set(source, "system.posix_acl_access");
+    set(source, "system.posix_acl_default");
+    set(&source.join("file"), "system.posix_acl_access");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn acls_and_preallocated_space_move_between_ext4_xfs_and_btrfs_in_all_directions() {
+    const RESERVED: u64 = 4 << 20;
+    let top = tempdir().unwrap();
+    let disks = ["ext4", "xfs", "btrfs"].map(|kind| Mounted::new(top.path(), kind));
+    for (number, (from, to)) in [(0, 1), (1, 2), (2, 0), (1, 0), (2, 1), (0, 2)]
+        .into_iter()
+        .enumerate()
+    {
+        let name = number.to_string();
+        let [source, target, index] =
+            [&disks[from].0, &disks[to].0, top.path()].map(|it| it.join(&name));
+        fs::create_dir(&source).unwrap();
+        let file = File::create(source.join("file")).unwrap();
+        fallocate(&file, FallocateFlags::empty(), 0, RESERVED).unwrap();
+        File::create(source.join("sparse"))
+            .unwrap()
+            .set_len(RESERVED)
+            .unwrap();
+        lsetxattr(source.join("file"), "user.a", b"1", XattrFlags::empty()).unwrap();
+        if from == 2 {
+            lsetxattr(&source, "btrfs.compression", b"zstd", XattrFlags::empty()).unwrap();
+        }
+        let mut base = None;
+        for (user, is_last) in [(5, false), (6, true)] {
+            set_acls(&source, user);
+            let copied = copy(
+                &source,
+                &target,
+                &index,
+                Pass { base, is_last },
+                &mut |_| Ok(()),
+            );
+            base = Some(copied.unwrap().id);
+            assert_eq!(listing(&target), listing(&source), "{}", target.display());
+        }
+        for bytes in [uncompressed_bytes(&source), allocated_bytes(&target)] {
+            assert!(
+                (RESERVED..2 * RESERVED).contains(&bytes),
+                "{bytes} in {}",
+                target.display()
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn an_attribute_that_the_destination_refuses_ends_the_pass_with_its_name() {
+    let pair = Pair::new();
+    let without_acls = Mounted::new(pair.top.path(), "ramfs");
+    fs::write(pair.from("file"), "text").unwrap();
+    set_acls(&pair.from(""), 5);
+    let copied = copy(
+        &pair.from(""),
+        &without_acls.0,
+        &pair.path("index"),
+        Pass::default(),
+        &mut |_| Ok(()),
+    );
+    let error = copied.unwrap_err().to_string();
+    assert!(
+        error.contains("cannot store the extended attribute system.posix_acl_access"),
+        "{error}"
+    );
+}
