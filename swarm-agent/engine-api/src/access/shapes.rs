@@ -1,19 +1,20 @@
-//! The members of replies that the roles below `admin` get. They are named one by one, so a
-//! member that is added to a reply stays hidden until it is added here.
+//! The members of replies that the roles below `admin` get. They are named one by one at
+//! every depth, so a member that is added to a reply stays hidden until it is added here.
 //!
 //! Environments, commands, health checks and their output, mounts, the options of drivers,
 //! proxies and the texts of errors are left out, because they can contain passwords. Labels pass,
 //! because they are what proxies look for.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 use swarm_model::types::UserRole;
 
-/// A part of a JSON object.
+/// A part of a JSON object. `view:NAME` stays only from the role `view` on, and `*` stands for the
+/// members of a map, whose names are data.
 #[derive(Debug)]
 pub(crate) struct Shape {
-    /// The members that stay as they are, with spaces between their names. `view:NAME` stays only
-    /// from the role `view` on.
-    whole: &'static str,
+    /// The members that stay as scalars or lists of them, with spaces between their names. An
+    /// object there loses its members.
+    plain: &'static str,
     /// The members of which a part stays.
     parts: &'static [(&'static str, Self)],
 }
@@ -21,16 +22,17 @@ pub(crate) struct Shape {
 impl Shape {
     /// This part of an object, or of each in a list.
     pub(super) fn of(&self, value: Value, role: UserRole) -> Value {
-        let granted = |name: &'static str| {
-            let of_viewers = name.strip_prefix("view:");
-            of_viewers.map_or(Some(name), |name| (role >= UserRole::View).then_some(name))
-        };
         let member = |(name, value): (String, Value)| {
-            if (self.whole.split(' ').filter_map(granted)).any(|whole| whole == name) {
-                return Some((name, value));
-            }
-            let (_, shape) = self.parts.iter().find(|(part, _)| *part == name)?;
-            Some((name, shape.of(value, role)))
+            let names = |listed: &str| match listed.strip_prefix("view:") {
+                Some(listed) => role >= UserRole::View && listed == name,
+                None => listed == name || listed == "*",
+            };
+            let kept = match self.parts.iter().find(|(part, _)| names(part)) {
+                Some((_, shape)) => shape.of(value, role),
+                None if self.plain.split_whitespace().any(names) => plain(value),
+                None => return None,
+            };
+            Some((name, kept))
         };
         match value {
             Value::Object(members) => members.into_iter().filter_map(member).collect(),
@@ -40,141 +42,187 @@ impl Shape {
     }
 }
 
-const fn only(whole: &'static str) -> Shape {
-    Shape { whole, parts: &[] }
+fn plain(value: Value) -> Value {
+    match value {
+        Value::Object(_) => Value::Object(Map::new()),
+        Value::Array(items) => items.into_iter().map(plain).collect(),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value,
+    }
 }
 
-pub(crate) const INFO: Shape = Shape {
-    whole: "ID Name Labels ServerVersion Containers ContainersRunning ContainersPaused \
-            ContainersStopped Images Driver Plugins LoggingDriver CgroupDriver CgroupVersion \
-            KernelVersion OperatingSystem OSVersion OSType Architecture NCPU MemTotal SystemTime \
-            MemoryLimit SwapLimit CpuCfsPeriod CpuCfsQuota CPUShares CPUSet PidsLimit \
-            IPv4Forwarding DefaultRuntime LiveRestoreEnabled",
-    parts: &[("Swarm", SWARM)],
-};
+/// A shape of plain members, followed by its parts.
+macro_rules! shape {
+    ($plain:literal $(, $name:literal: $part:expr)* $(,)?) => {
+        Shape { plain: $plain, parts: &[$(($name, $part)),*] }
+    };
+}
 
-const SWARM: Shape = Shape {
-    whole: "NodeID NodeAddr LocalNodeState ControlAvailable RemoteManagers Nodes Managers",
-    parts: &[("Cluster", CLUSTER)],
-};
+const MAP: Shape = shape!("*");
+const VERSION: Shape = shape!("Index");
+const PLATFORM: Shape = shape!("Architecture OS");
+const PORT: Shape = shape!("Name Protocol TargetPort PublishedPort PublishMode");
+const SUBNET: Shape = shape!("Subnet IPRange Gateway", "AuxiliaryAddresses": MAP);
+const RESOURCES: Shape = shape!("NanoCPUs MemoryBytes Pids",
+    "GenericResources": shape!("",
+        "NamedResourceSpec": shape!("Kind Value"),
+        "DiscreteResourceSpec": shape!("Kind Value"),
+    ),
+);
 
-const CLUSTER: Shape = Shape {
-    whole: "ID Version CreatedAt UpdatedAt RootRotationInProgress DefaultAddrPool SubnetSize \
-            DataPathPort",
-    parts: &[("Spec", CLUSTER_SPEC)],
-};
+pub(crate) const INFO: Shape = shape!(
+    "ID Name Labels ServerVersion Containers ContainersRunning ContainersPaused ContainersStopped
+     Images Driver LoggingDriver CgroupDriver CgroupVersion KernelVersion OperatingSystem OSVersion
+     OSType Architecture NCPU MemTotal SystemTime MemoryLimit SwapLimit CpuCfsPeriod CpuCfsQuota
+     CPUShares CPUSet PidsLimit IPv4Forwarding DefaultRuntime LiveRestoreEnabled",
+    "Plugins": shape!("Volume Network Authorization Log"),
+    "Swarm": shape!("NodeID NodeAddr LocalNodeState ControlAvailable Nodes Managers",
+        "RemoteManagers": shape!("NodeID Addr"),
+        "Cluster": CLUSTER,
+    ),
+);
 
-const CLUSTER_SPEC: Shape = Shape {
-    whole: "Name Orchestration Raft Dispatcher EncryptionConfig",
-    parts: &[("CAConfig", only("NodeCertExpiry ForceRotate"))],
-};
+const CLUSTER: Shape = shape!(
+    "ID CreatedAt UpdatedAt RootRotationInProgress DefaultAddrPool SubnetSize DataPathPort",
+    "Version": VERSION,
+    "Spec": shape!("Name",
+        "Orchestration": shape!("TaskHistoryRetentionLimit"),
+        "Raft": shape!("SnapshotInterval KeepOldSnapshots LogEntriesForSlowFollowers ElectionTick HeartbeatTick"),
+        "Dispatcher": shape!("HeartbeatPeriod"),
+        "EncryptionConfig": shape!("AutoLockManagers"),
+        "CAConfig": shape!("NodeCertExpiry ForceRotate"),
+    ),
+);
 
-pub(crate) const NODE: Shape = Shape {
-    whole: "ID Version CreatedAt UpdatedAt",
-    parts: &[
-        ("Spec", only("Name Labels Role Availability")),
-        (
-            "Description",
-            only("Hostname Platform Resources Engine view:Devices"),
-        ),
-        ("Status", only("State Addr view:Message")),
-        ("ManagerStatus", only("Leader Reachability Addr")),
-    ],
-};
+pub(crate) const NODE: Shape = shape!("ID CreatedAt UpdatedAt",
+    "Version": VERSION,
+    "Spec": shape!("Name Role Availability", "Labels": MAP),
+    "Description": shape!("Hostname",
+        "Platform": PLATFORM,
+        "Resources": RESOURCES,
+        "Engine": shape!("EngineVersion", "Labels": MAP, "Plugins": shape!("Type Name")),
+        "view:Devices": shape!("Privileged Allowed Missing"),
+    ),
+    "Status": shape!("State Addr view:Message"),
+    "ManagerStatus": shape!("Leader Reachability Addr"),
+);
 
-pub(crate) const NETWORK: Shape = Shape {
-    whole: "Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress \
-            ConfigFrom ConfigOnly Containers Labels Peers Services Status",
-    parts: &[("IPAM", only("Driver Config"))],
-};
+pub(crate) const NETWORK: Shape = shape!(
+    "Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress ConfigOnly",
+    "Labels": MAP,
+    "ConfigFrom": shape!("Network"),
+    "IPAM": shape!("Driver", "Config": SUBNET),
+    "Containers": shape!("", "*": shape!("Name EndpointID MacAddress IPv4Address IPv6Address")),
+    "Peers": shape!("Name IP"),
+    "Services": shape!("", "*": shape!("VIP Ports LocalLBIndex",
+        "Tasks": shape!("Name EndpointID EndpointIP", "Info": MAP),
+    )),
+    "Status": shape!("", "IPAM": shape!("",
+        "Subnets": shape!("", "*": shape!("IPsInUse DynamicIPsAvailable")),
+    )),
+);
 
-pub(crate) const SERVICE: Shape = Shape {
-    whole: "ID Version CreatedAt UpdatedAt Endpoint ServiceStatus JobStatus CronStatus",
-    parts: &[
-        ("Spec", SERVICE_SPEC),
-        ("PreviousSpec", SERVICE_SPEC),
-        (
-            "UpdateStatus",
-            only("State StartedAt CompletedAt view:Message"),
-        ),
-        (
-            "Decisions",
-            only("Time Controller Action Outcome TaskID view:Message"),
-        ),
-    ],
-};
+pub(crate) const SERVICE: Shape = shape!("ID CreatedAt UpdatedAt",
+    "Version": VERSION,
+    "Spec": SERVICE_SPEC,
+    "PreviousSpec": SERVICE_SPEC,
+    "Endpoint": shape!("",
+        "Spec": ENDPOINT_SPEC,
+        "Ports": PORT,
+        "VirtualIPs": shape!("NetworkID Addr"),
+    ),
+    "ServiceStatus": shape!("RunningTasks DesiredTasks CompletedTasks"),
+    "JobStatus": shape!("LastExecution", "JobIteration": VERSION),
+    "CronStatus": shape!("NextRun Delayed LastSuccess",
+        "LastRun": shape!("ScheduledAt StartedAt EndedAt State"),
+    ),
+    "UpdateStatus": shape!("State StartedAt CompletedAt view:Message"),
+    "Decisions": shape!("Time Controller Action Outcome TaskID view:Message"),
+);
 
-const SERVICE_SPEC: Shape = Shape {
-    whole: "Name Labels Mode UpdateConfig RollbackConfig EndpointSpec",
-    parts: &[("TaskTemplate", TASK_SPEC), ("Networks", ATTACHMENT)],
-};
+const ENDPOINT_SPEC: Shape = shape!("Mode", "Ports": PORT);
+const ROLLOUT: Shape = shape!("Parallelism Delay FailureAction Monitor MaxFailureRatio Order");
+const ATTACHMENT: Shape = shape!("Target Aliases");
 
-const TASK_SPEC: Shape = Shape {
-    whole: "Resources RestartPolicy Placement ForceUpdate Runtime",
-    parts: &[
-        ("ContainerSpec", only("Image Labels Hostname")),
-        ("Networks", ATTACHMENT),
-    ],
-};
+const SERVICE_SPEC: Shape = shape!("Name",
+    "Labels": MAP,
+    "Mode": shape!("Global GlobalJob",
+        "Replicated": shape!("Replicas"),
+        "ReplicatedJob": shape!("MaxConcurrent TotalCompletions"),
+    ),
+    "UpdateConfig": ROLLOUT,
+    "RollbackConfig": ROLLOUT,
+    "EndpointSpec": ENDPOINT_SPEC,
+    "TaskTemplate": TASK_SPEC,
+    "Networks": ATTACHMENT,
+);
 
-const ATTACHMENT: Shape = only("Target Aliases");
+const TASK_SPEC: Shape = shape!("ForceUpdate Runtime",
+    "ContainerSpec": shape!("Image Hostname", "Labels": MAP),
+    "Resources": shape!("SwapBytes MemorySwappiness", "Limits": RESOURCES, "Reservations": RESOURCES),
+    "RestartPolicy": shape!("Condition Delay MaxAttempts Window"),
+    "Placement": shape!("Constraints MaxReplicas",
+        "Preferences": shape!("", "Spread": shape!("SpreadDescriptor")),
+        "Platforms": PLATFORM,
+    ),
+    "Networks": ATTACHMENT,
+);
 
-pub(crate) const TASK: Shape = Shape {
-    whole: "ID Version CreatedAt UpdatedAt Name Labels ServiceID Slot NodeID DesiredState \
-            JobIteration",
-    parts: &[
-        ("Spec", TASK_SPEC),
-        ("Status", TASK_STATUS),
-        ("NetworksAttachments", TASK_ADDRESSES),
-    ],
-};
+pub(crate) const TASK: Shape = shape!(
+    "ID CreatedAt UpdatedAt Name ServiceID Slot NodeID DesiredState",
+    "Version": VERSION,
+    "JobIteration": VERSION,
+    "Labels": MAP,
+    "Spec": TASK_SPEC,
+    // The handlers have cut the error down to its public part.
+    "Status": shape!("Timestamp State view:Message view:Err",
+        "ContainerStatus": shape!("ContainerID PID ExitCode"),
+        "PortStatus": shape!("", "Ports": PORT),
+    ),
+    "NetworksAttachments": shape!("Addresses", "Network": TASK_NETWORK),
+);
 
-/// The handlers have cut the error down to its public part.
-const TASK_STATUS: Shape = only("Timestamp State ContainerStatus PortStatus view:Message view:Err");
+const TASK_NETWORK: Shape = shape!("ID CreatedAt UpdatedAt",
+    "Version": VERSION,
+    "Spec": shape!("Name Ingress Internal Attachable Scope", "Labels": MAP),
+    "IPAMOptions": shape!("", "Configs": SUBNET, "Driver": shape!("Name")),
+);
 
-const TASK_ADDRESSES: Shape = Shape {
-    whole: "Addresses",
-    parts: &[("Network", TASK_NETWORK)],
-};
+const HEALTH: Shape = shape!("Status FailingStreak");
+const BINDINGS: Shape = shape!("", "*": shape!("HostIp HostPort"));
 
-const TASK_NETWORK: Shape = Shape {
-    whole: "ID Version CreatedAt UpdatedAt",
-    parts: &[
-        (
-            "Spec",
-            only("Name Labels Ingress Internal Attachable Scope"),
-        ),
-        ("IPAMOptions", TASK_IPAM),
-    ],
-};
+const NETWORK_SETTINGS: Shape = shape!(
+    "SandboxID SandboxKey Bridge HairpinMode LinkLocalIPv6Address LinkLocalIPv6PrefixLen
+     SecondaryIPAddresses SecondaryIPv6Addresses EndpointID Gateway GlobalIPv6Address
+     GlobalIPv6PrefixLen IPAddress IPPrefixLen IPv6Gateway MacAddress",
+    "Ports": BINDINGS,
+    "Networks": shape!("", "*": shape!(
+        "Links Aliases MacAddress GwPriority NetworkID EndpointID Gateway IPAddress IPPrefixLen
+         IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen DNSNames DriverOpts",
+        "IPAMConfig": shape!("IPv4Address IPv6Address LinkLocalIPs"),
+    )),
+);
 
-const TASK_IPAM: Shape = Shape {
-    whole: "Configs",
-    parts: &[("Driver", only("Name"))],
-};
+pub(crate) const CONTAINER_SUMMARY: Shape = shape!(
+    "Id Names Image ImageID Created SizeRw SizeRootFs State Status",
+    "Labels": MAP,
+    "Ports": shape!("IP PrivatePort PublicPort Type"),
+    "Health": HEALTH,
+    "NetworkSettings": NETWORK_SETTINGS,
+    "HostConfig": shape!("NetworkMode"),
+);
 
-pub(crate) const CONTAINER_SUMMARY: Shape = Shape {
-    whole: "Id Names Image ImageID Created Ports SizeRw SizeRootFs Labels State Status Health \
-            NetworkSettings",
-    parts: &[("HostConfig", only("NetworkMode"))],
-};
-
-pub(crate) const CONTAINER: Shape = Shape {
-    whole: "Id Name Created Image RestartCount Platform SizeRw SizeRootFs NetworkSettings",
-    parts: &[
-        ("State", CONTAINER_STATE),
-        (
-            "Config",
-            only("Hostname Domainname Image Labels ExposedPorts Tty"),
-        ),
-        ("HostConfig", only("NetworkMode PortBindings RestartPolicy")),
-    ],
-};
-
-const CONTAINER_STATE: Shape = Shape {
-    whole: "Status Running Paused Restarting OOMKilled Dead ExitCode StartedAt FinishedAt",
-    parts: &[("Health", only("Status FailingStreak"))],
-};
+pub(crate) const CONTAINER: Shape = shape!(
+    "Id Name Created Image RestartCount Platform SizeRw SizeRootFs",
+    "State": shape!("Status Running Paused Restarting OOMKilled Dead ExitCode StartedAt FinishedAt",
+        "Health": HEALTH,
+    ),
+    "Config": shape!("Hostname Domainname Image Tty", "Labels": MAP, "ExposedPorts": MAP),
+    "HostConfig": shape!("NetworkMode",
+        "PortBindings": BINDINGS,
+        "RestartPolicy": shape!("Name MaximumRetryCount"),
+    ),
+    "NetworkSettings": NETWORK_SETTINGS,
+);
 
 #[cfg(test)]
 mod tests {
@@ -196,6 +244,12 @@ mod tests {
         assert_eq!(
             SERVICE.of(services, UserRole::View),
             json!([{"Spec": kept, "PreviousSpec": kept, "UpdateStatus": null}])
+        );
+        let planted =
+            json!({"ID": [{"New": 1}], "Endpoint": {"Ports": [{"TargetPort": 1, "New": 1}]}});
+        assert_eq!(
+            SERVICE.of(planted, UserRole::View),
+            json!({"ID": [{}], "Endpoint": {"Ports": [{"TargetPort": 1}]}})
         );
         let task = json!({"Status": {"Err": "no suitable node"}});
         assert_eq!(TASK.of(task.clone(), UserRole::View), task);
