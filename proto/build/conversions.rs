@@ -19,7 +19,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
     ),
     (
         "swarm_model::types",
-        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
+        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy OtherCopy Recheck LaterCopy VolumeAccess AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
     ),
     (
         "swarm_model::matrix",
@@ -77,7 +77,7 @@ const VARIANTS: [&str; 7] = [
 const TUPLES: [&str; 3] = ["EndpointKey", "TaskStatuses", "Programmed"];
 
 /// Fields of core types that are never sent. The receiver sets them to their default.
-const KEPT: [(&str, &[&str]); 9] = [
+const KEPT: [(&str, &[&str]); 10] = [
     // Managers compare requests with it, and read it from their own store.
     ("Meta", &["older_spec"]),
     (
@@ -94,7 +94,11 @@ const KEPT: [(&str, &[&str]); 9] = [
     ("PluginState", &["pool", "error"]),
     ("RootCa", &["key_pem"]),
     ("RootRotation", &["key_pem"]),
-    ("Service", &["slot_nodes", "rebalance"]),
+    (
+        "Service",
+        &["slot_nodes", "rebalance", "author", "has_untried_change"],
+    ),
+    ("StartHold", &["is_repaired"]),
     // Managers show it in the status.
     ("Task", &["volume_warning", "rebalanced"]),
     // Agents note them.

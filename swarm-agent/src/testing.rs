@@ -327,6 +327,13 @@ impl Local for FakeManager {
         unexpected()
     }
 
+    async fn check_split(
+        &self,
+        _request: Request<wire::CheckSplitRequest>,
+    ) -> Result<Response<wire::Empty>, Status> {
+        unexpected()
+    }
+
     async fn join(
         &self,
         _request: Request<wire::JoinClusterRequest>,

@@ -224,6 +224,13 @@ impl Witness {
 impl Raft for Witness {
     type AppendStreamStream = BoxStream<'static, Result<RaftMessage, Status>>;
 
+    async fn get_leader(
+        &self,
+        _request: Request<wire::Empty>,
+    ) -> Result<Response<wire::LeaderReply>, Status> {
+        Err(Status::unimplemented("a witness has no leader"))
+    }
+
     /// Replies to two messages, and ends the call at the third.
     async fn append_stream(
         &self,

@@ -73,11 +73,13 @@ pub enum Reason {
     IngressPresent,
     /// This host's manager cannot listen on the port that it was given.
     CannotListen,
+    /// The manager belongs to a cluster that `--force-new-cluster` has split off.
+    OtherCluster,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::NoLeader,
         Self::LeaderMoved,
         Self::NotMember,
@@ -85,6 +87,7 @@ impl Reason {
         Self::Ambiguous,
         Self::IngressPresent,
         Self::CannotListen,
+        Self::OtherCluster,
     ];
 
     /// The name of the reason in messages.
@@ -97,6 +100,7 @@ impl Reason {
             Self::Ambiguous => "ambiguous",
             Self::IngressPresent => "ingress-present",
             Self::CannotListen => "cannot-listen",
+            Self::OtherCluster => "other-cluster",
         }
     }
 }

@@ -131,6 +131,13 @@ pub const USERS: FeatureLevel = FeatureLevel(4);
 /// From this level on, a transaction without an author is the managers' own.
 pub const AUTHORS: FeatureLevel = FeatureLevel(4);
 
+/// The first level whose agents know [`crate::labels::volume::WRITERS`], and reply to a
+/// [`crate::types::Recheck`].
+pub const VOLUME_WRITERS: FeatureLevel = FeatureLevel(5);
+
+/// The first level whose managers keep [`crate::types::UserSpec::allows_host_root`].
+pub const HOST_ROOT_USERS: FeatureLevel = FeatureLevel(5);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -157,6 +164,7 @@ fn needed_by(object: &Object) -> FeatureLevel {
         Object::File(file) => needed_for_file(&file.spec),
         Object::Volume(_) => VOLUMES,
         Object::Bans(_) => BANS,
+        Object::User(user) if user.spec.allows_host_root => HOST_ROOT_USERS,
         Object::User(_) => USERS,
     }
 }

@@ -135,6 +135,14 @@ impl AgentsClient {
         Ok(items(opened.map_err(failure)?.into_inner()))
     }
 
+    /// The hostname of a volume's home if that is another node and has the data, or else empty.
+    pub async fn other_home(mut self, name: &str) -> Result<String, ControlError> {
+        let request = self.inner.get_other_home(wire::VolumeName {
+            name: name.to_owned(),
+        });
+        Ok(within(CALL_TIMEOUT, request).await?.hostname)
+    }
+
     /// The value of a secret with a driver, for one of this node's tasks.
     pub async fn get_secret(
         mut self,

@@ -178,6 +178,16 @@ impl LocalClient {
         Ok(())
     }
 
+    /// Succeeds if the manager at `remote_addr` has a leader that is no member of this one's cluster.
+    pub async fn check_split(&self, remote_addr: &str) -> Result<(), ControlError> {
+        let request = wire::CheckSplitRequest {
+            remote_addr: remote_addr.to_owned(),
+        };
+        let mut rpc = self.inner.clone();
+        within(CALL_TIMEOUT, rpc.check_split(request)).await?;
+        Ok(())
+    }
+
     /// Removes this manager from the cluster's managers. Fails without `force` if it is the last
     /// one or if the others would lose their majority.
     pub async fn leave(&self, force: bool) -> Result<(), ControlError> {

@@ -18,6 +18,7 @@ mod fixtures;
 pub mod host_check;
 pub mod host_firewall;
 pub mod host_ports;
+pub mod host_root;
 pub mod network_encryption;
 pub mod network_test;
 pub mod notifications;

@@ -1,14 +1,15 @@
 //! What the role `release` may change in a service. Everything that is not named here is frozen,
 //! so a field that is added to a specification is safe by default.
 
-use alloc::{string::String, vec::Vec};
+use alloc::string::String;
 
 use swarm_model::{
-    devices::HostAccess,
     image_reference::ImageReference,
     limits::MAX_RELEASED_REPLICAS,
     types::{STACK_IMAGE_LABEL, ServiceMode, ServiceSpec},
 };
+
+use crate::host_root::host_root;
 
 /// Why a change needs the role `admin`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,11 +20,11 @@ pub enum ReleaseRefusal {
     /// There would be too many tasks.
     #[error("the role release may not scale a service to more than {0} replicas")]
     Replicas(u64),
-    /// Its image would run with the service's devices.
+    /// Its image would have root on the host, for this reason.
     #[error(
-        "the role release may not change a service that is privileged, or has devices or generic resources"
+        "the role release may not change a service that {0}, unless its user was created with --allow-host-root"
     )]
-    Devices,
+    HostRoot(String),
     /// Something else differs: compare what [`frozen`] leaves of both specifications.
     #[error("the role release may change only the image and the replicas")]
     Frozen,
@@ -32,9 +33,6 @@ pub enum ReleaseRefusal {
 /// The specification to store if a user with the role `release` asks for `wanted`. It is `current`
 /// with the permitted parts of `wanted`, so nothing that the comparison ignores takes effect.
 pub fn release(current: &ServiceSpec, wanted: &ServiceSpec) -> Result<ServiceSpec, ReleaseRefusal> {
-    if has_devices(current) {
-        return Err(ReleaseRefusal::Devices);
-    }
     let image = &current.task.container.image;
     if !is_same_repository(image, &wanted.task.container.image) {
         let name = ImageReference::parse(image).map(|it| it.familiar_name());
@@ -52,11 +50,17 @@ pub fn release(current: &ServiceSpec, wanted: &ServiceSpec) -> Result<ServiceSpe
     Ok(next)
 }
 
-/// Whether the role `release` may not touch a specification. Every generic resource counts, because
-/// each node decides whether its items are devices.
-pub fn has_devices(spec: &ServiceSpec) -> bool {
-    !HostAccess::of(&spec.task.container).is_empty()
-        || !spec.task.resources.generic_reservations.is_empty()
+/// Whether a user may touch a service that has these specifications: the present one, and that
+/// which still makes its tasks.
+pub fn admit<'a>(
+    specs: impl IntoIterator<Item = &'a ServiceSpec>,
+    allows_host_root: bool,
+) -> Result<(), ReleaseRefusal> {
+    let reason = specs
+        .into_iter()
+        .find_map(host_root)
+        .filter(|_| !allows_host_root);
+    reason.map_or(Ok(()), |reason| Err(ReleaseRefusal::HostRoot(reason)))
 }
 
 /// Whether two references differ at most in their tag and digest.
@@ -65,19 +69,11 @@ pub fn is_same_repository(one: &str, other: &str) -> bool {
     one == other || repository(one).is_ok_and(|name| repository(other) == Ok(name))
 }
 
-/// What the role `release` may not change, without the differences that mean nothing: Docker's
-/// client sorts some lists in every update, and docker-py sends the defaults back.
+/// What the role `release` may not change, without the differences that mean nothing.
 pub fn frozen(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     copy_permitted(&ServiceSpec::default(), &mut spec);
-    spec.notation = Vec::new();
-    spec.task_networks_left_out = false;
-    spec.insert_defaults();
-    spec.task.restart.get_or_insert_default().window_left_out = true;
-    let container = &mut spec.task.container;
-    container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
-    container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
-    spec
+    spec.normalized()
 }
 
 fn copy_permitted(from: &ServiceSpec, to: &mut ServiceSpec) {
@@ -141,7 +137,7 @@ mod tests {
 
     /// A rollback asks for the previous specification in the same way.
     #[test]
-    fn a_release_neither_adds_devices_nor_runs_its_image_with_them() {
+    fn a_release_adds_no_devices_and_needs_consent_to_run_its_image_with_them() {
         let edits: [fn(&mut ServiceSpec); 3] = [
             |it| it.task.container.labels = [(DEVICES.into(), "/dev/fuse".into())].into(),
             |it| it.task.container.labels = [(PRIVILEGED.into(), "true".into())].into(),
@@ -155,8 +151,16 @@ mod tests {
             edit(&mut with);
             edit(&mut newer);
             assert_eq!(release(&plain, &with), Err(ReleaseRefusal::Frozen));
-            assert_eq!(release(&with, &newer), Err(ReleaseRefusal::Devices));
-            assert_eq!(release(&with, &plain), Err(ReleaseRefusal::Devices));
+            assert_eq!(release(&with, &plain), Err(ReleaseRefusal::Frozen));
+            assert_eq!(release(&with, &newer), Ok(newer));
+            assert!(matches!(
+                admit([&plain, &with], false),
+                Err(ReleaseRefusal::HostRoot(_))
+            ));
+            assert_eq!(
+                [admit([&with], true), admit([&plain], false)],
+                [Ok(()), Ok(())]
+            );
         }
     }
 

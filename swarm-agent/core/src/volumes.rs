@@ -6,7 +6,7 @@ use alloc::{format, string::String};
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     id::{NodeId, VolumeId},
-    types::{MovePhase, Volume, VolumeData},
+    types::{MovePhase, OtherCopy, Volume, VolumeAccess, VolumeData},
     volumes::VolumeFact,
 };
 
@@ -24,6 +24,20 @@ pub struct Stamp {
     pub is_kept: bool,
     /// Whether `volume adopt` has chosen another copy. Only another adoption brings it back.
     pub is_replaced: bool,
+    /// The epoch in which the node became the home. A restored swarm takes the latest copy.
+    pub epoch: u64,
+    /// Whether it is one of [`Volume::other_copies`].
+    pub is_abandoned: bool,
+    /// Whether a disk was mounted on its directory. Without that disk the data is missing.
+    pub is_mount_point: bool,
+}
+
+impl Stamp {
+    /// The data that is gone if the operator removes this copy. One that the swarm has left is not
+    /// the data.
+    pub fn data(&self) -> Option<&VolumeId> {
+        Some(&self.id).filter(|id| !id.is_empty() && self.sealed == 0 && !self.is_abandoned)
+    }
 }
 
 /// What a node has under the name of a volume.
@@ -46,6 +60,8 @@ pub struct LocalCopy {
     pub is_empty: bool,
     /// Whether it has driver options, or belongs to a plugin.
     pub has_options: bool,
+    /// Whether the operator has mounted a disk on its directory.
+    pub is_mount_point: bool,
 }
 
 /// The staging directory of a move.
@@ -114,8 +130,24 @@ pub fn node_step(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
             return stray_step(disk);
         }
     }
+    if volume
+        .recheck
+        .as_ref()
+        .is_some_and(|it| it.nodes.contains(node))
+    {
+        return NodeStep::Report(recheck_reply(disk));
+    }
+    if volume.is_unconfirmed() {
+        return NodeStep::Rest;
+    }
     if volume.node == *node {
         return at_home(volume, disk);
+    }
+    let other = volume
+        .other_copy(node)
+        .map(|copy| other_copy_step(copy, disk));
+    if let Some(write @ NodeStep::Write(_)) = other {
+        return write;
     }
     if volume.node.is_empty() {
         return search_step(volume, disk);
@@ -126,7 +158,10 @@ pub fn node_step(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
         Some(MovePhase::Final) if is_complete => NodeStep::Report(VolumeFact::Synced),
         Some(MovePhase::Final) => NodeStep::Copy { is_last: true },
         Some(MovePhase::Checking | MovePhase::Stopping | MovePhase::Sealing) => NodeStep::Rest,
-        None => clean_up(volume, node, disk),
+        None => match other {
+            Some(report @ NodeStep::Report(_)) if volume.moving.is_none() => report,
+            Some(_) | None => clean_up(volume, node, disk),
+        },
     }
 }
 
@@ -136,16 +171,57 @@ fn stamp(disk: &OnDisk) -> Option<&Stamp> {
 
 /// The stamp of the node's copy, if that is the volume's data as of the last move.
 fn current<'d>(volume: &Volume, disk: &'d OnDisk) -> Option<&'d Stamp> {
-    stamp(disk).filter(|stamp| stamp.id == volume.id && stamp.arrived >= volume.arrived)
+    let has_disk =
+        |it: &Stamp| !it.is_mount_point || disk.copy.as_ref().is_some_and(|it| it.is_mount_point);
+    stamp(disk).filter(|it| it.id == volume.id && it.arrived >= volume.arrived && has_disk(it))
+}
+
+/// Whether prunes spare the home's copy. A node that is cut off does not learn of a failover, so it
+/// spares the copy for as long as a service wants it.
+fn is_kept(volume: &Volume) -> bool {
+    volume.policy().is_strict() || volume.active_user().is_some() || !volume.other_copies.is_empty()
+}
+
+fn recheck_reply(disk: &OnDisk) -> VolumeFact {
+    let stamp = stamp(disk).cloned().unwrap_or_default();
+    VolumeFact::Rechecked {
+        epoch: stamp.epoch.max(stamp.arrived),
+        is_sealed: stamp.sealed != 0 || stamp.is_replaced,
+        is_abandoned: stamp.is_abandoned,
+    }
+}
+
+/// Keeps a copy that writers have used from prunes, or reports that it has nothing to keep.
+fn other_copy_step(other: &OtherCopy, disk: &OnDisk) -> NodeStep {
+    let stamp = stamp(disk).cloned().unwrap_or_default();
+    let is_left =
+        ![0, other.aborted].contains(&stamp.sealed) || (stamp.is_replaced && other.has_data);
+    let Some(copy) = disk.copy.as_ref().filter(|it| !it.has_options && !is_left) else {
+        return NodeStep::Report(VolumeFact::Absent);
+    };
+    let marked = Stamp {
+        is_kept: true,
+        is_abandoned: true,
+        is_replaced: false,
+        sealed: 0,
+        ..stamp.clone()
+    };
+    if marked != stamp {
+        NodeStep::Write(marked)
+    } else if copy.is_empty {
+        NodeStep::Report(VolumeFact::Absent)
+    } else {
+        NodeStep::Rest
+    }
 }
 
 fn new_stamp(volume: &Volume) -> Stamp {
     Stamp {
         id: volume.id.clone(),
         arrived: volume.arrived,
-        sealed: 0,
-        is_kept: volume.policy().is_strict(),
-        is_replaced: false,
+        is_kept: is_kept(volume),
+        epoch: volume.epoch,
+        ..Stamp::default()
     }
 }
 
@@ -214,6 +290,15 @@ fn at_home(volume: &Volume, disk: &OnDisk) -> NodeStep {
         return report(VolumeFact::Shared, VolumeData::Shared);
     }
     if let Some(stamp) = current(volume, disk) {
+        if stamp.is_abandoned {
+            return NodeStep::Report(VolumeFact::Blocked);
+        }
+        if copy.is_mount_point && !stamp.is_mount_point {
+            return NodeStep::Write(Stamp {
+                is_mount_point: true,
+                ..stamp.clone()
+            });
+        }
         return with_data(volume, stamp)
             .unwrap_or_else(|| report(VolumeFact::Present, VolumeData::Present));
     }
@@ -225,8 +310,9 @@ fn at_home(volume: &Volume, disk: &OnDisk) -> NodeStep {
         VolumeData::Expected | VolumeData::Chosen => true,
         VolumeData::Shared => !is_sealed,
         VolumeData::Arriving => false,
+        // Without a policy, the leader first notes the loss, and then expects a new volume.
         VolumeData::Present | VolumeData::Missing => {
-            !is_sealed && volume.moving.is_none() && (was_removed || !volume.policy().is_strict())
+            !is_sealed && volume.moving.is_none() && was_removed
         }
     };
     if takes_it {
@@ -241,7 +327,7 @@ fn with_data(volume: &Volume, stamp: &Stamp) -> Option<NodeStep> {
     let write = |sealed| {
         NodeStep::Write(Stamp {
             sealed,
-            is_kept: volume.policy().is_strict(),
+            is_kept: is_kept(volume),
             ..stamp.clone()
         })
     };
@@ -250,7 +336,7 @@ fn with_data(volume: &Volume, stamp: &Stamp) -> Option<NodeStep> {
     let pending = moving.filter(|it| !it.is_done).map(|it| it.phase);
     Some(match stamp.sealed {
         0 if is_sealing => write(volume.epoch),
-        0 if stamp.is_kept != volume.policy().is_strict() => write(0),
+        0 if stamp.is_kept != is_kept(volume) => write(0),
         0 if pending == Some(MovePhase::Checking) => NodeStep::Measure,
         0 => return moving.map(|_| NodeStep::Rest),
         sealed if sealed == volume.aborted => write(0),
@@ -269,10 +355,13 @@ fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
     };
     if due.is_replaced {
         // Without its identifier, no swarm that is restored from a backup takes it for the data.
+        let before = stamp(disk).cloned().unwrap_or_default();
         let marked = Stamp {
             id: VolumeId::default(),
+            is_kept: before.is_kept && volume.policy().is_strict(),
             is_replaced: true,
-            ..stamp(disk).cloned().unwrap_or_default()
+            is_abandoned: false,
+            ..before
         };
         let is_done = disk.copy.is_none() || stamp(disk) == Some(&marked);
         return if is_done {
@@ -292,6 +381,11 @@ fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
 pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, String> {
     let name = &volume.name;
     let is_home = volume.node == *node;
+    if volume.is_unconfirmed() {
+        return Err(format!(
+            "the nodes are asked for a later copy of volume {name}"
+        ));
+    }
     if stamp(disk).is_some_and(|stamp| stamp.sealed != 0) {
         // Replicas that spread also come to a former home.
         let is_free = !is_home && !volume.policy().is_strict();
@@ -313,5 +407,38 @@ pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, 
         ))
     } else {
         Err(format!("this node does not have the data of volume {name}"))
+    }
+}
+
+/// A task that writes to a volume.
+#[derive(Clone, Copy, Debug)]
+pub struct Writer<'w> {
+    /// The name of its service.
+    pub service: &'w str,
+    /// Its slot, or its node.
+    pub slot: &'w str,
+    /// Whether the managers want it to run.
+    pub is_wanted: bool,
+}
+
+/// Whether the container of `own` must not start while that of `other` runs. The orchestrators' own
+/// wait ends after a minute, and the managers may have forgotten a task that still runs.
+pub fn must_wait(volume: &Volume, own: Writer<'_>, other: Writer<'_>) -> bool {
+    let access = |it: Writer<'_>| volume.user(it.service).map(|user| user.access);
+    let (policy, is_same_slot) = (
+        volume.policy(),
+        (own.service, own.slot) == (other.service, other.slot),
+    );
+    match access(own) {
+        Some(VolumeAccess::Shared) => false,
+        None | Some(VolumeAccess::Unknown) => is_same_slot && policy.is_strict(),
+        Some(_) if is_same_slot => true,
+        Some(access) if access.tolerates_writers(policy) => false,
+        Some(_) => match access(other) {
+            Some(VolumeAccess::ReadOnly) | None => !other.is_wanted,
+            Some(access) => {
+                !access.tolerates_writers(policy) && (policy.is_strict() || !other.is_wanted)
+            }
+        },
     }
 }

@@ -158,6 +158,16 @@ async fn containers(api: &Api, metrics: &mut Metrics) -> Result<(), HostError> {
         used.iter()
             .map(|(labels, usage)| (labels.clone(), usage.pids.current)),
     );
+    let dropped = containers
+        .iter()
+        .map(|it| (it, api.containers.dropped_log_lines(&it.id)));
+    let dropped = dropped.filter(|(container, lines)| container.is_running() || *lines > 0);
+    metrics.add(
+        Kind::Counter,
+        "swarm_task_log_lines_dropped_total",
+        "Lines that the task's log driver has not delivered",
+        dropped.map(|(container, lines)| (labels(container), lines)),
+    );
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarm_agent_images::image::ImageDefaults;
-use swarm_agent_logs::{LogQuery, LogSource, LogStream};
+use swarm_agent_logs::{LogLosses, LogQuery, LogSource, LogStream};
 use swarm_model::devices::HostAccess;
 use swarm_model::health_check::{Health, HealthPlan, HealthStatus};
 use swarm_model::standalone::runtime::RuntimeOptions;
@@ -83,6 +83,10 @@ pub trait Executor: ImageStore + fmt::Debug {
     /// update or start.
     fn warnings(&self, _id: &ContainerId) -> Vec<String> {
         Vec::new()
+    }
+    /// The lines that the container's log driver has not delivered.
+    fn log_losses(&self, _id: &ContainerId) -> LogLosses {
+        LogLosses::default()
     }
     /// The health of a started container and every change of it; `None` if it is not checked. The
     /// sender is gone when the container has ended.
@@ -352,13 +356,13 @@ pub struct Container {
 }
 
 impl Container {
-    /// Whether its image declares a volume where its specification mounts nothing.
-    pub fn has_image_volume(&self) -> bool {
+    /// The first path at which its image declares a volume, and its specification mounts nothing.
+    pub fn image_volume(&self) -> Option<&String> {
         let is_mounted = |path: &String| {
             let mut targets = self.spec.mounts.iter().map(|mount| &mount.target);
             targets.any(|target| Path::new(target) == Path::new(path))
         };
-        !self.effective.volumes.iter().all(is_mounted)
+        self.effective.volumes.iter().find(|path| !is_mounted(path))
     }
 }
 

@@ -42,7 +42,7 @@ pub use swarm_agent_images::{
     ImageRetention, ImageStore, NewImage, PullOutcome, PullProgress, PullStep, PushStep,
 };
 pub use swarm_agent_logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
-pub use swarm_agent_logs::{LogLine, LogQuery, LogSource, LogStream};
+pub use swarm_agent_logs::{LogLine, LogLosses, LogQuery, LogSource, LogStream};
 pub use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
 pub use swarm_agent_volumes::{Volume, VolumeDisk};
 pub use swarm_executor_base::sys::keyed_lock::KeyedLock;

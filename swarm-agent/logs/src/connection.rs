@@ -45,6 +45,11 @@ impl Connection {
         }
     }
 
+    /// Whether the last entry was sent.
+    pub(super) const fn is_open(&self) -> bool {
+        self.socket.is_some()
+    }
+
     /// Sends an entry, which may be lost. In a stream it must show where it ends. Returns a
     /// rate-limited warning on failure.
     pub(super) fn send(&mut self, entry: &[u8]) -> Option<String> {

@@ -87,6 +87,8 @@ pub(crate) struct Forward {
     form: Form,
     /// Whether the server took the last line in time.
     is_blocking: bool,
+    /// Whether the server has not taken the last line.
+    pub(crate) has_lost_line: bool,
 }
 
 #[derive(Debug)]
@@ -155,6 +157,7 @@ impl Forward {
             server,
             form,
             is_blocking: true,
+            has_lost_line: false,
         }))
     }
 
@@ -170,8 +173,13 @@ impl Forward {
         let bytes = self.form.entry(source, time, text);
         let taken = match &mut self.server {
             Server::Local(socket, path) => socket.send_to(&bytes, path),
-            Server::Connected(connection) => return connection.send(&bytes),
+            Server::Connected(connection) => {
+                let warning = connection.send(&bytes);
+                self.has_lost_line = !connection.is_open();
+                return warning;
+            }
         };
+        self.has_lost_line = taken.is_err();
         let late = matches!(&taken, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
         if let Server::Local(socket, _) = &self.server
             && self.is_blocking == late

@@ -20,6 +20,7 @@ pub(crate) mod format;
 pub mod forward;
 pub(crate) mod framing;
 pub mod live;
+mod losses;
 mod queue;
 pub mod reader;
 mod rotation;
@@ -34,7 +35,7 @@ use futures::stream::BoxStream;
 use swarm_executor_base::{Error, Timestamp};
 pub use swarm_model::logs::query::{LogQuery, LogSource};
 
-pub use self::rotation::LogRotation;
+pub use self::{losses::LogLosses, rotation::LogRotation};
 
 /// One line as the container wrote it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@ use swarm_executor_base::Timestamp;
 use swarm_executor_base::sys::time;
 
 use super::LogSource;
+use super::losses::LossCounter;
 use super::shim::Output;
 
 enum Item {
@@ -18,19 +19,17 @@ enum Item {
 }
 
 /// Passes lines on to an output in a thread of its own.
-pub(super) struct Queue {
+pub(super) struct Queue<O> {
     sender: Sender<Item>,
     waiting_bytes: Arc<AtomicU64>,
     max_bytes: u64,
     dropped_lines: u64,
-    writer: JoinHandle<()>,
+    losses: LossCounter,
+    writer: JoinHandle<O>,
 }
 
-impl Queue {
-    pub(super) fn new(
-        mut output: impl Output + Send + 'static,
-        max_bytes: u64,
-    ) -> std::io::Result<Self> {
+impl<O: Output + Send + 'static> Queue<O> {
+    pub(super) fn new(mut output: O, max_bytes: u64, losses: LossCounter) -> std::io::Result<Self> {
         /// Lines between two flushes while the queue does not run empty.
         const BATCH: usize = 1024;
         let (sender, receiver) = mpsc::channel();
@@ -43,21 +42,23 @@ impl Queue {
                 }
                 output.flush(time::now());
             }
+            output
         })?;
         Ok(Self {
             sender,
             waiting_bytes,
             max_bytes,
             dropped_lines: 0,
+            losses,
             writer,
         })
     }
 
-    /// Waits until everything is written.
-    pub(super) fn finish(mut self) {
+    /// Waits until everything is written, and returns the output.
+    pub(super) fn finish(mut self) -> Option<O> {
         self.report_dropped();
         drop(self.sender);
-        drop(self.writer.join());
+        self.writer.join().ok()
     }
 
     fn report_dropped(&mut self) {
@@ -81,7 +82,7 @@ fn write(item: Item, output: &mut impl Output, waiting_bytes: &AtomicU64) {
     }
 }
 
-impl Output for Queue {
+impl<O: Output + Send + 'static> Output for Queue<O> {
     fn push(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
         let (waiting, length) = (
             self.waiting_bytes.load(Ordering::Relaxed),
@@ -92,6 +93,7 @@ impl Output for Queue {
         let limit = self.max_bytes / if self.dropped_lines > 0 { 2 } else { 1 };
         if waiting > 0 && waiting + length > limit {
             self.dropped_lines += 1;
+            self.losses.add(1);
             return;
         }
         self.report_dropped();
@@ -121,7 +123,7 @@ mod tests {
     #[test]
     fn a_stalled_output_costs_lines_and_blocks_nothing() {
         let (sender, written) = mpsc::sync_channel(0);
-        let mut queue = Queue::new(Stalled(sender), 6).unwrap();
+        let mut queue = Queue::new(Stalled(sender), 6, LossCounter::default()).unwrap();
         for number in 0..100 {
             queue.push(
                 LogSource::Stdout,
@@ -130,7 +132,7 @@ mod tests {
             );
         }
         let reader = thread::spawn(move || written.iter().collect::<String>());
-        queue.finish();
+        drop(queue.finish());
         let expected = "0\n1\n2\n97 log lines dropped: max-buffer-size was reached\n";
         assert_eq!(reader.join().unwrap(), expected);
     }

@@ -5,14 +5,18 @@
 //! The agent starts it where containerd cannot. It then reads two FIFOs, and writes a byte to its
 //! standard output when it is ready.
 //!
+//! containerd kills this process 12 seconds after the container's exit. For a collector it therefore
+//! only waits for a child that does the work, and that may outlast the container with its backlog.
+//!
 //! It is started as `<binary> log-shim <configuration file>`.
 
 use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode, Stdio};
 use std::sync::{Arc, Mutex, Weak};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -24,10 +28,11 @@ use swarm_executor_base::sys::time;
 use swarm_model::logs::driver::LogTarget;
 
 use super::LogSource;
-use super::collector::{self, Delivery, Environment, Warn, plugin};
+use super::collector::{self, Buffering, Delivery, Environment, Warn, plugin};
 use super::forward::{Forward, Origin};
 use super::framing::LineSplitter;
 use super::live::Clients;
+use super::losses::LossCounter;
 use super::queue::Queue;
 use super::writer::LogWriter;
 use crate::LogRotation;
@@ -38,6 +43,8 @@ pub const LOG_SHIM_COMMAND: &str = "log-shim";
 /// The FIFOs of stdout and stderr in [`LogShimConfig::streams`].
 pub const FIFO_NAMES: [&str; 2] = ["stdout", "stderr"];
 
+/// Follows the configuration file on the command line of the child that does the work.
+const CHILD_ARGUMENT: &str = "deliver";
 const STDOUT_DESCRIPTOR: i32 = 3;
 const STDERR_DESCRIPTOR: i32 = 4;
 const READY_DESCRIPTOR: i32 = 5;
@@ -50,13 +57,15 @@ pub struct LogShimConfig {
     pub rotation: LogRotation,
     pub target: LogTarget,
     pub origin: Origin,
-    /// These three are as in [`swarm_model::logs::driver::LogPlan`].
+    /// These four are as in [`swarm_model::logs::driver::LogPlan`].
     #[serde(default)]
     pub compress: bool,
     #[serde(default)]
     pub no_files: bool,
     #[serde(default)]
     pub buffer_bytes: Option<u64>,
+    #[serde(default)]
+    pub blocks: bool,
     /// The directory of its socket. An agent of release 0.2.0 names none.
     #[serde(default)]
     pub streams: Option<PathBuf>,
@@ -87,10 +96,12 @@ struct Sink {
     /// `None` if nothing is kept. The collector's thread writes its warnings there.
     files: Option<Arc<Mutex<LogWriter>>>,
     server: Option<Forward>,
+    losses: LossCounter,
 }
 
 impl Sink {
-    fn open(config: LogShimConfig) -> io::Result<Self> {
+    fn open(config: LogShimConfig, buffer: Buffering) -> io::Result<Self> {
+        let losses = buffer.losses.clone();
         let server = Forward::open(&config.target, &config.origin)?;
         let files = if config.no_files || config.target == LogTarget::Discard {
             None
@@ -101,7 +112,7 @@ impl Sink {
             Some(Arc::new(Mutex::new(writer)))
         };
         let warn = warn_in(files.as_ref().map(Arc::downgrade).unwrap_or_default());
-        let (environment, buffer) = (&config.environment, config.buffer_bytes);
+        let environment = &config.environment;
         let (collector, stop) = if let LogTarget::Collector(target) = &config.target {
             let delivery = collector::start(target, &config.origin, environment, buffer, warn)?;
             (Some(delivery), None)
@@ -116,6 +127,7 @@ impl Sink {
             _plugin: stop,
             files,
             server,
+            losses,
         })
     }
 }
@@ -137,6 +149,9 @@ impl Output for Sink {
             .server
             .as_mut()
             .and_then(|server| server.send(source, time, text));
+        if self.server.as_ref().is_some_and(|it| it.has_lost_line) {
+            self.losses.add(1);
+        }
         if let Some(files) = &self.files {
             let mut files = lock(files);
             files.push(source, time, text);
@@ -164,34 +179,75 @@ pub fn log_shim_main() -> Option<ExitCode> {
         return None;
     }
     let config = PathBuf::from(arguments.next()?);
+    let is_child = arguments.next().is_some_and(|it| it == CHILD_ARGUMENT);
     // The output of this process is discarded: the shim has given it /dev/null.
-    Some(if run(&config).is_ok() {
+    Some(if run(&config, is_child).is_ok() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     })
 }
 
-fn run(config: &Path) -> io::Result<()> {
+fn run(path: &Path, is_child: bool) -> io::Result<()> {
     // The shim asks us to end with SIGTERM when the task is deleted. What is still in the pipes
     // would be lost, so it is the end of both pipes that ends us.
     let mut ignored = SigSet::empty();
     ignored.extend([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
     ignored.thread_block()?;
-    let config: LogShimConfig = serde_json::from_slice(&std::fs::read(config)?)?;
-    let buffer_bytes = config.buffer_bytes;
-    // Dropped last: the end of a connection shows that the log is complete.
+    let config: LogShimConfig = serde_json::from_slice(&std::fs::read(path)?)?;
+    let has_collector = matches!(
+        config.target,
+        LogTarget::Collector(_) | LogTarget::Plugin(_)
+    );
+    if has_collector && !config.reads_fifos && !is_child {
+        return wait_for_child(path);
+    }
+    let (buffer_bytes, losses) = (config.buffer_bytes, LossCounter::beside(&config.log));
     let mut clients = Clients::listen(config.streams.as_deref())?;
     let fifos = config.streams.clone().filter(|_| config.reads_fifos);
-    let mut sink = Sink::open(config)?;
-    let pipes = open_pipes(fifos.as_deref())?;
-    let Some(max_bytes) = buffer_bytes else {
-        return copy(pipes, &mut clients, &mut sink);
+    let buffering = Buffering {
+        non_blocking_bytes: buffer_bytes,
+        blocks: config.blocks,
+        losses: losses.clone(),
+        pipes: Arc::default(),
     };
-    let mut queue = Queue::new(sink, max_bytes)?;
-    let copied = copy(pipes, &mut clients, &mut queue);
-    queue.finish();
+    let watched = Arc::clone(&buffering.pipes);
+    let mut sink = Sink::open(config, buffering)?;
+    let pipes = open_pipes(fifos.as_deref())?;
+    if has_collector {
+        let copies: io::Result<_> = pipes.iter().map(|it| it.file.try_clone()).collect();
+        drop(watched.set(copies?));
+    }
+    let (copied, mut sink) = if let Some(max_bytes) = buffer_bytes {
+        let mut queue = Queue::new(sink, max_bytes, losses)?;
+        (copy(pipes, &mut clients, &mut queue), queue.finish())
+    } else {
+        (copy(pipes, &mut clients, &mut sink), Some(sink))
+    };
+    let delivery = sink.as_mut().and_then(|it| it.collector.as_mut());
+    let has_backlog = delivery.is_some_and(Delivery::close);
+    let backlog = sink.filter(|_| has_backlog);
+    // The end of a connection shows that the log is complete, and that of stdout ends the parent.
+    drop(clients);
+    drop(File::open("/dev/null").map(nix::unistd::dup2_stdout));
+    drop(backlog);
     copied
+}
+
+/// Returns when the child has closed its standard output. It inherits the container's pipes.
+fn wait_for_child(config: &Path) -> io::Result<()> {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0(std::env::args_os().next().unwrap_or_default());
+    command
+        .arg(LOG_SHIM_COMMAND)
+        .arg(config)
+        .arg(CHILD_ARGUMENT);
+    let mut child = command.stdout(Stdio::piped()).spawn()?;
+    for descriptor in [STDOUT_DESCRIPTOR, STDERR_DESCRIPTOR, READY_DESCRIPTOR] {
+        nix::unistd::close(descriptor)?;
+    }
+    let mut output = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    io::copy(&mut output, &mut io::sink()).map(drop)
 }
 
 /// Opens stdout and stderr of the container, and reports that this process is ready.

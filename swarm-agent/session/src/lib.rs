@@ -98,6 +98,8 @@ pub struct Session {
     pub hello: Hello,
     /// Managers to try, in this order. A manager sends the list whenever it changes.
     pub managers: watch::Sender<Vec<KnownManager>>,
+    /// A change ends the open session, because the operator has named other managers.
+    pub redirected: watch::Receiver<()>,
     /// Where assignments go.
     pub worker: mpsc::UnboundedSender<WorkerCommand>,
     /// For a worker that needs only some of them, such as thousands of simulated ones in a process.
@@ -380,10 +382,15 @@ impl Session {
         plugins.mark_unchanged();
         let mut missing_devices = self.missing_devices.clone();
         missing_devices.mark_unchanged();
+        let mut redirected = self.redirected.clone();
+        redirected.mark_unchanged();
         facts.mark_changed(); // the certificate may have changed since the hello, and the ports as well
         loop {
             let event = tokio::select! {
                 biased; // the last reports go before the goodbye
+                Ok(()) = redirected.changed() => {
+                    return ControlError::new(Code::Unavailable, "other managers were named");
+                }
                 () = heartbeats.beat() => AgentEvent::Heartbeat,
                 Ok(()) = facts.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = held_ports.changed() => AgentEvent::Description(self.hello().description),

@@ -367,6 +367,7 @@ fn event(change: ClusterEvent) -> Event {
         attributes: change.attributes,
         swarm: true,
         at: change.at,
+        ..Event::default()
     }
 }
 

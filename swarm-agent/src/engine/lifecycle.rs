@@ -88,9 +88,16 @@ impl Lifecycle for LocalHost {
         name: Option<String>,
         request: ContainerCreate,
     ) -> Result<ContainerCreated, HostError> {
+        let warnings = match request.definition() {
+            Ok((definition, _)) => self.check_homes(&definition.spec).await?,
+            // The creation says what is wrong, once it has added the node's defaults.
+            Err(_) => Vec::new(),
+        };
         let containers = Arc::clone(&self.containers);
         let created = async move { Box::pin(containers.create(name, request)).await };
-        to_the_end(Box::pin(created)).await
+        let mut created = to_the_end(Box::pin(created)).await?;
+        created.warnings.extend(warnings);
+        Ok(created)
     }
 
     async fn start_container(&self, id: &str) -> Result<bool, HostError> {

@@ -1,5 +1,7 @@
 //! [`Volumes`]: the executor's volumes as the Engine API shows them.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, Volumes};
 use swarm_agent_executor::{self as executor, NewVolume, PluginVolumes};
@@ -7,10 +9,14 @@ use swarm_api::{
     HttpError,
     volume::{NodeVolume, VolumeCreate},
 };
-use swarm_model::types::VolumeDriver;
+use swarm_model::types::{ContainerSpec, MountKind, VolumeDriver};
+use tokio::time::timeout;
 
 use super::LocalHost;
 use crate::cluster::membership::failed;
+
+/// How long the creation of a container waits for the leader to name a volume's home.
+const HOME_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[async_trait]
 impl Volumes for LocalHost {
@@ -96,6 +102,10 @@ impl Volumes for LocalHost {
         Ok(Some(VolumeDriver::Plugin(plugin)))
     }
 
+    fn service_of(&self, name: &str) -> Option<String> {
+        self.member.phase.volumes().service_of(name)
+    }
+
     fn is_kept(&self, name: &str) -> bool {
         let stamp = self.member.parts().options.volume_disk().stamp(name);
         stamp.map_or(true, |it| it.is_some_and(|it| it.is_kept || it.sealed != 0))
@@ -103,6 +113,43 @@ impl Volumes for LocalHost {
 }
 
 impl LocalHost {
+    /// Warns a standalone container of the volumes whose homes are other nodes. One that only reads
+    /// a volume that this node lacks is refused, because it would make an empty backup.
+    pub(super) async fn check_homes(&self, spec: &ContainerSpec) -> Result<Vec<String>, HostError> {
+        let mut warnings = Vec::new();
+        for mount in &spec.mounts {
+            let name = match &mount.kind {
+                MountKind::Volume(it) if it.is_directory() && !it.source.is_empty() => &it.source,
+                MountKind::Volume(_) | MountKind::Bind(_) | MountKind::Tmpfs(_) => continue,
+            };
+            let Some(home) = self.other_home(name).await else {
+                continue;
+            };
+            if mount.read_only && self.volume(name).await?.is_none() {
+                let text = format!(
+                    "volume {name} is on {home}, and would be empty here: run the container there, or `volume create {name}` first"
+                );
+                return Err(HttpError::new(409, text).into());
+            }
+            warnings.push(format!(
+                "volume {name} is on {home}: this node's volume of that name has other data"
+            ));
+        }
+        Ok(warnings)
+    }
+
+    /// `None` also if no manager replies: standalone containers do not depend on one.
+    async fn other_home(&self, name: &str) -> Option<String> {
+        let phase = &self.member.phase;
+        phase.sessions().filter(|it| it.borrow().open)?;
+        let asked = timeout(
+            HOME_TIMEOUT,
+            phase.leader()?.connect().ok()?.other_home(name),
+        )
+        .await;
+        asked.ok()?.ok().filter(|home| !home.is_empty())
+    }
+
     async fn local_volume(&self, name: &str) -> Result<Option<NodeVolume>, HostError> {
         let mut volumes = self.volumes().await?.into_iter();
         Ok(volumes.find(|volume| volume.name == name))

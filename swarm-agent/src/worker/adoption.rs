@@ -61,7 +61,7 @@ impl Worker {
             };
             found.insert(
                 container.id.to_string(),
-                (state, container.has_image_volume()),
+                (state, container.image_volume().is_some()),
             );
             self.adopt_by_label(&container);
         }

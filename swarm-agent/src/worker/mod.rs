@@ -50,7 +50,7 @@ pub(crate) use leader_link::LeaderLink;
 use persist::Persister;
 use shutdown::Shutdown;
 pub(crate) use sweep::{remove_containers, stop_containers};
-pub(crate) use volumes::Volumes;
+pub(crate) use volumes::{VolumeRecords, Volumes};
 
 /// Time between two sweeps for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);
@@ -81,9 +81,9 @@ pub(crate) struct WorkerContext {
 #[derive(Debug)]
 enum Report {
     /// The task's status changed.
-    Status(Task, LocalTask),
+    Status(Box<Task>, LocalTask),
     /// The task has ended and its runner with it.
-    Forgotten(Task),
+    Forgotten(Box<Task>),
     /// These containers are on this node. The reply names those that are to end.
     Containers(Vec<Container>, oneshot::Sender<Vec<sweep::Stray>>),
 }

@@ -5,20 +5,23 @@
 //! NAME/home.json            the stamp: which data this is, and its seal
 //! .incoming/NAME/           the staging directory of a move to this node, with incoming.json
 //! .outgoing/NAME/           the copier's index at the source of a move
+//! .reserve                  one block, so that a stamp can change on a full disk
 //! .removed/NAME             the identifier of the data that `volume rm` has removed
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
+use rustix::fs::{AtFlags, CWD, RenameFlags, StatxAttributes, StatxFlags};
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
 use swarm_disk::Survives;
 use swarm_executor_base::Error;
 use swarm_executor_base::sys::random::random_hex;
-use swarm_executor_base::sys::{dir_tree, time};
+use swarm_executor_base::sys::{dir_tree, mutex::lock, time};
 
 use super::{Record, STAGING_PREFIX, Volume, VolumeStore, check_name, discard};
 
@@ -27,6 +30,11 @@ const PROGRESS: &str = "incoming.json";
 const INCOMING: &str = ".incoming";
 const OUTGOING: &str = ".outgoing";
 const REMOVED: &str = ".removed";
+const RESERVE: &str = ".reserve";
+/// Holds the copier's index in place of a disk that has less than `INDEX_ROOM` free.
+const OUTGOING_IN_MEMORY: &str = "/run/swarm-outgoing";
+/// Enough for the indexes of two passes over 180 GiB.
+const INDEX_ROOM: u64 = 256 << 20;
 
 /// The volumes of a node, as the swarm's records concern them. Every method blocks, and what it
 /// changes survives a power cut.
@@ -64,13 +72,13 @@ impl VolumeDisk {
         let copy = copy.map(|volume| LocalCopy {
             stamp,
             has_options: volume.needs_mount(),
+            is_mount_point: !volume.needs_mount() && is_mount_root(&volume.mountpoint),
             is_empty: !volume.needs_mount()
                 && !fs::read_dir(&volume.mountpoint).is_ok_and(|mut it| it.next().is_some()),
         });
         let of_plugin = LocalCopy {
-            stamp: None,
             has_options: true,
-            is_empty: false,
+            ..LocalCopy::default()
         };
         let copy = match copy {
             None => self.0.plugin_of(name)?.map(|_| of_plugin),
@@ -93,7 +101,9 @@ impl VolumeDisk {
         }
         match step {
             NodeStep::Write(stamp) => {
-                write(&own.join(STAMP), stamp)?;
+                let path = own.join(STAMP);
+                write(&path, stamp)
+                    .or_else(|error| self.swap_in(&path, stamp).map_err(|_| error))?;
                 self.forget_removal(name)?;
             }
             NodeStep::Create(stamp) => {
@@ -130,6 +140,20 @@ impl VolumeDisk {
             }
         }
         Ok(true)
+    }
+
+    /// Replaces a stamp without a new block: the reserve takes it, and the old stamp becomes the
+    /// reserve.
+    fn swap_in(&self, path: &Path, stamp: &Stamp) -> io::Result<()> {
+        static RESERVE_IN_USE: Mutex<()> = Mutex::new(());
+        let _alone = lock(&RESERVE_IN_USE);
+        let (reserve, json) = (self.0.root.join(RESERVE), serde_json::to_vec(stamp)?);
+        let file = fs::OpenOptions::new().write(true).open(&reserve)?;
+        file.write_all_at(&json, 0)?;
+        file.set_len(json.len() as u64)?;
+        file.sync_all()?;
+        rustix::fs::renameat_with(CWD, &reserve, CWD, path, RenameFlags::EXCHANGE)?;
+        swarm_disk::sync_parent(path).and_then(|()| swarm_disk::sync_parent(&reserve))
     }
 
     /// Sets aside what is left of a volume whose data directory is gone.
@@ -208,13 +232,36 @@ impl VolumeDisk {
 
     /// Where the copier keeps what it has sent of a volume.
     pub fn index(&self, name: &str) -> Result<PathBuf, Error> {
-        self.path(OUTGOING, name)
+        let [on_disk, in_memory] = self.indexes(name)?;
+        if !in_memory.exists() && self.free_bytes()? >= INDEX_ROOM {
+            return Ok(on_disk);
+        }
+        let made = fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&in_memory);
+        made.map_err(Error::file("create", &in_memory))?;
+        Ok(in_memory)
+    }
+
+    fn indexes(&self, name: &str) -> Result<[PathBuf; 2], Error> {
+        let root = fs::metadata(&self.0.root).map_err(Error::file("read", &self.0.root))?;
+        // Several agents may share a host.
+        let key = format!(
+            "{}-{}-{}",
+            root.dev(),
+            root.ino(),
+            name.get(..200).unwrap_or(name)
+        );
+        Ok([
+            self.path(OUTGOING, name)?,
+            Path::new(OUTGOING_IN_MEMORY).join(key),
+        ])
     }
 
     /// The next pass of the volume is then a full one.
     pub fn forget_index(&self, name: &str) -> Result<(), Error> {
-        let index = self.index(name)?;
-        if index.exists() {
+        for index in self.indexes(name)?.into_iter().filter(|it| it.exists()) {
             dir_tree::remove(&index).map_err(Error::file("remove", index))?;
         }
         Ok(())
@@ -234,6 +281,14 @@ impl VolumeDisk {
 }
 
 impl VolumeStore {
+    /// Makes the reserve, unless the disk is full already.
+    pub(super) fn reserve(&self) {
+        let path = self.root.join(RESERVE);
+        if !path.exists() {
+            drop(write(&path, &()));
+        }
+    }
+
     pub(super) fn stamp(&self, name: &str) -> Result<Option<Stamp>, Error> {
         read(&self.root.join(name).join(STAMP))
     }
@@ -250,13 +305,18 @@ impl VolumeStore {
 
     /// Notes that the operator has removed the data with this stamp, which was thus not lost.
     pub(super) fn note_removal(&self, name: &str, stamp: Option<&Stamp>) -> Result<(), Error> {
-        let Some(stamp) = stamp.filter(|it| !it.id.is_empty()) else {
+        let Some(id) = stamp.and_then(Stamp::data) else {
             return Ok(());
         };
         let directory = self.root.join(REMOVED);
         fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
-        write(&directory.join(name), &stamp.id)
+        write(&directory.join(name), id)
     }
+}
+
+fn is_mount_root(path: &Path) -> bool {
+    let found = rustix::fs::statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
+    found.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 /// A damaged file counts as missing. The volume then waits for `volume adopt`, if it is kept.
@@ -329,7 +389,13 @@ mod tests {
             write(&data.join("file"), &1)?;
             write(&staged.join("file"), &2)?;
             disk.apply("home", &NodeStep::Write(stamp.clone()))?;
-            store.note_removal("removed", Some(&stamp))
+            store.note_removal(
+                "removed",
+                Some(&Stamp {
+                    id: stamp.id,
+                    ..Stamp::default()
+                }),
+            )
         };
         let write_files = |directory: &Path| write_files(directory).map_err(io::Error::other);
         let present = tempfile::tempdir().unwrap();
@@ -363,6 +429,37 @@ mod tests {
         assert!(aside.name.starts_with("data.aside-"));
         let file = ensure(&disk, &aside.name).unwrap().mountpoint.join("file");
         assert_eq!(fs::read_to_string(file).unwrap(), "old");
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_full_disk_takes_the_seals_of_several_volumes_and_no_index() {
+        use nix::mount::{MntFlags, MsFlags, mount, umount2};
+        let (directory, _, stamp) = disk();
+        let (path, tmpfs) = (directory.path(), Some("tmpfs"));
+        mount(tmpfs, path, tmpfs, MsFlags::empty(), Some("size=1m")).unwrap();
+        let outcome = std::panic::catch_unwind(|| {
+            VolumeStore::open(path).unwrap();
+            let (disk, names) = (VolumeDisk::new(path), ["db", "wal"]);
+            for name in names {
+                disk.apply(name, &NodeStep::Create(stamp.clone())).unwrap();
+            }
+            let sealed = Stamp {
+                sealed: 7,
+                ..stamp.clone()
+            };
+            for name in names {
+                fs::write(path.join(name), vec![1; 2 << 20]).unwrap_err();
+                disk.apply(name, &NodeStep::Write(sealed.clone())).unwrap();
+                assert_eq!(disk.stamp(name).unwrap().as_ref(), Some(&sealed));
+            }
+            let index = disk.index("db").unwrap();
+            fs::write(index.join("index"), "text").unwrap();
+            disk.forget_index("db").unwrap();
+            assert!(!index.exists());
+        });
+        umount2(path, MntFlags::MNT_DETACH).unwrap();
+        outcome.unwrap();
     }
 
     #[test]

@@ -79,6 +79,7 @@ impl VolumeStore {
                 tracing::warn!(%error, "cannot clean up a volume; the next start tries again");
             }
         }
+        store.reserve();
         Ok(store)
     }
 
@@ -409,7 +410,11 @@ mod tests {
         assert_eq!(volume.created_at, Timestamp(2));
         let text = fs::read_to_string(volume.mountpoint.join("file")).unwrap();
         assert_eq!(text, "fast");
-        assert_eq!(store.names().unwrap(), ["data"], "the loser left nothing");
+        assert_eq!(
+            store.names().unwrap(),
+            [".reserve", "data"],
+            "the loser left nothing"
+        );
     }
 
     #[test]
@@ -421,10 +426,14 @@ mod tests {
             Err(Error::NoCommand)
         });
         assert!(matches!(failed, Err(Error::NoCommand)));
-        assert!(store.names().unwrap().is_empty());
+        assert_eq!(store.names().unwrap(), [".reserve"]);
         fs::create_dir_all(store.root.join(".aside-1/_data")).unwrap();
         let store = VolumeStore::open(directory.path()).unwrap();
-        assert!(store.names().unwrap().is_empty(), "a crash leaves nothing");
+        assert_eq!(
+            store.names().unwrap(),
+            [".reserve"],
+            "a crash leaves nothing"
+        );
     }
 
     #[test]

@@ -263,7 +263,8 @@ impl Cluster {
         let (version, mut spec) = (service.meta.version, service.spec.clone());
         change(&mut spec);
         let transaction =
-            control::update_service(&self.store, id, version, spec, false, self.now).unwrap();
+            control::update_service(&self.store, id, version, spec, false, "admin", self.now)
+                .unwrap();
         self.commit(transaction);
         self.settle();
     }

@@ -14,6 +14,7 @@
 
 mod admission;
 pub mod appends;
+pub mod batches;
 pub mod compaction;
 pub mod drive;
 mod log;

@@ -5,8 +5,13 @@ use std::time::Duration;
 
 /// How long a commit may take.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
-/// How long a new member may take to catch up.
+/// How long one call of a joining manager waits for it to catch up. It then calls again.
 pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
+/// A learner has caught up when it gets what the leader had in this time. As a voter it then delays
+/// no commit for longer.
+pub const CATCH_UP_ROUND: Duration = Duration::from_millis(500);
+/// A learner whose manager has not asked to become a voter for this long is removed.
+pub const JOIN_SILENCE: Duration = Duration::from_mins(1);
 /// How long a joining manager may take to reply at its advertised address.
 pub const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Heartbeats are frequent, so that a killed leader is replaced within a second. A follower starts
@@ -19,8 +24,8 @@ pub const HEARTBEAT_MS: u64 = 100;
 pub const ELECTION_MIN_MS: u64 = 150;
 /// See [`HEARTBEAT_MS`].
 pub const ELECTION_MAX_MS: u64 = 300;
-/// How long a follower may take to sync and acknowledge entries. openraft's default is the
-/// heartbeat interval. A busy disk exceeds that, and the entries would be sent again and again.
+/// How long a follower may take to sync and acknowledge entries, once they have arrived. openraft's
+/// default is the heartbeat interval. A busy disk exceeds that, and the entries would be sent again and again.
 pub const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the transfer of a snapshot may make no progress.
 pub const STALL: Duration = Duration::from_secs(15);

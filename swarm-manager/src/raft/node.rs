@@ -16,7 +16,7 @@ use super::{
     events::PastEvents,
     platform::{Process, StateMachine},
     storage::{StateDb, ThisMember, log_store, snapshot::SnapshotDir},
-    transport::{Transport, removed_nodes::RemovalSync},
+    transport::{Transport, removed_nodes::RemovalSync, rivals::Rivals},
 };
 
 /// Makes the runtime of Raft's tasks. Behind the sessions of a thousand agents, heartbeats would be
@@ -51,6 +51,7 @@ pub(crate) struct RaftNode {
     db: StateDb,
     removal_sync: Arc<RemovalSync>,
     past_events: PastEvents,
+    rivals: Rivals,
 }
 
 impl Deref for RaftNode {
@@ -104,7 +105,13 @@ impl RaftNode {
             db,
             removal_sync,
             past_events,
+            rivals: transport.rivals,
         })
+    }
+
+    /// The managers of a second cluster that this one has heard from.
+    pub(crate) const fn rivals(&self) -> &Rivals {
+        &self.rivals
     }
 
     /// The directory that received snapshots are written to.

@@ -62,7 +62,8 @@ pub(crate) struct RecoverArgs {
     /// Delete the log from the first damaged entry on. Confirmed changes in it are lost
     #[arg(long)]
     truncate_corrupt_tail: bool,
-    /// Make a cluster with this manager as its only member from the readable state
+    /// Make a cluster with this manager as its only member from the readable state. The other
+    /// managers must be stopped
     #[arg(long)]
     force_new_cluster: bool,
     /// Address at which the other nodes will reach this manager (with --force-new-cluster)
@@ -135,6 +136,12 @@ pub(crate) fn run(
     let dir = &args.state_dir;
     if !StateDb::exists(dir)? {
         return Err(RecoverError::NoState(dir.clone()));
+    }
+    if args.force_new_cluster {
+        writeln!(
+            io::stderr(),
+            "WARNING: the other managers must be stopped, or they go on as a second swarm"
+        )?;
     }
     let _lock = DirLock::take(dir)?;
     let key = unlock_key(args, input)?;

@@ -19,7 +19,7 @@ use crate::{
 const DATABASE: &str = r#"#!/bin/sh
 set -e
 export PGDATA=/var/lib/postgresql/data
-if [ ! -e "$PGDATA" ]; then
+if [ ! -e "$PGDATA/PG_VERSION" ]; then
     echo "${POSTGRES_PASSWORD:?is not set}" >/tmp/password
     initdb --username=postgres --pwfile=/tmp/password --auth=scram-sha-256 --locale=C --encoding=UTF8 --no-sync
     echo "host all all all scram-sha-256" >>"$PGDATA/pg_hba.conf"

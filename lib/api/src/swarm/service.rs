@@ -159,7 +159,7 @@ impl Service {
     /// Makes the API's representation of a service. `insert_defaults` adds the defaults of settings
     /// that the user omitted.
     pub fn from_core(service: &types::Service, insert_defaults: bool) -> Self {
-        let previous = service.previous_spec.as_ref();
+        let previous = service.rollback_spec();
         Self {
             spec: ServiceSpec::from_core(&service.spec, insert_defaults),
             // As it was sent, also in Docker.

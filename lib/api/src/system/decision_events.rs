@@ -47,6 +47,7 @@ impl Event {
                 attributes: given.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
                 swarm: true,
                 at,
+                ..Self::default()
             }
         };
         decisions.into_iter().map(event).collect()

@@ -1,6 +1,6 @@
 //! The messages of `/events`, and their filters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use swarm_model::{
@@ -30,6 +30,8 @@ pub struct Event {
     pub id: String,
     /// Its name, and what has changed.
     pub attributes: BTreeMap<String, String>,
+    /// The attributes that are labels of a container, and so can have any name.
+    pub labels: BTreeSet<String>,
     /// Whether it happened in the cluster, and not only on this node.
     pub swarm: bool,
     /// When.
@@ -104,6 +106,7 @@ impl Event {
             action: action.to_owned(),
             id: container.id.clone(),
             attributes,
+            labels: container.labels.keys().cloned().collect(),
             swarm: false,
             at,
         }
@@ -111,6 +114,7 @@ impl Event {
 
     /// The same with one more attribute.
     pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.labels.remove(name);
         self.attributes.insert(name.to_owned(), value.into());
         self
     }
@@ -164,6 +168,7 @@ impl Event {
             action: action.to_owned(),
             id: name.to_owned(),
             attributes: [("name".to_owned(), name.to_owned())].into(),
+            labels: BTreeSet::new(),
             swarm: false,
             at,
         }
@@ -223,6 +228,7 @@ impl Event {
             action: action.to_owned(),
             id,
             attributes,
+            labels: BTreeSet::new(),
             swarm: true,
             at,
         })

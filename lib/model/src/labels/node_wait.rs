@@ -17,6 +17,9 @@ use crate::{
 
 /// The label of a service.
 pub const WAIT: &str = "swarm.node.wait";
+/// How long a task without the label waits for the home of its volume, as Kubernetes waits for a
+/// node.
+pub const AT_HOME: Duration = Duration::from_mins(5);
 /// The value of [`WAIT`] without an end.
 const ALWAYS: &str = "always";
 /// Stands for [`ALWAYS`]: a century.

@@ -238,7 +238,7 @@ pub const LABELS: &[Label] = &[
         of: &[Service],
         value: Some(("a duration, or `always`", |it| text(node_wait::wait(it)))),
         effect: "How long a task waits for its node when that is down, before it is replaced \
-            elsewhere.",
+            elsewhere. The default is 5 minutes at the home of a volume, and 15 seconds for a job.",
         ..PLAIN
     },
     Label {
@@ -321,6 +321,14 @@ pub const LABELS: &[Label] = &[
         })),
         effect: "Whether tasks [stay with their volumes](volumes.md#policies), and whether a \
             drain moves the data. The swarm's label is the default.",
+        ..PLAIN
+    },
+    Label {
+        name: volume::WRITERS,
+        of: &[Service],
+        value: Some(("`one` or `many`", |it| text(volume::check(it)))),
+        effect: "Whether its tasks may write to a volume [beside other \
+            writers](volumes.md#one-writer).",
         ..PLAIN
     },
     Label {

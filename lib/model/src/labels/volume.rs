@@ -7,6 +7,7 @@
 //! | `swarm.volume.policy=move` | the same, and a drain moves the data |
 //! | `swarm.volume.policy=cache` | tasks are placed without regard to their volumes |
 //! | `swarm.volume.policy=none` | as without a label and without a default |
+//! | `swarm.volume.writers=many` | the service's tasks may write beside other writers; it has no default |
 //! | `swarm.volume.max-downtime=2m` | a move that keeps the tasks stopped for longer is aborted |
 
 use alloc::string::String;
@@ -19,7 +20,9 @@ use crate::types::{Cluster, Labels, VolumePolicy};
 pub const POLICY: &str = "swarm.volume.policy";
 /// The label that limits the last pass of a move.
 pub const MAX_DOWNTIME: &str = "swarm.volume.max-downtime";
-/// The limit without that label.
+/// The label that consents to several writers.
+pub const WRITERS: &str = "swarm.volume.writers";
+/// The limit without [`MAX_DOWNTIME`].
 pub const DEFAULT_MAX_DOWNTIME: Duration = Duration::from_mins(1);
 
 /// The value of a label cannot be read.
@@ -28,6 +31,9 @@ pub enum InvalidLabel {
     /// Of [`POLICY`].
     #[error("label {POLICY}: {0:?} is not one of keep, move, cache and none")]
     Policy(String),
+    /// Of [`WRITERS`].
+    #[error("label {WRITERS}: {0:?} is neither one nor many")]
+    Writers(String),
     /// Of [`MAX_DOWNTIME`].
     #[error("label {MAX_DOWNTIME}: {0:?} is not a duration like 90s, 10m or 24h")]
     MaxDowntime(String),
@@ -44,6 +50,12 @@ pub fn check(labels: &Labels) -> Result<(), InvalidLabel> {
     if let Some(value) = labels.get(POLICY).filter(|it| parse_policy(it).is_none()) {
         return Err(InvalidLabel::Policy(value.clone()));
     }
+    if let Some(value) = labels
+        .get(WRITERS)
+        .filter(|_| has_many_writers(labels).is_none())
+    {
+        return Err(InvalidLabel::Writers(value.clone()));
+    }
     match labels.get(MAX_DOWNTIME).filter(|it| duration(it).is_none()) {
         Some(value) => Err(InvalidLabel::MaxDowntime(value.clone())),
         None => Ok(()),
@@ -59,6 +71,15 @@ fn value<'a>(name: &str, labels: &'a Labels, swarm: Option<&'a Cluster>) -> Opti
 pub fn policy(labels: &Labels, swarm: Option<&Cluster>) -> VolumePolicy {
     let policy = value(POLICY, labels, swarm).and_then(parse_policy);
     policy.unwrap_or_default()
+}
+
+/// What [`WRITERS`] says, if the service has the label.
+pub fn has_many_writers(labels: &Labels) -> Option<bool> {
+    match labels.get(WRITERS)?.as_str() {
+        "many" => Some(true),
+        "one" => Some(false),
+        _ => None,
+    }
 }
 
 /// How long a move may keep the tasks of a service stopped.

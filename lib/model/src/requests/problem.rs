@@ -4,7 +4,8 @@ use alloc::{borrow::ToOwned as _, string::String};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{error::NO_LEADER, id::TaskId, time::Timestamp};
+use super::port_conflicts::name;
+use crate::{error::NO_LEADER, id::TaskId, time::Timestamp, types::Node};
 
 /// Something that needs an operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +39,16 @@ impl Problem {
         Self {
             is_error: true,
             ..Self::new("quorum", ["swarm", "", ""], summary).because(NO_LEADER)
+        }
+    }
+
+    /// A node is a manager of a second cluster.
+    pub fn split(node: &Node) -> Self {
+        let summary = "the swarm is split: a second leader takes changes too";
+        let cause = "--force-new-cluster was used while other managers ran. Choose the side to keep, and on each manager of the other run `swarm join` with a token and a manager of that side";
+        Self {
+            is_error: true,
+            ..Self::new("split", ["node", node.id.as_str(), name(node)], summary).because(cause)
         }
     }
 

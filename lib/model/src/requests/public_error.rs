@@ -10,10 +10,11 @@ const WITHHELD: &str = "only the role admin can read this error, which may quote
 /// The reason of a failed pull follows the image in brackets, and can name a proxy.
 const NO_IMAGE: &str = "No such image: ";
 /// How the harmless texts begin.
-const HARMLESS: [&str; 12] = [
+const HARMLESS: [&str; 13] = [
     "task: non-zero exit (",
     "ejected: ",
     "port ",
+    "log lines ",
     "volume ",
     "started without ",
     "waiting for an earlier task ",

@@ -16,6 +16,8 @@ pub struct Grant {
     pub role: UserRole,
     /// Those of the user's services that exist.
     pub services: Vec<ServiceId>,
+    /// Whether it may change them although they have root on their host.
+    pub allows_host_root: bool,
     /// From then on the user is refused.
     pub expires_at: Timestamp,
 }

@@ -80,6 +80,11 @@ impl<'a> Draft<'a> {
         self.now
     }
 
+    /// The store below, without the draft's changes.
+    pub fn base(&self) -> &'a Store {
+        self.base
+    }
+
     /// The index of the store below.
     pub fn index(&self) -> u64 {
         self.base.index()

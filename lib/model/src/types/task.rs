@@ -231,6 +231,9 @@ impl TaskState {
     }
 }
 
+/// Begins the error of a task whose container was made and does not start, in Docker's words.
+pub const START_FAILED: &str = "starting container failed";
+
 /// What is known about a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -270,6 +273,9 @@ pub struct ContainerStatus {
     /// Whether it has an anonymous volume that only its image declares. Known from Ready on.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub image_volume: bool,
+    /// The path of the first such volume. Empty if an agent before 0.5.0 has made the container.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub image_volume_path: String,
 }
 
 /// The specification of a service's tasks.

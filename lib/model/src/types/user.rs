@@ -34,6 +34,9 @@ pub struct UserSpec {
     pub role: UserRole,
     /// The names of the services that the role [`UserRole::Release`] may change.
     pub services: Vec<String>,
+    /// Whether it may change them although they have root on their host.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub allows_host_root: bool,
     /// The time from the creation to the expiry.
     pub lifetime: Duration,
     /// The DNS name or IP address that the user connects to. Every manager's certificate has it.

@@ -36,7 +36,7 @@ pub struct Volume {
     pub aborted: u64,
     /// The store's index at the last `volume adopt`. Older tasks on other nodes are replaced.
     pub adopted_at: u64,
-    /// The services that mount it. The first one takes the home along when it fails over.
+    /// The services that mount it. Only the first writer takes the home from a node that is active.
     pub users: Vec<VolumeUser>,
     /// Whether it is kept although no service has a policy. An import sets this.
     pub is_pinned: bool,
@@ -48,6 +48,15 @@ pub struct Volume {
     pub retry: MoveRetry,
     /// The copies that moves and adoptions have left, until their nodes are done with them.
     pub old_copies: Vec<OldCopy>,
+    /// The copies on other nodes that writers have used, until the operator chooses one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_copies: Vec<OtherCopy>,
+    /// The hostname of the node with which earlier data was lost, until the operator accepts that.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub lost_on: String,
+    /// Present after a restore, until every node has said whether it has a later copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recheck: Option<Recheck>,
     /// What the operator should know: why a move was aborted, or who started without the data.
     pub message: String,
 }
@@ -77,7 +86,7 @@ pub enum VolumeData {
 pub enum VolumePolicy {
     /// Tasks are placed without regard to the volume.
     Cache,
-    /// No label: tasks go to the home if it can take them.
+    /// No label: tasks go to the home if it can take them, and wait a while if it is away.
     #[default]
     Prefer,
     /// Tasks run only at the home, and a drain moves the data.
@@ -111,6 +120,81 @@ pub struct VolumeUser {
     pub service: String,
     /// Its policy.
     pub policy: VolumePolicy,
+    /// Whether it writes, and beside whom.
+    pub access: VolumeAccess,
+    /// Whether it exists and wants tasks with the volume.
+    pub is_active: bool,
+    /// The slot that stays with the home when a service without a policy gets further replicas.
+    pub slot: Option<u64>,
+}
+
+/// What a service does with a volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeAccess {
+    /// A leader of 0.4.0 has written the record.
+    #[default]
+    Unknown,
+    /// It only reads.
+    ReadOnly,
+    /// Its task writes beside no other exclusive writer.
+    Exclusive,
+    /// It already writes beside another service, where Docker's rules have placed it. A strict
+    /// policy ends that.
+    Colocated,
+    /// It wrote beside others under a strict policy of 0.4.0, and may go on. The tasks of one slot
+    /// still exclude each other.
+    Inherited,
+    /// Its label consents to any number of writers.
+    Shared,
+}
+
+impl VolumeAccess {
+    /// Whether the service's tasks may run beside the writers of other slots and services.
+    pub fn tolerates_writers(self, policy: VolumePolicy) -> bool {
+        match self {
+            Self::Unknown | Self::ReadOnly | Self::Inherited | Self::Shared => true,
+            Self::Colocated => !policy.is_strict(),
+            Self::Exclusive => false,
+        }
+    }
+}
+
+/// A copy that is not the home's: an abandoned home, or where a writer has started without the data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OtherCopy {
+    /// The node.
+    pub node: NodeId,
+    /// Whether a writer has run there. Until then one is only assigned.
+    pub has_data: bool,
+    /// [`Volume::aborted`] when it was the home. Its node may not have lifted that seal yet.
+    pub aborted: u64,
+}
+
+/// The query of a restored swarm for copies that are later than its record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recheck {
+    /// The epoch of the restored record.
+    pub epoch: u64,
+    /// The nodes that have yet to reply.
+    pub nodes: Vec<NodeId>,
+    /// The replies that name a copy.
+    pub later: Vec<LaterCopy>,
+    /// Whether the home is decided, and tasks may start. Only nodes that are down are left then.
+    pub is_decided: bool,
+}
+
+/// A node's copy from after a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LaterCopy {
+    /// The node.
+    pub node: NodeId,
+    /// The epoch in which the node became the home.
+    pub epoch: u64,
+    /// Whether a still later home has taken its place.
+    pub is_superseded: bool,
 }
 
 /// A node's reply to the search for a volume.
@@ -239,6 +323,39 @@ impl Volume {
         self.node.is_empty() && self.data != VolumeData::Expected
     }
 
+    /// What is recorded about a service.
+    pub fn user(&self, service: &str) -> Option<&VolumeUser> {
+        self.users.iter().find(|user| user.service == service)
+    }
+
+    /// The first service that wants tasks with the volume.
+    pub fn active_user(&self) -> Option<&VolumeUser> {
+        self.users.iter().find(|user| user.is_active)
+    }
+
+    /// The copy of a node that is not the home.
+    pub fn other_copy(&self, node: &NodeId) -> Option<&OtherCopy> {
+        self.other_copies.iter().find(|copy| copy.node == *node)
+    }
+
+    /// Records a copy that a writer uses or has used, so that no prune removes it.
+    pub fn add_other_copy(&mut self, node: &NodeId, has_data: bool) {
+        (self.old_copies).retain(|copy| copy.node != *node || !copy.is_replaced);
+        match self.other_copies.iter_mut().find(|copy| copy.node == *node) {
+            Some(known) => known.has_data |= has_data,
+            None => self.other_copies.push(OtherCopy {
+                node: node.clone(),
+                has_data,
+                aborted: 0,
+            }),
+        }
+    }
+
+    /// Whether a restored swarm has yet to learn which copy is the latest.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.recheck.as_ref().is_some_and(|it| !it.is_decided)
+    }
+
     /// The phase of the move that is under way.
     pub fn phase(&self) -> Option<MovePhase> {
         self.moving.as_ref().map(|it| it.phase)
@@ -248,6 +365,9 @@ impl Volume {
     pub fn nodes(&self) -> impl Iterator<Item = &NodeId> {
         let target = self.moving.iter().map(|it| &it.target);
         let old = self.old_copies.iter().map(|it| &it.node);
-        [&self.node].into_iter().chain(target).chain(old)
+        let others = self.other_copies.iter().map(|it| &it.node);
+        let asked = self.recheck.iter().flat_map(|it| &it.nodes);
+        let all = [&self.node].into_iter().chain(target).chain(old);
+        all.chain(others).chain(asked)
     }
 }

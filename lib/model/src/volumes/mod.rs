@@ -3,10 +3,16 @@
 
 mod mounts;
 mod report;
+mod uncovered;
 mod warnings;
 
 pub use mounts::{
-    Mounted, followed, is_enabled, is_name, live_tasks, mounted, policy_for, policy_of, prototype,
+    Mounted, access_of, followed, is_enabled, is_name, live_tasks, mounted, policy_for, policy_of,
+    prototype,
 };
 pub use report::{VolumeFact, VolumeReport};
-pub use warnings::{of_node as node_warnings, of_task as task_warnings, service_warnings};
+pub use uncovered::{image_volume, local_data};
+pub use warnings::{
+    of_copies as copies_warning, of_node as node_warnings, of_task as task_warnings,
+    service_warnings,
+};

@@ -8,7 +8,8 @@ use crate::{
     spec_templates::Context,
     store::Draft,
     types::{
-        MountKind, NodeDescription, Service, ServiceMode, Task, TaskState, VolumeData, VolumePolicy,
+        MountKind, NodeDescription, Service, ServiceSpec, Task, TaskState, Volume, VolumeAccess,
+        VolumeData, VolumePolicy,
     },
 };
 
@@ -94,19 +95,41 @@ pub fn policy_of(draft: &Draft<'_>, service: &Service) -> VolumePolicy {
     labels::volume::policy(&service.spec.annotations.labels, draft.cluster())
 }
 
-/// The policy under which the service's tasks follow a volume. `None` if they do not: replicas that
-/// share a name spread as in Docker, unless a policy forbids it.
-pub fn policy_for(draft: &Draft<'_>, service: &Service, mount: &Mounted) -> Option<VolumePolicy> {
-    let tasks = match service.spec.mode {
-        ServiceMode::Replicated { replicas } => replicas,
-        ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
-        ServiceMode::Global | ServiceMode::GlobalJob => return None,
-    };
+/// What the service does with a volume. Its labels apply at once, and the record has the rest.
+pub fn access_of(spec: &ServiceSpec, volume: Option<&Volume>, mount: &Mounted) -> VolumeAccess {
+    let user = volume.and_then(|it| it.user(&spec.annotations.name));
+    match labels::volume::has_many_writers(&spec.annotations.labels) {
+        _ if !mount.is_writable => VolumeAccess::ReadOnly,
+        Some(true) => VolumeAccess::Shared,
+        Some(false) => VolumeAccess::Exclusive,
+        None => match user.map(|it| it.access) {
+            Some(kept @ (VolumeAccess::Colocated | VolumeAccess::Inherited)) => kept,
+            Some(_) | None => VolumeAccess::Exclusive,
+        },
+    }
+}
+
+/// The policy under which the task of a slot follows a volume, or with `None` that of any slot.
+/// `None` if it does not: further replicas that share a name spread as in Docker, unless a label
+/// says otherwise.
+pub fn policy_for(
+    draft: &Draft<'_>,
+    service: &Service,
+    mount: &Mounted,
+    slot: Option<u64>,
+) -> Option<VolumePolicy> {
+    let tasks = service.spec.mode.concurrent_tasks()?;
     let (own, volume) = (policy_of(draft, service), draft.volume(&mount.name));
     let policy = volume.map_or(own, |volume| volume.policy().max(own));
+    let is_first = || {
+        let first = volume.and_then(|it| it.user(&service.spec.annotations.name)?.slot);
+        first.is_some() && slot.is_none_or(|slot| first == Some(slot))
+    };
+    let consents = labels::volume::has_many_writers(&service.spec.annotations.labels) == Some(true);
     let is_followed = policy.is_strict()
         || volume.is_some_and(|volume| volume.moving.is_some())
-        || (own == VolumePolicy::Prefer && (tasks <= 1 || mount.is_per_slot));
+        || (own == VolumePolicy::Prefer
+            && (tasks <= 1 || mount.is_per_slot || consents || is_first()));
     let is_shared = volume.is_some_and(|volume| volume.data == VolumeData::Shared);
     (is_followed && !is_shared && is_enabled(draft)).then_some(policy)
 }
@@ -114,7 +137,12 @@ pub fn policy_for(draft: &Draft<'_>, service: &Service, mount: &Mounted) -> Opti
 /// The volumes that a task follows, each with its policy.
 pub fn followed(draft: &Draft<'_>, task: &Task) -> Vec<(Mounted, VolumePolicy)> {
     let with_policy = |mount| {
-        let policy = policy_for(draft, draft.service(&task.service)?, &mount)?;
+        let policy = policy_for(
+            draft,
+            draft.service(&task.service)?,
+            &mount,
+            Some(task.slot),
+        )?;
         Some((mount, policy))
     };
     mounted(task).into_iter().filter_map(with_policy).collect()

@@ -44,7 +44,7 @@ pub enum VolumeFact {
     Removed,
     /// Its volume has driver options.
     Shared,
-    /// Its copy has the seal of a move that the managers do not know.
+    /// A move or failover that the managers do not know has left its copy behind.
     Blocked,
     /// The source of a move can send the volume.
     Measured {
@@ -65,4 +65,13 @@ pub enum VolumeFact {
     Failed(String),
     /// A former home has deleted its sealed copy, or marked its replaced one.
     Deleted,
+    /// The reply to a [`crate::types::Recheck`].
+    Rechecked {
+        /// The epoch in which the node has last become the home, or 0.
+        epoch: u64,
+        /// Whether a move has sealed its copy.
+        is_sealed: bool,
+        /// Whether a failover has left its copy behind.
+        is_abandoned: bool,
+    },
 }

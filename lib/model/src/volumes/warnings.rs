@@ -2,15 +2,18 @@
 
 use alloc::{format, string::String, vec::Vec};
 
-use super::{mounted, prototype};
+use super::{Mounted, access_of, image_volume, local_data, mounted, prototype};
 use crate::{
     constraint::Constraint,
     id::NodeId,
-    labels,
+    labels::{
+        self,
+        volume::{POLICY, WRITERS},
+    },
     store::Store,
     types::{
-        Availability, Cluster, MoveRetry, Node, NodeState, Service, ServiceMode, ServiceSpec, Task,
-        UpdateOrder, Volume, VolumeData, VolumePolicy,
+        Availability, Cluster, MountKind, MoveRetry, Node, NodeState, Service, ServiceSpec, Task,
+        UpdateOrder, Volume, VolumeAccess, VolumeData, VolumePolicy,
     },
 };
 
@@ -30,23 +33,96 @@ fn of_move(store: &Store, volume: &Volume) -> Option<String> {
     Some(format!("volume {name} is moving to {}", target.hostname))
 }
 
+/// Why the home's copy may lack writes, until the operator has chosen a copy.
+pub fn of_copies(store: &Store, volume: &Volume) -> Option<String> {
+    let (name, home) = (&volume.name, &volume.hostname);
+    // A node that is cut off does not report that its task has started.
+    let may_write = |node| {
+        let mut tasks = store
+            .tasks_of_node(node)
+            .filter(|it| !it.status.state.is_terminal());
+        tasks.any(|task| {
+            mounted(task)
+                .iter()
+                .any(|it| it.name == *name && it.is_writable)
+        })
+    };
+    let others = volume
+        .other_copies
+        .iter()
+        .filter(|copy| copy.has_data || may_write(&copy.node));
+    let others = hostnames(others.filter_map(|copy| store.node(&copy.node)));
+    if !others.is_empty() {
+        return Some(format!(
+            "volume {name} has other data on {others} than on {home}: choose a copy with `volume adopt {name} NODE`"
+        ));
+    }
+    let lost = Some(&volume.lost_on).filter(|it| !it.is_empty())?;
+    Some(format!(
+        "volume {name} has begun anew, because its data on {lost} is gone: `volume adopt {name} {home}` accepts that"
+    ))
+}
+
+/// The nodes that were down at a restore. Its managers are not expected back.
+fn of_recheck(store: &Store, volume: &Volume) -> Option<String> {
+    let asked = &volume.recheck.as_ref().filter(|it| it.is_decided)?.nodes;
+    let nodes = asked.iter().filter_map(|id| store.node(id));
+    let nodes = hostnames(nodes.filter(|node| !node.is_replaced()));
+    let name = &volume.name;
+    (!nodes.is_empty()).then(|| format!("volume {name} may have a later copy on {nodes}, which has not replied since the swarm was rebuilt"))
+}
+
+fn hostnames<'n>(nodes: impl Iterator<Item = &'n Node>) -> String {
+    let names: Vec<&str> = nodes.map(crate::requests::port_conflicts::name).collect();
+    names.join(", ")
+}
+
 /// What `service ps` adds to the error of a task.
 pub fn of_task(store: &Store, task: &Task) -> Vec<String> {
     let own = Some(task.volume_warning.clone()).filter(|text| !text.is_empty());
     let is_live = task.is_wanted() && !task.status.state.is_terminal() && !task.node.is_empty();
-    let mounts = if is_live { mounted(task) } else { Vec::new() };
-    let volumes = mounts.iter().filter_map(|mount| store.volume(&mount.name));
-    let moves = volumes.filter_map(|volume| {
-        if volume.node == task.node {
-            return of_move(store, volume);
-        }
-        let is_kept = volume.policy().is_strict() && volume.data == VolumeData::Present;
-        let is_followed = !store.service(&task.service)?.spec.mode.is_per_node();
+    let service = store.service(&task.service).filter(|_| is_live);
+    let Some(service) = service.filter(|it| !it.spec.mode.is_per_node()) else {
+        return Vec::from_iter(own);
+    };
+    let mut warnings = Vec::from_iter(own);
+    for volume in mounted(task).iter().filter_map(|it| store.volume(&it.name)) {
         let (name, home) = (&volume.name, &volume.hostname);
-        (is_kept && is_followed && !volume.node.is_empty())
-            .then(|| format!("volume {name} is kept on {home}, where the next task must run"))
-    });
-    own.into_iter().chain(moves).collect()
+        let is_kept = volume.policy().is_strict() && volume.data == VolumeData::Present;
+        let is_told = task.volume_warning.contains(&format!("volume {name},"));
+        if volume.node == task.node {
+            warnings.extend(of_move(store, volume));
+            let is_cache = volume.policy() == VolumePolicy::Cache;
+            warnings.extend(of_copies(store, volume).filter(|_| !is_told && !is_cache));
+        } else if is_kept && !volume.node.is_empty() {
+            warnings.push(format!(
+                "volume {name} is kept on {home}, where the next task must run"
+            ));
+        } else if !is_told && volume.other_copy(&task.node).is_some() {
+            warnings.push(format!(
+                "volume {name} has its home on {home}, and this task has another copy"
+            ));
+        }
+        warnings.extend(of_recheck(store, volume));
+    }
+    if labels::volume::policy(&service.spec.annotations.labels, store.cluster()).is_strict() {
+        warnings.extend(of_uncovered(store, task));
+    }
+    warnings
+}
+
+/// The data that the policy of a task's service cannot follow.
+fn of_uncovered(store: &Store, task: &Task) -> Option<String> {
+    if let Some(volume) = image_volume(task) {
+        return Some(format!(
+            "{POLICY} does not cover {volume}: it holds this task on its node, and every new task gets it empty; mount a volume there"
+        ));
+    }
+    let is_drained = store.node(&task.node)?.spec.availability == Availability::Drain;
+    let data = local_data(&task.spec.container)
+        .next()
+        .filter(|_| is_drained)?;
+    Some(format!("{data} holds this task on its node"))
 }
 
 /// What `node inspect` adds to the status of a node.
@@ -62,61 +138,128 @@ pub fn service_warnings(
     volumes: &[Volume],
     nodes: &[Node],
 ) -> Vec<String> {
-    let mut warnings = of_plugins(spec);
-    let ServiceMode::Replicated { replicas } = spec.mode else {
-        return warnings;
-    };
+    let own = labels::volume::policy(&spec.annotations.labels, Some(swarm));
+    let mut warnings = not_covered(spec, own);
     let service = Service {
         spec: spec.clone(),
         ..Service::default()
     };
-    let own = labels::volume::policy(&spec.annotations.labels, Some(swarm));
-    let starts_first = (spec.update.as_ref()).is_some_and(|it| it.order == UpdateOrder::StartFirst);
-    for slot in 1..=replicas.min(MAX_SLOTS) {
+    let tasks = spec.mode.concurrent_tasks();
+    for slot in 1..=tasks.unwrap_or(1).min(MAX_SLOTS) {
         let mounts = mounted(&prototype(&service, slot)).into_iter();
         for mount in mounts.filter(|mount| slot == 1 || mount.is_per_slot) {
             let volume = volumes.iter().find(|volume| volume.name == mount.name);
             let policy = volume.map_or(own, |volume| volume.policy().max(own));
-            let is_followed = own == VolumePolicy::Prefer && (replicas == 1 || mount.is_per_slot);
-            let is_shared = volume.is_some_and(|volume| volume.data == VolumeData::Shared);
-            if is_shared || !(is_followed || policy.is_strict()) {
+            if own == VolumePolicy::Cache && !policy.is_strict() {
                 continue;
             }
-            if starts_first && slot == 1 && mount.is_writable {
-                warnings.push(start_first(&mount.name, policy));
+            if let Some(shared) = volume.filter(|it| it.data == VolumeData::Shared) {
+                warnings.extend((!policy.is_strict()).then(|| of_shared(shared)));
+                continue;
             }
-            warnings.extend(volume.and_then(|volume| away(spec, volume, policy, nodes)));
+            if slot == 1 {
+                warnings.extend(of_writers(spec, &mount, volume, policy));
+            }
+            if tasks.is_some_and(|it| it == 1 || mount.is_per_slot || policy.is_strict()) {
+                warnings.extend(volume.and_then(|volume| away(spec, volume, policy, nodes)));
+            }
         }
     }
     warnings
 }
 
-/// The volumes that the service's own policy does not cover.
-fn of_plugins(spec: &ServiceSpec) -> Vec<String> {
-    let label = labels::volume::POLICY;
-    if !spec.annotations.labels.contains_key(label) {
-        return Vec::new();
-    }
-    let mounts = spec.task.container.plugin_mounts();
-    let named = mounts.filter(|(_, mount)| !mount.source.is_empty());
-    let warnings = named.map(|(plugin, mount)| {
+/// The mounts that the service's own policy does not cover.
+fn not_covered(spec: &ServiceSpec, policy: VolumePolicy) -> Vec<String> {
+    let container = &spec.task.container;
+    let is_set = spec.annotations.labels.contains_key(POLICY);
+    let named = container
+        .plugin_mounts()
+        .filter(|(_, mount)| is_set && !mount.source.is_empty());
+    let of_plugins = named.map(|(plugin, mount)| {
         let name = &mount.source;
         format!(
-            "{label} has no effect on volume {name}, which belongs to the plugin {plugin}: it has no home, and two tasks may write to it"
+            "{POLICY} has no effect on volume {name}, which belongs to the plugin {plugin}: it has no home, and two tasks may write to it"
         )
     });
-    warnings.collect()
+    let mut warnings: Vec<String> = of_plugins.collect();
+    if !policy.is_strict() || spec.mode.is_per_node() {
+        return warnings;
+    }
+    warnings.extend(local_data(container).map(|data| {
+        format!("{POLICY} cannot move {data}: each task stays on the node where it has run")
+    }));
+    let is_anonymous = |kind: &MountKind| matches!(kind, MountKind::Volume(it) if it.source.is_empty() && it.is_directory());
+    let anonymous = container.mounts.iter().filter(|it| is_anonymous(&it.kind));
+    warnings.extend(anonymous.map(|mount| {
+        let target = &mount.target;
+        format!(
+            "{POLICY} does not cover the anonymous volume at {target}: every new task gets it empty"
+        )
+    }));
+    warnings
 }
 
-fn start_first(name: &str, policy: VolumePolicy) -> String {
-    let label = labels::volume::POLICY;
-    if policy.is_strict() {
-        format!("updates are stop-first, because {label} allows one writer of volume {name}")
-    } else {
-        format!(
-            "with start-first, two tasks write to volume {name} during an update; the label {label}=keep prevents that"
-        )
+fn of_shared(volume: &Volume) -> String {
+    let (name, home) = (&volume.name, &volume.hostname);
+    format!(
+        "volume {name} has driver options or a plugin on {home}, but its mount names none: on a node without such a volume, a task gets an empty local one"
+    )
+}
+
+/// What the rule of one writer does to the service.
+fn of_writers(
+    spec: &ServiceSpec,
+    mount: &Mounted,
+    volume: Option<&Volume>,
+    policy: VolumePolicy,
+) -> Vec<String> {
+    let (name, access) = (&mount.name, access_of(spec, volume, mount));
+    if matches!(access, VolumeAccess::ReadOnly | VolumeAccess::Shared) {
+        return Vec::new();
     }
+    let Some(tasks) = spec.mode.concurrent_tasks() else {
+        let text = format!(
+            "{POLICY} does not keep a global service from writing to volume {name} beside others"
+        );
+        return Vec::from_iter(policy.is_strict().then_some(text));
+    };
+    let has_replicas = tasks > 1 && !mount.is_per_slot;
+    let starts_first = (spec.update.as_ref()).is_some_and(|it| it.order == UpdateOrder::StartFirst);
+    let mut warnings = Vec::new();
+    if starts_first && (!has_replicas || volume.is_some() || policy.is_strict()) {
+        warnings.push(format!(
+            "updates are stop-first at the home of volume {name}, so that it has one writer; the label {WRITERS}=many allows more"
+        ));
+    }
+    // The writer that was there first keeps the home, unless it is a job.
+    let users = volume.into_iter().flat_map(|it| &it.users);
+    let other = users
+        .take_while(|user| user.service != spec.annotations.name || spec.mode.is_job())
+        .filter(|user| user.service != spec.annotations.name)
+        .find(|user| user.is_active && !user.access.tolerates_writers(policy));
+    let consent = format!("the label {WRITERS}=many lets them share it");
+    if access.tolerates_writers(policy) {
+        return warnings;
+    }
+    warnings.extend(match (other.map(|it| &it.service), policy.is_strict()) {
+        (Some(other), false) if spec.mode.is_job() => Some(format!(
+            "{other} writes to volume {name}, so this job waits rather than run without the data. Mount it read-only, or {consent}"
+        )),
+        (Some(other), true) => Some(format!(
+            "volume {name} has one writer, and {other} writes to it: this service stays pending. Mount it read-only, or {consent}"
+        )),
+        (Some(other), false) => Some(format!(
+            "{other} writes to volume {name}, so this service does not follow its home and may start without its data. Mount it read-only, or {consent}"
+        )),
+        (None, true) if has_replicas => Some(format!(
+            "volume {name} has one writer, so further replicas stay pending; {consent}"
+        )),
+        (None, false) if has_replicas => Some(format!(
+            "replicas on different nodes each get a volume {name} of their own, and those on one node write to the same one; {consent} on one node, and {POLICY}=cache accepts this"
+        )),
+        (None, _) => None,
+    });
+    warnings
 }
 
 /// The warning for a home that cannot take the service's tasks.

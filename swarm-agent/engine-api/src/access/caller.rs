@@ -1,6 +1,7 @@
 //! The client of a request. The server of each socket puts it into the request's extensions.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -12,9 +13,16 @@ use swarm_api::system::{
 use swarm_model::{id::ServiceId, types::UserRole};
 use tokio::net::UnixStream;
 
+use crate::state::page::UserKey;
+
 /// A flood of refusals would use up the journal's rate limit, and changes would go unrecorded.
 const MAX_REFUSALS: u32 = 100;
 const REFUSALS_PERIOD: Duration = Duration::from_secs(10);
+/// The attributes of events that every role gets, also with the endings `.old` and `.new`.
+const PUBLIC_ATTRIBUTES: &str = "name oldName image imageID imageRef exitCode signal execDuration \
+    height width container type driver reclaimed availability role state desiredstate replicas \
+    updatestate node move changed outcome com.docker.swarm.service.id com.docker.swarm.node.id \
+    com.docker.swarm.task.id";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
@@ -25,20 +33,35 @@ pub(crate) struct Caller {
     pub(crate) role: UserRole,
     /// Those that the role `release` may change.
     pub(crate) services: Vec<ServiceId>,
+    /// Whether that role may change them although they have root on their host.
+    pub(crate) allows_host_root: bool,
+    /// The users whose end is the end of these rights, and of all that are derived from them.
+    pub(crate) sources: BTreeSet<UserKey>,
     pub(crate) refusals: Refusals,
 }
 
 impl Caller {
+    /// A client of this role that has no name yet.
+    pub(crate) fn new(source: String, role: UserRole, refusals: Refusals) -> Self {
+        Self {
+            name: String::new(),
+            source,
+            role,
+            services: Vec::new(),
+            allows_host_root: false,
+            sources: BTreeSet::new(),
+            refusals,
+        }
+    }
+
     /// The process that has connected, by `SO_PEERCRED`.
     pub(crate) fn of_peer(stream: &UnixStream, role: UserRole, refusals: Refusals) -> Self {
         let peer = stream.peer_cred().ok();
         let shown = |number: Option<i64>| number.map_or_else(|| "?".into(), |it| it.to_string());
+        let source = format!("pid:{}", shown(peer.and_then(|it| it.pid()).map(i64::from)));
         Self {
             name: format!("uid:{}", shown(peer.map(|it| it.uid().into()))),
-            source: format!("pid:{}", shown(peer.and_then(|it| it.pid()).map(i64::from))),
-            role,
-            services: Vec::new(),
-            refusals,
+            ..Self::new(source, role, refusals)
         }
     }
 
@@ -61,14 +84,19 @@ impl Caller {
         let is_visible = self.role == UserRole::Admin
             || KINDS.contains(&kind) && !event.action.starts_with("exec")
             || VIEW_KINDS.contains(&kind) && event.swarm && may_view;
-        // A container's attributes are its labels, which can have any name.
-        if event.swarm && !may_view {
-            event.attributes.remove(AUTHOR);
-            event.attributes.remove(MESSAGE);
-        }
-        if event.swarm && !self.may_read_all(&event.id) {
-            event.attributes.remove(DETAIL);
-        }
+        let may_read_all =
+            self.role == UserRole::Admin || event.swarm && self.may_release(&event.id);
+        event.attributes.retain(|name, _| {
+            let stem = name
+                .strip_suffix(".old")
+                .or_else(|| name.strip_suffix(".new"));
+            match stem.unwrap_or(name) {
+                _ if self.role == UserRole::Admin || event.labels.contains(name) => true,
+                AUTHOR | MESSAGE => may_view,
+                DETAIL => may_read_all,
+                other => PUBLIC_ATTRIBUTES.split(' ').any(|public| public == other),
+            }
+        });
         is_visible.then_some(event)
     }
 }
@@ -103,6 +131,7 @@ impl Refusals {
 
 #[cfg(test)]
 mod tests {
+    use swarm_api::container::Container;
     use swarm_model::time::Timestamp;
 
     use super::*;
@@ -115,17 +144,31 @@ mod tests {
         };
         let event = event.with(MESSAGE, "rolls").with(DETAIL, "secret key");
         let seen = [UserRole::Discover, UserRole::View, UserRole::Admin].map(|role| {
-            let caller = Caller {
-                name: String::new(),
-                source: String::new(),
-                role,
-                services: Vec::new(),
-                refusals: Refusals::default(),
-            };
+            let caller = Caller::new(String::new(), role, Refusals::default());
             let attributes = caller.visible(event.clone()).unwrap().attributes;
             attributes.into_keys().collect::<Vec<_>>().join(" ")
         });
         assert_eq!(seen, ["name", "message name", "detail message name"]);
+    }
+
+    #[test]
+    fn labels_of_a_container_pass_and_an_attribute_that_nobody_has_listed_does_not() {
+        let container = Container {
+            labels: [("team", "a"), ("comment", "b")]
+                .map(|(k, v)| (k.into(), v.into()))
+                .into(),
+            ..Container::default()
+        };
+        let event = Event::of_container(&container, "commit", None, Timestamp(1));
+        let event = event.with("comment", "password").with("invented", "1");
+        let caller = Caller::new(String::new(), UserRole::View, Refusals::default());
+        let seen: Vec<_> = caller
+            .visible(event)
+            .unwrap()
+            .attributes
+            .into_keys()
+            .collect();
+        assert_eq!(seen, ["image", "name", "team"]);
     }
 
     #[test]

@@ -71,6 +71,11 @@ pub trait Containers: Send + Sync + 'static {
     /// Reads a container's resource usage. One that does not run uses nothing.
     async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError>;
 
+    /// How many lines the container's log driver has dropped.
+    fn dropped_log_lines(&self, _id: &str) -> u64 {
+        0
+    }
+
     /// The processes of a running container, as `ps` prints them with these arguments.
     async fn top(&self, id: &str, arguments: &str) -> Result<Top, HostError>;
 

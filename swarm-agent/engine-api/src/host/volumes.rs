@@ -31,4 +31,7 @@ pub trait Volumes: Send + Sync + 'static {
 
     /// Whether the swarm keeps the volume, so that only its name removes it, and no prune.
     fn is_kept(&self, name: &str) -> bool;
+
+    /// A service that waits for this node's copy of the volume, or runs with it.
+    fn service_of(&self, name: &str) -> Option<String>;
 }

@@ -153,7 +153,9 @@ impl Connection {
             return Ok(json_body(StatusCode::OK, &describe(&session, &grant)));
         }
         let request = Request::from_parts(head.clone(), body);
-        let called = session.quota.call(routes, request, caller.clone(), grant);
+        let called = session
+            .quota
+            .call(routes, request, (caller.clone(), login), grant);
         Ok(called.await)
     }
 

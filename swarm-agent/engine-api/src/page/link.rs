@@ -38,10 +38,11 @@ pub(super) async fn holder(
     let grant = Grant {
         role,
         services,
+        allows_host_root: false,
         expires_at: now() + LINK_LIFETIME + SESSION_LIFETIME,
     };
     let rights = Rights::Fixed(grant, api.swarm.membership().await.node_id);
-    let login = Login { name, rights };
+    let login = Login::new(name, rights);
     Ok(Holder { login, role })
 }
 
@@ -80,7 +81,7 @@ async fn of_user(api: &Api, request: &PageLinkRequest) -> Result<Holder, HttpErr
         return Err(HttpError::new(409, format!("user {name} has expired")));
     }
     let rights = Rights::OfUser(user.fingerprint);
-    let (login, role) = (Login { name, rights }, user.spec.role);
+    let (login, role) = (Login::new(name, rights), user.spec.role);
     Ok(Holder { login, role })
 }
 

@@ -17,7 +17,7 @@ mod guard;
 mod link;
 mod sessions;
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
 use swarm_api::{
@@ -36,7 +36,7 @@ use crate::{
     http::request::{now, random_hex},
     remote::{self, check_role},
     server,
-    state::page::Page,
+    state::page::{Page, UserKey},
 };
 
 struct Switch {
@@ -68,11 +68,13 @@ impl Page for Switch {
         api: &Api,
         request: PageLinkRequest,
         caller: &str,
+        sources: &BTreeSet<UserKey>,
     ) -> Result<PageLink, HttpError> {
         let membership = api.swarm.membership().await;
         check_role(&membership)?;
         self.bundle.check()?;
-        let holder = link::holder(api, &request, caller).await?;
+        let mut holder = link::holder(api, &request, caller).await?;
+        holder.login.makers.clone_from(sources);
         let (certificate, token) = (Certificate::of_operator(&request)?, random_hex()?);
         let mut port = self.port.lock().await;
         let listen = match (request.listen.as_str(), port.as_ref()) {

@@ -118,7 +118,7 @@ mod tests {
         let sessions = Sessions::default();
         for token in ["early", "late"] {
             let (name, rights) = (token.to_owned(), Rights::OfUser(String::new()));
-            let (login, role) = (Login { name, rights }, Role::View);
+            let (login, role) = (Login::new(name, rights), Role::View);
             sessions.add_link(token, Holder { login, role }, at(0));
         }
         assert!(sessions.begin("early", ["a", "b"], at(299)).is_some());

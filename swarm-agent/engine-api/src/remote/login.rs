@@ -1,7 +1,7 @@
 //! A client that has shown who it is. The leader says for each request what a user may do, and a
 //! connection ends when its user does.
 
-use std::{future::ready, time::Duration};
+use std::{collections::BTreeSet, future::ready, time::Duration};
 
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use swarm_api::{
@@ -16,6 +16,7 @@ use crate::{
     Api,
     http::request::now,
     preconditions::{NotManager, check_manager},
+    state::page::UserKey,
 };
 
 /// How long the leader may take to say what a user may do.
@@ -30,14 +31,16 @@ const UNCONFIRMED_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Login {
     pub(crate) name: String,
     pub(crate) rights: Rights,
+    /// The users that have made this session's link, or a link that it is derived from.
+    pub(crate) makers: BTreeSet<UserKey>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) enum Rights {
     /// Those of the user with this certificate, by its fingerprint.
     OfUser(String),
-    /// Those that an admin has given a session of the page. They need no leader. The host has
-    /// another node ID in any other swarm, where they do not count.
+    /// Those that an admin has given a session of the page. The host has another
+    /// node ID in any other swarm, where they do not count.
     Fixed(Grant, NodeId),
 }
 
@@ -51,6 +54,26 @@ pub(crate) fn check_role(membership: &Membership) -> Result<(), NotManager> {
 }
 
 impl Login {
+    pub(crate) const fn new(name: String, rights: Rights) -> Self {
+        Self {
+            name,
+            rights,
+            makers: BTreeSet::new(),
+        }
+    }
+
+    /// The users with whom the rights end.
+    pub(super) fn sources(&self) -> BTreeSet<UserKey> {
+        let mut sources = self.makers.clone();
+        if let Rights::OfUser(fingerprint) = &self.rights {
+            sources.insert(UserKey {
+                name: self.name.clone(),
+                fingerprint: fingerprint.clone(),
+            });
+        }
+        sources
+    }
+
     /// Admits a connection, which counts against the quota until its end is dropped.
     pub(crate) async fn admit(&self, api: &Api, quota: &Quota) -> Result<(Grant, End), HttpError> {
         // Before the leader is asked, so that no removal is missed.
@@ -67,29 +90,22 @@ impl Login {
 
     /// The status 401 means that the user has ended for good.
     pub(crate) async fn grant(&self, api: &Api) -> Result<Grant, HttpError> {
-        let (name, membership) = (&self.name, api.swarm.membership().await);
-        let fingerprint = match &self.rights {
-            Rights::OfUser(fingerprint) => fingerprint,
+        let membership = api.swarm.membership().await;
+        let mut grant = match &self.rights {
+            Rights::OfUser(fingerprint) => {
+                of_user(api, &membership, &self.name, fingerprint).await?
+            }
             Rights::Fixed(_, node) if *node != membership.node_id && membership.manager => {
                 let text = "this session is of a swarm that the node has left";
                 return Err(HttpError::new(401, text));
             }
-            Rights::Fixed(grant, _) => {
-                check_role(&membership)?;
-                return Ok(grant.clone());
-            }
+            Rights::Fixed(grant, _) => check_role(&membership).map(|()| grant.clone())?,
         };
-        check_manager(&membership)?;
-        let unavailable =
-            |reason: &str| HttpError::new(503, format!("cannot check the user {name}: {reason}"));
-        match timeout(GRANT_TIMEOUT, api.control.grant(name, fingerprint)).await {
-            Ok(Ok(grant)) => Ok(grant),
-            Ok(Err(error)) if error.code == Code::Unauthenticated => {
-                Err(HttpError::new(401, error.message))
-            }
-            Ok(Err(error)) => Err(unavailable(&error.message)),
-            Err(_) => Err(unavailable("the swarm does not have a leader")),
+        for UserKey { name, fingerprint } in &self.makers {
+            let of_maker = of_user(api, &membership, name, fingerprint).await?;
+            grant.expires_at = grant.expires_at.min(of_maker.expires_at);
         }
+        Ok(grant)
     }
 
     /// Also returns when this node is demoted, because it would not learn of a removal then.
@@ -105,7 +121,9 @@ impl Login {
                 && event.id == node.as_str()
                 && event.attributes.contains_key("role.new")
         };
-        let is_own = |event: &Event| event.kind == "user" && event.id == self.name;
+        let sources = self.sources();
+        let is_own =
+            |event: &Event| event.kind == "user" && sources.iter().any(|it| it.name == event.id);
         let mut changes = events.filter(|event| ready(is_own(event) || is_demotion(event)));
         let mut confirmed = Instant::now();
         while confirmed.elapsed() < UNCONFIRMED_TIMEOUT {
@@ -123,5 +141,24 @@ impl Login {
                 Err(_) => {}
             }
         }
+    }
+}
+
+async fn of_user(
+    api: &Api,
+    membership: &Membership,
+    name: &str,
+    fingerprint: &str,
+) -> Result<Grant, HttpError> {
+    check_manager(membership)?;
+    let unavailable =
+        |reason: &str| HttpError::new(503, format!("cannot check the user {name}: {reason}"));
+    match timeout(GRANT_TIMEOUT, api.control.grant(name, fingerprint)).await {
+        Ok(Ok(grant)) => Ok(grant),
+        Ok(Err(error)) if error.code == Code::Unauthenticated => {
+            Err(HttpError::new(401, error.message))
+        }
+        Ok(Err(error)) => Err(unavailable(&error.message)),
+        Err(_) => Err(unavailable("the swarm does not have a leader")),
     }
 }

@@ -60,13 +60,7 @@ where
         let overtaken = CancellationToken::new();
         newest.truncate(MAX_PENDING - 1);
         newest.push_front(overtaken.clone().drop_guard());
-        let caller = Caller {
-            name: String::new(),
-            source: source.to_string(),
-            role: Role::Discover,
-            services: Vec::new(),
-            refusals: refusals.clone(),
-        };
+        let caller = Caller::new(source.to_string(), Role::Discover, refusals.clone());
         let overdue = timeout(LOGIN_TIMEOUT, overtaken.cancelled_owned()).map(drop);
         connections.spawn(serve(stream, caller, overdue.boxed()));
         sleep(ACCEPT_PAUSE).await;

@@ -17,6 +17,7 @@ use tokio::{
 };
 use tower::ServiceExt as _;
 
+use super::Login;
 use crate::{
     Role,
     access::{Caller, Refusals},
@@ -64,12 +65,15 @@ impl Quota {
         &self,
         routes: &Router,
         mut request: Request,
-        caller: Caller,
-        Grant { role, services, .. }: Grant,
+        (caller, login): (Caller, &Login),
+        grant: Grant,
     ) -> Response {
+        let role = grant.role;
         request.extensions_mut().insert(Caller {
             role,
-            services,
+            services: grant.services,
+            allows_host_root: grant.allows_host_root,
+            sources: login.sources(),
             ..caller
         });
         let _turn = if role == Role::Admin {

@@ -30,7 +30,11 @@ async fn link(
     let (_, body) = json_request(request).await?;
     let request = serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
     let page = api.page.as_ref().ok_or_else(HttpError::no_route)?;
-    created(&page.link(&api, request, &caller.name).await?)
+    created(
+        &page
+            .link(&api, request, &caller.name, &caller.sources)
+            .await?,
+    )
 }
 
 async fn turn_off(State(api): State<Api>) -> HandlerResult {

@@ -26,9 +26,11 @@ pub(super) fn check_service(
     }
     // While a rollout waits, the earlier specification still makes tasks, and stays the target of
     // an automatic rollback.
-    if release::has_devices(service.serving_spec()) {
-        return Err(HttpError::new(403, ReleaseRefusal::Devices.to_string()));
-    }
+    let admitted = release::admit(
+        [&service.spec, service.serving_spec()],
+        caller.allows_host_root,
+    );
+    admitted.map_err(|refusal| HttpError::new(403, refusal.to_string()))?;
     if version > service.meta.version {
         return Err(ControlError::new(Code::Aborted, "update out of sequence").into());
     }

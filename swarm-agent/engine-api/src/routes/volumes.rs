@@ -43,7 +43,10 @@ async fn list(
     let (of_plugins, warnings) = volume_host.plugin_volumes().await?;
     let volumes = [volume_host.volumes().await?, of_plugins].concat();
     let containers = container_host.containers().await?;
-    let in_use = |volume: &NodeVolume| users(&volume.name, &containers).next().is_some();
+    let in_use = |volume: &NodeVolume| {
+        users(&volume.name, &containers).next().is_some()
+            || volume_host.service_of(&volume.name).is_some()
+    };
     let wanted = volumes
         .iter()
         .filter(|volume| filters::volume(&filters, volume, in_use(volume)));
@@ -94,6 +97,12 @@ async fn remove(
     query: Query,
 ) -> HandlerResult {
     let force = flag(&query, "force");
+    if let Some(service) = volume_host.service_of(&name) {
+        let text = format!(
+            "remove {name}: volume is in use - [service {service}]: remove the service or scale it to 0 first"
+        );
+        return Err(HttpError::new(409, text).into());
+    }
     if !remove_volume(&*volume_host, &events, &name, force).await? && !force {
         return Err(missing(&name).into());
     }

@@ -59,7 +59,7 @@ impl Sessions {
         let quota = self.quota(&fingerprint);
         caller.refusals = quota.refusals.clone();
         let rights = Rights::OfUser(fingerprint);
-        let login = Login { name, rights };
+        let login = Login::new(name, rights);
         let admitted = tokio::select! {
             admitted = login.admit(&self.api, &quota) => admitted,
             () = &mut overdue => return,
@@ -93,7 +93,7 @@ impl Session {
         };
         match grant {
             Ok(grant) => {
-                let caller = self.caller.clone();
+                let caller = (self.caller.clone(), &self.login);
                 self.quota.call(&self.routes, request, caller, grant).await
             }
             Err(refusal) => self.refuse(request, refusal).await,

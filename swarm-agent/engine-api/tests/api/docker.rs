@@ -252,7 +252,7 @@ async fn the_client_runs_a_service() {
         engine.prints("network create --driver overlay app").await,
         "<25>\n"
     );
-    let out = engine.prints("service create --quiet --name web --replicas 2 --network app -p 8080:80 -e A=b --label l=v --constraint node.hostname==refnode2 --update-monitor 1ms --mount type=volume,src=vol1,dst=/v --restart-max-attempts 3 busybox:latest httpd -f").await;
+    let out = engine.prints("service create --quiet --name web --replicas 2 --network app -p 8080:80 -e A=b --label l=v --constraint node.hostname==refnode2 --update-monitor 1ms --mount type=volume,src=vol1,dst=/v,readonly --restart-max-attempts 3 busybox:latest httpd -f").await;
     assert_eq!(out, "<25>\n");
     let asked = engine.world.lock().asked.clone();
     assert_eq!(asked, ["digest of busybox:latest auth="]);

@@ -159,6 +159,7 @@ async fn events_of_the_cluster_and_of_the_node_are_streamed_and_replayed() {
         attributes: [("name".to_owned(), name.to_owned())].into(),
         swarm: true,
         at: now(),
+        ..Event::default()
     };
     world.lock().changes = vec![change("service", "web"), change("task", "web.1")];
     let engine = Engine::start(world).await;

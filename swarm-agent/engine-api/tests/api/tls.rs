@@ -123,6 +123,7 @@ async fn the_role_release_gets_no_privileges_by_an_update_or_a_rollback() {
         service.start_hold = Some(StartHold {
             in_force: Some(service.spec_version - 1),
             since: now(),
+            is_repaired: false,
         });
     }
     let text = refusal(&web(2), "").await;

@@ -32,7 +32,7 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use swarm_agent_images::image::retention::ImageRetention;
 use swarm_agent_images::registry::Registries;
-use swarm_agent_logs::{LogQuery, LogStream};
+use swarm_agent_logs::{LogLosses, LogQuery, LogStream};
 use swarm_agent_plugin::Plugins;
 use swarm_agent_volumes::VolumeStore;
 use swarm_agent_volumes::plugin::PluginVolumes;
@@ -299,6 +299,10 @@ impl Executor for ContainerdExecutor {
             .lines()
             .map(str::to_owned)
             .collect()
+    }
+
+    fn log_losses(&self, id: &ContainerId) -> LogLosses {
+        LogLosses::read(&self.engine.directories.directory(id).log())
     }
 
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {

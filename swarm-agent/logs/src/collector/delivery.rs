@@ -1,19 +1,23 @@
-//! The buffer between a container and its collector, and the thread that empties it. The container
-//! never waits: when the buffer is full, new lines are only in the node's files.
+//! The buffer between a container and its collector, and the thread that empties it. When the buffer
+//! is full, the container waits for a healthy collector. For one that fails or stalls it waits only
+//! with an explicit `mode=blocking`; otherwise new lines are only in the node's files.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, SyncSender};
+use std::os::fd::AsFd as _;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use swarm_executor_base::sys::mutex::lock;
 use swarm_executor_base::sys::random::random;
 use swarm_executor_base::{Timestamp, sys::time};
 
 use super::protocol::{Failure, Line, Part, Policy, Protocol};
-use crate::LogSource;
+use crate::{LogSource, losses::LossCounter};
 
 /// The buffer's size, unless `max-buffer-size` is larger.
 const BUFFER_BYTES: u64 = 16 << 20;
@@ -22,22 +26,75 @@ const BATCH_BYTES: usize = 1 << 20;
 const BYTES_PER_EVENT: usize = 26;
 const BATCH_SPAN: Duration = Duration::from_hours(23);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
-/// When the container has ended, the wait for each batch, and for all of them. containerd kills a
-/// log shim after 12 seconds.
-const END_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(8));
+/// A collector that takes longer for a batch is not healthy.
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the container's exit waits for a healthy collector. The rest is delivered afterwards.
+const EXIT_WAIT: Duration = Duration::from_secs(8);
+/// The longest pause between two attempts after the container's exit.
+const EXIT_PAUSE: Duration = Duration::from_secs(1);
 /// The shortest time between two warnings of a kind.
 const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Writes a line to the container's log on the node.
 pub(crate) type Warn = Box<dyn Fn(&str) + Send + Sync>;
 
+/// What the option `mode` asks of the buffer.
+#[derive(Debug, Default)]
+pub(crate) struct Buffering {
+    /// `max-buffer-size`, with `mode=non-blocking`.
+    pub(crate) non_blocking_bytes: Option<u64>,
+    /// With an explicit `mode=blocking`.
+    pub(crate) blocks: bool,
+    pub(crate) losses: LossCounter,
+    /// The read ends of the container's output, once they are open.
+    pub(crate) pipes: Arc<OnceLock<Vec<File>>>,
+}
+
+impl Buffering {
+    /// Whether the container has exited, and only the rest in its pipes is to come.
+    fn has_hung_up(&self) -> bool {
+        let has_no_writer = |pipe: &File| {
+            let mut polled = [PollFd::new(pipe.as_fd(), PollFlags::empty())];
+            poll(&mut polled, PollTimeout::ZERO) == Ok(1)
+        };
+        self.pipes
+            .get()
+            .is_some_and(|pipes| pipes.iter().all(has_no_writer))
+    }
+}
+
 struct Shared {
     /// The collector's description.
     name: String,
     warn: Warn,
+    losses: LossCounter,
+    state: Mutex<State>,
+    /// Follows a batch, the container's exit and the worker's end.
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct State {
     /// What is in the buffer.
-    bytes: AtomicU64,
-    lines: AtomicU64,
+    bytes: u64,
+    lines: u64,
+    /// The lines that the worker has taken from the buffer for the next batches.
+    taken: u64,
+    /// The first attempt at the present batch.
+    sending_since: Option<Instant>,
+    has_exited: bool,
+    is_done: bool,
+}
+
+impl State {
+    /// How long the present batch has taken.
+    fn delay(&self) -> Duration {
+        self.sending_since.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.delay() < STALL_TIMEOUT
+    }
 }
 
 impl Shared {
@@ -49,8 +106,19 @@ impl Shared {
         }
     }
 
-    fn warn_of_last_lines(&self) {
-        (self.warn)(&format!("the last log lines did not reach {}", self.name));
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut lock(&self.state));
+        self.changed.notify_all();
+    }
+
+    /// Waits while `goes_on`, which may depend on the time, and the worker lives.
+    fn wait_while(&self, goes_on: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
+        let mut state = lock(&self.state);
+        while !state.is_done && goes_on(&state) {
+            let woken = self.changed.wait_timeout(state, SHORTEST_PAUSE);
+            state = woken.unwrap_or_else(PoisonError::into_inner).0;
+        }
+        state
     }
 }
 
@@ -59,19 +127,17 @@ fn footprint(line: &Line) -> u64 {
     (size_of::<Line>() + line.text.len()) as u64
 }
 
-/// The container's end of the buffer. Dropping it waits for the last lines, within
-/// [`END_TIMEOUTS`].
+/// The container's end of the buffer. Dropping it waits for the backlog, until a batch has taken
+/// longer than the protocol's [`Policy::exit_timeout`].
 pub(crate) struct Delivery {
     shared: Arc<Shared>,
-    /// The buffer, and a channel that is only ever closed, to end the worker's pause.
-    senders: Option<(Sender<Line>, Sender<()>)>,
-    /// Has a message for a delivered batch, and is closed when the worker has ended.
-    progress: Receiver<()>,
-    max_bytes: u64,
-    max_lines: u64,
+    buffer: Option<Sender<Line>>,
+    buffering: Buffering,
+    policy: Policy,
     /// The previous piece of an unfinished line, for stdout and stderr.
     unfinished: [Option<(Timestamp, Part)>; 2],
     dropped_lines: u64,
+    exited_at: Option<Instant>,
     warned: Option<Instant>,
 }
 
@@ -79,57 +145,123 @@ impl Delivery {
     pub(super) fn start(
         protocol: Box<dyn Protocol>,
         name: String,
-        buffer_bytes: Option<u64>,
+        buffering: Buffering,
         warn: Warn,
     ) -> io::Result<Self> {
         let shared = Arc::new(Shared {
             name,
             warn,
-            bytes: AtomicU64::new(0),
-            lines: AtomicU64::new(0),
+            losses: buffering.losses.clone(),
+            state: Mutex::default(),
+            changed: Condvar::new(),
         });
-        let ((buffer, lines), (runs, running)) = (mpsc::channel(), mpsc::channel());
-        let (delivered, progress) = mpsc::sync_channel(1);
-        let policy = protocol.policy();
+        let ((buffer, lines), policy) = (mpsc::channel(), protocol.policy());
         let worker = Worker {
             protocol,
             policy,
             shared: Arc::clone(&shared),
             lines,
-            running,
             ready: VecDeque::new(),
             holds_lines: false,
             warned: None,
-            delivered,
         };
-        thread::Builder::new().spawn(move || worker.run())?;
+        let (thread, ended) = (thread::Builder::new(), Done(Arc::clone(&shared)));
+        thread.spawn(move || {
+            let _ended = ended;
+            worker.run();
+        })?;
         Ok(Self {
             shared,
-            senders: Some((buffer, runs)),
-            progress,
-            max_bytes: buffer_bytes.unwrap_or(0).max(BUFFER_BYTES),
-            max_lines: policy.buffer_lines.unwrap_or(u64::MAX),
+            buffer: Some(buffer),
+            buffering,
+            policy,
             unfinished: [None; 2],
             dropped_lines: 0,
+            exited_at: None,
             warned: None,
         })
     }
 
-    /// Never blocks. A text without a final newline is a piece of a longer line.
+    /// A text without a final newline is a piece of a longer line.
     pub(crate) fn push(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
         let line = self.line(source, time, text);
-        let Shared { bytes, lines, .. } = &*self.shared;
-        if bytes.load(Ordering::Relaxed) >= self.max_bytes
-            || lines.load(Ordering::Relaxed) >= self.max_lines
-        {
+        let Buffering {
+            non_blocking_bytes,
+            blocks,
+            ..
+        } = self.buffering;
+        let max_bytes = non_blocking_bytes.unwrap_or(0).max(BUFFER_BYTES);
+        // The limit of lines is for an outage, and no reason to drop or delay a burst.
+        let is_full = |state: &State| {
+            let has_max_lines = self
+                .policy
+                .buffer_lines
+                .is_some_and(|max| state.lines >= max.max(1));
+            let is_at_limit =
+                state.bytes >= max_bytes || has_max_lines && (blocks || !state.is_healthy());
+            // The queue of `mode=non-blocking` may hold any amount after the exit.
+            is_at_limit && (non_blocking_bytes.is_some() || !self.buffering.has_hung_up())
+        };
+        let may_wait = |state: &State| blocks || non_blocking_bytes.is_none() && state.is_healthy();
+        let mut state = self
+            .shared
+            .wait_while(|state| is_full(state) && may_wait(state));
+        if is_full(&state) {
+            drop(state);
             self.dropped_lines += 1;
-            let reason = "the buffer is full";
-            self.shared.warn_seldom(&mut self.warned, reason);
-        } else if let Some((buffer, _)) = &self.senders {
-            bytes.fetch_add(footprint(&line), Ordering::Relaxed);
-            lines.fetch_add(1, Ordering::Relaxed);
+            self.shared.losses.add(1);
+            self.shared
+                .warn_seldom(&mut self.warned, "the buffer is full");
+        } else if let Some(buffer) = &self.buffer {
+            (state.bytes, state.lines) = (state.bytes + footprint(&line), state.lines + 1);
+            drop(state);
             drop(buffer.send(line));
         }
+    }
+
+    /// Follows the container's exit. Waits for a short backlog, and returns whether the delivery
+    /// goes on.
+    pub(crate) fn close(&mut self) -> bool {
+        let began = self.exit();
+        let Shared {
+            name, warn, losses, ..
+        } = &*self.shared;
+        let state = self.shared.wait_while(|state| {
+            let limit = if state.is_healthy() {
+                EXIT_WAIT
+            } else {
+                STALL_TIMEOUT
+            };
+            began.elapsed() < limit
+        });
+        let is_failing = !state.is_done && !state.is_healthy();
+        let goes_on = !state.is_done && !self.has_timed_out(&state, began);
+        let backlog = state.lines + state.taken;
+        drop(state);
+        if is_failing {
+            losses.set_pending(backlog);
+            warn(&format!(
+                "the last log lines did not reach {name} before the exit"
+            ));
+        }
+        if self.dropped_lines > 0 {
+            let lines = self.dropped_lines;
+            warn(&format!(
+                "{lines} log lines were not sent to {name}: the buffer was full"
+            ));
+        }
+        goes_on
+    }
+
+    /// Returns the time of the first call.
+    fn exit(&mut self) -> Instant {
+        self.buffer = None;
+        self.shared.change(|state| state.has_exited = true);
+        *self.exited_at.get_or_insert_with(Instant::now)
+    }
+
+    fn has_timed_out(&self, state: &State, exited: Instant) -> bool {
+        !state.is_healthy() && state.delay().min(exited.elapsed()) >= self.policy.exit_timeout
     }
 
     /// As in Docker, all pieces of a line have the time of the first.
@@ -164,22 +296,23 @@ impl Delivery {
 
 impl Drop for Delivery {
     fn drop(&mut self) {
-        self.senders = None;
-        let (each, all) = END_TIMEOUTS;
-        let begin = Instant::now();
-        loop {
-            let timeout = each.min(all.saturating_sub(begin.elapsed()));
-            match self.progress.recv_timeout(timeout) {
-                Ok(()) if !timeout.is_zero() => {}
-                Ok(()) | Err(RecvTimeoutError::Timeout) => break self.shared.warn_of_last_lines(),
-                Err(RecvTimeoutError::Disconnected) => break,
-            }
-        }
-        if self.dropped_lines > 0 {
-            let (lines, name) = (self.dropped_lines, &self.shared.name);
-            let text = format!("{lines} log lines were not sent to {name}: the buffer was full");
-            (self.shared.warn)(&text);
-        }
+        let exited = self.exit();
+        let state = self
+            .shared
+            .wait_while(|state| !self.has_timed_out(state, exited));
+        let lost = state.lines + state.taken;
+        drop(state);
+        self.shared.losses.add(lost);
+        self.shared.losses.set_pending(0);
+    }
+}
+
+/// Notes the worker's end, also after a panic. The connection is closed by then.
+struct Done(Arc<Shared>);
+
+impl Drop for Done {
+    fn drop(&mut self) {
+        self.0.change(|state| state.is_done = true);
     }
 }
 
@@ -188,29 +321,31 @@ struct Worker {
     policy: Policy,
     shared: Arc<Shared>,
     lines: Receiver<Line>,
-    running: Receiver<()>,
     ready: VecDeque<Line>,
     /// Whether the protocol holds lines back.
     holds_lines: bool,
     warned: Option<Instant>,
-    /// Dropped last, when the connection is closed.
-    delivered: SyncSender<()>,
 }
 
 impl Worker {
     fn run(mut self) {
+        self.shared
+            .change(|state| state.sending_since = Some(Instant::now()));
         self.protocol.begin();
         loop {
+            self.shared
+                .change(|state| (state.taken, state.sending_since) = (0, None));
             let has_ended = self.collect() == Some(RecvTimeoutError::Disconnected);
             while !self.ready.is_empty() {
+                let sending = (self.ready.len() as u64, Some(Instant::now()));
+                self.shared
+                    .change(|state| (state.taken, state.sending_since) = sending);
                 let length = batch_length(&self.ready, self.policy.batch_lines);
                 let batch: Vec<Line> = self.ready.drain(..length).collect();
-                if !self.deliver(&batch) {
-                    return self.shared.warn_of_last_lines();
-                }
+                self.deliver(&batch);
             }
             if has_ended {
-                return;
+                return self.shared.change(|state| state.taken = 0);
             }
         }
     }
@@ -234,9 +369,12 @@ impl Worker {
             match next {
                 Ok(line) => {
                     bytes += line.text.len() + BYTES_PER_EVENT;
-                    let shared = &self.shared;
-                    shared.bytes.fetch_sub(footprint(&line), Ordering::Relaxed);
-                    shared.lines.fetch_sub(1, Ordering::Relaxed);
+                    let mut state = lock(&self.shared.state);
+                    (state.bytes, state.lines) = (state.bytes - footprint(&line), state.lines - 1);
+                    if state.lines == 0 {
+                        self.shared.changed.notify_all();
+                    }
+                    drop(state);
                     self.protocol.admit(line, &mut self.ready);
                 }
                 Err(reason) => end = Some(reason),
@@ -252,28 +390,27 @@ impl Worker {
         end
     }
 
-    /// Returns `false` if the collector has failed after the container's end.
-    fn deliver(&mut self, batch: &[Line]) -> bool {
+    fn deliver(&mut self, batch: &[Line]) {
         let (mut pause, longest) = self.policy.pauses;
         let mut retries = self.policy.max_retries;
-        let mut is_last_attempt = false;
         while let Err(failure) = self.protocol.send(batch) {
             let reason = failure.to_string();
             self.shared.warn_seldom(&mut self.warned, &reason);
             if matches!(failure, Failure::Final(_)) || retries == Some(0) {
-                return true;
+                return self.shared.losses.add(batch.len() as u64);
             }
-            if is_last_attempt {
-                return false;
-            }
-            let waited = self.running.recv_timeout(pause.max(SHORTEST_PAUSE));
-            is_last_attempt = waited == Err(RecvTimeoutError::Disconnected);
+            let (failed_at, full) = (Instant::now(), pause.max(SHORTEST_PAUSE));
+            drop(self.shared.wait_while(|state| {
+                failed_at.elapsed()
+                    < if state.has_exited {
+                        full.min(EXIT_PAUSE)
+                    } else {
+                        full
+                    }
+            }));
             retries = retries.map(|count| count - 1);
             pause = pause.saturating_add(pause / 2).min(longest.max(pause));
         }
-        // A full channel already has the news.
-        self.delivered.try_send(()).unwrap_or_default();
-        true
     }
 }
 
@@ -309,20 +446,39 @@ mod tests {
     }
 
     struct Bench {
+        /// Dropped first, after which the collector takes everything.
+        verdicts: Sender<Result<(), Failure>>,
         delivery: Delivery,
         batches: Receiver<Vec<Line>>,
-        verdicts: Sender<Result<(), Failure>>,
         warnings: Receiver<String>,
+        directory: tempfile::TempDir,
     }
 
     impl Bench {
         fn new(policy: Policy) -> Self {
+            Self::with(policy, false)
+        }
+
+        fn losses(&self) -> (u64, u64) {
+            let losses = crate::LogLosses::read(&self.directory.path().join("log"));
+            (losses.dropped, losses.pending)
+        }
+
+        fn with(policy: Policy, blocks: bool) -> Self {
+            let directory = tempfile::tempdir().unwrap();
+            let losses = LossCounter::beside(&directory.path().join("log"));
+            let buffering = Buffering {
+                blocks,
+                losses,
+                ..Buffering::default()
+            };
             let ((sent, batches), (verdicts, read)) = (mpsc::channel(), mpsc::channel());
             let (warn, warnings) = mpsc::channel();
             let warn: Warn = Box::new(move |text| drop(warn.send(text.to_owned())));
             let protocol = Box::new(Scripted(policy, sent, read));
             Self {
-                delivery: Delivery::start(protocol, "X".into(), None, warn).unwrap(),
+                delivery: Delivery::start(protocol, "X".into(), buffering, warn).unwrap(),
+                directory,
                 batches,
                 verdicts,
                 warnings,
@@ -348,14 +504,92 @@ mod tests {
         });
         bench.push("a\n");
         assert_eq!(bench.next(), "a");
+        drop(bench.delivery.shared.wait_while(State::is_healthy));
         (0..10).for_each(|_| bench.push("b\n"));
-        drop(bench.delivery);
+        assert!(bench.delivery.close());
+        assert_eq!(bench.losses(), (8, 3));
         let expected = [
             "log lines do not reach X: the buffer is full",
-            "the last log lines did not reach X",
+            "the last log lines did not reach X before the exit",
             "8 log lines were not sent to X: the buffer was full",
         ];
         assert_eq!(bench.warnings.try_iter().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_healthy_collector_gets_a_burst_that_is_larger_than_every_limit() {
+        let bench = Bench::new(Policy {
+            buffer_lines: Some(2),
+            ..Policy::default()
+        });
+        let Bench {
+            mut delivery,
+            batches,
+            verdicts,
+            ..
+        } = bench;
+        drop(verdicts);
+        let line = format!("{}\n", "x".repeat(16_000));
+        (0..3000).for_each(|_| delivery.push(LogSource::Stdout, Timestamp(1), line.as_bytes()));
+        drop(delivery);
+        assert_eq!(batches.try_iter().map(|it| it.len()).sum::<usize>(), 3000);
+    }
+
+    #[test]
+    fn an_explicit_blocking_mode_waits_out_a_stall_and_attempts_go_on_after_the_exit() {
+        let pauses = (Duration::ZERO, Duration::ZERO);
+        let policy = Policy {
+            buffer_lines: Some(1),
+            batch_lines: 1,
+            pauses,
+            ..Policy::default()
+        };
+        let Bench {
+            mut delivery,
+            batches,
+            verdicts,
+            ..
+        } = Bench::with(policy, true);
+        let shared = Arc::clone(&delivery.shared);
+        let container = thread::spawn(move || {
+            for text in [b"a\n", b"b\n", b"c\n"] {
+                delivery.push(LogSource::Stdout, Timestamp(1), text);
+            }
+        });
+        let next = || batches.recv_timeout(DEADLINE).unwrap().remove(0).text;
+        assert_eq!(next(), "a");
+        drop(shared.wait_while(State::is_healthy));
+        assert!(!lock(&shared.state).has_exited);
+        verdicts.send(Ok(())).unwrap();
+        drop(shared.wait_while(|state| !state.has_exited));
+        for _ in 0..4 {
+            assert_eq!(next(), "b");
+            verdicts
+                .send(Err(Failure::Temporary("busy".into())))
+                .unwrap();
+        }
+        drop(verdicts);
+        container.join().unwrap();
+        assert_eq!([next(), next()], ["b", "c"]);
+    }
+
+    #[test]
+    fn a_container_that_has_exited_is_not_blocked_any_more() {
+        let policy = Policy {
+            buffer_lines: Some(1),
+            ..Policy::default()
+        };
+        let mut bench = Bench::with(policy, true);
+        let (reader, writer) = io::pipe().unwrap();
+        let pipes = vec![File::from(std::os::fd::OwnedFd::from(reader))];
+        bench.delivery.buffering.pipes.set(pipes).unwrap();
+        bench.push("a\n");
+        assert_eq!(bench.next(), "a");
+        assert!(!bench.delivery.buffering.has_hung_up());
+        drop(writer);
+        (0..5).for_each(|_| bench.push("b\n"));
+        bench.verdicts.send(Ok(())).unwrap();
+        assert_eq!(bench.next(), "bbbbb");
     }
 
     #[test]
@@ -380,6 +614,7 @@ mod tests {
         }
         let warnings: Vec<String> = bench.warnings.try_iter().collect();
         assert_eq!(warnings, ["log lines do not reach X: down"]);
+        assert_eq!(bench.losses(), (2, 0));
     }
 
     #[test]

@@ -35,8 +35,8 @@ impl Http {
             .proxy(Proxy::custom(move |url| chosen.for_url(url).ok()?))
             // Credentials go only to the server that was named.
             .redirect(redirect::Policy::none())
-            // The runtime does not run between requests, so it would not see a connection close.
-            .pool_max_idle_per_host(0)
+            // A middlebox may forget a connection that is idle for longer.
+            .pool_idle_timeout(Duration::from_secs(30))
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(timeout)
             .user_agent(concat!("swarm-agent/", env!("CARGO_PKG_VERSION")))
@@ -60,6 +60,8 @@ impl Http {
         let proxy = self.proxies.for_url(request.url());
         proxy.map_err(Failure::Temporary)?;
         let exchange = async {
+            // The runtime does not run between requests, and has yet to see a connection close.
+            tokio::time::sleep(Duration::from_millis(1)).await;
             let mut response = self.client.execute(request).await?;
             let mut body = Vec::new();
             while body.len() < MAX_REPLY_BYTES

@@ -20,7 +20,7 @@ use std::io;
 use swarm_executor_base::Error;
 use swarm_model::logs::driver::Collector;
 
-pub(crate) use self::delivery::{Delivery, Warn};
+pub(crate) use self::delivery::{Buffering, Delivery, Warn};
 pub use self::environment::Environment;
 use self::protocol::{Failure, Protocol};
 use crate::forward::Origin;
@@ -35,12 +35,11 @@ pub fn check(collector: &Collector, environment: &Environment) -> Result<(), Err
     })
 }
 
-/// `buffer_bytes` is the option `max-buffer-size`.
 pub(crate) fn start(
     collector: &Collector,
     origin: &Origin,
     environment: &Environment,
-    buffer_bytes: Option<u64>,
+    buffering: Buffering,
     warn: Warn,
 ) -> io::Result<Delivery> {
     environment.enter_network()?;
@@ -51,7 +50,7 @@ pub(crate) fn start(
     } = &mut origin;
     attributes.retain(|name, value| name != "tag" || value != tag);
     let protocol = open(collector, &origin, environment).map_err(io::Error::other)?;
-    Delivery::start(protocol, collector.description(), buffer_bytes, warn)
+    Delivery::start(protocol, collector.description(), buffering, warn)
 }
 
 /// Sends nothing yet.

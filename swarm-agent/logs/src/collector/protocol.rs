@@ -73,6 +73,8 @@ pub(super) struct Policy {
     pub(super) pauses: (Duration, Duration),
     /// After so many retries a batch is dropped.
     pub(super) max_retries: Option<u32>,
+    /// After the container's exit, how long a collector may fail before the backlog is dropped.
+    pub(super) exit_timeout: Duration,
 }
 
 impl Default for Policy {
@@ -83,6 +85,7 @@ impl Default for Policy {
             buffer_lines: None,
             pauses: (Duration::from_secs(1), Duration::from_secs(30)),
             max_retries: None,
+            exit_timeout: Duration::from_mins(1),
         }
     }
 }

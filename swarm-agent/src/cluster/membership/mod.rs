@@ -62,6 +62,8 @@ pub(crate) struct Member {
     /// Cancelled when the host goes down.
     pub(crate) shutting_down: CancellationToken,
     roles: mpsc::UnboundedSender<DesiredRole>,
+    /// The manager of a join or promotion that has not ended.
+    joining: std::sync::Mutex<Option<Supervisor>>,
 }
 
 impl fmt::Debug for Member {
@@ -96,6 +98,7 @@ impl Member {
             parts,
             phase: SharedPhase::new(phase),
             shutting_down: CancellationToken::new(),
+            joining: std::sync::Mutex::default(),
             roles,
         });
         tokio::spawn(Arc::clone(&member).follow_roles(desired));
@@ -326,6 +329,9 @@ impl Member {
     /// Removes what an earlier membership, or a failed attempt at one, left on this host. Returns
     /// what could not be removed.
     pub(crate) async fn clear(&self) -> Vec<String> {
+        if let Some(supervisor) = self.take_joining() {
+            supervisor.stop().await;
+        }
         cleanup::remove(&self.parts).await
     }
 }

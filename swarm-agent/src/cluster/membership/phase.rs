@@ -22,7 +22,7 @@ use crate::{
         node::{Node, NodeError},
     },
     state::{KnownManager, NodeState},
-    worker::LeaderLink,
+    worker::{LeaderLink, VolumeRecords},
 };
 
 /// The host's place in a swarm, with everything that runs for it.
@@ -56,6 +56,7 @@ impl Phase {
                 live_peers: node.live_peers.clone(),
                 manager_error: node.manager_error(),
                 leader: node.leader.clone(),
+                volumes: node.volumes.clone(),
             })),
             Self::Error { text, expired } => View::Error {
                 text: text.clone(),
@@ -82,6 +83,7 @@ struct ActiveView {
     live_peers: watch::Receiver<BTreeSet<NodeId>>,
     manager_error: Option<watch::Receiver<String>>,
     leader: LeaderLink,
+    volumes: VolumeRecords,
 }
 
 impl View {
@@ -172,6 +174,15 @@ impl SharedPhase {
         match &*view {
             View::Active(node) => Some(node.leader.clone()),
             View::Inactive | View::Pending(_) | View::Error { .. } => None,
+        }
+    }
+
+    /// The records of the volumes that this node has a part in; none unless the host is a node.
+    pub(crate) fn volumes(&self) -> VolumeRecords {
+        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*view {
+            View::Active(node) => node.volumes.clone(),
+            View::Inactive | View::Pending(_) | View::Error { .. } => VolumeRecords::default(),
         }
     }
 

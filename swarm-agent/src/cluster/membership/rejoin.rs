@@ -1,11 +1,17 @@
 //! `swarm join` on a member that reaches none of its managers, because they have moved or were
 //! replaced by a restore. It only learns another address, and keeps identity, tasks and volumes.
+//!
+//! On a manager of a swarm that is split, the same command gives up this side for the named one.
 
 use std::sync::Arc;
 
 use swarm_agent_engine_api::{HostError, HostJoin};
 use swarm_api::HttpError;
-use swarm_model::{ca::JoinToken, error::Reason, types::Availability};
+use swarm_model::{
+    ca::JoinToken,
+    error::Reason,
+    types::{Availability, Role},
+};
 use swarm_proto::{
     client::CaClient,
     tls::{self, Identity, new_csr},
@@ -18,6 +24,7 @@ use crate::{
         Member, READY_DEADLINE, failed, failed_text, join::remote_manager, phase::Phase,
         until_ready,
     },
+    cluster::node::Node,
     state::{KnownManager, NodeState},
 };
 
@@ -26,15 +33,19 @@ const WHAT: &str = "rejoining the swarm";
 impl Member {
     /// Adds a manager of this node's own swarm to the known ones, and waits for a session.
     pub(crate) async fn rejoin(&self, request: &HostJoin) -> Result<(), HostError> {
-        let phase = self.phase.lock().await;
-        let Phase::Active(node) = &*phase else {
+        let mut phase = self.phase.lock().await;
+        let Phase::Active(node) = &mut *phase else {
             return Err(HostError::AlreadyMember);
         };
         let seen = node.sessions.borrow().clone();
         let certificates = node.certificates.borrow().clone();
         let certificates = certificates
-            .filter(|own| !seen.open && names_root(&request.token, &own.identity().ca_pem()))
+            .filter(|own| names_root(&request.token, &own.identity().ca_pem()))
             .ok_or(HostError::AlreadyMember)?;
+        let other_side = self.other_side(node, &request.remotes).await;
+        if seen.open && other_side.is_none() {
+            return Err(HostError::AlreadyMember);
+        }
         if let Some(flag) = changed_flag(request, &node.state) {
             let text = format!(
                 "{flag} cannot be changed: this node is a member of the swarm already, and only \
@@ -42,14 +53,20 @@ impl Member {
             );
             return Err(HttpError::invalid(text).into());
         }
-        let mut known = find_manager(&request.remotes, certificates.identity()).await?;
+        let remotes = other_side.map_or(&request.remotes[..], std::slice::from_ref);
+        let mut known = find_manager(remotes, certificates.identity()).await?;
         let addr = known[0].addr;
         info!(manager = %addr, "rejoining the swarm");
-        let earlier = node.managers.borrow().clone();
-        known.extend(earlier.into_iter().filter(|manager| manager.addr != addr));
+        if other_side.is_some() {
+            let ended = node.give_up_cluster(self.parts()).await;
+            ended.map_err(|error| failed("setting the manager's state aside", &error))?;
+        } else {
+            let earlier = node.managers.borrow().clone();
+            known.extend(earlier.into_iter().filter(|manager| manager.addr != addr));
+        }
         let saved = self.parts().state.save_managers(&known);
         saved.map_err(|error| failed("saving the manager's address", &error))?;
-        node.managers.send_replace(known);
+        node.redirect(known);
         let sessions = node.sessions.clone();
         drop(phase);
         let opened = timeout(READY_DEADLINE, until_ready(sessions.clone(), seen.opened)).await;
@@ -58,6 +75,16 @@ impl Member {
             let reason = format!("no session yet ({trouble}); the node keeps trying");
             Err(failed_text(WHAT, &reason))
         })
+    }
+
+    /// The first of `remotes` that has another leader than this node's manager.
+    async fn other_side<'r>(&self, node: &Node, remotes: &'r [String]) -> Option<&'r String> {
+        for remote in remotes.iter().filter(|_| node.role == Role::Manager) {
+            if self.local().check_split(remote).await.is_ok() {
+                return Some(remote);
+            }
+        }
+        None
     }
 }
 

@@ -7,6 +7,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_session::DesiredRole;
+use swarm_executor_base::sys::mutex::lock;
 use swarm_model::{
     autolock,
     backoff::Backoff,
@@ -15,7 +16,7 @@ use swarm_model::{
 };
 use swarm_proto::client::{ManagerState, Phase as ManagerPhase};
 use tokio::{sync::mpsc, time::timeout};
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
 use crate::cluster::{
     manager_process::Supervisor,
@@ -74,7 +75,14 @@ impl Member {
                 );
                 self.demote(node).await
             }
-            (DesiredRole::Role(Role::Worker) | DesiredRole::Removed, Role::Worker) => Ok(()),
+            (DesiredRole::Role(Role::Worker), Role::Worker) => self.stay_worker(node).await,
+            (DesiredRole::Removed, Role::Worker) => {
+                if let Some(supervisor) = self.take_joining() {
+                    supervisor.stop().await;
+                    self.demote(node).await?;
+                }
+                Ok(())
+            }
         }
     }
 
@@ -101,13 +109,26 @@ impl Member {
         if state.phase == ManagerPhase::Locked {
             return Err(ControlError::new(Code::Unavailable, autolock::LOCKED).into());
         }
-        if self.is_recorded(&state).await? {
+        if self.is_recorded(&state).await {
             return Ok(());
         }
-        let remote = remote(node)?;
-        info!("not a member of Raft: this manager joins again");
+        let remotes = [remote(node)?];
+        info!("not known as a member of Raft: this manager joins again");
         let (listen, own) = (node.state.listen_addr, node.state.advertise_addr);
-        self.join_again(&state, &remote, listen, own).await
+        Ok(self.local().join(&remotes, listen, own).await?)
+    }
+
+    /// Ends what a promotion has left that was taken back before its end.
+    async fn stay_worker(&self, node: &mut Node) -> Result<(), HostError> {
+        if let Some(supervisor) = self.take_joining() {
+            // It may have become a voter a moment ago, and its removal then needs its vote.
+            if let Err(error) = self.local().leave(false).await {
+                debug!(%error, "the manager that was joining has not left Raft by itself");
+            }
+            supervisor.stop().await;
+            self.demote(node).await?;
+        }
+        self.get_role(node, Role::Worker).await
     }
 
     /// Gets a certificate that names the role, if the node has none yet.
@@ -130,58 +151,51 @@ impl Member {
         ))
     }
 
-    /// Starts a manager and has it join the others.
+    /// Starts a manager and has it join the others. While the outcome is open, the manager goes on
+    /// running: it catches up meanwhile, and may be a voter already. The next call continues.
     pub(crate) async fn join_managers(
         &self,
         remote: &str,
         listen: SocketAddr,
         advertise: SocketAddr,
     ) -> Result<Supervisor, HostError> {
-        let supervisor = self.start_manager().await?;
+        let supervisor = match self.take_joining() {
+            Some(supervisor) => supervisor,
+            None => self.start_manager().await?,
+        };
         let joined = async {
             self.await_manager().await?;
-            let state = self.local().status().await?;
-            // An earlier attempt may have succeeded without this agent learning it.
-            if self.is_recorded(&state).await? {
-                return Ok(());
-            }
-            self.join_again(&state, remote, listen, advertise).await
+            Ok(self
+                .local()
+                .join(&[remote.to_owned()], listen, advertise)
+                .await?)
         };
-        match joined.await {
-            Ok(()) => Ok(supervisor),
-            Err(error) => {
-                supervisor.stop().await;
-                Err(error)
-            }
+        let Err(error) = joined.await else {
+            return Ok(supervisor);
+        };
+        let state = self.local().status().await;
+        if state.is_ok_and(|state| state.phase == ManagerPhase::Idle) {
+            supervisor.stop().await;
+        } else {
+            *lock(&self.joining) = Some(supervisor);
         }
+        Err(error)
     }
 
-    /// Whether the cluster lists this host's manager under the Raft number that the manager has.
-    async fn is_recorded(&self, state: &ManagerState) -> Result<bool, HostError> {
+    /// The supervisor of a manager whose join has not ended.
+    pub(super) fn take_joining(&self) -> Option<Supervisor> {
+        lock(&self.joining).take()
+    }
+
+    /// Whether the cluster is known to list this host's manager under the Raft number that it has.
+    async fn is_recorded(&self, state: &ManagerState) -> bool {
         let (ManagerPhase::Running, Some(node)) = (state.phase, &state.node_id) else {
-            return Ok(false);
+            return false;
         };
         let control = self.control();
         let asked = timeout(RESPONSE_TIMEOUT, control.node(node.as_str())).await;
-        let late = |_| ControlError::new(Code::DeadlineExceeded, "no manager responds");
-        let recorded = asked.map_err(late)??.manager;
-        Ok(recorded.is_some_and(|manager| manager.raft_id == state.raft_id))
-    }
-
-    /// Has the manager join. If it still holds the state of a membership that has ended, it removes
-    /// that first.
-    async fn join_again(
-        &self,
-        state: &ManagerState,
-        remote: &str,
-        listen: SocketAddr,
-        advertise: SocketAddr,
-    ) -> Result<(), HostError> {
-        if state.phase == ManagerPhase::Running {
-            self.local().leave(true).await?;
-        }
-        let remotes = [remote.to_owned()];
-        Ok(self.local().join(&remotes, listen, advertise).await?)
+        let recorded = asked.ok().and_then(|node| node.ok()?.manager);
+        recorded.is_some_and(|manager| manager.raft_id == state.raft_id)
     }
 }
 

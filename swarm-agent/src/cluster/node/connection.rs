@@ -44,6 +44,7 @@ pub(super) struct Connection {
     pub(super) worker: mpsc::UnboundedSender<worker::Command>,
     pub(super) roles: mpsc::UnboundedSender<DesiredRole>,
     pub(super) sessions: watch::Sender<SessionStatus>,
+    pub(super) redirected: watch::Receiver<()>,
 }
 
 impl Connection {
@@ -109,6 +110,7 @@ impl Connection {
             shutting_down: self.shutting_down,
             trust,
             managers: self.managers,
+            redirected: self.redirected,
             worker: self.worker,
             filter: None,
             roles: self.roles,

@@ -34,7 +34,7 @@ use crate::{
     host::interfaces::{self, UnderlayError},
     network::{NetworkError, datapath::DataPlane},
     state::{KnownManager, NodeState, StateDir, StateError},
-    worker::{self, LeaderLink, Volumes, Worker, WorkerContext},
+    worker::{self, LeaderLink, VolumeRecords, Volumes, Worker, WorkerContext},
 };
 
 /// How long tasks may take to end when the node leaves. Those that take longer are killed.
@@ -93,6 +93,10 @@ pub(crate) struct Node {
     pub(crate) live_peers: watch::Receiver<BTreeSet<NodeId>>,
     /// Opens further connections to the leader.
     pub(crate) leader: LeaderLink,
+    /// The records of the volumes that it has a part in.
+    pub(crate) volumes: VolumeRecords,
+    /// Ends the open session, so that the next one goes to the first of `managers`.
+    redirected: watch::Sender<()>,
     supervisor: Option<Supervisor>,
     /// On managers: seals the private key on disk with the key that the manager names.
     sealing: Option<AbortOnDropHandle<()>>,
@@ -132,9 +136,11 @@ impl Node {
         });
         let mut encryption = encryption(parts, &state, underlay.mtu);
         encryption.resume(&parts.state).await;
+        let volumes = host.volumes.records();
         let worker = Worker::start(parts.state.clone(), host).await;
         parts.network.standby().dismiss_earlier().await;
         let mut node = Self::connect(parts, state, role, (worker, leader), roles, encryption);
+        node.volumes = volumes;
         node.watch_address(parts);
         node.watch_port(parts);
         node.manage(parts, supervisor);
@@ -156,7 +162,7 @@ impl Node {
         tokio::spawn(until(stop.subscribe(), remember));
         let (opened, certificates) = watch::channel(None);
         let (progress, sessions) = watch::channel(SessionStatus::default());
-        let shutting_down = watch::Sender::new(false);
+        let (shutting_down, redirected) = (watch::Sender::new(false), watch::Sender::new(()));
         let (plane, live_peers) = (encryption.plane.clone(), encryption.live_peers.subscribe());
         let (tunnel_keys, renew) = (encryption.public_keys.subscribe(), encryption.renew.clone());
         tokio::spawn(until(stop.subscribe(), encryption.run()));
@@ -179,6 +185,7 @@ impl Node {
             worker: worker.clone(),
             roles,
             sessions: progress,
+            redirected: redirected.subscribe(),
         };
         Self {
             state,
@@ -188,6 +195,8 @@ impl Node {
             sessions,
             live_peers,
             leader,
+            volumes: VolumeRecords::default(),
+            redirected,
             supervisor: None,
             sealing: None,
             plane,
@@ -260,6 +269,22 @@ impl Node {
         end_manager(parts, self.supervisor.take()).await?;
         self.role = Role::Worker;
         Ok(())
+    }
+
+    /// Ends the manager of one side of a split. Its state is set aside, because it has the changes
+    /// that only this side has taken.
+    pub(crate) async fn give_up_cluster(&mut self, parts: &Parts) -> Result<(), StateError> {
+        if let Some(supervisor) = self.supervisor.take() {
+            supervisor.stop().await;
+        }
+        super::cleanup::keep_manager_state(parts).await?;
+        self.demote(parts).await
+    }
+
+    /// Has the session try these managers, also if it is open.
+    pub(crate) fn redirect(&self, managers: Vec<KnownManager>) {
+        self.managers.send_replace(managers);
+        self.redirected.send_replace(());
     }
 
     /// Ends the session, the tasks and the manager. `cleanup` then removes the overlay state, and
@@ -424,6 +449,8 @@ impl Node {
             sessions,
             live_peers: watch::Sender::default().subscribe(),
             leader: LeaderLink::default(),
+            volumes: VolumeRecords::default(),
+            redirected: watch::Sender::new(()),
             supervisor: None,
             sealing: None,
             plane: DataPlane::scripted([]),

@@ -126,6 +126,10 @@ impl Containers for LocalHost {
         Ok(pid.map_or_else(ResourceUsage::default, |pid| read_usage(id, pid)))
     }
 
+    fn dropped_log_lines(&self, id: &str) -> u64 {
+        container_id(id).map_or(0, |id| self.executor().log_losses(&id).dropped)
+    }
+
     async fn top(&self, id: &str, arguments: &str) -> Result<Top, HostError> {
         let first = self.init_pid(id).await?;
         let processes = first.map_or_else(Vec::new, |pid| processes(id, pid));

@@ -5,12 +5,12 @@
 use std::{convert::Infallible, time::Duration};
 
 use swarm_agent_core::worker::{Outcome, uses_host_network};
-use swarm_agent_executor::{Container, Error as ExecutorError, Exit, Status, rules::uses_volume};
+use swarm_agent_executor::{Error as ExecutorError, Exit, Status};
 use swarm_model::{
     backoff::Backoff,
     devices::HostAccess,
     health_check::{Health, HealthStatus},
-    types::Task,
+    types::{START_FAILED, Volume},
 };
 use tokio::{sync::watch, time::sleep};
 
@@ -48,13 +48,13 @@ impl Runner {
         let mut pauses = RETRY;
         loop {
             let admitted = self.host.volumes.admit(&self.task).await;
-            let exclusive = match admitted {
-                Ok(exclusive) => exclusive,
+            let written = match admitted {
+                Ok(written) => written,
                 Err(refusal) => return Some(Outcome::Failed(refusal)),
             };
             self.may_run = true;
             let started = tokio::select! {
-                started = self.try_to_start(&exclusive) => started,
+                started = self.try_to_start(&written) => started,
                 never = self.interrupt_start() => match never {},
             };
             match started {
@@ -71,9 +71,7 @@ impl Runner {
                 }
                 // Docker's words for a container that was made and does not start.
                 Err(error @ ExecutorError::Start { .. }) => {
-                    return Some(Outcome::Failed(format!(
-                        "starting container failed: {error}"
-                    )));
+                    return Some(Outcome::Failed(format!("{START_FAILED}: {error}")));
                 }
                 Err(error) => return Some(Outcome::Failed(error.to_string())),
             }
@@ -93,17 +91,20 @@ impl Runner {
         }
     }
 
-    /// Waits while an earlier task of the slot runs with one of the `exclusive` volumes, or any
-    /// task with one of this one's exclusive devices.
-    async fn try_to_start(&self, exclusive: &[String]) -> Result<Start, ExecutorError> {
+    /// Waits while another writer runs with one of the `written` volumes, or any task with one of
+    /// this one's exclusive devices.
+    async fn try_to_start(&self, written: &[Volume]) -> Result<Start, ExecutorError> {
         let (id, executor) = (self.container_id()?, &self.host.executor);
         let devices = self.lock_devices().await;
-        if exclusive.is_empty() && devices.is_empty() {
+        if written.is_empty() && devices.is_empty() {
             return executor.start(&id).await.map(|pid| Start::Runs { pid });
         }
-        let _starting = self.host.volumes.starting.lock(&self.task.name()).await;
+        let (volumes, mut locks) = (&self.host.volumes, Vec::new());
+        for volume in written {
+            locks.push(volumes.starting.lock(&volume.name).await);
+        }
         let others = executor.list().await?;
-        if (others.iter()).any(|other| is_predecessor(other, &self.task, exclusive)) {
+        if (others.iter()).any(|other| volumes.is_rival(other, &self.task, written)) {
             return Ok(Start::Waits(WAITS_FOR_WRITER));
         }
         if (others.iter()).any(|other| self.is_device_held_by(other, &id)) {
@@ -155,7 +156,7 @@ impl Runner {
     /// managers learn at once that it serves no longer.
     async fn give_up(&mut self) -> Outcome {
         self.container_status().unhealthy = true;
-        self.send(Report::Status(self.task.clone(), self.local.clone()));
+        self.send(Report::Status(self.task.clone().into(), self.local.clone()));
         let exit = self.end_container().await;
         Outcome::Unhealthy {
             code: exit.as_ref().map_or(-1, exit_code),
@@ -229,15 +230,6 @@ impl Runner {
             Ok(_) | Err(_) => Err(error),
         }
     }
-}
-
-/// Whether the container is an earlier task of the same slot that still runs with one of these
-/// volumes. It may belong to a service of the same name that was removed.
-fn is_predecessor(container: &Container, task: &Task, volumes: &[String]) -> bool {
-    let other = container.name.strip_prefix(&format!("{}.", task.name()));
-    other.is_some_and(|id| id != task.id.as_str() && !id.contains('.'))
-        && matches!(container.status, Status::Running { .. })
-        && (volumes.iter()).any(|name| uses_volume(&container.spec, name))
 }
 
 /// Resolves when the health check comes to a result. Never does if the container ends before.

@@ -5,6 +5,7 @@
 mod devices;
 mod image;
 mod lifecycle;
+mod log_losses;
 mod plugins;
 mod readiness;
 mod secrets;
@@ -146,7 +147,7 @@ impl Runner {
                 Action::Advance(_) => Some(Outcome::Done),
                 Action::Prepare => self.unless_stopped(Self::prepare).await,
                 Action::Start => self.start().await,
-                Action::Wait => self.unless_stopped(Self::wait).await,
+                Action::Wait => self.unless_stopped(Self::wait_with_log_losses).await,
                 Action::Shutdown => Some(self.shutdown().await),
             };
             let Some(outcome) = outcome else { continue };
@@ -246,7 +247,9 @@ impl Runner {
         let container = self.host.executor.inspect(&id).await?;
         self.container_status().container_id = id.to_string();
         self.container_status().no_health_check = container.health_plan.is_none();
-        self.container_status().image_volume = container.has_image_volume();
+        let image_volume = container.image_volume();
+        self.container_status().image_volume = image_volume.is_some();
+        self.container_status().image_volume_path = image_volume.cloned().unwrap_or_default();
         Ok(())
     }
 
@@ -291,8 +294,11 @@ impl Runner {
         if matches!(state, TaskState::Running | TaskState::Complete) {
             self.add_warnings();
         }
+        if state.is_terminal() {
+            self.show_log_losses();
+        }
         debug!(task = %self.task.id, name = self.task.name(), ?state, err = self.local.status.err, "task");
-        self.send(Report::Status(self.task.clone(), self.local.clone()));
+        self.send(Report::Status(self.task.clone().into(), self.local.clone()));
     }
 
     /// Adds to the status' error what the task runs without.
@@ -311,7 +317,7 @@ impl Runner {
         if self.local.status.err != err {
             warn!(task = %self.task.id, name = self.task.name(), err, "trying again");
             self.local.status.err = err;
-            self.send(Report::Status(self.task.clone(), self.local.clone()));
+            self.send(Report::Status(self.task.clone().into(), self.local.clone()));
         }
     }
 
@@ -329,7 +335,7 @@ impl Runner {
         if let Err(error) = result.await {
             warn!(task = %self.task.id, %error, "cannot remove all of a task; the next sweep retries");
         }
-        self.send(Report::Forgotten(self.task.clone()));
+        self.send(Report::Forgotten(self.task.clone().into()));
     }
 
     pub(super) fn send(&self, report: Report) {

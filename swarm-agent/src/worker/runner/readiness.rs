@@ -71,7 +71,7 @@ impl Runner {
             self.container_status().listens = true;
             self.local.status.err.clear();
             self.add_warnings();
-            self.send(Report::Status(self.task.clone(), self.local.clone()));
+            self.send(Report::Status(self.task.clone().into(), self.local.clone()));
         }
         self.end().await
     }
@@ -94,7 +94,7 @@ impl Runner {
     fn report_wait(&self, text: &str) {
         let mut local = self.local.clone();
         text.clone_into(&mut local.status.err);
-        self.send(Report::Status(self.task.clone(), local));
+        self.send(Report::Status(self.task.clone().into(), local));
     }
 
     pub(super) async fn sockets(&self) -> Result<Sockets, NetError> {

@@ -137,7 +137,7 @@ async fn measure(host: &WorkerContext, name: &str) -> anyhow::Result<VolumeFact>
     check_users(host, name, true).await?;
     let volume = host.volumes.disk.volume(name)?;
     let volume = volume.context("the volume was removed")?;
-    let bytes = spawn_blocking(move || copier::allocated_bytes(&volume.mountpoint)).await?;
+    let bytes = spawn_blocking(move || copier::uncompressed_bytes(&volume.mountpoint)).await?;
     let labels = volume.labels;
     Ok(VolumeFact::Measured { bytes, labels })
 }

@@ -5,17 +5,19 @@ mod keeper;
 mod transfer;
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::{Arc, Mutex},
 };
 
-use swarm_agent_core::volumes::{NodeStep, OnDisk, admit, node_step, stray_step};
-use swarm_agent_executor::{Error, KeyedLock, VolumeDisk};
+use swarm_agent_core::volumes::{
+    NodeStep, OnDisk, Writer, admit, must_wait, node_step, stray_step,
+};
+use swarm_agent_executor::{Container, Error, KeyedLock, Status, VolumeDisk};
 use swarm_executor_base::sys::mutex::lock;
 use swarm_model::{
     assignments::{self, Assignments, VolumeInfo},
-    id::NodeId,
-    types::{Task, Volume},
+    id::{NodeId, TaskId},
+    types::{MountKind, Task, Volume, VolumeData},
     volumes::{VolumeFact, VolumeReport, mounted},
 };
 use swarm_proto::client::AgentEvent;
@@ -26,19 +28,44 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 
-use super::WorkerContext;
+use super::{WorkerContext, spec::TASK_LABEL};
 
 /// The volumes that this node has a part in.
 #[derive(Debug)]
 pub(crate) struct Volumes {
     node: NodeId,
     disk: VolumeDisk,
-    entries: Mutex<BTreeMap<String, Arc<Assigned>>>,
+    entries: Entries,
+    /// The tasks that the managers want to run here.
+    wanted: Mutex<BTreeSet<TaskId>>,
     session: Mutex<Option<UnboundedSender<AgentEvent>>>,
     /// Ends the keepers.
     closed: CancellationToken,
-    /// By slot. Held from the check for another writer until a container runs.
+    /// By volume. Held from the check for another writer until a container runs.
     pub(super) starting: KeyedLock,
+}
+
+type Entries = Arc<Mutex<BTreeMap<String, Arc<Assigned>>>>;
+
+/// The assigned records, for the commands of this node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VolumeRecords {
+    node: NodeId,
+    entries: Entries,
+}
+
+impl VolumeRecords {
+    /// A service that wants tasks with the volume, if this node is its home.
+    pub(crate) fn service_of(&self, name: &str) -> Option<String> {
+        let assigned = lock(&self.entries).get(name).cloned()?;
+        let info = assigned.info.borrow();
+        let volume = &info
+            .as_ref()
+            .filter(|it| it.volume.node == self.node)?
+            .volume;
+        let has_data = !matches!(volume.data, VolumeData::Missing | VolumeData::Shared);
+        Some(volume.active_user().filter(|_| has_data)?.service.clone())
+    }
 }
 
 /// What a keeper and the tasks of its volume share.
@@ -56,15 +83,26 @@ impl Volumes {
         Self {
             node,
             disk,
-            entries: Mutex::default(),
+            entries: Arc::default(),
+            wanted: Mutex::default(),
             session: Mutex::default(),
             closed: CancellationToken::new(),
             starting: KeyedLock::default(),
         }
     }
 
+    pub(crate) fn records(&self) -> VolumeRecords {
+        VolumeRecords {
+            node: self.node.clone(),
+            entries: Arc::clone(&self.entries),
+        }
+    }
+
     /// Takes the assigned records. What an earlier agent has left for other volumes is cleaned up.
     pub(super) fn follow(host: &Arc<WorkerContext>, assignments: &Assignments, is_first: bool) {
+        let tasks = assignments::tasks(assignments).filter(|it| it.is_wanted() && !it.draining);
+        let tasks = tasks.filter(|task| !task.spec.container.mounts.is_empty());
+        *lock(&host.volumes.wanted) = tasks.map(|task| task.id.clone()).collect();
         let mut entries = lock(&host.volumes.entries);
         let mut wanted: BTreeMap<String, Option<&VolumeInfo>> =
             entries.keys().map(|name| (name.clone(), None)).collect();
@@ -126,10 +164,10 @@ impl Volumes {
         found.collect()
     }
 
-    /// Makes the task's volumes ready, or says why it must not mount them. Returns those that no
-    /// other task of its slot may have meanwhile.
-    pub(super) async fn admit(&self, task: &Task) -> Result<Vec<String>, String> {
-        let mut exclusive = Vec::new();
+    /// Makes the task's volumes ready, or says why it must not mount them. Returns the records of those
+    /// that it writes to, ordered by name.
+    pub(super) async fn admit(&self, task: &Task) -> Result<Vec<Volume>, String> {
+        let mut written = BTreeMap::new();
         for (assigned, is_writable) in self.of_task(task) {
             let _disk = assigned.disk.lock().await;
             let settled = self.settle(&assigned);
@@ -144,11 +182,51 @@ impl Volumes {
             let applied = block_in_place(|| self.disk.apply(&volume.name, &step));
             applied.map_err(|error| error.to_string())?;
             let is_local = !disk.copy.is_some_and(|copy| copy.has_options);
-            if is_writable && is_local && volume.policy().is_strict() {
-                exclusive.push(volume.name);
+            if is_writable && is_local {
+                written.insert(volume.name.clone(), volume);
             }
         }
-        Ok(exclusive)
+        Ok(written.into_values().collect())
+    }
+
+    /// Whether the task has to wait for this container, which writes to one of the volumes.
+    pub(super) fn is_rival(&self, other: &Container, task: &Task, written: &[Volume]) -> bool {
+        // The name of a task's container is `SERVICE.SLOT.ID`.
+        let name = task.container_name();
+        let [
+            Some((service, slot, id)),
+            Some((other_service, other_slot, other_id)),
+        ] = [&name, &other.name].map(|name| {
+            let mut parts = name.rsplitn(3, '.');
+            let (id, slot) = (parts.next()?, parts.next()?);
+            Some((parts.next()?, slot, id))
+        })
+        else {
+            return false;
+        };
+        let is_wanted = other_id
+            .parse()
+            .is_ok_and(|id: TaskId| lock(&self.wanted).contains(&id));
+        let own = Writer {
+            service,
+            slot,
+            is_wanted: true,
+        };
+        let writer = Writer {
+            service: other_service,
+            slot: other_slot,
+            is_wanted,
+        };
+        let writes = |volume: &Volume| {
+            let mut mounts = other.spec.mounts.iter().filter(|mount| !mount.read_only);
+            mounts.any(|it| matches!(&it.kind, MountKind::Volume(it) if it.source == volume.name))
+        };
+        other_id != id
+            && other.spec.labels.contains_key(TASK_LABEL)
+            && matches!(other.status, Status::Running { .. })
+            && written
+                .iter()
+                .any(|volume| writes(volume) && must_wait(volume, own, writer))
     }
 
     /// Changes the disk until the next step is of another kind. The caller holds its lock.

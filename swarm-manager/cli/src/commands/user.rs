@@ -68,6 +68,11 @@ fn create_flags() -> Vec<Flag> {
             "address",
             "HOST[:PORT] that the user connects to (default: this manager's)",
         ),
+        flag(
+            "allow-host-root",
+            Kind::Bool,
+            "Let the role \"release\" change services that have root on their host",
+        ),
         text("expires", "Time until the user expires (s|m|h|d)").default("90d"),
         text(
             "output",
@@ -104,6 +109,7 @@ async fn create(app: &mut App, matches: &Matches) -> Outcome {
             .into_iter()
             .map(str::to_owned)
             .collect(),
+        allow_host_root: matches.on("allow-host-root"),
         lifetime: lifetime(matches.text("expires"))?,
         address: matches.text("address").to_owned(),
         certificate_request,

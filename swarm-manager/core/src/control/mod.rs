@@ -42,7 +42,7 @@ pub use status::problems::problems;
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 pub use status::volumes::with_volume_moves;
 pub use user::{authenticate, check_user, create_user, remove_user, server_names, user_root};
-pub use volume::{change_volume, volume_source};
+pub use volume::{change_volume, other_home, volume_source};
 
 /// Refuses a request that was made from an older specification than the current one.
 fn check_version(seen: Version, current: Meta) -> Result<(), ControlError> {

@@ -1,7 +1,7 @@
 //! Creating, updating, rolling back and removing services. The specification is checked by itself,
 //! and against the store where it depends on other objects (names, ports, networks).
 
-use alloc::{borrow::ToOwned as _, boxed::Box, collections::BTreeMap, format, vec::Vec};
+use alloc::{boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
 
 use swarm_model::{
@@ -13,10 +13,7 @@ use swarm_model::{
     requests::check_service_etc_files,
     store::{Object, ObjectId, Store, Transaction, check_references, overlap},
     time::Timestamp,
-    types::{
-        FeatureLevel, JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, UpdateState,
-        UpdateStatus, Version,
-    },
+    types::{FeatureLevel, JobStatus, Meta, Network, Service, ServiceMode, ServiceSpec, Version},
 };
 
 use super::{
@@ -24,7 +21,7 @@ use super::{
     validate::{self, ports, sizes},
     volume::check_volume_policy,
 };
-use crate::orchestrator::{cron, start_order};
+use crate::orchestrator::{changes, cron, start_order};
 
 /// Creates a service.
 pub fn create_service(
@@ -55,16 +52,9 @@ pub fn create_service(
         meta: Meta::of_new_object(store.index()),
         spec,
         spec_version: 1,
-        previous_spec: None,
-        endpoint: None,
-        update_status: None,
         job_status,
-        pending_delete: false,
-        slot_nodes: BTreeMap::new(),
-        rebalance: None,
-        start_hold: None,
-        decisions: Vec::new(),
         cron,
+        ..Service::default()
     };
     start_order::on_create(&mut service, now);
     let id = service.id.clone();
@@ -82,42 +72,26 @@ pub fn update_service(
     version: Version,
     spec: ServiceSpec,
     rollback: bool,
+    author: &str,
     now: Timestamp,
 ) -> Result<Transaction, ControlError> {
     let current = find(store, id)?;
     check_version(version, current.meta)?;
-    let mut service = current.clone();
-    let wanted = if rollback { previous(&service)? } else { spec };
-    sizes::service(&wanted, Some(&service.spec))?;
+    let wanted = if rollback { previous(current)? } else { &spec };
+    sizes::service(wanted, Some(&current.spec))?;
     if !rollback {
-        validate::service_spec(&wanted)?;
-        check_schedule(&wanted, now)?;
-        check_service_etc_files(&wanted, Some(&service.spec))?;
+        validate::service_spec(wanted)?;
+        check_schedule(wanted, now)?;
+        check_service_etc_files(wanted, Some(&current.spec))?;
     }
-    check_update(&service.spec, &wanted)?;
-    check_some_node_allows(store, &service.spec, &wanted)?;
-    check_needs(store, &wanted, Some(id))?;
-    service.spec_version = service.spec_version.saturating_add(1);
-    service.previous_spec = Some(core::mem::replace(&mut service.spec, wanted));
-    service.job_status = service.job_status.map(|job| JobStatus {
-        iteration: Version(job.iteration.0.saturating_add(1)),
-        last_execution: now,
-        is_rollback: rollback && feature_level::of(store) >= feature_level::START_ORDER,
-    });
-    // A job is not updated task by task: it runs again.
-    let follows = rollback && service.job_status.is_none();
-    service.update_status = follows.then(|| UpdateStatus {
-        state: UpdateState::RollbackStarted,
-        started_at: now,
-        completed_at: None,
-        message: "manually requested rollback".to_owned(),
-    });
-    super::file_versions::note_versions(store, &mut service, now);
-    cron::on_update(store, current, &mut service, rollback, now);
-    start_order::on_update(current, &mut service, rollback, now);
-    service.meta.note_new_spec();
-    let current = service.meta.version;
-    Ok(Transaction::new(now).put(Object::Service(Box::new(service)), current))
+    check_update(&current.spec, wanted)?;
+    check_some_node_allows(store, &current.spec, wanted)?;
+    check_needs(store, wanted, Some(id))?;
+    let rolled_back = rollback.then(|| changes::roll_back(store, current, None, now));
+    let service = rolled_back
+        .flatten()
+        .unwrap_or_else(|| changes::update(store, current, spec, author, now));
+    Ok(Transaction::new(now).put(Object::Service(Box::new(service)), current.meta.version))
 }
 
 /// Removes a service at once, as Docker does. The leader then stops the tasks, because they have no
@@ -137,8 +111,8 @@ fn find<'a>(store: &'a Store, id: &ServiceId) -> Result<&'a Service, ControlErro
         .ok_or_else(|| ControlError::new(Code::NotFound, format!("service {id} not found")))
 }
 
-fn previous(service: &Service) -> Result<ServiceSpec, ControlError> {
-    service.previous_spec.clone().ok_or_else(|| {
+fn previous(service: &Service) -> Result<&ServiceSpec, ControlError> {
+    service.rollback_spec().ok_or_else(|| {
         ControlError::new(
             Code::FailedPrecondition,
             format!("service {} does not have a previous spec", service.id),

@@ -269,6 +269,7 @@ fn update(
         Version(version),
         spec,
         rollback,
+        "admin",
         cluster.now,
     );
     outcome.unwrap_err().rpc_text()
@@ -331,7 +332,15 @@ fn only_a_changed_specification_makes_an_update_late() {
         let mut spec = cluster.service(&id).spec.clone();
         spec.task.container.image = image.into();
         let update = |seen, spec: &ServiceSpec| {
-            update_service(&cluster.store, &id, seen, spec.clone(), false, cluster.now)
+            update_service(
+                &cluster.store,
+                &id,
+                seen,
+                spec.clone(),
+                false,
+                "admin",
+                cluster.now,
+            )
         };
         if let Some(late) = late.replace(seen) {
             assert_eq!(update(late, &spec).unwrap_err().code, Code::Aborted);

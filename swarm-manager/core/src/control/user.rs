@@ -53,6 +53,8 @@ fn check_spec(spec: &UserSpec) -> Result<(), String> {
         Err("the role release needs the services that it may change: use --service".into())
     } else if !may_release && !spec.services.is_empty() {
         Err("only the role release is limited to services".into())
+    } else if !may_release && spec.allows_host_root {
+        Err("--allow-host-root is only for the role release".into())
     } else if spec.services.len() > MAX_ITEMS {
         Err(format!("too many services: the limit is {MAX_ITEMS}"))
     } else if spec.lifetime.as_secs() == 0 || spec.lifetime > MAX_USER_LIFETIME {
@@ -140,6 +142,7 @@ pub fn authenticate(
     Ok(Grant {
         role: user.spec.role,
         services: services.map(|service| service.id.clone()).collect(),
+        allows_host_root: user.spec.allows_host_root,
         expires_at: user.expires_at,
     })
 }

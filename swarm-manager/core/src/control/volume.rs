@@ -1,23 +1,26 @@
 //! `volume move` and `volume adopt`, and the right of a node to read another one's volume.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 use swarm_model::{
     error::{Code, ControlError},
     feature_level,
-    id::{NodeId, Random},
-    labels::{self, volume::POLICY},
+    id::{NodeId, Random, TaskId},
+    labels::{
+        self,
+        volume::{POLICY, WRITERS},
+    },
     requests::{VolumeChange, find_node},
     store::{Draft, Store, Transaction},
     time::Timestamp,
-    types::{ContainerSpec, Labels, MovePhase, Node, OldCopy, Volume, VolumeData},
-    volumes::is_name,
+    types::{ContainerSpec, Labels, MovePhase, Node, NodeState, OldCopy, Volume, VolumeData},
+    volumes::{is_name, live_tasks, mounted},
 };
 
 use crate::{
     scheduler::Placements,
-    volume_moves::{Abort, Group, abort, moving_from},
-    volumes::{hostname, knows_homes, raise_epoch, with_new_home},
+    volume_moves::{Abort, Group, abort, moving_from, slots},
+    volumes::{begin_recheck, hostname, knows_homes, with_new_home},
 };
 
 fn refused(text: String) -> ControlError {
@@ -78,9 +81,22 @@ pub fn change_volume(
             is_empty,
             is_pinned,
         } => {
-            let mut volume = adopted(&draft, name, find_node(store, node)?, *is_empty, rng)?;
-            volume.is_pinned |= is_pinned;
-            draft.put_volume(volume);
+            let node = find_node(store, node)?;
+            let others = if *is_empty {
+                Vec::new()
+            } else {
+                adopted_with(&draft, name, &node.id)
+            };
+            for other in others {
+                adopt(&mut draft, &other, node, false, rng)?;
+            }
+            adopt(&mut draft, name, node, *is_empty, rng)?;
+            if let Some(volume) = draft.volume(name).filter(|_| *is_pinned).cloned() {
+                draft.put_volume(Volume {
+                    is_pinned: true,
+                    ..volume
+                });
+            }
         }
         VolumeChange::Unpin => draft.put_volume(Volume {
             is_pinned: false,
@@ -120,6 +136,74 @@ fn begin_move(
     Ok(())
 }
 
+/// The volumes that services connect with this one, and for which the operator has to choose
+/// between the node's copy and another.
+fn adopted_with(draft: &Draft<'_>, name: &str, node: &NodeId) -> Vec<String> {
+    let is_open = |volume: &Volume| {
+        let is_home =
+            volume.node == *node && (!volume.other_copies.is_empty() || !volume.lost_on.is_empty());
+        volume.moving.is_none()
+            && (is_home || volume.other_copy(node).is_some_and(|it| it.has_data))
+    };
+    let mut group = Vec::from([String::from(name)]);
+    let mut next = 0;
+    while let Some(member) = group.get(next).and_then(|name| draft.volume(name)) {
+        next += 1;
+        let services = member
+            .users
+            .iter()
+            .filter_map(|it| draft.service_by_name(&it.service));
+        for task in services.flat_map(|service| slots(draft, service)) {
+            let mounts = mounted(&task);
+            let is_user = mounts.iter().any(|mount| mount.name == member.name);
+            for mount in mounts.into_iter().filter(|_| is_user) {
+                if !group.contains(&mount.name) && draft.volume(&mount.name).is_some_and(is_open) {
+                    group.push(mount.name);
+                }
+            }
+        }
+    }
+    group.split_off(1)
+}
+
+/// Stores the operator's choice. The tasks on that node no longer lack anything.
+fn adopt(
+    draft: &mut Draft<'_>,
+    name: &str,
+    node: &Node,
+    is_empty: bool,
+    rng: &mut dyn Random,
+) -> Result<(), ControlError> {
+    let volume = adopted(draft, name, node, is_empty, rng)?;
+    draft.put_volume(volume);
+    let tasks: Vec<TaskId> = live_tasks(draft, &node.id, name)
+        .map(|it| it.id.clone())
+        .collect();
+    let subject = format!("volume {name},");
+    for id in tasks {
+        draft.edit_task(&id, |task| {
+            let others = task
+                .volume_warning
+                .split("; ")
+                .filter(|it| !it.contains(&subject));
+            task.volume_warning = others.collect::<Vec<_>>().join("; ");
+        });
+    }
+    Ok(())
+}
+
+/// The nodes besides `chosen` that are known to have a copy.
+fn other_holders(draft: &Draft<'_>, volume: &Volume, chosen: &NodeId) -> BTreeSet<NodeId> {
+    let found = volume.search.iter().filter(|reply| reply.has_copy);
+    let copies = volume.other_copies.iter().map(|copy| &copy.node);
+    let all = found
+        .map(|reply| &reply.node)
+        .chain(copies)
+        .chain([&volume.node]);
+    let others = all.filter(|id| *id != chosen && draft.node(id).is_some_and(knows_homes));
+    others.cloned().collect()
+}
+
 fn adopted(
     draft: &Draft<'_>,
     name: &str,
@@ -146,28 +230,46 @@ fn adopted(
             "the agent of {host} is too old: upgrade it"
         )));
     }
-    let has_data = before.node == node.id && before.data != VolumeData::Missing;
+    let has_data =
+        before.node == node.id && before.data != VolumeData::Missing && !before.is_unconfirmed();
     if has_data && is_empty && before.data != VolumeData::Empty {
         return Err(refused(format!(
             "{host} has the data of volume {name}: remove the volume there to begin without it"
         )));
     }
-    if has_data {
+    if has_data
+        && before.other_copies.is_empty()
+        && before.lost_on.is_empty()
+        && before.recheck.is_none()
+    {
         return Ok(before);
     }
-    let found = before.search.iter().filter(|reply| reply.has_copy);
-    let others = found.map(|reply| &reply.node).chain([&before.node]);
-    let others = others.filter(|id| **id != node.id && draft.node(id).is_some_and(knows_homes));
-    let replaced: Vec<OldCopy> = others.cloned().map(OldCopy::replaced).collect();
-    let mut volume = with_new_home(draft, before, &node.id, rng);
-    volume.old_copies.extend(replaced);
-    volume.adopted_at = draft.index().saturating_add(1);
-    volume.data = if is_empty {
-        VolumeData::Empty
+    let replaced = other_holders(draft, &before, &node.id);
+    let mut volume = if has_data {
+        before
     } else {
-        VolumeData::Chosen
+        let data = if is_empty {
+            VolumeData::Empty
+        } else {
+            VolumeData::Chosen
+        };
+        Volume {
+            data,
+            ..with_new_home(draft, before, &node.id, rng)
+        }
     };
-    Ok(volume)
+    (volume.old_copies).retain(|copy| !replaced.contains(&copy.node));
+    volume
+        .old_copies
+        .extend(replaced.into_iter().map(OldCopy::replaced));
+    Ok(Volume {
+        adopted_at: draft.index().saturating_add(1),
+        other_copies: Vec::new(),
+        lost_on: String::new(),
+        recheck: None,
+        message: String::new(),
+        ..volume
+    })
 }
 
 /// The node from which `caller` may read a volume: the source of the move of this epoch, if the
@@ -194,12 +296,26 @@ pub fn volume_source(
     })
 }
 
+/// The hostname of the node that has the data of a volume which the swarm keeps or uses, unless that is
+/// `caller`.
+pub fn other_home<'s>(store: &'s Store, caller: &NodeId, name: &str) -> Option<&'s str> {
+    let volume = store
+        .volume(name)
+        .filter(|it| it.node != *caller && !it.node.is_empty())?;
+    let matters = volume.policy().is_strict() || volume.active_user().is_some();
+    (matters && volume.data == VolumeData::Present).then_some(&volume.hostname)
+}
+
 /// Refuses a new policy that a manager or an agent of an earlier release would ignore.
 pub(super) fn check_volume_policy(
     store: &Store,
     labels: &Labels,
     before: Option<&Labels>,
 ) -> Result<(), ControlError> {
+    if labels.contains_key(WRITERS) && before.is_none_or(|it| !it.contains_key(WRITERS)) {
+        let what = format!("label {WRITERS}");
+        feature_level::check_nodes(store, &what, feature_level::VOLUME_WRITERS)?;
+    }
     let is_new = before.is_none_or(|before| before.get(POLICY) != labels.get(POLICY));
     if !is_new || !labels::volume::policy(labels, None).is_strict() {
         return Ok(());
@@ -222,19 +338,25 @@ pub(super) fn check_no_homes(store: &Store, node: &NodeId) -> Result<(), Control
         return Ok(());
     }
     let names = names.join(", ");
+    let advice = if store
+        .node(node)
+        .is_some_and(|it| it.status.state == NodeState::Down)
+    {
+        "Bring it back, or use --force: if the machine has joined again, its data is found"
+    } else {
+        "Move them first, or use --force"
+    };
     Err(refused(format!(
-        "node {node} has the data of these volumes: {names}. Move them first, or use --force"
+        "node {node} has the data of these volumes: {names}. {advice}"
     )))
 }
 
-/// Ends all moves of a swarm that is rebuilt from an older state. Their commits may be lost, so
-/// their seals stay until `volume adopt`.
-pub(super) fn forget_moves(store: &Store, now: Timestamp) -> Transaction {
+/// Has the nodes confirm the homes of a swarm that is rebuilt from an older state.
+pub(super) fn recheck_homes(store: &Store, now: Timestamp) -> Transaction {
     let mut draft = Draft::new(store, now);
-    for volume in store.volumes().filter(|volume| volume.moving.is_some()) {
+    for volume in store.volumes() {
         let mut volume = volume.clone();
-        volume.moving = None;
-        raise_epoch(&mut volume, now);
+        begin_recheck(&draft, &mut volume);
         draft.put_volume(volume);
     }
     draft.into_transaction()

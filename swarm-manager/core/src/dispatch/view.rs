@@ -63,7 +63,7 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
         .volumes_of_node(node)
         .chain(searched)
         .chain(shares)
-        .map(|volume| {
+        .map(move |volume| {
             let mut volume = Volume {
                 meta: Meta::default(),
                 search: Vec::new(),
@@ -71,6 +71,10 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
                 message: String::new(),
                 ..volume.clone()
             };
+            if let Some(recheck) = &mut volume.recheck {
+                recheck.nodes.retain(|asked| asked == node);
+                recheck.later.clear();
+            }
             let mut tasks = Vec::new();
             if let Some(moving) = &mut volume.moving {
                 moving.done_bytes = 0;

@@ -179,6 +179,7 @@ impl Leader {
         }
         let task_move = self.supervise_task_move(&mut draft, uptime);
         let moves = volume_moves::drive(&mut draft, &self.placements);
+        volumes::conclude_rechecks(&mut draft, rng);
         volumes::conclude_searches(&mut draft);
         self.reconcile(&mut draft, uptime, rng);
         self.proposed = Proposed::of(&draft);

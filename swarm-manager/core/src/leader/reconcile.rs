@@ -87,8 +87,12 @@ impl Leader {
         let problem = allocate_service(draft, id).err();
         // How an update goes on depends on the room on the nodes.
         if self.dirty.services.contains(id) || draft.service(id).is_some_and(is_updating) {
-            volumes::follow_service(draft, id, rng);
+            let wake = volumes::follow_service(draft, id, rng);
             self.orchestrate(draft, id, uptime, rng);
+            self.wake_at(
+                id,
+                wake.map(|at| uptime.saturating_add(at.since(draft.now()))),
+            );
         }
         let mut new = self.unallocated.tasks(id);
         new.extend(draft.waiting(id, TaskState::New));
@@ -101,7 +105,19 @@ impl Leader {
         pending.extend(draft.waiting(id, TaskState::Pending));
         let pending = Vec::from_iter(pending);
         if !start_order::keep_pending(draft, id, &pending) {
-            schedule(draft, &mut self.placements, &pending, rng);
+            let wake = schedule(draft, &mut self.placements, &pending, rng);
+            self.wake_at(
+                id,
+                wake.map(|at| uptime.saturating_add(at.since(draft.now()))),
+            );
+        }
+    }
+
+    /// Gives the service another turn at this uptime, unless it has an earlier one.
+    fn wake_at(&mut self, id: &ServiceId, due: Option<Duration>) {
+        if let Some(due) = due {
+            let timer = self.timers.entry(id.clone()).or_insert(due);
+            *timer = due.min(*timer);
         }
     }
 

@@ -28,6 +28,7 @@ pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
     shorten(&mut status.err);
     if let Some(container) = &mut status.container {
         truncate(&mut container.container_id, CONTAINER_ID);
+        shorten(&mut container.image_volume_path);
     }
     status.host_ports.truncate(task.host_ports().count());
     status

@@ -88,9 +88,12 @@ impl RetiredFiles {
                 unused.insert(key.clone(), *version);
             }
         }
-        let specs = store
-            .services()
-            .flat_map(|it| it.previous_spec.iter().chain([&it.spec]));
+        let specs = store.services().flat_map(|it| {
+            it.previous_spec
+                .iter()
+                .chain(&it.waiting_specs)
+                .chain([&it.spec])
+        });
         let tasks = store.tasks().filter(|it| !it.status.state.is_terminal());
         for user in specs.map(|it| &it.task).chain(tasks.map(|it| &it.spec)) {
             if unused.is_empty() {

@@ -11,13 +11,13 @@ use swarm_model::{
     id::{NodeId, Random, ServiceId, TaskId},
     labels::node_wait,
     store::Draft,
-    types::{Meta, Service, Task, TaskState, TaskStatus, UpdateState, UpdateStatus},
+    types::{Meta, Service, Task, TaskState, TaskStatus, UpdateStatus},
 };
 
 use super::{
     Action, NewTask, Plan,
     barrier::Barrier,
-    constraint_enforcer,
+    changes, constraint_enforcer,
     dirty_slots::{self, SlotSubset},
     slots::SlotKey,
 };
@@ -230,25 +230,12 @@ fn write_status(draft: &mut Draft<'_>, id: &ServiceId, status: UpdateStatus) {
     }
 }
 
-/// Returns to the previous specification. Afterwards the service has none, so that a failed
-/// rollback does not roll back again.
-fn roll_back(draft: &mut Draft<'_>, id: &ServiceId, message: alloc::string::String) {
-    let Some(mut service) = draft.service(id).cloned() else {
-        return;
-    };
-    let Some(previous) = service.previous_spec.take() else {
-        return;
-    };
-    service.spec = previous;
-    service.meta.note_new_spec();
-    service.spec_version = service.spec_version.saturating_add(1);
-    service.update_status = Some(UpdateStatus {
-        state: UpdateState::RollbackStarted,
-        started_at: draft.now(),
-        completed_at: None,
-        message,
-    });
-    draft.put_service(service);
+fn roll_back(draft: &mut Draft<'_>, id: &ServiceId, cause: alloc::string::String) {
+    let (store, now) = (draft.base(), draft.now());
+    let service = draft.service(id);
+    if let Some(service) = service.and_then(|it| changes::roll_back(store, it, Some(cause), now)) {
+        draft.put_service(service);
+    }
 }
 
 /// Removes the tasks of a service that was removed.

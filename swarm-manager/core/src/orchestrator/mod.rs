@@ -2,12 +2,14 @@
 //! (`dirty_slots` says which) and decides what to create, stop, release and delete. It is
 //! level-triggered: the same state gives the same decisions, however often or why it runs. `mode`
 //! has the rules of each service mode, `restart` and `update` replace tasks, `barrier` drains them
-//! before they stop, and `apply` writes the resulting plan. `rebalance` works across services.
+//! before they stop, and `apply` writes the resulting plan. `changes` has what an update and a
+//! rollback do to the service itself, and `rebalance` works across services.
 //!
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A
 //! slot holds one task after another, because a restart or an update makes a new task beside the
 //! old one.
 
+pub(crate) mod changes;
 pub(crate) mod cron;
 mod orphans;
 mod reaper;
@@ -17,6 +19,7 @@ mod skipped_nodes;
 mod slots;
 pub(crate) mod start_order;
 mod update;
+pub(crate) mod version_notes;
 
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
@@ -24,12 +27,12 @@ use core::time::Duration;
 use swarm_model::{
     id::{NodeId, Random, ServiceId, TaskId},
     labels::node_wait,
-    store::Draft,
+    store::{Draft, Store},
     time::Timestamp,
     types::{Service, ServiceMode, TaskState, UpdateStatus},
 };
 
-use crate::scheduler::Placements;
+use crate::{dispatch::HeartbeatTimes, scheduler::Placements};
 use barrier::Barrier;
 pub(crate) use barrier::programmed::{Programmed, Wait};
 pub use constraint_enforcer::ENFORCED;
@@ -148,6 +151,19 @@ impl Context<'_> {
     }
 }
 
+/// How long the service's tasks stay on a node that is down. A job serves no traffic, and running it
+/// again may do harm, so it gets the time that a node has in Docker.
+pub(crate) fn wait_for_node(store: &Store, service: &Service) -> Option<Duration> {
+    let label = node_wait::wait(&service.spec.annotations.labels).unwrap_or_default();
+    label.or_else(|| {
+        service
+            .spec
+            .mode
+            .is_job()
+            .then(|| HeartbeatTimes::of(store).grace)
+    })
+}
+
 /// What is left to wait for after a pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reconciled {
@@ -210,7 +226,7 @@ fn decide(
         service,
         placements,
         constraints: &constraints,
-        wait: node_wait::wait(&service.spec.annotations.labels).unwrap_or_default(),
+        wait: wait_for_node(draft.base(), service),
         now: draft.now(),
     };
     if let Some(tracker) = tracker {
@@ -263,8 +279,8 @@ fn decide_all(context: Context<'_>, slots: &Slots<'_>) -> Plan {
     let mut plan = Plan::default();
     match &context.service.cron {
         Some(status) if cron::clear_the_way(context, status, &mut plan) => {}
-        Some(_) => return plan,
-        None => mode::job::remove_earlier_runs(context, &mut plan),
+        None if mode::job::remove_earlier_runs(context, &mut plan) => {}
+        Some(_) | None => return plan,
     }
     match context.service.spec.mode {
         ServiceMode::Replicated { replicas } => {

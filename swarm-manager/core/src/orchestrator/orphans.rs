@@ -27,10 +27,8 @@ pub(super) fn mark_orphaned(
     part: Option<&SlotSubset>,
 ) -> Option<Timestamp> {
     let now = draft.now();
-    let labels = draft
-        .service(id)
-        .map(|found| &found.spec.annotations.labels);
-    let wait = labels.and_then(|labels| node_wait::wait(labels).unwrap_or_default());
+    let service = draft.service(id);
+    let wait = service.and_then(|service| super::wait_for_node(draft.base(), service));
     let mut lost: Vec<TaskId> = Vec::new();
     let mut wakes = Vec::new();
     for task in dirty_slots::tasks(draft, id, part) {

@@ -20,7 +20,9 @@ use swarm_model::{
     labels::node_wait,
     limits::MAX_TASK_HISTORY,
     rollout::is_task_dirty,
-    types::{Availability, NodeState, RestartCondition, RestartPolicy, Task, TaskState},
+    types::{
+        Availability, NodeState, RestartCondition, RestartPolicy, ServiceMode, Task, TaskState,
+    },
 };
 
 use super::{
@@ -164,7 +166,11 @@ pub(super) fn reconcile_slot(
         !task.status.state.is_terminal() && (stays || loss(context, task).is_none())
     };
     let mut covered = slot.live().any(|task| is_viable(&task));
-    let replaced = slot.live().any(|task| is_viable(&task) && runs(task));
+    // Two tasks of a job must not both go on, so its replacement counts as soon as it has a node.
+    let is_job = context.service.spec.mode.is_job();
+    let takes_over =
+        |task: &Task| runs(task) || (is_job && task.status.state >= TaskState::Assigned);
+    let replaced = slot.live().any(|task| is_viable(&task) && takes_over(task));
     for task in slot.live().filter(|task| !is_viable(task)) {
         let ended = task.status.state.is_terminal();
         if !covered && (!ended_by_itself(task) || should_restart(slot, task)) {
@@ -208,7 +214,8 @@ fn stop_surplus(context: Context<'_>, slot: &Slot<'_>, plan: &mut Plan) {
     for tasks in [old, others] {
         let kept = tasks
             .iter()
-            .rfind(|task| runs(task))
+            .filter(|task| runs(task))
+            .max_by_key(|task| volumes::is_at_home(context.draft, task))
             .or_else(|| tasks.first());
         for task in tasks.iter().filter(|task| Some(*task) != kept) {
             plan.stop(&task.id, TaskState::Shutdown);
@@ -227,8 +234,9 @@ fn may_return(context: Context<'_>, task: &Task) -> bool {
     let is_down = node.is_some_and(|node| {
         node.status.state == NodeState::Down && node.spec.availability != Availability::Drain
     });
-    let is_job = context.service.spec.mode.is_job();
-    runs(task) && is_down && !is_job && !is_outdated(context, task)
+    // A global job has no replacement, and its run would never end.
+    let is_given_up = context.service.spec.mode == ServiceMode::GlobalJob;
+    runs(task) && is_down && !is_given_up && !is_outdated(context, task)
 }
 
 /// Whether the replacement of a task that ended may be created now.

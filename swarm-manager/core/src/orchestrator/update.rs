@@ -286,6 +286,9 @@ impl Progress<'_> {
         let previous =
             previous.filter(|_spec| self.config.failure_action == FailureAction::Rollback);
         let message = match previous.map(|spec| may_return(context, spec)) {
+            Some(Ok(())) if context.service.has_untried_change => format!(
+                "update paused {cause}; not rolled back, because an earlier change of another author may be the cause"
+            ),
             Some(Ok(())) => {
                 return Action::RollBack {
                     message: format!("update rolled back {cause}"),

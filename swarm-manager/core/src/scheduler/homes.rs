@@ -4,12 +4,14 @@ use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     id::NodeId,
+    labels::node_wait,
     store::Draft,
+    time::Timestamp,
     types::{Availability, Node, NodeState, Task},
 };
 
 use super::{Placements, explain::Reason, filter::Filters};
-use crate::volumes::{Wanted, hostname, wanted};
+use crate::volumes::{Place, hostname, places};
 
 /// What becomes of a task with volumes.
 pub(super) enum Verdict {
@@ -17,39 +19,57 @@ pub(super) enum Verdict {
     Anywhere,
     /// It goes to this node, which has passed the filters.
     Home(NodeId),
-    /// It stays pending for this reason.
-    Wait(String),
+    /// It stays pending for this reason, at most until this time.
+    Wait(String, Option<Timestamp>),
 }
 
 pub(super) fn verdict(draft: &Draft<'_>, placements: &Placements, task: &Task) -> Verdict {
-    let (volume, node, is_required) = match wanted(draft, task) {
-        Wanted::Anywhere => return Verdict::Anywhere,
-        Wanted::Wait(reason) => return Verdict::Wait(reason),
-        // The node keeps rejecting the service's tasks, and has no data to stay for.
-        Wanted::Home {
-            node,
-            is_tentative: true,
-            ..
-        } if placements.failures(task, &node.id, draft.now()) > 0
-            && node.status.state == NodeState::Ready =>
-        {
-            return Verdict::Anywhere;
+    match places(draft, task) {
+        Ok(places) => {
+            let mut verdicts = places
+                .into_iter()
+                .filter_map(|it| verdict_at(draft, placements, task, it));
+            verdicts.next().unwrap_or(Verdict::Anywhere)
         }
-        Wanted::Home {
-            volume,
-            node,
-            is_required,
-            ..
-        } => (volume, node, is_required),
-    };
+        Err(reason) => Verdict::Wait(reason, None),
+    }
+}
+
+/// `None` if the task neither goes to the place nor waits for it.
+fn verdict_at(
+    draft: &Draft<'_>,
+    placements: &Placements,
+    task: &Task,
+    place: Place,
+) -> Option<Verdict> {
+    let Place {
+        data,
+        node,
+        awaited_until,
+        ..
+    } = place;
+    // The node keeps rejecting the service's tasks, and has no data to stay for.
+    if place.is_tentative
+        && placements.failures(task, &node.id, draft.now()) > 0
+        && node.status.state == NodeState::Ready
+    {
+        return None;
+    }
     let filters = Filters::new(task, draft);
     let Err(reason) = filters.check(&node, placements.usage(&node.id)) else {
-        return Verdict::Home(node.id);
+        return Some(Verdict::Home(node.id));
     };
     // The leader has changed or the agent restarts, or the task's predecessor has yet to end.
-    let mut later = (*node).clone();
-    if later.status.state != NodeState::Down {
+    let mut later = node.clone();
+    if later.status.state != NodeState::Down || awaited_until.is_some() {
         later.status.state = NodeState::Ready;
+    }
+    if let Some(description) = later
+        .description
+        .as_mut()
+        .filter(|_| awaited_until.is_some())
+    {
+        description.shutting_down = false;
     }
     let tasks = draft.tasks_of_node(&node.id);
     let ending = tasks.filter(|other| {
@@ -57,11 +77,31 @@ pub(super) fn verdict(draft: &Draft<'_>, placements: &Placements, task: &Task) -
         is_predecessor || other.draining || !other.is_wanted()
     });
     let usage = placements.usage_without(&node.id, ending);
-    if !is_required && filters.check(&later, &usage).is_err() {
-        return Verdict::Anywhere;
+    if !place.is_required && filters.check(&later, &usage).is_err() {
+        return None;
     }
     let (home, why) = (hostname(draft, &node.id), describe(reason, &node));
-    Verdict::Wait(format!("volume {volume} is on {home}, which {why}"))
+    let has_rejoined = node.status.state == NodeState::Down
+        && draft
+            .nodes()
+            .any(|it| it.accepts_tasks() && hostname(draft, &it.id) == home);
+    let advice = if has_rejoined {
+        format!(
+            ": if it has joined again, `node rm --force {}` lets its data be found",
+            node.id
+        )
+    } else if awaited_until.is_some() {
+        format!(
+            ": after its wait ({}, 5m by default) the task starts without that data",
+            node_wait::WAIT
+        )
+    } else {
+        String::new()
+    };
+    Some(Verdict::Wait(
+        format!("{data} is on {home}, which {why}{advice}"),
+        awaited_until,
+    ))
 }
 
 /// Why a node cannot take all of these tasks.

@@ -16,6 +16,7 @@ use core::cmp::Reverse;
 use swarm_model::{
     id::{NodeId, Random, ServiceId, TaskId},
     store::Draft,
+    time::Timestamp,
     types::{
         Node, Task, TaskState, TaskStatus,
         transition::{self, Component},
@@ -31,13 +32,15 @@ pub(crate) use homes::room_for;
 pub(crate) use placements::Placements;
 use spread::Ranking;
 
-/// Places the waiting tasks. The status of those that fit no node says why.
+/// Places the waiting tasks. The status of those that fit no node says why. Returns when the first
+/// wait for a node ends.
 pub(crate) fn schedule(
     draft: &mut Draft<'_>,
     placements: &mut Placements,
     waiting: &[TaskId],
     rng: &mut dyn Random,
-) {
+) -> Option<Timestamp> {
+    let mut wakes = Vec::new();
     let mut groups: BTreeMap<(ServiceId, u64), Vec<TaskId>> = BTreeMap::new();
     for id in waiting {
         let Some(task) = draft
@@ -51,7 +54,7 @@ pub(crate) fn schedule(
         if !is_wanted || !draft.may_touch(id) {
             continue;
         }
-        if task.node.is_empty() || !swarm_model::volumes::followed(draft, task).is_empty() {
+        if task.node.is_empty() || volumes::has_places(draft, task) {
             let group = groups.entry((task.service.clone(), task.spec_version));
             group.or_default().push(id.clone());
         } else {
@@ -64,16 +67,15 @@ pub(crate) fn schedule(
         // slots: people expect `web.1` on the best node.
         let order = |task: &Task| (Reverse(task.meta.age()), task.slot);
         ids.sort_by_cached_key(|id| draft.task(id).map(order));
-        let follows = |id: &TaskId| {
-            (draft.task(id))
-                .is_some_and(|task| !swarm_model::volumes::followed(draft, task).is_empty())
-        };
+        let follows =
+            |id: &TaskId| (draft.task(id)).is_some_and(|task| volumes::has_places(draft, task));
         let (with_volumes, others): (Vec<TaskId>, Vec<TaskId>) = ids.into_iter().partition(follows);
         for id in &with_volumes {
-            place_with_volumes(draft, placements, id, rng);
+            wakes.extend(place_with_volumes(draft, placements, id, rng));
         }
         place_group(draft, placements, &others);
     }
+    wakes.into_iter().min()
 }
 
 /// Places one task, because its volumes may get homes that decide about the next one.
@@ -82,12 +84,13 @@ fn place_with_volumes(
     placements: &mut Placements,
     id: &TaskId,
     rng: &mut dyn Random,
-) {
-    let Some(task) = draft.task(id).filter(|_| draft.may_touch(id)).cloned() else {
-        return;
-    };
+) -> Option<Timestamp> {
+    let task = draft.task(id).filter(|_| draft.may_touch(id))?.clone();
     match homes::verdict(draft, placements, &task) {
-        Verdict::Wait(reason) => draft.explain_task(id, &reason),
+        Verdict::Wait(reason, end) => {
+            draft.explain_task(id, &reason);
+            return end;
+        }
         Verdict::Home(node) if task.node.is_empty() || task.node == node => {
             let filters = Filters::new(&task, draft);
             if assign_unchecked(draft, placements, &filters, task, &node).is_err() {
@@ -106,6 +109,7 @@ fn place_with_volumes(
         volumes::note_placed(draft, &mut task, rng);
         draft.put_task(task);
     }
+    None
 }
 
 /// The nodes of `nodes` that cannot take the task, by reason, with the texts that [`schedule`]

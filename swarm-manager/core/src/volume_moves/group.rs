@@ -19,7 +19,7 @@ use swarm_model::{
 
 use crate::{
     scheduler::{Placements, room_for},
-    volumes::{hostname, knows_homes, raise_epoch},
+    volumes::{hostname, immovable_data, knows_homes, raise_epoch},
 };
 
 /// What moves together.
@@ -34,7 +34,7 @@ pub(crate) struct Group {
 
 /// The next task of each slot of a service. A service without tasks has one, because its volumes
 /// should be where it can run; a job that has ended has none, unless it has a schedule.
-fn slots(draft: &Draft<'_>, service: &Service) -> Vec<Task> {
+pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> Vec<Task> {
     let tasks = draft.tasks_of_service(&service.id);
     let live = tasks.filter(|task| task.is_wanted() && !task.status.state.is_terminal());
     let mut slots: BTreeSet<u64> = live.map(|task| task.slot).collect();
@@ -119,6 +119,12 @@ impl Group {
         if home.and_then(architecture) != architecture(target) {
             return Err(format!("{name} has another CPU architecture"));
         }
+        let has_other_data = |it: &&Volume| it.other_copy(&target.id).is_some();
+        if let Some(Volume { name: volume, .. }) = self.volumes.iter().find(has_other_data) {
+            return Err(format!(
+                "{name} has other data of volume {volume}: choose a copy with `volume adopt {volume} NODE` first"
+            ));
+        }
         room_for(draft, placements, &self.tasks, target).map_err(|why| format!("{name} {why}"))
     }
 
@@ -171,6 +177,9 @@ impl Group {
 fn check_volume(volume: &Volume) -> Result<(), String> {
     let (name, home) = (&volume.name, &volume.hostname);
     match volume.data {
+        _ if volume.is_unconfirmed() => Err(format!(
+            "the nodes are asked for a later copy of volume {name}"
+        )),
         VolumeData::Present if !volume.node.is_empty() => Ok(()),
         VolumeData::Shared => Err(format!(
             "volume {name} has driver options, or belongs to a plugin"
@@ -193,6 +202,16 @@ fn check_user(draft: &Draft<'_>, task: &Task, volume: &Volume) -> Result<(), Str
     let spec = draft.service(&task.service).map(|it| &it.spec);
     if spec.is_some_and(|spec| spec.mode.is_per_node()) {
         return Err(format!("the global service {service} mounts volume {name}"));
+    }
+    let live = draft
+        .tasks_of_service(&task.service)
+        .filter(|it| it.slot == task.slot);
+    let live = live
+        .filter(|it| it.node == volume.node && it.is_wanted() && !it.status.state.is_terminal());
+    if let Some(data) = live.chain([task]).find_map(|it| immovable_data(draft, it)) {
+        return Err(format!(
+            "{service} also has data in {data}, which no move takes along"
+        ));
     }
     let is_followed = followed(draft, task).iter().any(|(it, _)| it.name == *name);
     if is_followed {

@@ -30,7 +30,7 @@ use swarm_model::{
 };
 
 use crate::scheduler::Placements;
-pub(crate) use group::Group;
+pub(crate) use group::{Group, slots};
 pub(crate) use phases::{Abort, abort};
 
 /// The volumes that move away from a node.

@@ -9,7 +9,7 @@ use swarm_model::{
 use crate::{
     control,
     fixtures::{id, service_spec},
-    volumes::tests::{World, constrain, database, mount},
+    volumes::tests::{World, consenting, constrain, database, mount},
 };
 
 const PHASES: [MovePhase; 4] = [
@@ -58,7 +58,7 @@ fn volumes_and_services_that_mounts_connect_move_together_under_any_policy() {
         let (mut world, db) = World::with(spec);
         let mut spec = service_spec("archiver", 1);
         spec.task.container.mounts = [mount("wal"), mount("archive")].into();
-        let archiver = world.create(spec);
+        let archiver = world.create(consenting(spec));
         for node in ["n3", "n2"] {
             world.change(&to(node)).unwrap();
             assert_eq!([world.places(&db), world.places(&archiver)], [[node]; 2]);
@@ -202,7 +202,9 @@ fn a_seal_that_a_rebuilt_swarm_does_not_know_blocks_until_a_copy_is_adopted() {
     let rebuilt = control::force_new_cluster(store, &id("n1"), manager, now).unwrap();
     world.cluster.commit(rebuilt);
     world.run();
-    assert!(world.errors(&db)[0].starts_with("volume data was sealed on n2 by a move"));
+    let volume = world.volume().clone();
+    assert!(volume.message.contains("choose the current copy"));
+    assert!(swarm_agent_core::volumes::admit(&volume, &id("n2"), world.disk("n2")).is_err());
     world.adopt("n2", false).unwrap();
     assert_eq!(world.places(&db), ["n2"]);
 }

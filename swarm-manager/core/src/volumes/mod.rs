@@ -1,20 +1,36 @@
 //! The homes of named local volumes: the swarm records which node has a volume's data, and tasks
-//! follow it. `volume_moves` takes the data to another node. What a node does with its copy is in
-//! the agent's core.
+//! follow it. Three rules hold:
+//!
+//! 1. **A home is where a writer has really run**, not where a task was assigned. It never changes
+//!    while a writer runs there, the volumes of a task change together, and after a restore the
+//!    nodes are asked for a later copy.
+//! 2. **Homes never bring two writers together**, unless a label consents. Under `keep` and `move` a
+//!    second writer waits. Without a policy it is placed as Docker places it.
+//! 3. **A safety label covers all of a service's data, or says what it does not.** Data that no move
+//!    takes along holds the task and blocks a move.
+//!
+//! `volume_moves` takes the data to another node. What a node does with its copy is in the agent's
+//! core.
 //!
 //! | module | who decides | what |
 //! |---|---|---|
 //! | `users` | the leader | the services of a volume, and the record of one that existed before |
+//! | `failover` | the leader | rule 1: when the home follows a writer, and the copies that this leaves |
+//! | `recheck` | the leader | rule 1: which copy is the latest after a restore |
 //! | `search` | the leader | which node has a volume without a home |
-//! | `placement` | the scheduler, the orchestrators | where a task may run |
+//! | `writers` | the scheduler, the orchestrators | rule 2 |
+//! | `placement` | the scheduler, the orchestrators | where a task may run, with rule 3 |
 //! | `reports` | the leader | what the nodes' reports change |
 
+mod failover;
 mod placement;
+mod recheck;
 mod reports;
 mod search;
 #[cfg(test)]
 pub(crate) mod tests;
 mod users;
+mod writers;
 
 use alloc::{
     string::{String, ToString as _},
@@ -30,10 +46,15 @@ use swarm_model::{
     volumes::is_enabled,
 };
 
-pub(crate) use placement::{Hold, Home, Wanted, hold, home_of, is_exclusive, note_placed, wanted};
+pub(crate) use failover::note_placed;
+pub(crate) use placement::{
+    Hold, Home, Place, has_places, hold, home_of, immovable_data, is_at_home, places,
+};
+pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
 pub(crate) use search::conclude_searches;
 pub(crate) use users::follow_service;
+pub(crate) use writers::is_exclusive;
 
 /// Whether the node's agent takes part in searches and moves.
 pub(crate) fn knows_homes(node: &Node) -> bool {
@@ -65,6 +86,8 @@ pub(crate) fn with_new_home(
 ) -> Volume {
     let mut old_copies = before.old_copies.clone();
     old_copies.retain(|copy| copy.is_replaced && copy.node != *node);
+    let mut other_copies = before.other_copies.clone();
+    other_copies.retain(|copy| copy.node != *node);
     let mut volume = Volume {
         id: VolumeId::random(rng),
         node: node.clone(),
@@ -77,6 +100,7 @@ pub(crate) fn with_new_home(
         moving: None,
         retry: MoveRetry::default(),
         old_copies,
+        other_copies,
         message: String::new(),
         ..before
     };

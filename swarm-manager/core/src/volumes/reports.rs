@@ -7,11 +7,11 @@ use swarm_model::{
     id::NodeId,
     limits::shorten,
     store::{Draft, size_of},
-    types::{MovePhase, SearchReply, Volume, VolumeData, VolumeMove},
+    types::{MovePhase, SearchReply, Volume, VolumeData, VolumeMove, VolumePolicy},
     volumes::{VolumeFact, VolumeReport, live_tasks},
 };
 
-use super::{hostname, raise_epoch};
+use super::{hostname, raise_epoch, recheck};
 
 /// The labels of a volume travel through the Raft log, so a node must not make them large.
 const MAX_LABEL_BYTES: usize = 16 * 1024;
@@ -23,7 +23,16 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
         return;
     };
     let is_home = volume.node == *node;
-    if report.fact == VolumeFact::Deleted {
+    if let VolumeFact::Rechecked {
+        epoch,
+        is_sealed,
+        is_abandoned,
+    } = report.fact
+    {
+        recheck::take_reply(&mut volume, node, epoch, is_sealed, is_abandoned);
+    } else if volume.is_unconfirmed() {
+        return;
+    } else if report.fact == VolumeFact::Deleted {
         (volume.old_copies).retain(|copy| copy.node != *node || !(copy.is_due || copy.is_replaced));
     } else if let Some(moving) = &mut volume.moving {
         of_move(moving, is_home, node, &report.fact, &hostname(draft, node));
@@ -31,6 +40,11 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
         of_search(draft, &mut volume, node, &report.fact);
     } else if is_home && !of_home(draft, &mut volume, &report.fact) {
         return draft.remove_volume(&report.name);
+    } else if !is_home
+        && report.fact == VolumeFact::Absent
+        && live_tasks(draft, node, &report.name).next().is_none()
+    {
+        volume.other_copies.retain(|copy| copy.node != *node);
     }
     draft.put_volume(volume);
 }
@@ -61,7 +75,7 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
         VolumeFact::Shared => (VolumeData::Shared, None),
         VolumeFact::Blocked => {
             let text = format!(
-                "was sealed on {home} by a move that the managers have forgotten: choose the current copy with `volume adopt {name} NODE`"
+                "was left on {home} by a move or failover that the managers have forgotten: choose the current copy with `volume adopt {name} NODE`"
             );
             (VolumeData::Missing, Some(text))
         }
@@ -71,15 +85,14 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
             );
             (VolumeData::Missing, Some(text))
         }
-        VolumeFact::Absent | VolumeFact::Removed => {
-            return live_tasks(draft, &volume.node, name).next().is_some();
-        }
+        VolumeFact::Absent | VolumeFact::Removed => return begin_anew(draft, volume, fact),
         VolumeFact::Measured { .. }
         | VolumeFact::Progress(_)
         | VolumeFact::Copied(_)
         | VolumeFact::Sealed
         | VolumeFact::Synced
         | VolumeFact::Failed(_)
+        | VolumeFact::Rechecked { .. }
         | VolumeFact::Deleted => return true,
     };
     if message.is_some() || volume.data == VolumeData::Missing {
@@ -87,6 +100,28 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
     }
     volume.data = data;
     true
+}
+
+/// The home has no data, and its next task makes an empty volume. Returns whether the record is
+/// still needed.
+fn begin_anew(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
+    let mut users = volume.users.iter();
+    let is_used = users
+        .any(|it| it.policy != VolumePolicy::Cache && draft.service_by_name(&it.service).is_some());
+    if *fact == VolumeFact::Removed {
+        volume.lost_on.clear();
+    } else if matches!(volume.data, VolumeData::Present | VolumeData::Arriving) && is_used {
+        volume.lost_on.clone_from(&volume.hostname);
+        volume.message = format!("its data has vanished on {}", volume.hostname);
+    }
+    if !volume.policy().is_strict() && volume.data != VolumeData::Shared {
+        volume.data = VolumeData::Expected;
+    }
+    live_tasks(draft, &volume.node, &volume.name)
+        .next()
+        .is_some()
+        || (is_used && !volume.lost_on.is_empty())
+        || (!volume.policy().is_strict() && !volume.other_copies.is_empty())
 }
 
 fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &VolumeFact, host: &str) {
@@ -128,6 +163,7 @@ fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &Volum
         | VolumeFact::Progress(_)
         | VolumeFact::Copied(_)
         | VolumeFact::Failed(_)
+        | VolumeFact::Rechecked { .. }
         | VolumeFact::Deleted => {}
     }
 }

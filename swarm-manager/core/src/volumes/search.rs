@@ -66,6 +66,7 @@ pub(crate) fn conclude_searches(draft: &mut Draft<'_>) {
     };
     let open = draft.volumes();
     let open = open.filter(|volume| volume.moving.is_none() && has_left(&volume.node));
+    let open = open.filter(|volume| !volume.is_unconfirmed());
     let open: Vec<String> = open.map(|volume| volume.name.clone()).collect();
     for name in open {
         if let Some(volume) = draft.volume(&name).filter(|_| !draft.is_full()) {
@@ -90,8 +91,19 @@ fn next(draft: &Draft<'_>, mut volume: Volume) -> Option<Volume> {
         && (volume.is_lost() || is_complete(draft, &volume))
     {
         volume.node = node.clone();
-        volume.hostname = hostname(draft, &volume.node);
+        let former = core::mem::replace(&mut volume.hostname, hostname(draft, &volume.node));
         volume.search.clear();
+        // The machine of a home that a restore has replaced has come back as the new one.
+        let was_home = |id| {
+            draft
+                .node(id)
+                .is_some_and(|it| it.is_replaced() && hostname(draft, &it.id) == former)
+        };
+        let others = volume
+            .other_copies
+            .iter()
+            .filter(|copy| copy.node != volume.node && !was_home(&copy.node));
+        volume.other_copies = others.cloned().collect();
         raise_epoch(&mut volume, draft.now());
         return Some(volume);
     }

@@ -9,45 +9,96 @@ use alloc::{
 
 use swarm_model::{
     id::{NodeId, Random, ServiceId, VolumeId},
-    labels::{node_wait, volume::POLICY},
+    labels::{self, node_wait, volume::POLICY},
     limits,
     store::Draft,
     time::Timestamp,
-    types::{NodeState, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy, VolumeUser},
-    volumes::{Mounted, mounted, policy_for, policy_of, prototype},
+    types::{
+        Node, NodeState, Service, ServiceMode, Task, TaskState, Volume, VolumeAccess, VolumePolicy,
+        VolumeUser,
+    },
+    volumes::{Mounted, access_of, local_data, mounted, policy_for, policy_of, prototype},
 };
 
-use super::{raise_epoch, search, with_new_home};
+use super::{
+    failover, placement::is_displaced, raise_epoch, search, with_new_home, writers::is_stopping,
+};
+
+/// A record with so many users forgets those that were removed.
+const REMEMBERED_WRITERS: usize = 4;
 
 /// What a service does with a volume.
 struct Use {
     mount: Mounted,
     /// The nodes on which its tasks run with it.
     running_on: BTreeSet<NodeId>,
-    /// The nodes of its wanted tasks.
-    wanted_on: BTreeSet<NodeId>,
+    /// The nodes other than the home whose wanted tasks follow the volume and write to it.
+    writing_on: BTreeSet<NodeId>,
+    /// The slots of its wanted tasks.
+    slots: BTreeSet<u64>,
     /// Whether one of its tasks has had it before.
     has_run: bool,
     /// When the last task was made that waits for a node.
     waiting_since: Timestamp,
 }
 
-/// Writes what follows from a service for its volumes.
-pub(crate) fn follow_service(draft: &mut Draft<'_>, id: &ServiceId, rng: &mut dyn Random) {
+/// Writes what follows from a service, or from its removal, for the volumes. Returns when to call it
+/// again even if nothing happens.
+pub(crate) fn follow_service(
+    draft: &mut Draft<'_>,
+    id: &ServiceId,
+    rng: &mut dyn Random,
+) -> Option<Timestamp> {
+    if !super::is_enabled(draft) {
+        return None;
+    }
     remember_slot_nodes(draft, id);
     let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
-    let Some(service) = draft.service(id).filter(has_mounts).cloned() else {
-        return;
-    };
-    if service.spec.mode.is_per_node() || !super::is_enabled(draft) {
-        return;
-    }
-    for found in uses(draft, &service).into_values() {
+    let service = draft.service(id).filter(has_mounts);
+    let service = service.filter(|it| !it.spec.mode.is_per_node()).cloned();
+    let uses = service
+        .as_ref()
+        .map(|it| uses(draft, it))
+        .unwrap_or_default();
+    review_records(draft, id, &uses);
+    let service = service?;
+    let mut has_other_copies = false;
+    for found in uses.values() {
         if draft.is_full() {
             break;
         }
-        if let Some(mut volume) = record(draft, &service, &found, rng) {
-            add_user(draft, &mut volume, &service);
+        if let Some(mut volume) = record(draft, &service, found, rng) {
+            found.note_in(draft, &mut volume, &service);
+            has_other_copies |= !volume.other_copies.is_empty();
+            draft.put_volume(volume);
+        }
+    }
+    has_other_copies.then(|| failover::follow_writers(draft, &service, rng))?
+}
+
+/// Notes which volumes a service no longer uses, and which other copies have data.
+fn review_records(draft: &mut Draft<'_>, id: &ServiceId, uses: &BTreeMap<String, Use>) {
+    let name = draft.service(id).map(|it| &it.spec.annotations.name);
+    let has_left = |volume: &Volume, user: &VolumeUser| {
+        user.is_active
+            && name.map_or_else(
+                || draft.service_by_name(&user.service).is_none(),
+                |name| user.service == *name && !uses.contains_key(&volume.name),
+            )
+    };
+    let mut reviewed = Vec::new();
+    for stored in draft.volumes() {
+        if !stored.other_copies.is_empty() || stored.users.iter().any(|it| has_left(stored, it)) {
+            let mut volume = stored.clone();
+            for user in volume.users.iter_mut().filter(|it| has_left(stored, it)) {
+                user.is_active = false;
+            }
+            failover::review_other_copies(draft, &mut volume);
+            reviewed.push(volume);
+        }
+    }
+    for volume in reviewed {
+        if !draft.is_full() {
             draft.put_volume(volume);
         }
     }
@@ -66,7 +117,7 @@ fn uses(draft: &Draft<'_>, service: &Service) -> BTreeMap<String, Use> {
         | ServiceMode::GlobalJob => 1,
     };
     // The tasks of a large service with a cache are not read at every step.
-    let is_followed = |mount: &Mounted| policy_for(draft, service, mount).is_some();
+    let is_followed = |mount: &Mounted| policy_for(draft, service, mount, None).is_some();
     let reads_tasks = first.iter().any(is_followed);
     let others = (2..=slots).flat_map(|slot| mounted(&prototype(service, slot)));
     for mount in first.into_iter().chain(others) {
@@ -76,7 +127,7 @@ fn uses(draft: &Draft<'_>, service: &Service) -> BTreeMap<String, Use> {
     for task in tasks.into_iter().flatten() {
         for mount in mounted(task) {
             if task.is_wanted() || uses.contains_key(&mount.name) {
-                entry(&mut uses, mount).note(draft, task);
+                entry(&mut uses, mount).note(draft, service, task);
             }
         }
     }
@@ -87,14 +138,15 @@ fn entry(uses: &mut BTreeMap<String, Use>, mount: Mounted) -> &mut Use {
     uses.entry(mount.name.clone()).or_insert_with(|| Use {
         mount,
         running_on: BTreeSet::new(),
-        wanted_on: BTreeSet::new(),
+        writing_on: BTreeSet::new(),
+        slots: BTreeSet::new(),
         has_run: false,
         waiting_since: Timestamp::default(),
     })
 }
 
 impl Use {
-    fn note(&mut self, draft: &Draft<'_>, task: &Task) {
+    fn note(&mut self, draft: &Draft<'_>, service: &Service, task: &Task) {
         self.has_run |= task.started.is_some() || task.status.container.is_some();
         if !task.is_wanted() || task.status.state.is_terminal() {
             return;
@@ -102,10 +154,47 @@ impl Use {
         if task.status.state < TaskState::Assigned {
             self.waiting_since = self.waiting_since.max(task.meta.created_at);
         }
-        self.wanted_on.insert(task.node.clone());
+        self.slots.insert(task.slot);
+        let volume = draft.volume(&self.mount.name);
+        // Only the backup has such a task, and its data has been found on another node.
+        let is_replaced = draft.node(&task.node).is_some_and(Node::is_replaced)
+            && volume.is_some_and(|it| !it.node.is_empty());
+        if self.mount.is_writable
+            && !is_replaced
+            && task.status.state >= TaskState::Assigned
+            && !is_stopping(draft, task)
+            && volume.is_some_and(|it| it.node != task.node && !is_displaced(task, it))
+            && policy_for(draft, service, &self.mount, Some(task.slot)).is_some()
+        {
+            self.writing_on.insert(task.node.clone());
+        }
         let is_up = (draft.node(&task.node)).is_some_and(|it| it.status.state != NodeState::Down);
         if is_up && task.status.state >= TaskState::Starting {
             self.running_on.insert(task.node.clone());
+        }
+    }
+
+    fn note_in(&self, draft: &Draft<'_>, volume: &mut Volume, service: &Service) {
+        // The replica that is left of several may run elsewhere.
+        let has_home = !volume.hostname.is_empty();
+        for node in self.writing_on.iter().filter(|_| has_home) {
+            volume.add_other_copy(node, false);
+        }
+        let is_followed = policy_for(draft, service, &self.mount, None).is_some();
+        let user = add_user(draft, volume, service, &self.mount);
+        let has_tasks = match service.spec.mode {
+            ServiceMode::Replicated { replicas } => replicas > 0,
+            ServiceMode::ReplicatedJob { .. } | ServiceMode::Global | ServiceMode::GlobalJob => {
+                service.cron.is_some() || !self.slots.is_empty()
+            }
+        };
+        user.is_active = is_followed && has_tasks;
+        if service.spec.mode == (ServiceMode::Replicated { replicas: 1 }) && self.slots.len() == 1 {
+            user.slot = self
+                .slots
+                .first()
+                .copied()
+                .filter(|_| self.mount.is_writable);
         }
     }
 
@@ -122,7 +211,7 @@ fn record(
     rng: &mut dyn Random,
 ) -> Option<Volume> {
     let stored = draft.volume(&found.mount.name).cloned();
-    let Some(policy) = policy_for(draft, service, &found.mount) else {
+    let Some(policy) = policy_for(draft, service, &found.mount, None) else {
         return stored;
     };
     if let Some(mut volume) = stored {
@@ -130,17 +219,7 @@ fn record(
             volume.search.clear();
             raise_epoch(&mut volume, draft.now().max(found.waiting_since));
         }
-        // The replica that was left of several, or a task whose node returned in time.
-        let runs_elsewhere = !policy.is_strict()
-            && volume.moving.is_none()
-            && volume.adopted_at == 0
-            && !volume.is_lost()
-            && !found.wanted_on.contains(&volume.node)
-            && is_owner(draft, &volume, service);
-        return Some(match found.only_node().filter(|_| runs_elsewhere) {
-            Some(node) => with_new_home(draft, volume, node, rng),
-            None => volume,
-        });
+        return Some(volume);
     }
     let mut volume = Volume {
         name: found.mount.name.clone(),
@@ -157,47 +236,102 @@ fn record(
     })
 }
 
-/// Whether the home follows this service's tasks: it is the first user that still exists.
-pub(super) fn is_owner(draft: &Draft<'_>, volume: &Volume, service: &Service) -> bool {
-    let mut users = volume.users.iter();
-    let first = users.find_map(|user| draft.service_by_name(&user.service));
-    first.is_none_or(|first| first.id == service.id)
-}
-
-/// Notes the service's policy. That of a removed service stays as long as it is the strictest, so
-/// that the data is still kept after `stack rm`.
-pub(super) fn add_user(draft: &Draft<'_>, volume: &mut Volume, service: &Service) {
+/// Notes the service's policy and access. The policy of a removed service stays as long as it is the
+/// strictest, so that the data is still kept after `stack rm`.
+pub(super) fn add_user<'v>(
+    draft: &Draft<'_>,
+    volume: &'v mut Volume,
+    service: &Service,
+    mount: &Mounted,
+) -> &'v mut VolumeUser {
     let (name, mut policy) = (&service.spec.annotations.name, policy_of(draft, service));
     // Only the service's own label makes a cache of what an import has pinned.
     if volume.is_pinned && !service.spec.annotations.labels.contains_key(POLICY) {
         policy = policy.max(VolumePolicy::Prefer);
     }
-    if let Some(user) = volume.users.iter_mut().find(|user| user.service == *name) {
-        user.policy = policy;
-        return;
+    let access = access_for(draft, volume, service, mount, policy);
+    if volume.user(name).is_none() {
+        let needed = policy.max(VolumePolicy::Prefer);
+        // A stack that is deployed again may bring its earlier writer after this service.
+        let has_room = volume.users.len() < REMEMBERED_WRITERS;
+        let may_return = |it: &VolumeUser| {
+            has_room
+                && [it.policy, policy] == [VolumePolicy::Prefer; 2]
+                && it.access == VolumeAccess::Exclusive
+        };
+        (volume.users).retain(|it| {
+            it.policy > needed || may_return(it) || draft.service_by_name(&it.service).is_some()
+        });
+        volume.users.push(VolumeUser {
+            service: name.clone(),
+            ..VolumeUser::default()
+        });
     }
-    let needed = policy.max(VolumePolicy::Prefer);
-    volume
-        .users
-        .retain(|user| user.policy > needed || draft.service_by_name(&user.service).is_some());
-    volume.users.push(VolumeUser {
-        service: name.clone(),
-        policy,
-    });
+    let position = volume.users.iter().position(|it| it.service == *name);
+    let user = &mut volume.users[position.unwrap_or_default()];
+    (user.policy, user.access) = (policy, access);
+    user
 }
 
-/// Stores where each slot of a service with [`node_wait::WAIT`] has last run. The history of tasks
-/// is too short for that.
+/// The writers that 0.4.0 has brought together stay together: an upgrade stops none of them.
+fn access_for(
+    draft: &Draft<'_>,
+    volume: &Volume,
+    service: &Service,
+    mount: &Mounted,
+    own: VolumePolicy,
+) -> VolumeAccess {
+    let annotations = &service.spec.annotations;
+    let access = access_of(&service.spec, Some(volume), mount);
+    let is_strict = volume.policy().max(own).is_strict();
+    if own == VolumePolicy::Cache && !is_strict && mount.is_writable {
+        return VolumeAccess::Shared;
+    }
+    let is_old = volume
+        .user(&annotations.name)
+        .is_some_and(|it| it.access == VolumeAccess::Unknown);
+    let has_label = labels::volume::has_many_writers(&annotations.labels).is_some();
+    if !is_old || has_label || !mount.is_writable {
+        return access;
+    }
+    let writes = |other: &Service| {
+        let mounts = mounted(&prototype(other, 1));
+        mounts
+            .iter()
+            .any(|it| it.is_writable && (it.name == volume.name || it.is_per_slot))
+    };
+    let earlier = volume
+        .users
+        .iter()
+        .take_while(|it| it.service != annotations.name);
+    let is_second = earlier
+        .filter_map(|it| draft.service_by_name(&it.service))
+        .any(writes);
+    let has_replicas = service.spec.mode.concurrent_tasks() > Some(1) && !mount.is_per_slot;
+    match (is_strict, is_second) {
+        (true, _) if is_second || has_replicas => VolumeAccess::Inherited,
+        (false, true) => VolumeAccess::Colocated,
+        (_, _) => access,
+    }
+}
+
+/// Stores where each slot of a service with [`node_wait::WAIT`], or with data that holds its tasks,
+/// has last run. The history of tasks is too short for that.
 fn remember_slot_nodes(draft: &mut Draft<'_>, id: &ServiceId) {
-    let Some(service) = draft.service(id).filter(|_| super::is_enabled(draft)) else {
+    let Some(service) = draft.service(id) else {
         return;
     };
     let mut nodes = BTreeMap::new();
-    let waits = service
-        .spec
-        .annotations
-        .labels
-        .contains_key(node_wait::WAIT);
+    let is_held = local_data(&service.serving_spec().task.container)
+        .next()
+        .is_some()
+        && policy_of(draft, service).is_strict();
+    let waits = is_held
+        || service
+            .spec
+            .annotations
+            .labels
+            .contains_key(node_wait::WAIT);
     if waits && !service.spec.mode.is_per_node() {
         nodes = service.slot_nodes.clone();
         let ran = draft.tasks_of_service(id);

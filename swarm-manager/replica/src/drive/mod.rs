@@ -142,7 +142,7 @@ impl<P: Platform> Drive<P> {
                 self.commit(transaction).await;
                 continue;
             }
-            self.reconcile_members().await;
+            self.reconcile_members(began).await;
             let now = self.raft.now();
             let due = reports.due(now).map(|due| due.since(now));
             let rest = [step.rest, due].into_iter().flatten().min();
@@ -259,7 +259,7 @@ impl<P: Platform> Drive<P> {
     /// Removes demoted managers from Raft, and completes or undoes membership changes that a crash
     /// interrupted. If a manager is joining at the moment, nothing happens; this function is called
     /// again afterwards.
-    async fn reconcile_members(&self) {
+    async fn reconcile_members(&self, began: Duration) {
         let Ok(_alone) = self.raft.changing.try_lock() else {
             return;
         };
@@ -269,7 +269,7 @@ impl<P: Platform> Drive<P> {
             return;
         }
         let fixes = {
-            let members = match self.raft.members_for_core() {
+            let members = match self.raft.members_for_core(began) {
                 Ok(members) => members,
                 Err(error) => {
                     tracing::warn!(%error, "cannot reconcile the Raft membership with the nodes");

@@ -43,7 +43,10 @@ impl<P: Platform> RaftNode<P> {
         if raft_id == 0 {
             return Ok(new_raft_id(&mut self.platform().random()));
         }
+        self.note_joining(raft_id);
         let _alone = self.changing.lock().await;
+        // The node may have been demoted while this call has waited.
+        self.check_wanted(node)?;
         let member = Member {
             node_id: node.to_string(),
             addr: addr.to_string(),
@@ -83,7 +86,9 @@ impl<P: Platform> RaftNode<P> {
         }
         // The address is checked before a voter is removed, so that a mistyped address does not
         // cost a vote.
-        if let Err(refusal) = reachable.await {
+        // A learner has passed that check, and its link may be full.
+        let is_learner = self.members().get(&raft_id) == Some(&member);
+        if !is_learner && let Err(refusal) = reachable.await {
             self.remove_unjoined_node(node).await;
             return Err(refusal);
         }
@@ -99,14 +104,14 @@ impl<P: Platform> RaftNode<P> {
             }
             Some(_) | None => {}
         }
-        let other = voters
-            .iter()
-            .find(|(id, known)| **id != raft_id && known.node_id == member.node_id);
-        if let Some((other, known)) = other {
+        let members = self.members();
+        let others = (members.iter())
+            .filter(|(id, known)| **id != raft_id && known.node_id == member.node_id);
+        for (other, known) in others {
             // The node lost its state and rejoins with a new number. Its old member will never
             // reply again.
             tracing::warn!(%node, raft_id = other, addr = %known.addr, "removing a node's old member");
-            self.remove_voter(*other).await?;
+            self.remove_member(*other).await?;
         }
         self.add_voter(raft_id, member).await
     }

@@ -2,14 +2,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, PoisonError},
     time::Duration,
 };
 
 use openraft::{
-    ChangeMembers, Instant as _, RaftMetrics,
-    async_runtime::watch::WatchReceiver as _,
-    errors::{ClientWriteError, RaftError},
+    ChangeMembers, Instant as _, RaftMetrics, async_runtime::watch::WatchReceiver as _,
     type_config::TypeConfigExt as _,
 };
 use swarm_manager_core::{
@@ -28,8 +26,8 @@ use crate::{
     },
     platform::Platform,
     timing::{
-        CATCH_UP_TIMEOUT, FIRST_REPLIES_TIMEOUT, HAND_OVER_TIMEOUT, LOST_AFTER,
-        TRANSFER_TARGET_CONTACT, UNREACHABLE_AFTER, WRITE_DRAIN_TIMEOUT, WRITE_TIMEOUT,
+        CATCH_UP_ROUND, CATCH_UP_TIMEOUT, FIRST_REPLIES_TIMEOUT, HAND_OVER_TIMEOUT, JOIN_SILENCE,
+        LOST_AFTER, TRANSFER_TARGET_CONTACT, UNREACHABLE_AFTER, WRITE_DRAIN_TIMEOUT, WRITE_TIMEOUT,
     },
     types::{Member, RaftId},
 };
@@ -38,27 +36,44 @@ use crate::{
 const MAX_TRANSFER_LAG: u64 = 500;
 
 impl<P: Platform> RaftNode<P> {
-    /// Makes another manager a voter. It is first added as a learner and becomes a voter once it
-    /// has caught up.
+    /// Makes another manager a voter. It is first added as a learner, and stays one until it has
+    /// caught up: a voter that is behind could stop all writes. The call may then be repeated.
     pub async fn add_voter(&self, id: RaftId, member: Member) -> Result<(), ControlError> {
-        let join = async {
-            self.raft().add_learner(id, member, true).await?;
-            let promote = ChangeMembers::AddVoterIds(BTreeSet::from([id]));
-            self.raft().change_membership(promote, false).await?;
-            Ok::<(), RaftError<P::Types, ClientWriteError<P::Types>>>(())
-        };
-        let failure = match P::Types::timeout(CATCH_UP_TIMEOUT, join).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => refused(&error),
-            Err(_elapsed) => ControlError::new(
-                Code::DeadlineExceeded,
-                "the joining manager did not catch up in time; can the other managers reach its advertised address?",
-            ),
-        };
-        if let Err(error) = self.remove_member(id).await {
-            tracing::warn!(raft_id = id, %error, "cannot remove the learner of a failed join; it stays a member");
+        if self.members().get(&id) != Some(&member) {
+            self.remove_member(id).await?;
+            self.change_members(ChangeMembers::AddNodes(BTreeMap::from([(id, member)])))
+                .await?;
         }
-        Err(failure)
+        let caught_up = P::Types::timeout(CATCH_UP_TIMEOUT, self.until_caught_up(id)).await;
+        if !caught_up.unwrap_or(false) {
+            let text = "the joining manager has not caught up yet";
+            return Err(ControlError::new(Code::DeadlineExceeded, text));
+        }
+        self.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([id])))
+            .await
+    }
+
+    /// Waits round after round until the learner has what the leader had when the round began, and
+    /// ends with the first short one (the Raft dissertation, 4.2.1). Returns false if this manager no
+    /// longer replicates to the learner.
+    async fn until_caught_up(&self, id: RaftId) -> bool {
+        let matched = |metrics: &RaftMetrics<P::Types>| {
+            let last = metrics.replication.as_ref()?.get(&id)?;
+            Some(last.map_or(0, |log| log.index))
+        };
+        loop {
+            let (began, goal) = (P::Types::now(), self.progress().last);
+            let is_over =
+                |metrics: &RaftMetrics<P::Types>| matched(metrics).is_none_or(|it| it >= goal);
+            let wait = self.raft().wait(None);
+            let ended = wait.metrics(is_over, "a learner's log").await;
+            if !ended.is_ok_and(|metrics| matched(&metrics).is_some()) {
+                return false;
+            }
+            if began.elapsed() <= CATCH_UP_ROUND {
+                return true;
+            }
+        }
     }
 
     /// Waits until this manager has applied the log entry that makes it a voter, and returns
@@ -246,6 +261,14 @@ impl<P: Platform> RaftNode<P> {
             .collect()
     }
 
+    /// The number under which a node is a voter, or otherwise a learner.
+    pub fn member_of(&self, node: &NodeId) -> Option<RaftId> {
+        let mut members = self.voters().into_iter().chain(self.members());
+        members
+            .find(|(_, member)| member.node_id == node.as_str())
+            .map(|(id, _)| id)
+    }
+
     /// The voters and learners with their addresses.
     pub fn members(&self) -> BTreeMap<RaftId, Member> {
         let membership = self.membership();
@@ -253,14 +276,29 @@ impl<P: Platform> RaftNode<P> {
         members.collect()
     }
 
-    /// The Raft members in the core's form.
-    pub(crate) fn members_for_core(&self) -> Result<Vec<RaftMember>, UnreadableMember> {
+    /// Notes that a learner's manager wants to become a voter.
+    pub(crate) fn note_joining(&self, id: RaftId) {
+        let now = self.uptime();
+        let mut joining = self.joining.lock().unwrap_or_else(PoisonError::into_inner);
+        joining.retain(|_, at| now.saturating_sub(*at) < JOIN_SILENCE);
+        joining.insert(id, now);
+    }
+
+    /// The Raft members in the core's form. This manager has led since the uptime `began`.
+    pub(crate) fn members_for_core(
+        &self,
+        began: Duration,
+    ) -> Result<Vec<RaftMember>, UnreadableMember> {
         let voters = self.voters();
+        let joining = self.joining.lock().unwrap_or_else(PoisonError::into_inner);
         let members = self.members().into_iter();
         members
             .map(|(raft_id, member)| {
                 let voter = voters.contains_key(&raft_id);
-                RaftMember::read(raft_id, &member.node_id, &member.addr, voter)
+                let asked = joining.get(&raft_id).map_or(began, |at| began.max(*at));
+                let is_joining = !voter && self.uptime().saturating_sub(asked) < JOIN_SILENCE;
+                let read = RaftMember::read(raft_id, &member.node_id, &member.addr, voter)?;
+                Ok(RaftMember { is_joining, ..read })
             })
             .collect()
     }

@@ -104,6 +104,8 @@ pub struct RaftNode<P: Platform> {
     started: InstantOf<P::Types>,
     /// Held during a membership change, so that only one happens at a time.
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
+    /// The uptime at which each learner has last asked to become a voter.
+    joining: Arc<Mutex<BTreeMap<RaftId, Duration>>>,
     /// Shared by the writes in flight. A leadership transfer waits until it has this for itself.
     pub(crate) writing: Arc<tokio::sync::RwLock<()>>,
     contact: Arc<Mutex<ContactSender<P>>>,
@@ -171,6 +173,7 @@ impl<P: Platform> RaftNode<P> {
             platform,
             started: P::Types::now(),
             changing: Arc::default(),
+            joining: Arc::default(),
             writing: Arc::default(),
             contact: Arc::new(Mutex::new(contact)),
             retiring: Arc::default(),
@@ -283,6 +286,13 @@ impl<P: Platform> RaftNode<P> {
         let lately =
             |last: &Contact<P>| last.leader == leader && last.at.elapsed() < LEADER_SILENCE;
         leader == self.raft_id || contact.as_ref().is_some_and(lately)
+    }
+
+    /// The leader that this manager follows or is, if that is in contact and has its quorum.
+    pub fn live_leader(&self) -> Option<RaftId> {
+        let is_live = self.leadership() != Leadership::Unknown && self.has_recent_contact();
+        let leader = self.raft.server_metrics().borrow_watched().current_leader;
+        leader.filter(|_| is_live)
     }
 
     /// The uptime at which another manager was last in contact as the leader.

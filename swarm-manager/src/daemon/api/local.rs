@@ -80,6 +80,15 @@ impl Local for LocalApi {
         Ok(Response::new(wire::Empty {}))
     }
 
+    async fn check_split(
+        &self,
+        request: Request<wire::CheckSplitRequest>,
+    ) -> Result<Response<wire::Empty>, Status> {
+        let addr = request.into_inner().remote_addr;
+        self.manager.check_split(&addr).await.map_err(refuse)?;
+        Ok(Response::new(wire::Empty {}))
+    }
+
     async fn leave(
         &self,
         request: Request<wire::LeaveClusterRequest>,

@@ -17,7 +17,7 @@ use swarm_manager_replica::{
     timing::{REACH_TIMEOUT, STALL},
 };
 use swarm_model::{
-    error::{Code, ControlError},
+    error::{Code, ControlError, Reason},
     feature_level,
     id::NodeId,
     types::FeatureLevel,
@@ -69,6 +69,21 @@ impl RaftApi {
             return Ok((running, sender));
         }
         Err(refuse(not_a_member(&sender)))
+    }
+
+    /// Refuses a leader that is no member here, and that takes this node for another member: it leads
+    /// the cluster from which this one was forced.
+    fn check_same_cluster(&self, request: &Request<RaftMessage>) -> Result<(), Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        if request.get_ref().target == running.raft.this().raft_id {
+            return Ok(());
+        }
+        let sender = caller::node_of(request)?;
+        if running.raft.live_leader().is_none() || running.raft.member_of(&sender).is_some() {
+            return Ok(());
+        }
+        running.raft.rivals().note(&sender);
+        Err(refuse(not_a_member(&sender).because(Reason::OtherCluster)))
     }
 
     /// Decodes a message and checks that its sender may send it. `what` returns the member that the
@@ -144,7 +159,7 @@ impl raft_server::Raft for RaftApi {
         let addr = SocketAddr::from_wire(request.addr).map_err(malformed)?;
         // The change runs in a task of its own: if it were dropped with this call, Raft would need
         // two majorities until another change finished it.
-        let joining = Arc::clone(&running);
+        let (joining, caller) = (Arc::clone(&running), node.clone());
         let reads = feature_level::from_wire(request.feature_level);
         let join = async move { join(&joining, &node, addr, request.raft_id, reads).await };
         let joined = tokio::spawn(join).await;
@@ -153,7 +168,22 @@ impl raft_server::Raft for RaftApi {
         Ok(Response::new(wire::JoinReply {
             raft_id,
             removed: Some(running.raft.store().removed_nodes().to_wire()),
+            member: Some(running.raft.member_of(&caller).unwrap_or_default()),
         }))
+    }
+
+    async fn get_leader(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<wire::LeaderReply>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let caller = caller::of_request(&request)?;
+        let node = caller.node().map_err(refuse)?;
+        if running.raft.store().was_removed(node) {
+            return Err(refuse(not_a_member(node)));
+        }
+        let raft_id = running.raft.live_leader().unwrap_or_default();
+        Ok(Response::new(wire::LeaderReply { raft_id }))
     }
 
     async fn get_removed_nodes(
@@ -189,6 +219,7 @@ impl raft_server::Raft for RaftApi {
         let what = |entries: &AppendEntriesRequest<TypeConfig>| {
             (sender_id(&entries.vote), Message::Entries)
         };
+        self.check_same_cluster(&request)?;
         let (running, entries) = self.receive(request, what).await?;
         let response = running.raft.append_entries(entries).await;
         reply(&response.map_err(refuse)?)

@@ -1,5 +1,5 @@
 //! `swarm init --force-new-cluster`: this manager becomes the only member of a cluster with the
-//! state on its disk, even if other managers still run. The node keeps its identity, and services,
+//! state on its disk, unless the others still have a quorum. The node keeps its identity, and services,
 //! networks, tasks and tokens are kept.
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
@@ -46,6 +46,7 @@ impl Manager {
         }
         let (unlock, node_keys) = {
             let running = self.running()?;
+            super::split::check_no_quorum(&running).await?;
             let sealer = running.raft.db().sealer();
             (sealer.held().0.key, sealer.node_keys())
         };
@@ -127,7 +128,7 @@ async fn alone(dir: &Path, unlock: Option<&SecretKey>) -> Result<StateDb, StateE
 }
 
 /// Waits until the port is free.
-async fn released(addr: SocketAddr) -> Result<(), DaemonError> {
+pub(super) async fn released(addr: SocketAddr) -> Result<(), DaemonError> {
     let deadline = Instant::now() + RELEASE_DEADLINE;
     loop {
         match listen(addr, false) {

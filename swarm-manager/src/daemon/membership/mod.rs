@@ -1,8 +1,9 @@
 //! How this manager becomes a member of a cluster and stops being one: init, join and leave. If one
-//! of them fails, it leaves no traces.
+//! of them is refused, it leaves no traces.
 
 mod force_new_cluster;
 mod restore;
+mod split;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -45,8 +46,6 @@ const FIRST_ELECTION: Duration = Duration::from_secs(10);
 const ANNOUNCE_PAUSE: Duration = Duration::from_secs(1);
 /// How long another manager may take to respond.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(25);
-/// How often a join is requested while its result is unknown.
-const JOIN_ATTEMPTS: u32 = 4;
 
 impl Manager {
     /// Creates a cluster with this manager as its only member.
@@ -112,7 +111,9 @@ impl Manager {
         })
     }
 
-    /// Joins an existing cluster as a manager.
+    /// Joins an existing cluster as a manager, or goes on with a join that has not ended. The state is
+    /// deleted only when the cluster has said that it does not count on it: a voter that forgets its
+    /// log can stop the swarm for good.
     pub(crate) async fn join(
         self: &Arc<Self>,
         remote_addrs: &[String],
@@ -120,23 +121,51 @@ impl Manager {
         advertise_addr: SocketAddr,
     ) -> Result<(), ControlError> {
         let _alone = self.changing.lock().await;
-        self.check_idle()?;
+        if self.is_locked() || self.has_other_credentials() {
+            self.check_idle()?;
+        }
         let joined = self
             .join_members(remote_addrs, listen_addr, advertise_addr)
             .await;
-        if let Err(error) = &joined {
-            self.halt(true).await;
-            self.undo_join(remote_addrs, error).await;
+        let Some(error) = joined.as_ref().err().filter(|error| !is_unknown(error)) else {
+            return joined;
+        };
+        if self.may_be_member(remote_addrs, advertise_addr).await {
+            // With this code the agent calls again, and deletes nothing.
+            return Err(ControlError::new(Code::Unavailable, error.message.clone()));
         }
+        self.halt(true).await;
+        self.undo_join(remote_addrs).await;
         joined
     }
 
-    /// Removes the node from the cluster's list of nodes after its join was refused. It stays in
-    /// the list if another attempt may succeed.
-    async fn undo_join(&self, remote_addrs: &[String], refusal: &ControlError) {
-        if is_unknown(refusal) {
-            return;
+    /// Whether a join would be that of another node than the one whose state is here.
+    fn has_other_credentials(&self) -> bool {
+        let credentials = self.credentials(&NodeKeys::default());
+        let identity = credentials.and_then(|found| self.identity(&found));
+        self.running().is_ok_and(|running| {
+            !identity.is_ok_and(|it| {
+                it.this_node().node_id.as_str() == running.raft.this().member.node_id
+            })
+        })
+    }
+
+    /// Whether the cluster lists this manager, or cannot say.
+    async fn may_be_member(&self, remote_addrs: &[String], advertise_addr: SocketAddr) -> bool {
+        let Ok(running) = self.running() else {
+            return false;
+        };
+        let raft_id = running.raft.this().raft_id;
+        match request_raft_id(remote_addrs, &running.identity, advertise_addr).await {
+            Ok((_remote, reply)) => {
+                reply.member == Some(raft_id) || running.raft.voters().contains_key(&raft_id)
+            }
+            Err(error) => is_unknown(&error) || running.raft.voters().contains_key(&raft_id),
         }
+    }
+
+    /// Removes the node from the cluster's list of nodes after its join was refused.
+    async fn undo_join(&self, remote_addrs: &[String]) {
         let credentials = self.credentials(&NodeKeys::default());
         let Ok(identity) = credentials.and_then(|found| self.identity(&found)) else {
             return;
@@ -161,22 +190,31 @@ impl Manager {
         listen_addr: SocketAddr,
         advertise_addr: SocketAddr,
     ) -> Result<(), ControlError> {
-        let listener = listen(listen_addr, advertise_addr.is_ipv6())?;
         let credentials = self.credentials(&NodeKeys::default()).map_err(refused)?;
         let identity = self.identity(&credentials).map_err(refused)?;
-        let (mut remote, number) = request_raft_id(remote_addrs, &identity, advertise_addr).await?;
-        let JoinResponse { raft_id, removed } = number;
-        let this = ThisMember {
-            raft_id,
-            member: Member {
-                node_id: identity.this_node().node_id.to_string(),
-                addr: advertise_addr.to_string(),
-            },
-            listen_addr,
+        let (mut remote, reply) = request_raft_id(remote_addrs, &identity, advertise_addr).await?;
+        let is_listed = |running: &Arc<Running>| reply.lists(running.raft.this().raft_id);
+        let running = if let Some(running) = self.running().ok().filter(is_listed) {
+            running
+        } else {
+            if self.is_member() {
+                self.halt(true).await;
+                force_new_cluster::released(listen_addr).await?;
+            }
+            let listener = listen(listen_addr, advertise_addr.is_ipv6())?;
+            let this = ThisMember {
+                raft_id: reply.raft_id,
+                member: Member {
+                    node_id: identity.this_node().node_id.to_string(),
+                    addr: advertise_addr.to_string(),
+                },
+                listen_addr,
+            };
+            let raft = self.start_raft(this, &identity, &reply.removed).await?;
+            self.serve(raft, identity, listener).map_err(refused)?
         };
-        let raft = self.start_raft(this, &identity, &removed).await?;
-        let running = self.serve(raft, identity, listener).map_err(refused)?;
-        join_as(&mut remote, advertise_addr, raft_id).await?;
+        let raft_id = running.raft.this().raft_id;
+        call_join(&mut remote, advertise_addr, raft_id).await?;
         // The wait has two reasons. Until this manager knows the other members, it could not send
         // them a new address after a restart. Until it has the cluster's settings, it would not
         // lock its disk.
@@ -384,6 +422,15 @@ struct JoinResponse {
     raft_id: RaftId,
     /// Removed nodes, whose messages must be refused.
     removed: RemovedNodes,
+    /// The number under which this node is a member already, or 0. A leader of 0.4.0 does not say.
+    member: Option<RaftId>,
+}
+
+impl JoinResponse {
+    /// Whether the cluster may count on the manager with this number.
+    fn lists(&self, raft_id: RaftId) -> bool {
+        self.member.is_none_or(|member| member == raft_id)
+    }
 }
 
 /// Asks the managers one after the other until one of them assigns a Raft ID.
@@ -401,27 +448,6 @@ async fn request_raft_id(
         }
     }
     Err(failure)
-}
-
-/// Becomes a voter with the assigned number. If the response is lost, the request is repeated with
-/// the same number: this manager may already be a voter, and the cluster could lose its majority if
-/// it gave up and deleted its state.
-async fn join_as(
-    remote: &mut RaftClient<Channel>,
-    advertise_addr: SocketAddr,
-    raft_id: RaftId,
-) -> Result<(), ControlError> {
-    let mut attempt = 1;
-    loop {
-        match call_join(remote, advertise_addr, raft_id).await {
-            Ok(_number) => return Ok(()),
-            Err(error) if is_unknown(&error) && attempt < JOIN_ATTEMPTS => {
-                tracing::warn!(%error, attempt, "the result of the join is unknown; retrying");
-                attempt += 1;
-            }
-            Err(error) => return Err(error),
-        }
-    }
 }
 
 /// Whether the call may have taken effect despite the error.
@@ -443,6 +469,7 @@ async fn call_join(
     let removed = RemovedNodes::from_wire(reply.removed.unwrap_or_default());
     Ok(JoinResponse {
         raft_id: reply.raft_id,
+        member: reply.member,
         removed: removed.map_err(refused)?,
     })
 }

@@ -4,11 +4,12 @@
 
 mod append_stream;
 pub(crate) mod removed_nodes;
+pub(crate) mod rivals;
 
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
     time::{Duration, Instant},
 };
 
@@ -23,11 +24,8 @@ use openraft::{
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_manager_replica::{
-    SharedStore, appends,
-    timing::{APPEND_TIMEOUT, STALL},
-};
-use swarm_model::{feature_level, id::NodeId, store::size_of};
+use swarm_manager_replica::{SharedStore, appends, batches::Bandwidth, timing::STALL};
+use swarm_model::{error::Reason, feature_level, id::NodeId};
 use swarm_proto::{
     MAX_MESSAGE_BYTES, tls,
     wire::{self, RaftMessage, raft_client::RaftClient},
@@ -38,16 +36,12 @@ use tonic::{Response, Status, transport::Channel};
 
 use super::{
     storage::snapshot::{SnapshotData, chunks, header},
-    transport::{append_stream::AppendStream, removed_nodes::RemovalSync},
-    types::{LogId, Member, RaftId, TypeConfig, Vote, decode, encode},
+    transport::{append_stream::AppendStream, removed_nodes::RemovalSync, rivals::Rivals},
+    types::{Member, RaftId, TypeConfig, Vote, decode, encode},
 };
 
 /// Number of snapshot chunks that are read ahead of the connection.
 const CHUNKS_IN_FLIGHT: usize = 4;
-/// Approximate size in bytes of the entries in one message. The remaining entries follow in the
-/// next one. A message to a follower that is far behind would otherwise exceed the receiver's
-/// limit.
-const MAX_APPEND_BYTES: usize = 4 * 1024 * 1024;
 /// If a connection has had no reply for this long, a new one is made. After an interruption of the
 /// network, data that waits in an old connection is sent only at the kernel's next retransmission,
 /// which can be seconds after the network is back.
@@ -65,6 +59,7 @@ pub(crate) struct Transport {
     store: SharedStore,
     /// Not set before Raft has started.
     removals: Arc<OnceLock<Weak<RemovalSync>>>,
+    pub(crate) rivals: Rivals,
 }
 
 impl Transport {
@@ -74,6 +69,7 @@ impl Transport {
             peers: Arc::default(),
             store,
             removals: Arc::default(),
+            rivals: Rivals::default(),
         }
     }
 
@@ -96,6 +92,7 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
                 member: node.clone(),
                 control: link(),
                 bulk: link(),
+                bandwidth: Mutex::default(),
             });
             peers.insert(target, Arc::clone(&peer));
             peer
@@ -117,6 +114,16 @@ struct Peer {
     control: Link,
     /// For entries and snapshots.
     bulk: Link,
+    /// It outlives openraft's connections, which end at every error.
+    bandwidth: Mutex<Bandwidth>,
+}
+
+impl Peer {
+    fn bandwidth(&self) -> MutexGuard<'_, Bandwidth> {
+        self.bandwidth
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A connection that is replaced when it has been silent for too long.
@@ -213,6 +220,15 @@ impl Connection {
         }
     }
 
+    /// Notes a member that replies as a manager of another cluster.
+    fn note_refusal(&self, status: &Status) {
+        if swarm_proto::status::from_status(status).reason == Some(Reason::OtherCluster)
+            && let Ok(node) = self.peer.member.node_id.parse()
+        {
+            self.all.rivals.note(&node);
+        }
+    }
+
     /// Sends a request and waits for the reply, at most for `limit`.
     async fn call<Q, A, F>(
         &self,
@@ -235,6 +251,7 @@ impl Connection {
             };
             let reply = send(link.client()?, message).await;
             link.replied();
+            let reply = reply.inspect_err(|status| self.note_refusal(status));
             let reply = reply.map_err(io::Error::other)?;
             self.catch_up().await;
             self.check_wanted()?; // the removal may have become known during the call
@@ -255,19 +272,6 @@ impl Connection {
         let reply = exchanged.map(|(reply, _)| reply);
         reply.map_err(|error: io::Error| unreachable(&error))
     }
-}
-
-/// Drops entries from the end until the message is small enough. If any were dropped, returns the
-/// last entry that is left.
-fn shorten(rpc: &mut AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
-    let mut bytes = 0;
-    let too_many = rpc.entries.iter().position(|entry| {
-        bytes += size_of(entry);
-        bytes > MAX_APPEND_BYTES
-    });
-    let first = too_many.filter(|_| rpc.entries.len() > 1)?;
-    rpc.entries.truncate(first.max(1));
-    rpc.entries.last().map(|entry| entry.log_id)
 }
 
 /// Whether the other host refused the connection: it is alive, but no manager listens there.
@@ -295,30 +299,23 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let last = shorten(&mut rpc);
-        let reply = if rpc.entries.is_empty() {
+        if rpc.entries.is_empty() {
             let (link, limit) = (&self.peer.control, option.hard_ttl());
-            self.call(link, &rpc, limit, |mut client, message| async move {
+            let send = |mut client: RaftClient<Channel>, message| async move {
                 client.append_entries(message).await
+            };
+            return self.call(link, &rpc, limit, send).await;
+        }
+        let (batch, began) = (self.peer.bandwidth().fit(&mut rpc), Instant::now());
+        let mut stream = std::mem::take(&mut self.stream);
+        let reply = self
+            .call(&self.peer.bulk, &rpc, batch.timeout, |client, message| {
+                stream.append(client, message)
             })
-            .await?
-        } else {
-            let (link, limit) = (&self.peer.bulk, option.hard_ttl().max(APPEND_TIMEOUT));
-            let mut stream = std::mem::take(&mut self.stream);
-            let reply = self
-                .call(link, &rpc, limit, |client, message| {
-                    stream.append(client, message)
-                })
-                .await;
-            self.stream = stream;
-            reply?
-        };
-        Ok(match (reply, last) {
-            (AppendEntriesResponse::Success, Some(last)) => {
-                AppendEntriesResponse::PartialSuccess(Some(last))
-            }
-            (reply, _) => reply,
-        })
+            .await;
+        self.stream = stream;
+        (self.peer.bandwidth()).observe(&batch, began.elapsed(), reply.is_ok());
+        Ok(batch.reply(reply?))
     }
 
     fn stream_append<S>(

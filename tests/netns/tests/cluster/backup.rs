@@ -292,3 +292,44 @@ fn a_running_manager_forces_a_new_cluster_at_another_address() {
     force(&swarm, &tasks, advertised, &flags);
     assert_data_path(&swarm, data_path);
 }
+
+#[test]
+fn a_new_cluster_is_not_forced_beside_a_quorum_and_a_split_is_reported_and_healed() {
+    let swarm = Swarm::up_with_defaults(3, 3).unwrap();
+    let (cut_off, kept) = (swarm.lab.host(3), swarm.manager());
+    let force = format!(
+        "swarm init --force-new-cluster --advertise-addr={}",
+        cut_off.ip()
+    );
+    let refused = format!("{:#}", cut_off.swarm(&words(&force)).unwrap_err());
+    assert!(refused.contains("replies as part of a quorum"), "{refused}");
+
+    swarm.lab.partition(&[3], &[1, 2]).unwrap();
+    run(cut_off, &force);
+    swarm.lab.heal().unwrap();
+    wait::until("a report of the split", 2 * CONVERGE_TIMEOUT, || {
+        let problems = swarm_tests_netns::api::get(kept, "/swarm.v1/problems")?.to_string();
+        anyhow::ensure!(problems.contains("the swarm is split"), "{problems}");
+        Ok(())
+    })
+    .unwrap();
+
+    let token = run(kept, "swarm join-token --quiet manager");
+    run(
+        cut_off,
+        &format!("swarm join --token {token} {}", swarm.manager_address()),
+    );
+    run(kept, "config create after /etc/hostname");
+    wait::until("one swarm", 2 * CONVERGE_TIMEOUT, || {
+        cut_off.swarm(&words("config inspect after"))?;
+        let listed = kept.swarm(&words("node ls --format={{.Status}}{{.ManagerStatus}}"))?;
+        let mut states: Vec<_> = listed.lines().collect();
+        states.sort_unstable();
+        anyhow::ensure!(
+            states == ["ReadyLeader", "ReadyReachable", "ReadyReachable"],
+            "{listed}"
+        );
+        Ok(())
+    })
+    .unwrap();
+}

@@ -9,5 +9,6 @@ pub(crate) mod leader_failures;
 pub(crate) mod node_failures;
 pub(crate) mod resumed_sessions;
 pub(crate) mod roles;
+pub(crate) mod slow_links;
 pub(crate) mod stale_state;
 pub(crate) mod upgrade;

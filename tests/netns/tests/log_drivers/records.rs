@@ -217,7 +217,8 @@ fn services(swarm: &Swarm, collectors: &Collectors) {
 fn a_collector_that_never_reads_blocks_nothing(lab: &Lab) {
     let log = format!("fluentd fluentd-address={}:9999", lab.client_ip());
     let log = format!("{log} fluentd-request-ack=true fluentd-buffer-limit=10");
-    run(lab, "stalled", &log, "seq 30000; echo done").unwrap();
+    // Its lines are more than the buffer takes.
+    run(lab, "stalled", &log, "seq 300000; echo done").unwrap();
     until_printed(lab.host(1), "logs --tail=3 stalled", "done\n");
     lab.host(1).docker(&["stop", "stalled"]).unwrap();
     // The log shim has ended by itself: containerd would have killed it before this line.

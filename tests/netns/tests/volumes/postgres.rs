@@ -115,22 +115,26 @@ impl Drop for Writer {
     }
 }
 
-fn deploy(swarm: &Swarm) {
+fn deploy(swarm: &Swarm, stack: &str) {
     let file = swarm.lab.directory().join("stack.yml");
-    fs::write(&file, STACK).unwrap();
+    fs::write(&file, stack).unwrap();
     let deploy = format!("stack deploy --detach -c {} shop", file.display());
     swarm.run(&deploy).unwrap();
 }
 
 /// A swarm with the database on its last host.
 fn shop(hosts: usize, managers: usize) -> (Swarm, Writer) {
+    shop_of(hosts, managers, |_| STACK.to_owned())
+}
+
+fn shop_of(hosts: usize, managers: usize, stack: fn(&Swarm) -> String) -> (Swarm, Writer) {
     let swarm = Swarm::up_with_defaults(hosts, managers).unwrap();
     walkthrough::push_postgres(&swarm.lab).unwrap();
     run(swarm.lab.host(hosts), &format!("volume create {VOLUME}")).unwrap();
     let data = volumes_dir(&swarm, hosts).join(VOLUME).join("_data");
     fs::write(data.join("ballast"), vec![1; BALLAST_BYTES]).unwrap();
     std::os::unix::fs::chown(data, Some(70), Some(70)).unwrap();
-    deploy(&swarm);
+    deploy(&swarm, &stack(&swarm));
     let writer = Writer::start(&swarm);
     until_home(&swarm, VOLUME, hosts, "ready");
     (swarm, writer)
@@ -156,8 +160,80 @@ fn every_row_is_there_after_an_update_a_rollback_no_replicas_and_a_new_deploymen
     writer.check("no replicas");
 
     swarm.run("stack rm --detach=false shop").unwrap();
-    deploy(&swarm);
+    deploy(&swarm, STACK);
     writer.check("a new deployment");
+    until_home(&swarm, VOLUME, 2, "ready");
+}
+
+#[test]
+fn without_a_label_every_row_outlasts_an_outage_a_prune_and_a_start_first_update() {
+    let unlabelled =
+        |_: &Swarm| STACK.replace("labels: {swarm.volume.policy: move}", "replicas: 1");
+    let (swarm, writer) = shop_of(2, 1, unlabelled);
+    let (manager, task) = (swarm.manager(), swarm.until_tasks(1).unwrap()[0].pid);
+    swarm.lab.partition(&[1], &[2]).unwrap();
+    until_prints(
+        manager,
+        "node inspect --format={{.Status.State}} host2",
+        "down",
+    );
+    swarm.lab.heal().unwrap();
+    writer.check("an outage");
+    for host in swarm.lab.hosts() {
+        run(host, "volume prune --all --force").unwrap();
+    }
+    assert_eq!(swarm.until_tasks(1).unwrap()[0].pid, task);
+
+    swarm.run("service update --force --quiet shop_db").unwrap();
+    writer.check("a start-first update");
+    until_home(&swarm, VOLUME, 2, "ready");
+}
+
+#[test]
+fn every_row_outlasts_a_drain_when_the_image_declares_a_volume_below_the_mount() {
+    let (swarm, writer) = shop_of(2, 1, |swarm| {
+        let (host, image) = (
+            swarm.manager(),
+            format!("{}/declaring", swarm.lab.registry()),
+        );
+        let data = "/var/lib/postgresql/data";
+        let prepare = format!("mkdir -p -m 700 {data} && chown 70:70 {data}");
+        host.docker(&[
+            "run",
+            "--name=base",
+            "--user=0",
+            "postgres",
+            "sh",
+            "-c",
+            &prepare,
+        ])
+        .unwrap();
+        let volume = format!("--change=VOLUME {data}");
+        let changes = [
+            &volume,
+            "--change=USER postgres",
+            r#"--change=CMD ["/bin/database"]"#,
+        ];
+        host.docker(&[&["commit"], &changes[..], &["base", &image]].concat())
+            .unwrap();
+        host.docker(&["push", &image]).unwrap();
+        STACK.replace("image: postgres", &format!("image: {image}"))
+    });
+    let manager = swarm.manager();
+    let refused = refusal(manager, &format!("volume move {VOLUME} host1"));
+    assert!(
+        refused.contains("VOLUME /var/lib/postgresql/data"),
+        "{refused}"
+    );
+    swarm
+        .run("node update --availability=drain --detach host2")
+        .unwrap();
+    until_prints(
+        manager,
+        "service ps --no-trunc shop_db",
+        "VOLUME /var/lib/postgresql/data",
+    );
+    writer.check("a drain");
     until_home(&swarm, VOLUME, 2, "ready");
 }
 

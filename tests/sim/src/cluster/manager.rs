@@ -107,6 +107,7 @@ impl Process {
             host,
             node_id: at.node_id.clone(),
             db: db.clone(),
+            bandwidths: Arc::default(),
         };
         let config = config().map_err(|error| error.to_string())?;
         let log = LogStore(db.clone());

@@ -37,15 +37,16 @@ impl Edit {
         let mut spec = service.spec.clone();
         self.apply(&mut spec);
         let (version, rollback) = (service.meta.version, matches!(self, Self::RollBack));
-        let _ = author;
-        control::update_service(store, &service.id, version, spec, rollback, now)
+        control::update_service(store, &service.id, version, spec, rollback, author, now)
     }
 
     fn apply(&self, spec: &mut ServiceSpec) {
         match self {
             Self::Release(image, labels) => {
                 image.clone_into(&mut spec.task.container.image);
-                let labels = labels.iter().map(|(name, it)| ((*name).to_owned(), it.clone()));
+                let labels = labels
+                    .iter()
+                    .map(|(name, it)| ((*name).to_owned(), it.clone()));
                 spec.annotations.labels.extend(labels);
             }
             Self::AddVariable(text) => spec.task.container.env.push(text.clone()),
@@ -80,7 +81,10 @@ impl Backup {
         let rebuilt = control::force_new_cluster(&restored, manager, status, now)?;
         restored.apply(restored.index() + 1, rebuilt)?;
         let returns = |it: &Object| {
-            matches!(it.id().kind(), Kind::Service | Kind::Task | Kind::File(_) | Kind::Volume)
+            matches!(
+                it.id().kind(),
+                Kind::Service | Kind::Task | Kind::File(_) | Kind::Volume
+            )
         };
         let later = store.objects().filter(returns).map(|it| it.id());
         let later = later.filter(|id| restored.version(id).is_none());
@@ -88,7 +92,10 @@ impl Backup {
         let mut objects: Vec<Object> = restored.objects().filter(returns).collect();
         // A retired version gives its name up first.
         objects.sort_by_key(|it| !matches!(it, Object::File(file) if file.retired));
-        let puts = objects.into_iter().map(|object| Change::Put { object, expect: None });
+        let puts = objects.into_iter().map(|object| Change::Put {
+            object,
+            expect: None,
+        });
         let mut transaction = Transaction::new(now).by(RESTORE);
         transaction.changes.extend(removals.chain(puts));
         Ok(transaction)

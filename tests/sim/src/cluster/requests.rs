@@ -20,7 +20,12 @@ use swarm_model::{
 };
 
 use crate::{
-    cluster::{Cluster, manager::Process, operator_requests::{Backup, Edit}, scheduling_requests::SchedulingRequest},
+    cluster::{
+        Cluster,
+        manager::Process,
+        operator_requests::{Backup, Edit},
+        scheduling_requests::SchedulingRequest,
+    },
     env::{Sabotage, within},
     network::HostId,
 };
@@ -195,7 +200,11 @@ impl Process {
             }
             Request::Deploy(spec) => self.deploy(store, spec, now),
             Request::Scheduling(request) => request.decide(store, now, &mut rng),
-            Request::Edit { service, author, edit } => edit.decide(store, service, author, now),
+            Request::Edit {
+                service,
+                author,
+                edit,
+            } => edit.decide(store, service, author, now),
             Request::Restore(backup) => {
                 backup.restore(store, &self.cluster.host(self.host).node_id, now)
             }
@@ -317,7 +326,15 @@ fn update(
     let service = swarm_model::requests::find_service(store, name)?;
     let mut spec = service.spec.clone();
     change(&mut spec);
-    control::update_service(store, &service.id, service.meta.version, spec, false, now)
+    control::update_service(
+        store,
+        &service.id,
+        service.meta.version,
+        spec,
+        false,
+        OPERATOR,
+        now,
+    )
 }
 
 /// Asks from a host; `None` if it was refused or the outcome is not known.

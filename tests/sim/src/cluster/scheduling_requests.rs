@@ -9,6 +9,8 @@ use swarm_model::{
     types::{FileData, FileKind, FileSpec},
 };
 
+use super::requests::OPERATOR;
+
 /// A request. Objects are given by their names.
 #[derive(Clone, Debug)]
 pub(crate) enum SchedulingRequest {
@@ -36,7 +38,7 @@ impl SchedulingRequest {
             let mut spec = service.spec.clone();
             spec.task.force_update = store.index();
             let version = service.meta.version;
-            control::update_service(store, &service.id, version, spec, rollback, now)
+            control::update_service(store, &service.id, version, spec, rollback, OPERATOR, now)
         };
         match self {
             Self::DeployFile(kind, spec) => {

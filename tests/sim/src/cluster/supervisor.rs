@@ -86,9 +86,14 @@ fn forget(cluster: &Arc<Cluster>, host: &Host) {
     host.disk.wipe();
 }
 
-/// Asks any manager for the leader.
+/// Asks any manager for the leader. Agents learn only of those that have joined.
 async fn find_leader(cluster: &Arc<Cluster>, host: HostId) -> Option<Arc<Process>> {
-    let managers = cluster.managers();
+    let mut managers = cluster.managers();
+    managers.retain(|it| {
+        let history = lock(&cluster.history.inner);
+        let node = history.store.node(&cluster.host(*it).node_id);
+        node.is_some_and(|node| node.manager.is_some())
+    });
     let first = *cluster.env.pick(&managers)?;
     cluster.network.stream(host, first).await.ok()?;
     let leader = cluster.process(first)?.leader_host().await?;

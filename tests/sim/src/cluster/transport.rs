@@ -1,7 +1,11 @@
 //! Raft messages over the simulated network: late, lost, twice, out of order. As with the real
 //! transport, a message is for one member only, and the receiver must admit the sender.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use openraft::{
     AnyError, AsyncRuntime as _, RaftNetworkFactory, RaftNetworkV2,
@@ -14,8 +18,8 @@ use openraft::{
     },
 };
 use openraft_rt_sim::SimRuntime;
-use swarm_manager_replica::{Message, appends, timing::APPEND_TIMEOUT};
-use swarm_model::{id::NodeId, store::size_of};
+use swarm_manager_replica::{Message, appends, batches::Bandwidth};
+use swarm_model::id::NodeId;
 
 use crate::{
     cluster::{
@@ -42,6 +46,7 @@ pub(crate) struct Transport {
     pub(crate) node_id: NodeId,
     /// The process dies with its disk's life.
     pub(crate) db: crate::storage::disk::StateDb,
+    pub(crate) bandwidths: Arc<Mutex<BTreeMap<HostId, Bandwidth>>>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Transport {
@@ -148,26 +153,33 @@ impl RaftNetworkV2<TypeConfig> for Connection {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let limit = if rpc.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            option.hard_ttl().max(APPEND_TIMEOUT)
+        let origin = sender_of(&rpc.vote, Message::Entries);
+        let handle = |raft: RaftNode, rpc| async move { raft.append_entries(rpc).await.ok() };
+        let Some(to) = self.to.filter(|_| !rpc.entries.is_empty()) else {
+            return self.call(option.hard_ttl(), origin, rpc, handle).await;
         };
+        let batch = lock(&self.from.bandwidths)
+            .entry(to)
+            .or_default()
+            .fit(&mut rpc);
         let (network, began) = (&self.from.cluster.network, elapsed());
-        if let Some(to) = self.to.filter(|_| !rpc.entries.is_empty()) {
-            let carried = network.carry([self.from.host, to], || size_of(&rpc.entries));
-            within(limit, carried).await.ok_or_else(|| unreachable("the link is too slow"))?;
-        }
-        self.call(
-            limit.saturating_sub(elapsed().saturating_sub(began)),
-            sender_of(&rpc.vote, Message::Entries),
-            rpc,
-            |raft, rpc| async move { raft.append_entries(rpc).await.ok() },
-        )
-        .await
+        let exchange = async {
+            network
+                .carry([self.from.host, to], || batch.bytes as usize)
+                .await;
+            self.call(batch.timeout, origin, rpc, handle).await
+        };
+        let reply = within(batch.timeout, exchange).await;
+        let reply = reply.unwrap_or_else(|| Err(unreachable("no response in time")));
+        let took = elapsed().saturating_sub(began);
+        lock(&self.from.bandwidths)
+            .entry(to)
+            .or_default()
+            .observe(&batch, took, reply.is_ok());
+        Ok(batch.reply(reply?))
     }
 
     fn stream_append<S>(

@@ -79,7 +79,9 @@ impl Worker {
 
     /// The tasks of jobs whose containers run.
     pub(crate) fn running_jobs(&self) -> impl Iterator<Item = &Task> {
-        let runs = |task: &Task| (self.local.get(&task.id)).is_some_and(|it| it.state == TaskState::Running);
+        let runs = |task: &Task| {
+            (self.local.get(&task.id)).is_some_and(|it| it.state == TaskState::Running)
+        };
         let tasks = swarm_model::assignments::tasks(&self.assignments);
         tasks.filter(move |task| task.job_iteration.is_some() && runs(task))
     }
@@ -129,7 +131,8 @@ impl Worker {
             let observed = self.observed(&task, now);
             let (id, action) = (task.id.clone(), task_step(observed, task.desired_state));
             let container = &task.spec.container;
-            if container.command == SLOW && observed == TaskState::Running && !env.chance(SLOW_STEP) {
+            if container.command == SLOW && observed == TaskState::Running && !env.chance(SLOW_STEP)
+            {
                 continue;
             }
             let outcome = match action {

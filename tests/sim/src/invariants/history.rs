@@ -130,7 +130,9 @@ impl History {
                 Ok(events) => {
                     self.removals.committed(id.index, command);
                     self.moves.note(&self.env, &events);
-                    let verdict = self.scheduling.check(&self.env, &self.store, &events, &command.0);
+                    let verdict =
+                        self.scheduling
+                            .check(&self.env, &self.store, &events, &command.0);
                     self.record_verdict(verdict);
                     let verdict =
                         stopped_get_no_traffic::check(&self.store, &events, &self.programmed);

@@ -40,6 +40,8 @@ fn as_sent(mut item: Assignment) -> Option<Assignment> {
             task.status.state = TaskState::Running;
         }
         (task.meta, task.started, task.draining) = (Meta::default(), None, false);
+        // Only managers read it.
+        task.volume_warning.clear();
     } else if let Assignment::Volume(volume) = &mut item {
         volume.tasks.clear();
     }

@@ -19,7 +19,8 @@ use crate::{
     cluster::{Cluster, Host, manager::Process, reachability, session, supervisor, volumes},
     env::{Env, Rng, Task, elapsed, lock, sleep, spawn, start, within},
     invariants::{
-        acknowledged_writes_stay, allocated_is_live, moves_end, one_writable_copy, same_state, services_run, volume_writes_stay,
+        acknowledged_writes_stay, allocated_is_live, moves_end, one_writable_copy, same_state,
+        services_run, volume_writes_stay,
     },
     scenarios::{
         clients, nemesis, removed_nodes,
@@ -174,7 +175,10 @@ pub(super) async fn form(cluster: &Arc<Cluster>) -> Result<(), String> {
 }
 
 /// The same with another number of further managers.
-pub(super) async fn form_with(cluster: &Arc<Cluster>, managers: fn(&Env) -> u64) -> Result<(), String> {
+pub(super) async fn form_with(
+    cluster: &Arc<Cluster>,
+    managers: fn(&Env) -> u64,
+) -> Result<(), String> {
     let first = cluster.host(0);
     let raft_id = cluster.env.below(1 << 48) + 1;
     *lock(&first.member) = Some(raft_id);

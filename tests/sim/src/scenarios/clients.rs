@@ -139,8 +139,8 @@ fn before(cluster: &Cluster, request: &Request) {
         | Request::SetImage { .. }
         | Request::Deploy(_)
         | Request::Scheduling(_)
-| Request::Edit { .. }
-| Request::Restore(_)
+        | Request::Edit { .. }
+        | Request::Restore(_)
         | Request::ChangeVolume { .. }
         | Request::CreateNetwork { .. }
         | Request::SetRole { .. }
@@ -188,8 +188,8 @@ fn after(cluster: &Cluster, request: &Request, floor: u64, response: &Response) 
         | Request::SetImage { .. }
         | Request::Deploy(_)
         | Request::Scheduling(_)
-| Request::Edit { .. }
-| Request::Restore(_)
+        | Request::Edit { .. }
+        | Request::Restore(_)
         | Request::ChangeVolume { .. }
         | Request::SetRole { .. }
         | Request::SetAvailability { .. }

@@ -68,7 +68,15 @@ async fn life(leader: &Arc<Process>, fate: Fate) -> Result<(), String> {
         let version = swarm_model::requests::find_service(store, id.as_str())?
             .meta
             .version;
-        control::update_service(store, &id, version, spec.clone(), false, now)
+        control::update_service(
+            store,
+            &id,
+            version,
+            spec.clone(),
+            false,
+            crate::cluster::requests::OPERATOR,
+            now,
+        )
     })
     .await?;
     beside(leader, "update", |store| {

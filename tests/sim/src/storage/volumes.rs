@@ -92,7 +92,7 @@ impl VolumeDisk {
         let copy = self.copies.get(name).map(|copy| LocalCopy {
             stamp: copy.stamp.clone(),
             is_empty: copy.content.visible.is_empty(),
-            has_options: false,
+            ..LocalCopy::default()
         });
         OnDisk {
             copy,
@@ -117,11 +117,13 @@ impl VolumeDisk {
             }
             NodeStep::SetAside => {
                 let copy = self.copies.remove(name);
-                self.aside.extend(copy.map(|it| (name.to_owned(), it.content)));
+                self.aside
+                    .extend(copy.map(|it| (name.to_owned(), it.content)));
             }
             NodeStep::SetAsideIncoming => {
                 let copy = self.staging.remove(name);
-                self.aside.extend(copy.map(|it| (name.to_owned(), it.content)));
+                self.aside
+                    .extend(copy.map(|it| (name.to_owned(), it.content)));
             }
             NodeStep::Delete => drop(self.copies.remove(name)),
             NodeStep::DeleteIncoming => drop(self.staging.remove(name)),
@@ -149,9 +151,10 @@ impl VolumeDisk {
     /// `volume rm` of the copies that no container has, and whose stamps are `chosen`.
     pub(crate) fn remove(&mut self, chosen: impl Fn(Option<&Stamp>) -> bool) {
         let is_free = |name: &String| !self.mounts.iter().any(|it| it.volume == *name);
-        let removed = (self.copies).extract_if(.., |name, it| is_free(name) && chosen(it.stamp.as_ref()));
+        let removed =
+            (self.copies).extract_if(.., |name, it| is_free(name) && chosen(it.stamp.as_ref()));
         for (name, copy) in removed {
-            let id = copy.stamp.map(|it| it.id).filter(|id| !id.is_empty());
+            let id = copy.stamp.as_ref().and_then(Stamp::data).cloned();
             self.removed.extend(id.map(|id| (name, id)));
         }
     }

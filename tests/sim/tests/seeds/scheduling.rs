@@ -6,6 +6,8 @@ use swarm_tests_sim::{Feature, Options, Outcome, Sabotage, run};
 
 /// The third seed has tiny transactions.
 const SEEDS: Range<u64> = 0..4;
+/// Each of these has found a fault in release 0.4.0.
+const MIXED_GATE_SEEDS: [u64; 8] = [0, 1, 7, 22, 24, 28, 37, 48];
 
 pub(super) fn outcome(feature: Feature, seed: u64, sabotage: Option<Sabotage>) -> Outcome {
     run(Options {
@@ -69,4 +71,24 @@ fn rollouts_wait_for_their_dependencies_and_end_and_replacements_do_not_wait() {
 fn tasks_move_one_at_a_time_start_first_without_data_and_come_to_rest_in_balance() {
     let cases = [("completed moves", 16), ("interrupted moves", 1)];
     assert_holds(Feature::Rebalancing, &cases);
+}
+
+#[test]
+fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change() {
+    let mut exercised = BTreeMap::<_, u64>::new();
+    for seed in MIXED_GATE_SEEDS {
+        let outcome = outcome(Feature::Mixed, seed, None);
+        assert_eq!(outcome.violation, None, "seed {seed}");
+        for (case, count) in outcome.exercised {
+            *exercised.entry(case).or_default() += count;
+        }
+    }
+    for case in [
+        "starts with the data",
+        "outages under a job",
+        "automatic rollbacks",
+        "restores",
+    ] {
+        assert!(exercised.contains_key(case), "{case}: {exercised:?}");
+    }
 }

@@ -31,6 +31,9 @@ pub struct UserInfo {
     pub role: String,
     /// The services that the role `release` may change.
     pub services: Vec<String>,
+    /// Whether it may change them although they have root on their host.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub allow_host_root: bool,
     /// RFC 3339.
     pub created_at: String,
     /// RFC 3339.
@@ -45,6 +48,7 @@ impl From<User> for UserInfo {
             name: user.spec.name,
             role: user.spec.role.to_string(),
             services: user.spec.services,
+            allow_host_root: user.spec.allows_host_root,
             created_at: rfc3339(user.meta.created_at),
             expires_at: rfc3339(user.expires_at),
             fingerprint: user.fingerprint,
@@ -62,6 +66,9 @@ pub struct UserRequest {
     pub role: String,
     /// The names of the services that the role `release` may change.
     pub services: Vec<String>,
+    /// Whether it may change them although they have root on their host.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub allow_host_root: bool,
     /// Nanoseconds until the user expires.
     pub lifetime: u64,
     /// `HOST[:PORT]` that the user will connect to. The default is this manager's TLS port.
@@ -84,6 +91,7 @@ impl UserRequest {
             name: self.name.clone(),
             role: self.role.parse().map_err(unknown)?,
             services: self.services.clone(),
+            allows_host_root: self.allow_host_root,
             lifetime: Duration::from_nanos(self.lifetime),
             host,
         };

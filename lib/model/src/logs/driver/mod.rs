@@ -99,6 +99,8 @@ pub struct LogPlan {
     pub no_files: bool,
     /// With `mode=non-blocking`: how many bytes may wait to be written before lines are dropped.
     pub buffer_bytes: Option<u64>,
+    /// With an explicit `mode=blocking`: the container waits also for a collector that is down.
+    pub blocks: bool,
     /// The labels that are logged with each line.
     labels: Selection,
     /// The environment variables that are logged with each line.
@@ -316,6 +318,7 @@ impl LogPlan {
         let mut plan = Self {
             target: target(driver, &option)?,
             buffer_bytes: buffer_bytes(&option)?,
+            blocks: blocks(&option),
             tag,
             labels: Selection::of("labels", &option)?,
             env: Selection::of("env", &option)?,
@@ -423,6 +426,10 @@ fn switch(name: &str, option: Options<'_, '_>) -> Result<Option<bool>, LogRefusa
         )),
     };
     option(name).map(read).transpose()
+}
+
+fn blocks(option: Options<'_, '_>) -> bool {
+    option("mode").is_some_and(|mode| mode == "blocking")
 }
 
 fn buffer_bytes(option: Options<'_, '_>) -> Result<Option<u64>, LogRefusal> {

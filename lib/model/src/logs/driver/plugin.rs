@@ -4,7 +4,7 @@
 use alloc::format;
 
 use super::{
-    LogPlan, LogRefusal, LogTarget, NO_LOG, Options, UNSUPPORTED, UNSUPPORTED_DRIVERS,
+    LogPlan, LogRefusal, LogTarget, NO_LOG, Options, UNSUPPORTED, UNSUPPORTED_DRIVERS, blocks,
     buffer_bytes, drivers, switch,
 };
 use crate::types::LogDriver;
@@ -31,6 +31,7 @@ impl LogPlan {
         let mut plan = Self {
             target: LogTarget::Plugin(name),
             buffer_bytes: buffer_bytes(option)?,
+            blocks: blocks(option),
             no_files: switch("cache-disabled", option)?.unwrap_or(false),
             ..Self::default()
         };

@@ -84,7 +84,9 @@ impl Service {
     /// the last update has forced.
     pub fn shown_update_status(&self) -> Option<UpdateStatus> {
         let Some(cron) = &self.cron else {
-            return self.blocked_status().or_else(|| self.update_status.clone());
+            // A client would take the end of a repair for that of the rollout that waits.
+            let own = (self.update_status.as_ref()).filter(|_| self.start_hold.is_none());
+            return self.blocked_status().or_else(|| own.cloned());
         };
         let is_forced =
             |run: &CronRun| run.scheduled_at.is_none() && run.spec_version == self.spec_version;

@@ -44,7 +44,8 @@ pub struct Service {
     /// Whether the service is being removed. Its tasks are shut down first, then the object is
     /// deleted.
     pub pending_delete: bool,
-    /// The node on which each slot has last run, if the service waits for its nodes.
+    /// The node on which each slot has last run, if the service waits for its nodes or has data
+    /// there that no move takes along.
     pub slot_nodes: BTreeMap<u64, NodeId>,
     /// The controllers' latest decisions, oldest first. [`Service::decide`] writes them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -58,6 +59,17 @@ pub struct Service {
     /// Present while the rollout of `spec` waits for other services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_hold: Option<StartHold>,
+    /// While a rollout waits: the specifications of other authors that have waited before it, the
+    /// oldest first. A rollback returns to the last one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waiting_specs: Vec<ServiceSpec>,
+    /// Who has made the last update. Empty after a rollback or a rotation, and if it is not known.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub author: String,
+    /// Whether the last update has kept the image of another author's change that has yet to run.
+    /// Either may be why its tasks fail, so it is not rolled back automatically.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub has_untried_change: bool,
 }
 
 /// The user's specification of a service.
@@ -94,6 +106,20 @@ impl ServiceSpec {
         spec.annotations.name = String::from(name);
         spec.task.container.image = String::from(image);
         spec
+    }
+
+    /// The specification without the differences that mean nothing: Docker's client sorts some lists
+    /// in every update, and docker-py sends the defaults back.
+    #[must_use]
+    pub fn normalized(mut self) -> Self {
+        self.notation = Vec::new();
+        self.task_networks_left_out = false;
+        self.insert_defaults();
+        self.task.restart.get_or_insert_default().window_left_out = true;
+        let container = &mut self.task.container;
+        container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+        container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
+        self
     }
 
     /// Spells out the defaults of settings that the user omitted. The meaning stays the same.
@@ -147,6 +173,15 @@ impl ServiceMode {
     /// Whether every node that fits has one task.
     pub fn is_per_node(self) -> bool {
         matches!(self, Self::Global | Self::GlobalJob)
+    }
+
+    /// How many tasks run at the same time. `None` if every node has one.
+    pub fn concurrent_tasks(self) -> Option<u64> {
+        match self {
+            Self::Replicated { replicas } => Some(replicas),
+            Self::ReplicatedJob { max_concurrent, .. } => Some(max_concurrent),
+            Self::Global | Self::GlobalJob => None,
+        }
     }
 
     /// The desired state of the service's tasks once they may start.

@@ -22,12 +22,21 @@ pub struct StartHold {
     pub in_force: Option<u64>,
     /// When the rollout was requested.
     pub since: Timestamp,
+    /// Whether the specification in force has got a new secret or a restart since. The status of the
+    /// update is then that of this repair.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_repaired: bool,
 }
 
 impl Service {
     /// The earlier specification whose tasks go on while a rollout waits.
     pub fn spec_in_force(&self) -> Option<&ServiceSpec> {
         self.start_hold?.in_force.and(self.previous_spec.as_ref())
+    }
+
+    /// The specification that a rollback returns to.
+    pub fn rollback_spec(&self) -> Option<&ServiceSpec> {
+        self.waiting_specs.last().or(self.previous_spec.as_ref())
     }
 
     /// The specification whose ports, networks and volumes are in use now.

@@ -196,7 +196,7 @@ pub(crate) async fn update(
     manager(&api).await?;
     let current = api.control.service(&id).await?;
     release::check_service(&caller, &current, version)?;
-    let previous = current.previous_spec.as_ref().unwrap_or(&current.spec);
+    let previous = current.rollback_spec().unwrap_or(&current.spec);
     let rollback = query.get("rollback").map(String::as_str) == Some("previous");
     // With a rollback, clients send the present specification, but ask for the previous one.
     let (spec, of_request) = if rollback {

@@ -7,6 +7,7 @@ use axum::{
     extract::{Path, Request, State},
     http::StatusCode,
 };
+use swarm_agent_core::host_root::host_root;
 use swarm_api::{
     HttpError,
     swarm::extensions::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRequest},
@@ -74,7 +75,19 @@ fn service_warnings(user: &UserSpec, services: &[Service]) -> Vec<String> {
             "{name} reads the environment of {services}, and an image that it releases gets their secrets and mounts"
         )
     });
-    missing.chain(inherited).collect()
+    let own = services
+        .iter()
+        .filter(|it| user.services.contains(&it.spec.annotations.name));
+    let rooted = own.filter_map(|it| Some((&it.spec.annotations.name, host_root(&it.spec)?)));
+    let name = &user.name;
+    let rooted = rooted.map(|(service, reason)| {
+        if user.allows_host_root {
+            format!("{service} {reason}, so {name} can become root on its nodes")
+        } else {
+            format!("{name} cannot change {service}, which {reason}: see --allow-host-root")
+        }
+    });
+    missing.chain(inherited).chain(rooted).collect()
 }
 
 pub(crate) async fn remove(

@@ -7,7 +7,7 @@ use swarm_api::swarm::extensions::page::{LINKS_PATH, SESSION_PATH};
 use swarm_model::types::User;
 
 use super::browser::{Browser, STREAM, until_closed, with_page};
-use crate::support::{Engine, refused, web, world::now};
+use crate::support::{Engine, client::exchange, refused, web, world::now};
 
 #[tokio::test]
 async fn a_link_works_once_and_its_session_needs_both_cookie_and_key_until_the_logout() {
@@ -102,5 +102,45 @@ async fn a_users_session_needs_the_leader_and_ends_with_the_user() {
     until_closed(events).await;
     let refusal = refused(401, "user jo has been removed");
     assert_eq!(jo.get("/services").await.refusal(), refusal);
+    assert_eq!(unused.log_in().await.refusal(), refusal);
+}
+
+#[tokio::test]
+async fn a_link_and_every_link_that_is_made_from_it_end_with_the_first_maker() {
+    let engine = with_page().await;
+    let admin = engine.user(Role::Admin);
+    let (first, request) = (
+        Browser::with_link(&engine, json!({})).await,
+        json!({"Role": "admin"}),
+    );
+    let body = Some(request.to_string());
+    let made = exchange(
+        admin.connect().await,
+        Method::POST,
+        LINKS_PATH,
+        body,
+        &first.header_list(),
+    )
+    .await;
+    let mut own = Browser {
+        link: made.json(),
+        ..first.clone()
+    };
+    assert_eq!(own.log_in().await.status, 201);
+    let derive = async || Browser {
+        link: own
+            .send(Method::POST, LINKS_PATH, request.clone())
+            .await
+            .json(),
+        ..first.clone()
+    };
+    let (mut derived, mut unused) = (derive().await, derive().await);
+    assert_eq!(derived.log_in().await.status, 201);
+    assert_eq!(derived.get("/swarm").await.status, 200);
+
+    engine.world.lock().grants.clear();
+    let refusal = refused(401, "user admin has been removed");
+    assert_eq!(own.get("/swarm").await.refusal(), refusal);
+    assert_eq!(derived.get("/swarm").await.refusal(), refusal);
     assert_eq!(unused.log_in().await.refusal(), refusal);
 }

@@ -57,6 +57,7 @@ impl Engine {
         let grant = Grant {
             role,
             services: services.cloned().collect(),
+            allows_host_root: false,
             expires_at: now() + Duration::from_hours(1),
         };
         state.grants.insert(user.fingerprint.clone(), grant);

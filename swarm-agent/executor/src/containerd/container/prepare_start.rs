@@ -157,6 +157,7 @@ fn log_config(
         compress: plan.compress,
         no_files: plan.no_files,
         buffer_bytes: plan.buffer_bytes,
+        blocks: plan.blocks,
         target: plan.target,
         streams: None,
         reads_fifos: false,

@@ -309,6 +309,7 @@ impl PluginRunner {
             compress: false,
             no_files: false,
             buffer_bytes: None,
+            blocks: false,
             streams: None,
             reads_fifos: false,
             environment: Environment::default(),

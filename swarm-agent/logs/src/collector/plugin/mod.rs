@@ -25,7 +25,7 @@ use self::fifo::Writer;
 pub use self::outcome::Outcome;
 use self::session::Session;
 use super::protocol::{Failure, Line, Policy, Protocol};
-use super::{Delivery, Environment, Warn};
+use super::{Buffering, Delivery, Environment, Warn};
 
 /// Calls `StopLogging` when it is dropped, even if the thread that sends still waits for the plugin.
 pub(crate) struct StopOnDrop(Arc<Session>);
@@ -41,7 +41,7 @@ pub(crate) fn start(
     config: Config,
     streams: &Path,
     environment: &Environment,
-    buffer_bytes: Option<u64>,
+    buffering: Buffering,
     warn: Warn,
 ) -> io::Result<(Delivery, StopOnDrop)> {
     environment.enter_network()?;
@@ -53,7 +53,7 @@ pub(crate) fn start(
         writer: None,
         taken: 0,
     };
-    let delivery = Delivery::start(Box::new(client), name, buffer_bytes, warn)?;
+    let delivery = Delivery::start(Box::new(client), name, buffering, warn)?;
     Ok((delivery, StopOnDrop(session)))
 }
 
@@ -70,6 +70,8 @@ impl Protocol for Client {
     fn policy(&self) -> Policy {
         Policy {
             pauses: (Duration::from_millis(200), Duration::from_secs(5)),
+            // The plugin gets `StopLogging` only afterwards, and cannot be disabled until then.
+            exit_timeout: Duration::ZERO,
             ..Policy::default()
         }
     }

@@ -30,8 +30,15 @@ pub(super) fn flags() -> Vec<Flag> {
     flags
 }
 
+/// Managers that are only cut off cannot be asked, and may still have a quorum.
+const OTHER_MANAGERS: &str = "WARNING: the other managers must be stopped. If they are only cut off, \
+    they go on as a second swarm; `swarm join` on each of them ends that.";
+
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let request = request(matches)?;
+    if request.force_new_cluster {
+        app.warn(OTHER_MANAGERS)?;
+    }
     let response = app.client.post("/swarm/init", &[], &request).await;
     let node: String = response.map_err(with_hint)?;
     app.say(format_args!(

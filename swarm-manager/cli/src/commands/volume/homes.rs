@@ -194,9 +194,13 @@ pub(in crate::commands) async fn drain_warnings(app: &App, node: &str) -> Vec<St
     let Ok(node) = app.client.get::<Node>(&format!("/nodes/{node}"), &[]).await else {
         return Vec::new();
     };
-    let has_data = |it: &&VolumeHome| it.node_id == node.id && it.state != "shared";
+    let has_data = |it: &&VolumeHome| it.node_id == node.id;
     let warning = |volume: &VolumeHome| {
         let consequence = match volume.policy.as_str() {
+            _ if volume.state == "shared" && !volume.policy.is_empty() => return None,
+            _ if volume.state == "shared" => {
+                "has driver options or a plugin only here: on a node without them, its tasks get an empty local volume"
+            }
             "move" => {
                 "moves to a node that can take it; `volume ls --all-nodes` shows how far it is"
             }

@@ -2,21 +2,20 @@
 //! transaction.
 
 use alloc::{boxed::Box, collections::BTreeSet, format, vec::Vec};
-use core::mem;
 
 use swarm_model::{
     error::{Code, ControlError},
     id::{FileId, Random},
     limits::MAX_ROTATION_BYTES,
     requests::{RotatedService, Rotation, find_file},
-    rollout::is_task_dirty,
     store::{Object, Store, Transaction, size_of},
     time::Timestamp,
     types::{FileData, FileKind, FileSpec, Service, ServiceSpec, StoredFile, UpdateState},
 };
 
-use super::{decision, replace};
-use crate::{control::secrets_configs::check_current, orchestrator::start_order};
+use super::replace;
+use crate::orchestrator::version_notes::decision;
+use crate::{control::secrets_configs::check_current, orchestrator::changes};
 
 /// Gives `data` to the secret or config that a user names, and to all its services. Equal content
 /// makes no version, and changes only the services that have a retired one, as after a rollback.
@@ -45,17 +44,17 @@ pub fn rotate_file(
     let others: BTreeSet<&FileId> = versions.filter(|id| **id != file).collect();
     let mut services = Vec::new();
     for service in store.services() {
-        let Some(spec) = exchanged(&service.spec, kind, &others, &file) else {
+        if !uses(&service.spec, kind, &others) && !uses(service.serving_spec(), kind, &others) {
             continue;
-        };
-        check_not_paused(service)?;
-        let mut next = updated(store, service, spec);
-        next.decide(now, decision(current.lineage(), false));
-        start_order::on_update(service, &mut next, false, now);
-        // The previous spec of a held service is the one in force, also if its update is unfinished.
-        if service.start_hold.is_none() && next.spec_in_force().is_some() {
-            next.previous_spec = Some(service.spec.clone());
         }
+        check_not_paused(service)?;
+        let mut next = changes::rotate(
+            store,
+            service,
+            |spec| exchange(spec, kind, &others, &file),
+            now,
+        );
+        next.decide(now, decision(current.lineage(), false));
         transaction = transaction.put(Object::Service(Box::new(next)), service.meta.version);
         services.push(RotatedService {
             id: service.id.clone(),
@@ -73,16 +72,13 @@ pub fn rotate_file(
     Ok((rotation, transaction))
 }
 
-/// The spec with the version `new` in the place of `others`, if it has one of them.
-fn exchanged(
-    spec: &ServiceSpec,
-    kind: FileKind,
-    others: &BTreeSet<&FileId>,
-    new: &FileId,
-) -> Option<ServiceSpec> {
+fn uses(spec: &ServiceSpec, kind: FileKind, versions: &BTreeSet<&FileId>) -> bool {
     let mut used = spec.task.container.files();
-    used.find(|(own, it)| *own == kind && others.contains(&it.file))?;
-    let mut spec = spec.clone();
+    used.any(|(own, it)| own == kind && versions.contains(&it.file))
+}
+
+/// Puts the version `new` in the place of `others`.
+fn exchange(spec: &mut ServiceSpec, kind: FileKind, others: &BTreeSet<&FileId>, new: &FileId) {
     let references = match kind {
         FileKind::Secret => &mut spec.task.container.secrets,
         FileKind::Config => &mut spec.task.container.configs,
@@ -92,38 +88,6 @@ fn exchanged(
             reference.file.clone_from(new);
         }
     }
-    Some(spec)
-}
-
-/// Unlike a user's update, this does not run a job. It also joins an update that is not finished,
-/// so that a rollback still leads to the last spec that has worked.
-fn updated(store: &Store, service: &Service, spec: ServiceSpec) -> Service {
-    let mut next = service.clone();
-    let outgoing = mem::replace(&mut next.spec, spec);
-    if next.previous_spec.is_none() || !is_unfinished(store, service) {
-        next.previous_spec = Some(outgoing);
-    }
-    next.spec_version = next.spec_version.saturating_add(1);
-    // A client may be waiting for a run that it has forced.
-    let run = next.cron.as_mut().and_then(|cron| cron.last_run.as_mut());
-    if let Some(run) =
-        run.filter(|it| it.ended_at.is_none() && it.spec_version == service.spec_version)
-    {
-        run.spec_version = next.spec_version;
-    }
-    next.update_status = None;
-    next.meta.note_new_spec();
-    next
-}
-
-fn is_unfinished(store: &Store, service: &Service) -> bool {
-    let Some(status) = &service.update_status else {
-        // The leader may not have begun yet.
-        let mut tasks = store.tasks_of_service(&service.id);
-        return !service.spec.mode.is_job()
-            && tasks.any(|it| it.is_wanted() && is_task_dirty(service, it, store.node(&it.node)));
-    };
-    matches!(status.state, UpdateState::Updating | UpdateState::Paused)
 }
 
 /// Refuses to resume an update that has failed, unless only content can have been the cause.
@@ -138,7 +102,9 @@ fn check_not_paused(service: &Service) -> Result<(), ControlError> {
     };
     let differs = |it: &ServiceSpec| without_versions(it) != without_versions(&service.spec);
     let state = service.update_status.as_ref().map(|status| status.state);
-    if state != Some(UpdateState::Paused) || !service.previous_spec.as_ref().is_some_and(differs) {
+    // While a rollout waits, the status is that of a repair.
+    let is_paused = state == Some(UpdateState::Paused) && service.start_hold.is_none();
+    if !is_paused || !service.previous_spec.as_ref().is_some_and(differs) {
         return Ok(());
     }
     let name = &service.spec.annotations.name;

@@ -9,8 +9,8 @@ use swarm_model::{
     requests::{Rotation, find_file},
     store::StoreError,
     types::{
-        FailureAction, FeatureLevel, FileReference, SecretDriver, ServiceMode, Task, TaskState,
-        UpdateConfig, UpdateState,
+        FailureAction, FeatureLevel, FileReference, SecretDriver, ServiceMode, ServiceSpec, Task,
+        TaskState, UpdateConfig, UpdateState,
     },
 };
 
@@ -87,7 +87,7 @@ fn rotate(cluster: &mut Cluster, data: &str) -> Rotation {
 
 fn roll_back(it: &mut Cluster, id: &ServiceId) {
     let (version, spec) = (it.service(id).meta.version, ServiceSpec::default());
-    it.commit(update_service(&it.store, id, version, spec, true, it.now).unwrap());
+    it.commit(update_service(&it.store, id, version, spec, true, "admin", it.now).unwrap());
     it.pass(UPDATE);
 }
 
@@ -249,7 +249,7 @@ fn content_that_fails_is_rolled_back_or_can_be_corrected() {
 }
 
 #[test]
-fn a_rotation_waits_for_the_start_order_and_keeps_the_version_in_force() {
+fn no_start_order_delays_a_rotation() {
     let mut cluster = swarm();
     let db = cluster.create(service_spec("db", 1)).unwrap();
     let web = user(&mut cluster, "web", |spec| {
@@ -264,9 +264,7 @@ fn a_rotation_waits_for_the_start_order_and_keeps_the_version_in_force() {
         rotate(&mut cluster, data);
         cluster.pass(UPDATE);
     }
-    assert_eq!(wait(&mut cluster, RETENTION), ["one", "three"]);
-    assert_eq!(read(&cluster, &web), ["one"; 2]);
-    scale(&mut cluster, 1);
+    assert_eq!(wait(&mut cluster, RETENTION), ["three", "two"]);
     assert_eq!(read(&cluster, &web), ["three"; 2]);
 }
 
@@ -284,7 +282,7 @@ fn a_retired_version_cannot_be_removed_while_a_paused_update_has_tasks_with_it()
 }
 
 #[test]
-fn a_rotation_that_waits_keeps_an_unfinished_update_in_force() {
+fn the_rollback_of_an_update_keeps_the_content_of_a_later_rotation() {
     let mut cluster = swarm();
     cluster.create(service_spec("db", 1)).unwrap();
     let web = user(&mut cluster, "web", |spec| {
@@ -296,8 +294,10 @@ fn a_rotation_that_waits_keeps_an_unfinished_update_in_force() {
     assert_eq!(status.state, UpdateState::Updating);
     let (_, transaction) = decide(&mut cluster, "two").unwrap();
     cluster.commit(transaction);
-    let in_force = cluster.service(&web).spec_in_force().unwrap();
-    assert_eq!(in_force.task.container.image, "new");
+    assert_eq!(cluster.service(&web).spec.task.container.image, "new");
+    roll_back(&mut cluster, &web);
+    assert_ne!(cluster.service(&web).spec.task.container.image, "new");
+    assert_eq!(read(&cluster, &web), ["two"; 2]);
 }
 
 #[test]

@@ -122,7 +122,7 @@ pub fn force_new_cluster(
         .map(|node| with_part(node, Role::Worker, None))
         .chain([with_part(&own, Role::Manager, Some(manager))]);
     Ok(
-        changed.fold(volume::forget_moves(store, now), |transaction, node| {
+        changed.fold(volume::recheck_homes(store, now), |transaction, node| {
             let version = node.meta.version;
             transaction.put(Object::Node(node), version)
         }),

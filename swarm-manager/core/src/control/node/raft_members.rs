@@ -26,6 +26,8 @@ pub struct RaftMember {
     /// Whether the member votes. A learner does not: it is catching up, or its join was
     /// interrupted.
     pub voter: bool,
+    /// Whether it is a learner whose manager still wants to become a voter.
+    pub is_joining: bool,
 }
 
 /// A member whose record in Raft's configuration has no valid node or address.
@@ -55,6 +57,7 @@ impl RaftMember {
                 node,
                 addr,
                 voter,
+                is_joining: false,
             }),
             (_, _) => Err(UnreadableMember {
                 raft_id,
@@ -87,11 +90,14 @@ pub enum MemberFix {
 /// Compares all of Raft's members with the node objects. `this` is the leader's own number. Must
 /// not run while a manager joins, because the two records differ then.
 pub fn member_fixes(store: &Store, members: &[RaftMember], this: u64) -> Vec<MemberFix> {
-    let is_kept = |member: &&RaftMember| {
+    let is_manager = |member: &RaftMember| {
         let node = store.node(&member.node);
-        member.voter && node.is_some_and(|node| node.spec.role == Role::Manager)
+        node.is_some_and(|node| node.spec.role == Role::Manager)
     };
-    let (kept, others): (Vec<_>, Vec<_>) = members.iter().partition(is_kept);
+    let settled = members
+        .iter()
+        .filter(|it| !(it.is_joining && is_manager(it)));
+    let (kept, others): (Vec<_>, Vec<_>) = settled.partition(|it| it.voter && is_manager(it));
     if others.iter().any(|member| member.raft_id == this) {
         // The next leader makes the remaining fixes.
         return alloc::vec![MemberFix::HandOver];
@@ -153,6 +159,7 @@ mod tests {
             node: id(name),
             addr: addr(raft_id),
             voter,
+            is_joining: false,
         }
     }
 

@@ -11,7 +11,7 @@ use swarm_model::{
     types::{Node, NodeState, Service, ServiceMode, Task, TaskState},
 };
 
-use crate::orchestrator::start_order;
+use crate::orchestrator::{start_order, wait_for_node};
 
 /// How many tasks of a service run, and how many should. Of a job, only the tasks of its current
 /// run count.
@@ -81,7 +81,7 @@ fn is_lost(store: &Store, task: &Task, now: Timestamp) -> bool {
         return !task.node.is_empty();
     };
     let is_waited_for = |service: &Service| {
-        let wait = node_wait::wait(&service.spec.annotations.labels).unwrap_or_default();
+        let wait = wait_for_node(store, service);
         wait.is_some_and(|wait| node_wait::is_home(node, wait, now))
     };
     !is_up(node) && !store.service(&task.service).is_some_and(is_waited_for)

@@ -51,7 +51,16 @@ fn tasks_of_the_old_specification_are_not_up_to_date() {
     let mut spec = service.spec;
     spec.task.container.image = "nginx:2".into();
     let version = service.meta.version;
-    let write = update_service(&cluster.store, &id, version, spec, false, cluster.now).unwrap();
+    let write = update_service(
+        &cluster.store,
+        &id,
+        version,
+        spec,
+        false,
+        "admin",
+        cluster.now,
+    )
+    .unwrap();
     cluster.commit(write);
     assert_eq!(current(&cluster), 0);
 }

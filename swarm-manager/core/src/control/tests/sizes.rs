@@ -8,7 +8,16 @@ use super::*;
 
 fn update(cluster: &Cluster, id: &ServiceId, spec: ServiceSpec) -> Result<(), ControlError> {
     let version = cluster.service(id).meta.version;
-    update_service(&cluster.store, id, version, spec, false, cluster.now).map(drop)
+    update_service(
+        &cluster.store,
+        id,
+        version,
+        spec,
+        false,
+        "admin",
+        cluster.now,
+    )
+    .map(drop)
 }
 
 fn job(max_concurrent: u64, total_completions: u64) -> ServiceMode {
@@ -121,6 +130,7 @@ fn a_stored_service_beyond_the_limits_can_shrink_but_not_grow() {
         version,
         ServiceSpec::default(),
         true,
+        "admin",
         cluster.now,
     );
     assert!(back.unwrap_err().message.starts_with("too many replicas"));

@@ -180,6 +180,7 @@ fn a_service_never_becomes_a_job() {
         version,
         job(1, 1),
         false,
+        "admin",
         cluster.now,
     );
     let text = "service mode change is not allowed";

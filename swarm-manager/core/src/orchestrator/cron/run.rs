@@ -2,7 +2,6 @@
 //! Those of earlier runs are stopped, and stay with their logs.
 
 use alloc::{collections::BTreeSet, vec::Vec};
-use core::time::Duration;
 
 use swarm_model::{
     constraint::Constraint,
@@ -12,21 +11,15 @@ use swarm_model::{
     rollout::is_task_dirty,
     store::Draft,
     time::Timestamp,
-    types::{
-        Availability, CronStatus, DEFAULT_STOP_GRACE_PERIOD, Node, NodeState, Service, ServiceMode,
-        Task, TaskState,
-    },
+    types::{Availability, CronStatus, Node, NodeState, Service, ServiceMode, Task, TaskState},
 };
 
 use crate::orchestrator::{
     Context, Plan, dirty_slots,
-    mode::job::has_succeeded,
+    mode::job::{delays_run, has_succeeded},
     reaper, restart,
     slots::{Slot, SlotKey, Slots, is_of_current_run},
 };
-
-/// How long a run waits for a task of an earlier one, beyond that task's grace period.
-const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How far the run in progress has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,22 +107,7 @@ pub(in crate::orchestrator) fn clear_the_way(
         } else if task.is_wanted() && state != TaskState::Complete {
             plan.stop(&task.id, TaskState::Shutdown);
         }
-        if let Some(run) = run.filter(|_| may_run(context, task)) {
-            let grace = task.spec.container.stop_grace_period;
-            let longest = STOP_TIMEOUT.saturating_add(grace.unwrap_or(DEFAULT_STOP_GRACE_PERIOD));
-            // A task that drains gets its stop signal later.
-            let end = run.started_at.max(task.meta.updated_at) + longest;
-            if context.now < end {
-                is_clear = false;
-                plan.wake_at(end);
-            }
-        }
+        is_clear &= run.is_none_or(|run| !delays_run(context, task, run.started_at, plan));
     }
     run.is_some() && is_clear
-}
-
-/// Whether the task may have a process on a node that still reports.
-fn may_run(context: Context<'_>, task: &Task) -> bool {
-    let state = task.status.state;
-    state >= TaskState::Assigned && !state.is_terminal() && restart::reachable(context, &task.node)
 }

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use swarm_model::{labels::cron::Schedule, time::Timestamp, types::TimeRange};
 
 /// With more ranges, the shortest gap is closed.
-const MAX_RANGES: usize = 8;
+const MAX_RANGES: usize = 32;
 
 pub(super) fn range_of(ranges: &[TimeRange], at: Timestamp) -> Option<&TimeRange> {
     (ranges.iter()).find(|range| (range.first..=range.last).contains(&at))

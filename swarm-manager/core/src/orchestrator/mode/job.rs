@@ -1,22 +1,65 @@
 //! Jobs: services whose tasks run until they have succeeded. A failed task is replaced as the
 //! restart policy allows, a task that succeeded never. Every update of a job runs all of it again:
-//! the tasks of earlier runs are removed. For a job with a schedule, `cron` decides both.
+//! the tasks of earlier runs are removed, and the new ones are made when those have ended. For a job
+//! with a schedule, `cron` decides both.
 
 use alloc::collections::BTreeSet;
+use core::time::Duration;
 
-use swarm_model::{limits, types::TaskState};
+use swarm_model::{
+    labels::node_wait,
+    limits,
+    time::Timestamp,
+    types::{DEFAULT_STOP_GRACE_PERIOD, NodeState, Task, TaskState},
+};
 
 use crate::orchestrator::{
     Context, NewTask, Plan, restart,
     slots::{Slot, SlotKey, Slots, is_of_current_run},
 };
 
-pub(in crate::orchestrator) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) {
+/// How long a run waits for a task of an earlier one, beyond that task's grace period.
+const STOP_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Returns whether the current run may get tasks.
+pub(in crate::orchestrator) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) -> bool {
+    let began = context.service.job_status.map(|job| job.last_execution);
+    let mut is_clear = true;
     for task in context.draft.tasks_of_service(&context.service.id) {
         if !is_of_current_run(context.service, task) {
             plan.stop(&task.id, TaskState::Remove);
+            is_clear &= began.is_none_or(|began| !delays_run(context, task, began, plan));
         }
     }
+    is_clear
+}
+
+/// Whether a run that has begun waits for this task of an earlier one, which may have a process.
+pub(in crate::orchestrator) fn delays_run(
+    context: Context<'_>,
+    task: &Task,
+    began: Timestamp,
+    plan: &mut Plan,
+) -> bool {
+    let state = task.status.state;
+    let node = context.node(&task.node);
+    let Some(node) = node.filter(|_| state >= TaskState::Assigned && !state.is_terminal()) else {
+        return false;
+    };
+    let grace = task.spec.container.stop_grace_period;
+    let longest = STOP_TIMEOUT.saturating_add(grace.unwrap_or(DEFAULT_STOP_GRACE_PERIOD));
+    // A task that drains gets its stop signal later.
+    let mut end = began.max(task.meta.updated_at) + longest;
+    if node.status.state == NodeState::Down {
+        let wait = context
+            .wait
+            .filter(|it| node_wait::is_home(node, *it, context.now));
+        end = wait.map_or(context.now, |wait| end.min(node.status.since + wait));
+    }
+    if context.now < end {
+        plan.wake_at(end);
+    }
+    context.now < end
 }
 
 /// Whether a task of the job has succeeded in this slot. Tasks of other services may exit with code
@@ -40,6 +83,13 @@ pub(in crate::orchestrator) fn decide(
     for (key, slot) in &slots.by_key {
         if has_succeeded(slot) {
             taken.insert(key.clone());
+            // The task that has succeeded may have been given up with its node.
+            for task in slot
+                .live()
+                .filter(|it| it.status.state < TaskState::Starting)
+            {
+                plan.stop(&task.id, TaskState::Shutdown);
+            }
         } else if restart::is_filled(slot) {
             taken.insert(key.clone());
             // A task that failed for good leaves room for others.

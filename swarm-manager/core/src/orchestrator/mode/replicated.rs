@@ -1,13 +1,19 @@
 //! Replicated services: as many filled slots as replicas. New slots get the lowest free numbers.
 //! Scaling down first removes slots without a running task, then slots on the nodes with the most
-//! tasks of the service.
+//! tasks of the service. If each slot has a volume, it removes the highest slots instead, and the
+//! slot at the home of a shared volume goes last.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
 
-use swarm_model::{id::NodeId, limits, types::TaskState};
+use swarm_model::{
+    id::NodeId,
+    limits,
+    types::TaskState,
+    volumes::{followed, prototype},
+};
 
 use crate::orchestrator::{
     Context, NewTask, Plan, node_drain, restart,
@@ -28,7 +34,7 @@ pub(in crate::orchestrator) fn decide(
         .iter()
         .filter(|(_key, slot)| restart::is_filled(slot))
         .collect();
-    let kept = choose_kept(&filled, replicas);
+    let kept = choose_kept(context, &filled, replicas);
     let kept_slots: Vec<(&SlotKey, &Slot<'_>)> = slots
         .by_key
         .iter()
@@ -52,14 +58,27 @@ pub(in crate::orchestrator) fn decide(
 }
 
 /// The slots that stay, at most `replicas`.
-fn choose_kept(filled: &[(&SlotKey, &Slot<'_>)], replicas: u64) -> BTreeSet<SlotKey> {
+fn choose_kept(
+    context: Context<'_>,
+    filled: &[(&SlotKey, &Slot<'_>)],
+    replicas: u64,
+) -> BTreeSet<SlotKey> {
     let limit = usize::try_from(replicas).unwrap_or(usize::MAX);
     if filled.len() <= limit {
         return filled.iter().map(|(key, _slot)| (*key).clone()).collect();
     }
+    let (draft, service) = (context.draft, context.service);
+    let mounts = followed(draft, &prototype(service, 1));
+    if mounts.iter().any(|(mount, _)| mount.is_per_slot) {
+        return filled
+            .iter()
+            .take(limit)
+            .map(|(key, _slot)| (*key).clone())
+            .collect();
+    }
     let mut by_priority: Vec<(KeepPriority, &SlotKey)> = filled
         .iter()
-        .map(|(key, slot)| (KeepPriority::of(slot), *key))
+        .map(|(key, slot)| (KeepPriority::of(context, slot), *key))
         .collect();
     by_priority.sort();
     // The second task on a node is removed before the first task of any node, and so on.
@@ -83,13 +102,14 @@ fn choose_kept(filled: &[(&SlotKey, &Slot<'_>)], replicas: u64) -> BTreeSet<Slot
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct KeepPriority {
     draining: bool,
+    without_home: bool,
     unplaced: bool,
     idle: bool,
     node: NodeId,
 }
 
 impl KeepPriority {
-    fn of(slot: &Slot<'_>) -> Self {
+    fn of(context: Context<'_>, slot: &Slot<'_>) -> Self {
         let live: Vec<_> = slot.live().collect();
         let node = live
             .iter()
@@ -98,6 +118,9 @@ impl KeepPriority {
         Self {
             // The slot was chosen for removal in an earlier pass, and must be chosen again.
             draining: !live.is_empty() && live.iter().all(|task| task.draining),
+            without_home: live
+                .iter()
+                .all(|task| followed(context.draft, task).is_empty()),
             unplaced: node.is_none(),
             idle: live
                 .iter()
@@ -106,8 +129,8 @@ impl KeepPriority {
         }
     }
 
-    fn rank(&self) -> (bool, bool, bool) {
-        (self.draining, self.unplaced, self.idle)
+    fn rank(&self) -> (bool, bool, bool, bool) {
+        (self.draining, self.without_home, self.unplaced, self.idle)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Which requests make a rollout wait.
+//! Which requests make a rollout wait. A repair of the release that already runs never does.
 
 use swarm_model::{
     labels::start,
@@ -8,51 +8,110 @@ use swarm_model::{
 
 /// Holds the first rollout of a new service.
 pub(crate) fn on_create(service: &mut Service, now: Timestamp) {
-    service.start_hold = has_dependencies(service).then_some(StartHold {
-        in_force: None,
+    service.start_hold = has_dependencies(service).then(|| StartHold {
         since: now,
+        ..StartHold::default()
     });
 }
 
-/// Holds the rollout of the specification that a user has given to `before`. It must be the last
-/// step of every such change. A specification that still waited has never run, so it does not become
-/// the previous one: that stays the one in force, and a rollback cannot pass the start order.
-pub(crate) fn on_update(before: &Service, service: &mut Service, rollback: bool, now: Timestamp) {
+/// Holds the rollout of the specification that `before` has got. `is_forced` if only the counter of
+/// `--force` differs.
+pub(crate) fn on_update(before: &Service, service: &mut Service, is_forced: bool, now: Timestamp) {
     if before.start_hold.is_some() {
-        service.previous_spec = before.previous_spec.clone().filter(|_| !rollback);
-        let (action, message) = if rollback {
-            ("cancelled", "a rollback has ended the wait")
-        } else {
-            ("superseded", "an update has replaced the one that waited")
-        };
-        service.settle(now, Decision::done(Controller::Start, action, message));
+        let message = "an update has replaced the one that waited";
+        service.settle(
+            now,
+            Decision::done(Controller::Start, "superseded", message),
+        );
     }
-    let waits = !rollback && has_dependencies(service);
-    service.start_hold = waits.then(|| next(before, service, now)).flatten();
+    if !has_dependencies(service) {
+        return release(service);
+    }
+    service.start_hold = next(before, service, is_forced, now);
+    if service.start_hold.is_none() {
+        // They have never run, and a rollback must not take them past the start order.
+        service.waiting_specs.clear();
+    }
+}
+
+/// Lets the rollout begin.
+pub(super) fn release(service: &mut Service) {
+    if service
+        .start_hold
+        .take()
+        .is_some_and(|hold| hold.is_repaired)
+    {
+        service.update_status = None;
+    }
+    let last = core::mem::take(&mut service.waiting_specs).pop();
+    service.previous_spec = last.or_else(|| service.previous_spec.take());
+}
+
+/// Ends the wait of a service that is rolled back.
+pub(crate) fn cancel(service: &mut Service, now: Timestamp) {
+    if service.start_hold.take().is_some() {
+        let message = "a rollback has ended the wait";
+        service.settle(now, Decision::done(Controller::Start, "cancelled", message));
+    }
+}
+
+/// Makes a change, which the waiting specification has got, in the earlier ones too. The tasks in
+/// force are updated meanwhile, with a version of their own.
+pub(crate) fn repair(service: &mut Service, change: impl Fn(&mut ServiceSpec)) {
+    service
+        .previous_spec
+        .iter_mut()
+        .chain(&mut service.waiting_specs)
+        .for_each(change);
+    if let Some(hold) = service
+        .start_hold
+        .as_mut()
+        .filter(|it| it.in_force.is_some())
+    {
+        (hold.in_force, hold.is_repaired) = (Some(service.spec_version), true);
+        service.spec_version = service.spec_version.saturating_add(1);
+    }
 }
 
 fn has_dependencies(service: &Service) -> bool {
     start::dependencies(&service.spec.annotations.labels).is_ok_and(|all| !all.is_empty())
 }
 
-fn next(before: &Service, service: &Service, now: Timestamp) -> Option<StartHold> {
+fn next(before: &Service, service: &Service, is_forced: bool, now: Timestamp) -> Option<StartHold> {
     let is_job = service.spec.mode.is_job();
-    // A cron job gets its new template at a later run.
-    let starts_tasks = if is_job && service.cron.is_none() {
+    // Every run of an ordinary job waits. A cron job gets its new template at a later run.
+    let runs_again = is_job && service.cron.is_none();
+    let starts_tasks = if runs_again {
         before.job_status != service.job_status
     } else {
         replaces_tasks(&before.spec, &service.spec)
     };
     let Some(hold) = before.start_hold else {
         let goes_on = !is_job && before.spec.mode != ServiceMode::Replicated { replicas: 0 };
-        return starts_tasks.then_some(StartHold {
+        let is_repair = !runs_again && (is_forced || is_same_release(&before.spec, &service.spec));
+        return (starts_tasks && !is_repair).then_some(StartHold {
             in_force: goes_on.then_some(before.spec_version),
             since: now,
+            is_repaired: false,
         });
     };
-    let is_undone = (before.spec_in_force()).is_some_and(|it| !replaces_tasks(it, &service.spec));
+    let is_undone = (before.spec_in_force())
+        .is_some_and(|it| !replaces_tasks(it, &service.spec) || is_same_release(it, &service.spec));
     let since = if starts_tasks { now } else { hold.since };
     (!is_undone).then_some(StartHold { since, ..hold })
+}
+
+/// Without the label, any change may be a deployment. So is new content of a secret or config, which
+/// the jobs of the same deployment get too: one of them may make a new password valid.
+fn is_same_release(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let [before, after] = [old, new].map(|spec| spec.annotations.labels.get(start::RELEASE));
+    let (old, new) = (&old.task.container, &new.task.container);
+    let has_new_content = new.files().any(|(kind, file)| {
+        (old.files()).any(|(old_kind, it)| {
+            (old_kind, &it.name) == (kind, &file.name) && it.file != file.file
+        })
+    });
+    before.is_some() && before == after && old.image == new.image && !has_new_content
 }
 
 fn replaces_tasks(old: &ServiceSpec, new: &ServiceSpec) -> bool {

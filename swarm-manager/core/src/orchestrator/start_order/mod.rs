@@ -25,7 +25,7 @@ use swarm_model::{
 
 use super::barrier::Barrier;
 pub(crate) use conditions::mismatch;
-pub(crate) use hold::{on_create, on_update};
+pub(crate) use hold::{cancel, on_create, on_update, repair};
 
 /// The service whose tasks the orchestrators keep up. It must not be stored.
 pub(crate) fn in_force(service: &Service) -> Cow<'_, Service> {
@@ -38,11 +38,16 @@ pub(crate) fn in_force(service: &Service) -> Cow<'_, Service> {
         view.spec.task = spec.task.clone();
         view.spec.endpoint.clone_from(&spec.endpoint);
     }
-    // An earlier update that was not over stays where it is.
-    view.update_status = Some(UpdateStatus {
-        state: UpdateState::Paused,
-        ..UpdateStatus::default()
-    });
+    if hold.is_repaired {
+        // A repair that fails is paused: there is no earlier specification to return to.
+        view.previous_spec = None;
+    } else {
+        // An earlier update that was not over stays where it is.
+        view.update_status = Some(UpdateStatus {
+            state: UpdateState::Paused,
+            ..UpdateStatus::default()
+        });
+    }
     Cow::Owned(view)
 }
 
@@ -65,7 +70,7 @@ pub(super) fn advance(draft: &mut Draft<'_>, id: &ServiceId, barrier: &mut Barri
     let Some(mut service) = draft.service(id).filter(|_| !draft.is_full()).cloned() else {
         return false;
     };
-    service.start_hold = None;
+    hold::release(&mut service);
     let message = "the services that the rollout comes after are ready";
     let released = Decision::done(Controller::Start, "released", message);
     service.decide(draft.now(), released);

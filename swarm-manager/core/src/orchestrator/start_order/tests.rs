@@ -107,7 +107,15 @@ fn request(
 ) -> Result<Transaction, ControlError> {
     let (version, rollback) = (cluster.service(id).meta.version, spec.is_none());
     let spec = spec.unwrap_or_default();
-    control::update_service(&cluster.store, id, version, spec, rollback, cluster.now)
+    control::update_service(
+        &cluster.store,
+        id,
+        version,
+        spec,
+        rollback,
+        "admin",
+        cluster.now,
+    )
 }
 
 fn roll_back(cluster: &mut Cluster, id: &ServiceId) -> Result<(), ControlError> {

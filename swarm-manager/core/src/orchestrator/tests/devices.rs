@@ -101,8 +101,15 @@ fn a_global_service_skips_the_nodes_without_its_device_and_says_so() {
     let stored = cluster.service(&web);
     let (version, mut misspelt) = (stored.meta.version, stored.spec.clone());
     label(&mut misspelt, DEVICES, "/dev/fuze");
-    let refusal =
-        control::update_service(&cluster.store, &web, version, misspelt, false, cluster.now);
+    let refusal = control::update_service(
+        &cluster.store,
+        &web,
+        version,
+        misspelt,
+        false,
+        "admin",
+        cluster.now,
+    );
     assert!(refusal.unwrap_err().message.contains("lose all its tasks"));
 
     // The task stays without its device, but gets no replacement until that is back.

@@ -91,6 +91,7 @@ fn a_manual_rollback_returns_and_a_second_one_toggles() {
             service.meta.version,
             service.spec,
             true,
+            "admin",
             cluster.now,
         );
         cluster.commit(transaction.unwrap());

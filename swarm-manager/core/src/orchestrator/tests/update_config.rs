@@ -53,7 +53,15 @@ fn rolling_back(config: UpdateConfig, conduct: crate::testing::Conduct) -> (Clus
     cluster.conduct = conduct;
     let service = cluster.service(&id).clone();
     let (version, now) = (service.meta.version, cluster.now);
-    let rollback = control::update_service(&cluster.store, &id, version, service.spec, true, now);
+    let rollback = control::update_service(
+        &cluster.store,
+        &id,
+        version,
+        service.spec,
+        true,
+        "admin",
+        now,
+    );
     cluster.commit(rollback.unwrap());
     cluster.settle();
     (cluster, id)

@@ -15,7 +15,7 @@ use swarm_model::{
     assignments,
     error::ControlError,
     id::{NodeId, ServiceId},
-    labels::volume::POLICY,
+    labels::volume::{POLICY, WRITERS},
     requests::VolumeChange,
     types::{
         Availability, Labels, Mount, MountKind, MovePhase, ServiceMode, ServiceSpec, Task, Volume,
@@ -50,6 +50,13 @@ pub(crate) fn database(name: &str, policy: &str) -> ServiceSpec {
     if !policy.is_empty() {
         spec.annotations.labels.insert(POLICY.into(), policy.into());
     }
+    spec
+}
+
+pub(crate) fn consenting(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.annotations
+        .labels
+        .insert(WRITERS.into(), "many".into());
     spec
 }
 

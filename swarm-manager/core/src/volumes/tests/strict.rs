@@ -3,7 +3,7 @@
 use swarm_agent_core::volumes::admit;
 use swarm_model::{
     store::{Capacity, Object, Transaction},
-    types::{TaskState, UpdateConfig, UpdateOrder, VolumePolicy},
+    types::{BindMount, TaskState, UpdateConfig, UpdateOrder, VolumePolicy},
 };
 
 use super::*;
@@ -87,6 +87,7 @@ fn the_strictest_policy_holds_for_all_services_and_outlives_its_own() {
     world.remove(&db);
     let mut spec = database("reader", "cache");
     scale(&mut spec, 2);
+    spec.task.container.mounts[0].read_only = true;
     let reader = world.create(spec);
     assert_eq!(world.places(&reader), ["n2", "n2"]);
     assert_eq!(world.volume().policy(), VolumePolicy::Keep);
@@ -263,4 +264,42 @@ fn a_dry_run_places_a_task_whose_volume_is_new() {
     } = &mut World::new().cluster;
     let preview = control::preview_service(store, database("db", "keep"), *now, rng).unwrap();
     assert_eq!((preview.placed.len(), preview.waiting), (1, 0));
+}
+
+#[test]
+fn a_further_writer_stays_pending_unless_a_label_consents() {
+    let (mut world, db) = World::with(database("db", "keep"));
+    world.update(&db, |spec| scale(spec, 2));
+    let other = world.create(database("other", ""));
+    assert_eq!(
+        [world.places(&db).len(), world.places(&other).len()],
+        [1, 0]
+    );
+    assert!(world.errors(&other)[0].starts_with("volume data has one writer, a task of db"));
+    world.remove(&other);
+    world.update(&db, |spec| *spec = consenting(spec.clone()));
+    assert_eq!(world.places(&db), ["n2", "n2"]);
+}
+
+#[test]
+fn a_bind_mount_holds_the_task_and_blocks_a_move() {
+    let mut spec = database("db", "move");
+    let bind = BindMount {
+        source: "/srv/wal".into(),
+        ..BindMount::default()
+    };
+    spec.task.container.mounts.push(Mount {
+        kind: MountKind::Bind(bind),
+        ..mount("wal")
+    });
+    let (mut world, db) = World::with(spec);
+    world.set("n2", Availability::Drain);
+    world.wait(30);
+    assert_eq!(world.places(&db), ["n2"]);
+    assert_eq!(world.volume().hostname, "n2");
+    assert!(
+        world.errors(&db)[0].contains("the bind mount at /3"),
+        "{:?}",
+        world.errors(&db)
+    );
 }

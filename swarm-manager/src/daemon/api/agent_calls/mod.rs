@@ -136,6 +136,18 @@ impl Agents for AgentsApi {
         volumes::fetch(running, node, pass).map(Response::new)
     }
 
+    async fn get_other_home(
+        &self,
+        request: Request<wire::VolumeName>,
+    ) -> Result<Response<wire::VolumeHome>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let store = running.raft.store().read();
+        let home = swarm_manager_core::control::other_home(&store, &node, &request.get_ref().name);
+        let hostname = home.unwrap_or_default().to_owned();
+        Ok(Response::new(wire::VolumeHome { hostname }))
+    }
+
     async fn get_secret(
         &self,
         request: Request<wire::GetSecretRequest>,

@@ -66,8 +66,16 @@ pub(super) async fn update(
     let spec: ServiceSpec = required(request.spec, "spec").map_err(malformed)?;
     let (version, rollback) = (Version(request.version), request.rollback);
     api.write(|store, now| {
-        control::update_service(store, &id, version, spec.clone(), rollback, now)
-            .map(|txn| ((), txn))
+        control::update_service(
+            store,
+            &id,
+            version,
+            spec.clone(),
+            rollback,
+            &api.author,
+            now,
+        )
+        .map(|txn| ((), txn))
     })
     .await?;
     api.stored(|store| store.service(&id).cloned())

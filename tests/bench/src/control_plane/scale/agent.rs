@@ -253,6 +253,7 @@ fn session(
         plugins: watch::Sender::default().subscribe(),
         missing_devices: watch::channel(Vec::new()).1,
         shutting_down: watch::channel(false).1,
+        redirected: watch::channel(()).1,
         trust: watch::Sender::default(),
         roles: mpsc::unbounded_channel().0,
         sessions: watch::Sender::default(),

@@ -2,7 +2,7 @@
 //! with or without an agent.
 
 use swarm_agent_core::{
-    volumes::{self, NodeStep, node_step},
+    volumes::{self, NodeStep, Writer, must_wait, node_step},
     worker::{Action, Outcome},
 };
 use swarm_model::{
@@ -34,12 +34,28 @@ impl Volumes {
         }
         if action == Action::Start {
             let service = &task.service_annotations.name;
-            let is_predecessor = |other: &Mount| {
-                (&other.service, other.slot) == (service, task.slot)
-                    && names.contains(&other.volume)
-                    && (self.assigned(&other.volume)).is_some_and(|it| it.policy().is_strict())
+            let slot = task.slot.to_string();
+            let own = Writer {
+                service,
+                slot: &slot,
+                is_wanted: true,
             };
-            if self.disk.mounts.iter().any(is_predecessor) {
+            let written: Vec<_> = mounted(task)
+                .into_iter()
+                .filter(|it| it.is_writable)
+                .collect();
+            let is_rival = |other: &Mount| {
+                let (slot, is_wanted) = (other.slot.to_string(), self.wanted.contains(&other.task));
+                let writer = Writer {
+                    service: &other.service,
+                    slot: &slot,
+                    is_wanted,
+                };
+                other.is_writable
+                    && written.iter().any(|it| it.name == other.volume)
+                    && (self.assigned(&other.volume)).is_some_and(|it| must_wait(&it, own, writer))
+            };
+            if self.disk.mounts.iter().any(is_rival) {
                 return None;
             }
             let mounts = mounted(task).into_iter().map(|mount| Mount {

@@ -52,6 +52,8 @@ impl Keeper {
 impl Volumes {
     /// Takes the assigned records.
     pub(crate) fn follow(&mut self, assignments: &Assignments) {
+        let wanted = assignments::tasks(assignments).filter(|it| it.is_wanted() && !it.draining);
+        self.wanted = wanted.map(|task| task.id.clone()).collect();
         for info in assignments::volumes(assignments) {
             self.keepers.entry(info.volume.name.clone()).or_default();
         }

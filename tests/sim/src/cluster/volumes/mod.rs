@@ -7,10 +7,14 @@ mod keeper;
 mod source;
 mod transfer;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use swarm_model::{
-    id::NodeId,
+    id::{NodeId, TaskId},
     types::Volume,
     volumes::{VolumeFact, VolumeReport},
 };
@@ -41,6 +45,8 @@ pub(crate) struct Volumes {
     node: NodeId,
     pub(crate) disk: VolumeDisk,
     keepers: BTreeMap<String, Keeper>,
+    /// The tasks that the managers want to run here.
+    wanted: BTreeSet<TaskId>,
     /// Not reported to a manager yet.
     outbox: Vec<VolumeReport>,
     /// The last report by which this host has ended a phase of each volume's move.
@@ -57,6 +63,7 @@ impl Volumes {
             node,
             disk: VolumeDisk::default(),
             keepers: BTreeMap::new(),
+            wanted: BTreeSet::new(),
             outbox: Vec::new(),
             late_reports: BTreeMap::new(),
             fetches: Vec::new(),

@@ -3,7 +3,7 @@
 
 use swarm_model::store::{Event, Object};
 
-use crate::invariants::scheduling::Count;
+use super::Count;
 
 /// The service that has several authors.
 pub(crate) const APP: &str = "m-app";

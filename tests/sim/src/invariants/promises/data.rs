@@ -11,10 +11,8 @@ use swarm_model::{
     types::NodeState,
 };
 
-use crate::{
-    invariants::scheduling::Count,
-    storage::volumes::{Mount, VolumeDisk, Writes},
-};
+use super::Count;
+use crate::storage::volumes::{Mount, VolumeDisk, Writes};
 
 /// The writes that users are owed.
 #[derive(Debug, Default)]
@@ -114,6 +112,7 @@ impl Ledger {
         // A node that is cut off starts what the managers have given up meanwhile.
         let is_up = (store.node(node)).is_some_and(|it| it.status.state != NodeState::Down);
         let task = store.task(&mount.task).filter(|it| it.is_wanted() && is_up);
+        let task = task.filter(|it| store.service(&it.service).is_some());
         let Some(task) = task.filter(|it| !it.draining && !self.forfeited.contains(&it.id)) else {
             return Ok(());
         };
@@ -122,7 +121,10 @@ impl Ledger {
             return Ok(());
         }
         count("starts without the data");
-        let start = format!("{} starts without the data of volume {name}", task.container_name());
+        let start = format!(
+            "{} starts without the data of volume {name}",
+            task.container_name()
+        );
         let shown = shown_task(store, task.clone(), Timestamp::default());
         if !self.parted.contains(name) {
             Err(format!("{start}, although its home could have had it"))

@@ -8,11 +8,12 @@ use std::{
 
 use swarm_model::{
     id::{NodeId, TaskId},
-    store::Store,
+    store::{Event, Object, Store},
     types::{Availability, NodeState, Task, TaskState},
 };
 
-use crate::{env::elapsed, invariants::scheduling::Count};
+use super::Count;
+use crate::env::elapsed;
 
 /// Docker's 15 seconds, less what the clocks of two leaders may differ by.
 const WAIT: Duration = Duration::from_secs(11);
@@ -30,7 +31,17 @@ impl Runs {
     /// Notes that the managers have lost their memory or their sense of time.
     pub(crate) fn excuse_all(&mut self, store: &Store) {
         let stored = store.tasks().map(|task| &task.id);
-        self.excused.extend(self.started.keys().chain(stored).cloned());
+        self.excused
+            .extend(self.started.keys().chain(stored).cloned());
+    }
+
+    /// Notes the tasks that a restore has taken out of the store. Their nodes may still start them.
+    pub(super) fn excuse_forgotten(&mut self, events: &[Event]) {
+        for event in events {
+            if let Event::Removed(Object::Task(task)) = event {
+                self.excused.insert(task.id.clone());
+            }
+        }
     }
 
     /// `running` are the tasks of jobs whose containers run now.
@@ -45,14 +56,19 @@ impl Runs {
             if self.started.contains_key(&task.id) {
                 continue;
             }
-            let others = self.started.values().filter(|it| it.service == task.service);
+            let others = self
+                .started
+                .values()
+                .filter(|it| it.service == task.service);
             let is_excused = |id| self.excused.contains(id) || self.excused.contains(&task.id);
             for other in others.filter(|it| !is_excused(&it.id)) {
                 let (new, old) = (task.container_name(), &other.id);
                 if (other.job_iteration, other.slot) == (task.job_iteration, task.slot) {
                     return Err(format!("{new} runs the job of task {old} again"));
                 }
-                if other.job_iteration != task.job_iteration && running.iter().any(|it| it.id == *old) {
+                if other.job_iteration != task.job_iteration
+                    && running.iter().any(|it| it.id == *old)
+                {
                     return Err(format!("{new} overlaps with task {old} of another run"));
                 }
             }

@@ -17,7 +17,8 @@ pub(crate) mod writers;
 
 use swarm_model::store::{Event, Store};
 
-use super::scheduling::Count;
+/// Counts a case that a run has exercised.
+type Count<'c> = &'c mut dyn FnMut(&'static str);
 
 /// The author of the transaction that stands for a restore.
 pub(crate) const RESTORE: &str = "restore";
@@ -41,6 +42,7 @@ impl Promises {
         if author == RESTORE {
             count("restores");
             self.jobs.excuse_all(store);
+            self.jobs.excuse_forgotten(events);
             return Ok(());
         }
         self.data.note(store, events, author, count);

@@ -13,7 +13,13 @@ pub(crate) fn check(disks: &BTreeMap<&NodeId, &VolumeDisk>) -> Result<(), String
             if let Some(other) = writers.insert(&mount.volume, mount) {
                 return Err(format!(
                     "volume {} has two writers: {}.{}.{} and {}.{}.{}",
-                    mount.volume, other.service, other.slot, other.task, mount.service, mount.slot, mount.task
+                    mount.volume,
+                    other.service,
+                    other.slot,
+                    other.task,
+                    mount.service,
+                    mount.slot,
+                    mount.task
                 ));
             }
         }

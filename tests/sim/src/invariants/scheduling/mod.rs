@@ -9,12 +9,13 @@ pub(crate) mod used_versions_stay;
 
 use std::collections::BTreeMap;
 
-use swarm_model::{
-    store::{Event, Store, Transaction},
-};
+use swarm_model::store::{Event, Store, Transaction};
 
 use self::commit::{Commit, Outages};
-use crate::{env::{Env, Feature}, invariants::promises::Promises};
+use crate::{
+    env::{Env, Feature},
+    invariants::promises::Promises,
+};
 
 /// How often each case has happened that an invariant is about.
 type Exercised = BTreeMap<&'static str, u64>;

@@ -84,7 +84,10 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
         (PLAIN, "has not asked for it"),
     ]
     .into();
-    spawn(volumes::run(Arc::clone(cluster), crate::scenarios::chaos::KEPT_VOLUMES));
+    spawn(volumes::run(
+        Arc::clone(cluster),
+        crate::scenarios::chaos::KEPT_VOLUMES,
+    ));
     for host in cluster.hosts.iter().skip(1) {
         insist(cluster, set(host, Availability::Drain)).await?;
     }

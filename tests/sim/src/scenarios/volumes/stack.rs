@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use swarm_model::{
-    labels::volume::{MAX_DOWNTIME, POLICY},
+    labels::volume::{MAX_DOWNTIME, POLICY, WRITERS},
     types::{Mount, MountKind, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount},
 };
 
@@ -58,6 +58,9 @@ impl Stateful {
         let mut spec = ServiceSpec::replicated(self.name, &image, replicas);
         let labels = &mut spec.annotations.labels;
         labels.insert(POLICY.to_owned(), self.policy.to_owned());
+        if self.volumes.contains(&TOGETHER[0]) {
+            labels.insert(WRITERS.to_owned(), "many".to_owned());
+        }
         if env.chance(200) {
             labels.insert(MAX_DOWNTIME.to_owned(), "2s".to_owned());
         }

@@ -43,6 +43,10 @@ impl Volumes for FakeHost {
         Ok(found.map(|volume| volume.driver))
     }
 
+    fn service_of(&self, name: &str) -> Option<String> {
+        name.strip_prefix("home-of-").map(str::to_owned)
+    }
+
     fn is_kept(&self, _name: &str) -> bool {
         false
     }

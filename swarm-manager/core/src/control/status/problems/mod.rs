@@ -14,6 +14,7 @@ use swarm_model::{
     store::Store,
     time::Timestamp,
     types::{Availability, Node, NodeState, Reachability, Volume, VolumeData, VolumePolicy},
+    volumes::copies_warning,
 };
 
 use super::ejections::Ejections;
@@ -92,7 +93,8 @@ fn of_volume(store: &Store, volume: &Volume) -> Option<Problem> {
     } else if state == Some(NodeState::Down) {
         format!("its home {home} is down")
     } else {
-        return None;
+        let (cause, summary) = (copies_warning(store, volume)?, "its copy may lack data");
+        return Some(Problem::new("volume-copies", ["volume", name, name], summary).because(cause));
     };
     Some(Problem {
         is_error: volume.policy().is_strict(),

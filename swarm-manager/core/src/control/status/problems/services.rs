@@ -41,6 +41,7 @@ pub(super) fn problems(
     let all = [
         review.missing().or_else(|| review.crash_loop()),
         review.paused_update(),
+        review.retired_version(),
         review.of_running("ejected", "without new connections", |it| ejections.of(it)),
         review.of_running("without-data", "without the data of a volume", without_data),
     ];
@@ -202,6 +203,25 @@ impl Review<'_> {
         };
         let since = update.started_at;
         Some(Problem { since, ..problem })
+    }
+
+    /// After a rollback, the operator may believe that a leaked secret has been replaced.
+    fn retired_version(&self) -> Option<Problem> {
+        let mut files = self.service.spec.task.container.files();
+        let is_retired = |kind, id| self.store.file(kind, id).is_some_and(|it| it.retired);
+        let (kind, file) = files.find(|(kind, it)| is_retired(*kind, &it.file))?;
+        let kind = kind.name();
+        let problem = self.problem(
+            "retired-version",
+            format!("it uses a retired version of a {kind}"),
+        );
+        Some(Problem {
+            cause: format!(
+                "{kind} {} has newer content: `{kind} update` rolls the service to it",
+                file.name
+            ),
+            ..problem.because("it was rolled back, or has not been deployed since")
+        })
     }
 
     /// One problem for all running tasks for which `cause` returns a text.

@@ -5,7 +5,7 @@ use swarm_model::{
     types::{
         Controller, CronRun, CronStatus, Decision, Ejection, JobStatus, ManagerStatus, RunState,
         Service, ServiceMode, StartHold, Started, Task, TaskState, UpdateState, UpdateStatus,
-        Version, VolumeUser,
+        Version, VolumeAccess, VolumeUser,
     },
 };
 
@@ -130,7 +130,14 @@ fn a_node_that_is_down_explains_its_tasks_its_volumes_and_the_quorum() {
             node: id("n1"),
             hostname: "n1".to_owned(),
             data: VolumeData::Present,
-            users: [VolumeUser { service, policy }].into(),
+            users: [VolumeUser {
+                service,
+                policy,
+                access: VolumeAccess::Exclusive,
+                is_active: true,
+                slot: None,
+            }]
+            .into(),
             ..Volume::default()
         })
     };

@@ -69,13 +69,13 @@ fn a_clock_that_was_years_ahead_costs_no_run() {
     assert_eq!(runs_in(&mut cluster, &id, 11), [10]);
     cluster.set_clock(YEARS);
     // More jumps than there are ranges.
-    for _ in 0..12 {
+    for _ in 0..36 {
         assert_eq!(runs_in(&mut cluster, &id, 1).len(), 1);
         cluster.set_clock(29);
     }
-    cluster.set_clock(-YEARS - 12 * 30);
+    cluster.set_clock(-YEARS - 36 * 30);
     assert_eq!(runs_in(&mut cluster, &id, 20), [20, 30]);
-    assert_eq!(status(&cluster, &id).started.len(), 8);
+    assert_eq!(status(&cluster, &id).started.len(), 32);
 }
 
 #[test]

@@ -85,7 +85,15 @@ fn runs_in(cluster: &mut Cluster, id: &ServiceId, seconds: u64) -> Vec<u64> {
 
 fn roll_back(cluster: &mut Cluster, id: &ServiceId) {
     let (version, spec) = (cluster.service(id).meta.version, ServiceSpec::default());
-    let made = control::update_service(&cluster.store, id, version, spec, true, cluster.now);
+    let made = control::update_service(
+        &cluster.store,
+        id,
+        version,
+        spec,
+        true,
+        "admin",
+        cluster.now,
+    );
     cluster.commit(made.unwrap());
     cluster.run();
 }
@@ -174,7 +182,15 @@ fn a_schedule_needs_a_job_and_feature_level_4() {
         ("timzone=UTC", "did you mean swarm.cron.timezone?"),
     ] {
         let (version, spec) = (cluster.service(&id).meta.version, cron_job(ONCE, &[label]));
-        let made = control::update_service(&cluster.store, &id, version, spec, false, cluster.now);
+        let made = control::update_service(
+            &cluster.store,
+            &id,
+            version,
+            spec,
+            false,
+            "admin",
+            cluster.now,
+        );
         assert!(
             format!("{}", made.unwrap_err()).contains(expected),
             "{label}"

@@ -50,11 +50,23 @@ enum Command {
     Restore,
 }
 
-use Command::*;
-
 const COMMANDS: [Command; 16] = [
-    Deploy, DeployBadImage, RollBack, Scale, RenameAndPrune, PruneVolumes, Drain, Move, RemoveSealed,
-    Adopt, RotateSecret, Release, ChangeEnvironment, RunJob, Promote, Restore,
+    Command::Deploy,
+    Command::DeployBadImage,
+    Command::RollBack,
+    Command::Scale,
+    Command::RenameAndPrune,
+    Command::PruneVolumes,
+    Command::Drain,
+    Command::Move,
+    Command::RemoveSealed,
+    Command::Adopt,
+    Command::RotateSecret,
+    Command::Release,
+    Command::ChangeEnvironment,
+    Command::RunJob,
+    Command::Promote,
+    Command::Restore,
 ];
 
 struct Operator {
@@ -71,11 +83,22 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     let env = Arc::clone(&cluster.env);
     let used: Vec<Command> = COMMANDS.into_iter().filter(|_| env.chance(500)).collect();
     let backup = take_backup(&cluster);
-    let mut operator = Operator { cluster, backup, number: 1, was_unused: false };
+    let mut operator = Operator {
+        cluster,
+        backup,
+        number: 1,
+        was_unused: false,
+    };
     while operator.cluster.is_chaos() {
         sleep(env.millis(THINK_TIME_MS.0, THINK_TIME_MS.1)).await;
-        let (database, host) = (&DATABASES[env.index(DATABASES.len())], env.index(operator.cluster.hosts.len()));
-        let (cluster, command) = (Arc::clone(&operator.cluster), *env.pick(&used).unwrap_or(&Deploy));
+        let (database, host) = (
+            &DATABASES[env.index(DATABASES.len())],
+            env.index(operator.cluster.hosts.len()),
+        );
+        let (cluster, command) = (
+            Arc::clone(&operator.cluster),
+            *env.pick(&used).unwrap_or(&Command::Deploy),
+        );
         operator.number += 1;
         for request in operator.requests(command, database, cluster.host(host)) {
             let is_restore = matches!(request, Request::Restore(_));
@@ -96,7 +119,11 @@ fn take_backup(cluster: &Cluster) -> Backup {
 }
 
 const fn edit(service: &'static str, edit: Edit) -> Request {
-    Request::Edit { service, author: OPERATOR, edit }
+    Request::Edit {
+        service,
+        author: OPERATOR,
+        edit,
+    }
 }
 
 impl Operator {
@@ -105,46 +132,59 @@ impl Operator {
         let name = database.name(&self.cluster);
         let one_of = |names: &[&'static str]| names[env.index(names.len())];
         let request = match command {
-            Deploy => database.spec(&env, name).into(),
-            DeployBadImage => {
+            Command::Deploy => database.spec(&env, name).into(),
+            Command::DeployBadImage => {
                 let mut spec = database.spec(&env, name);
                 spec.task.container.image = format!("postgres:{MISSING}");
                 let constraint = format!("node.id=={}", host.node_id);
-                spec.task.placement.constraints.extend(env.chance(500).then_some(constraint));
+                spec.task
+                    .placement
+                    .constraints
+                    .extend(env.chance(500).then_some(constraint));
                 spec.into()
             }
-            RollBack => edit(one_of(&[name, APP]), Edit::RollBack),
-            Scale => {
+            Command::RollBack => edit(one_of(&[name, APP]), Edit::RollBack),
+            Command::Scale => {
                 let replicas = env.below(database.max_replicas + 1);
                 self.was_unused |= replicas == 0;
-                Request::Scale { name: name.to_owned(), replicas }
+                Request::Scale {
+                    name: name.to_owned(),
+                    replicas,
+                }
             }
-            RenameAndPrune => {
+            Command::RenameAndPrune => {
                 self.was_unused = true;
                 let other = database.names[usize::from(name == database.names[0])];
-                let prune = Request::RemoveService { name: name.to_owned() };
+                let prune = Request::RemoveService {
+                    name: name.to_owned(),
+                };
                 return vec![prune, database.spec(&env, other).into()];
             }
-            PruneVolumes | RemoveSealed => {
+            Command::PruneVolumes | Command::RemoveSealed => {
                 self.clean_up(command, host);
                 return Vec::new();
             }
-            Drain => self.drain_or_activate(host),
-            Move | Adopt => return Vec::from_iter(self.change_volume(command, host)),
-            RotateSecret => {
+            Command::Drain => self.drain_or_activate(host),
+            Command::Move | Command::Adopt => {
+                return Vec::from_iter(self.change_volume(command, host));
+            }
+            Command::RotateSecret => {
                 let data = format!("content {number}.").into_bytes().into();
                 SchedulingRequest::RotateFile(FileKind::Secret, SECRET, data).into()
             }
-            Release => return stack::release(number, one_of(&["", MISSING])).into(),
-            ChangeEnvironment => edit(APP, Edit::AddVariable(format!("V{number}=1"))),
-            RunJob => edit(one_of(&[MIGRATE, BACKUP]), Edit::Force),
-            Promote if self.cluster.managers().len() >= MAX_MANAGERS => return Vec::new(),
-            Promote => Request::SetRole { node: host.node_id.clone(), role: Role::Manager },
-            Restore if env.chance(400) => {
+            Command::Release => return stack::release(number, one_of(&["", MISSING])).into(),
+            Command::ChangeEnvironment => edit(APP, Edit::AddVariable(format!("V{number}=1"))),
+            Command::RunJob => edit(one_of(&[MIGRATE, BACKUP]), Edit::Force),
+            Command::Promote if self.cluster.managers().len() >= MAX_MANAGERS => return Vec::new(),
+            Command::Promote => Request::SetRole {
+                node: host.node_id.clone(),
+                role: Role::Manager,
+            },
+            Command::Restore if env.chance(400) => {
                 self.backup = take_backup(&self.cluster);
                 return Vec::new();
             }
-            Restore => Request::Restore(self.backup.clone()),
+            Command::Restore => Request::Restore(self.backup.clone()),
         };
         vec![request]
     }
@@ -153,14 +193,20 @@ impl Operator {
         let disk = &mut lock(&host.worker).volumes.disk;
         let history = lock(&self.cluster.history.inner);
         let is_settled = history.store.volumes().all(|it| it.moving.is_none());
-        self.cluster.env.trace(format_args!("operator {command:?} on host {}", host.id));
-        if command == PruneVolumes && !self.was_unused {
+        self.cluster
+            .env
+            .trace(format_args!("operator {command:?} on host {}", host.id));
+        if command == Command::PruneVolumes && !self.was_unused {
             disk.prune();
-        } else if command == RemoveSealed && is_settled {
+        } else if command == Command::RemoveSealed && is_settled {
             // `volume ls --all-nodes` shows these copies beside a home that is ready.
             let is_old = |epoch| {
                 let mut volumes = history.store.volumes();
-                volumes.any(|it| it.old_copies.iter().any(|old| old.epoch == epoch && old.node == host.node_id))
+                volumes.any(|it| {
+                    it.old_copies
+                        .iter()
+                        .any(|old| old.epoch == epoch && old.node == host.node_id)
+                })
             };
             disk.remove(|stamp| stamp.is_some_and(|it| it.sealed != 0 && is_old(it.sealed)));
         }
@@ -175,7 +221,10 @@ impl Operator {
             return Request::SetAvailability { node, availability };
         }
         history.scheduling.promises.data.excuse(PLAIN);
-        Request::SetAvailability { node: host.node_id.clone(), availability: Availability::Drain }
+        Request::SetAvailability {
+            node: host.node_id.clone(),
+            availability: Availability::Drain,
+        }
     }
 
     fn change_volume(&self, command: Command, host: &Host) -> Option<Request> {
@@ -185,11 +234,15 @@ impl Operator {
             self.cluster.env.pick(&volumes)?.name.clone()
         };
         let node = host.node_id.to_string();
-        let change = if command == Move {
+        let change = if command == Command::Move {
             VolumeChange::Move(node)
         } else {
             lock(&host.worker).volumes.disk.copies.get(&name)?;
-            VolumeChange::Adopt { node, is_empty: false, is_pinned: false }
+            VolumeChange::Adopt {
+                node,
+                is_empty: false,
+                is_pinned: false,
+            }
         };
         Some(Request::ChangeVolume { name, change })
     }

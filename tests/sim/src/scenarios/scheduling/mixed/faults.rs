@@ -6,7 +6,7 @@ use openraft_rt_sim::SimJoinError;
 use swarm_model::types::{FileKind, Role};
 
 use super::{
-    super::operator::{insist, recovered, send},
+    super::operator::{insist, recovered},
     stack::{self, PLAIN},
 };
 use crate::{
@@ -34,7 +34,10 @@ pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
     let kinds = if env.chance(300) { 9 } else { 7 };
     while cluster.is_chaos() {
         sleep(env.millis(PAUSE_MS.0, PAUSE_MS.1)).await;
-        let (host, lasts) = (env.index(cluster.hosts.len()), env.millis(OUTAGE_MS.0, OUTAGE_MS.1));
+        let (host, lasts) = (
+            env.index(cluster.hosts.len()),
+            env.millis(OUTAGE_MS.0, OUTAGE_MS.1),
+        );
         let rest = match env.below(kinds) {
             0..3 => nemesis::isolate(&cluster, host, lasts),
             3 => nemesis::power_off(&cluster, host, lasts),
@@ -76,8 +79,15 @@ async fn long_outage(cluster: &Arc<Cluster>, host: HostId) -> nemesis::Rest {
 /// Gives a single manager two more, the first of them behind a slow link. The swarm must take
 /// writes all the while.
 pub(super) async fn promote_behind_slow_link(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let promote = |host| Request::SetRole { node: cluster.host(host).node_id.clone(), role: Role::Manager };
-    insist(cluster, stack::file(FileKind::Config, "large", vec![b'x'; CONFIG_BYTES])).await?;
+    let promote = |host| Request::SetRole {
+        node: cluster.host(host).node_id.clone(),
+        role: Role::Manager,
+    };
+    insist(
+        cluster,
+        stack::file(FileKind::Config, "large", vec![b'x'; CONFIG_BYTES]),
+    )
+    .await?;
     cluster.network.set_rate(1, Some(SLOW_LINK));
     insist(cluster, promote(1)).await?;
     let give_up = elapsed() + PROMOTION_TIME;
@@ -87,8 +97,11 @@ pub(super) async fn promote_behind_slow_link(cluster: &Arc<Cluster>) -> Result<(
     };
     while !is_recorded() {
         let began = elapsed();
-        let is_written = send(cluster, Request::RotateToken { role: Role::Worker }).await;
-        if !is_written || elapsed() > began + WRITE_TIME {
+        let first = cluster.process(0).ok_or("the first manager has died")?;
+        let written = first
+            .execute(&Request::RotateToken { role: Role::Worker })
+            .await;
+        if written.is_err() || elapsed() > began + WRITE_TIME {
             return Err("the swarm takes no writes during a promotion".to_owned());
         }
         if began > give_up {

@@ -37,7 +37,7 @@ const TICK: Duration = Duration::from_millis(100);
 pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     spawn(volumes::run(Arc::clone(cluster), check_disks));
     spawn(watch_jobs(Arc::clone(cluster)));
-    stack::deploy(cluster).await?;
+    Box::pin(stack::deploy(cluster)).await?;
     recovered(cluster).await?;
     if cluster.managers().len() == 1 {
         faults::promote_behind_slow_link(cluster).await?;
@@ -48,15 +48,25 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     let lasts = cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
     chaos::endure(cluster, lasts, faults, operator).await?;
     let now = || cluster.host(0).now();
-    eventually(cluster, "without faults", |it| named::check(&it.store, now())).await?;
+    eventually(cluster, "without faults", |it| {
+        named::check(&it.store, now())
+    })
+    .await?;
     nemesis::activate_everything(cluster).await;
     spawn(choose_copies(Arc::clone(cluster)));
     stack::repair(cluster).await?;
     recovered(cluster).await
 }
 
-fn check_disks(history: &mut History, disks: &BTreeMap<&NodeId, &VolumeDisk>) -> Result<(), String> {
-    let Scheduling { promises, exercised, .. } = &mut history.scheduling;
+fn check_disks(
+    history: &mut History,
+    disks: &BTreeMap<&NodeId, &VolumeDisk>,
+) -> Result<(), String> {
+    let Scheduling {
+        promises,
+        exercised,
+        ..
+    } = &mut history.scheduling;
     let mut count = |case| *exercised.entry(case).or_default() += 1;
     writers::check(disks)?;
     promises.data.check(&history.store, disks, &mut count)
@@ -70,7 +80,11 @@ async fn watch_jobs(cluster: Arc<Cluster>) {
             running.extend(lock(&host.worker).running_jobs().cloned());
         }
         let history = &mut *lock(&cluster.history.inner);
-        let Scheduling { promises, exercised, .. } = &mut history.scheduling;
+        let Scheduling {
+            promises,
+            exercised,
+            ..
+        } = &mut history.scheduling;
         let mut count = |case| *exercised.entry(case).or_default() += 1;
         let verdict = promises.jobs.check(&history.store, &running, &mut count);
         history.record_verdict(verdict);
@@ -91,7 +105,8 @@ async fn choose_copies(cluster: Arc<Cluster>) {
             };
             let mut volumes = store.volumes();
             let found = volumes.find(|it| {
-                it.data == VolumeData::Missing || (it.node.is_empty() && asks(&it.name))
+                it.data == VolumeData::Missing
+                    || ((it.node.is_empty() || it.is_unconfirmed()) && asks(&it.name))
             });
             found.map(|it| it.name.clone())
         };
@@ -104,7 +119,11 @@ async fn choose_copies(cluster: Arc<Cluster>) {
             Some((node.to_string(), size(disk).is_none()))
         });
         if let Some((node, is_empty)) = largest {
-            let change = VolumeChange::Adopt { node, is_empty, is_pinned: false };
+            let change = VolumeChange::Adopt {
+                node,
+                is_empty,
+                is_pinned: false,
+            };
             send(&cluster, Request::ChangeVolume { name, change }).await;
         }
     }

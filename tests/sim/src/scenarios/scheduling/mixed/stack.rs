@@ -13,11 +13,8 @@ use swarm_model::{
 use super::super::operator::{insist, job, label, send};
 use crate::{
     cluster::{
-        Cluster,
-        operator_requests::Edit,
-        requests::Request,
-        scheduling_requests::SchedulingRequest,
-        worker::SLOW,
+        Cluster, operator_requests::Edit, requests::Request,
+        scheduling_requests::SchedulingRequest, worker::SLOW,
     },
     env::{Env, lock},
     invariants::promises::changes::APP,
@@ -43,8 +40,18 @@ pub(super) struct Database {
 }
 
 pub(super) const DATABASES: [Database; 3] = [
-    Database { names: ["m-db", "m-postgres"], policy: None, volume: PLAIN, max_replicas: 1 },
-    Database { names: ["m-ledger", "m-books"], policy: Some("move"), volume: "ledger", max_replicas: 2 },
+    Database {
+        names: ["m-db", "m-postgres"],
+        policy: None,
+        volume: PLAIN,
+        max_replicas: 1,
+    },
+    Database {
+        names: ["m-ledger", "m-books"],
+        policy: Some("move"),
+        volume: "ledger",
+        max_replicas: 2,
+    },
     Database {
         names: ["m-shards", "m-parts"],
         policy: Some("keep"),
@@ -57,13 +64,24 @@ fn mount(source: &str, read_only: bool) -> Mount {
     Mount {
         target: "/data".to_owned(),
         read_only,
-        kind: MountKind::Volume(VolumeMount { source: source.to_owned(), ..VolumeMount::default() }),
+        kind: MountKind::Volume(VolumeMount {
+            source: source.to_owned(),
+            ..VolumeMount::default()
+        }),
     }
 }
 
 fn update_config(env: &Env, failure_action: FailureAction) -> UpdateConfig {
-    let order = if env.chance(500) { UpdateOrder::StartFirst } else { UpdateOrder::StopFirst };
-    UpdateConfig { order, failure_action, ..UpdateConfig::default() }
+    let order = if env.chance(500) {
+        UpdateOrder::StartFirst
+    } else {
+        UpdateOrder::StopFirst
+    };
+    UpdateConfig {
+        order,
+        failure_action,
+        ..UpdateConfig::default()
+    }
 }
 
 impl Database {
@@ -81,7 +99,11 @@ impl Database {
             label(&mut spec, POLICY, policy);
         }
         spec.task.container.mounts.push(mount(self.volume, false));
-        let action = if env.chance(500) { FailureAction::Rollback } else { FailureAction::Pause };
+        let action = if env.chance(500) {
+            FailureAction::Rollback
+        } else {
+            FailureAction::Pause
+        };
         spec.update = Some(update_config(env, action));
         spec
     }
@@ -92,19 +114,29 @@ fn slow_job(name: &str) -> ServiceSpec {
     spec.mode = job(1);
     spec.task.container.command = SLOW.map(str::to_owned).into();
     let condition = RestartCondition::OnFailure;
-    spec.task.restart = Some(RestartPolicy { condition, ..RestartPolicy::default() });
+    spec.task.restart = Some(RestartPolicy {
+        condition,
+        ..RestartPolicy::default()
+    });
     spec
 }
 
 /// Creates a secret or config.
 pub(super) fn file(kind: FileKind, name: &str, data: Vec<u8>) -> Request {
-    let mut spec = FileSpec { data: data.into(), ..FileSpec::default() };
+    let mut spec = FileSpec {
+        data: data.into(),
+        ..FileSpec::default()
+    };
     name.clone_into(&mut spec.annotations.name);
     SchedulingRequest::DeployFile(kind, Box::new(spec)).into()
 }
 
 pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
-    insist(cluster, file(FileKind::Secret, SECRET, b"content 0.".into())).await?;
+    insist(
+        cluster,
+        file(FileKind::Secret, SECRET, b"content 0.".into()),
+    )
+    .await?;
     let secret = {
         let history = lock(&cluster.history.inner);
         let found = history.store.file_by_name(FileKind::Secret, SECRET);
@@ -125,7 +157,9 @@ pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
         target: SECRET.to_owned(),
         ..FileReference::default()
     });
-    let databases = DATABASES.each_ref().map(|it| it.spec(&cluster.env, it.names[0]));
+    let databases = DATABASES
+        .each_ref()
+        .map(|it| it.spec(&cluster.env, it.names[0]));
     for spec in databases.into_iter().chain([migrate, app, backup]) {
         insist(cluster, spec.into()).await?;
     }
@@ -138,12 +172,21 @@ pub(super) fn release(number: u64, tag: &str) -> [Request; 2] {
     label(&mut migrate, start::RELEASE, &number.to_string());
     let labels = vec![(start::RELEASE, number.to_string())];
     let edit = Edit::Release(format!("shop:{tag}{number}"), labels);
-    [migrate.into(), Request::Edit { service: APP, author: PIPELINE, edit }]
+    [
+        migrate.into(),
+        Request::Edit {
+            service: APP,
+            author: PIPELINE,
+            edit,
+        },
+    ]
 }
 
 /// Deploys what works, and ends the schedule, so that the swarm can come to rest.
 pub(super) async fn repair(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let remove = |name: &str| Request::RemoveService { name: name.to_owned() };
+    let remove = |name: &str| Request::RemoveService {
+        name: name.to_owned(),
+    };
     send(cluster, remove(BACKUP)).await;
     for request in release(u64::from(u32::MAX), "") {
         insist(cluster, request).await?;

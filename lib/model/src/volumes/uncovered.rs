@@ -1,0 +1,55 @@
+//! The data of a service that no move takes along. Under `keep` and `move` it holds the task on its
+//! node.
+
+use alloc::{format, string::String};
+
+use crate::types::{ContainerSpec, MountKind, Task, VolumeMount};
+
+/// Directories whose content belongs to the running host, such as its sockets and devices.
+const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/tmp", "/var/run"];
+
+/// The writable bind mounts and the volumes on a device of the node, as messages name them. The
+/// source on the host is left out, because every role reads these messages.
+pub fn local_data(container: &ContainerSpec) -> impl Iterator<Item = String> {
+    let writable = container.mounts.iter().filter(|mount| !mount.read_only);
+    writable.filter_map(|mount| match &mount.kind {
+        MountKind::Bind(bind) if !is_volatile(&bind.source) => {
+            Some(format!("the bind mount at {}", mount.target))
+        }
+        MountKind::Volume(volume) if has_local_device(volume) => {
+            Some(format!("the device of the volume at {}", mount.target))
+        }
+        MountKind::Bind(_) | MountKind::Volume(_) | MountKind::Tmpfs(_) => None,
+    })
+}
+
+fn is_volatile(path: &str) -> bool {
+    let is_below = |top| {
+        path.strip_prefix(top)
+            .is_some_and(|it| it.is_empty() || it.starts_with('/'))
+    };
+    VOLATILE.into_iter().any(is_below)
+}
+
+/// The device of a share begins with `:`, `//` or a host.
+fn has_local_device(volume: &VolumeMount) -> bool {
+    let option = |name| volume.options.get(name).map_or("", String::as_str);
+    let (device, is_shared) = (
+        option("device"),
+        ["ceph", "nfs", "nfs4"].contains(&option("type")),
+    );
+    volume.driver.is_local() && device.starts_with('/') && !device.starts_with("//") && !is_shared
+}
+
+/// The anonymous volume that only the task's image declares, as messages name it.
+pub fn image_volume(task: &Task) -> Option<String> {
+    let container = task
+        .status
+        .container
+        .as_ref()
+        .filter(|it| it.image_volume)?;
+    Some(match container.image_volume_path.as_str() {
+        "" => String::from("a VOLUME of the image"),
+        path => format!("the image's VOLUME {path}"),
+    })
+}

@@ -1,0 +1,192 @@
+//! What an update, a rollback and a rotation do to a service. A rollback, automatic or by hand, takes
+//! back the last change, and with it only the changes of the same author that have waited before it.
+//!
+//! | change | a rollback then leads to |
+//! |---|---|
+//! | an update | the specification before it |
+//! | an update while the same author's waits | the one before both |
+//! | `--force` of a job, or of a service whose rollout waits | what it did before: this is an action |
+//! | a rotation | the earlier content |
+//! | a rotation while another change is unfinished or waits | the state before that change, with the new content |
+
+use alloc::string::String;
+
+use swarm_model::{
+    feature_level,
+    rollout::is_task_dirty,
+    store::Store,
+    time::Timestamp,
+    types::{JobStatus, Service, ServiceSpec, TaskState, UpdateState, UpdateStatus, Version},
+};
+
+use super::{cron, start_order, version_notes::note_versions};
+
+/// How many waiting specifications a service keeps besides its own. They must fit into a Raft entry.
+const MAX_WAITING: usize = 6;
+
+/// The service after an author's update.
+pub(crate) fn update(
+    store: &Store,
+    before: &Service,
+    spec: ServiceSpec,
+    author: &str,
+    now: Timestamp,
+) -> Service {
+    let is_forced = is_only_forced(&before.spec, &spec);
+    let mut service = with_spec(store, before, spec, false, now);
+    let is_held = before.start_hold.is_some();
+    let is_action =
+        is_forced && (is_held || (before.spec.mode.is_job() && before.previous_spec.is_some()));
+    if !is_action {
+        let is_other = before.author != author;
+        let keeps_image = before.spec.task.container.image == service.spec.task.container.image;
+        service.has_untried_change = keeps_image
+            && (is_other || before.has_untried_change)
+            && is_untried(store, before, now);
+        service.author = author.into();
+        if !is_held {
+            service.previous_spec = Some(before.spec.clone());
+        } else if is_other {
+            service.waiting_specs.push(before.spec.clone());
+            let surplus = service.waiting_specs.len().saturating_sub(MAX_WAITING);
+            service.waiting_specs.drain(..surplus);
+        }
+    }
+    if is_forced && before.spec_in_force().is_some() {
+        let counter = service.spec.task.force_update;
+        start_order::repair(&mut service, |spec| spec.task.force_update = counter);
+    } else {
+        start_order::on_update(before, &mut service, is_forced, now);
+    }
+    service
+}
+
+/// The service after a rollback, if it has something to return to. After one by hand, the next returns
+/// to what this one has left. An automatic one has no way back, so that its failure is final.
+pub(crate) fn roll_back(
+    store: &Store,
+    before: &Service,
+    cause: Option<String>,
+    now: Timestamp,
+) -> Option<Service> {
+    let mut service = with_spec(store, before, before.rollback_spec()?.clone(), true, now);
+    (service.author, service.has_untried_change) = (String::new(), false);
+    if service.waiting_specs.pop().is_some() {
+        // The earlier author's change goes on waiting.
+        service.has_untried_change = !service.waiting_specs.is_empty();
+        start_order::on_update(before, &mut service, false, now);
+        return Some(service);
+    }
+    let has_way_back = cause.is_none() && before.start_hold.is_none();
+    service.previous_spec = has_way_back.then(|| before.spec.clone());
+    // A job is not updated task by task: it runs again.
+    service.update_status = (!service.spec.mode.is_job()).then(|| UpdateStatus {
+        state: UpdateState::RollbackStarted,
+        started_at: now,
+        completed_at: None,
+        message: cause.unwrap_or_else(|| "manually requested rollback".into()),
+    });
+    start_order::cancel(&mut service, now);
+    Some(service)
+}
+
+/// The service after `exchange` has put new content into its specifications. Unlike an update, this
+/// runs no job, and no start order delays it.
+pub(crate) fn rotate(
+    store: &Store,
+    before: &Service,
+    exchange: impl Fn(&mut ServiceSpec),
+    now: Timestamp,
+) -> Service {
+    let mut service = before.clone();
+    exchange(&mut service.spec);
+    service.spec_version = service.spec_version.saturating_add(1);
+    service.update_status = None;
+    service.meta.note_new_spec();
+    // A client may be waiting for a run that it has forced.
+    let run = service
+        .cron
+        .as_mut()
+        .and_then(|cron| cron.last_run.as_mut());
+    if let Some(run) =
+        run.filter(|it| it.ended_at.is_none() && it.spec_version == before.spec_version)
+    {
+        run.spec_version = service.spec_version;
+    }
+    if before.start_hold.is_some() {
+        start_order::repair(&mut service, exchange);
+    } else if let Some(previous) = service
+        .previous_spec
+        .as_mut()
+        .filter(|_| is_unfinished(store, before))
+    {
+        // If only earlier new content has failed, the content before it is the last that has worked.
+        let mut exchanged = previous.clone();
+        exchange(&mut exchanged);
+        if exchanged != service.spec {
+            *previous = exchanged;
+        }
+    } else {
+        service.previous_spec = Some(before.spec.clone());
+        service.author = String::new();
+        service.has_untried_change = is_untried(store, before, now);
+    }
+    service
+}
+
+/// What updates and rollbacks share.
+fn with_spec(
+    store: &Store,
+    before: &Service,
+    spec: ServiceSpec,
+    rollback: bool,
+    now: Timestamp,
+) -> Service {
+    let mut service = Service {
+        spec,
+        spec_version: before.spec_version.saturating_add(1),
+        update_status: None,
+        job_status: before.job_status.map(|job| JobStatus {
+            iteration: Version(job.iteration.0.saturating_add(1)),
+            last_execution: now,
+            is_rollback: rollback && feature_level::of(store) >= feature_level::START_ORDER,
+        }),
+        ..before.clone()
+    };
+    note_versions(store, &before.spec, &mut service, now);
+    cron::on_update(store, before, &mut service, rollback, now);
+    service.meta.note_new_spec();
+    service
+}
+
+fn is_only_forced(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let mut forced = old.clone();
+    forced.task.force_update = new.task.force_update;
+    let credentials = &new.task.container.registry_auth;
+    forced.task.container.registry_auth.clone_from(credentials);
+    new.task.force_update > old.task.force_update && forced.normalized() == new.clone().normalized()
+}
+
+fn is_unfinished(store: &Store, service: &Service) -> bool {
+    let Some(status) = &service.update_status else {
+        // The leader may not have begun yet.
+        let mut tasks = store.tasks_of_service(&service.id);
+        return !service.spec.mode.is_job()
+            && tasks.any(|it| it.is_wanted() && is_task_dirty(service, it, store.node(&it.node)));
+    };
+    matches!(status.state, UpdateState::Updating | UpdateState::Paused)
+}
+
+/// Whether the service has been changed, and no task has outlasted the monitor since.
+fn is_untried(store: &Store, service: &Service, now: Timestamp) -> bool {
+    let monitor = service.spec.update.clone().unwrap_or_default().monitor;
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let has_worked = store.tasks_of_service(&service.id).any(|task| {
+        task.status.state == TaskState::Running
+            && task.started.is_some_and(|it| now.since(it.seen) >= monitor)
+            && !is_task_dirty(service, task, store.node(&task.node))
+    });
+    // The rollback of a change that waited completes without a task that works.
+    let is_over = service.start_hold.is_none() && state == Some(UpdateState::Completed);
+    service.spec_version > 1 && !is_over && !has_worked
+}
