@@ -114,7 +114,7 @@ fn a_new_service_of_the_same_name_starts_when_the_old_writer_has_ended() {
     until_prints(
         swarm.manager(),
         PS,
-        "waiting for an earlier task with the same volume",
+        "volume data is in use until a task of db has stopped",
     );
     fs::write(data_dir(&swarm, 1).join("go"), "").unwrap();
     until_rows("start\nend\nstart\n");

@@ -7,7 +7,7 @@ use swarm_model::{
     types::{Mount, MountKind, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount},
 };
 
-use crate::env::Env;
+use crate::{env::Env, invariants::one_writable_copy::CONSENTING};
 
 /// A service with volumes.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl Stateful {
         let mut spec = ServiceSpec::replicated(self.name, &image, replicas);
         let labels = &mut spec.annotations.labels;
         labels.insert(POLICY.to_owned(), self.policy.to_owned());
-        if self.volumes.contains(&TOGETHER[0]) {
+        if CONSENTING.contains(&self.name) {
             labels.insert(WRITERS.to_owned(), "many".to_owned());
         }
         if env.chance(200) {
