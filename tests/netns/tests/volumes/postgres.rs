@@ -167,9 +167,14 @@ fn every_row_is_there_after_an_update_a_rollback_no_replicas_and_a_new_deploymen
 
 #[test]
 fn without_a_label_every_row_outlasts_an_outage_a_prune_and_a_start_first_update() {
-    let unlabelled =
-        |_: &Swarm| STACK.replace("labels: {swarm.volume.policy: move}", "replicas: 1");
-    let (swarm, writer) = shop_of(2, 1, unlabelled);
+    let (swarm, writer) = shop_of(2, 1, |swarm| {
+        // Without a policy, no search leads the first task to the volume.
+        swarm.run("node update --availability=pause host1").unwrap();
+        STACK.replace("labels: {swarm.volume.policy: move}", "replicas: 1")
+    });
+    swarm
+        .run("node update --availability=active host1")
+        .unwrap();
     let (manager, task) = (swarm.manager(), swarm.until_tasks(1).unwrap()[0].pid);
     swarm.lab.partition(&[1], &[2]).unwrap();
     until_prints(
@@ -225,9 +230,7 @@ fn every_row_outlasts_a_drain_when_the_image_declares_a_volume_below_the_mount()
         refused.contains("VOLUME /var/lib/postgresql/data"),
         "{refused}"
     );
-    swarm
-        .run("node update --availability=drain --detach host2")
-        .unwrap();
+    swarm.run("node update --availability=drain host2").unwrap();
     until_prints(
         manager,
         "service ps --no-trunc shop_db",
