@@ -73,7 +73,7 @@ pub fn policy(labels: &Labels, swarm: Option<&Cluster>) -> VolumePolicy {
     policy.unwrap_or_default()
 }
 
-/// What [`WRITERS`] says, if the service has the label.
+/// The consent to several writers, if the service has the label [`WRITERS`].
 pub fn has_many_writers(labels: &Labels) -> Option<bool> {
     match labels.get(WRITERS)?.as_str() {
         "many" => Some(true),

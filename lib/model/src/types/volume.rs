@@ -128,20 +128,20 @@ pub struct VolumeUser {
     pub slot: Option<u64>,
 }
 
-/// What a service does with a volume.
+/// A service's access to a volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum VolumeAccess {
     /// A leader of 0.4.0 has written the record.
     #[default]
     Unknown,
-    /// It only reads.
+    /// The service only reads.
     ReadOnly,
     /// Its task writes beside no other exclusive writer.
     Exclusive,
-    /// It already writes beside another service, where Docker's rules have placed it. A strict
+    /// The service already writes beside another, where Docker's rules have placed it. A strict
     /// policy ends that.
     Colocated,
-    /// It wrote beside others under a strict policy of 0.4.0, and may go on. The tasks of one slot
+    /// The service wrote beside others under a strict policy of 0.4.0, and may go on. The tasks of one slot
     /// still exclude each other.
     Inherited,
     /// Its label consents to any number of writers.

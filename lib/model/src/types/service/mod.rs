@@ -63,7 +63,7 @@ pub struct Service {
     /// oldest first. A rollback returns to the last one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub waiting_specs: Vec<ServiceSpec>,
-    /// Who has made the last update. Empty after a rollback or a rotation, and if it is not known.
+    /// The author of the last update. Empty after a rollback or a rotation, and if it is not known.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub author: String,
     /// Whether the last update has kept the image of another author's change that has yet to run.
