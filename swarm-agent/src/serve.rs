@@ -74,7 +74,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
         state,
         options,
     };
-    let moved = parts.moved.clone();
+    let (moved, network) = (parts.moved.clone(), Arc::clone(&parts.network));
     let maintenance = parts.options.run_dir.join(crate::engine::admin::SOCKET);
     // Before the containers, whose volumes need them.
     let directory = std::path::absolute(parts.options.state_dir.join("plugins"))?;
@@ -94,16 +94,17 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let api = api.with_plugins(Arc::new(Installed(Arc::clone(&managed))));
     let api = api.with_page(Bundle::of(&std::env::current_exe()?));
     tokio::select! {
-        () = swarm_agent_engine_api::serve(listeners.main, api.clone(), shutdown.clone()) => {}
-        never = crate::engine::serve_tls(api.clone(), tls) => match never {},
-        never = swarm_agent_engine_api::serve_read_only(listeners.read_only, api.clone()) => match never {},
-        ended = crate::engine::serve_metrics(api, metrics) => ended?,
-        ended = crate::engine::admin::serve(host, managed, maintenance) => ended?,
-        () = return_memory() => {}
-        () = moved.cancelled() => return Ok(Ended::AddressChanged),
-        _ = terminate.recv() => info!("SIGTERM: exiting; tasks and the manager keep running"),
-        _ = interrupt.recv() => info!("interrupted: exiting; tasks and the manager keep running"),
+    () = swarm_agent_engine_api::serve(listeners.main, api.clone(), shutdown.clone()) => {}
+    never = crate::engine::serve_tls(api.clone(), tls) => match never {},
+    never = swarm_agent_engine_api::serve_read_only(listeners.read_only, api.clone()) => match never {},
+    ended = crate::engine::serve_metrics(api, metrics) => ended?,
+    ended = crate::engine::admin::serve(host, managed, maintenance) => ended?,
+    () = return_memory() => {}
+    () = moved.cancelled() => return Ok(Ended::AddressChanged),
+    _ = terminate.recv() => info!("SIGTERM: exiting; tasks and the manager keep running"),
+    _ = interrupt.recv() => info!("interrupted: exiting; tasks and the manager keep running"),
     }
+    network.hand_over_resolvers().await;
     Ok(Ended::Signal)
 }
 

@@ -223,17 +223,21 @@ impl Netns {
 }
 
 /// The netns cookie of the calling thread's namespace (`SO_NETNS_COOKIE`, kernel 5.14).
-#[expect(unsafe_code, reason = "nix has no SO_NETNS_COOKIE")]
 pub fn current_cookie() -> Result<u64, NetError> {
-    use std::os::fd::AsRawFd;
-    const SO_NETNS_COOKIE: nix::libc::c_int = 71;
-
     let socket = std::net::UdpSocket::bind("127.0.0.1:0")
         .or_else(|_| std::net::UdpSocket::bind("0.0.0.0:0"))
         .map_err(|source| NetError::System {
             action: "open a socket",
             source,
         })?;
+    socket_cookie(&socket)
+}
+
+/// The netns cookie of the namespace in which a socket was opened.
+#[expect(unsafe_code, reason = "nix has no SO_NETNS_COOKIE")]
+pub(crate) fn socket_cookie(socket: &impl std::os::fd::AsRawFd) -> Result<u64, NetError> {
+    const SO_NETNS_COOKIE: nix::libc::c_int = 71;
+
     let mut cookie = 0_u64;
     let mut length: nix::libc::socklen_t = 8;
     // SAFETY: the descriptor is open for the whole call; `cookie` has the eight bytes that

@@ -15,7 +15,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use swarm_agent_net::dns::{
-    NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers, SharedNames,
+    NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers, SharedNames, Sockets,
 };
 use swarm_agent_net::{Netlink, Netns, NetnsDir};
 
@@ -153,9 +153,7 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
         let file = run_dir.join("resolv.conf");
         std::fs::write(&file, "nameserver 127.0.0.2\nnameserver 127.0.0.3\n").unwrap();
         let servers = Servers::OfHost(file);
-        let resolver = Resolver::start(namespace(), shared.clone(), servers)
-            .await
-            .unwrap();
+        let resolver = start(namespace(), shared.clone(), servers).await;
 
         assert_eq!(
             addresses(&inside(&task, || query_udp("web.")).await),
@@ -185,9 +183,7 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
         resolver.stop().await;
         let of_task = inside(&task, || socket("127.0.0.1:0")).await;
         let servers = Servers::OfTask(vec![upstream(of_task, Ipv4Addr::new(192, 0, 2, 7))]);
-        let resolver = Resolver::start(namespace(), shared.clone(), servers)
-            .await
-            .unwrap();
+        let resolver = start(namespace(), shared.clone(), servers).await;
         assert_eq!(
             addresses(&inside(&task, || query_udp("example.com.")).await),
             ["192.0.2.7"]
@@ -195,13 +191,16 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
 
         // The port is free immediately. Without upstream servers, unknown names cannot be resolved.
         resolver.stop().await;
-        let alone = Resolver::start(namespace(), shared, Servers::OfTask(Vec::new()))
-            .await
-            .unwrap();
+        let alone = start(namespace(), shared, Servers::OfTask(Vec::new())).await;
         let refused = inside(&task, || query_udp("example.com.")).await;
         assert_eq!(refused.metadata.response_code, ResponseCode::ServFail);
         let refused = inside(&task, || query_tcp("example.com.")).await;
         assert_eq!(refused.metadata.response_code, ResponseCode::ServFail);
         alone.stop().await;
     });
+}
+
+async fn start(namespace: Netns, names: Arc<SharedNames>, servers: Servers) -> Resolver {
+    let sockets = Sockets::open(&namespace, None).await.unwrap();
+    Resolver::start(sockets, namespace, names, servers)
 }

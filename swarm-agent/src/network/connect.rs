@@ -257,18 +257,37 @@ impl Network {
             None if spec.has_egress() => Servers::OfHost(self.options.resolv_conf.clone()),
             None => Servers::OfTask(Vec::new()),
         };
-        let is_same =
-            |known: &Connection| known.resolver.as_ref().is_some_and(|it| it.1 == servers);
-        let is_running = lock(&self.endpoints).get(owner).is_some_and(is_same);
-        let (false, Some(namespace)) = (is_running, self.namespace(owner)?) else {
+        let running = lock(&self.endpoints).get(owner).and_then(|known| {
+            let (resolver, servers) = known.resolver.as_ref()?;
+            Some((resolver.sockets().clone(), servers.clone()))
+        });
+        let is_same = running.as_ref().is_some_and(|it| it.1 == servers);
+        let (false, Some(namespace)) = (is_same, self.namespace(owner)?) else {
             return Ok(());
         };
-        let resolver = Resolver::start(namespace, dns.names.clone(), servers.clone()).await?;
+        let sockets = match running {
+            Some((sockets, _)) => sockets,
+            None => self.standby.sockets(&namespace).await?,
+        };
         if let Some(entry) = lock(&self.endpoints).get_mut(owner) {
-            entry.resolver = Some((resolver, servers.clone()));
-            self.standby.serve(owner.name(), dns.names, servers);
+            (self.standby).serve(owner.name(), &sockets, dns.names.clone(), servers.clone());
+            let resolver = Resolver::start(sockets, namespace, dns.names, servers.clone());
+            if let Some((former, _)) = entry.resolver.replace((resolver, servers)) {
+                tokio::spawn(former.drain());
+            }
         }
         Ok(())
+    }
+
+    /// Leaves the containers' queries to the standby resolver, and replies to those in progress.
+    pub(crate) async fn hand_over_resolvers(&self) {
+        self.standby.activate();
+        let drain = |known: &mut Connection| Some(known.resolver.take()?.0.drain());
+        let draining: Vec<_> = lock(&self.endpoints)
+            .values_mut()
+            .filter_map(drain)
+            .collect();
+        futures::future::join_all(draining).await;
     }
 }
 

@@ -16,11 +16,13 @@ pub mod etc_files;
 mod names;
 mod reply;
 mod server;
+mod sockets;
 mod upstream;
 
 pub use names::{NameTable, Names, NetworkNames, SharedNames};
 pub use reply::{Decision, Transport, decide, refuse};
 pub use server::Resolver;
+pub use sockets::{Descriptors, Sockets};
 pub use upstream::Servers;
 
 /// Address of the resolver inside a task, as in Docker.

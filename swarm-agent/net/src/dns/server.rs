@@ -1,29 +1,24 @@
-//! The sockets of a task's resolver. They are opened inside the task's namespace and used by the
-//! agent's runtime. A socket always stays in the namespace in which it was opened.
+//! Serves the queries that arrive at a task's resolver.
 
-use std::io;
-use std::net::{SocketAddr, SocketAddrV4};
-use std::os::fd::AsRawFd as _;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
-use nix::sys::socket::sockopt::ReusePort;
-use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, setsockopt, socket};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 
-use super::RESOLVER_ADDRESS;
 use super::names::Names;
 use super::reply::{Decision, Transport, decide, refuse};
+use super::sockets::Sockets;
 use super::upstream::{Servers, Upstreams, read_frame, write_frame};
-use crate::error::NetError;
 use crate::netns::Netns;
 
-/// Connections that may wait to be accepted.
-const BACKLOG: u32 = 128;
+/// How long a resolver that hands over waits for upstream servers to reply.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximal number of open connections per task.
 const MAX_CONNECTIONS: usize = 64;
 /// Maximal number of requests per task that wait for upstream servers.
@@ -33,65 +28,71 @@ const IDLE: Duration = Duration::from_secs(10);
 /// Maximal size of a request in bytes. Ordinary queries are far smaller.
 const MAX_REQUEST_BYTES: usize = 4096;
 
-/// A running resolver. Dropping it closes its sockets.
+/// A running resolver. Dropping it aborts the queries in progress.
 #[derive(Debug)]
 pub struct Resolver {
-    udp: JoinHandle<()>,
-    tcp: JoinHandle<()>,
+    sockets: Sockets,
+    draining: CancellationToken,
+    loops: JoinSet<()>,
 }
 
 /// The state that the UDP and TCP loops share.
 struct Service {
     names: Arc<dyn Names>,
     upstreams: Upstreams,
+    /// Once it is cancelled, no further query is read.
+    draining: CancellationToken,
 }
 
 impl Resolver {
-    /// Starts a resolver at 127.0.0.11 inside `namespace`, whose `lo` must be up.
-    pub async fn start(
+    /// Starts a resolver on the sockets of `namespace`.
+    pub fn start(
+        sockets: Sockets,
         namespace: Netns,
         names: Arc<dyn Names>,
         servers: Servers,
-    ) -> Result<Self, NetError> {
-        let runtime = tokio::runtime::Handle::current();
-        let (udp, tcp) = namespace
-            .run_in_async(move || {
-                let _entered = runtime.enter();
-                bind()
-            })
-            .await?
-            .map_err(|source| NetError::System {
-                action: "bind the resolver",
-                source,
-            })?;
+    ) -> Self {
+        let draining = CancellationToken::new();
         let service = Arc::new(Service {
             names,
             upstreams: Upstreams::new(servers, namespace),
+            draining: draining.clone(),
         });
-        Ok(Self {
-            udp: tokio::spawn(serve_udp(Arc::new(udp), Arc::clone(&service))),
-            tcp: tokio::spawn(serve_tcp(tcp, service)),
-        })
-    }
-
-    /// Stops the resolver and waits until its port is free.
-    pub async fn stop(mut self) {
-        for task in [&mut self.udp, &mut self.tcp] {
-            task.abort();
-            // An aborted loop that never returns can only end with a cancellation.
-            drop(task.await);
+        let mut loops = JoinSet::new();
+        loops.spawn(serve_udp(Arc::clone(&sockets.udp), Arc::clone(&service)));
+        loops.spawn(serve_tcp(Arc::clone(&sockets.tcp), service));
+        Self {
+            sockets,
+            draining,
+            loops,
         }
     }
-}
 
-impl Drop for Resolver {
-    fn drop(&mut self) {
-        self.udp.abort();
-        self.tcp.abort();
+    /// The sockets on which it serves.
+    pub const fn sockets(&self) -> &Sockets {
+        &self.sockets
+    }
+
+    /// Stops the resolver and waits until it has let go of its sockets.
+    pub async fn stop(mut self) {
+        self.loops.shutdown().await;
+    }
+
+    /// Leaves further queries to the next reader of the sockets. The future ends when those in
+    /// progress have their replies.
+    pub fn drain(self) -> impl Future<Output = ()> {
+        self.draining.cancel();
+        let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
+        async move { drop(tokio::time::timeout_at(deadline, self.loops.join_all()).await) }
     }
 }
 
 impl Service {
+    /// Waits for more work; `None` once the resolver drains.
+    async fn next<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        self.draining.run_until_cancelled(work).await
+    }
+
     fn decide(&self, request: &[u8], transport: Transport) -> Decision {
         decide(request, self.names.as_ref(), fastrand::u64(..), transport)
     }
@@ -107,29 +108,13 @@ impl Service {
     }
 }
 
-/// The port can be shared with another resolver, so that the next one is there before this one
-/// goes.
-fn bind() -> io::Result<(UdpSocket, TcpListener)> {
-    let address = SocketAddrV4::new(RESOLVER_ADDRESS, swarm_abi::resolver::PORT);
-    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-    let udp = socket(AddressFamily::Inet, SockType::Datagram, flags, None)?;
-    setsockopt(&udp, ReusePort, &true)?;
-    nix::sys::socket::bind(udp.as_raw_fd(), &SockaddrIn::from(address))?;
-    let tcp = TcpSocket::new_v4()?;
-    tcp.set_reuseport(true)?;
-    tcp.set_reuseaddr(true)?; // old connections do not prevent a restart
-    tcp.bind(address.into())?;
-    let udp = UdpSocket::from_std(udp.into())?;
-    Ok((udp, tcp.listen(BACKLOG)?))
-}
-
 async fn serve_udp(socket: Arc<UdpSocket>, service: Arc<Service>) {
     let mut buffer = vec![0; MAX_REQUEST_BYTES];
     let forwards = Arc::new(Semaphore::new(MAX_FORWARDS));
     // Aborts the requests in progress when this loop is dropped.
     let mut in_flight = JoinSet::new();
-    loop {
-        let (length, client) = match socket.recv_from(&mut buffer).await {
+    while let Some(received) = service.next(socket.recv_from(&mut buffer)).await {
+        let (length, client) = match received {
             Ok(received) => received,
             Err(error) => {
                 // The error may be an ICMP error for an earlier reply. The socket can still be
@@ -160,6 +145,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, service: Arc<Service>) {
             },
         }
     }
+    in_flight.join_all().await;
 }
 
 async fn send_decision(socket: &UdpSocket, decision: Decision, client: SocketAddr) {
@@ -175,15 +161,14 @@ async fn send(socket: &UdpSocket, reply: &[u8], client: SocketAddr) {
     }
 }
 
-async fn serve_tcp(listener: TcpListener, service: Arc<Service>) {
+async fn serve_tcp(listener: Arc<TcpListener>, service: Arc<Service>) {
     let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
-    loop {
-        // A connection beyond the limit waits in the listener's queue.
-        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
-            return;
-        };
-        match listener.accept().await {
+    // A connection beyond the limit waits in the listener's queue.
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await
+        && let Some(accepted) = service.next(listener.accept()).await
+    {
+        match accepted {
             Ok((stream, _)) => {
                 let service = Arc::clone(&service);
                 connections.spawn(async move {
@@ -198,6 +183,7 @@ async fn serve_tcp(listener: TcpListener, service: Arc<Service>) {
         }
         while connections.try_join_next().is_some() {}
     }
+    connections.join_all().await;
 }
 
 /// Serves the requests of a connection in order, until it is closed, idle for too long, or sends
@@ -211,7 +197,12 @@ async fn serve_connection(mut stream: TcpStream, service: &Service) {
         let Decision::Reply(reply) = decision else {
             return;
         };
-        if write_frame(&mut stream, &reply).await.is_err() {
+        if write_frame(&mut stream, &reply).await.is_err()
+            || !matches!(
+                service.next(timeout(IDLE, stream.peek(&mut [0]))).await,
+                Some(Ok(_))
+            )
+        {
             return;
         }
     }

@@ -1,17 +1,22 @@
 //! The standby resolver: containers resolve names while no agent runs. Each agent starts a small
-//! process of the same binary, which waits until the agent has ended. It then opens the containers'
-//! resolvers and replies with the names that the agent has saved last.
+//! process of the same binary, and passes it the sockets of the containers' resolvers. Once the
+//! agent has ended, the process replies on them with the names that the agent has saved last. No
+//! socket is closed in between, so no query is refused.
 //!
 //! ```text
-//!   agent runs      its resolvers reply and their names are saved; the standby waits for EOF
+//!   agent runs      its resolvers reply and their names are saved; the standby holds the sockets
 //!   agent has ended the standby replies
-//!   next agent      starts its own standby, opens its resolvers, then dismisses the old standby
+//!   next agent      fetches the sockets, starts its own standby and its resolvers, and then
+//!                   dismisses the old standby
 //! ```
+
+mod channel;
+mod process;
 
 use std::{
     collections::BTreeMap,
-    fs,
-    io::{self, Read as _},
+    fs, io, mem,
+    os::fd::{AsFd as _, BorrowedFd, OwnedFd},
     path::{Path, PathBuf},
     process::Stdio,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -20,19 +25,23 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use swarm_agent_net::{
-    NetnsDir,
-    dns::{NameTable, Resolver, Servers, SharedNames},
+    NetError,
+    dns::{NameTable, Servers, SharedNames, Sockets},
+    netns::Netns,
 };
 use swarm_disk::Survives;
 use tokio::{
     io::AsyncReadExt as _,
-    net::{UnixListener, UnixStream},
+    net::UnixStream,
     process::{Child, Command},
     sync::watch,
     time::{sleep, timeout},
 };
-use tracing::{info, warn};
+use tracing::warn;
 
+use self::channel::Inherited;
+pub(crate) use self::process::run;
+use super::lock;
 use crate::config::Options;
 
 /// The pause after saving the names is so many times as long as that took, up to [`MAX_PAUSE`]. Only
@@ -65,21 +74,32 @@ struct Saved {
 pub(crate) struct Standby {
     saved: Arc<Saved>,
     changes: watch::Sender<()>,
-    /// Its standard input ends with this agent, however that ends.
-    _process: Option<Child>,
+    /// The process, and the channel to its standard input, which ends with this agent, however that
+    /// ends.
+    process: Mutex<Option<(Child, OwnedFd)>>,
+    /// The sockets from the earlier standby on which this agent has no resolver yet.
+    inherited: Mutex<Inherited>,
     socket: PathBuf,
 }
 
 impl Standby {
     /// Starts the process, and keeps its names up to date. Without it, names stop with the agent.
     pub(crate) fn start(options: &Options) -> Self {
+        let inherited = channel::fetch(&handover_socket(&options.run_dir))
+            .inspect_err(|error| warn!(%error, "cannot fetch the resolvers' sockets; some queries may be lost"))
+            .unwrap_or_default();
         let process = spawn(options)
             .inspect_err(|error| warn!(%error, "cannot start the standby resolver; tasks resolve no names while no agent runs"));
-        Self::with_process(&options.run_dir, process.ok())
+        let standby = Self::with_process(&options.run_dir, process.ok());
+        for (namespace, [udp, tcp]) in &inherited {
+            standby.pass(namespace, &[udp.as_fd(), tcp.as_fd()]);
+        }
+        *lock(&standby.inherited) = inherited;
+        standby
     }
 
     /// Keeps the names in a directory up to date for a process.
-    pub(crate) fn with_process(run_dir: &Path, process: Option<Child>) -> Self {
+    pub(crate) fn with_process(run_dir: &Path, process: Option<(Child, OwnedFd)>) -> Self {
         let saved = Arc::new(Saved {
             directory: names_dir(run_dir),
             served: Mutex::default(),
@@ -89,13 +109,27 @@ impl Standby {
         Self {
             saved,
             changes,
-            _process: process,
-            socket: socket(run_dir),
+            process: Mutex::new(process),
+            inherited: Mutex::default(),
+            socket: dismissal_socket(run_dir),
         }
     }
 
+    /// The sockets for the resolver of a namespace: those that it had under the last agent, if any.
+    pub(crate) async fn sockets(&self, namespace: &Netns) -> Result<Sockets, NetError> {
+        let inherited = lock(&self.inherited).remove(namespace.name());
+        Sockets::open(namespace, inherited).await
+    }
+
     /// Includes the resolver of a namespace from now on.
-    pub(crate) fn serve(&self, namespace: &str, names: Arc<SharedNames>, servers: Servers) {
+    pub(crate) fn serve(
+        &self,
+        namespace: &str,
+        sockets: &Sockets,
+        names: Arc<SharedNames>,
+        servers: Servers,
+    ) {
+        self.pass(namespace, &sockets.descriptors());
         (self.saved.lock()).insert(namespace.to_owned(), (names, servers));
         self.saved.write(namespace);
     }
@@ -104,6 +138,21 @@ impl Standby {
     pub(crate) fn forget(&self, namespace: &str) {
         self.saved.lock().remove(namespace);
         self.saved.write(namespace);
+        self.pass(namespace, &[]);
+    }
+
+    /// Lets the standby reply from now on, because this agent is about to exit.
+    pub(crate) fn activate(&self) {
+        self.saved.write_changed();
+        lock(&self.process).take();
+    }
+
+    fn pass(&self, namespace: &str, sockets: &[BorrowedFd<'_>]) {
+        if let Some((_, channel)) = &*lock(&self.process)
+            && let Err(error) = channel::send(channel, namespace, sockets)
+        {
+            warn!(%error, namespace, "cannot pass a resolver's sockets to the standby resolver");
+        }
     }
 
     /// Some names may have changed.
@@ -116,7 +165,10 @@ impl Standby {
         if let Err(error) = dismiss(&self.socket).await {
             warn!(%error, "cannot end the earlier standby resolver; it may reply with outdated names");
         }
-        // The files of containers that have ended meanwhile go.
+        // The sockets and files of containers that have ended meanwhile go.
+        for namespace in mem::take(&mut *lock(&self.inherited)).keys() {
+            self.pass(namespace, &[]);
+        }
         let files = fs::read_dir(&self.saved.directory)
             .into_iter()
             .flatten()
@@ -134,21 +186,28 @@ fn names_dir(run_dir: &Path) -> PathBuf {
 }
 
 /// The active standby ends when a process connects to it here. Earlier releases use this name too.
-fn socket(run_dir: &Path) -> PathBuf {
+fn dismissal_socket(run_dir: &Path) -> PathBuf {
     run_dir.join("stand-in.sock")
+}
+
+/// The newest standby passes its sockets to a process that connects to it here.
+fn handover_socket(run_dir: &Path) -> PathBuf {
+    run_dir.join("resolvers.sock")
 }
 
 /// Starts the process apart from the agent's process group, so that Ctrl-C in a terminal does not
 /// end it.
-fn spawn(options: &Options) -> io::Result<Child> {
-    Command::new(swarm_executor_base::sys::own_binary::path())
+fn spawn(options: &Options) -> io::Result<(Child, OwnedFd)> {
+    let (channel, stdin) = channel::pair()?;
+    let process = Command::new(swarm_executor_base::sys::own_binary::path())
         .arg("--run-dir")
         .arg(&options.run_dir)
         .args(["--log", &options.log, "dns-standby"])
         .process_group(0)
-        .stdin(Stdio::piped())
+        .stdin(stdin)
         .stdout(Stdio::null())
-        .spawn()
+        .spawn()?;
+    Ok((process, channel))
 }
 
 /// Saves the names whenever they have changed.
@@ -191,70 +250,6 @@ impl Saved {
             warn!(%error, namespace, "cannot save the names for the standby resolver");
         }
     }
-}
-
-/// What the agents have saved, by namespace. A file that was being written has another name.
-fn read(directory: &Path) -> BTreeMap<String, ResolverState> {
-    let files = fs::read_dir(directory).into_iter().flatten().flatten();
-    let states = files.filter_map(|file| {
-        let state = serde_json::from_slice(&fs::read(file.path()).ok()?).ok()?;
-        Some((file.file_name().into_string().ok()?, state))
-    });
-    states.collect()
-}
-
-/// The process itself: waits for the end of its agent, and then serves until the next agent
-/// dismisses it.
-pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    // An agent that cannot be read from is gone, too.
-    drop(io::stdin().read_to_end(&mut Vec::new()));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(take_over(options))
-}
-
-async fn take_over(options: &Options) -> anyhow::Result<()> {
-    let states = read(&names_dir(&options.run_dir));
-    if states.is_empty() {
-        return Ok(()); // the agent has ended before it had a container
-    }
-    // It is there if the agent was killed before it could dismiss it.
-    let socket = socket(&options.run_dir);
-    dismiss(&socket).await?;
-    swarm_disk::remove(&socket)?;
-    let next_agent = UnixListener::bind(&socket)?;
-    let namespaces = NetnsDir::open(options.namespaces_dir())?;
-    let resolvers = open_resolvers(&namespaces, states).await;
-    if resolvers.is_empty() {
-        return Ok(swarm_disk::remove(&socket)?); // the host may have left the swarm
-    }
-    info!(tasks = resolvers.len(), "serving DNS while no agent runs");
-    // The connection stays open until this process has ended, which tells the agent that the
-    // resolvers are closed.
-    let dismissed = next_agent.accept().await?;
-    drop(resolvers);
-    swarm_disk::remove(&socket)?;
-    drop(dismissed);
-    Ok(())
-}
-
-async fn open_resolvers(
-    namespaces: &NetnsDir,
-    states: BTreeMap<String, ResolverState>,
-) -> Vec<Resolver> {
-    let mut resolvers = Vec::new();
-    for (name, states) in states {
-        // A task may have ended in the last moments of the agent.
-        let Ok(Some(namespace)) = namespaces.find(&name) else {
-            continue;
-        };
-        match Resolver::start(namespace, states.names, states.servers).await {
-            Ok(resolver) => resolvers.push(resolver),
-            Err(error) => warn!(name, %error, "cannot open a task's resolver"),
-        }
-    }
-    resolvers
 }
 
 /// Ends the active standby, if there is one.
