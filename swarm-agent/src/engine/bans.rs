@@ -92,6 +92,9 @@ impl LocalHost {
         let mut owned: Vec<_> = own.map(|ip| (ip, "this host".to_owned())).collect();
         let assignments = self.member.parts().network.assignments().borrow().clone();
         for item in assignments.values() {
+            if let Assignment::Network(network) = item {
+                bans::check_gateway(ranges, Some(network).filter(|it| it.spec.ingress))?;
+            }
             if let Assignment::Peer(peer) = item {
                 let all = peer.addresses.iter().chain([&peer.data_path_addr]);
                 owned.extend(all.map(|ip| (*ip, format!("node {}", peer.hostname))));

@@ -23,7 +23,7 @@ use crate::{
     hash,
     limits::MAX_BANS,
     time::Timestamp,
-    types::{AddressRange, Ban, BanChange, BanOutcome, BanShard},
+    types::{AddressRange, Ban, BanChange, BanOutcome, BanShard, Network},
 };
 
 /// The shards of a list.
@@ -61,6 +61,26 @@ pub fn check_addresses(
         }
     }
     Ok(())
+}
+
+/// Refuses the gateway of the ingress network, which tasks log in place of a client whose address
+/// is hidden from them. A wider range is a ban of other clients.
+pub fn check_gateway(
+    ranges: &[AddressRange],
+    ingress: Option<&Network>,
+) -> Result<(), ControlError> {
+    let gateway = ingress.and_then(|it| Some(IpAddr::from(it.allocation?.gateway)));
+    match gateway.filter(|it| ranges.iter().any(|range| range.canonical() == (*it).into())) {
+        None => Ok(()),
+        Some(gateway) => Err(ControlError::new(
+            Code::InvalidArgument,
+            format!(
+                "cannot ban {gateway}: it is the gateway of the ingress network, not a client. A \
+                 task sees it in place of an IPv6 client if it listens only on IPv4, and in place \
+                 of a client whose address is in one of its own networks"
+            ),
+        )),
+    }
 }
 
 /// The shards that a change replaces, and its outcome. Bans that have ended are dropped from these

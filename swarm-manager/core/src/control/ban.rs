@@ -28,6 +28,7 @@ pub fn change_bans(
             addresses(node).map(move |address| (address, format!("node {}", name(node))))
         });
         bans::check_addresses(ranges, owned)?;
+        bans::check_gateway(ranges, store.ingress_network())?;
         warning = unenforced_bans(store.nodes());
     }
     let (shards, outcome) = bans::change(&store.bans().collect::<Vec<_>>(), change, now)?;
@@ -111,6 +112,18 @@ mod tests {
         world.commit(Transaction::new(world.now).put(Object::Cluster(cluster), version));
         let refusal = ban(&mut world, "203.0.113.10").unwrap_err();
         assert!(refusal.contains("0.4.0 on every manager"), "{refusal}");
+    }
+
+    #[test]
+    fn the_gateway_of_the_ingress_network_is_no_client() {
+        let mut world = World::new(&["n1"]);
+        world.run();
+        let refusal = ban(&mut world, "10.255.0.1").unwrap_err();
+        assert!(
+            refusal.contains("the gateway of the ingress network"),
+            "{refusal}"
+        );
+        assert_eq!(ban(&mut world, "10.255.0.0/24"), Ok(None));
     }
 
     #[test]
