@@ -3,8 +3,8 @@
 use crate::types::{Node, Service, Task};
 
 /// Whether a task has to be replaced to match the service's current specification. Replica counts,
-/// labels, update settings and registry credentials do not matter, nor do placement constraints
-/// that the task's node meets.
+/// labels, update settings, registry credentials and the order of mounts do not matter, nor do
+/// placement constraints that the task's node meets.
 pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if task.spec_version == service.spec_version {
         return false;
@@ -18,11 +18,13 @@ pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> boo
     if task.spec == *target {
         return false;
     }
-    let mut spec = task.spec.clone();
+    let (mut spec, mut target) = (task.spec.clone(), target.clone());
+    spec.container.sort_lists();
+    target.container.sort_lists();
     spec.container
         .registry_auth
         .clone_from(&target.container.registry_auth);
-    if spec == *target {
+    if spec == target {
         return false;
     }
     spec.placement = target.placement.clone();
@@ -31,7 +33,7 @@ pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> boo
         let parsed = crate::constraint::Constraint::parse_all(constraints);
         parsed.iter().all(|constraint| constraint.matches(node))
     };
-    spec != *target || !node.is_some_and(fits)
+    spec != target || !node.is_some_and(fits)
 }
 
 /// Begin of the error in the status of a task that was stopped before all nodes had acknowledged.

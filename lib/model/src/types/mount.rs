@@ -154,6 +154,12 @@ impl VolumeMount {
 }
 
 impl ContainerSpec {
+    /// Sorts the lists whose order means nothing. Docker's client sorts them in every update.
+    pub fn sort_lists(&mut self) {
+        self.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+        self.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+
     /// The mounts that name a volume plugin, each with that name.
     pub fn plugin_mounts(&self) -> impl Iterator<Item = (&str, &VolumeMount)> {
         self.mounts.iter().filter_map(|mount| match &mount.kind {

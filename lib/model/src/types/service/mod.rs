@@ -116,9 +116,7 @@ impl ServiceSpec {
         self.task_networks_left_out = false;
         self.insert_defaults();
         self.task.restart.get_or_insert_default().window_left_out = true;
-        let container = &mut self.task.container;
-        container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
-        container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
+        self.task.container.sort_lists();
         self
     }
 

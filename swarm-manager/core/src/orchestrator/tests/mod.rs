@@ -23,8 +23,8 @@ use core::time::Duration;
 use swarm_model::{
     id::{NodeId, ServiceId},
     types::{
-        Availability, FailureAction, RestartCondition, RestartPolicy, ServiceMode, TaskState,
-        UpdateConfig, UpdateOrder, UpdateState,
+        Availability, FailureAction, Mount, RestartCondition, RestartPolicy, ServiceMode,
+        TaskState, UpdateConfig, UpdateOrder, UpdateState,
     },
 };
 
@@ -110,6 +110,24 @@ fn scaling_up_and_down_replaces_nothing_and_shows_no_update() {
         cluster.table(&id),
         ["1 n1 running/running v1", "2 n1 running/running v2"]
     );
+}
+
+/// Docker's client sorts the mounts in every update, also in one of a label.
+#[test]
+fn another_order_of_the_mounts_replaces_no_task() {
+    let (mut cluster, id) = started(&["n1"], 1);
+    let mount = |target: &str| Mount {
+        target: target.into(),
+        ..Mount::default()
+    };
+    cluster.update(&id, |spec| {
+        spec.task.container.mounts = ["/b", "/a"].map(mount).into()
+    });
+    cluster.run();
+    let before = cluster.table(&id);
+    cluster.update(&id, |spec| spec.task.container.mounts.reverse());
+    cluster.run();
+    assert_eq!(cluster.table(&id), before);
 }
 
 /// The replacement of a failed task is prepared at once and starts after the delay.
