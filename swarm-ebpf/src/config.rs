@@ -158,3 +158,15 @@ pub fn has_xfrm() -> bool {
 pub fn logs() -> bool {
     read!(logs) != 0
 }
+
+/// Sets of forward keys in the flow table.
+#[inline(always)]
+pub fn flow_sets() -> u32 {
+    read!(flows.sets)
+}
+
+/// A word of the flow table's secret.
+#[inline(always)]
+pub fn secret(index: usize) -> u64 {
+    read!(flows.secret[index])
+}

@@ -8,6 +8,7 @@
 //! Linux 6.1 takes no such pointer as the key of a map.
 
 use core::mem;
+use swarm_abi::conntrack::table::Kind;
 use swarm_abi::verdict::{DropReason, Verdict};
 pub use swarm_ebpf_macros::global;
 
@@ -73,6 +74,8 @@ numbers! {
     Verdict: value => value.index(), raw => unsafe { mem::transmute::<u32, Verdict>(raw) };
     // SAFETY: as above.
     DropReason: value => value.index(), raw => unsafe { mem::transmute::<u32, DropReason>(raw) };
+    // SAFETY: as above.
+    Kind: value => value as u32, raw => unsafe { mem::transmute::<u8, Kind>(raw as u8) };
 }
 
 impl<T> Argument for &T {

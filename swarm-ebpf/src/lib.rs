@@ -26,16 +26,16 @@
 //! | `flow_cache` | the fast path: repeats what was done with a flow's last packet |
 //! | `matrix` | counts packets by the parties at their ends |
 //! | `nat`, `socket_lb`, `multicast` | VIPs, the routing mesh and masquerading, per packet and per socket; copies for groups |
-//! | `forward` | delivery, VXLAN encapsulation, path MTU, caches of endpoints and of XDP |
+//! | `forward` | delivery, VXLAN encapsulation, path MTU |
 //! | `policy` | access checks, anti-spoofing, and the rules between services |
 //! | `lb` | backend selection (Maglev), failover and ejection |
-//! | `conntrack` | flows, TCP state, SNAT ports, quotas, rewriting of packets |
+//! | `conntrack` | the flow table, TCP state, SNAT ports, quotas, rewriting of packets |
 //! | `reply`, `route` | ARP, neighbour discovery, echo and reject replies; FIB lookups and IPsec policies |
 //! | `observe`, `rate_limit` | counters and traces; limits for replies, new flows and probes |
-//! | `maps`, `socket` | the maps that the agent knows; socket addresses, lookups and storage |
+//! | `maps`, `socket` | the maps, the clock and the per-CPU records; socket addresses, lookups and storage |
 //! | `ip` | the IP families, and the only place that narrows an address |
 //! | `packet` | bounds-checked access to packet data |
-//! | `config`, `scratch`, `global` | load-time constants; per-CPU working memory; global BPF functions |
+//! | `config`, `scratch`, `global` | load-time constants; a packet's context; global BPF functions |
 //!
 //! # Two builds
 //!
@@ -43,6 +43,14 @@
 //! source is an ordinary library, in which `swarm_fake_kernel` has the name `aya_ebpf`, so that
 //! tests run the programs without privileges. The product contains only the first build.
 #![cfg_attr(target_arch = "bpf", no_std)]
+#![cfg_attr(
+    target_arch = "bpf",
+    feature(core_intrinsics),
+    expect(
+        internal_features,
+        reason = "`core` has no compare-and-swap for this target"
+    )
+)]
 #![expect(
     unsafe_code,
     reason = "kernel helpers and map sections; every block says why it is sound"

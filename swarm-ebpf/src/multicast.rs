@@ -18,7 +18,8 @@ use swarm_abi::{Addr, mac};
 use crate::forward::encap::{self, Tunnel};
 use crate::global::{Outcome, global};
 use crate::observe::ends;
-use crate::packet::{Bytes, Packet, Parsed};
+use crate::packet::{Bytes, Packet};
+use crate::scratch::Context;
 use crate::{ip, maps, policy, rate_limit};
 
 /// The upper half of a copy's mark. The lower half is the position.
@@ -26,10 +27,10 @@ const MARK: u32 = 0x5358_0000;
 
 /// Whether a task's packet is for a group, or for all of its subnet.
 #[inline(always)]
-pub fn is_for_group(parsed: &Parsed, sender: &InterfaceValue) -> bool {
-    let dst = &parsed.tuple.dst;
+pub fn is_for_group(cx: Context, sender: &InterfaceValue) -> bool {
+    let dst = &cx.tuple.dst;
     let is_broadcast =
-        !parsed.is_v6 && ip::name(dst) == ip::name(&sender.addr) | !ip::name(&sender.netmask);
+        !cx.is_v6 && ip::name(dst) == ip::name(&sender.addr) | !ip::name(&sender.netmask);
     is_broadcast || dst.is_multicast()
 }
 
@@ -44,7 +45,7 @@ fn is_for_all(dst: &Addr) -> bool {
 
 /// Handles such a packet, or its copy for a further node.
 #[global(multicast_from_task)]
-pub fn from_task(packet: Packet, parsed: &Parsed, sender: &InterfaceValue) -> Outcome {
+pub fn from_task(cx: Context, packet: Packet, sender: &InterfaceValue) -> Outcome {
     let (vni, ifindex) = (sender.vni, packet.ifindex());
     policy::check_multicast(vni, sender.flags)?;
     let position = if packet.mark() & 0xffff_0000 == MARK {
@@ -54,91 +55,88 @@ pub fn from_task(packet: Packet, parsed: &Parsed, sender: &InterfaceValue) -> Ou
     };
     packet.set_mark(0);
     if position == 0 {
-        ends::destination(PARTY_MULTICAST, 0);
+        ends::destination(cx, PARTY_MULTICAST, 0);
     } else {
-        ends::clear(); // the first copy was counted
+        ends::clear(cx); // the first copy was counted
     }
     // A packet that has begun its way reaches all nodes.
-    if !rate_limit::admits_multicast(ifindex, 1) && position == 0 {
+    if !rate_limit::admits_multicast(cx, ifindex, 1) && position == 0 {
         return Err(DropReason::MulticastRate);
     }
     if position == 0 {
         if !policy::is_isolated(sender) {
-            rate_limit::admits_multicast(ifindex, to_local(packet, parsed, vni)?);
+            rate_limit::admits_multicast(cx, ifindex, to_local(cx, packet, vni)?);
         }
         if sender.flags & HOST_ROUTED != 0
-            && let Some(host) = maps::gateway_endpoint()
+            && let Some(host) = maps::gateway_endpoint(cx)
         {
             packet.copy_to(host.ifindex)?;
         }
     }
-    let (to, dst) = (Tunnel::current()?, &parsed.tuple.dst);
+    let (to, dst) = (Tunnel::current(cx), &cx.tuple.dst);
     let group = if is_for_all(dst) {
         Addr::BROADCAST
     } else {
         *dst
     };
-    if maps::member(vni, &group, position + 1, &mut to.node) {
+    if maps::member(cx, vni, &group, position + 1, &mut to.node) {
         packet.set_mark(MARK | (position + 1));
         let repeated = packet.repeat();
         packet.set_mark(0);
         repeated?;
     }
-    if !maps::member(vni, &group, position, &mut to.node) {
+    if !maps::member(cx, vni, &group, position, &mut to.node) {
         return Ok(Verdict::MulticastLocal);
     }
     to.mac = mac::of_group(dst);
     // The kernel looks up no neighbour for a frame that is addressed to a group.
     packet.store(0, &[0_u8; 6])?;
-    encap::to_node(packet, parsed, vni, &to.node, &to.mac)?;
+    encap::to_node(cx, packet, vni, &to.node, &to.mac)?;
     Ok(Verdict::MulticastRemote)
 }
 
 /// Copies a frame of the host for a group to the local network whose gateway is its source. Returns
 /// `false` if it is another frame.
 #[inline(always)]
-pub fn from_host(packet: Packet, parsed: &Parsed) -> bool {
+pub fn from_host(cx: Context, packet: Packet) -> bool {
     // The lowest bit of the first byte marks a group (IEEE 802).
     packet.load::<[u8; 6]>(0).is_ok_and(|mac| mac[0] & 1 != 0)
-        && maps::source(packet.ifindex(), &parsed.tuple.src)
-            .is_some_and(|vni| to_local(packet, parsed, vni).is_ok())
+        && maps::source(cx, packet.ifindex(), &cx.tuple.src)
+            .is_some_and(|vni| to_local(cx, packet, vni).is_ok())
 }
 
 /// Sends a copy to each endpoint of a network on this node. Returns how many there are.
 #[global(multicast_to_local)]
-pub fn to_local(packet: Packet, parsed: &Parsed, vni: u32) -> Result<u32, DropReason> {
+pub fn to_local(cx: Context, packet: Packet, vni: u32) -> Result<u32, DropReason> {
     let header = EthHdr {
-        dst: mac::of_group(&parsed.tuple.dst),
-        src: parsed.src_mac,
-        ether_type_be: ip::ether_type_be(parsed.is_v6),
+        dst: mac::of_group(&cx.tuple.dst),
+        src: cx.src_mac,
+        ether_type_be: ip::ether_type_be(cx.is_v6),
     };
     packet.store(0, &header)?;
-    let end = (0..LOCAL_MEMBERS).find(|position| !copy_to_member(packet, parsed, vni, *position));
+    let end = (0..LOCAL_MEMBERS).find(|position| !copy_to_member(cx, packet, vni, *position));
     Ok(end.unwrap_or(LOCAL_MEMBERS))
 }
 
 /// Returns `false` at the end of the list.
 #[global]
-fn copy_to_member(packet: Packet, parsed: &Parsed, vni: u32, position: u32) -> bool {
-    let Ok(FiveTuple {
+fn copy_to_member(cx: Context, packet: Packet, vni: u32, position: u32) -> bool {
+    let FiveTuple {
         src: list,
         dst: name,
         ..
-    }) = Parsed::other().map(|other| &mut other.tuple)
-    else {
-        return false;
-    };
+    } = &mut cx.other().tuple;
     *list = Addr::NONE;
-    if !maps::member(vni, list, position, name) {
+    if !maps::member(cx, vni, list, position, name) {
         return false;
     }
-    if let Some(member) = maps::endpoint(vni, name)
+    if let Some(member) = maps::endpoint(cx, vni, name)
         && member.is_local()
         && member.ifindex != packet.ifindex()
-        && member.has(parsed.is_v6)
+        && member.has(cx.is_v6)
         && !policy::is_restricted(member)
         && (member.flags & ENDPOINT_PROTECTED == 0
-            || policy::check_incoming(packet, parsed, member.ifindex).is_ok())
+            || policy::check_incoming(cx, packet, member.ifindex).is_ok())
     {
         // The others still get theirs.
         let _no_memory = packet.copy_to(member.ifindex);

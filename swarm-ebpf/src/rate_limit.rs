@@ -5,14 +5,12 @@
 //! Each CPU counts for itself, as the kernel does not lock its counters here: a node sends at most
 //! as many times these numbers as it has CPUs.
 
-use aya_ebpf::btf_maps::PerCpuArray;
-use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
-use aya_ebpf::macros::btf_map;
 use swarm_abi::Addr;
 use swarm_abi::verdict::DropReason;
 
 use crate::config;
 use crate::global::global;
+use crate::scratch::Context;
 
 /// Replies to one address in a second.
 const REPLIES_PER_ADDRESS: u32 = 1_000;
@@ -63,13 +61,12 @@ struct Bucket {
     used: u32,
 }
 
-#[btf_map(name = "rate_limits")]
-static RATE_LIMITS: PerCpuArray<Bucket, { (MULTICAST + SENDERS) as usize }> = PerCpuArray::new();
+type Buckets = [Bucket; (MULTICAST + SENDERS) as usize];
 
 /// Counts a reply, unless there were too many in this second.
 #[inline(always)]
-pub fn check_reply(sender: Sender, addr: &Addr) -> Result<(), DropReason> {
-    if !rate_limit_reply(addr, sender == Sender::Client) {
+pub fn check_reply(cx: Context, sender: Sender, addr: &Addr) -> Result<(), DropReason> {
+    if !rate_limit_reply(cx, addr, sender == Sender::Client) {
         return Err(DropReason::Suppressed);
     }
     Ok(())
@@ -78,67 +75,55 @@ pub fn check_reply(sender: Sender, addr: &Addr) -> Result<(), DropReason> {
 /// Whether a new flow to another node is tracked. Without an entry, its packets still go to the
 /// backend that their hash stands for, so a flood takes no room from those that began before.
 #[inline(always)]
-pub fn admits_remote_flow() -> bool {
-    rate_limit_flow(false)
+pub fn admits_remote_flow(cx: Context) -> bool {
+    rate_limit_flow(cx, false)
 }
 
 /// Whether a flow is tracked that the node's own network stack gets.
 #[inline(always)]
-pub fn admits_host_flow() -> bool {
-    rate_limit_flow(true)
+pub fn admits_host_flow(cx: Context) -> bool {
+    rate_limit_flow(cx, true)
 }
 
 #[global]
-fn rate_limit_flow(is_host: bool) -> bool {
+fn rate_limit_flow(cx: Context, is_host: bool) -> bool {
     let (index, limit) = if is_host {
         (HOST_FLOWS, HOST_FLOWS_LIMIT)
     } else {
         (REMOTE_FLOWS, config::remote_flows_per_second())
     };
-    consume(index, second(), 1, limit)
+    consume(cx, index, 1, limit)
 }
 
 /// Counts copies of a task's multicast, unless there were too many in this second.
 #[global]
-pub fn admits_multicast(ifindex: u32, copies: u32) -> bool {
-    consume(
-        MULTICAST + ifindex % SENDERS,
-        second(),
-        copies,
-        MULTICAST_COPIES,
-    )
+pub fn admits_multicast(cx: Context, ifindex: u32, copies: u32) -> bool {
+    consume(cx, MULTICAST + ifindex % SENDERS, copies, MULTICAST_COPIES)
 }
 
 /// Counts a further probe for a connection, unless there were too many in this second. Otherwise
 /// each packet of a flood would visit all nodes.
 #[inline(always)]
-pub fn admits_probe(service: u32, bytes: u32) -> bool {
+pub fn admits_probe(cx: Context, service: u32, bytes: u32) -> bool {
     let (index, cost) = (PROBES + service % SERVICES, 1 + bytes / PROBE_BYTES);
-    consume(index, second(), cost, PROBES_LIMIT)
-}
-
-#[inline(always)]
-fn second() -> u32 {
-    // SAFETY: no arguments.
-    (unsafe { bpf_ktime_get_coarse_ns() } / 1_000_000_000) as u32
+    consume(cx, index, cost, PROBES_LIMIT)
 }
 
 #[global]
-fn rate_limit_reply(addr: &Addr, is_client: bool) -> bool {
+fn rate_limit_reply(cx: Context, addr: &Addr, is_client: bool) -> bool {
     const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
     let index = addr.fold().wrapping_mul(GOLDEN) >> (32 - BUCKETS.ilog2());
-    let second = second();
-    consume(index, second, 1, REPLIES_PER_ADDRESS)
-        && (!is_client || consume(ALL_CLIENTS, second, 1, REPLIES_TO_CLIENTS))
+    consume(cx, index, 1, REPLIES_PER_ADDRESS)
+        && (!is_client || consume(cx, ALL_CLIENTS, 1, REPLIES_TO_CLIENTS))
 }
 
 #[inline(always)]
-fn consume(index: u32, second: u32, cost: u32, limit: u32) -> bool {
-    let Some(bucket) = RATE_LIMITS.get_ptr_mut(index) else {
+fn consume(cx: Context, index: u32, cost: u32, limit: u32) -> bool {
+    // Without `black_box` the compiler removes the check that the verifier needs.
+    let index = core::hint::black_box(index as usize);
+    let (Some(bucket), second) = (cx.rate_limits::<Buckets>().get_mut(index), cx.now_s()) else {
         return false;
     };
-    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-    let bucket = unsafe { &mut *bucket };
     if bucket.second != second {
         bucket.second = second;
         bucket.used = 0;

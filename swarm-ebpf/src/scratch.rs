@@ -1,70 +1,126 @@
-//! The per-CPU map `scratch`: what does not fit the stack of 512 bytes. An address takes 32 of
-//! those once the compiler spills it, so the slow path passes references into this map instead.
+//! The per-CPU map `scratch`, which holds a packet's [`Context`]. A program looks it up once and
+//! passes the pointer down. The stack has only 512 bytes, and a spilled address takes 32 of those.
 //!
-//! Nothing in it is valid after the program has returned. Packet programs of one CPU do not
-//! interrupt each other, so no locks are needed. A packet can interrupt a socket program, which
-//! therefore must not use it.
+//! Packet programs of one CPU do not interrupt each other, so no locks are needed. A packet can
+//! interrupt a socket program, which therefore has no context.
 
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;
 
-/// An element of the map. Each has one type.
+use crate::global::Argument;
+
+/// A part of the context. Each has one type, and is valid until the program returns, unless its
+/// comment says otherwise.
 #[derive(Clone, Copy)]
 pub enum Slot {
-    /// Which copy of the agent's tables the packet uses.
-    Flips,
-    /// The current packet's headers; translations update them.
+    /// The packet's headers; translations update them.
     Parsed,
-    /// Other headers than those: a quoted packet's, or the packet's after the program.
+    /// The clock and the state of the agent's tables.
+    Moment,
+    /// Other headers: a quoted packet's, or the packet's after the program.
     OtherParsed,
     /// The interface through which the packet has come.
     Sender,
     /// Any other interface, until the next one is looked up.
     Interface,
-    /// Until the next endpoint is looked up.
+    /// An endpoint, until the next one is looked up.
     Endpoint,
-    /// Until the next published port is looked up.
+    /// A published port, until the next one is looked up.
     Port,
     /// See `conntrack::Scratch` for each field.
     Conntrack,
-    /// Where the packet goes to or comes from in VXLAN.
+    /// The other end of the packet's VXLAN.
     Tunnel,
     /// The search for the backend of a new flow.
     Search,
-    /// Until the next FIB lookup.
+    /// The arguments and results of the last FIB lookup.
     FibParams,
-    /// Until the next route to the outside is looked up.
+    /// The last route to the outside.
     EgressRoute,
-    /// The packet as the flow cache has seen it.
-    Arrived,
-    /// The same for XDP.
-    #[cfg(target_arch = "bpf")]
-    XdpKey,
-    /// What the slow path has done, for the flow cache.
+    /// The notes for the flow cache.
     FlowNotes,
     /// The packet's two ends, for the traffic matrix.
     Ends,
-    /// The key of a lookup in a trie, written directly before it.
-    TrieKey,
-    /// For the duration of one function that calls no other with this slot.
+    /// The 5-tuples before and after the program, while tracing.
+    TraceTuples,
+    /// The reasons for the debug log.
+    Reasons,
+    /// The key of a lookup, written directly before it.
+    Key,
+    /// Memory for one function that calls no other with this slot.
     Temporary,
+    /// The times of the last coalesced replies. It outlasts the packet.
+    Coalesced,
+    /// The buckets of the rate limits, which take all further slots and outlast the packet.
+    RateLimits,
 }
 
-const SLOTS: usize = Slot::Temporary as usize + 1;
+/// The number of slots, of 512 bytes each.
+const SLOTS: usize = Slot::RateLimits as usize + 22;
 
-type Element = [u64; 64];
+/// The value of the map.
+#[repr(C)]
+pub struct Memory {
+    slots: [[u64; 64]; SLOTS],
+}
 
 #[btf_map(name = "scratch")]
-static SCRATCH: PerCpuArray<Element, SLOTS> = PerCpuArray::new();
+static SCRATCH: PerCpuArray<Memory, 1> = PerCpuArray::new();
 
-/// This CPU's content of a slot. All zeros must be a valid `T`.
+/// All that a program knows about its packet. It dereferences to the packet's parsed headers.
+#[derive(Clone, Copy)]
+pub struct Context(*mut Memory);
+
+impl Context {
+    /// This CPU's context. Besides the entry points, only a function that needs a map's key in it
+    /// calls this: Linux 6.1 takes no pointer that was an argument of a global function as a key.
+    #[inline(always)]
+    pub fn look_up() -> Option<Self> {
+        SCRATCH.get_ptr_mut(0).map(Self)
+    }
+
+    /// The content of a slot. All zeros must be a valid `T`.
+    #[inline(always)]
+    pub fn get<T>(self, slot: Slot) -> &'static mut T {
+        const { assert!(size_of::<T>() <= 512 && align_of::<T>() <= 8) }
+        // SAFETY: inside this CPU's own element, which lives as long as the map. The types in the
+        // slots that change their type consist of integers.
+        unsafe { &mut *self.0.cast::<[u64; 64]>().add(slot as usize).cast() }
+    }
+
+    /// The content of [`Slot::RateLimits`].
+    #[inline(always)]
+    pub fn rate_limits<T>(self) -> &'static mut T {
+        const { assert!(size_of::<T>() <= (SLOTS - Slot::RateLimits as usize) * 512) }
+        // SAFETY: as above.
+        unsafe {
+            &mut *self
+                .0
+                .cast::<[u64; 64]>()
+                .add(Slot::RateLimits as usize)
+                .cast()
+        }
+    }
+}
+
+impl Argument for Context {
+    type Raw = *mut Memory;
+
+    #[inline(always)]
+    fn into_raw(self) -> Self::Raw {
+        self.0
+    }
+
+    #[inline(always)]
+    fn from_raw(raw: Self::Raw) -> Option<Self> {
+        (!raw.is_null()).then_some(Self(raw))
+    }
+}
+
+/// The place for a map's key, see [`Context::look_up`].
 #[inline(always)]
-pub fn get<T>(slot: Slot) -> Option<&'static mut T> {
-    const { assert!(size_of::<T>() <= size_of::<Element>() && align_of::<T>() <= 8) }
-    let element = SCRATCH.get_ptr_mut(slot as u32)?;
-    // SAFETY: this CPU's own element, which lives as long as the map. The types in
-    // `Slot::Temporary` consist of integers.
-    Some(unsafe { &mut *element.cast() })
+pub fn key<T>() -> Option<&'static mut T> {
+    Some(Context::look_up()?.get(Slot::Key))
 }
 
 /// Copies a value between two places in maps. An assignment would call a function that allows for

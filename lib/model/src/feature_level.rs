@@ -46,6 +46,10 @@ pub const FILES: FeatureLevel = FeatureLevel(2);
 /// [`swarm_abi::maps::PEER_GRO`].
 pub const MERGING: FeatureLevel = FeatureLevel(2);
 
+/// The first level whose nodes forward replies after GRO, see
+/// [`swarm_abi::maps::PEER_GRO_REPLIES`].
+pub const COALESCED_REPLIES: FeatureLevel = FeatureLevel(5);
+
 /// The first level whose nodes probe each other for the task of a connection, see
 /// [`swarm_abi::mac::MeshProbe`].
 pub const SEARCHING: FeatureLevel = FeatureLevel(2);

@@ -4,10 +4,12 @@
 
 #[path = "../src/btf/reader.rs"]
 mod btf;
+mod dwarf;
 mod network_order;
 
 use std::{
     env, fs,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     path::{Path, PathBuf},
     process::{Command, ExitCode},
 };
@@ -24,11 +26,14 @@ const FLAGS: [&str; 2] = [
 ];
 
 fn main() -> ExitCode {
-    match object() {
-        Ok(object) => println!(
-            "cargo::rustc-env=SWARM_EBPF_OBJECT_PATH={}",
-            object.display()
-        ),
+    match object().and_then(|object| Ok((hash(&object)?, object))) {
+        Ok((hash, object)) => {
+            println!(
+                "cargo::rustc-env=SWARM_EBPF_OBJECT_PATH={}",
+                object.display()
+            );
+            println!("cargo::rustc-env=SWARM_EBPF_OBJECT_HASH={hash:016x}");
+        }
         Err(problem) => {
             for line in problem.lines() {
                 println!("cargo::error={line}");
@@ -37,6 +42,13 @@ fn main() -> ExitCode {
         }
     }
     ExitCode::SUCCESS
+}
+
+/// The hash by which an agent knows that the pinned programs are its own.
+fn hash(object: &Path) -> Result<u64, String> {
+    let bytes =
+        fs::read(object).map_err(|error| format!("cannot read the eBPF object: {error}"))?;
+    Ok(BuildHasherDefault::<DefaultHasher>::new().hash_one(bytes))
 }
 
 fn object() -> Result<PathBuf, String> {
@@ -87,7 +99,8 @@ fn build(workspace: &Path) -> Result<PathBuf, String> {
     // The build of another profile or release may replace the original.
     let copy = variable("OUT_DIR")?.join("swarm-ebpf");
     let cannot_copy = |error| format!("cannot copy the eBPF object: {error}");
-    let mut object = fs::read(directory.join(OBJECT)).map_err(cannot_copy)?;
+    let object = fs::read(directory.join(OBJECT)).map_err(cannot_copy)?;
+    let mut object = dwarf::strip(&object).ok_or("cannot remove the DWARF of the eBPF object")?;
     network_order::show_as_bytes(&mut object).ok_or("cannot change the BTF of the eBPF object")?;
     fs::write(&copy, object).map_err(cannot_copy)?;
     Ok(copy)

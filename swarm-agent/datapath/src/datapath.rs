@@ -1,9 +1,9 @@
 //! The data path of one host as the agent sees it.
 //!
-//! An agent that finds the maps of its predecessor attaches its programs immediately. They read the
-//! same maps, so no packet is lost. After a change of the map layout the agent has to fill new maps
+//! An agent that finds the maps of its predecessor keeps its programs, or attaches its own at once.
+//! They read the same maps, so no packet is lost. After a change of the map layout the agent has to fill new maps
 //! first. The old programs and maps stay in use until the first plan is complete in the new maps.
-//! Both use the same conntrack maps, which have a layout of their own.
+//! Both use the same flow table, which has a layout of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -11,10 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use aya::Ebpf;
 use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_abi::conntrack::timeout::Expiry;
-use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
+use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, Meta, SocketLbRecord, names};
 use swarm_agent_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
 use swarm_model::bans::BanPlan;
 
@@ -23,6 +22,7 @@ use crate::{
     conntrack::{
         half_open,
         keepalive::{self, Keepalive},
+        upgrade::{self, Conversion},
         vip_clients,
     },
     error::{DataPathError, StoreError},
@@ -43,7 +43,7 @@ use crate::{
     },
     programs::{
         links::{self, AttachMode, Hook, Links},
-        loader,
+        loader::{self, Programs},
     },
     reconcile::{
         MAX_KEEPALIVES, Reconciler,
@@ -74,11 +74,17 @@ pub struct DataPathConfig {
     pub reserved_ports: PathBuf,
 }
 
+impl DataPathConfig {
+    fn has_xdp(&self) -> bool {
+        self.ingress_hook != IngressHook::Tc
+    }
+}
+
 /// A loaded data path. Dropping it leaves everything running.
 #[derive(Debug)]
 pub struct DataPath {
     config: DataPathConfig,
-    ebpf: Ebpf,
+    programs: Programs,
     links: Links,
     maps: KernelMaps,
     bans: BanMaps,
@@ -118,13 +124,13 @@ impl DataPath {
         let reserved = snat_ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
         let links = Links::open(&config.bpffs, tcx)?;
         let has_vip_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
-        let ebpf = loader::load(&config.bpffs, &config.programs)?;
+        let programs = Programs::load(&config.bpffs, &config.programs, config.has_xdp())?;
         let maps = KernelMaps::open(&config.bpffs)?;
         let filled = maps.meta()?.generation > 0;
         let mut datapath = Self {
             bans: BanMaps::open(&config.bpffs)?,
             config,
-            ebpf,
+            programs,
             links,
             maps,
             reconciler: Reconciler::default(),
@@ -150,7 +156,7 @@ impl DataPath {
             logs: 1,
             ..self.config.programs
         };
-        self.ebpf = loader::load(&self.config.bpffs, &programs)?;
+        self.programs = Programs::load(&self.config.bpffs, &programs, self.config.has_xdp())?;
         if self.active {
             self.activate()?;
         }
@@ -226,14 +232,14 @@ impl DataPath {
         let (underlay, tunnel) = (Hook::Underlay(nic.ifindex), Hook::Tunnel(nic.ifindex));
         let name = loader::UNDERLAY_INGRESS;
         self.links
-            .attach(loader::classifier(&mut self.ebpf, name)?, name, underlay)?;
+            .attach(&mut self.programs.classifier(name)?, name, underlay)?;
         if nic.has_ethernet {
             self.attach_driver(nic.ifindex)?;
             return Ok(());
         }
         let name = loader::TUNNEL_INGRESS;
         self.links
-            .attach(loader::classifier(&mut self.ebpf, name)?, name, tunnel)
+            .attach(&mut self.programs.classifier(name)?, name, tunnel)
     }
 
     /// Attaches the XDP program in the NIC's driver if that is configured and possible. Without it,
@@ -245,9 +251,9 @@ impl DataPath {
             return self.links.detach(Hook::Driver(ifindex));
         }
         let is_new = !self.links.is_pinned(Hook::Driver(ifindex));
-        let attached = loader::xdp_program(&mut self.ebpf).and_then(|program| {
+        let attached = self.programs.xdp().and_then(|mut program| {
             self.links
-                .attach_driver(program, loader::XDP_INGRESS, ifindex)
+                .attach_driver(&mut program, loader::XDP_INGRESS, ifindex)
         });
         match attached {
             Ok(()) if is_new => {
@@ -365,7 +371,7 @@ impl DataPath {
     }
 
     /// Removes flows that have been idle for too long or whose endpoint was removed. Must be called
-    /// periodically. Returns the number of removed entries.
+    /// periodically. Returns the number of removed flows.
     pub fn sweep_flows(&mut self) -> Result<usize, DataPathError> {
         let idle = self.config.idle_connections.as_secs();
         let expiry = Expiry {
@@ -457,11 +463,8 @@ impl DataPath {
     fn activate(&mut self) -> Result<(), DataPathError> {
         let mut former = bpffs::layouts(&self.config.bpffs)?;
         former.retain(|name| !bpffs::LAYOUTS.contains(&name.as_str()));
-        if !self.has_vip_clients || !former.is_empty() {
-            vip_clients::restore(&mut self.maps)?;
-            self.has_vip_clients = true;
-        }
-        self.replace_programs()?;
+
+        self.replace_programs_keeping_flows()?;
         self.active = true;
         for layout in former {
             bpffs::remove_pins(&self.config.bpffs.join(layout))?;
@@ -469,24 +472,47 @@ impl DataPath {
         Ok(())
     }
 
+    /// Replaces the programs, and takes over the flows of a release before the flow table.
+    fn replace_programs_keeping_flows(&mut self) -> Result<(), DataPathError> {
+        let mut conversion = Conversion::find(&self.config.bpffs);
+        if let Some(conversion) = &mut conversion {
+            self.maps.set_converting(true)?;
+            conversion.copy(&self.maps.flows()?)?;
+        }
+        if !self.has_vip_clients {
+            vip_clients::restore(&mut self.maps)?;
+            self.has_vip_clients = true;
+        }
+        self.replace_programs()?;
+        if let Some(conversion) = &mut conversion {
+            self.maps.wait_for_programs()?;
+            conversion.copy(&self.maps.flows()?)?;
+        }
+        if conversion.is_some() || self.maps.meta()?.flags & Meta::CONVERTING != 0 {
+            self.maps.set_converting(false)?;
+        }
+        upgrade::pin_old_names(&self.config.bpffs)
+    }
+
+    /// The tasks come first: during a conversion their programs keep resets back.
     fn replace_programs(&mut self) -> Result<(), DataPathError> {
-        self.attach_nics()?;
         for hook in self.links.hooks()? {
             match hook {
                 Hook::Task(_) => self.attach_task(hook)?,
                 Hook::Underlay(_) | Hook::Tunnel(_) | Hook::Driver(_) => {}
             }
         }
+        self.attach_nics()?;
         let path = &self.config.cgroup_root;
         let cgroup = File::open(path).map_err(|source| DataPathError::Cgroup {
             path: path.clone(),
             source,
         })?;
-        let tracker = loader::socket_tracker(&mut self.ebpf)?;
+        let tracker = &mut self.programs.socket_tracker()?;
         self.links
             .attach_cgroup(tracker, loader::TRACK_SOCKETS, &cgroup)?;
-        for name in loader::CGROUP {
-            let program = loader::cgroup_program(&mut self.ebpf, name)?;
+        for (name, call) in loader::CGROUP {
+            let program = &mut self.programs.cgroup(name, call)?;
             self.links.attach_cgroup(program, name, &cgroup)?;
         }
         Ok(())
@@ -500,7 +526,7 @@ impl DataPath {
             loader::TASK_INGRESS
         };
         self.links
-            .attach(loader::classifier(&mut self.ebpf, name)?, name, hook)
+            .attach(&mut self.programs.classifier(name)?, name, hook)
     }
 }
 

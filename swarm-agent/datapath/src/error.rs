@@ -117,3 +117,11 @@ pub(crate) fn failed(
         source,
     }
 }
+
+/// The same for a system call that aya does not make.
+pub(crate) fn io_failed(
+    map: &'static str,
+    action: &'static str,
+) -> impl FnOnce(io::Error) -> StoreError {
+    move |error| failed(map, action)(MapError::IoError(error))
+}

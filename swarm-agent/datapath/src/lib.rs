@@ -18,9 +18,9 @@
 //! | `datapath` | [`DataPath`]: open, apply a plan, sweep, destroy |
 //! | `inspect` | connections, map dumps, drops and traces, for the `datapath` commands |
 //! | `reconcile` | applies a plan to the maps and verifies them |
-//! | `conntrack` | expiry and quotas of conntrack entries, and their takeover at an upgrade |
+//! | `conntrack` | expiry and quotas of flows, and their takeover at an upgrade |
 //! | `maps`, `programs`, `host` | map access; loading and attaching; features, NICs, SNAT ports |
-//! | `bpf` | the BPF file system and bpf(2) |
+//! | `bpf` | the BPF file system, bpf(2) and mapped arrays |
 //! | `error` | the errors |
 
 mod bpf;
@@ -49,6 +49,7 @@ pub use inspect::observer::Observer;
 pub use maps::announcements::AnnouncementRing;
 pub use maps::bans::BanMaps;
 pub use maps::counters::Counters;
+pub use maps::flow_table::FlowTable;
 pub use maps::pressure::MapPressure;
 pub use maps::store::MapStore;
 pub use programs::links::AttachMode;

@@ -4,8 +4,8 @@
 //! always counts, so that one map holds all lists. Ports with the same sources share a list, so a
 //! port range costs as much as one port. A port whose list is empty admits no client.
 //!
-//! List 0 has the subnets of this node's tasks. A client outside whose address is also in one of
-//! them is shown to a task as its gateway.
+//! Each task has a list of its own subnets ([`task_subnets`]). A client outside whose address is in
+//! one of them is shown to that task as its gateway.
 
 use crate::addr::Addr;
 
@@ -37,8 +37,14 @@ pub struct AllowedValue {
     pub flags: u32,
 }
 
-/// The list of the subnets to which tasks of this node are attached.
-pub const TASK_SUBNETS: u32 = 0;
+/// The lists of published ports have lower numbers than this one.
+pub const FIRST_RESERVED_LIST: u32 = 1 << 30;
+
+/// The list of the subnets to which the task behind a veth is attached, by any of its interfaces.
+#[inline(always)]
+pub const fn task_subnets(ifindex: u32) -> u32 {
+    FIRST_RESERVED_LIST | ifindex % (FIRST_RESERVED_LIST / 2)
+}
 /// The list of the subnets that the host routes through `swlocal0`. Masqueraded packets must not
 /// follow those routes.
 pub const ROUTED_SUBNETS: u32 = IPV6_LIST - 1;

@@ -4,6 +4,8 @@
 //! map instead.
 
 use crate::addr::Addr;
+use crate::conntrack::table::FlowLayout;
+use crate::maps::capacity;
 
 /// Name of the global (`EbpfLoader::override_global(CONFIG_GLOBAL, &config, true)`).
 pub const CONFIG_GLOBAL: &str = "CONFIG";
@@ -36,8 +38,7 @@ pub const PORTS_CLIENT: [u8; 4] = [169, 254, 255, 6];
 /// the one of the interface (`nics`).
 pub const ROUTE_WITH_SOURCE: u32 = 4 | 16;
 
-/// [`Config::remote_flows_per_second`] with maps of their full size. `port_opening` has room for
-/// three times as many flows.
+/// [`Config::remote_flows_per_second`] on a host with enough memory for its CPUs.
 pub const REMOTE_FLOWS_PER_SECOND: u32 = 10_000;
 
 /// Configuration of all programs of one node.
@@ -67,7 +68,7 @@ pub struct Config {
     /// Index of the node's own VXLAN interface, which encapsulates what the programs cannot
     /// encapsulate; 0 if there is none.
     pub tunnel_ifindex: u32,
-    /// Most established flows that one client has in each of their maps.
+    /// Most established flows that one client has of each kind.
     pub flows_per_client: u32,
     /// The address by which other nodes know this one. It is [`Self::node_addr`] unless a NAT
     /// translates that. Encrypted packets carry it, because no NAT sees them.
@@ -86,6 +87,8 @@ pub struct Config {
     /// Whether the kernel has IPsec. Without it, the verifier refuses the helper that reads its
     /// state.
     pub has_xfrm: u32,
+    /// The size and the secret of the flow table.
+    pub flows: FlowLayout,
 }
 
 /// Offsets in the kernel's `struct sk_buff`, in bits. They differ from kernel to kernel, and the
@@ -136,5 +139,6 @@ impl Config {
         prefers_high_ports: 0,
         remote_flows_per_second: REMOTE_FLOWS_PER_SECOND,
         has_xfrm: 0,
+        flows: FlowLayout::seeded(capacity::FORWARD_SETS, 0),
     };
 }

@@ -14,6 +14,7 @@ const OUTER_PORT_BASE: u16 = 49_152;
 
 /// A packet's addresses and ports. ICMP echo has its identifier in both ports; protocols without
 /// ports have 0.
+#[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FiveTuple {
     /// Source address.
@@ -208,18 +209,21 @@ impl FlowEntry {
         other
     }
 
-    /// Writes the opposite direction into `other`, field by field, because a program's stack has no
+    /// Writes the key of the opposite direction, field by field, because a program's stack has no
     /// room for a copy.
     #[inline(always)]
+    pub const fn write_reversed_key(&self, key: &mut FlowKey) {
+        key.vni = self.value.vni;
+        key.src = self.value.dst;
+        key.dst = self.value.src;
+        (key.sport_be, key.dport_be) = (self.value.dport_be, self.value.sport_be);
+        (key.proto, key.direction, key.pad) = (self.key.proto, self.key.direction ^ FLOW_REPLY, 0);
+    }
+
+    /// Writes all of the opposite direction in the same way.
+    #[inline(always)]
     pub const fn reverse_into(&self, other: &mut Self) {
-        other.key.vni = self.value.vni;
-        other.key.src = self.value.dst;
-        other.key.dst = self.value.src;
-        other.key.sport_be = self.value.dport_be;
-        other.key.dport_be = self.value.sport_be;
-        other.key.proto = self.key.proto;
-        other.key.direction = self.key.direction ^ FLOW_REPLY;
-        other.key.pad = 0;
+        self.write_reversed_key(&mut other.key);
         other.value.vni = self.key.vni;
         other.value.src = self.key.dst;
         other.value.dst = self.key.src;
@@ -231,31 +235,6 @@ impl FlowEntry {
         other.value.mac = self.value.mac;
         other.value.state = self.value.state;
         other.value.pad = 0;
-    }
-}
-
-impl FlowValue {
-    /// Sets the state and the time. It writes only what differs, because all CPUs that handle the
-    /// flow share the cache line.
-    #[inline(always)]
-    pub const fn touch(&mut self, state: u8, now_s: u32) {
-        if self.state != state {
-            self.state = state;
-        }
-        if self.seen_s != now_s {
-            self.seen_s = now_s;
-        }
-    }
-
-    /// Whether the translation results in a reply to a packet with this key. This is true for the
-    /// opposite direction of the same flow.
-    #[inline(always)]
-    pub fn is_reply_to(&self, key: &FlowKey) -> bool {
-        self.vni == key.vni
-            && self.sport_be == key.dport_be
-            && self.dport_be == key.sport_be
-            && self.src == key.dst
-            && self.dst == key.src
     }
 }
 
@@ -291,7 +270,7 @@ const fn hash_words(addresses: [u64; 4], ports: u64) -> u32 {
 
 /// One round of splitmix64's finaliser.
 #[inline(always)]
-const fn mix(value: u64) -> u64 {
+pub(crate) const fn mix(value: u64) -> u64 {
     let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb)
@@ -393,8 +372,12 @@ mod tests {
         assert_eq!((back.value.src, back.value.dst), (vip.dst, vip.src));
         assert_eq!(back.value.dport_be, vip.sport_be);
         assert_eq!(back.reversed(), there);
-        assert!(back.value.is_reply_to(&there.key) && there.value.is_reply_to(&back.key));
-        assert!(!there.value.is_reply_to(&there.key));
+        let mut record = crate::maps::Flow::default();
+        record.begin(crate::conntrack::table::Kind::Vip, &there.key);
+        record.translate(&there.value);
+        assert_eq!((record.forward(), record.reply()), (there, Some(back)));
+        assert!(record.has_key(&there.key) && record.has_reply_key(&back.key));
+        assert!(!record.has_key(&back.key) && !record.has_reply_key(&there.key));
     }
 
     #[test]

@@ -9,17 +9,17 @@ use crate::addr::Addr;
 use crate::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use crate::bans::{BanFilterPage, BanValue, PAGE_WORDS};
 use crate::config::{Config, SkbLayout};
-use crate::endpoint_cache::{PathIn, PathOut, Stamp};
+use crate::conntrack::table::{FlowLayout, FlowSet, WAYS};
 use crate::flow::FlowEntry;
 use crate::maps::{
     Announcement, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount,
-    EndpointKey, EndpointValue, Event, FRAME_BYTES, FlowKey, FlowValue, Frame, HostFlowKey,
-    HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters,
-    MAGLEV_SIZE, MaglevKey, MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey,
-    PeerValue, PolicyFlow, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey,
-    RuleValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey,
-    SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, Traffic,
-    VerdictCount, VerdictKey, VipClient,
+    EndpointKey, EndpointValue, Event, Evictions, FRAME_BYTES, Flow, FlowKey, FlowValue, Frame,
+    Hints, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
+    LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable, MemberKey, MemberValue, Meta, NicKey,
+    NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
+    RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue,
+    SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step,
+    Traced, Traffic, Translation, VerdictCount, VerdictKey, VipClient,
 };
 use crate::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey, RTT_BUCKETS,
@@ -52,6 +52,8 @@ macro_rules! layout {
     };
 }
 
+// The entries of the releases up to 0.4.0. Their hash still names the directory of the flows, which
+// also has the maps of the sockets.
 layout! { FLOW_LAYOUT:
     FlowKey {
         vni: u32 = 0, src: Addr = 4, dst: Addr = 20, sport_be: u16 = 36, dport_be: u16 = 38,
@@ -76,8 +78,8 @@ layout! { LAYOUT:
         vni: u32 = 0, flags: u32 = 4, addr: Addr = 8, gateway: Addr = 24, netmask: Addr = 40,
         mac: [u8; 6] = 56, pad: [u8; 2] = 62, ingress_ports: u32 = 64, host_ports: u32 = 68, name_be: u32 = 72,
         identity: u32 = 76, policy: u32 = 80, egress_policy: u32 = 84, netns_id: u32 = 88,
-        snat_addr: Addr = 92, party: u32 = 108,
-    } = 112;
+        snat_addr: Addr = 92, party: u32 = 108, netns_cookie: u32 = 112,
+    } = 116;
     SourceKey { ifindex: u32 = 0, addr: Addr = 4 } = 20;
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
@@ -130,17 +132,18 @@ layout! { LAYOUT:
     MemberKey { vni: u32 = 0, group: Addr = 4, position: u32 = 20 } = 24;
     MemberValue { addr: Addr = 0 } = 16;
     Announcement { ifindex: u32 = 0 } = 4;
-    Meta { layout_hash: u64 = 0, generation: u64 = 8, schema_version: u32 = 16, flips: u32 = 20 } = 24;
+    Meta { layout_hash: u64 = 0, generation: u64 = 8, schema_version: u32 = 16, flips: u32 = 20, flags: u32 = 24, pad: u32 = 28 } = 32;
     VipClient { used: u32 = 0 } = 4;
-    Stamp { generation: u64 = 0, moment: u64 = 8 } = 16;
-    PathOut {
-        stamp: Stamp = 0, src: Addr = 16, dst: Addr = 32, ifindex: u32 = 48, vni: u32 = 52, node: Addr = 56,
-        mac: [u8; 6] = 72, has_policy: u16 = 78, parties: [u32; 2] = 80,
-    } = 88;
-    PathIn {
-        stamp: Stamp = 0, node: Addr = 16, src: Addr = 32, dst: Addr = 48, vni: u32 = 64,
-        endpoint: EndpointValue = 68, ifindex: u32 = 124, peer: u32 = 128, party: u32 = 132,
-    } = 136;
+    Translation { vni: u32 = 0, src: Addr = 4, dst: Addr = 20, sport_be: u16 = 36, dport_be: u16 = 38, node: Addr = 40 } = 56;
+    Flow {
+        vni: u32 = 0, src: Addr = 4, dst: Addr = 20, sport_be: u16 = 36, dport_be: u16 = 38, proto: u8 = 40,
+        state: u8 = 41, kind: u8 = 42, flags: u8 = 43, acked: u32 = 44, reply_acked: u32 = 48, seen_s: u32 = 52,
+        backend_be: u32 = 56, serial: u16 = 60, outer_sport_be: u16 = 62,
+        to: Translation = 64, reply_way: u32 = 120, stamp: u32 = 124,
+    } = 128;
+    FlowSet { ways: [u64; WAYS] = 0 } = 64;
+    FlowLayout { secret: [u64; 12] = 0, sets: u32 = 96, pad: u32 = 100 } = 104;
+    Hints { marked_ms: u32 = 0, mtu_changes: u32 = 4, bound_listeners: [u32; Hints::NAMESPACES] = 8, next_port: u32 = 16392 } = 16396;
     HostFlowKey { cookie: u64 = 0, addr: Addr = 8, port_be: u16 = 24, proto: u8 = 26, pad: [u8; 5] = 27 } = 32;
     HostFlowValue { addr: Addr = 0, port_be: u16 = 16, pad: u16 = 18 } = 20;
     ServiceStatsKey { service: u32 = 0, backend_be: u32 = 4 } = 8;
@@ -165,7 +168,7 @@ layout! { LAYOUT:
     Watched { drops: u32 = 0 } = 4;
     DropCount { packets: u64 = 0, last: Event = 8 } = 80;
     Counter { packets: u64 = 0, bytes: u64 = 8 } = 16;
-    LruCounters { added: u64 = 0, removed: u64 = 8 } = 16;
+    Evictions { flows: u64 = 0 } = 8;
     Event {
         time_ns: u64 = 0, program: u32 = 8, reason: u32 = 12, ifindex: u32 = 16, length: u32 = 20,
         flow: FlowKey = 24, pad: u32 = 68,
@@ -185,7 +188,8 @@ layout! { LAYOUT:
         flows_per_client: u32 = 48,
         announced_addr: Addr = 52, random_ports: u16 = 68, logs: u16 = 70,
         kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76, remote_flows_per_second: u32 = 80, has_xfrm: u32 = 84,
-    } = 88;
+        flows: FlowLayout = 88,
+    } = 192;
 }
 
 /// FNV-1a over every size and offset, the numbers of counters and the schema version.

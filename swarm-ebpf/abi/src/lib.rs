@@ -1,7 +1,7 @@
 //! The contract between the kernel programs and user space.
 //!
 //! Everything both sides must agree on is defined here exactly once: the bytes in the maps
-//! ([`maps`], [`allow_list`], [`endpoint_cache`]), the read-only configuration ([`config`]), the
+//! ([`maps`], [`allow_list`]), the read-only configuration ([`config`]), the
 //! reasons and verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic
 //! over them ([`conntrack`], [`csum`], [`ejection`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O
 //! and no policy: the planner in the agent's core fills the maps, and the programs in `swarm-ebpf`
@@ -19,7 +19,7 @@ pub mod config;
 pub mod conntrack;
 pub mod csum;
 pub mod ejection;
-pub mod endpoint_cache;
+
 pub mod flow;
 pub mod hdr;
 pub mod layout;

@@ -2,12 +2,12 @@
 
 use crate::maps::{
     Announcement, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount,
-    EndpointKey, EndpointValue, Event, FlowKey, FlowValue, HostFlowKey, HostFlowValue,
-    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey,
-    MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow,
-    PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey,
-    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbValue,
-    SourceKey, SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient,
+    EndpointKey, EndpointValue, Event, Evictions, FlowKey, FlowValue, HostFlowKey, HostFlowValue,
+    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable,
+    MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey,
+    PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats,
+    ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbValue, SourceKey,
+    SourceValue, Step, Traced, Traffic, VerdictCount, VerdictKey, VipClient,
 };
 
 macro_rules! pod {
@@ -69,7 +69,7 @@ pod!(
     SourceValue,
     Step,
     Traced,
-    LruCounters,
+    Evictions,
     crate::allow_list::AllowedClient,
     crate::allow_list::AllowedKey,
     crate::allow_list::AllowedValue,
@@ -88,8 +88,10 @@ pod!(
     crate::maps::NodeValue,
     crate::bans::BanFilterPage,
     crate::bans::BanValue,
-    crate::endpoint_cache::PathIn,
-    crate::endpoint_cache::PathOut,
+    crate::maps::Flow,
+    crate::maps::Hints,
+    crate::conntrack::table::FlowLayout,
+    crate::conntrack::table::FlowSet,
     crate::config::Config,
     crate::Addr,
 );

@@ -142,7 +142,7 @@ numbered! {
         MulticastRemote = "multicast encapsulated to another node",
         /// Sent to the task that its sender has as a router, or by such a task.
         Routed = "routed through a task",
-        /// The node has no route for IPv6, and the sender was told so.
+        /// The node has no route, or the next hop is silent, and the sender was told so.
         Unreachable = "no route: unreachable sent to the sender",
         /// A connection that a policy forbids was reset.
         PolicyReset = "connection reset by a policy",
@@ -150,6 +150,8 @@ numbered! {
         SynReturned = "syn returned to the balancing node",
         /// Such a SYN, sent on to the same backend or to another.
         SynResent = "returned syn sent to a backend",
+        /// A reply that GRO has coalesced, handed to the node's VXLAN device for decapsulation.
+        PublishedCoalesced = "published: coalesced reply to the vxlan device",
     }
 }
 

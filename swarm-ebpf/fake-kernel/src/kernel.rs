@@ -45,6 +45,7 @@ pub(crate) struct State {
     redirect: Option<Redirect>,
     netns_cookie: u64,
     socket_cookie: u64,
+    hash_operations: u64,
     /// Map elements that the running program has removed. The kernel frees them after the program
     /// has ended as well.
     removed: Vec<Box<dyn Any>>,
@@ -60,6 +61,7 @@ impl State {
             redirect: None,
             netns_cookie: 0,
             socket_cookie: 0,
+            hash_operations: 0,
             removed: Vec::new(),
         }
     }
@@ -97,6 +99,15 @@ pub fn close(socket: Socket) {
 /// the socket.
 pub fn set_cookies(netns: u64, socket: u64) {
     with(|state| (state.netns_cookie, state.socket_cookie) = (netns, socket));
+}
+
+/// How many lookups, updates and deletions the hash maps and tries have seen.
+pub fn hash_operations() -> u64 {
+    with(|state| state.hash_operations)
+}
+
+pub(crate) fn count_hash_operation() {
+    with(|state| state.hash_operations += 1);
 }
 
 pub(crate) fn time_ns() -> u64 {

@@ -1,109 +1,120 @@
-//! Creates a flow, and allocates a source port for it if it needs one.
+//! Creates a flow, and allocates a source port for it if it needs one. The last lookup must have
+//! been for its key.
 
 use swarm_abi::Addr;
+use swarm_abi::conntrack::table::Way;
 use swarm_abi::conntrack::tcp_state;
-use swarm_abi::hdr::ipproto;
-use swarm_abi::maps::FLOW_DSR;
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{FLOW_DSR, FLOW_SYN_DATA, Flow};
 use swarm_abi::verdict::DropReason;
 
-use super::ct_scratch::Scratch;
-use super::table::{Kind, Port};
-use super::{collision, fragments, lookup, now_s, snat_ports, snat_preferred, unconfirmed};
+use super::ct_scratch::{found, scratch};
+use super::{Kind, collision, fragments, snat_ports, snat_preferred, table};
 use crate::global::global;
 use crate::observe::explain::Reason;
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 
 /// How many ports are tried for one flow before its packet is dropped.
-const ATTEMPTS: u32 = 48;
-
+const ATTEMPTS: u64 = 48;
 /// After so many attempts a new flow takes the port of any flow that is not established. Without
 /// that, a task that opens flows faster than they end would keep all others of its node from a
 /// server. It also takes a published port then, because a published range may cover all SNAT ports.
 const ATTEMPTS_BEFORE_EVICTION: u32 = 24;
 
-/// Creates the flow in `scratch.this`. It gets another source port if its replies could not be told
-/// apart from those of an existing flow.
-#[inline(always)]
-pub fn create<K: Kind>(
-    packet: Packet,
-    scratch: &mut Scratch,
-    parsed: &Parsed,
-) -> Result<(), DropReason> {
-    scratch.note_first_segment(parsed);
-    if !K::KEEPS_PORT {
-        scratch.has_port = snat_preferred::prepare(packet);
+/// Creates the flow in `this`. It gets another source port if its replies could not be told apart
+/// from those of an existing flow.
+#[global(create_flow)]
+pub fn create(cx: Context, packet: Packet, kind: Kind) -> Result<(), DropReason> {
+    collision::remove_previous(cx);
+    let has_port = kind != Kind::Nat || snat_preferred::prepare(cx, packet);
+    // Linux 6.1 follows a counter on the stack only if it has 64 bits.
+    for attempt in 0..ATTEMPTS {
+        if try_port(cx, packet, kind, attempt as u32, has_port) {
+            Reason::Opened.note_with(u16::from_be(scratch(cx).this.value.sport_be).into(), 0);
+            if cx.fragment {
+                fragments::store_first(cx, kind);
+            }
+            return Ok(());
+        }
     }
-    if !K::create(packet, parsed.tcp_flags) {
-        return Err(DropReason::PortsExhausted);
-    }
-    Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
-    if parsed.fragment {
-        fragments::store_first(parsed, K::NUMBER);
-    }
-    Ok(())
+    Err(DropReason::PortsExhausted)
 }
 
-/// Returns `false` if no port is free. Only flows that get the node's address need `packet`.
-#[inline(always)]
-pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> bool {
-    let now_s = now_s();
-    if K::KEEPS_PORT {
-        collision::remove_previous::<K>(scratch); // `snat_preferred::prepare` does it for the others
-    }
-    let state = tcp_state::initial(tcp_flags) | scratch.this.value.state & FLOW_DSR;
-    scratch.this.value.touch(state, now_s);
-    let has_port = K::KEEPS_PORT || scratch.has_port;
-    for attempt in 0..ATTEMPTS {
-        let is_chosen = attempt > 0 || !has_port;
-        if is_chosen && !choose_port(attempt, !K::KEEPS_PORT) {
+/// Makes one attempt. `has_port`: the first one keeps the port that the flow has.
+#[global]
+fn try_port(cx: Context, packet: Packet, kind: Kind, attempt: u32, has_port: bool) -> bool {
+    let spares_others = attempt < ATTEMPTS_BEFORE_EVICTION;
+    if attempt > 0 || !has_port {
+        if ipproto::is_portless(scratch(cx).this.key.proto) {
             return false;
         }
-        let spares_others = attempt < ATTEMPTS_BEFORE_EVICTION;
-        let is_taken =
-            !K::KEEPS_PORT && is_chosen && collision::is_host_port(packet, spares_others);
-        let judged_at_s = if spares_others { now_s } else { u32::MAX };
-        if !is_taken && K::claim(judged_at_s) {
-            unconfirmed::insert::<K>(&scratch.this);
-            return true;
+        scratch(cx).set_source_port(snat_ports::candidate(cx, attempt, kind == Kind::Nat));
+        if kind == Kind::Nat && collision::is_host_port(cx, packet, spares_others) {
+            return false;
         }
     }
-    false
+    collision::free_reply_key(cx, kind, if spares_others { cx.now_s() } else { u32::MAX })
+        && insert(cx, kind)
 }
 
-/// Gives the new flow the source port of this attempt. Returns `false` if its protocol has none.
-#[global]
-fn choose_port(attempt: u32, is_snat: bool) -> bool {
-    let Ok(scratch) = super::scratch() else {
+/// Inserts the flow in `this`, whose reply key is in `other`.
+#[global(insert_translated)]
+fn insert(cx: Context, kind: Kind) -> bool {
+    let scratch = scratch(cx);
+    let Some(flow) = begin(cx, kind, 0) else {
         return false;
     };
-    let proto = scratch.this.key.proto;
-    if ipproto::is_portless(proto) {
+    flow.translate(&scratch.this.value);
+    (flow.backend_be, flow.stamp) = (scratch.this.value.backend_be(), cx.now_s());
+    if !table::claim_reply(&scratch.other.key, kind, scratch.found.slot) {
+        table::abandon(scratch.found.slot);
+        scratch.found.way = Way::FREE;
         return false;
     }
-    let port_be = if proto == ipproto::TCP && is_snat {
-        snat_ports::tcp_candidate(attempt, scratch.pool)
-    } else {
-        snat_ports::candidate(attempt, is_snat, proto == ipproto::TCP)
-    };
-    scratch.set_source_port(port_be);
+    table::publish(&scratch.found);
     true
 }
 
-/// Records that the client of a known flow now sends through another node. The replies must return
-/// through the same node.
-#[inline(always)]
-pub fn set_ingress_node(scratch: &mut Scratch, node: &Addr) {
-    scratch.other.value.node = *node;
-    replace_ingress_node();
+/// Creates a flow with the key in `this` that is forwarded to a backend on another node. `state`:
+/// what is known of it besides this packet.
+#[global]
+pub fn create_forwarded(cx: Context, backend_be: u32, state: u8, outer_sport_be: u16) {
+    collision::remove_previous(cx);
+    if let Some(flow) = begin(cx, Kind::Port, state) {
+        (flow.backend_be, flow.outer_sport_be) = (backend_be, outer_sport_be);
+        table::publish(&scratch(cx).found);
+        Reason::Opened.note_with(u16::from_be(cx.tuple.sport_be).into(), 0);
+    }
 }
 
-/// The same with the node in `scratch.other`.
+/// Claims a slot, and writes what the first packet says about its flow.
+#[inline(always)]
+fn begin(cx: Context, kind: Kind, state: u8) -> Option<&'static mut Flow> {
+    let scratch = scratch(cx);
+    table::claim(cx, &scratch.this.key, kind, &mut scratch.found);
+    let flow = found(cx)?;
+    flow.state = state | tcp_state::initial(cx.tcp_flags);
+    if tcp::is_syn(cx.tcp_flags) && cx.has_payload() {
+        flow.state |= FLOW_SYN_DATA;
+    }
+    flow.acked = if state & FLOW_DSR == 0 {
+        cx.acked
+    } else {
+        cx.seq
+    };
+    (flow.reply_acked, flow.seen_s) = (cx.seq, cx.now_s());
+    Some(flow)
+}
+
+/// Records that the client of the flow that was found now sends through another node. The replies
+/// must return through the same node.
 #[global]
-fn replace_ingress_node() {
-    if let Ok(scratch) = super::scratch()
-        && lookup::find::<Port>(scratch)
-    {
-        scratch.this.value.node = scratch.other.value.node;
-        collision::replace::<Port>(scratch);
+pub fn set_ingress_node(cx: Context, node: &Addr) {
+    let scratch = scratch(cx);
+    scratch.this.value.node = *node;
+    if let Some(flow) = found(cx).filter(|flow| !flow.is_forwarded()) {
+        flow.to.node = *node;
+        flow.serial = flow.serial.wrapping_add(1);
     }
 }

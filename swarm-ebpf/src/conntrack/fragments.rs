@@ -7,58 +7,60 @@ use aya_ebpf::macros::btf_map;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI, capacity};
 
-use super::ct_scratch::{Scratch, scratch};
-use super::{now_s, table};
+use super::Kind;
+use super::ct_scratch::scratch;
 use crate::global::global;
 use crate::maps;
-use crate::packet::Parsed;
+use crate::scratch::Context;
 
 /// The agent does not use this map.
 #[btf_map(name = "fragments")]
-static FRAGMENTS: Fragments = Fragments::new();
-pub type Fragments = LruHashMap<FlowKey, FlowValue, { capacity::FRAGMENTS }>;
+static FRAGMENTS: LruHashMap<FlowKey, FlowValue, { capacity::FRAGMENTS }> = LruHashMap::new();
 
-/// Stores the translation of a packet's first fragment. `kind` is that of the flow
-/// (`Kind::NUMBER`).
+/// Stores the translation of a packet's first fragment. `kind` is that of the flow.
 #[global(store_first_fragment)]
-pub fn store_first(parsed: &Parsed, kind: u32) {
-    let Ok(scratch) = scratch() else {
+pub fn store_first(cx: Context, kind: Kind) {
+    let Some(scratch) = Context::look_up().map(scratch) else {
         return;
     };
     let FlowEntry { key, value } = &scratch.this;
-    parsed.write_fragment_key(&mut scratch.other.key, key.vni);
+    cx.write_fragment_key(&mut scratch.other.key, key.vni);
     crate::scratch::copy(&mut scratch.other.value, value);
     scratch.other.value.state = translated_by(kind, key.direction);
-    scratch.other.value.seen_s = now_s();
+    scratch.other.value.seen_s = cx.now_s();
     // A full map evicts.
     let _full = maps::insert_lru(&FRAGMENTS, &scratch.other.key, &scratch.other.value, 0);
 }
 
 /// [`FlowValue::state`] of the translation of a first fragment.
 #[inline(always)]
-fn translated_by(kind: u32, direction: u8) -> u8 {
+fn translated_by(kind: Kind, direction: u8) -> u8 {
     kind as u8 * 2 + direction
 }
 
-/// Looks up the translation of the first fragment by the key in `scratch.this`. Senders use the
-/// same identification again after 65,536 packets, so it is valid as long as Linux waits for
-/// fragments (`net.ipv4.ipfrag_time`).
-#[inline(always)]
-pub fn find_first(scratch: &mut Scratch, kind: u32, direction: u8) -> bool {
+/// Reads the translation of a later fragment's first one into `this`. Senders use the same
+/// identification again after 65,536 packets, so it is valid as long as Linux waits for fragments
+/// (`net.ipv4.ipfrag_time`).
+#[global(find_first_fragment)]
+pub fn find_first(cx: Context, kind: Kind, vni: u32, direction: u8) -> bool {
     const TIMEOUT_S: u32 = 30;
-    let is_there = table::read_fragment(&FRAGMENTS, &mut scratch.this).is_some();
-    let value = &scratch.this.value;
-    is_there
+    let Some(FlowEntry { key, value }) = Context::look_up().map(|cx| &mut scratch(cx).this) else {
+        return false;
+    };
+    cx.write_fragment_key(key, vni);
+    // SAFETY: plain data; the element lives as long as the map.
+    let copy = |element: *const FlowValue| crate::scratch::copy(value, unsafe { &*element });
+    maps::read(|| FRAGMENTS.get_ptr(&*key), copy).is_some()
         && value.state == translated_by(kind, direction)
-        && now_s().saturating_sub(value.seen_s) <= TIMEOUT_S
+        && cx.now_s().saturating_sub(value.seen_s) <= TIMEOUT_S
 }
 
 /// The node's own stack gets this first fragment from outside, and the later ones must follow it.
 /// Those of an earlier packet with the same identification may have gone elsewhere.
-#[inline(never)]
-pub fn forget(parsed: &Parsed) {
-    if let Ok(scratch) = scratch() {
-        parsed.write_fragment_key(&mut scratch.other.key, INGRESS_FORWARD_VNI);
-        let _none = FRAGMENTS.remove(&scratch.other.key);
+#[global(forget_fragment)]
+pub fn forget(cx: Context) {
+    if let Some(key) = crate::scratch::key() {
+        cx.write_fragment_key(key, INGRESS_FORWARD_VNI);
+        let _none = FRAGMENTS.remove(&*key);
     }
 }

@@ -1,30 +1,23 @@
-//! Connection tracking (conntrack) for translated flows.
+//! Connection tracking (conntrack) for translated and forwarded flows.
 //!
-//! A flow has two entries, one for each direction. Each entry is the reverse of the other
-//! (`FlowEntry::reversed`). A flow that only passes the ingress node has one (`forwarded`). Each kind of flow has two maps:
+//! A flow is one record in the flow table (`swarm_abi::conntrack::table`), in one of two conditions:
 //!
-//! - The *established* map contains flows that both sides have confirmed. It never evicts an entry.
-//!   A program removes a flow when it closes; the agent removes flows that have been idle for a
-//!   day.
-//! - The *unconfirmed* map contains all other flows: connections before their third packet, single
-//!   requests with their replies, and closed connections whose last packets may be retransmitted.
-//!   It evicts the least recently used entry, so a flood of new flows can only displace other new
-//!   flows, never an established connection.
+//! - An *established* flow was confirmed by both sides, and is never evicted. A program ends that
+//!   when the flow closes; the agent removes flows that have been idle for a day.
+//! - An *unconfirmed* flow is any other: a connection before its third packet, a single request
+//!   with its reply, or a closed connection whose last packets may be retransmitted. A new flow
+//!   evicts the least recently used one, so a flood can only displace other new flows.
 //!
-//! When the established map is full, further flows remain in the unconfirmed map.
+//! A flow remains unconfirmed while its set is full or its client has reached its quota.
 //!
-//! - `table`, `ct_scratch`: the maps of each kind of flow, and the memory in which entries are
-//!   built;
-//! - `lookup`, `create`, `confirm`, `unconfirmed`: the life of an entry;
+//! - `table`: ways and records; `ct_scratch`: a packet's view of its flow;
+//! - `lookup`, `track`, `create`: the life of a flow; `quota`: the limits for one client;
 //! - `snat_ports`, `snat_preferred`, `collision`: its source port;
-//! - `tcp_seq`, `quota`: protection against spoofed segments and greedy clients;
 //! - `rewrite`, `related`, `fragments`: the translation of packets.
 
 mod collision;
-mod confirm;
 mod create;
 mod ct_scratch;
-pub mod forwarded;
 pub mod fragments;
 mod lookup;
 mod quota;
@@ -32,25 +25,17 @@ pub mod related;
 pub mod rewrite;
 pub mod snat_ports;
 pub mod snat_preferred;
-mod table;
-mod tcp_seq;
-pub mod unconfirmed;
+pub mod table;
+pub mod track;
 
-pub use self::collision::has_host_socket;
-pub use self::create::{create, set_ingress_node};
-pub use self::ct_scratch::{Scratch, scratch};
+pub use swarm_abi::conntrack::table::Kind;
+
+pub use self::collision::{forget, has_host_socket};
+pub use self::create::{create, create_forwarded, set_ingress_node};
+pub use self::ct_scratch::{Scratch, found, scratch};
+#[cfg(target_arch = "bpf")]
+pub use self::lookup::locate_returned;
 pub use self::lookup::{
-    find, find_opening, find_unconfirmed_of_reply, is_replied, lookup_forward, lookup_reply,
+    find, find_opening, find_unconfirmed_of_reply, has_waited_for_reply, locate, lookup_forward,
+    lookup_reply, lookup_returned, track_found,
 };
-pub use self::table::{Kind, Nat, Port, Vip};
-
-use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
-
-const NANOSECONDS: u64 = 1_000_000_000;
-
-/// Seconds of the monotonic clock.
-#[inline(always)]
-pub fn now_s() -> u32 {
-    // SAFETY: no arguments.
-    (unsafe { bpf_ktime_get_coarse_ns() } / NANOSECONDS) as u32
-}

@@ -1,5 +1,5 @@
-//! Per-client quotas of established flows. Their maps evict nothing, so a single client could fill
-//! them, and no other client's new connections would outlive a flood.
+//! Per-client quotas of established flows. Nothing evicts those, so a single client could fill
+//! the table, and no other client's new connections would outlive a flood.
 //!
 //! The same map has how many connections of a task to the outside are not established yet
 //! ([`QuotaKey::HALF_OPEN`]).
@@ -8,43 +8,41 @@
 //! seconds, and halves the number of those that are not established.
 
 use swarm_abi::flow::quota_key;
-use swarm_abi::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage};
+use swarm_abi::maps::{FlowKey, QuotaKey, QuotaUsage};
 
-use super::ct_scratch::Scratch;
-use super::snat_ports;
-use super::table::{Kind, Nat};
-use crate::config;
+use super::{Kind, snat_ports};
+use crate::global::global;
 use crate::maps::{self, QUOTAS};
+use crate::{config, scratch};
 
-/// Writes the client of the flow in the scratch memory beside it, because the stack has no room.
+/// The client of a flow with this forward key and state.
 #[inline(always)]
-fn client(scratch: &mut Scratch, kind: u32) -> &QuotaKey {
-    let forward = if scratch.this.key.direction == FLOW_FORWARD {
-        &scratch.this.key
-    } else {
-        &scratch.other.key
-    };
-    let QuotaKey { kind, vni, addr } = quota_key(kind, forward, scratch.this.value.state);
-    scratch.client.kind = kind;
-    scratch.client.vni = vni;
-    scratch.client.addr = addr;
-    &scratch.client
+fn client(key: &FlowKey, kind: u32, state: u8) -> Option<&'static QuotaKey> {
+    let place = scratch::key::<QuotaKey>()?;
+    let QuotaKey { kind, vni, addr } = quota_key(kind, key, state);
+    (place.kind, place.vni) = (kind, vni);
+    place.addr = addr;
+    Some(place)
 }
 
-/// Counts a flow that is to be established. `kind` is `Kind::NUMBER`. Returns `false` if its client
-/// has reached its quota.
-#[inline(never)]
-pub fn charge(scratch: &mut Scratch, kind: u32) -> bool {
-    let client = client(scratch, kind);
+/// Counts a flow for its client. `kind` is [`QuotaKey::kind`]. Returns `false` if the client has
+/// reached its quota.
+#[global(charge_quota)]
+pub fn charge(key: &FlowKey, kind: u32, state: u8) -> bool {
+    let Some(client) = client(key, kind, state) else {
+        return false;
+    };
     let Some(usage) = QUOTAS.get_ptr_mut(client) else {
         // A full map evicts.
-        let _full = maps::insert_lru(&QUOTAS, client, &QuotaUsage { flows: 1 }, 0);
+        let _full = maps::insert_lru(&QUOTAS, client, &maps::on_stack(QuotaUsage { flows: 1 }), 0);
         return true;
     };
     // SAFETY: plain data; the element lives as long as the map.
     let usage = unsafe { &mut *usage };
     let mut limit = client.limit(config::flows_per_client());
-    if kind == Nat::NUMBER {
+    if kind == QuotaKey::HALF_OPEN {
+        limit = snat_ports::half_open_limit();
+    } else if kind == Kind::Nat as u32 {
         limit = limit.min(snat_ports::established_limit());
     }
     let is_within_quota = usage.flows < limit;
@@ -54,36 +52,12 @@ pub fn charge(scratch: &mut Scratch, kind: u32) -> bool {
     is_within_quota
 }
 
-/// Counts that the flow in the scratch memory is no longer established.
-#[inline(never)]
-pub fn release(scratch: &mut Scratch, kind: u32) {
-    if let Some(usage) = QUOTAS.get_ptr_mut(client(scratch, kind)) {
+/// The reverse.
+#[global(release_quota)]
+pub fn release(key: &FlowKey, kind: u32, state: u8) {
+    if let Some(usage) = client(key, kind, state).and_then(|client| QUOTAS.get_ptr_mut(client)) {
         // SAFETY: as above.
         let usage = unsafe { &mut *usage };
         usage.flows = usage.flows.saturating_sub(1);
     }
-}
-
-/// Counts a connection to the outside that begins. Returns whether its task has too many that are
-/// not established.
-#[inline(never)]
-pub fn charge_half_open(scratch: &mut Scratch) -> bool {
-    let client = client(scratch, QuotaKey::HALF_OPEN);
-    let Some(usage) = QUOTAS.get_ptr_mut(client) else {
-        let _full = maps::insert_lru(&QUOTAS, client, &QuotaUsage { flows: 1 }, 0);
-        return false;
-    };
-    // SAFETY: as above.
-    let usage = unsafe { &mut *usage };
-    let is_over_limit = usage.flows >= snat_ports::half_open_limit();
-    if !is_over_limit {
-        usage.flows += 1;
-    }
-    is_over_limit
-}
-
-/// Counts that the connection in the scratch memory is established.
-#[inline(always)]
-pub fn release_half_open(scratch: &mut Scratch) {
-    release(scratch, QuotaKey::HALF_OPEN);
 }

@@ -13,83 +13,61 @@ use swarm_abi::hdr::{icmp, ipproto, ipv4};
 use swarm_abi::maps::{FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
 use swarm_abi::verdict::DropReason;
 
+use super::Kind;
 use super::ct_scratch::scratch;
-use super::table::{Kind, Port};
 use super::{fragments, lookup, rewrite};
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
 use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
+use crate::scratch::Context;
 
 /// Translates an ICMP error about a flow of this kind, or a later fragment. Returns `false` if the
 /// flow is unknown, or changes the IP family.
-#[inline(always)]
-pub fn translate<K: Kind>(
+#[global(translate_related)]
+pub fn translate(
+    cx: Context,
     packet: Packet,
-    parsed: &mut Parsed,
+    kind: Kind,
     vni: u32,
     direction: u8,
 ) -> Result<bool, DropReason> {
-    K::related(packet, parsed, vni, direction)
-}
-
-/// The body of [`Kind::related`].
-#[inline(always)]
-pub fn find_and_rewrite<K: Kind>(
-    packet: Packet,
-    parsed: &mut Parsed,
-    vni: u32,
-    direction: u8,
-) -> Result<bool, DropReason> {
-    let scratch = scratch()?;
-    if parsed.fragment {
-        parsed.write_fragment_key(&mut scratch.this.key, vni);
-        if !fragments::find_first(scratch, K::NUMBER, direction) || scratch.this.changes_family() {
+    let scratch = scratch(cx);
+    if cx.fragment {
+        if !fragments::find_first(cx, kind, vni, direction) || scratch.this.changes_family() {
             return Ok(false);
         }
         let to = &scratch.this.value;
-        rewrite::addresses(
-            packet,
-            parsed,
-            &to.src,
-            &to.dst,
-            rewrite::hops(&scratch.this),
-        )?;
+        rewrite::addresses(cx, packet, &to.src, &to.dst, rewrite::hops(&scratch.this))?;
         return Ok(true);
     }
-    let Some(quoted) = ip::parse_quoted(packet, parsed) else {
+    let Some(quoted) = ip::parse_quoted(cx, packet) else {
         return Ok(false);
     };
-    if K::NUMBER == Port::NUMBER && vni == INGRESS_RETURN_VNI {
+    if kind == Kind::Port && vni == INGRESS_RETURN_VNI {
         // A forwarded flow has the client's direction only, and translates nothing.
         (quoted.tuple).write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
-        return Ok(lookup::find::<K>(scratch) && scratch.this.value.is_forwarded());
+        return Ok(lookup::find(cx, kind) && scratch.this.value.is_forwarded());
     }
     quoted
         .tuple
         .write_reversed_key(&mut scratch.this.key, vni, direction);
-    if !lookup::find::<K>(scratch) || scratch.this.changes_family() {
+    if !lookup::find(cx, kind) || scratch.this.changes_family() {
         return Ok(false);
     }
-    rewrite_quote(packet, parsed, quoted, &scratch.this.value)?;
+    rewrite_quote(cx, packet, quoted, &scratch.this.value)?;
     // The error comes from the flow's other end, or from a router, whose address is not translated.
-    if parsed.tuple.src != quoted.tuple.dst {
-        crate::scratch::copy(&mut scratch.this.value.src, &parsed.tuple.src);
+    if cx.tuple.src != quoted.tuple.dst {
+        crate::scratch::copy(&mut scratch.this.value.src, &cx.tuple.src);
     }
     let to = &scratch.this.value;
-    rewrite::addresses(
-        packet,
-        parsed,
-        &to.src,
-        &to.dst,
-        rewrite::hops(&scratch.this),
-    )?;
+    rewrite::addresses(cx, packet, &to.src, &to.dst, rewrite::hops(&scratch.this))?;
     Ok(true)
 }
 
 /// The reason for dropping a packet of an unknown flow.
 #[inline(always)]
-pub fn drop_reason(parsed: &Parsed) -> DropReason {
-    if parsed.fragment {
+pub fn drop_reason(cx: Context) -> DropReason {
+    if cx.fragment {
         DropReason::Fragment
     } else {
         DropReason::NoFlow
@@ -98,17 +76,17 @@ pub fn drop_reason(parsed: &Parsed) -> DropReason {
 
 #[global]
 fn rewrite_quote(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     quoted: &Parsed,
     to: &FlowValue,
 ) -> Result<(), DropReason> {
     let from = &quoted.tuple;
-    let inner = ip::quoted(packet, parsed);
-    let csum = parsed.l4() + icmp::CSUM_OFFSET;
+    let inner = ip::quoted(cx, packet);
+    let csum = cx.l4() + icmp::CSUM_OFFSET;
     let gain = ip::csum_gain(&from.src, &from.dst, &to.dst, &to.src);
-    by_family!(parsed.is_v6, F => F::store_addrs(inner, [&to.dst, &to.src]))?;
-    if parsed.is_v6 {
+    by_family!(cx.is_v6, F => F::store_addrs(inner, [&to.dst, &to.src]))?;
+    if cx.is_v6 {
         packet.replace_l4(csum, 0, gain.into(), CsumChange::word(false))?;
     } else {
         // This makes up for the addresses in the checksum of the message, too.

@@ -12,34 +12,30 @@ use swarm_abi::{Addr, mac};
 use super::ct_scratch::scratch;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
-use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
+use crate::packet::{Bytes, CsumChange, L3, Packet};
+use crate::scratch::Context;
 
 /// Translates a packet as the flow in the scratch memory says.
 #[global(translate_packet)]
-pub fn translate(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason> {
-    let flow = &scratch()?.this;
+pub fn translate(cx: Context, packet: Packet) -> Result<(), DropReason> {
+    let flow = &scratch(cx).this;
     let to = &flow.value;
-    if parsed.is_v6 == to.dst.is_v4() {
-        change_family(packet, parsed, to, hops(flow))?;
+    if cx.is_v6 == to.dst.is_v4() {
+        change_family(cx, packet, to, hops(flow))?;
     } else {
-        addresses(packet, parsed, &to.src, &to.dst, hops(flow))?;
+        addresses(cx, packet, &to.src, &to.dst, hops(flow))?;
     }
-    if ipproto::is_icmp(parsed.tuple.proto) {
+    if ipproto::is_icmp(cx.tuple.proto) {
         // One identifier stands for both ports.
-        replace_word(
-            packet,
-            parsed,
-            icmp::ID_OFFSET,
-            parsed.tuple.sport_be,
-            to.sport_be,
-        )?;
+        replace_word(cx, packet, icmp::ID_OFFSET, cx.tuple.sport_be, to.sport_be)?;
     } else {
-        replace_word(packet, parsed, 0, parsed.tuple.sport_be, to.sport_be)?;
-        replace_word(packet, parsed, 2, parsed.tuple.dport_be, to.dport_be)?;
+        replace_word(cx, packet, 0, cx.tuple.sport_be, to.sport_be)?;
+        replace_word(cx, packet, 2, cx.tuple.dport_be, to.dport_be)?;
     }
-    (parsed.tuple.sport_be, parsed.tuple.dport_be) = (to.sport_be, to.dport_be);
+    let tuple = &mut cx.parsed().tuple;
+    (tuple.sport_be, tuple.dport_be) = (to.sport_be, to.dport_be);
     if flow.key.direction == FLOW_REPLY {
-        parsed.peer = PEER_NODES;
+        cx.parsed().peer = PEER_NODES;
     }
     Ok(())
 }
@@ -55,20 +51,20 @@ pub fn hops(flow: &FlowEntry) -> u8 {
 /// Changes the addresses of a packet, and decrements its TTL.
 #[global(rewrite_addresses)]
 pub fn addresses(
+    cx: Context,
     packet: Packet,
-    parsed: &mut Parsed,
     src: &Addr,
     dst: &Addr,
     hops: u8,
 ) -> Result<(), DropReason> {
-    if hops != 0 && parsed.ttl <= hops {
+    if hops != 0 && cx.ttl <= hops {
         return Err(DropReason::TtlExpired);
     }
-    if hops == 0 && parsed.tuple.src == *src && parsed.tuple.dst == *dst {
+    if hops == 0 && cx.tuple.src == *src && cx.tuple.dst == *dst {
         return Ok(());
     }
-    let gain = update_pseudo_header(packet, parsed, src, dst)?;
-    by_family!(parsed.is_v6, F => {
+    let gain = update_pseudo_header(cx, packet, src, dst)?;
+    by_family!(cx.is_v6, F => {
         F::store_addrs(packet, [src, dst])?;
         F::update_header(packet, 0, gain, hops)
     })
@@ -77,28 +73,28 @@ pub fn addresses(
 /// Updates `parsed` and the transport checksum for new addresses. Returns what these add to a sum.
 #[inline(always)]
 fn update_pseudo_header(
+    cx: Context,
     packet: Packet,
-    parsed: &mut Parsed,
     src: &Addr,
     dst: &Addr,
 ) -> Result<u16, DropReason> {
-    let gain = ip::csum_gain(&parsed.tuple.src, &parsed.tuple.dst, src, dst);
-    let proto = parsed.tuple.proto;
-    if !parsed.is_later_fragment && proto != ipproto::ICMP && !ipproto::is_portless(proto) {
+    let gain = ip::csum_gain(&cx.tuple.src, &cx.tuple.dst, src, dst);
+    let proto = cx.tuple.proto;
+    if !cx.is_later_fragment && proto != ipproto::ICMP && !ipproto::is_portless(proto) {
         let change = CsumChange::address(proto == ipproto::UDP);
-        packet.replace_l4(parsed.l4() + ip::csum_offset(proto), 0, gain.into(), change)?;
+        packet.replace_l4(cx.l4() + ip::csum_offset(proto), 0, gain.into(), change)?;
     }
-    parsed.tuple.src = *src;
-    parsed.tuple.dst = *dst;
-    parsed.src_mac = mac::of_addr(src);
+    cx.parsed().tuple.src = *src;
+    cx.parsed().tuple.dst = *dst;
+    cx.parsed().src_mac = mac::of_addr(src);
     Ok(gain)
 }
 
 /// Changes two bytes at `offset` of the transport header.
 #[inline(always)]
 fn replace_word(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     offset: usize,
     from: u16,
     to: u16,
@@ -106,55 +102,50 @@ fn replace_word(
     if from == to {
         return Ok(());
     }
-    let proto = parsed.tuple.proto;
+    let proto = cx.tuple.proto;
     let change = CsumChange::word(proto == ipproto::UDP);
     packet.replace_l4(
-        parsed.l4() + ip::csum_offset(proto),
+        cx.l4() + ip::csum_offset(proto),
         from.into(),
         to.into(),
         change,
     )?;
-    packet.store(parsed.l4() + offset, &to)
+    packet.store(cx.l4() + offset, &to)
 }
 
 /// Gives a TCP or UDP packet the header of the other family (RFC 7915). Fragments and ICMP errors
 /// are not translated.
 #[global]
-fn change_family(
-    packet: Packet,
-    parsed: &mut Parsed,
-    to: &FlowValue,
-    hops: u8,
-) -> Result<(), DropReason> {
-    let proto = parsed.tuple.proto;
-    if parsed.fragment {
+fn change_family(cx: Context, packet: Packet, to: &FlowValue, hops: u8) -> Result<(), DropReason> {
+    let proto = cx.tuple.proto;
+    if cx.fragment {
         return Err(DropReason::Fragment);
     }
-    if hops != 0 && parsed.ttl <= hops {
+    if hops != 0 && cx.ttl <= hops {
         return Err(DropReason::TtlExpired);
     }
     // IPv6 needs a UDP checksum, and a length that BIG TCP leaves out.
     let has_csum =
-        proto == ipproto::TCP || packet.load::<u16>(parsed.l4() + ip::csum_offset(proto))? != 0;
-    let payload_len = parsed.ip_len.wrapping_sub((parsed.l4() - L3) as u16);
-    if !has_csum || payload_len > u16::MAX - ip::V4::HEADER_LEN as u16 || parsed.ip_len == 0 {
+        proto == ipproto::TCP || packet.load::<u16>(cx.l4() + ip::csum_offset(proto))? != 0;
+    let payload_len = cx.ip_len.wrapping_sub((cx.l4() - L3) as u16);
+    if !has_csum || payload_len > u16::MAX - ip::V4::HEADER_LEN as u16 || cx.ip_len == 0 {
         return Err(DropReason::Rewrite);
     }
-    parsed.is_v6 = !parsed.is_v6;
-    parsed.l4 = by_family!(parsed.is_v6, F => F::L4 as u8);
-    parsed.ip_len = payload_len.wrapping_add((parsed.l4() - L3) as u16);
-    parsed.dont_fragment = true;
-    packet.change_family(parsed.is_v6)?;
+    cx.parsed().is_v6 = !cx.is_v6;
+    cx.parsed().l4 = by_family!(cx.is_v6, F => F::L4 as u8);
+    cx.parsed().ip_len = payload_len.wrapping_add((cx.l4() - L3) as u16);
+    cx.parsed().dont_fragment = true;
+    packet.change_family(cx.is_v6)?;
     ip::write_header(
         packet,
         [&to.src, &to.dst],
         proto,
         payload_len,
-        parsed.ttl - hops,
+        cx.ttl - hops,
     )?;
-    update_pseudo_header(packet, parsed, &to.src, &to.dst)?;
-    if parsed.tcp_flags & tcp::SYN != 0 {
-        clamp_mss(packet, parsed)?;
+    update_pseudo_header(cx, packet, &to.src, &to.dst)?;
+    if cx.tcp_flags & tcp::SYN != 0 {
+        clamp_mss(cx, packet)?;
     }
     Ok(())
 }
@@ -162,14 +153,14 @@ fn change_family(
 /// Keeps a connection's segments so short that they fit every IPv6 path. Stacks put this option
 /// first.
 #[inline(always)]
-fn clamp_mss(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
+fn clamp_mss(cx: Context, packet: Packet) -> Result<(), DropReason> {
     const KIND_AND_LEN: u16 = u16::from_ne_bytes([2, 4]);
     const MAX: u16 = (ipv6::MIN_MTU as usize - ipv6::LEN - tcp::LEN) as u16;
-    packet.make_linear(parsed.l4() + tcp::LEN + 4);
-    let has_options = packet.load::<u8>(parsed.l4() + tcp::DATA_OFFSET)? >> 4 > 5;
-    match packet.load::<[u16; 2]>(parsed.l4() + tcp::LEN) {
+    packet.make_linear(cx.l4() + tcp::LEN + 4);
+    let has_options = packet.load::<u8>(cx.l4() + tcp::DATA_OFFSET)? >> 4 > 5;
+    match packet.load::<[u16; 2]>(cx.l4() + tcp::LEN) {
         Ok([KIND_AND_LEN, mss_be]) if has_options && u16::from_be(mss_be) > MAX => {
-            replace_word(packet, parsed, tcp::LEN + 2, mss_be, MAX.to_be())
+            replace_word(cx, packet, tcp::LEN + 2, mss_be, MAX.to_be())
         }
         _ => Ok(()),
     }

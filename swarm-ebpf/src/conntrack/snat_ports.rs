@@ -1,14 +1,18 @@
 //! The SNAT port range, and the order in which its ports are tried for a new flow.
 
 use aya_ebpf::helpers::bpf_get_prandom_u32;
-use core::ptr;
+use swarm_abi::Addr;
 use swarm_abi::config::{
     DEFAULT_MASQUERADE_PORT_MAX, DEFAULT_MASQUERADE_PORT_MIN, FIRST_HIGH_PORT,
     FIRST_UNPRIVILEGED_PORT,
 };
+use swarm_abi::hdr::ipproto;
 
-use crate::config;
-use crate::maps::NAT_PORT;
+use super::ct_scratch::{Scratch, scratch};
+use super::table;
+use crate::global::global;
+use crate::scratch::Context;
+use crate::{config, maps};
 
 /// How many of the attempts for one flow take the next port in turn. The others take a random one.
 const SEQUENTIAL_ATTEMPTS: u32 = 3;
@@ -46,52 +50,58 @@ pub fn established_limit() -> u32 {
     half_open_limit() * (SHARE_DIVISOR - 1)
 }
 
-/// A source port with the node's address to try next for a TCP connection, network byte order.
-#[inline(always)]
-pub fn tcp_candidate(attempt: u32, pool: Pool) -> u16 {
-    let (min, max) = config::masquerade_ports();
+/// The source port to try next for the new flow, network byte order. `is_snat`: the flow gets the
+/// node's address, and must not get a port that Linux gives to the node's own connections. A single
+/// client can use up that range. Ports other than TCP's can be random, because an off-path sender
+/// who guesses one can spoof a reply.
+#[global(candidate_port)]
+pub fn candidate(cx: Context, attempt: u32, is_snat: bool) -> u16 {
+    let (scratch, (min, max)) = (scratch(cx), config::masquerade_ports());
+    let is_tcp = scratch.this.key.proto == ipproto::TCP;
+    let mut is_sequential =
+        attempt < SEQUENTIAL_ATTEMPTS && (is_tcp || !config::has_random_ports());
     let last_normal = max.wrapping_sub((size(min, max) / SHARE_DIVISOR) as u16);
-    if pool == Pool::HalfOpen || OVERFLOW_ATTEMPTS.contains(&attempt) {
-        let range = (last_normal.wrapping_add(1), max);
-        return choose(range, false);
-    }
-    choose((min, last_normal), attempt < SEQUENTIAL_ATTEMPTS)
-}
-
-/// The source port to try next, network byte order. `is_snat`: the flow gets the node's address,
-/// and must not get a port that Linux gives to the node's own connections. A single client can use
-/// up that range. Ports other than TCP's can be random, because an off-path sender who guesses one
-/// can spoof a reply.
-#[inline(always)]
-pub fn candidate(attempt: u32, is_snat: bool, is_tcp: bool) -> u16 {
-    let range = if is_snat || attempt < SEQUENTIAL_ATTEMPTS {
-        config::masquerade_ports()
-    } else {
+    let range = if !is_snat && attempt >= SEQUENTIAL_ATTEMPTS {
         (FIRST_UNPRIVILEGED_PORT, u16::MAX)
+    } else if !is_snat || !is_tcp {
+        (min, max)
+    } else if scratch.pool == Pool::HalfOpen || OVERFLOW_ATTEMPTS.contains(&attempt) {
+        is_sequential = false;
+        (last_normal.wrapping_add(1), max)
+    } else {
+        (min, last_normal)
     };
-    choose(
-        range,
-        attempt < SEQUENTIAL_ATTEMPTS && (is_tcp || !config::has_random_ports()),
-    )
+    let number = if is_sequential {
+        next_sequential()
+    } else {
+        random(cx, attempt, is_snat)
+    };
+    choose(range, number)
 }
 
 /// A random port above the node's ephemeral range, network byte order.
 #[inline(always)]
-pub fn high() -> u16 {
-    choose((FIRST_HIGH_PORT, u16::MAX), false)
+pub fn high(cx: Context, attempt: u32) -> u16 {
+    choose((FIRST_HIGH_PORT, u16::MAX), random(cx, attempt, true))
 }
 
-/// A port of the range from the first number to the second, network byte order: the next one in
-/// turn, or any.
+/// The random number of an attempt. For outbound UDP it is a keyed hash of the socket's address, so
+/// one socket has one outside port towards all peers (RFC 4787, REQ-1). STUN depends on that.
+#[global(random_port_number)]
+fn random(cx: Context, attempt: u32, is_snat: bool) -> u32 {
+    let Scratch { this, other, .. } = scratch(cx);
+    if !is_snat || this.key.proto != ipproto::UDP {
+        // SAFETY: no arguments.
+        return unsafe { bpf_get_prandom_u32() };
+    }
+    crate::scratch::copy(&mut other.key, &this.key);
+    (other.key.dst, other.key.dport_be) = (Addr::NONE, attempt as u16);
+    (table::hash(&other.key).0 >> 32) as u32
+}
+
+/// The port with this number in a range, network byte order.
 #[inline(always)]
-fn choose((min, max): (u16, u16), is_sequential: bool) -> u16 {
-    let sequential = if is_sequential {
-        next_sequential()
-    } else {
-        None
-    };
-    // SAFETY: no arguments.
-    let number = sequential.unwrap_or_else(|| unsafe { bpf_get_prandom_u32() });
+fn choose((min, max): (u16, u16), number: u32) -> u16 {
     (min + (number % size(min, max)) as u16).to_be()
 }
 
@@ -105,13 +115,11 @@ fn size(min: u16, max: u16) -> u32 {
 /// possible before its next connection: the server may still have the last one in TIME_WAIT. Two
 /// CPUs may get the same number. One of them then finds the port in use and tries the next one.
 #[inline(always)]
-fn next_sequential() -> Option<u32> {
-    let next = NAT_PORT.get_ptr_mut(0)?;
-    // SAFETY: inside the map's value; volatile, as other CPUs read and write it meanwhile.
-    let number = unsafe { ptr::read_volatile(next) };
-    // SAFETY: as above.
-    unsafe { ptr::write_volatile(next, number.wrapping_add(1)) };
-    Some(number as u32)
+fn next_sequential() -> u32 {
+    maps::hints().map_or(0, |hints| {
+        hints.next_port = hints.next_port.wrapping_add(1);
+        hints.next_port.wrapping_sub(1)
+    })
 }
 
 /// Whether a flow may have been given this port. That includes the default ports, because

@@ -1,139 +1,275 @@
-//! The conntrack tables: one [`Kind`] for each pair of maps, with its global BPF functions.
+//! The operations on the flow table. `swarm_abi::conntrack::table` explains its layout.
+//!
+//! A writer owns a record between two compare-and-swaps of its way: the first claims the way, and
+//! the second publishes or frees it. Any CPU may write the state of a live flow.
 
-use core::hint::black_box;
 use core::ptr;
-use swarm_abi::flow::FlowEntry;
-use swarm_abi::maps::FlowValue;
-use swarm_abi::verdict::DropReason;
 
-use super::ct_scratch::scratch;
-use super::fragments::Fragments;
-use super::{collision, create, lookup, related};
+use swarm_abi::conntrack::table::{self, FlowSet, Hash, Kind, MAX_ESTABLISHED, Offer, WAYS, Way};
+use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLY, Flow, FlowKey};
+
+use crate::config;
 use crate::global::global;
-use crate::maps::{
-    self, Established, NAT_FLOWS, NAT_UNCONFIRMED, PORT_FLOWS, PORT_UNCONFIRMED, Unconfirmed,
-    VIP_FLOWS, VIP_UNCONFIRMED,
-};
-use crate::packet::{Packet, Parsed};
+use crate::maps::{EVICTIONS, FLOW_SETS, FLOWS};
+use crate::scratch::Context;
 
-/// A kind of flow, with its maps and the functions that work on them.
-///
-/// The functions are global BPF functions, and work on the `Scratch`.
-pub trait Kind {
-    /// Index in [`names::UNCONFIRMED`](swarm_abi::maps::names::UNCONFIRMED) and in the map of
-    /// LRU counters.
-    const NUMBER: u32;
-    /// Whether a flow keeps its client's source port unless that port is already in use.
-    const KEEPS_PORT: bool;
-    fn established() -> &'static Established;
-    fn unconfirmed() -> &'static Unconfirmed;
-    fn forward() -> bool;
-    fn reply() -> bool;
-    fn create(packet: Packet, tcp_flags: u8) -> bool;
-    fn claim(now_s: u32) -> bool;
-    fn forget();
-    fn related(
-        packet: Packet,
-        parsed: &mut Parsed,
-        vni: u32,
-        direction: u8,
-    ) -> Result<bool, DropReason>;
+/// The place of a flow, as it was when the flow was looked up or created.
+#[derive(Clone, Copy)]
+#[repr(C)]
+pub struct Found {
+    /// [`Way::FREE`] if there is no flow.
+    pub way: Way,
+    pub slot: u32,
+    /// [`Flow::serial`].
+    pub serial: u16,
 }
 
-macro_rules! kind {
-    (
-        $(#[$meta:meta])* $name:ident, $number:literal, $established:ident, $unconfirmed:ident, $keeps_port:literal,
-        $forward:ident, $reply:ident, $create:ident, $claim:ident, $forget:ident, $related:ident
-    ) => {
-        $(#[$meta])*
-        pub struct $name;
+impl Found {
+    /// The record, unless there is no flow.
+    #[inline(always)]
+    pub fn flow(&self) -> Option<&'static mut Flow> {
+        flow(self.slot).filter(|_| self.way.is_live())
+    }
 
-        impl Kind for $name {
-            const NUMBER: u32 = $number;
-            const KEEPS_PORT: bool = $keeps_port;
-            #[inline(always)]
-            fn established() -> &'static Established {
-                &$established
-            }
-            #[inline(always)]
-            fn unconfirmed() -> &'static Unconfirmed {
-                &$unconfirmed
-            }
-            #[global($forward)]
-            fn forward() -> bool {
-                scratch().is_ok_and(lookup::track_forward::<$name>)
-            }
+    /// Whether the slot still has this flow. A copy of the record is valid if so afterwards.
+    #[inline(always)]
+    pub fn is_current(&self) -> bool {
+        way(self.slot).is_some_and(|way| read(way).tag() == self.way.tag())
+    }
 
-            #[global($reply)]
-            fn reply() -> bool {
-                scratch().is_ok_and(lookup::track_reply::<$name>)
-            }
-
-            #[global($create)]
-            fn create(packet: Packet, tcp_flags: u8) -> bool {
-                // The kernel expects every argument, also one that this kind does not use.
-                let packet = black_box(packet);
-                scratch().is_ok_and(|scratch| create::insert::<$name>(packet, scratch, tcp_flags))
-            }
-
-            #[global($claim)]
-            fn claim(now_s: u32) -> bool {
-                scratch().is_ok_and(|scratch| collision::claim::<$name>(scratch, now_s))
-            }
-
-            #[global($forget)]
-            fn forget() {
-                if let Ok(scratch) = scratch() {
-                    collision::forget::<$name>(scratch);
-                }
-            }
-
-            #[global($related)]
-            fn related(packet: Packet, parsed: &mut Parsed, vni: u32, direction: u8) -> Result<bool, DropReason> {
-                related::find_and_rewrite::<$name>(packet, parsed, vni, direction)
-            }
+    /// Changes the flow's way, unless another CPU has changed it since.
+    #[inline(always)]
+    pub fn change(&mut self, to: Way) -> bool {
+        let is_changed = way(self.slot).is_some_and(|way| swap(way, self.way, to));
+        if is_changed {
+            self.way = to;
         }
-    };
+        is_changed
+    }
 }
 
-kind!(
-    /// Flows to VIPs, and everything that the node itself sends on the ingress network.
-    Vip, 0, VIP_FLOWS, VIP_UNCONFIRMED, true, vip_forward, vip_reply, vip_create,
-    vip_claim, vip_forget, vip_related
-);
-kind!(
-    /// Flows to published ports.
-    Port, 1, PORT_FLOWS, PORT_UNCONFIRMED, true, port_forward, port_reply, port_create,
-    port_claim, port_forget, port_related
-);
-kind!(
-    /// Masqueraded flows: from tasks to the outside, with the node's address as source.
-    Nat, 2, NAT_FLOWS, NAT_UNCONFIRMED, false, nat_forward, nat_reply, nat_create,
-    nat_claim, nat_forget, nat_related
-);
+/// The record in a slot.
+#[inline(always)]
+pub fn flow(slot: u32) -> Option<&'static mut Flow> {
+    // SAFETY: plain data that lives as long as the map. A write into a record that was just given
+    // to another flow is corrected by that flow's next packet.
+    FLOWS.get_ptr_mut(slot).map(|flow| unsafe { &mut *flow })
+}
 
-macro_rules! reader {
-    ($visibility:vis $name:ident, $map:ty) => {
-        /// Copies the value of `entry.key` from the map into `entry.value`. The returned reference
-        /// to the map's own value is only for writing `state` and `seen_s`.
-        #[expect(
-            clippy::mut_from_ref,
-            reason = "the entry is the kernel's memory, not the map handle's"
-        )]
-        #[inline(always)]
-        $visibility fn $name(map: &'static $map, entry: &mut FlowEntry) -> Option<&'static mut FlowValue> {
-            let FlowEntry { key, value } = entry;
-            // SAFETY: plain data; the element lives as long as the map, and is not the memory
-            // behind `entry`. An assignment would call a function that allows for that, and takes
-            // more stack.
-            let copy = |element: *mut FlowValue| unsafe { ptr::copy_nonoverlapping(element, value, 1) };
-            let (element, ()) = maps::read(|| map.get_ptr_mut(&*key), copy)?;
-            // SAFETY: as above. Two CPUs may write `state` and `seen_s` of one flow at once; each
-            // write is a single store.
-            Some(unsafe { &mut *element })
+#[inline(always)]
+fn way_in(set: *mut FlowSet, position: usize) -> *mut u64 {
+    set.cast::<u64>().wrapping_add(position % WAYS)
+}
+
+/// The way at a position. That of a forward key is its flow's slot.
+#[inline(always)]
+fn way(position: u32) -> Option<*mut u64> {
+    let set = FLOW_SETS.get_ptr_mut(position / WAYS as u32)?;
+    Some(way_in(set, position as usize))
+}
+
+#[inline(always)]
+fn read(way: *mut u64) -> Way {
+    // SAFETY: a word of the map. Volatile, because other CPUs write it.
+    Way(unsafe { ptr::read_volatile(way) })
+}
+
+/// Compare-and-swap, which is a full barrier.
+#[inline(always)]
+fn swap(way: *mut u64, from: Way, to: Way) -> bool {
+    #[cfg(target_arch = "bpf")]
+    {
+        use core::intrinsics::{AtomicOrdering::SeqCst, atomic_cxchg};
+        // SAFETY: an aligned word of the map.
+        unsafe { atomic_cxchg::<u64, { SeqCst }, { SeqCst }>(way, from.0, to.0) }.1
+    }
+    #[cfg(not(target_arch = "bpf"))]
+    {
+        use core::sync::atomic::{AtomicU64, Ordering::SeqCst};
+        // SAFETY: as above.
+        let way = unsafe { AtomicU64::from_ptr(way) };
+        way.compare_exchange(from.0, to.0, SeqCst, SeqCst).is_ok()
+    }
+}
+
+/// The keyed hash of a key.
+#[inline(always)]
+pub fn hash(key: &FlowKey) -> Hash {
+    Hash::of(key, config::secret)
+}
+
+/// Looks up the flow with a key of either direction. If two keys have one set and one tag, which
+/// happens to one flow in 2^28 of a full table, the second is handled as if it had no flow.
+#[global(find_flow)]
+pub fn find(key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
+    let hash = hash(key);
+    let [first, second] = hash.sets(config::flow_sets(), kind, key.direction);
+    let (set, tagged) = match tagged(first, hash, Way::FREE) {
+        Way::FREE => (second, tagged(second, hash, Way::FREE)),
+        tagged => (first, tagged),
+    };
+    found.way = Way::FREE;
+    tagged != Way::FREE && open(key, tagged, tagged.slot(set, key.direction), found).is_some()
+}
+
+/// The first way of a set with a hash's tag, other than `own`.
+#[inline(always)]
+fn tagged(set: u32, hash: Hash, own: Way) -> Way {
+    let Some(set) = FLOW_SETS.get_ptr_mut(set) else {
+        return Way::FREE;
+    };
+    let mut ways = (0..WAYS).map(|position| read(way_in(set, position)));
+    (ways.find(|way| way.tag() == hash.tag() && *way != own)).unwrap_or(Way::FREE)
+}
+
+#[inline(always)]
+fn open(key: &FlowKey, tagged: Way, slot: u32, found: &mut Found) -> Option<()> {
+    let (flow, is_forward) = (flow(slot)?, key.direction == FLOW_FORWARD);
+    let own = if is_forward { tagged } else { read(way(slot)?) };
+    let is_same = if is_forward {
+        flow.has_key(key)
+    } else {
+        flow.has_reply_key(key)
+    };
+    (is_same && own.is_live())
+        .then(|| (found.way, found.slot, found.serial) = (own, slot, flow.serial))
+}
+
+/// Describes the flow in a slot, if that has the serial number in `found`.
+#[inline(always)]
+pub fn reopen(found: &mut Found) -> Option<()> {
+    found.way = read(way(found.slot)?);
+    (found.flow()?.serial == found.serial).then_some(())
+}
+
+#[global(offer_of_set)]
+fn offer(cx: Context, set: u32) -> u32 {
+    let tick = table::tick(cx.now_ns());
+    let offer = |set| Offer::of(|position| read(way_in(set, position)), tick).0;
+    FLOW_SETS.get_ptr_mut(set).map_or(0, offer)
+}
+
+/// Takes a slot for a new flow with a forward key, and begins its record. The caller completes it
+/// and calls [`publish`]. Returns `false` if other CPUs have taken the ways that it has tried.
+#[global(claim_slot)]
+pub fn claim(cx: Context, key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
+    let hash = hash(key);
+    let [first, second] = hash.sets(config::flow_sets(), kind, FLOW_FORWARD);
+    let one = Offer(offer(cx, first));
+    let other = if one.is_good() {
+        Offer(0)
+    } else {
+        Offer(offer(cx, second))
+    };
+    let slot = if one >= other {
+        one.slot(first)
+    } else {
+        other.slot(second)
+    };
+    found.way = Way::FREE;
+    let (Some(way), Some(flow)) = (way(slot), flow(slot)) else {
+        return false;
+    };
+    let victim = read(way);
+    if !victim.is_evictable() || !swap(way, victim, Way::CLAIM) {
+        return false;
+    }
+    if victim.is_live() {
+        clear(flow, slot);
+        if let Some(evictions) = EVICTIONS.get_ptr_mut(kind as u32) {
+            // SAFETY: this CPU's own element.
+            unsafe { (*evictions).flows += 1 };
         }
-    };
+    }
+    flow.begin(kind, key);
+    found.way = Way::forward(hash, slot, table::tick(cx.now_ns()));
+    (found.slot, found.serial) = (slot, flow.serial);
+    true
 }
-reader!(pub read_established, Established);
-reader!(pub read_unconfirmed, Unconfirmed);
-reader!(pub read_fragment, Fragments);
+
+/// Makes a claimed slot live.
+#[inline(always)]
+pub fn publish(found: &Found) {
+    if let Some(way) = way(found.slot) {
+        swap(way, Way::CLAIM, found.way);
+    }
+}
+
+/// Gives a claimed flow the way of its reply key. Returns `false` if another flow has that key. Of
+/// two CPUs that do so at once at least one fails, because each takes a way before it looks.
+#[global(claim_reply_way)]
+pub fn claim_reply(key: &FlowKey, kind: Kind, slot: u32) -> bool {
+    let hash = hash(key);
+    let [first, second] = hash.sets(config::flow_sets(), kind, FLOW_REPLY);
+    let (one, other) = (free_ways(first), free_ways(second));
+    let (set, free) = if one >= other {
+        (first, one)
+    } else {
+        (second, other)
+    };
+    let (position, own) = (
+        set * WAYS as u32 + free % WAYS as u32,
+        Way::reply(hash, slot),
+    );
+    let (Some(way), Some(flow)) = (way(position), flow(slot)) else {
+        return false;
+    };
+    flow.reply_way = position;
+    swap(way, Way::FREE, own)
+        && tagged(first, hash, own) == Way::FREE
+        && tagged(second, hash, own) == Way::FREE
+}
+
+/// Eight times the number of a set's free ways, plus the position of one.
+#[global]
+fn free_ways(set: u32) -> u32 {
+    let Some(set) = FLOW_SETS.get_ptr_mut(set) else {
+        return 0;
+    };
+    let free = (0..WAYS).filter(|position| read(way_in(set, *position)) == Way::FREE);
+    free.fold(0, |all, position| (all | 7) + 1 + position as u32)
+}
+
+/// Removes a flow, unless its way has changed since it was found.
+#[inline(always)]
+pub fn remove(found: &mut Found) -> bool {
+    let is_removed = found.way.is_live() && found.change(Way::CLAIM);
+    if is_removed {
+        abandon(found.slot);
+    }
+    found.way = Way::FREE;
+    is_removed
+}
+
+/// Frees a claimed slot.
+#[global(abandon_slot)]
+pub fn abandon(slot: u32) {
+    if let (Some(way), Some(flow)) = (way(slot), flow(slot)) {
+        clear(flow, slot);
+        swap(way, Way::CLAIM, Way::FREE);
+    }
+}
+
+/// Clears the record of a claimed slot, and frees the way of its reply key.
+#[inline(always)]
+fn clear(flow: &mut Flow, slot: u32) {
+    if !flow.is_forwarded()
+        && let Some(way) = way(flow.reply_way)
+        && let reply = read(way)
+        && reply.slot(0, FLOW_REPLY) == slot
+    {
+        swap(way, reply, Way::FREE);
+    }
+    flow.clear();
+}
+
+/// Whether the set of a slot has room for one more established flow.
+#[global]
+pub fn has_room_to_establish(slot: u32) -> bool {
+    FLOW_SETS
+        .get_ptr_mut(slot / WAYS as u32)
+        .is_some_and(|set| {
+            let is_established = |position| u32::from(read(way_in(set, position)).is_established());
+            (0..WAYS).map(is_established).sum::<u32>() < MAX_ESTABLISHED
+        })
+}

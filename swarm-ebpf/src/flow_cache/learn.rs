@@ -1,118 +1,131 @@
 //! Makes an entry from a packet that the slow path has sent.
 
-use swarm_abi::csum;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::VipClient;
-use swarm_abi::verdict::Verdict;
+use swarm_abi::verdict::{Program, Verdict};
+use swarm_abi::{Addr, csum};
 
 use super::entry::{self, Entry, Tracking};
-use crate::conntrack::rewrite;
+use crate::conntrack::{self, rewrite};
 use crate::forward::flow_notes::{self, Egress, Notes};
-use crate::forward::packet_key::PacketKey;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
 use crate::observe::ends;
 use crate::packet::{Bytes, Inner, L3, Packet};
-use crate::{config, conntrack, maps, route, scratch};
+use crate::scratch::{self, Context, Slot};
+use crate::{config, maps, matrix, route};
 
-/// Caches what has become of the current packet, if the next ones of its flow can follow it.
+/// Counts a packet of the slow path in the traffic matrix, and caches what has become of it if the
+/// next ones of its flow can follow it.
 #[inline(always)]
-pub fn learn(packet: Packet, outcome: Outcome) {
-    if let Ok(verdict) = outcome {
-        insert(packet, verdict);
+pub fn finish(cx: Context, packet: Packet, program: Program, outcome: Outcome) {
+    let (ends, notes) = (ends::get(cx), flow_notes::get(cx));
+    if !ends.is_noted {
+        return;
+    }
+    // The key comes from the notes of the ends, which counting changes.
+    let is_learned = notes.may_be_learned
+        && notes.egress != Egress::Other
+        && outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
+    matrix::count(cx, packet, program, outcome);
+    if is_learned && let Some(entry) = entry::at(notes.index) {
+        scratch::copy(&mut entry.tally, &ends.tally);
     }
 }
 
 #[global(learn_flow)]
-fn insert(packet: Packet, verdict: Verdict) -> Option<()> {
-    let arrived = entry::arrived().filter(|arrived| arrived.may_be_learned)?;
-    let notes = flow_notes::get().filter(|notes| notes.egress != Egress::Other)?;
-    // The key does not say that a packet has come through IPsec.
-    if packet.is_from_vxlan_device() || packet.is_decrypted() {
+fn insert(cx: Context, packet: Packet, verdict: Verdict) -> Option<()> {
+    let (notes, flow) = (flow_notes::get(cx), conntrack::scratch(cx));
+    let tracking = tracking(cx, verdict, notes)?;
+    // A probe's result arrives from one node and leaves for another. The key does not say that a
+    // packet has come through IPsec.
+    if (notes.is_encapsulated && notes.egress == Egress::Node) || packet.is_decrypted() {
         return None;
     }
-    let (key, flow) = (&arrived.key, &conntrack::scratch().ok()?.this);
-    let tracking = tracking(verdict, key, notes)?;
-    // A probe's result arrives from one node and leaves for another.
-    if (key.is_encapsulated && notes.egress == Egress::Node)
-        || (tracking != Tracking::None && flow.changes_family())
+    // The ingress node forwards the replies of a remote backend as they are.
+    let is_returned = verdict == Verdict::PublishedReply && notes.is_encapsulated;
+    let is_translated = tracking != Tracking::None && !is_returned;
+    if (tracking != Tracking::None && flow.found.flow()?.is_forwarded() != is_returned)
+        || (is_translated && flow.this.changes_family())
     {
         return None;
     }
-    let entry = entry::at(by_family!(key.is_v6, F => entry::index::<F>(key)))?;
+    let entry = entry::at(notes.index)?;
     entry.egress = Egress::Other; // until the entry is complete
-    scratch::copy(&mut entry.key, key);
-    (entry.stamp, entry.is_closing) = (arrived.stamp, false);
+    scratch::copy(&mut entry.tuple, &ends::get(cx).tuple);
+    scratch::copy(&mut entry.outer, &notes.outer);
+    (entry.stamp, entry.ifindex, entry.is_encapsulated) =
+        (cx.stamp(), packet.ifindex(), notes.is_encapsulated);
+    (entry.is_closing, entry.was_used, entry.may_have_moved) = (false, false, false);
     (entry.verdict, entry.tracking) = (verdict, tracking);
-    (entry.ifindex, entry.backend) = (notes.ifindex, notes.backend);
-    scratch::copy(&mut entry.tally, &ends::get()?.tally);
-    (entry.is_translated, entry.hops) = (false, 0);
+    (entry.receiver, entry.backend) = (notes.ifindex, notes.backend);
+    (entry.slot, entry.serial) = (flow.found.slot, flow.found.serial);
+    (entry.is_translated, entry.hops) = (is_translated, 0);
     if tracking == Tracking::None {
         entry.known_vip_use = entry.vip_use(notes.egress);
-    } else {
-        set_flow(entry, flow);
+    } else if is_translated {
+        set_translation(entry, &flow.this);
     }
-    set_egress(packet, entry, notes.egress)
+    set_egress(cx, packet, entry, notes.egress)
 }
 
 /// `None` if the flow is not cached.
 #[inline(always)]
 #[expect(clippy::wildcard_enum_match_arm, reason = "new paths are not cached")]
-fn tracking(verdict: Verdict, key: &PacketKey, notes: &Notes) -> Option<Tracking> {
-    let is_tcp = key.proto == ipproto::TCP;
+fn tracking(cx: Context, verdict: Verdict, notes: &Notes) -> Option<Tracking> {
+    let is_tcp = cx.tuple.proto == ipproto::TCP;
     let (is_cached, tracking) = match verdict {
         Verdict::Encapsulate => (notes.is_untracked, Tracking::None),
         Verdict::DeliverLocal => (
             notes.is_untracked && maps::vip_use(notes.ifindex) & VipClient::TRANSLATES == 0,
             Tracking::None,
         ),
-        Verdict::PublishedLocal => (true, Tracking::PortForward),
-        Verdict::PublishedForward => (true, Tracking::Forwarded),
-        Verdict::PublishedReply if key.is_encapsulated => (true, Tracking::Returned),
+        Verdict::PublishedLocal => (true, Tracking::Client),
         // Another task than the one that the ingress node names is a matter of the flow's state.
-        Verdict::PublishedDeliver => (notes.is_untracked, Tracking::PortForward),
-        Verdict::PublishedReply | Verdict::PublishedReturn => (true, Tracking::PortReply),
+        Verdict::PublishedDeliver => (notes.is_untracked, Tracking::Client),
+        Verdict::PublishedReply | Verdict::PublishedReturn => (true, Tracking::Reply),
         // Each datagram follows changes of routes, and sockets of the host.
-        Verdict::MasqueradeOut => (is_tcp, Tracking::NatForward),
-        Verdict::MasqueradeIn => (is_tcp, Tracking::NatReply),
+        Verdict::MasqueradeOut => (is_tcp, Tracking::Forward),
+        Verdict::MasqueradeIn => (is_tcp, Tracking::Reply),
         _ => return None,
     };
     is_cached.then_some(tracking)
 }
 
 #[inline(always)]
-fn set_flow(entry: &mut Entry, flow: &FlowEntry) {
+fn set_translation(entry: &mut Entry, flow: &FlowEntry) {
     let FlowEntry { key, value } = flow;
-    scratch::copy(&mut entry.flow, key);
-    entry.translation.set(value);
-    entry.may_have_moved = matches!(entry.tracking, Tracking::PortForward | Tracking::Forwarded)
-        && !entry.key.is_encapsulated
+    scratch::copy(&mut entry.to[0], &value.src);
+    scratch::copy(&mut entry.to[1], &value.dst);
+    entry.to_ports_be = ip::word(value.sport_be, value.dport_be);
+    entry.may_have_moved = entry.tracking == Tracking::Client
+        && !entry.is_encapsulated
         && key.dst != config::node_addr();
-    // The ingress node forwards packets of a remote backend as they are.
-    entry.is_translated = !matches!(entry.tracking, Tracking::Forwarded | Tracking::Returned);
-    entry.hops = u8::from(entry.is_translated) * rewrite::hops(flow);
+    entry.hops = rewrite::hops(flow);
     entry.csum_diffs = [
         ip::csum_gain(&key.src, &key.dst, &value.src, &value.dst),
-        csum::diff(entry.key.ports_be, entry.translation.ports_be),
+        csum::diff(ip::word(key.sport_be, key.dport_be), entry.to_ports_be),
     ];
 }
 
 #[inline(always)]
-fn set_egress(packet: Packet, entry: &mut Entry, egress: Egress) -> Option<()> {
-    match egress {
-        Egress::Task => packet.read_words(0, &mut entry.headers[..3]).ok()?,
-        Egress::Node => by_family!(config::is_underlay_v6(), U => {
-            packet.read_words(0, &mut entry.headers[..(L3 + U::ENCAP_LEN) / 4]).ok()?;
-            U::load_addr(packet, U::DST_OFFSET, &mut entry.node).ok()?;
-            entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
-        }),
-        Egress::Outside => {
-            let route = route::found().ok().filter(|route| route.is_ipsec == 0)?;
-            scratch::copy(&mut entry.route, route);
+fn set_egress(cx: Context, packet: Packet, entry: &mut Entry, egress: Egress) -> Option<()> {
+    let route = match egress {
+        Egress::Task => {
+            packet.read_words(0, &mut entry.headers[..3]).ok()?;
+            entry.egress = egress;
+            return Some(());
         }
-        Egress::Other => {}
-    }
-    entry.egress = egress;
-    Some(())
+        Egress::Node => by_family!(config::is_underlay_v6(), U => {
+            let node: &mut Addr = cx.get(Slot::Temporary);
+            packet.read_words(0, &mut entry.headers[..(L3 + U::ENCAP_LEN) / 4]).ok()?;
+            U::load_addr(packet, U::DST_OFFSET, node).ok()?;
+            entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
+            route::to_node(cx, packet, node).ok()?
+        }),
+        Egress::Outside | Egress::Other => route::found(cx),
+    };
+    scratch::copy(&mut entry.route, route);
+    (route.is_ipsec == 0).then(|| entry.egress = egress)
 }

@@ -1,96 +1,148 @@
-//! Does with a packet what its entry says.
+//! Finds the entry of a packet, checks that the packet may follow it, updates conntrack, and does
+//! what the entry says.
 
-use swarm_abi::hdr::ipproto;
-use swarm_abi::verdict::{DropReason, Program};
+use swarm_abi::conntrack::tcp_window;
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::verdict::DropReason;
 
-use super::entry::{self, Entry};
-use crate::forward::encap;
-use crate::forward::flow_notes::Egress;
-use crate::global::global;
+use super::entry::{self, Entry, Tracking};
+use crate::conntrack::{self, table, track};
+use crate::forward::flow_notes::{self, Egress};
+use crate::forward::{encap, path_mtu};
+use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
-use crate::observe::{counters, ends, service_stats};
+use crate::observe::{ends, service_stats};
 use crate::packet::{Bytes, CsumChange, Inner, Packet};
-use crate::{config, matrix, route};
+use crate::scratch::Context;
+use crate::{config, matrix};
 
-/// Returns `false` if the packet is unchanged, because the kernel has refused to add the outer
-/// headers.
-#[global(send_cached_flow)]
-pub fn send(packet: Packet, is_from_task: bool, index: u32) -> Result<bool, DropReason> {
-    let (Some(entry), Some(arrived)) = (entry::at(index), entry::arrived()) else {
-        return Ok(false);
-    };
-    let (length, is_underlay_v6) = (packet.len(), config::is_underlay_v6());
-    if entry.egress == Egress::Node {
-        if packet
-            .grow_for_encapsulation(is_underlay_v6, entry.is_ethernet)
-            .is_err()
-        {
-            return Ok(false);
-        }
-        by_family!(is_underlay_v6, U => {
-            translate(packet, U::ENCAP_LEN, entry)?;
-            encap::repeat_headers::<U>(packet, &entry.headers, arrived.ip_len)?;
-        });
-        route::send_to_node(packet, &entry.node)?;
+/// Sends and counts a packet of a cached flow. `None`: the packet is unchanged, and takes the slow
+/// path.
+#[inline(always)]
+pub fn forward(cx: Context, packet: Packet, is_from_task: bool) -> Option<Outcome> {
+    // A SYN may get another backend than the last connection had, and may ask for one.
+    if cx.tcp_flags & tcp::SYN != 0
+        || !cx.is_whole_tcp_or_udp()
+        || cx.is_traced()
+        || packet.mark() != 0
+    {
+        return None;
+    }
+    let (ifindex, notes) = (packet.ifindex(), flow_notes::get(cx));
+    notes.index = entry::index(cx, ifindex);
+    let entry = entry::at(notes.index)?;
+    let (is_current, is_theirs) = (entry.stamp == cx.stamp(), entry.is_of(cx, ifindex));
+    if is_theirs && is_current {
+        notes.may_be_learned = true;
+        return follow(cx, packet, is_from_task, entry);
+    }
+    if is_theirs && !entry.was_used {
+        // A flow with a few packets a second would only pay for writing entries. It gets one if its
+        // next packet comes within this stamp.
+        (entry.stamp, entry.egress) = (cx.stamp(), Egress::Other);
     } else {
-        if entry.key.is_encapsulated {
-            packet.shrink_after_decapsulation(is_underlay_v6, entry.key.is_v6)?;
-        }
-        translate(packet, 0, entry)?;
-        deliver(packet, entry)?;
+        // With more flows than entries, those that have one keep it.
+        notes.may_be_learned = !is_current || entry.is_closing || entry.egress == Egress::Other;
+    }
+    None
+}
+
+#[global(follow_cached_flow)]
+fn follow(cx: Context, packet: Packet, is_from_task: bool, entry: &mut Entry) -> Option<Outcome> {
+    let may_leave = match entry.egress {
+        Egress::Task => true,
+        Egress::Node => path_mtu::fits(cx, packet, path_mtu::inner_mtu_by_route(&entry.route)),
+        Egress::Outside => path_mtu::fits(cx, packet, entry.route.mtu),
+        Egress::Other => false,
+    };
+    if !may_leave || (entry.hops != 0 && cx.ttl <= 1) {
+        return None;
+    }
+    update_flow(cx, entry)?;
+    let length = packet.len();
+    if entry.egress == Egress::Node {
+        let grown = packet.grow_for_encapsulation(config::is_underlay_v6(), entry.is_ethernet);
+        grown.ok()?;
+    }
+    (entry.was_used, flow_notes::get(cx).may_be_learned) = (true, false);
+    if send(cx, packet, entry).is_err() {
+        return Some(Err(DropReason::Rewrite));
     }
     if entry.backend.service != 0 {
-        service_stats::packet(entry.backend, length, false, arrived.is_request);
+        service_stats::packet(entry.backend, length, false, cx.is_request);
     }
     if entry.tally.is_counted {
-        let outer_len = u32::from(entry.key.is_encapsulated) * ip::encap_len() as u32;
-        let headers_len = arrived.headers_len.into();
-        let payload = ends::payload(length.wrapping_sub(outer_len), arrived.ip_len, headers_len);
-        matrix::count_cached(
-            packet,
-            is_from_task,
-            &entry.tally,
-            payload,
-            arrived.tcp_flags,
-        );
+        let outer_len = u32::from(entry.is_encapsulated) * ip::encap_len() as u32;
+        let payload = ends::payload(cx, length.wrapping_sub(outer_len));
+        matrix::count_cached(packet, is_from_task, &entry.tally, payload, cx.tcp_flags);
     }
-    let program = if is_from_task {
-        Program::TaskIngress
-    } else {
-        Program::UnderlayIngress
-    };
-    counters::verdict(program, entry.verdict, length);
-    Ok(true)
+    Some(Ok(entry.verdict))
+}
+
+/// Has conntrack see the packet. `None` unless its flow is still that of the entry. The flow's
+/// timestamp stays: the slow path sets it whenever the entry has expired.
+#[inline(always)]
+fn update_flow(cx: Context, entry: &mut Entry) -> Option<()> {
+    entry.is_closing |= cx.tcp_flags & (tcp::FIN | tcp::RST) != 0;
+    if entry.tracking == Tracking::None {
+        return (entry.vip_use(entry.egress) == entry.known_vip_use).then_some(());
+    }
+    let flow = table::flow(entry.slot).filter(|flow| flow.serial == entry.serial)?;
+    let is_reply = entry.tracking == Tracking::Reply;
+    if track::is_mid_flow(cx, flow) {
+        let is_plausible = entry.tracking != Tracking::Client
+            || tcp_window::continues(flow, cx.tcp_flags, cx.seq, cx.acked);
+        return is_plausible.then(|| track::acknowledge(cx, flow, is_reply));
+    }
+    if entry.may_have_moved {
+        return None; // the slow path may have to probe for it
+    }
+    let found = &mut conntrack::scratch(cx).found;
+    (found.slot, found.serial) = (entry.slot, entry.serial);
+    table::reopen(found)?;
+    track::update(cx, is_reply).then_some(())
 }
 
 #[inline(always)]
-fn deliver(packet: Packet, entry: &Entry) -> Result<(), DropReason> {
+fn send(cx: Context, packet: Packet, entry: &mut Entry) -> Result<(), DropReason> {
+    let is_underlay_v6 = config::is_underlay_v6();
+    if entry.egress == Egress::Node {
+        by_family!(is_underlay_v6, U => {
+            translate(cx, packet, U::ENCAP_LEN, entry)?;
+            encap::repeat_headers::<U>(packet, &entry.headers, cx.ip_len)?;
+        });
+        return entry.route.take_directly(packet);
+    }
+    if entry.is_encapsulated {
+        packet.shrink_after_decapsulation(is_underlay_v6, cx.is_v6)?;
+    }
+    translate(cx, packet, 0, entry)?;
     if entry.egress == Egress::Outside {
         entry.route.take();
         return Ok(());
     }
     packet.store_words(0, &entry.headers[..3])?; // both MAC addresses
     packet.mark_for_host()?;
-    Packet::redirect_peer(entry.ifindex);
+    Packet::redirect_peer(entry.receiver);
     Ok(())
 }
 
 /// `start`: the length of the outer headers.
 #[inline(always)]
-fn translate(packet: Packet, start: usize, entry: &Entry) -> Result<(), DropReason> {
+fn translate(cx: Context, packet: Packet, start: usize, entry: &Entry) -> Result<(), DropReason> {
     if !entry.is_translated {
         return Ok(());
     }
-    let (to, [of_addrs, of_ports]) = (&entry.translation, entry.csum_diffs);
-    let is_udp = entry.key.proto == ipproto::UDP;
-    by_family!(entry.key.is_v6, F => {
+    let [of_addrs, of_ports] = entry.csum_diffs;
+    let is_udp = cx.tuple.proto == ipproto::UDP;
+    by_family!(cx.is_v6, F => {
         let csum = start + F::L4 + ip::csum_offset(if is_udp { ipproto::UDP } else { ipproto::TCP });
         packet.replace_l4(csum, 0, of_addrs.into(), CsumChange::address(is_udp))?;
-        if to.ports_be != entry.key.ports_be {
+        if entry.to_ports_be != cx.ports_be() {
             packet.replace_l4(csum, 0, of_ports.into(), CsumChange::word(is_udp))?;
-            packet.store_words(start + F::L4, &[to.ports_be])?;
+            packet.store_words(start + F::L4, &[entry.to_ports_be])?;
         }
-        F::store_addrs(Inner(packet, start), [&to.addrs[0], &to.addrs[1]])?;
+        F::store_addrs(Inner(packet, start), [&entry.to[0], &entry.to[1]])?;
         F::update_header(packet, start, of_addrs, entry.hops)
     })
 }

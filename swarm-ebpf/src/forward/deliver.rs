@@ -8,24 +8,25 @@ use super::flow_notes::{self, Egress};
 use super::path_mtu;
 use crate::global::{Outcome, global};
 use crate::observe::ends;
-use crate::packet::{Bytes, Packet, Parsed};
+use crate::packet::{Bytes, Packet};
 use crate::reply::reject;
+use crate::scratch::Context;
 use crate::{conntrack, ip, maps, policy, route};
 
 /// Delivers to an endpoint of this node, if its policy admits the packet. Returns `sent` then.
 #[global(deliver_local)]
-pub fn local(packet: Packet, parsed: &Parsed, endpoint: &EndpointValue, sent: Verdict) -> Outcome {
+pub fn local(cx: Context, packet: Packet, endpoint: &EndpointValue, sent: Verdict) -> Outcome {
     let header = EthHdr {
         dst: endpoint.mac,
-        src: parsed.src_mac,
-        ether_type_be: ip::ether_type_be(parsed.is_v6),
+        src: cx.src_mac,
+        ether_type_be: ip::ether_type_be(cx.is_v6),
     };
     packet.store(0, &header)?;
-    ends::destination(endpoint.party, endpoint.ifindex);
+    ends::destination(cx, endpoint.party, endpoint.ifindex);
     if endpoint.flags & ENDPOINT_PROTECTED != 0
-        && let Err(reason) = policy::check_incoming(packet, parsed, endpoint.ifindex)
+        && let Err(reason) = policy::check_incoming(cx, packet, endpoint.ifindex)
     {
-        let reset = reject::forbidden(packet, parsed, reason)?;
+        let reset = reject::forbidden(cx, packet, reason)?;
         // As the task's own reset, it takes the way of the task's replies.
         Packet::enter(endpoint.ifindex);
         return Ok(reset);
@@ -34,7 +35,7 @@ pub fn local(packet: Packet, parsed: &Parsed, endpoint: &EndpointValue, sent: Ve
     // The task's kernel drops a decrypted packet unless it has passed the veth, which clears that.
     if endpoint.flags & ENDPOINT_HOST == 0 && !packet.is_decrypted() {
         Packet::redirect_peer(endpoint.ifindex);
-        flow_notes::egress(Egress::Task, endpoint.ifindex);
+        flow_notes::egress(cx, Egress::Task, endpoint.ifindex);
     } else {
         Packet::redirect(endpoint.ifindex);
     }
@@ -44,33 +45,33 @@ pub fn local(packet: Packet, parsed: &Parsed, endpoint: &EndpointValue, sent: Ve
 /// Delivers a translated packet to the task on this node that the flow in the scratch memory leads
 /// to, or to the node itself.
 #[global(deliver_to_task)]
-pub fn to_task(packet: Packet, parsed: &Parsed, sent: Verdict) -> Outcome {
-    let to = &conntrack::scratch()?.this.value;
-    let endpoint =
-        maps::endpoint(to.vni, &to.dst).or_else(|| maps::host_endpoint_for(to.vni, &to.dst));
+pub fn to_task(cx: Context, packet: Packet, sent: Verdict) -> Outcome {
+    let to = &conntrack::scratch(cx).this.value;
+    let endpoint = maps::endpoint(cx, to.vni, &to.dst)
+        .or_else(|| maps::host_endpoint_for(cx, to.vni, &to.dst));
     let endpoint = endpoint.ok_or(DropReason::NoEndpoint)?;
     if !endpoint.is_local() {
         return Err(DropReason::NotLocal);
     }
-    local(packet, parsed, endpoint, sent)
+    local(cx, packet, endpoint, sent)
 }
 
 /// Sends a packet to the outside by the node's routes. Returns `sent`, or that the sender gets an
 /// ICMP error because the packet is too long.
 #[global(deliver_to_outside)]
-pub fn to_outside(packet: Packet, parsed: &Parsed, sent: Verdict) -> Outcome {
-    policy::check_egress(parsed)?;
-    let length = path_mtu::segment_len(packet, parsed)?;
-    let (tuple, flow) = (&parsed.tuple, &conntrack::scratch()?.this.key);
+pub fn to_outside(cx: Context, packet: Packet, sent: Verdict) -> Outcome {
+    policy::check_egress(cx)?;
+    let length = path_mtu::segment_len(cx, packet);
+    let (tuple, flow) = (&cx.tuple, &conntrack::scratch(cx).this.key);
     let sender = if sent == Verdict::MasqueradeOut {
         (&flow.src, flow.sport_be)
     } else {
         (&tuple.src, tuple.sport_be)
     };
-    let mtu = route::send(packet, tuple, sender, length)?;
+    let mtu = route::send(cx, packet, tuple, sender, length)?;
     if mtu == 0 {
-        flow_notes::egress(Egress::Outside, 0);
-    } else if path_mtu::reject_on_egress(packet, parsed, length, mtu)? {
+        flow_notes::egress(cx, Egress::Outside, 0);
+    } else if path_mtu::reject_on_egress(cx, packet, length, mtu)? {
         return Ok(Verdict::FragNeeded);
     }
     Ok(sent)

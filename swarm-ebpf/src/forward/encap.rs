@@ -3,8 +3,8 @@
 use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_abi::Addr;
 use swarm_abi::flow::{self, FiveTuple};
-use swarm_abi::hdr::{EthHdr, TunnelHdr, UdpHdr, VxlanHdr, ipv4, tcp};
-use swarm_abi::maps::{INGRESS_RETURN_VNI, PEER_GRO, is_encrypted};
+use swarm_abi::hdr::{EthHdr, TunnelHdr, VxlanHdr, ipproto, ipv4, tcp, udp};
+use swarm_abi::maps::{INGRESS_RETURN_VNI, PEER_GRO, PEER_GRO_REPLIES, is_encrypted};
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::flow_notes::{self, Egress};
@@ -12,9 +12,9 @@ use super::path_mtu;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
 use crate::lb::failover;
-use crate::packet::{Bytes, Packet, Parsed};
+use crate::packet::{Bytes, L3, Packet};
 use crate::rate_limit::Sender;
-use crate::scratch::{self, Slot};
+use crate::scratch::{Context, Slot};
 use crate::{config, maps, route};
 
 /// The other end of a VXLAN packet, where no map has it.
@@ -29,23 +29,43 @@ pub struct Tunnel {
 impl Tunnel {
     /// The one of the current packet.
     #[inline(always)]
-    pub fn current() -> Result<&'static mut Self, DropReason> {
-        scratch::get(Slot::Tunnel).ok_or(DropReason::NoRoute)
+    pub fn current(cx: Context) -> &'static mut Self {
+        cx.get(Slot::Tunnel)
     }
+}
+
+/// Whether a frame is VXLAN to this node. Writes its sender into `node` then.
+#[inline(always)]
+pub fn is_for_this_node(bytes: impl Bytes, node: &mut Addr) -> bool {
+    by_family!(config::is_underlay_v6(), U => {
+        bytes.load(L3 - 2) == Ok(U::ETHER_TYPE_BE)
+            && U::peek(bytes).is_some_and(|header| header.proto == ipproto::UDP)
+            && bytes.load(U::L4 + 2) == Ok(config::data_path_port_be())
+            && U::load_addr(bytes, U::DST_OFFSET, node).is_ok()
+            && config::is_data_path_addr(U::FIRST_WORD, node)
+            && U::read_addr(bytes, U::SRC_OFFSET, node).is_ok()
+    })
+}
+
+/// The network of such a frame.
+#[inline(always)]
+pub fn vni_of(bytes: impl Bytes) -> Result<u32, DropReason> {
+    let header: VxlanHdr = bytes.load(ip::encap_len() + L3 - size_of::<TunnelHdr>() + udp::LEN)?;
+    header.vni().ok_or(DropReason::UnknownVni)
 }
 
 /// Sends a task's packet that was not translated to another node. If it is too long, the sender
 /// gets an ICMP message with the length that fits.
 #[inline(always)]
 pub fn from_task(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     vni: u32,
     node: &Addr,
     inner_dst: &[u8; 6],
 ) -> Outcome {
-    match to_node(packet, parsed, vni, node, inner_dst) {
-        Err(DropReason::TooBig) => path_mtu::reject(packet, parsed, vni, node, Sender::Task),
+    match to_node(cx, packet, vni, node, inner_dst) {
+        Err(DropReason::TooBig) => path_mtu::reject(cx, packet, vni, node, Sender::Task),
         sent => sent.map(|()| Verdict::Encapsulate),
     }
 }
@@ -53,61 +73,56 @@ pub fn from_task(
 /// Encapsulates the packet and sends it to another node.
 #[global(encapsulate_packet)]
 pub fn to_node(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     vni: u32,
     node: &Addr,
     inner_dst: &[u8; 6],
 ) -> Result<(), DropReason> {
-    if path_mtu::is_too_long(packet, parsed, vni, node)? {
+    if path_mtu::is_too_long(cx, packet, vni, node)? {
         return Err(DropReason::TooBig);
     }
-    let is_ipsec = route::to_node(packet, node)?.is_ipsec != 0;
-    let header: &mut TunnelHdr = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
-    write_tunnel_header(header, parsed, vni, inner_dst);
-    if tcp::is_syn(parsed.tcp_flags) {
-        failover::ask(parsed, vni, &mut header.inner.dst);
+    let route = route::to_node(cx, packet, node)?;
+    let inner: &mut EthHdr = cx.get(Slot::Temporary);
+    (inner.dst, inner.src) = (*inner_dst, cx.src_mac);
+    inner.ether_type_be = ip::ether_type_be(cx.is_v6);
+    if tcp::is_syn(cx.tcp_flags) {
+        failover::ask(cx, vni, &mut inner.dst);
     }
-    // The ingress node forwards a reply to the client. After GRO there, it would leave marked as a
+    // An ingress node before 0.5.0 would forward a reply that GRO has coalesced still marked as a
     // tunnel packet, and a NIC would segment it wrongly.
-    let is_ethernet = vni != INGRESS_RETURN_VNI || is_ipsec || !maps::peer_has(node, PEER_GRO);
+    let is_ethernet = vni != INGRESS_RETURN_VNI
+        || route.is_ipsec != 0
+        || maps::peer_flags(cx, node) & (PEER_GRO | PEER_GRO_REPLIES) != PEER_GRO;
     if !is_ethernet {
-        header.inner.ether_type_be = by_family!(parsed.is_v6, F => F::NO_GRO_ETHER_TYPE_BE);
+        inner.ether_type_be = by_family!(cx.is_v6, F => F::NO_GRO_ETHER_TYPE_BE);
     }
     if is_encrypted(vni) {
-        return send_encrypted(packet, parsed, node, header);
+        return send_encrypted(cx, packet, vni, node, inner);
     }
     // Growing fails if the packet is inside of a tunnel already.
-    if is_ipsec
-        || packet
-            .grow_for_encapsulation(config::is_underlay_v6(), is_ethernet)
-            .is_err()
-    {
-        return send_to_vxlan_device(packet, vni, node, &header.inner);
+    let is_v6 = config::is_underlay_v6();
+    if route.is_ipsec != 0 || packet.grow_for_encapsulation(is_v6, is_ethernet).is_err() {
+        return send_to_vxlan_device(packet, vni, node, inner);
     }
-    write_headers(packet, [&config::node_addr(), node], header, parsed.ip_len)?;
-    flow_notes::egress(Egress::Node, 0);
-    route::send_to_node(packet, node)
+    write_to(cx, packet, vni, node, inner)?;
+    flow_notes::egress(cx, Egress::Node, 0);
+    route.take_directly(packet)
 }
 
-#[global]
+#[inline(always)]
 fn send_encrypted(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
+    vni: u32,
     node: &Addr,
-    header: &TunnelHdr,
+    inner: &EthHdr,
 ) -> Result<(), DropReason> {
-    let ifindex = maps::peer(node).map_or(0, |peer| peer.secure_ifindex);
-    let is_v6 = config::is_underlay_v6();
+    let (ifindex, is_v6) = (maps::secure_interface(cx, node), config::is_underlay_v6());
     if ifindex == 0 || packet.grow_for_encapsulation(is_v6, true).is_err() {
         return Err(DropReason::NoTunnel);
     }
-    write_headers(
-        packet,
-        [&config::announced_addr(), node],
-        header,
-        parsed.ip_len,
-    )?;
+    write_to(cx, packet, vni, node, inner)?;
     // The tunnel finds the node by its address.
     let mut next_hop_be = [0; 4];
     ip::write_kernel_addr(&mut next_hop_be, node);
@@ -115,22 +130,20 @@ fn send_encrypted(
     Ok(())
 }
 
-/// Writes what follows the outer IP header, except for the length.
-#[global]
-pub fn write_tunnel_header(header: &mut TunnelHdr, parsed: &Parsed, vni: u32, inner_dst: &[u8; 6]) {
-    let sport_be = flow::outer_sport_be(outer_hash(parsed));
-    header.udp = UdpHdr {
-        sport_be,
-        dport_be: config::data_path_port_be(),
-        len_be: 0,
-        csum_be: 0,
+#[global(write_outer_headers)]
+fn write_to(
+    cx: Context,
+    packet: Packet,
+    vni: u32,
+    node: &Addr,
+    inner: &EthHdr,
+) -> Result<(), DropReason> {
+    let src = if is_encrypted(vni) {
+        config::announced_addr()
+    } else {
+        config::node_addr()
     };
-    header.vxlan = VxlanHdr::new(vni);
-    header.inner = EthHdr {
-        dst: *inner_dst,
-        src: parsed.src_mac,
-        ether_type_be: ip::ether_type_be(parsed.is_v6),
-    };
+    write_headers(cx, packet, [&src, node], (vni, outer_sport_be(cx)), inner)
 }
 
 /// The UDP length for an inner packet. A GSO packet may be 64 KiB long; the kernel writes the real
@@ -143,19 +156,27 @@ fn udp_len(inner_len: u16) -> u16 {
 /// Writes all headers between the outer Ethernet header and the inner IP packet.
 #[inline(always)]
 pub fn write_headers(
+    cx: Context,
     bytes: impl Bytes,
     ends: [&Addr; 2],
-    header: &TunnelHdr,
-    inner_len: u16,
+    (vni, sport_be): (u32, u16),
+    inner: &EthHdr,
 ) -> Result<(), DropReason> {
+    let (udp_len, vxlan) = (udp_len(cx.ip_len), VxlanHdr::new(vni));
+    let words = [
+        ip::word(sport_be, config::data_path_port_be()),
+        ip::word(udp_len.to_be(), 0),
+        ip::word(vxlan.flags_be, 0),
+        ip::word(vxlan.vni_be[0], vxlan.vni_be[1]),
+    ];
     by_family!(config::is_underlay_v6(), U => {
-        U::write_outer(bytes, ends, udp_len(inner_len), header.udp.sport_be)?;
-        bytes.store(U::L4, header)?;
-        bytes.store(U::L4 + 4, &udp_len(inner_len).to_be())
+        bytes.store(U::ENCAP_LEN, inner)?;
+        bytes.store_words(U::L4, &words)?;
+        U::write_outer(bytes, ends, udp_len, sport_be)
     })
 }
 
-/// The outer headers of a frame, with its Ethernet header, as the caches keep them.
+/// The outer headers of a frame, with its Ethernet header, as the flow cache keeps them.
 pub type Headers = [u32; (ip::V6::L4 + size_of::<TunnelHdr>()) / 4];
 
 /// Writes such headers, for an inner packet of this length.
@@ -201,17 +222,32 @@ fn send_to_vxlan_device(
     packet.send_through_tunnel(ifindex, &mut key, is_v6)
 }
 
-/// The hash for the outer source port, by which the receiver distributes packets over its queues.
-/// All fragments of a packet have the same hash, so that they arrive in order.
+/// The outer source port of the packet's flow, by which the receiver distributes packets over its
+/// queues.
+#[global]
+pub fn flow_sport_be(cx: Context) -> u16 {
+    flow::outer_sport_be(cx.tuple.hash())
+}
+
+/// That of the packet. All fragments of a packet have the same one, so that they arrive in order.
 #[inline(always)]
-fn outer_hash(parsed: &Parsed) -> u32 {
-    if !parsed.fragment {
-        return parsed.tuple.hash();
+fn outer_sport_be(cx: Context) -> u16 {
+    if cx.fragment {
+        fragment_sport_be(cx)
+    } else {
+        flow_sport_be(cx)
     }
-    FiveTuple {
-        sport_be: (parsed.id_be ^ parsed.id_be >> 16) as u16,
-        dport_be: 0,
-        ..parsed.tuple
-    }
-    .hash()
+}
+
+#[global]
+fn fragment_sport_be(cx: Context) -> u16 {
+    let sport_be = (cx.id_be ^ cx.id_be >> 16) as u16;
+    flow::outer_sport_be(
+        FiveTuple {
+            sport_be,
+            dport_be: 0,
+            ..cx.tuple
+        }
+        .hash(),
+    )
 }

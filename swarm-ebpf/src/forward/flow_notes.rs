@@ -1,10 +1,10 @@
-//! What the slow path has done with the current packet, from which `flow_cache` makes an entry.
-//!
-//! The functions are not inlined, so that the verifier need not follow their branches further.
+//! How the current packet has arrived and what the slow path has done with it, from which
+//! `flow_cache` makes an entry.
 
+use swarm_abi::Addr;
 use swarm_abi::maps::ServiceStatsKey;
 
-use crate::scratch::{self, Slot};
+use crate::scratch::{Context, Slot};
 
 /// Where a packet has gone.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,54 +19,52 @@ pub enum Egress {
     Outside,
 }
 
+/// The fields of a VXLAN packet's outer headers by which the slow path finds its way.
+#[derive(Clone, Copy)]
+pub struct Outer {
+    pub vni: u32,
+    /// The first two words of the inner Ethernet header. The routing mesh gives the destination a
+    /// meaning.
+    pub macs: [u32; 2],
+    /// The node that has sent it.
+    pub node: Addr,
+}
+
 /// The notes of one packet.
+#[repr(C)]
 pub struct Notes {
+    /// Whether it may get the cache entry at `index`.
+    pub may_be_learned: bool,
+    /// Whether it has arrived with the headers in `outer`.
+    pub is_encapsulated: bool,
     pub egress: Egress,
     /// It goes from task to task, or to the backend that another node has named, and no check
     /// depends on more than its addresses and ports.
     pub is_untracked: bool,
-    /// With [`Egress::Task`]: the host's end of the veth.
-    pub ifindex: u32,
     /// The backend that it was counted for; service 0 if none.
     pub backend: ServiceStatsKey,
+    pub index: u32,
+    /// With [`Egress::Task`]: the host's end of the veth.
+    pub ifindex: u32,
+    pub outer: Outer,
 }
 
-/// The notes of this CPU.
+/// The notes of the current packet.
 #[inline(always)]
-pub fn get() -> Option<&'static mut Notes> {
-    scratch::get(Slot::FlowNotes)
+pub fn get(cx: Context) -> &'static mut Notes {
+    cx.get(Slot::FlowNotes)
 }
 
-impl Notes {
-    /// Begins the notes of a packet.
-    #[inline(always)]
-    pub fn clear(&mut self) {
-        self.egress = Egress::Other;
-        self.is_untracked = false;
-        self.backend.service = 0;
-    }
+/// Begins them.
+#[inline(always)]
+pub fn clear(cx: Context) {
+    let notes = get(cx);
+    (notes.may_be_learned, notes.is_encapsulated) = (false, false);
+    (notes.egress, notes.is_untracked, notes.backend.service) = (Egress::Other, false, 0);
 }
 
 /// Notes where the packet has gone. `ifindex`: see [`Notes::ifindex`].
-#[inline(never)]
-pub fn egress(egress: Egress, ifindex: u32) {
-    if let Some(notes) = get() {
-        (notes.egress, notes.ifindex) = (egress, ifindex);
-    }
-}
-
-/// Sets [`Notes::is_untracked`].
-#[inline(never)]
-pub fn untracked() {
-    if let Some(notes) = get() {
-        notes.is_untracked = true;
-    }
-}
-
-/// Sets [`Notes::backend`].
-#[inline(never)]
-pub fn counted(backend: ServiceStatsKey) {
-    if let Some(notes) = get() {
-        notes.backend = backend;
-    }
+#[inline(always)]
+pub fn egress(cx: Context, egress: Egress, ifindex: u32) {
+    (get(cx).egress, get(cx).ifindex) = (egress, ifindex);
 }

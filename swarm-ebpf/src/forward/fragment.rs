@@ -14,8 +14,8 @@ use swarm_abi::verdict::DropReason;
 use super::path_mtu;
 use crate::global::global;
 use crate::ip::{Family, V4};
-use crate::packet::{Bytes, L3, Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::packet::{Bytes, L3, Packet};
+use crate::scratch::{Context, Slot};
 
 /// The upper half of a copy's mark. The lower half is the number of bytes that were sent.
 const MARK: u32 = 0x5357_0000;
@@ -26,19 +26,19 @@ const MAX_PAYLOAD: u32 = 4_088;
 /// Truncates the packet to a fragment that fits the path to the node, and sends a copy for the
 /// rest.
 #[inline(always)]
-pub fn send_first(packet: Packet, parsed: &mut Parsed, node: &Addr) -> Result<(), DropReason> {
-    let mtu = path_mtu::inner_mtu(packet, INGRESS_VNI, node)?;
+pub fn send_first(cx: Context, packet: Packet, node: &Addr) -> Result<(), DropReason> {
+    let mtu = path_mtu::inner_mtu(cx, packet, INGRESS_VNI, node)?;
     let payload = (mtu.saturating_sub(ipv4::LEN as u32) & !7).min(MAX_PAYLOAD);
-    if parsed.is_v6 || truncate_and_clone(packet, payload).is_err() {
+    if cx.is_v6 || truncate_and_clone(cx, packet, payload).is_err() {
         return Err(DropReason::TooBig);
     }
-    parsed.fragment = true;
-    parsed.ip_len = (ipv4::LEN as u32 + payload) as u16;
+    cx.parsed().fragment = true;
+    cx.parsed().ip_len = (ipv4::LEN as u32 + payload) as u16;
     Ok(())
 }
 
 #[global(fragment_packet)]
-fn truncate_and_clone(packet: Packet, payload: u32) -> Result<(), DropReason> {
+fn truncate_and_clone(cx: Context, packet: Packet, payload: u32) -> Result<(), DropReason> {
     let mark = packet.mark();
     packet.set_mark(MARK | payload);
     let repeated = packet.repeat();
@@ -50,7 +50,7 @@ fn truncate_and_clone(packet: Packet, payload: u32) -> Result<(), DropReason> {
     if header.proto == ipproto::UDP && header.fragment_be & ipv4::FRAGMENT_BE == 0 {
         // The checksum of the whole datagram may be partial, and the kernel cannot complete it
         // after the truncation. UDP allows packets without a checksum.
-        clear_csum_offload(packet)?;
+        clear_csum_offload(cx, packet)?;
         packet.store(V4::L4 + udp::CSUM_OFFSET, &0_u16)?;
     }
     header.len_be = ((ipv4::LEN as u32 + payload) as u16).to_be();
@@ -61,10 +61,10 @@ fn truncate_and_clone(packet: Packet, payload: u32) -> Result<(), DropReason> {
 
 /// Makes the kernel forget an unfinished checksum, and leaves the packet as it is.
 #[inline(always)]
-fn clear_csum_offload(packet: Packet) -> Result<(), DropReason> {
+fn clear_csum_offload(cx: Context, packet: Packet) -> Result<(), DropReason> {
     /// More than an IP and a UDP header.
     const LEN: usize = 40;
-    let saved: &mut [u32; LEN / 4] = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
+    let saved: &mut [u32; LEN / 4] = cx.get(Slot::Temporary);
     packet.make_linear(L3 + LEN);
     packet.read_words(L3, saved)?;
     packet.remove_head(LEN)?;

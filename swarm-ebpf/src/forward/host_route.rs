@@ -11,76 +11,77 @@ use swarm_abi::verdict::Verdict;
 use super::deliver;
 use crate::global::global;
 use crate::maps::Endpoint;
-use crate::packet::{Bytes, Packet, Parsed};
+use crate::packet::{Bytes, Packet};
+use crate::scratch::Context;
 use crate::{conntrack, maps, policy, route};
 
 /// Whether the host itself has sent a packet to its local networks. It may be a router, but not
 /// for the networks of containers.
 #[inline(always)]
-pub fn is_from_host(parsed: &Parsed, interface: &InterfaceValue) -> bool {
-    interface.vni == GATEWAY_VNI && maps::is_local_address(&parsed.tuple.src)
+pub fn is_from_host(cx: Context, interface: &InterfaceValue) -> bool {
+    interface.vni == GATEWAY_VNI && maps::is_local_address(cx, &cx.tuple.src)
 }
 
 /// Delivers such a packet to a container: its destination, or else the router that the frame names.
 /// Returns `false` if there is neither.
 #[inline(always)]
-pub fn to_container(packet: Packet, parsed: &Parsed) -> bool {
-    let container = maps::endpoint(GATEWAY_VNI, &parsed.tuple.dst).or_else(|| {
-        let router = maps::endpoint_named(GATEWAY_VNI, packet.load(0).ok()?);
+pub fn to_container(cx: Context, packet: Packet) -> bool {
+    let container = maps::endpoint(cx, GATEWAY_VNI, &cx.tuple.dst).or_else(|| {
+        let router = maps::endpoint_named(cx, GATEWAY_VNI, packet.load(0).ok()?);
         router.filter(|it| it.flags & ROUTER != 0)
     });
-    container.is_some_and(|it| deliver::local(packet, parsed, it, Verdict::DeliverLocal).is_ok())
+    container.is_some_and(|it| deliver::local(cx, packet, it, Verdict::DeliverLocal).is_ok())
 }
 
 /// Delivers a container's packet to the host. Returns `false` if it is for another address or for a
 /// published port, or if the host has no route back.
 #[global(route_to_host)]
-pub fn to_host(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> bool {
-    let src = &parsed.tuple.src;
+pub fn to_host(cx: Context, packet: Packet, interface: &InterfaceValue) -> bool {
+    let src = &cx.tuple.src;
     let is_floating = || {
         !src.is_link_local()
-            && maps::endpoint(GATEWAY_VNI, src).is_some_and(|it| it.ifindex == packet.ifindex())
+            && maps::endpoint(cx, GATEWAY_VNI, src).is_some_and(|it| it.ifindex == packet.ifindex())
     };
     interface.flags & HOST_ROUTED != 0
-        && maps::is_local_address(&parsed.tuple.dst)
+        && maps::is_local_address(cx, &cx.tuple.dst)
         && (*src == interface.addr || is_floating())
-        && deliver_to_host(packet, parsed)
+        && deliver_to_host(cx, packet)
 }
 
 /// Delivers a packet whose source was checked. Returns `false` if it is for a published port.
 #[inline(always)]
-pub fn deliver_to_host(packet: Packet, parsed: &Parsed) -> bool {
-    !is_taken(packet, parsed)
-        && maps::gateway_endpoint()
-            .is_some_and(|host| deliver::local(packet, parsed, host, Verdict::DeliverLocal).is_ok())
+pub fn deliver_to_host(cx: Context, packet: Packet) -> bool {
+    !is_taken(cx, packet)
+        && maps::gateway_endpoint(cx)
+            .is_some_and(|host| deliver::local(cx, packet, host, Verdict::DeliverLocal).is_ok())
 }
 
 /// Whether a router forwards a packet to the host, and the host's route back leads through it.
 #[global]
-pub fn is_from_behind(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> bool {
+pub fn is_from_behind(cx: Context, packet: Packet, interface: &InterfaceValue) -> bool {
     interface.flags & HOST_ROUTED != 0
-        && maps::is_local_address(&parsed.tuple.dst)
-        && route::back(packet, &parsed.tuple).is_ok()
-        && router(GATEWAY_VNI).is_some_and(|it| it.ifindex == packet.ifindex())
+        && maps::is_local_address(cx, &cx.tuple.dst)
+        && route::back(cx, packet, &cx.tuple).is_ok()
+        && router(cx, GATEWAY_VNI).is_some_and(|it| it.ifindex == packet.ifindex())
 }
 
 /// The container of a network that is the next hop of the route that was found last.
 #[inline(always)]
-pub fn router(vni: u32) -> Option<&'static Endpoint> {
-    let next_hop = &mut Parsed::other().ok()?.tuple.dst;
-    route::found().ok()?.read_next_hop(next_hop)?;
-    maps::endpoint(vni, next_hop).filter(|it| it.flags & ROUTER != 0)
+pub fn router(cx: Context, vni: u32) -> Option<&'static Endpoint> {
+    let next_hop = &mut cx.other().tuple.dst;
+    route::found(cx).read_next_hop(next_hop)?;
+    maps::endpoint(cx, vni, next_hop).filter(|it| it.flags & ROUTER != 0)
 }
 
 /// Whether the destination port is not for the host's processes: it is the data path's, or it is
 /// published and none of them has it.
 #[global(is_taken_from_host)]
-fn is_taken(packet: Packet, parsed: &Parsed) -> bool {
-    let tuple = &parsed.tuple;
-    if parsed.is_related() {
+fn is_taken(cx: Context, packet: Packet) -> bool {
+    let tuple = &cx.tuple;
+    if cx.is_related() {
         return false;
     }
     policy::is_data_path_port(tuple.proto, tuple.dport_be)
-        || (maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be).is_some()
-            && !conntrack::has_host_socket(packet, tuple))
+        || (maps::published_at(cx, &tuple.dst, tuple.proto, tuple.dport_be).is_some()
+            && !conntrack::has_host_socket(cx, packet, tuple))
 }

@@ -10,8 +10,8 @@ use swarm_abi::verdict::DropReason;
 
 use super::Family;
 use crate::global::global;
-use crate::packet::{Bytes, L3, Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::packet::{Bytes, L3, Packet};
+use crate::scratch::{Context, Slot};
 
 /// The most that is quoted: the headers of a first IPv6 fragment.
 type Quote = [u32; (ipv6::LEN + ipv6::FRAGMENT_LEN + udp::LEN) / 4];
@@ -22,8 +22,8 @@ const HEAD_LEN: usize = size_of::<Quote>() + 8;
 /// Sends the error with this code of [`icmp::UNREACHABLE`], or its counterpart for IPv6. `mtu`: for
 /// [`icmp::FRAG_NEEDED`].
 #[global(send_icmp_error)]
-pub fn send(packet: Packet, parsed: &Parsed, code: u8, mtu: u16) -> Result<(), DropReason> {
-    let (kind, code) = match (parsed.is_v6, code) {
+pub fn send(cx: Context, packet: Packet, code: u8, mtu: u16) -> Result<(), DropReason> {
+    let (kind, code) = match (cx.is_v6, code) {
         (false, _) => (icmp::UNREACHABLE, code),
         (true, icmp::FRAG_NEEDED) => (icmpv6::TOO_BIG, 0),
         (true, icmp::PORT_UNREACHABLE) => (icmpv6::UNREACHABLE, icmpv6::PORT_UNREACHABLE),
@@ -36,18 +36,18 @@ pub fn send(packet: Packet, parsed: &Parsed, code: u8, mtu: u16) -> Result<(), D
         id_be: 0,
         seq_be: mtu.to_be(),
     };
-    match (parsed.is_v6, parsed.fragment) {
-        (false, _) => build::<super::V4, 0>(packet, parsed, message),
-        (true, false) => build::<super::V6, 0>(packet, parsed, message),
-        (true, true) => build::<super::V6, { ipv6::FRAGMENT_LEN }>(packet, parsed, message),
+    match (cx.is_v6, cx.fragment) {
+        (false, _) => build::<super::V4, 0>(cx, packet, message),
+        (true, false) => build::<super::V6, 0>(cx, packet, message),
+        (true, true) => build::<super::V6, { ipv6::FRAGMENT_LEN }>(cx, packet, message),
     }
 }
 
 /// `EXTENSION`: the length of the packet's extension header.
 #[inline(always)]
 fn build<F: Family, const EXTENSION: usize>(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     mut message: IcmpHdr,
 ) -> Result<(), DropReason> {
     let quote_len = F::HEADER_LEN + EXTENSION + udp::LEN;
@@ -55,13 +55,13 @@ fn build<F: Family, const EXTENSION: usize>(
         (icmp::LEN + quote_len) as u16,
         F::L4 + icmp::LEN + quote_len,
     );
-    let whole: &mut Quote = scratch::get(Slot::Temporary).ok_or(DropReason::Rewrite)?;
+    let whole: &mut Quote = cx.get(Slot::Temporary);
     *whole = Quote::default();
     packet.read_words(L3, &mut whole[..quote_len / 4])?;
     let mut sum =
         u32::from(u16::from_ne_bytes([message.kind, message.code])) + u32::from(message.seq_be);
     sum += sum_of(whole);
-    let ends = [&parsed.tuple.dst, &parsed.tuple.src];
+    let ends = [&cx.tuple.dst, &cx.tuple.src];
     if F::IS_V6 {
         sum += super::pseudo_header(ends[0], ends[1], F::ICMP, payload_len);
     }
@@ -92,9 +92,9 @@ fn sum_of(quote: &Quote) -> u32 {
 
 /// The MTU that an error reports; `None` for other errors.
 #[inline(always)]
-pub fn reported_mtu(packet: Packet, parsed: &Parsed) -> Option<u16> {
-    let message: IcmpHdr = packet.load(parsed.l4()).ok()?;
-    let is_too_big = if parsed.is_v6 {
+pub fn reported_mtu(cx: Context, packet: Packet) -> Option<u16> {
+    let message: IcmpHdr = packet.load(cx.l4()).ok()?;
+    let is_too_big = if cx.is_v6 {
         message.kind == icmpv6::TOO_BIG && message.id_be == 0
     } else {
         message.kind == icmp::UNREACHABLE && message.code == icmp::FRAG_NEEDED

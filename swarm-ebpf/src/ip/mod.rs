@@ -1,8 +1,8 @@
 //! The IP families: everything in which IPv4 and IPv6 differ.
 //!
 //! The slow path is one body of code for both. It works on [`Parsed`] and on addresses of 16 bytes,
-//! and the functions here choose the [`Family`] of the packet at hand. Only the caches' fast paths
-//! are compiled once for each family. The family between nodes is a constant of the programs
+//! and the functions here choose the [`Family`] of the packet at hand. Only parsing and the
+//! writing of headers are compiled once for each family. The family between nodes is a constant of the programs
 //! (`config::is_underlay_v6`), so the verifier removes the code for the other one.
 //!
 //! - `v4`, `v6`: the headers; `transport`: what follows them; `icmp_error`: error messages.
@@ -23,12 +23,13 @@ use swarm_abi::maps::PEER_UNKNOWN;
 use swarm_abi::verdict::DropReason;
 use swarm_abi::{Addr, csum, mac};
 
-pub use self::transport::{csum_offset, peek_transport};
+pub use self::transport::csum_offset;
 pub use self::v4::V4;
 pub use self::v6::V6;
+use crate::config;
 use crate::global::global;
 use crate::packet::{Bytes, Inner, L3, Packet, Parsed};
-use crate::{config, scratch};
+use crate::scratch::{self, Context};
 
 /// End of the longest headers that the programs read of a packet that is not encapsulated.
 pub const HEADERS_END: usize = V6::L4 + swarm_abi::hdr::ipv6::FRAGMENT_LEN + tcp::LEN;
@@ -47,7 +48,7 @@ macro_rules! by_family {
 }
 pub(crate) use by_family;
 
-/// What the fast paths read of an IP header, beside its addresses.
+/// The fields of an IP header that say whether it may be an outer one.
 #[derive(Clone, Copy)]
 pub struct IpPeek {
     /// As [`Parsed::ip_len`].
@@ -145,18 +146,19 @@ pub trait Family {
     fn is_same(one: &Addr, other: &Addr) -> bool {
         (Self::FIRST_WORD..4).all(|word| one.words_be[word] == other.words_be[word])
     }
-
-    /// Folds those words to one, as the input of a hash.
-    #[inline(always)]
-    fn fold(addr: &Addr) -> u32 {
-        (Self::FIRST_WORD..4).fold(0, |all, word| all ^ addr.words_be[word])
-    }
 }
 
 /// The IPv4 address that names an endpoint, network byte order.
 #[inline(always)]
 pub fn name(addr: &Addr) -> u32 {
     addr.to_be32()
+}
+
+/// Two fields of a header as the word that they lie in.
+#[inline(always)]
+pub const fn word(first: u16, second: u16) -> u32 {
+    let ([a, b], [c, d]) = (first.to_ne_bytes(), second.to_ne_bytes());
+    u32::from_ne_bytes([a, b, c, d])
 }
 
 /// The EtherType of a family, network byte order.
@@ -253,25 +255,21 @@ pub fn parse_inner(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason
 
 /// The packet that an ICMP error quotes, as if an Ethernet header were before it.
 #[inline(always)]
-pub fn quoted(packet: Packet, error: &Parsed) -> Inner<Packet> {
-    Inner(
-        packet,
-        by_family!(error.is_v6, F => F::HEADER_LEN) + icmp::LEN,
-    )
+pub fn quoted(cx: Context, packet: Packet) -> Inner<Packet> {
+    Inner(packet, by_family!(cx.is_v6, F => F::HEADER_LEN) + icmp::LEN)
 }
 
-/// Parses the addresses and ports of that packet. `None` unless `parsed` is an error.
+/// Parses the addresses and ports of that packet. `None` unless the packet is an error.
 #[inline(always)]
-pub fn parse_quoted(packet: Packet, parsed: &Parsed) -> Option<&'static Parsed> {
-    let other = Parsed::other().ok()?;
-    (parsed.is_error() && parse_quote(packet, parsed, other).is_ok()).then_some(other)
+pub fn parse_quoted(cx: Context, packet: Packet) -> Option<&'static Parsed> {
+    (cx.is_error() && parse_quote(cx, packet).is_ok()).then_some(cx.other())
 }
 
 #[global]
-fn parse_quote(packet: Packet, error: &Parsed, parsed: &mut Parsed) -> Result<(), DropReason> {
-    let quoted = quoted(packet, error);
+fn parse_quote(cx: Context, packet: Packet) -> Result<(), DropReason> {
+    let (quoted, parsed) = (quoted(cx, packet), cx.other());
     packet.make_linear(quoted.1 + HEADERS_END);
-    by_family!(error.is_v6, F => parse_ip::<F>(quoted, parsed))?;
+    by_family!(cx.is_v6, F => parse_ip::<F>(quoted, parsed))?;
     transport::parse_quoted(quoted, parsed)
 }
 

@@ -3,38 +3,30 @@
 use swarm_abi::hdr::{IcmpHdr, icmp, icmpv6, ipproto, tcp, udp};
 use swarm_abi::verdict::DropReason;
 
-use crate::packet::{Bytes, Parsed, Segment};
-
-/// Both ports of a TCP or UDP header as they lie in the packet, and what else conntrack needs.
-#[inline(always)]
-pub fn peek_transport(bytes: impl Bytes, l4: usize, proto: u8) -> Option<(u32, Segment)> {
-    let (ports_be, seq, acked, flags, header_len) = match proto {
-        ipproto::TCP => {
-            let [ports_be, seq, acked, word, _] = bytes.load_words(l4)?;
-            let [data_offset, flags, ..] = word.to_ne_bytes();
-            (ports_be, seq, acked, flags, (data_offset >> 4) * 4)
-        }
-        ipproto::UDP => (bytes.load_words::<2>(l4)?[0], 0, 0, 0, udp::LEN as u8),
-        _ => return None,
-    };
-    let segment = Segment {
-        flags: flags & (tcp::FIN | tcp::SYN | tcp::RST | tcp::ACK),
-        is_request: proto == ipproto::UDP || flags & tcp::PSH != 0,
-        header_len,
-        seq: u32::from_be(seq),
-        acked: u32::from_be(acked),
-    };
-    Some((ports_be, segment))
-}
+use crate::packet::{Bytes, Parsed};
 
 /// Completes `parsed`, which has the IP header.
 #[inline(always)]
 pub fn parse(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
     let proto = parsed.tuple.proto;
-    (parsed.tuple.sport_be, parsed.tuple.dport_be) = (0, 0);
-    (parsed.tcp_flags, parsed.seq, parsed.acked) = (0, 0, 0);
-    (parsed.is_request, parsed.icmp_kind) = (proto != ipproto::TCP, 255);
-    parsed.header_len = 0;
+    (parsed.icmp_kind, parsed.is_request) = (255, proto != ipproto::TCP);
+    if proto == ipproto::TCP && !parsed.is_later_fragment {
+        let words = bytes.load_words(parsed.l4());
+        let [ports_be, seq, acked, word, _] = words.ok_or(DropReason::Truncated)?;
+        let [data_offset, flags, ..] = word.to_ne_bytes();
+        set_ports(parsed, ports_be);
+        parsed.tcp_flags = flags & (tcp::FIN | tcp::SYN | tcp::RST | tcp::ACK);
+        (parsed.is_request, parsed.header_len) = (flags & tcp::PSH != 0, (data_offset >> 4) * 4);
+        (parsed.seq, parsed.acked) = (u32::from_be(seq), u32::from_be(acked));
+        return Ok(());
+    }
+    set_ports(parsed, 0);
+    (
+        parsed.tcp_flags,
+        parsed.seq,
+        parsed.acked,
+        parsed.header_len,
+    ) = (0, 0, 0, 0);
     if parsed.is_later_fragment || ipproto::is_portless(proto) {
         return Ok(());
     }
@@ -56,15 +48,17 @@ pub fn parse(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
         }
         return Ok(());
     }
-    let (ports_be, segment) =
-        peek_transport(bytes, parsed.l4(), proto).ok_or(DropReason::Truncated)?;
+    let [ports_be, _] = bytes.load_words(parsed.l4()).ok_or(DropReason::Truncated)?;
+    set_ports(parsed, ports_be);
+    parsed.header_len = udp::LEN as u8;
+    Ok(())
+}
+
+#[inline(always)]
+fn set_ports(parsed: &mut Parsed, ports_be: u32) {
     let [a, b, c, d] = ports_be.to_ne_bytes();
     (parsed.tuple.sport_be, parsed.tuple.dport_be) =
         (u16::from_ne_bytes([a, b]), u16::from_ne_bytes([c, d]));
-    (parsed.tcp_flags, parsed.is_request) = (segment.flags, segment.is_request);
-    (parsed.seq, parsed.acked) = (segment.seq, segment.acked);
-    parsed.header_len = segment.header_len;
-    Ok(())
 }
 
 /// Reads the ports of a quoted packet, of whose transport header only eight bytes need be there

@@ -26,17 +26,21 @@ impl Family for V4 {
 
     #[inline(always)]
     fn parse_header(bytes: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> {
-        let ip: Ipv4Hdr = bytes.load(L3)?;
-        match ip.version_ihl {
+        let [first, second, third, _, _] = bytes.load_words(L3).ok_or(DropReason::Truncated)?;
+        let [version_ihl, _, len @ ..] = first.to_ne_bytes();
+        match version_ihl {
             WITHOUT_OPTIONS => {}
             0x46..=0x4f => return Err(DropReason::IpOptions),
             _ => return Err(DropReason::Truncated),
         }
-        (parsed.tuple.proto, parsed.ttl, parsed.l4) = (ip.proto, ip.ttl, Self::L4 as u8);
-        (parsed.ip_len, parsed.id_be) = (u16::from_be(ip.len_be), ip.id_be.into());
-        parsed.fragment = ip.fragment_be & ipv4::FRAGMENT_BE != 0;
-        parsed.is_later_fragment = ip.fragment_be & ipv4::OFFSET_BE != 0;
-        parsed.dont_fragment = ip.fragment_be & ipv4::DF_BE != 0;
+        let ([a, b, fragment @ ..], [ttl, proto, ..]) = (second.to_ne_bytes(), third.to_ne_bytes());
+        let fragment_be = u16::from_ne_bytes(fragment);
+        (parsed.tuple.proto, parsed.ttl, parsed.l4) = (proto, ttl, Self::L4 as u8);
+        (parsed.ip_len, parsed.id_be) =
+            (u16::from_be_bytes(len), u16::from_ne_bytes([a, b]).into());
+        parsed.fragment = fragment_be & ipv4::FRAGMENT_BE != 0;
+        parsed.is_later_fragment = fragment_be & ipv4::OFFSET_BE != 0;
+        parsed.dont_fragment = fragment_be & ipv4::DF_BE != 0;
         Ok(())
     }
 
@@ -91,11 +95,15 @@ impl Family for V4 {
         udp_len: u16,
         _: u16,
     ) -> Result<(), DropReason> {
-        let len = udp_len.wrapping_add(ipv4::LEN as u16);
-        let mut ip = Ipv4Hdr::new(src.v4_octets(), dst.v4_octets(), ipproto::UDP, len);
-        ip.id_be = config::packet_id().to_be();
-        ip.csum_be = ip.csum();
-        bytes.store(L3, &ip)
+        let len_be = udp_len.wrapping_add(ipv4::LEN as u16).to_be();
+        let first = super::word(u16::from_ne_bytes([WITHOUT_OPTIONS, 0]), len_be);
+        let second = super::word(config::packet_id().to_be(), ipv4::DF_BE);
+        let (src, dst) = (src.to_be32(), dst.to_be32());
+        let ttl_and_proto = u16::from_ne_bytes([ipv4::TTL, ipproto::UDP]);
+        let sum = u64::from(first) + u64::from(second) + u64::from(src) + u64::from(dst);
+        let sum = (sum >> 16) as u32 + u32::from(sum as u16) + u32::from(ttl_and_proto);
+        let third = super::word(ttl_and_proto, !csum::fold(sum));
+        bytes.store_words(L3, &[first, second, third, src, dst])
     }
 
     #[inline(always)]

@@ -1,6 +1,5 @@
 //! The marks of backends in the map `ejections`. `swarm_abi::ejection` has their rules.
 
-use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 use swarm_abi::ejection::Rank;
 use swarm_abi::maps::{EjectionKey, Ejections, MARKS, Mark};
 
@@ -13,10 +12,19 @@ use crate::observe::service_stats;
 // SAFETY: integers only.
 static ZERO: Ejections = unsafe { core::mem::zeroed() };
 
+/// Notes that a mark was written.
 #[inline(always)]
-fn now_ms() -> u32 {
-    // SAFETY: no arguments.
-    (unsafe { bpf_ktime_get_coarse_ns() } / 1_000_000) as u32
+fn renew(all: &mut Ejections, now_ms: u32) {
+    all.marked_ms = now_ms;
+    if let Some(hints) = maps::hints() {
+        hints.marked_ms = now_ms;
+    }
+}
+
+/// Whether any backend of any service may have a mark. If not, `ejections` needs no lookup.
+#[inline(always)]
+pub fn may_have_marks(now_ns: u64) -> bool {
+    maps::hints().is_some_and(|hints| hints.has_marks((now_ns / 1_000_000) as u32))
 }
 
 #[inline(always)]
@@ -53,8 +61,10 @@ fn add(all: &mut Ejections, backend_be: u32, now_ms: u32) -> u32 {
 #[global(read_ejections)]
 pub fn begin(search: &mut Search) {
     search.has_marks = false;
-    if let Some(all) = marks(&search.key) {
-        let now_ms = now_ms();
+    if may_have_marks(search.now_ns)
+        && let Some(all) = marks(&search.key)
+    {
+        let now_ms = search.now_ms();
         search.has_marks = all.has_marks(now_ms);
         search.is_last = search.has_marks && all.is_closed(now_ms);
     }
@@ -63,7 +73,7 @@ pub fn begin(search: &mut Search) {
 /// Whether the backend of a search has a mark.
 #[global]
 pub(super) fn is_marked(search: &Search) -> bool {
-    marks(&search.key).is_some_and(|all| find(all, search.backend_be, now_ms()).is_some())
+    marks(&search.key).is_some_and(|all| find(all, search.backend_be, search.now_ms()).is_some())
 }
 
 /// Marks the backend of a search: it has refused a SYN, or a client has retransmitted one.
@@ -74,7 +84,7 @@ pub fn mark(search: &mut Search, has_refused: bool) {
         let _exists = maps::insert_lru(&EJECTIONS, &key, &ZERO, 1);
         marks(&key)
     });
-    let (Some(all), now_ms) = (all, now_ms()) else {
+    let (Some(all), now_ms) = (all, search.now_ms()) else {
         return;
     };
     let backend_be = search.backend_be;
@@ -84,25 +94,26 @@ pub fn mark(search: &mut Search, has_refused: bool) {
     } else {
         mark_at(all, index).suspect(now_ms);
     }
-    (all.marked_ms, search.has_marks) = (now_ms, true);
+    renew(all, now_ms);
+    search.has_marks = true;
 }
 
 /// Notes that a check has left for the backend of a search.
 #[global(note_check)]
 pub(super) fn checked(search: &Search) {
-    let now_ms = now_ms();
+    let now_ms = search.now_ms();
     if let Some(all) = marks(&search.key)
         && let Some(index) = find(all, search.backend_be, now_ms)
     {
         mark_at(all, index).check(now_ms);
-        all.marked_ms = now_ms;
+        renew(all, now_ms);
     }
 }
 
 /// The backend of a search listens. It loses its mark, and those that have refused are ejected.
 #[global(note_listener)]
 pub fn listens(search: &Search) {
-    let (Some(all), now_ms) = (marks(&search.key), now_ms()) else {
+    let (Some(all), now_ms) = (marks(&search.key), search.now_ms()) else {
         return;
     };
     if let Some(index) = find(all, search.backend_be, now_ms) {
@@ -137,7 +148,7 @@ fn judge(search: &Search, backend_be: u32, now_ms: u32) -> Option<(&'static mut 
         all.backend_count = search.backend_count;
     }
     if mark_at(all, index).eject_if_silent(now_ms) {
-        all.marked_ms = now_ms;
+        renew(all, now_ms);
         count(all, search.key.service, index, now_ms);
     }
     Some((all, index))
@@ -146,7 +157,7 @@ fn judge(search: &Search, backend_be: u32, now_ms: u32) -> Option<(&'static mut 
 /// Whether the backend of a search is ejected, or would be without the limit.
 #[global(has_backend_failed)]
 pub(super) fn has_failed(search: &Search) -> bool {
-    let now_ms = now_ms();
+    let now_ms = search.now_ms();
     let found = judge(search, search.backend_be, now_ms);
     found.is_some_and(|(all, index)| mark_at(all, index).is_proven(now_ms))
 }
@@ -154,7 +165,7 @@ pub(super) fn has_failed(search: &Search) -> bool {
 /// The [`Rank`] of a backend for a search.
 #[global(rank_backend)]
 pub(super) fn rank(search: &Search, backend_be: u32) -> u32 {
-    let now_ms = now_ms();
+    let now_ms = search.now_ms();
     let rank = match judge(search, backend_be, now_ms) {
         Some((all, index)) if search.hops != 0 => mark_at(all, index).rank_for_retry(now_ms),
         Some((all, index)) if is_ejected_at(all, index, now_ms) => {
@@ -171,7 +182,7 @@ pub(super) fn rank(search: &Search, backend_be: u32) -> u32 {
 /// Notes that no task listens on the port, if that is `is_certain` or all have just refused.
 #[global(close_port)]
 pub(super) fn close(search: &Search, is_certain: bool) {
-    let now_ms = now_ms();
+    let now_ms = search.now_ms();
     if let Some(all) = marks(&search.key)
         && (is_certain || all.have_all_refused(now_ms))
     {

@@ -12,7 +12,9 @@ use swarm_abi::ejection::Rank;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::lb::maglev_slot;
 use swarm_abi::mac::{self, Handoff, HandoffStep};
-use swarm_abi::maps::{INGRESS_FORWARD_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table};
+use swarm_abi::maps::{
+    Hints, INGRESS_FORWARD_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
+};
 use swarm_abi::verdict::DropReason;
 
 use super::search::{Ask, Origin, Search};
@@ -22,8 +24,8 @@ use crate::global::global;
 use crate::ip;
 use crate::maps::{self, Endpoint};
 use crate::observe::explain::Reason;
-use crate::packet::{Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::packet::Packet;
+use crate::scratch::{Context, Slot};
 use crate::socket::sk_lookup::Query;
 
 /// How many slots are searched. With nine of ten backends down, one SYN in 850 finds none.
@@ -40,9 +42,10 @@ pub fn applies(tcp_flags: u8, backend_count: u32) -> bool {
 
 /// Whether the SYN of the known flow in the scratch memory is placed anew. Notes why.
 #[inline(always)]
-pub fn reconsiders(task: &Endpoint, flow: &Scratch, backend_count: u32) -> bool {
+pub fn reconsiders(cx: Context, task: &Endpoint, flow: &Scratch, backend_count: u32) -> bool {
     let is_reconsidered = (flow.is_unanswered || flow.may_be_new) && backend_count > 1;
-    if is_reconsidered && let Ok(search) = Search::current() {
+    if is_reconsidered {
+        let search = Search::current(cx);
         if flow.is_unanswered {
             search.after_silence(task.key.vni, task.name_be());
         } else {
@@ -54,14 +57,14 @@ pub fn reconsiders(task: &Endpoint, flow: &Scratch, backend_count: u32) -> bool 
 
 /// The backend for the current packet, whose [`Search`] was prepared.
 #[inline(always)]
-pub fn choose(packet: Packet, tcp_flags: u8) -> Result<&'static Endpoint, DropReason> {
-    place(packet, tcp_flags)?;
-    maps::last_endpoint().ok_or(DropReason::NoBackend)
+pub fn choose(cx: Context, packet: Packet, tcp_flags: u8) -> Result<&'static Endpoint, DropReason> {
+    place(cx, packet, tcp_flags)?;
+    Ok(maps::last_endpoint(cx))
 }
 
 #[global(place_flow)]
-fn place(packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
-    let search = Search::current()?;
+fn place(cx: Context, packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
+    let search = Search::current(cx);
     if !applies(tcp_flags, search.backend_count) {
         (search.is_last, search.has_marks) = (true, false);
     } else if search.origin == Origin::Unanswered {
@@ -69,12 +72,12 @@ fn place(packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
     } else {
         ejections::begin(search);
     }
-    if search.origin == Origin::Chosen && offer(packet) {
+    if search.origin == Origin::Chosen && offer(cx, packet) {
         return Ok(());
     }
     for _ in 0..=u64::from(Handoff::MAX_HOPS) {
         pick(search)?;
-        if offer(packet) {
+        if offer(cx, packet) {
             return Ok(());
         }
         if search.is_last {
@@ -146,14 +149,12 @@ fn consider(search: &mut Search, step: u32) -> Result<bool, DropReason> {
 
 /// Looks up the backend of the current search. Returns whether the packet goes there.
 #[global(offer_to_backend)]
-fn offer(packet: Packet) -> bool {
-    let Ok(search) = Search::current() else {
-        return false;
-    };
-    match maps::endpoint(search.vni, &Addr::from_be32(search.backend_be)) {
+fn offer(cx: Context, packet: Packet) -> bool {
+    let search = Search::current(cx);
+    match maps::endpoint(cx, search.vni, &Addr::from_be32(search.backend_be)) {
         found if search.is_last => return found.is_some(),
         Some(task) if !task.is_local() => {
-            if maps::peer_has(&task.node, PEER_FAILOVER) {
+            if maps::peer_flags(cx, &task.node) & PEER_FAILOVER != 0 {
                 // A listener there also shows that the port is not closed everywhere.
                 let is_check = search.hops != 0 || search.has_marks && ejections::is_marked(search);
                 search.ask = if is_check { Ask::Check } else { Ask::Offer };
@@ -162,7 +163,7 @@ fn offer(packet: Packet) -> bool {
         }
         Some(task) => {
             let (port_be, is_v6) = (search.key.port_be, search.key.is_v6 != 0);
-            if listens(packet, task, port_be, is_v6, search.may_translate) {
+            if listens(cx, packet, task, port_be, is_v6, search.may_translate) {
                 if search.has_marks {
                     ejections::listens(search);
                 }
@@ -181,6 +182,7 @@ fn offer(packet: Packet) -> bool {
 /// published port translates it to.
 #[inline(always)]
 pub fn listens(
+    cx: Context,
     packet: Packet,
     task: &Endpoint,
     port_be: u16,
@@ -192,38 +194,45 @@ pub fn listens(
     } else {
         (!is_v6, is_v6)
     };
-    (tries_v4 && has_listener(packet, task, port_be, false))
-        || (tries_v6 && has_listener(packet, task, port_be, true))
+    (tries_v4 && has_listener(cx, packet, task, port_be, false))
+        || (tries_v6 && has_listener(cx, packet, task, port_be, true))
 }
 
 /// A task whose sockets cannot be looked up counts as listening. So does one that may have NAT of its
-/// own, and needs no listener on the port.
+/// own, and needs no listener on the port, and one with a listener that a lookup would miss.
 #[global]
-fn has_listener(packet: Packet, task: &Endpoint, port_be: u16, is_v6: bool) -> bool {
+fn has_listener(cx: Context, packet: Packet, task: &Endpoint, port_be: u16, is_v6: bool) -> bool {
     if !task.has(is_v6) {
         return false;
     }
-    let own = maps::interface(task.ifindex, is_v6)
+    let own = maps::interface(cx, task.ifindex, is_v6)
         .filter(|own| own.netns_id.cast_signed() >= 0 && own.flags & NET_ADMIN == 0);
-    let (Some(own), Some(query)) = (own, scratch::get::<Query>(Slot::Temporary)) else {
+    let Some(own) = own.filter(|own| !has_bound_listener(own.netns_cookie)) else {
         return true;
     };
     // Without a source port only a listener is found.
-    let query = query.set([&own.addr, &own.addr], (0, port_be));
+    let query = cx
+        .get::<Query>(Slot::Temporary)
+        .set([&own.addr, &own.addr], (0, port_be));
     query.is_received_in(packet.context(), ipproto::TCP, own.netns_id)
+}
+
+/// See [`Hints::bound_listeners`].
+#[inline(always)]
+fn has_bound_listener(cookie: u32) -> bool {
+    let slot = cookie as usize % Hints::NAMESPACES;
+    cookie != 0 && maps::hints().is_some_and(|hints| hints.bound_listeners[slot] == cookie)
 }
 
 /// Writes what the current SYN asks of the backend's node into its inner MAC address. It is about to
 /// leave, so whatever its client has put into it has passed this node's checks.
 #[global(ask_backend_node)]
-pub fn ask(parsed: &Parsed, vni: u32, inner_dst: &mut [u8; 6]) {
-    let Ok(search) = Search::current() else {
-        return;
-    };
-    if search.ask == Ask::Nothing || parsed.fragment {
+pub fn ask(cx: Context, vni: u32, inner_dst: &mut [u8; 6]) {
+    let search = Search::current(cx);
+    if search.ask == Ask::Nothing || cx.fragment {
         return;
     }
-    let is_check = search.ask == Ask::Check && (1..=LONGEST_CHECK).contains(&parsed.ip_len);
+    let is_check = search.ask == Ask::Check && (1..=LONGEST_CHECK).contains(&cx.ip_len);
     let handoff = Handoff {
         step: if is_check {
             HandoffStep::Check
@@ -242,17 +251,4 @@ pub fn ask(parsed: &Parsed, vni: u32, inner_dst: &mut [u8; 6]) {
     if is_check {
         ejections::checked(search);
     }
-}
-
-/// Prepares the current SYN for [`ask`] where its backend was selected without a search. Returns
-/// `false` if the service has marks, which only a search respects.
-#[cfg(target_arch = "bpf")]
-#[inline(always)]
-pub fn offer_unmarked(search: &mut Search, task: &Endpoint) -> bool {
-    ejections::begin(search);
-    search.backend_be = task.name_be();
-    if maps::peer_has(&task.node, PEER_FAILOVER) {
-        search.ask = Ask::Offer;
-    }
-    !search.has_marks
 }

@@ -7,7 +7,7 @@ pub mod failover;
 mod maglev;
 mod search;
 
-pub use self::maglev::backend_in;
+pub use self::maglev::{backend_in, number_in};
 pub use self::search::Search;
 
 use swarm_abi::flow::FiveTuple;
@@ -19,7 +19,7 @@ use swarm_abi::verdict::DropReason;
 use crate::conntrack::Scratch;
 use crate::global::global;
 use crate::maps::{self, Endpoint};
-use crate::packet::Parsed;
+use crate::scratch::Context;
 
 /// Whether the flow in the scratch memory should get another backend because its own is draining.
 /// Datagrams have no connection that the task could close, so their client would keep sending until
@@ -59,18 +59,18 @@ pub fn hash_vip(tuple: &FiveTuple, flags: u32) -> u32 {
 /// The backend that the hash of a packet names, whether or not it is ejected.
 #[inline(always)]
 pub fn select_published(
-    parsed: &Parsed,
+    cx: Context,
     published: &PublishedValue,
 ) -> Result<&'static Endpoint, DropReason> {
-    let hash = hash_published(published, &parsed.tuple);
-    find_backend(published.service, published.backend_count, hash)?;
-    maps::last_endpoint().ok_or(DropReason::NoBackend)
+    let hash = hash_published(published, &cx.tuple);
+    find_backend(cx, published.service, published.backend_count, hash)?;
+    Ok(maps::last_endpoint(cx))
 }
 
 #[global]
-fn find_backend(service: u32, backends: u32, hash: u32) -> Result<(), DropReason> {
-    let backend = maglev::select(service, backends, hash)?;
-    maps::endpoint(backend.vni, &backend.addr)
+fn find_backend(cx: Context, service: u32, backends: u32, hash: u32) -> Result<(), DropReason> {
+    let backend = maglev::select(cx, service, backends, hash)?;
+    maps::endpoint(cx, backend.vni, &backend.addr)
         .map(drop)
         .ok_or(DropReason::NoBackend)
 }

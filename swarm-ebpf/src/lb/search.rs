@@ -3,10 +3,10 @@
 use swarm_abi::maps::{
     CLIENT_AFFINITY, DSR, EjectionKey, HAS_FALLBACK, PublishedValue, ServiceValue,
 };
-use swarm_abi::verdict::DropReason;
 
 use crate::maps::Side;
-use crate::scratch::{self, Slot};
+use crate::scratch::{Context, Slot};
+use crate::socket;
 
 /// What has happened to a SYN before.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub enum Ask {
     Check,
 }
 
-/// A search. A packet's is in the scratch memory, and a socket program has its own on the stack.
+/// A search. A packet's is in its context, and a socket program has its own on the stack.
 #[repr(C)]
 pub struct Search {
     pub(super) origin: Origin,
@@ -42,6 +42,8 @@ pub struct Search {
     pub(super) backend_count: u32,
     pub(super) hash: u32,
     pub(super) side: Side,
+    /// The clock, in nanoseconds.
+    pub(super) now_ns: u64,
     /// The network and the IPv4 address of the backend that is asked next.
     pub vni: u32,
     pub backend_be: u32,
@@ -56,23 +58,23 @@ pub struct Search {
     /// See [`HAS_FALLBACK`].
     pub(super) has_fallback: bool,
     /// Whether `ejections` may have marks for the key.
-    pub(super) has_marks: bool,
+    pub has_marks: bool,
 }
 
 impl Search {
     /// That of the current packet.
     #[inline(always)]
-    pub fn current() -> Result<&'static mut Self, DropReason> {
-        scratch::get(Slot::Search).ok_or(DropReason::NoBackend)
+    pub fn current(cx: Context) -> &'static mut Self {
+        cx.get(Slot::Search)
     }
 
     /// Forgets the last packet's.
     #[inline(always)]
-    pub fn reset() {
-        if let Ok(this) = Self::current() {
-            (this.origin, this.ask, this.hops) = (Origin::New, Ask::Nothing, 0);
-            (this.is_last, this.left_be, this.side) = (false, 0, Side::PACKET);
-        }
+    pub fn reset(cx: Context) {
+        let this = Self::current(cx);
+        (this.origin, this.ask, this.hops) = (Origin::New, Ask::Nothing, 0);
+        (this.is_last, this.left_be, this.side) = (false, 0, cx.side());
+        this.now_ns = cx.now_ns();
     }
 
     /// A new one for a socket call.
@@ -80,7 +82,18 @@ impl Search {
     pub fn on(side: Side) -> Self {
         // SAFETY: zero is valid for every field.
         let zero: Self = unsafe { core::mem::zeroed() };
-        Self { side, ..zero }
+        let now_ns = socket::now_ns();
+        Self {
+            side,
+            now_ns,
+            ..zero
+        }
+    }
+
+    /// The clock of the marks.
+    #[inline(always)]
+    pub(super) fn now_ms(&self) -> u32 {
+        (self.now_ns / 1_000_000) as u32
     }
 
     /// Searches the backends of a published port.
@@ -113,6 +126,12 @@ impl Search {
         if self.origin == Origin::New && self.hops == 0 {
             (self.origin, self.vni, self.backend_be) = (Origin::Chosen, vni, backend_be);
         }
+    }
+
+    /// The SYN may go only to the backend that it has, because that may have read its data.
+    #[inline(always)]
+    pub fn pin(&mut self) {
+        self.backend_count = self.backend_count.min(1);
     }
 
     /// The SYN is a retransmission, which this backend has not replied to.

@@ -6,9 +6,9 @@ use swarm_abi::maps::{
 };
 use swarm_abi::{Addr, config};
 
-use super::Side;
 use super::endpoints::{Endpoint, endpoint, interface};
 use crate::global::global;
+use crate::scratch::Context;
 
 /// The address at which every task reaches its own host.
 pub const HOST_GATEWAY: Addr = Addr::v4(config::HOST_GATEWAY);
@@ -18,14 +18,14 @@ pub const PORTS_GATEWAY: Addr = Addr::v4(config::PORTS_GATEWAY);
 
 /// The node's own attachment to the ingress network, if it has one of this family.
 #[inline(always)]
-pub fn host_interface(is_v6: bool) -> Option<&'static InterfaceValue> {
-    interface(0, is_v6)
+pub fn host_interface(cx: Context, is_v6: bool) -> Option<&'static InterfaceValue> {
+    interface(cx, 0, is_v6)
 }
 
 /// Whether an address is this node's own, outside of the overlay.
 #[global]
-pub fn is_local_address(addr: &Addr) -> bool {
-    (Side::PACKET.local_address(&LocalAddressKey { addr: *addr })).is_some()
+pub fn is_local_address(cx: Context, addr: &Addr) -> bool {
+    (cx.side().local_address(&LocalAddressKey { addr: *addr })).is_some()
 }
 
 /// Whether an address is a neighbour of a task's or the node's interface.
@@ -36,59 +36,59 @@ pub fn is_on_link(addr: &Addr, interface: &InterfaceValue) -> bool {
 
 /// Whether an address belongs to the ingress network, whether or not it is in use.
 #[global]
-pub fn is_on_ingress_network(addr: &Addr) -> bool {
-    let own = Side::PACKET.interface(&InterfaceKey::new(0, !addr.is_v4()));
+pub fn is_on_ingress_network(cx: Context, addr: &Addr) -> bool {
+    let own = cx.side().interface(&InterfaceKey::new(0, !addr.is_v4()));
     own.is_some_and(|own| is_on_link(addr, own))
 }
 
 /// Whether an address of the ingress network is a node's.
 #[global]
-pub fn is_node(addr: &Addr) -> bool {
+pub fn is_node(cx: Context, addr: &Addr) -> bool {
     let key = EndpointKey {
         vni: INGRESS_VNI,
         addr: *addr,
     };
-    (Side::PACKET.endpoint(&key)).is_some_and(|found| found.flags & ENDPOINT_HOST != 0)
+    (cx.side().endpoint(&key)).is_some_and(|found| found.flags & ENDPOINT_HOST != 0)
 }
 
 /// Whether a task reaches its own node at this address.
 #[global]
-pub fn is_own_node(addr: &Addr) -> bool {
+pub fn is_own_node(cx: Context, addr: &Addr) -> bool {
     // An operator may have given the ingress network that subnet.
-    (*addr == HOST_GATEWAY && !is_on_ingress_network(addr)) || is_local_address(addr)
+    (*addr == HOST_GATEWAY && !is_on_ingress_network(cx, addr)) || is_local_address(cx, addr)
 }
 
 /// The node on the ingress network.
 #[inline(always)]
-pub fn host_endpoint() -> Option<&'static Endpoint> {
-    let own = host_interface(false)?;
-    endpoint(own.vni, &own.addr)
+pub fn host_endpoint(cx: Context) -> Option<&'static Endpoint> {
+    let own = host_interface(cx, false)?;
+    endpoint(cx, own.vni, &own.addr)
 }
 
 /// The node, if a flow leads to an address that it has outside the ingress network: that of one of
 /// its processes.
 #[inline(always)]
-pub fn host_endpoint_for(vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
-    if !is_host_address(addr) {
+pub fn host_endpoint_for(cx: Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
+    if !is_host_address(cx, addr) {
         return None;
     }
     match vni {
-        INGRESS_VNI => host_endpoint(),
-        GATEWAY_VNI => gateway_endpoint(),
+        INGRESS_VNI => host_endpoint(cx),
+        GATEWAY_VNI => gateway_endpoint(cx),
         _ => None,
     }
 }
 
 /// The node as the gateway of its local networks.
 #[inline(always)]
-pub fn gateway_endpoint() -> Option<&'static Endpoint> {
+pub fn gateway_endpoint(cx: Context) -> Option<&'static Endpoint> {
     // Not a constant: see `global`.
     let own = core::hint::black_box(Addr::v4(config::PORTS_CLIENT));
-    endpoint(GATEWAY_VNI, &own)
+    endpoint(cx, GATEWAY_VNI, &own)
 }
 
 /// Whether a host process can have this address outside the overlay.
 #[inline(always)]
-pub fn is_host_address(addr: &Addr) -> bool {
-    addr.is_loopback() || is_local_address(addr)
+pub fn is_host_address(cx: Context, addr: &Addr) -> bool {
+    addr.is_loopback() || is_local_address(cx, addr)
 }

@@ -1,5 +1,5 @@
-//! Lookups of endpoints and interfaces for the packet programs. The results are in the scratch
-//! map, each until the next lookup of its kind.
+//! Lookups of endpoints and interfaces for the packet programs. The results are in the
+//! context, each until the next lookup of its kind.
 
 use core::ops::Deref;
 use swarm_abi::maps::{
@@ -7,9 +7,8 @@ use swarm_abi::maps::{
 };
 use swarm_abi::{Addr, mac};
 
-use super::Side;
 use crate::global::global;
-use crate::scratch::{self, Slot};
+use crate::scratch::{self, Context, Slot};
 
 /// An entry of `endpoints`.
 #[repr(C)]
@@ -64,19 +63,19 @@ impl Endpoint {
 
 /// The endpoint with an address. A link-local one finds the entry for IPv4, from which it follows.
 #[inline(always)]
-pub fn endpoint(vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
-    find_endpoint(vni, addr).then(last_endpoint)?
+pub fn endpoint(cx: Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
+    find_endpoint(cx, vni, addr).then(|| last_endpoint(cx))
 }
 
 /// The result of the last lookup, which must have succeeded.
 #[inline(always)]
-pub fn last_endpoint() -> Option<&'static Endpoint> {
-    Some(scratch::get(Slot::Endpoint)?)
+pub fn last_endpoint(cx: Context) -> &'static Endpoint {
+    cx.get(Slot::Endpoint)
 }
 
 #[global]
-fn find_endpoint(vni: u32, addr: &Addr) -> bool {
-    let Some(Endpoint { key, value }) = scratch::get(Slot::Endpoint) else {
+fn find_endpoint(cx: Context, vni: u32, addr: &Addr) -> bool {
+    let Some(Endpoint { key, value }) = Context::look_up().map(|cx| cx.get(Slot::Endpoint)) else {
         return false;
     };
     key.vni = vni;
@@ -84,56 +83,61 @@ fn find_endpoint(vni: u32, addr: &Addr) -> bool {
         Some(name) => key.addr = Addr::v4(name),
         None => key.addr = *addr,
     }
-    let found = Side::PACKET.endpoint(key);
+    let found = cx.side().endpoint(key);
     found.map(|found| scratch::copy(value, found)).is_some()
 }
 
 /// The endpoint that a MAC address names.
 #[inline(always)]
-pub fn endpoint_named(vni: u32, mac: [u8; 6]) -> Option<&'static Endpoint> {
-    endpoint(vni, &Addr::v4(mac::address(mac)?))
+pub fn endpoint_named(cx: Context, vni: u32, mac: [u8; 6]) -> Option<&'static Endpoint> {
+    endpoint(cx, vni, &Addr::v4(mac::address(mac)?))
 }
 
 /// Whether there is such an endpoint. The last result of [`endpoint`] stays.
 #[global]
-pub fn has_endpoint(vni: u32, addr: &Addr) -> bool {
-    (Side::PACKET.endpoint(&EndpointKey { vni, addr: *addr })).is_some()
+pub fn has_endpoint(cx: Context, vni: u32, addr: &Addr) -> bool {
+    (cx.side().endpoint(&EndpointKey { vni, addr: *addr })).is_some()
 }
 
 /// The host's end of the veth of the endpoint with this IPv4 address. The last result of
 /// [`endpoint`] stays.
 #[global]
-pub fn endpoint_interface(vni: u32, name_be: u32) -> Option<u32> {
+pub fn endpoint_interface(cx: Context, vni: u32, name_be: u32) -> Option<u32> {
     let addr = Addr::from_be32(name_be);
-    Some(Side::PACKET.endpoint(&EndpointKey { vni, addr })?.ifindex)
+    Some(cx.side().endpoint(&EndpointKey { vni, addr })?.ifindex)
 }
 
 /// The result of the last call of [`sender`], which must have succeeded.
 #[inline(always)]
-pub fn last_sender() -> Option<&'static InterfaceValue> {
-    Some(scratch::get(Slot::Sender)?)
+pub fn last_sender(cx: Context) -> &'static InterfaceValue {
+    cx.get(Slot::Sender)
 }
 
 /// The interface through which the current packet has come.
 #[inline(always)]
-pub fn sender(ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
-    interface_in(Slot::Sender, ifindex, is_v6)
+pub fn sender(cx: Context, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
+    interface_in(cx, Slot::Sender, ifindex, is_v6)
 }
 
 /// Another interface.
 #[inline(always)]
-pub fn interface(ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
-    interface_in(Slot::Interface, ifindex, is_v6)
+pub fn interface(cx: Context, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
+    interface_in(cx, Slot::Interface, ifindex, is_v6)
 }
 
 #[inline(always)]
-fn interface_in(slot: Slot, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
-    let place = scratch::get(slot)?;
-    find_interface(ifindex, is_v6, place).then_some(place)
+fn interface_in(
+    cx: Context,
+    slot: Slot,
+    ifindex: u32,
+    is_v6: bool,
+) -> Option<&'static InterfaceValue> {
+    let place = cx.get(slot);
+    find_interface(cx, ifindex, is_v6, place).then_some(place)
 }
 
 #[global]
-fn find_interface(ifindex: u32, is_v6: bool, place: &mut InterfaceValue) -> bool {
-    let found = Side::PACKET.interface(&InterfaceKey::new(ifindex, is_v6));
+fn find_interface(cx: Context, ifindex: u32, is_v6: bool, place: &mut InterfaceValue) -> bool {
+    let found = cx.side().interface(&InterfaceKey::new(ifindex, is_v6));
     found.map(|found| scratch::copy(place, found)).is_some()
 }

@@ -42,3 +42,9 @@ pub fn insert_lru<K: Copy + Ord + 'static, V: Copy + 'static, const N: usize>(
     let _read = map.get_ptr(key);
     Ok(())
 }
+
+/// Keeps a constant value out of a section of its own, which would count as one more map.
+#[inline(always)]
+pub fn on_stack<V>(value: V) -> V {
+    core::hint::black_box(value)
+}

@@ -8,22 +8,22 @@ use swarm_abi::maps::{
     SourceKey,
 };
 
-use super::Side;
 use crate::global::global;
+use crate::scratch::Context;
 
 /// The network on which the task behind an interface has this further address.
 #[global(find_source)]
-pub fn source(ifindex: u32, addr: &Addr) -> Option<u32> {
+pub fn source(cx: Context, ifindex: u32, addr: &Addr) -> Option<u32> {
     let key = SourceKey {
         ifindex,
         addr: *addr,
     };
-    Some(Side::PACKET.source(&key)?.vni)
+    Some(cx.side().source(&key)?.vni)
 }
 
 /// Copies the service with this VIP. Returns whether there is one.
 #[global]
-pub fn service_at(vni: u32, addr: &Addr, place: &mut ServiceValue) -> bool {
+pub fn service_at(cx: Context, vni: u32, addr: &Addr, place: &mut ServiceValue) -> bool {
     let key = ServiceKey {
         vni,
         addr: *addr,
@@ -31,58 +31,64 @@ pub fn service_at(vni: u32, addr: &Addr, place: &mut ServiceValue) -> bool {
         proto: 0,
         pad: 0,
     };
-    let found = Side::PACKET.service(&key);
+    let found = cx.side().service(&key);
     found.map(|found| *place = *found).is_some()
 }
 
 /// Copies an entry of a group's list. Returns whether there is one.
 #[global(find_member)]
-pub fn member(vni: u32, group: &Addr, position: u32, place: &mut Addr) -> bool {
+pub fn member(cx: Context, vni: u32, group: &Addr, position: u32, place: &mut Addr) -> bool {
     let key = MemberKey {
         vni,
         group: *group,
         position,
     };
-    let found = Side::PACKET.member(&key);
+    let found = cx.side().member(&key);
     found.map(|found| *place = found.addr).is_some()
 }
 
 /// Whether a client is on a list of `allowed`.
 #[global]
-pub fn is_on_list(list: u32, client: &Addr) -> bool {
+pub fn is_on_list(cx: Context, list: u32, client: &Addr) -> bool {
     let client = AllowedClient {
         list: AllowedClient::list_of(list, *client),
         addr: *client,
     };
-    (Side::PACKET.allowed(&Key::new(CLIENT_BITS, client))).is_some()
+    (cx.side().allowed(&Key::new(CLIENT_BITS, client))).is_some()
 }
 
 /// An interface outside the overlay.
 #[inline(always)]
-pub fn nic(ifindex: u32) -> Option<&'static NicValue> {
-    Side::PACKET.nic(&NicKey { ifindex })
+pub fn nic(cx: Context, ifindex: u32) -> Option<&'static NicValue> {
+    cx.side().nic(&NicKey { ifindex })
 }
 
 /// Whether an interface belongs to an encrypted tunnel.
 #[global]
-pub fn is_wireguard(ifindex: u32) -> bool {
-    nic(ifindex).is_some_and(|nic| nic.flags & NIC_WIREGUARD != 0)
+pub fn is_wireguard(cx: Context, ifindex: u32) -> bool {
+    nic(cx, ifindex).is_some_and(|nic| nic.flags & NIC_WIREGUARD != 0)
 }
 
 /// How packets are sent to another node.
 #[inline(always)]
-pub fn peer(node: &Addr) -> Option<&'static PeerValue> {
-    Side::PACKET.peer(&PeerKey { node: *node })
+fn peer(cx: Context, node: &Addr) -> Option<&'static PeerValue> {
+    cx.side().peer(&PeerKey { node: *node })
 }
 
-/// Whether another node has one of these [flags](PeerValue::flags).
+/// The [flags](PeerValue::flags) of another node.
 #[global]
-pub fn peer_has(node: &Addr, flags: u32) -> bool {
-    peer(node).is_some_and(|peer| peer.flags & flags != 0)
+pub fn peer_flags(cx: Context, node: &Addr) -> u32 {
+    peer(cx, node).map_or(0, |peer| peer.flags)
+}
+
+/// [`PeerValue::secure_ifindex`] of another node.
+#[global]
+pub fn secure_interface(cx: Context, node: &Addr) -> u32 {
+    peer(cx, node).map_or(0, |peer| peer.secure_ifindex)
 }
 
 /// Whether VXLAN packets from this address are accepted.
 #[global]
-pub fn is_peer(node: &Addr) -> bool {
-    peer(node).is_some()
+pub fn is_peer(cx: Context, node: &Addr) -> bool {
+    peer(cx, node).is_some()
 }

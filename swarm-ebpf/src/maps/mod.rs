@@ -5,8 +5,10 @@ mod addresses;
 mod endpoints;
 mod hash;
 mod lookup;
+mod moment;
 mod nodes;
 mod ports;
+mod records;
 pub mod tables;
 mod vip_clients;
 
@@ -19,26 +21,29 @@ pub(crate) use self::endpoints::{
     Endpoint, endpoint, endpoint_interface, endpoint_named, has_endpoint, interface, last_endpoint,
     last_sender, sender,
 };
-pub(crate) use self::hash::{insert_lru, read};
+pub(crate) use self::hash::{insert_lru, on_stack, read};
 pub(crate) use self::lookup::{
-    is_on_list, is_peer, is_wireguard, member, nic, peer, peer_has, service_at, source,
+    is_on_list, is_peer, is_wireguard, member, nic, peer_flags, secure_interface, service_at,
+    source,
 };
+pub(crate) use self::moment::begin_packet;
 pub(crate) use self::nodes::{node, node_entry, node_port};
 pub(crate) use self::ports::{
     copy_published_at, is_published, port_on, published_at, published_port,
 };
-pub(crate) use self::tables::{Side, begin_packet, flips};
+pub(crate) use self::records::Records;
+pub(crate) use self::tables::Side;
 pub(crate) use self::vip_clients::{
     has_moved_sockets, note_moved_socket, note_vip_client, vip_use,
 };
 
-use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
+use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya_ebpf::macros::btf_map;
-use swarm_abi::endpoint_cache::{self, PathIn, PathOut};
+use swarm_abi::conntrack::table::{FlowLayout, FlowSet};
 use swarm_abi::maps::{
-    Announcement, Counter, DropCount, EjectionKey, Ejections, Event, FlowKey, FlowValue, Frame,
-    HostFlowKey, HostFlowValue, LruCounters, PolicyFlow, QuotaKey, QuotaUsage, ServiceStats,
+    Announcement, Counter, DropCount, EjectionKey, Ejections, Event, Evictions, Flow, FlowKey,
+    Frame, Hints, HostFlowKey, HostFlowValue, PolicyFlow, QuotaKey, QuotaUsage, ServiceStats,
     ServiceStatsKey, SocketLbRecord, Step, Traced, VerdictCount, VerdictKey, VipClient, Watched,
     capacity,
 };
@@ -68,35 +73,32 @@ pub static ANNOUNCEMENTS: RingBuf<Announcement, { capacity::ANNOUNCEMENTS_BYTES 
 #[unsafe(no_mangle)]
 static BYTE_ARRAYS: ([u8; 2], [u8; 4], [u8; 16]) = ([1; 2], [1; 4], [1; 16]);
 
-/// A map of flows that both sides have confirmed.
-pub type Established = HashMap<FlowKey, FlowValue, { capacity::FLOWS }, SPARSE>;
-/// A map of flows that are not confirmed yet, or closed.
-pub type Unconfirmed = LruHashMap<FlowKey, FlowValue, { capacity::UNCONFIRMED }>;
+/// Flags of the flow table. They align its elements to cache lines, and let the agent sweep it
+/// without system calls.
+const MAPPED: usize = BPF_F_MMAPABLE as usize;
 
-#[btf_map(name = "vip_flows")]
-pub static VIP_FLOWS: Established = Established::new();
+#[btf_map(name = "flows")]
+pub static FLOWS: Array<Flow, { capacity::FLOWS }, MAPPED> = Array::new();
 
-#[btf_map(name = "vip_opening")]
-pub static VIP_UNCONFIRMED: Unconfirmed = Unconfirmed::new();
+#[btf_map(name = "flow_sets")]
+pub static FLOW_SETS: Array<FlowSet, { capacity::FLOW_SETS }, MAPPED> = Array::new();
 
-#[btf_map(name = "port_flows")]
-pub static PORT_FLOWS: Established = Established::new();
-
-#[btf_map(name = "port_opening")]
-pub static PORT_UNCONFIRMED: Unconfirmed = Unconfirmed::new();
-
-#[btf_map(name = "nat_flows")]
-pub static NAT_FLOWS: Established = Established::new();
-
-#[btf_map(name = "nat_opening")]
-pub static NAT_UNCONFIRMED: Unconfirmed = Unconfirmed::new();
+/// Only the agent uses this map. The programs have the same in their configuration.
+#[btf_map(name = "flow_layout")]
+pub static FLOW_LAYOUT: Array<FlowLayout, 1> = Array::new();
 
 #[btf_map(name = "turnover")]
-pub static LRU_COUNTERS: PerCpuArray<LruCounters, { capacity::LRU_COUNTERS }> = PerCpuArray::new();
+pub static EVICTIONS: PerCpuArray<Evictions, 3> = PerCpuArray::new();
 
-/// A counter from which the next source port for a flow is computed.
-#[btf_map(name = "nat_port")]
-pub static NAT_PORT: Array<u64, 1> = Array::new();
+#[btf_map(name = "hints")]
+pub static HINTS: Array<Hints, 1> = Array::new();
+
+/// The hints, to change them. A CPU's change may undo that of another one to the same field.
+#[inline(always)]
+pub(crate) fn hints() -> Option<&'static mut Hints> {
+    // SAFETY: plain data that lives as long as the map.
+    HINTS.get_ptr_mut(0).map(|hints| unsafe { &mut *hints })
+}
 
 #[btf_map(name = "vip_clients")]
 pub static VIP_CLIENTS: Array<VipClient, { capacity::VIP_CLIENTS }> = Array::new();
@@ -104,18 +106,13 @@ pub static VIP_CLIENTS: Array<VipClient, { capacity::VIP_CLIENTS }> = Array::new
 #[btf_map(name = "shares")]
 pub static QUOTAS: LruHashMap<QuotaKey, QuotaUsage, { capacity::QUOTAS }> = LruHashMap::new();
 
-#[btf_map(name = "paths_out")]
-pub static PATHS_OUT: PerCpuArray<PathOut, { endpoint_cache::CAPACITY }> = PerCpuArray::new();
-
-#[btf_map(name = "paths_in")]
-pub static PATHS_IN: PerCpuArray<PathIn, { endpoint_cache::CAPACITY }> = PerCpuArray::new();
-
 #[btf_map(name = "host_flows")]
 pub static HOST_FLOWS: LruHashMap<HostFlowKey, HostFlowValue, { capacity::HOST_FLOWS }> =
     LruHashMap::new();
 
 #[btf_map(name = "tcp_sockets")]
-pub static TCP_SOCKETS: HashMap<u64, SocketLbRecord, { capacity::FLOWS }, SPARSE> = HashMap::new();
+pub static TCP_SOCKETS: HashMap<u64, SocketLbRecord, { capacity::TCP_SOCKETS }, SPARSE> =
+    HashMap::new();
 
 #[btf_map(name = "udp_sockets")]
 pub static UDP_SOCKETS: LruHashMap<u64, SocketLbRecord, { capacity::UDP_SOCKETS }> =
@@ -171,7 +168,3 @@ pub static STEPS: RingBuf<Step, { capacity::STEPS_BYTES }> = RingBuf::new();
 
 #[btf_map(name = "frames")]
 pub static FRAMES: RingBuf<Frame, { capacity::FRAMES_BYTES }> = RingBuf::new();
-
-/// The 5-tuple of the current packet before and after the program, while tracing.
-#[btf_map(name = "trace_tuples")]
-pub static TRACE_TUPLES: PerCpuArray<FlowKey, 2> = PerCpuArray::new();

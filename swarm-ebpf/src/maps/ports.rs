@@ -1,4 +1,4 @@
-//! Lookups of published ports. For the packet programs the result is in the scratch map, until the
+//! Lookups of published ports. For the packet programs the result is in the context, until the
 //! next lookup.
 
 use swarm_abi::Addr;
@@ -6,7 +6,7 @@ use swarm_abi::maps::{NO_IPV4, NO_IPV6, PublishedKey, PublishedValue, ServiceKey
 
 use super::Side;
 use crate::global::global;
-use crate::scratch::{self, Slot};
+use crate::scratch::{self, Context, Slot};
 
 /// The entry of a port in `published`.
 #[inline(always)]
@@ -20,22 +20,27 @@ pub fn port_on(side: Side, proto: u8, port_be: u16) -> Option<&'static Published
 
 /// What a port of this cluster leads to.
 #[inline(always)]
-pub fn published_port(proto: u8, port_be: u16) -> Option<&'static PublishedValue> {
-    let place = scratch::get(Slot::Port)?;
-    copy_published(proto, port_be, place).then_some(place)
+pub fn published_port(cx: Context, proto: u8, port_be: u16) -> Option<&'static PublishedValue> {
+    let place = cx.get(Slot::Port);
+    copy_published(cx, proto, port_be, place).then_some(place)
 }
 
 #[global]
-fn copy_published(proto: u8, port_be: u16, place: &mut PublishedValue) -> bool {
-    let found = port_on(Side::PACKET, proto, port_be);
+fn copy_published(cx: Context, proto: u8, port_be: u16, place: &mut PublishedValue) -> bool {
+    let found = port_on(cx.side(), proto, port_be);
     found.map(|found| scratch::copy(place, found)).is_some()
 }
 
 /// What a port leads to at one of the node's addresses.
 #[inline(always)]
-pub fn published_at(addr: &Addr, proto: u8, port_be: u16) -> Option<&'static PublishedValue> {
-    let place = scratch::get(Slot::Port)?;
-    copy_published_at(Side::PACKET, addr, proto, port_be, place).then_some(place)
+pub fn published_at(
+    cx: Context,
+    addr: &Addr,
+    proto: u8,
+    port_be: u16,
+) -> Option<&'static PublishedValue> {
+    let place = cx.get(Slot::Port);
+    copy_published_at(cx.side(), addr, proto, port_be, place).then_some(place)
 }
 
 /// The same into a place of the caller's. Returns whether the port is published there.
@@ -64,6 +69,6 @@ pub fn copy_published_at(
 
 /// Whether a port is published, at any address. The last result of a lookup stays.
 #[global]
-pub fn is_published(proto: u8, port_be: u16) -> bool {
-    port_on(Side::PACKET, proto, port_be).is_some()
+pub fn is_published(cx: Context, proto: u8, port_be: u16) -> bool {
+    port_on(cx.side(), proto, port_be).is_some()
 }

@@ -22,30 +22,15 @@ use swarm_abi::maps::{
 
 use super::SPARSE;
 use crate::global::Argument;
-use crate::scratch::{self, Slot};
 
 #[btf_map(name = "meta")]
 pub static META: Array<Meta, 1> = Array::new();
 
+/// Reads [`Meta::flips`] exactly once.
 #[inline(always)]
-fn read_flips() -> u32 {
-    // SAFETY: a reference. Volatile, so that it is read once.
-    let read = |meta: &Meta| unsafe { core::ptr::read_volatile(&raw const meta.flips) };
-    META.get(0).map_or(0, read)
-}
-
-/// Chooses the copy of the tables for the current packet. Every packet program begins with this.
-#[inline(always)]
-pub fn begin_packet() {
-    if let Some(flips) = scratch::get(Slot::Flips) {
-        *flips = read_flips();
-    }
-}
-
-/// [`Meta::flips`] as it was when the current packet began.
-#[inline(always)]
-pub fn flips() -> u32 {
-    scratch::get(Slot::Flips).map_or(0, |flips| *flips)
+pub(super) fn read_flips(meta: &Meta) -> u32 {
+    // SAFETY: a reference.
+    unsafe { core::ptr::read_volatile(&raw const meta.flips) }
 }
 
 /// One copy of all tables.
@@ -54,23 +39,15 @@ pub fn flips() -> u32 {
 pub struct Side(u32);
 
 impl Side {
-    /// That of the current packet.
-    pub const PACKET: Self = Self(2);
-
-    /// For a socket program, which has no scratch memory and passes this on instead.
     #[inline(always)]
-    pub fn of_socket_call() -> Self {
-        Self(read_flips() & 1)
+    pub(super) const fn of(flips: u32) -> Self {
+        Self(flips & 1)
     }
 
-    #[cfg(target_arch = "bpf")]
+    /// For a socket program, which has no context and passes this on instead.
     #[inline(always)]
-    fn index(self) -> u32 {
-        if self.0 < Self::PACKET.0 {
-            self.0
-        } else {
-            flips() & 1
-        }
+    pub fn of_socket_call() -> Self {
+        Self::of(META.get(0).map_or(0, read_flips))
     }
 }
 
@@ -106,7 +83,7 @@ macro_rules! table {
                     #[unsafe(link_section = ".maps")]
                     #[unsafe(export_name = concat!("two_", $name))]
                     static COPIES: ArrayOfMaps<$map, 2> = ArrayOfMaps::new();
-                    COPIES.get(self.index())?
+                    COPIES.get(self.0)?
                 };
                 #[cfg(not(target_arch = "bpf"))]
                 let map = &$static;

@@ -12,12 +12,11 @@ use swarm_abi::hdr::{icmp, ipproto, tcp};
 use swarm_abi::maps::{ENDPOINT_HOST, EdgeCounts, EdgeFlow, EdgeKey};
 
 use super::edges;
-use crate::conntrack;
 use crate::global::{Argument, global};
 use crate::maps::{self, EDGE_FLOWS};
-use crate::observe::ends::Ends;
-use crate::packet::{Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::observe::ends::{self, Ends};
+use crate::packet::Packet;
+use crate::scratch::{Context, Slot};
 use crate::socket::sk_lookup::Query;
 
 /// Seconds without a packet after which a flow other than TCP's counts again, as in conntrack.
@@ -94,13 +93,13 @@ fn flow(key: u64) -> Option<&'static mut EdgeFlow> {
 /// Keeps the ports of a first fragment, or gives them to a later one. A fragment that overtakes the
 /// first has port 0.
 #[global(share_fragment_ports)]
-pub fn share_ports(ends: &mut Ends, parsed: &Parsed) {
+pub fn share_ports(cx: Context, ends: &mut Ends) {
     let tuple = &mut ends.tuple;
     let key = flow_key([
-        hash(&tuple.src, ends.source, parsed.id_be),
+        hash(&tuple.src, ends.source, cx.id_be),
         hash(&tuple.dst, ends.destination, !u32::from(tuple.proto)),
     ]);
-    if !parsed.is_later_fragment {
+    if !cx.is_later_fragment {
         let first = EdgeFlow {
             sport_be: tuple.sport_be,
             dport_be: tuple.dport_be,
@@ -135,13 +134,12 @@ fn set_edge(ends: &mut Ends, is_reply: bool) {
 
 /// What a packet's own headers say.
 #[inline(always)]
-fn by_headers(parsed: &Parsed) -> Direction {
+fn by_headers(cx: Context) -> Direction {
     // Only the refusal of a SYN has no sequence number (RFC 9293 section 3.10.7.1).
-    let is_refusal = parsed.tcp_flags == tcp::RST | tcp::ACK && parsed.seq == 0;
-    if tcp::is_syn(parsed.tcp_flags) || parsed.icmp_kind == icmp::ECHO_REQUEST {
+    let is_refusal = cx.tcp_flags == tcp::RST | tcp::ACK && cx.seq == 0;
+    if tcp::is_syn(cx.tcp_flags) || cx.icmp_kind == icmp::ECHO_REQUEST {
         Direction::Request
-    } else if parsed.tcp_flags & tcp::SYN != 0 || is_refusal || parsed.icmp_kind == icmp::ECHO_REPLY
-    {
+    } else if cx.tcp_flags & tcp::SYN != 0 || is_refusal || cx.icmp_kind == icmp::ECHO_REPLY {
         Direction::Reply
     } else {
         Direction::Unknown
@@ -151,9 +149,9 @@ fn by_headers(parsed: &Parsed) -> Direction {
 /// Refreshes or makes the flow of a packet that is not TCP, and whose edge is written. Returns whether
 /// it counts as a connection.
 #[global(note_edge_flow)]
-pub fn note_flow(ends: &mut Ends) -> bool {
+pub fn note_flow(cx: Context, ends: &mut Ends) -> bool {
     let ([src, dst], is_reply) = (hashes(ends), ends.tally.is_reply);
-    let (key, seen_s) = (flow_key([src, dst]), conntrack::now_s());
+    let (key, seen_s) = (flow_key([src, dst]), cx.now_s());
     if let Some(flow) = flow(key) {
         let is_expired = seen_s.saturating_sub(flow.seen_s) > TIMEOUT_S;
         flow.seen_s = seen_s;
@@ -177,30 +175,30 @@ fn is_likely_reply(ends: &Ends) -> bool {
 /// Does what [`orient`] does for most packets, with one lookup. `None` unless that finds the edge.
 #[inline(always)]
 pub fn orient_at_once(
+    cx: Context,
     ends: &mut Ends,
-    parsed: &Parsed,
     direction: Direction,
 ) -> Option<&'static mut EdgeCounts> {
     let is_reply = match direction {
-        Direction::Unknown if parsed.tcp_flags & (tcp::ACK | tcp::RST) != tcp::ACK => return None,
-        Direction::Unknown => parsed.tcp_flags & tcp::SYN != 0 || is_likely_reply(ends),
+        Direction::Unknown if cx.tcp_flags & (tcp::ACK | tcp::RST) != tcp::ACK => return None,
+        Direction::Unknown => cx.tcp_flags & tcp::SYN != 0 || is_likely_reply(ends),
         Direction::Request | Direction::Reply => direction == Direction::Reply,
     };
     set_edge(ends, is_reply);
-    edges::find(&ends.tally.edge)
+    edges::find_of(&ends.tally)
 }
 
 /// Writes the edge of a packet into its notes.
 #[global(find_packet_edge)]
 pub fn orient(
+    cx: Context,
     packet: Packet,
     ends: &mut Ends,
-    parsed: &Parsed,
     direction: Direction,
     is_from_task: bool,
 ) {
     let direction = match direction {
-        Direction::Unknown => by_headers(parsed),
+        Direction::Unknown => by_headers(cx),
         Direction::Request | Direction::Reply => direction,
     };
     if direction != Direction::Unknown {
@@ -219,36 +217,22 @@ pub fn orient(
             return;
         }
     }
-    let is_reply = parsed.is_error() || seems_reply(packet, ends, is_from_task);
+    let is_reply = cx.is_error() || seems_reply(cx, packet, ends, is_from_task);
     set_edge(ends, is_reply);
 }
 
 /// Judges a packet of an unknown flow on an unknown edge.
 #[global]
-fn seems_reply(packet: Packet, ends: &Ends, is_from_task: bool) -> bool {
+fn seems_reply(cx: Context, packet: Packet, ends: &Ends, is_from_task: bool) -> bool {
     let tuple = &ends.tuple;
     let is_tcp = tuple.proto == ipproto::TCP;
     let [sport, dport] = [tuple.sport_be, tuple.dport_be].map(u16::from_be);
     if is_from_task {
-        if is_tcp
-            && listens(
-                packet,
-                packet.ifindex(),
-                &tuple.src,
-                tuple.proto,
-                tuple.sport_be,
-            )
-        {
+        if is_tcp && listens(cx, packet, packet.ifindex(), &tuple.src, tuple.sport_be) {
             return true;
         }
     } else if (is_tcp || sport >= FIRST_UNPRIVILEGED_PORT)
-        && listens(
-            packet,
-            ends.receiver,
-            &tuple.dst,
-            tuple.proto,
-            tuple.dport_be,
-        )
+        && listens(cx, packet, ends.receiver, &tuple.dst, tuple.dport_be)
     {
         // The clients of a VIP on other nodes have ports below the ephemeral ones.
         return false;
@@ -259,12 +243,15 @@ fn seems_reply(packet: Packet, ends: &Ends, is_from_task: bool) -> bool {
 
 /// Whether a socket behind a veth has a port, and is not connected.
 #[global(has_unconnected_socket)]
-fn listens(packet: Packet, ifindex: u32, addr: &Addr, proto: u8, port_be: u16) -> bool {
-    let owner = maps::interface(ifindex, !addr.is_v4()).filter(|_| ifindex != 0);
-    let (Some(owner), Some(query)) = (owner, scratch::get::<Query>(Slot::Temporary)) else {
+fn listens(cx: Context, packet: Packet, ifindex: u32, addr: &Addr, port_be: u16) -> bool {
+    let proto = ends::get(cx).tuple.proto;
+    let owner = maps::interface(cx, ifindex, !addr.is_v4()).filter(|_| ifindex != 0);
+    let Some(owner) = owner else {
         return false;
     };
-    let query = query.set([addr, addr], (0, port_be));
+    let query = cx
+        .get::<Query>(Slot::Temporary)
+        .set([addr, addr], (0, port_be));
     if owner.flags & ENDPOINT_HOST != 0 {
         return query.is_received(packet.context(), proto);
     }
@@ -274,13 +261,13 @@ fn listens(packet: Packet, ifindex: u32, addr: &Addr, proto: u8, port_be: u16) -
 /// Whether a SYN+ACK is the first one of its connection. A repeated one acknowledges the
 /// same number, also if it comes from another backend.
 #[inline(always)]
-pub fn accepts(ends: &Ends, parsed: &Parsed) -> bool {
+pub fn accepts(cx: Context, ends: &Ends) -> bool {
     let client = hash(
         &ends.tuple.dst,
         ends.destination,
         ends.tuple.dport_be.into(),
     );
-    let connection = u64::from(client) << 32 | u64::from(parsed.acked);
+    let connection = u64::from(client) << 32 | u64::from(cx.acked);
     let index = connection.wrapping_mul(GOLDEN) >> (64 - SLOTS.ilog2());
     ACCEPTED.get_ptr_mut(index as u32).is_some_and(|slot| {
         // SAFETY: plain data. Of two CPUs that write at once, one connection is remembered.

@@ -19,14 +19,14 @@ static ZERO: EdgeCounts = EdgeCounts::ZERO;
 
 /// The counts of an edge that exists.
 #[inline(always)]
-pub fn find(edge: &EdgeKey) -> Option<&'static mut EdgeCounts> {
+fn find(edge: &EdgeKey) -> Option<&'static mut EdgeCounts> {
     // SAFETY: this CPU's own element.
     EDGES.get_ptr_mut(edge).map(|it| unsafe { &mut *it })
 }
 
 /// Linux 6.1 takes no argument of a global function as a key, so this makes a copy.
 #[inline(always)]
-fn find_of(tally: &Tally) -> Option<&'static mut EdgeCounts> {
+pub fn find_of(tally: &Tally) -> Option<&'static mut EdgeCounts> {
     let edge = tally.edge;
     find(core::hint::black_box(&edge))
 }
@@ -38,8 +38,8 @@ pub fn exists(tally: &Tally) -> bool {
 
 /// The counts of an edge. Without them, the packet is counted as overflow.
 #[inline(always)]
-pub fn counts(edge: &EdgeKey, payload: u32) -> Option<&'static mut EdgeCounts> {
-    find(edge).or_else(|| {
+pub fn counts(tally: &Tally, payload: u32) -> Option<&'static mut EdgeCounts> {
+    find_of(tally).or_else(|| {
         overflow(payload);
         None
     })
@@ -51,8 +51,7 @@ pub fn counts(edge: &EdgeKey, payload: u32) -> Option<&'static mut EdgeCounts> {
 pub fn open(tally: &mut Tally, is_answered: bool, payload: u32) -> Option<&'static mut EdgeCounts> {
     find_of(tally).or_else(|| {
         make(tally, is_answered);
-        let edge = tally.edge;
-        counts(core::hint::black_box(&edge), payload)
+        counts(tally, payload)
     })
 }
 
@@ -106,7 +105,8 @@ fn charge(key: &EdgeQuotaKey) {
         // SAFETY: plain data. Two CPUs that count at once let the party have one edge more.
         unsafe { (*quota).edges += 1 };
     } else {
-        let _no_memory = EDGE_QUOTAS.insert(key, &EdgeQuota { edges: 1 }, NEW);
+        let _no_memory =
+            EDGE_QUOTAS.insert(key, &crate::maps::on_stack(EdgeQuota { edges: 1 }), NEW);
     }
 }
 
@@ -141,7 +141,7 @@ pub fn add_drop(tally: &Tally, reason: DropReason, payload: u32) {
     };
     let drops = EDGE_DROPS.get_ptr_mut(&key).or_else(|| {
         // This fails if another CPU was faster, or if the map is full.
-        let _full = EDGE_DROPS.insert(&key, &EdgeDrops { packets: 0 }, NEW);
+        let _full = EDGE_DROPS.insert(&key, &crate::maps::on_stack(EdgeDrops { packets: 0 }), NEW);
         EDGE_DROPS.get_ptr_mut(&key)
     });
     match drops {

@@ -23,21 +23,22 @@ use swarm_abi::verdict::{DropReason, Program, Verdict};
 use self::direction::Direction;
 use crate::global::{Outcome, global};
 use crate::observe::ends::{self, Ends, Tally};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 use crate::socket::tcp::TcpSocket;
 use crate::{conntrack, scratch};
 
-/// Counts a packet that the slow path has handled.
+/// Counts a packet that the slow path has handled, and whose ends it has noted.
 #[inline(always)]
-pub fn count(packet: Packet, program: Program, outcome: Outcome) {
+pub fn count(cx: Context, packet: Packet, program: Program, outcome: Outcome) {
     let is_from_task = program == Program::TaskIngress;
     match outcome {
         Ok(Verdict::Pass | Verdict::PublishedForward) => {}
         Ok(verdict @ (Verdict::Refused | Verdict::Unreachable | Verdict::PolicyReset)) => {
-            count_drop(packet, is_from_task, verdict, DropReason::NoBackend);
+            count_drop(cx, packet, is_from_task, verdict, DropReason::NoBackend);
         }
-        Ok(verdict) => count_sent(packet, is_from_task, verdict),
-        Err(reason) => count_drop(packet, is_from_task, Verdict::Drop, reason),
+        Ok(verdict) => count_sent(cx, packet, is_from_task, verdict),
+        Err(reason) => count_drop(cx, packet, is_from_task, Verdict::Drop, reason),
     }
 }
 
@@ -51,7 +52,7 @@ pub fn count_cached(packet: Packet, is_from_task: bool, tally: &Tally, payload: 
     let retransmissions = TcpSocket::of(packet, is_from_task && flags != 0).retransmissions;
     let is_reset = flags & tcp::RST != 0;
     if (payload | retransmissions != 0 || is_reset)
-        && let Some(counts) = edges::counts(&tally.edge, payload)
+        && let Some(counts) = edges::counts(tally, payload)
     {
         add(counts, tally, payload, is_reset, retransmissions);
     }
@@ -66,12 +67,6 @@ fn add(counts: &mut EdgeCounts, tally: &Tally, payload: u32, is_reset: bool, ret
     }
     counts.resets += u64::from(is_reset);
     counts.retransmissions += u64::from(retransmissions);
-}
-
-#[inline(always)]
-fn noted() -> Option<(&'static mut Ends, &'static Parsed)> {
-    let ends = ends::get().filter(|ends| ends.is_noted)?;
-    Some((ends, Parsed::current().ok()?))
 }
 
 #[inline(always)]
@@ -106,15 +101,13 @@ fn direction_of(verdict: Verdict, is_from_task: bool) -> Option<Direction> {
 /// The packets of TCP and UDP take no further call where they can, because each costs as much as the
 /// work that it does.
 #[global(count_sent_for_edge)]
-fn count_sent(packet: Packet, is_from_task: bool, verdict: Verdict) {
-    let Some((ends, parsed)) = noted() else {
-        return;
-    };
+fn count_sent(cx: Context, packet: Packet, is_from_task: bool, verdict: Verdict) {
+    let ends = ends::get(cx);
     let Some((direction, is_counted)) = part_of_node(ends, is_from_task, verdict) else {
         return;
     };
-    let (is_tcp, flags) = (parsed.tuple.proto == ipproto::TCP, parsed.tcp_flags);
-    let may_begin = tcp::is_syn_ack(flags) || !(is_tcp || parsed.is_related());
+    let (is_tcp, flags) = (cx.tuple.proto == ipproto::TCP, cx.tcp_flags);
+    let may_begin = tcp::is_syn_ack(flags) || !(is_tcp || cx.is_related());
     if !is_counted && !may_begin {
         return;
     }
@@ -124,26 +117,26 @@ fn count_sent(packet: Packet, is_from_task: bool, verdict: Verdict) {
         return;
     }
     let is_for_outside = ends.destination == PARTY_OUTSIDE;
-    if !set_ends(ends, parsed, direction != Direction::Unknown)
-        || !parties::complete(ends, direction)
+    if !set_ends(cx, ends, direction != Direction::Unknown)
+        || !parties::complete(cx, ends, direction)
         || !has_container(ends)
     {
         return;
     }
-    let known = direction::orient_at_once(ends, parsed, direction).or_else(|| {
-        direction::orient(packet, ends, parsed, direction, is_from_task);
+    let known = direction::orient_at_once(cx, ends, direction).or_else(|| {
+        direction::orient(cx, packet, ends, direction, is_from_task);
         None
     });
     let is_new = if is_tcp {
         // A SYN+ACK for a container counts where it is delivered.
-        may_begin && (is_for_outside || ends.receiver != 0) && direction::accepts(ends, parsed)
+        may_begin && (is_for_outside || ends.receiver != 0) && direction::accepts(cx, ends)
     } else {
-        may_begin && direction::note_flow(ends)
+        may_begin && direction::note_flow(cx, ends)
     };
     if !is_counted && !is_tcp {
         return;
     }
-    let is_reset = flags & tcp::RST != 0 || parsed.is_error();
+    let is_reset = flags & tcp::RST != 0 || cx.is_error();
     let payload = ends.payload * u32::from(is_counted);
     let is_answered = ends.tally.is_reply && !is_reset;
     let counts = known.or_else(|| edges::open(&mut ends.tally, is_answered, payload));
@@ -187,25 +180,25 @@ fn part_of_node(ends: &Ends, is_from_task: bool, verdict: Verdict) -> Option<(Di
 /// Leaves in the notes each end as it sees itself: the source before any translation, and the
 /// destination after it. Returns `false` for an ICMP error that is not counted.
 #[inline(always)]
-fn set_ends(ends: &mut Ends, parsed: &Parsed, is_translated: bool) -> bool {
-    scratch::copy(&mut ends.tuple.dst, &parsed.tuple.dst);
-    if parsed.is_error() {
-        set_ends_of_error(ends, is_translated);
-        return parsed.is_unreachable;
+fn set_ends(cx: Context, ends: &mut Ends, is_translated: bool) -> bool {
+    scratch::copy(&mut ends.tuple.dst, &cx.tuple.dst);
+    if cx.is_error() {
+        set_ends_of_error(cx, ends, is_translated);
+        return cx.is_unreachable;
     }
-    ends.tuple.dport_be = parsed.tuple.dport_be;
-    if parsed.fragment {
-        direction::share_ports(ends, parsed);
+    ends.tuple.dport_be = cx.tuple.dport_be;
+    if cx.fragment {
+        direction::share_ports(cx, ends);
     }
     true
 }
 
 /// Gives an ICMP error the ends of the flow that it is about. Its sender may be a router on the way.
 #[global]
-fn set_ends_of_error(ends: &mut Ends, is_translated: bool) {
+fn set_ends_of_error(cx: Context, ends: &mut Ends, is_translated: bool) {
     ends.payload = 0;
-    if is_translated && let Ok(scratch) = conntrack::scratch() {
-        let (tuple, flow) = (&mut ends.tuple, &scratch.this);
+    if is_translated {
+        let (tuple, flow) = (&mut ends.tuple, &conntrack::scratch(cx).this);
         scratch::copy(&mut tuple.src, &flow.key.src);
         (tuple.proto, tuple.sport_be) = (flow.key.proto, flow.key.sport_be);
         tuple.dport_be = flow.value.dport_be;
@@ -214,31 +207,38 @@ fn set_ends_of_error(ends: &mut Ends, is_translated: bool) {
 
 /// `verdict`: whether the sender has got a reply instead. The notes have the reason then.
 #[global(count_drop_for_edge)]
-fn count_drop(packet: Packet, is_from_task: bool, verdict: Verdict, reason: DropReason) {
-    let Some((ends, parsed)) = noted().filter(|(_, parsed)| !parsed.is_error()) else {
+fn count_drop(
+    cx: Context,
+    packet: Packet,
+    is_from_task: bool,
+    verdict: Verdict,
+    reason: DropReason,
+) {
+    let ends = ends::get(cx);
+    if cx.is_error() {
         return;
-    };
+    }
     // A translation counts only if it has led to an endpoint.
     if ends.destination != PARTY_OUTSIDE {
-        set_ends(ends, parsed, false);
+        set_ends(cx, ends, false);
     }
     let direction = if ends.source == PARTY_OUTSIDE {
         Direction::Request
     } else {
         Direction::Unknown
     };
-    let is_counted = parties::complete_dropped(packet, ends, parsed, is_from_task);
+    let is_counted = parties::complete_dropped(cx, packet, ends, is_from_task);
     if !has_container(ends) {
         return;
     }
-    direction::orient(packet, ends, parsed, direction, is_from_task);
+    direction::orient(cx, packet, ends, direction, is_from_task);
     let Some(counts) = edges::open(&mut ends.tally, false, ends.payload) else {
         return;
     };
     // The reset for a packet that was being delivered passes the receiver's veth, and counts there.
     let has_reset = verdict != Verdict::Drop && ends.receiver == 0;
     counts.resets += u64::from(has_reset && is_counted);
-    let socket = TcpSocket::of(packet, is_from_task && parsed.tuple.proto == ipproto::TCP);
+    let socket = TcpSocket::of(packet, is_from_task && cx.tuple.proto == ipproto::TCP);
     counts.retransmissions += u64::from(socket.retransmissions);
     edges::add_drop(&ends.tally, ends.rejected.unwrap_or(reason), ends.payload);
 }

@@ -9,18 +9,20 @@ use super::direction::Direction;
 use crate::conntrack::snat_ports;
 use crate::global::global;
 use crate::observe::ends::Ends;
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 use crate::socket::state;
 use crate::{maps, multicast};
 
 /// Completes the parties of a packet that was sent. Returns `false` if another node counts it.
 #[inline(always)]
-pub fn complete(ends: &mut Ends, direction: Direction) -> bool {
+pub fn complete(cx: Context, ends: &mut Ends, direction: Direction) -> bool {
     let is_reply = direction == Direction::Reply;
     let tuple = &mut ends.tuple;
     if ends.source == PARTY_OUTSIDE {
         if is_reply {
             find_server(
+                cx,
                 &tuple.src,
                 tuple.proto,
                 &mut tuple.sport_be,
@@ -28,15 +30,16 @@ pub fn complete(ends: &mut Ends, direction: Direction) -> bool {
             );
             return true;
         }
-        return find_client(&tuple.src, tuple.sport_be, &mut ends.source);
+        return find_client(cx, &tuple.src, tuple.sport_be, &mut ends.source);
     }
     if ends.destination != PARTY_OUTSIDE {
         return true;
     }
     if is_reply {
-        return find_client(&tuple.dst, tuple.dport_be, &mut ends.destination);
+        return find_client(cx, &tuple.dst, tuple.dport_be, &mut ends.destination);
     }
     find_server(
+        cx,
         &tuple.dst,
         tuple.proto,
         &mut tuple.dport_be,
@@ -48,8 +51,8 @@ pub fn complete(ends: &mut Ends, direction: Direction) -> bool {
 /// Writes the party of a published port's client if that is a node. Returns `false` if it is a
 /// container there, whose own node counts it: nodes keep the ports for SNAT from their processes.
 #[global(find_client_party)]
-fn find_client(addr: &Addr, port_be: u16, party: &mut u32) -> bool {
-    let Some(node) = maps::node_entry(addr, 0, 0) else {
+fn find_client(cx: Context, addr: &Addr, port_be: u16, party: &mut u32) -> bool {
+    let Some(node) = maps::node_entry(cx, addr, 0, 0) else {
         return true;
     };
     *party = node.party;
@@ -58,14 +61,14 @@ fn find_client(addr: &Addr, port_be: u16, party: &mut u32) -> bool {
 
 /// Writes the party of a server if it is on a node, and for a published port the tasks' port.
 #[global(find_server_party)]
-fn find_server(addr: &Addr, proto: u8, port_be: &mut u16, party: &mut u32) {
-    let Some(node) = maps::node_entry(addr, proto, *port_be) else {
+fn find_server(cx: Context, addr: &Addr, proto: u8, port_be: &mut u16, party: &mut u32) {
+    let Some(node) = maps::node_entry(cx, addr, proto, *port_be) else {
         return;
     };
     *party = node.party;
     if node.target_port_be != 0 {
         *port_be = node.target_port_be;
-    } else if let Some(port) = maps::published_port(proto, *port_be)
+    } else if let Some(port) = maps::published_port(cx, proto, *port_be)
         && port.service != 0
         && port.flags & HOST_MODE == 0
     {
@@ -76,29 +79,24 @@ fn find_server(addr: &Addr, proto: u8, port_be: &mut u16, party: &mut u32) {
 /// Completes the parties of a packet that was dropped. Returns `false` if another node counts the
 /// packets of its flow.
 #[global(find_dropped_parties)]
-pub fn complete_dropped(
-    packet: Packet,
-    ends: &mut Ends,
-    parsed: &Parsed,
-    is_from_task: bool,
-) -> bool {
+pub fn complete_dropped(cx: Context, packet: Packet, ends: &mut Ends, is_from_task: bool) -> bool {
     if is_from_task {
-        return from_task(packet, ends, parsed);
+        return from_task(cx, packet, ends);
     }
     if ends.destination == PARTY_OUTSIDE {
         if is_outside(ends.vni) {
-            to_published(ends);
-        } else if !to_network(ends, ends.vni) {
+            to_published(cx, ends);
+        } else if !to_network(cx, ends, ends.vni) {
             ends.destination = PARTY_UNKNOWN;
         }
     }
     ends.source == PARTY_OUTSIDE
-        && find_client(&ends.tuple.src, ends.tuple.sport_be, &mut ends.source)
+        && find_client(cx, &ends.tuple.src, ends.tuple.sport_be, &mut ends.source)
 }
 
 #[inline(always)]
-fn from_task(packet: Packet, ends: &mut Ends, parsed: &Parsed) -> bool {
-    let Some(sender) = maps::sender(packet.ifindex(), !ends.tuple.src.is_v4()) else {
+fn from_task(cx: Context, packet: Packet, ends: &mut Ends) -> bool {
+    let Some(sender) = maps::sender(cx, packet.ifindex(), !ends.tuple.src.is_v4()) else {
         ends.destination = PARTY_UNKNOWN;
         return false;
     };
@@ -110,20 +108,22 @@ fn from_task(packet: Packet, ends: &mut Ends, parsed: &Parsed) -> bool {
     if let Some(state) = state::of_packet(packet).filter(|it| it.backend == ends.tuple.dst) {
         crate::scratch::copy(&mut ends.tuple.dst, &state.vip);
     }
-    if to_network(ends, sender.vni) {
+    if to_network(cx, ends, sender.vni) {
         return true;
     }
     let tuple = &mut ends.tuple;
-    if multicast::is_for_group(parsed, sender) {
+    if multicast::is_for_group(cx, sender) {
         ends.destination = PARTY_MULTICAST;
-    } else if maps::is_own_node(&tuple.dst) {
-        if !to_published(ends) {
-            ends.destination = maps::host_interface(false).map_or(PARTY_UNKNOWN, |own| own.party);
+    } else if maps::is_own_node(cx, &tuple.dst) {
+        if !to_published(cx, ends) {
+            ends.destination =
+                maps::host_interface(cx, false).map_or(PARTY_UNKNOWN, |own| own.party);
         }
     } else if maps::is_on_link(&tuple.dst, sender) {
         ends.destination = PARTY_UNKNOWN;
     } else {
         find_server(
+            cx,
             &tuple.dst,
             tuple.proto,
             &mut tuple.dport_be,
@@ -135,11 +135,11 @@ fn from_task(packet: Packet, ends: &mut Ends, parsed: &Parsed) -> bool {
 
 /// Writes the destination if it is an endpoint or a VIP of a network.
 #[global(find_party_on_network)]
-fn to_network(ends: &mut Ends, vni: u32) -> bool {
+fn to_network(cx: Context, ends: &mut Ends, vni: u32) -> bool {
     let mut service = ServiceValue::default();
-    if let Some(endpoint) = maps::endpoint(vni, &ends.tuple.dst) {
+    if let Some(endpoint) = maps::endpoint(cx, vni, &ends.tuple.dst) {
         ends.destination = endpoint.party;
-    } else if maps::service_at(vni, &ends.tuple.dst, &mut service) {
+    } else if maps::service_at(cx, vni, &ends.tuple.dst, &mut service) {
         ends.destination = service.party;
     } else {
         return false;
@@ -149,9 +149,9 @@ fn to_network(ends: &mut Ends, vni: u32) -> bool {
 
 /// The same if it is a port that this node publishes.
 #[inline(always)]
-fn to_published(ends: &mut Ends) -> bool {
+fn to_published(cx: Context, ends: &mut Ends) -> bool {
     let tuple = &mut ends.tuple;
-    let port = maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be);
+    let port = maps::published_at(cx, &tuple.dst, tuple.proto, tuple.dport_be);
     port.map(|port| (ends.destination, tuple.dport_be) = (port.party, port.target_port_be))
         .is_some()
 }

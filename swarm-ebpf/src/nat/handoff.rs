@@ -24,23 +24,23 @@ use crate::forward::encap::{self, Tunnel};
 use crate::global::{Outcome, global};
 use crate::lb::{self, Search, ejections, failover};
 use crate::maps::{self, Endpoint};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 
 /// The step in a packet from another node, which must be a SYN.
 #[inline(always)]
-fn step_of(parsed: &Parsed, from: &Tunnel) -> Result<Handoff, DropReason> {
+fn step_of(cx: Context, from: &Tunnel) -> Result<Handoff, DropReason> {
     let handoff = Handoff::read(from.mac);
-    (handoff.filter(|_| tcp::is_syn(parsed.tcp_flags) && !parsed.fragment))
-        .ok_or(DropReason::Protocol)
+    (handoff.filter(|_| tcp::is_syn(cx.tcp_flags) && !cx.fragment)).ok_or(DropReason::Protocol)
 }
 
 /// The task that a step is about.
 #[inline(always)]
-fn task_of(parsed: &Parsed, handoff: Handoff, vni: u32) -> Option<&'static Endpoint> {
+fn task_of(cx: Context, handoff: Handoff, vni: u32) -> Option<&'static Endpoint> {
     if vni == INGRESS_FORWARD_VNI {
-        maps::endpoint(INGRESS_VNI, &Addr::from_be32(handoff.subject))
+        maps::endpoint(cx, INGRESS_VNI, &Addr::from_be32(handoff.subject))
     } else {
-        maps::endpoint(vni, &parsed.tuple.dst)
+        maps::endpoint(cx, vni, &cx.tuple.dst)
     }
 }
 
@@ -55,21 +55,21 @@ fn name(tunnel: &mut Tunnel, task: &Endpoint, handoff: Handoff) {
 /// has the reply with which it returns.
 #[global(accept_handoff)]
 pub fn accept(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     from: &mut Tunnel,
     vni: u32,
 ) -> Result<bool, DropReason> {
-    let handoff = step_of(parsed, from)?;
+    let handoff = step_of(cx, from)?;
     let is_mesh = vni == INGRESS_FORWARD_VNI;
     let port_be = if is_mesh {
-        let port = maps::published_port(ipproto::TCP, parsed.tuple.dport_be);
+        let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
         port.map_or(0, |port| port.target_port_be)
     } else {
-        parsed.tuple.dport_be
+        cx.tuple.dport_be
     };
-    let task = task_of(parsed, handoff, vni).filter(|task| {
-        task.is_local() && failover::listens(packet, task, port_be, parsed.is_v6, is_mesh)
+    let task = task_of(cx, handoff, vni).filter(|task| {
+        task.is_local() && failover::listens(cx, packet, task, port_be, cx.is_v6, is_mesh)
     });
     let step = match task {
         Some(task) if handoff.step == HandoffStep::Offer => {
@@ -89,18 +89,18 @@ const SAME_BACKEND: u32 = u32::MAX >> 4;
 /// Notes what a returned SYN says about its backend. Returns [`SAME_BACKEND`] if the tunnel now leads
 /// there, and otherwise how many backends it had left before.
 #[global(note_handoff)]
-fn note(parsed: &Parsed, from: &mut Tunnel, vni: u32) -> Result<u32, DropReason> {
-    let (handoff, search) = (step_of(parsed, from)?, Search::current()?);
+fn note(cx: Context, from: &mut Tunnel, vni: u32) -> Result<u32, DropReason> {
+    let (handoff, search) = (step_of(cx, from)?, Search::current(cx));
     if vni == INGRESS_FORWARD_VNI {
-        let port = maps::published_port(ipproto::TCP, parsed.tuple.dport_be);
+        let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
         let port = port.ok_or(DropReason::NotPublished)?;
-        search.for_port(port, lb::hash_published(port, &parsed.tuple), parsed.is_v6);
+        search.for_port(port, lb::hash_published(port, &cx.tuple), cx.is_v6);
         search.backend_be = handoff.subject;
     } else {
-        search.set_key(handoff.subject, parsed.tuple.dport_be, parsed.is_v6);
+        search.set_key(handoff.subject, cx.tuple.dport_be, cx.is_v6);
     }
     // A backend that is gone by now needs no mark.
-    let Some(task) = task_of(parsed, handoff, vni) else {
+    let Some(task) = task_of(cx, handoff, vni) else {
         return Ok(handoff.hops.into());
     };
     if task.node != from.node {
@@ -119,20 +119,18 @@ fn note(parsed: &Parsed, from: &mut Tunnel, vni: u32) -> Result<u32, DropReason>
 /// Sends a SYN that has come back to its backend once more, or to the next one. `None` if that is a
 /// task of this node behind a published port, which the tunnel then names.
 #[inline(always)]
-pub fn resend(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel, vni: u32) -> Option<Outcome> {
+pub fn resend(cx: Context, packet: Packet, from: &mut Tunnel, vni: u32) -> Option<Outcome> {
     let resent = |()| Verdict::SynResent;
-    let hops = match note(parsed, from, vni) {
+    let hops = match note(cx, from, vni) {
         Err(reason) => return Some(Err(reason)),
         Ok(SAME_BACKEND) => {
-            return Some(encap::to_node(packet, parsed, vni, &from.node, &from.mac).map(resent));
+            return Some(encap::to_node(cx, packet, vni, &from.node, &from.mac).map(resent));
         }
         Ok(hops) => hops as u8,
     };
-    if let Ok(search) = Search::current() {
-        search.after_refusal(hops);
-    }
+    Search::current(cx).after_refusal(hops);
     if vni == INGRESS_FORWARD_VNI {
-        return mesh::after_refusal(packet, parsed, from);
+        return mesh::after_refusal(cx, packet, from);
     }
-    Some(moved::after_refusal(packet, parsed, vni))
+    Some(moved::after_refusal(cx, packet, vni))
 }

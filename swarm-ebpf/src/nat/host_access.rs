@@ -28,13 +28,14 @@ use swarm_abi::maps::{
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
-use crate::conntrack::{self, Kind, Nat, Scratch, rewrite};
+use crate::conntrack::{self, Kind, Scratch, rewrite};
 use crate::forward::{deliver, encap};
 use crate::global::{Outcome, global};
 use crate::lb::{self, Search, failover};
 use crate::maps::{Endpoint, HOST_GATEWAY};
 use crate::observe::{ends, service_stats};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 use crate::{config, maps, policy};
 
 /// [`FlowValue::mac`] of a flow to the node's own network stack. A flow to a backend has the
@@ -45,29 +46,29 @@ const TO_ITSELF: [u8; 6] = [0; 6];
 /// does. A UDP server on 0.0.0.0 would reply from the node's data path address, so datagrams keep
 /// it only for a socket that is bound to it.
 #[inline(always)]
-fn keeps_host_gateway(packet: Packet, scratch: &mut Scratch) -> bool {
+fn keeps_host_gateway(cx: Context, packet: Packet, scratch: &mut Scratch) -> bool {
     let key = &scratch.this.key;
     let query = scratch
         .query
         .set([&key.src, &key.dst], (key.sport_be, key.dport_be));
-    maps::is_local_address(&key.dst)
+    maps::is_local_address(cx, &key.dst)
         && (key.proto != ipproto::UDP || query.is_bound_udp(packet.context()))
 }
 
 /// Writes the translation of a new flow into the scratch memory, which contains the packet's
 /// addresses and ports.
 #[inline(always)]
-pub fn prepare_flow(packet: Packet) -> Result<(), DropReason> {
-    prepare(packet)?;
-    if !admit(packet.len(), true) {
+pub fn prepare_flow(cx: Context, packet: Packet) -> Result<(), DropReason> {
+    prepare(cx, packet)?;
+    if !admit(cx, packet.len(), true) {
         return Err(DropReason::NotAllowed);
     }
     Ok(())
 }
 
 #[global(prepare_host_access)]
-fn prepare(packet: Packet) -> Result<(), DropReason> {
-    let (scratch, Some(own)) = (conntrack::scratch()?, maps::host_interface(false)) else {
+fn prepare(cx: Context, packet: Packet) -> Result<(), DropReason> {
+    let (scratch, Some(own)) = (conntrack::scratch(cx), maps::host_interface(cx, false)) else {
         return Err(DropReason::OwnNode);
     };
     scratch.begin(INGRESS_VNI);
@@ -76,7 +77,7 @@ fn prepare(packet: Packet) -> Result<(), DropReason> {
         return Err(DropReason::DataPathPort);
     }
     let is_process = key.dst == own.gateway || key.vni == GATEWAY_VNI;
-    if key.dst == HOST_GATEWAY && !keeps_host_gateway(packet, scratch) {
+    if key.dst == HOST_GATEWAY && !keeps_host_gateway(cx, packet, scratch) {
         scratch.this.value.dst = if config::is_underlay_v6() {
             own.addr
         } else {
@@ -84,16 +85,16 @@ fn prepare(packet: Packet) -> Result<(), DropReason> {
         };
     }
     let FlowEntry { key, value } = &mut scratch.this;
-    if let Some(port) = maps::published_at(&key.dst, key.proto, key.dport_be) {
+    if let Some(port) = maps::published_at(cx, &key.dst, key.proto, key.dport_be) {
         let query = scratch
             .query
             .set([&key.src, &value.dst], (key.sport_be, key.dport_be));
         if is_process || !query.is_received(packet.context(), key.proto) {
-            return select_backend(packet, port);
+            return select_backend(cx, packet, port);
         }
     }
-    let own =
-        maps::host_interface(!key.dst.is_v4()).filter(|own| !is_process && own.gateway != key.dst);
+    let own = maps::host_interface(cx, !key.dst.is_v4())
+        .filter(|own| !is_process && own.gateway != key.dst);
     value.src = own.ok_or(DropReason::OwnNode)?.gateway;
     Ok(())
 }
@@ -101,51 +102,50 @@ fn prepare(packet: Packet) -> Result<(), DropReason> {
 /// What chooses the backend for a client on this node. It is as other nodes see the client, so that
 /// it keeps its backend whichever node it connects to.
 #[global]
-pub(super) fn hash_of_host(port: &PublishedValue) -> u32 {
+pub(super) fn hash_of_host(cx: Context, port: &PublishedValue) -> u32 {
     let src = config::announced_addr();
-    conntrack::scratch().map_or(0, |scratch| {
-        let tuple = scratch.this.key.tuple();
-        lb::hash_published(port, &FiveTuple { src, ..tuple })
-    })
+    let tuple = conntrack::scratch(cx).this.key.tuple();
+    lb::hash_published(port, &FiveTuple { src, ..tuple })
 }
 
 /// Sends a SYN that a backend has refused to the next one. Its flow is in the scratch memory.
 #[global(own_syn_refused)]
-pub(super) fn after_refusal(packet: Packet, parsed: &mut Parsed) -> Outcome {
-    let scratch = conntrack::scratch()?;
+pub(super) fn after_refusal(cx: Context, packet: Packet) -> Outcome {
+    let scratch = conntrack::scratch(cx);
     let key = &scratch.this.key;
-    let port = maps::published_at(&key.dst, key.proto, key.dport_be);
+    let port = maps::published_at(cx, &key.dst, key.proto, key.dport_be);
     let port = port.ok_or(DropReason::NotPublished)?;
-    Nat::forget();
+    conntrack::forget(cx, Kind::Nat);
     scratch.begin(INGRESS_VNI);
-    scratch.note_segment(parsed);
-    select_backend(packet, port)?;
-    if !admit(packet.len(), true) {
+    select_backend(cx, packet, port)?;
+    if !admit(cx, packet.len(), true) {
         return Err(DropReason::NotAllowed);
     }
-    conntrack::create::<Nat>(packet, scratch, parsed)?;
-    rewrite::translate(packet, parsed)?;
+    conntrack::create(cx, packet, Kind::Nat)?;
+    rewrite::translate(cx, packet)?;
     let value = &scratch.this.value;
-    deliver(packet, parsed, value.vni, destination(value)?)
+    deliver(cx, packet, value.vni, destination(cx, value)?)
 }
 
 /// Leads the flow in the scratch memory to a backend of a published port.
 #[inline(always)]
-fn select_backend(packet: Packet, port: &PublishedValue) -> Result<(), DropReason> {
-    let scratch = conntrack::scratch()?;
-    Search::current()?.for_port(port, hash_of_host(port), false);
-    let task = failover::choose(packet, scratch.segment.flags)?;
+fn select_backend(cx: Context, packet: Packet, port: &PublishedValue) -> Result<(), DropReason> {
+    let scratch = conntrack::scratch(cx);
+    Search::current(cx).for_port(port, hash_of_host(cx, port), false);
+    let task = failover::choose(cx, packet, cx.tcp_flags)?;
     let value = &mut scratch.this.value;
     let is_v6 = !task.has(false);
     (value.vni, value.dport_be) = (task.key.vni, port.target_port_be);
     value.dst = *task.addr(is_v6);
     value.mac = mac::of_addr(&task.key.addr);
     value.src = if is_v6 || port.flags & STANDALONE != 0 {
-        maps::interface(task.ifindex, is_v6)
+        maps::interface(cx, task.ifindex, is_v6)
             .ok_or(DropReason::NoBackend)?
             .gateway
     } else {
-        maps::host_interface(false).ok_or(DropReason::OwnNode)?.addr
+        maps::host_interface(cx, false)
+            .ok_or(DropReason::OwnNode)?
+            .addr
     };
     Ok(())
 }
@@ -155,24 +155,24 @@ fn select_backend(packet: Packet, port: &PublishedValue) -> Result<(), DropReaso
 /// port has been published since. A new connection from a port that was used before gets a backend
 /// of now: the former one may be stopping. `opens`: the packet may begin a new flow.
 #[inline(always)]
-pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
+pub fn is_outdated(cx: Context, packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
     let FlowEntry { key, value } = &scratch.this;
     if value.mac != TO_ITSELF {
         let has_moved = opens
             && key.vni != GATEWAY_VNI
-            && !maps::is_own_node(&key.dst)
-            && !maps::is_on_ingress_network(&key.dst);
-        let Some(task) = maps::endpoint(value.vni, &value.dst) else {
+            && !maps::is_own_node(cx, &key.dst)
+            && !maps::is_on_ingress_network(cx, &key.dst);
+        let Some(task) = maps::endpoint(cx, value.vni, &value.dst) else {
             return true;
         };
         let should_leave = (scratch.may_move || scratch.is_unanswered)
-            && maps::published_port(key.proto, key.dport_be).is_some_and(|port| {
+            && maps::published_port(cx, key.proto, key.dport_be).is_some_and(|port| {
                 (lb::should_leave(task, scratch) && lb::has_choice(port))
-                    || failover::reconsiders(task, scratch, port.backend_count)
+                    || failover::reconsiders(cx, task, scratch, port.backend_count)
             });
         return has_moved || scratch.is_reopened || should_leave;
     }
-    if !opens || !(maps::is_local_address(&value.dst) || maps::is_node(&value.dst)) {
+    if !opens || !(maps::is_local_address(cx, &value.dst) || maps::is_node(cx, &value.dst)) {
         return opens;
     }
     // A process may have connected its socket to the client, whom it knows by the translated
@@ -180,38 +180,37 @@ pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
     let query = scratch
         .query
         .set([&value.src, &value.dst], (value.sport_be, key.dport_be));
-    maps::is_published(key.proto, key.dport_be) && !query.is_received(packet.context(), key.proto)
+    maps::is_published(cx, key.proto, key.dport_be)
+        && !query.is_received(packet.context(), key.proto)
 }
 
 /// Whether the flow in the scratch memory is still allowed: an allow list may have changed since it
 /// began.
 #[inline(always)]
-pub fn is_still_allowed(packet: Packet) -> bool {
-    admit(packet.len(), false)
+pub fn is_still_allowed(cx: Context, packet: Packet) -> bool {
+    admit(cx, packet.len(), false)
 }
 
 /// Counts a packet of the flow in the scratch memory. Returns `false` if the flow leads from a task
 /// to a published port that is restricted, and the node's address is not among those that may reach
 /// it.
 #[global]
-fn admit(length: u32, is_new: bool) -> bool {
-    let Ok(scratch) = conntrack::scratch() else {
-        return false;
-    };
+fn admit(cx: Context, length: u32, is_new: bool) -> bool {
+    let scratch = conntrack::scratch(cx);
     let FlowEntry { key, value } = &scratch.this;
     if value.mac == TO_ITSELF {
         return true;
     }
-    let Some(port) = maps::published_at(&key.dst, key.proto, key.dport_be) else {
+    let Some(port) = maps::published_at(cx, &key.dst, key.proto, key.dport_be) else {
         return true;
     };
-    let is_allowed = policy::is_allowed_from_own_node(port, &key.dst);
+    let is_allowed = policy::is_allowed_from_own_node(cx, port, &key.dst);
     if is_allowed {
         service_stats::segment(
+            cx,
             service_stats::key(port.service, value.mac),
             length,
             is_new,
-            &scratch.segment,
         );
     }
     is_allowed
@@ -219,21 +218,21 @@ fn admit(length: u32, is_new: bool) -> bool {
 
 /// The endpoint of the backend, or of the node itself.
 #[inline(always)]
-pub fn destination(value: &FlowValue) -> Result<&'static Endpoint, DropReason> {
+pub fn destination(cx: Context, value: &FlowValue) -> Result<&'static Endpoint, DropReason> {
     if value.mac != TO_ITSELF {
-        return maps::endpoint(value.vni, &value.dst).ok_or(DropReason::NoBackend);
+        return maps::endpoint(cx, value.vni, &value.dst).ok_or(DropReason::NoBackend);
     }
-    maps::host_endpoint().ok_or(DropReason::OwnNode)
+    maps::host_endpoint(cx).ok_or(DropReason::OwnNode)
 }
 
 /// Delivers a translated packet. The policy of a published port has judged it before.
 #[inline(always)]
-pub fn deliver(packet: Packet, parsed: &mut Parsed, vni: u32, to: &Endpoint) -> Outcome {
+pub fn deliver(cx: Context, packet: Packet, vni: u32, to: &Endpoint) -> Outcome {
     if to.is_local() {
-        parsed.peer = PEER_NODES;
-        return deliver::local(packet, parsed, to, Verdict::OwnNode);
+        cx.parsed().peer = PEER_NODES;
+        return deliver::local(cx, packet, to, Verdict::OwnNode);
     }
-    ends::destination(to.party, 0);
-    encap::to_node(packet, parsed, vni, &to.node, &to.mac)?;
+    ends::destination(cx, to.party, 0);
+    encap::to_node(cx, packet, vni, &to.node, &to.mac)?;
     Ok(Verdict::OwnNode)
 }

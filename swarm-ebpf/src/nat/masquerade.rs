@@ -16,193 +16,210 @@ use swarm_abi::maps::{
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::host_access;
-use crate::conntrack::{self, Nat, related, rewrite, snat_ports, snat_preferred};
+use crate::conntrack::{self, Kind, related, rewrite, snat_ports, snat_preferred};
 use crate::forward::{deliver, host_route, path_mtu};
 use crate::global::{Outcome, global};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
 use crate::rate_limit::Sender;
 use crate::reply::reject;
+use crate::scratch::Context;
 use crate::{maps, policy, route};
 
 /// Whether a packet is masqueraded. Without ports it would take what the node's own tunnel to the
 /// same peer receives, and to a node it would come from a trusted address.
 #[inline(always)]
-fn is_carried(parsed: &Parsed, sender: &InterfaceValue) -> bool {
-    let dst = &parsed.tuple.dst;
-    if parsed.is_portless() {
+fn is_carried(cx: Context, sender: &InterfaceValue) -> bool {
+    let dst = &cx.tuple.dst;
+    if cx.is_portless() {
         return sender.flags & NET_ADMIN != 0
-            && !maps::is_peer(dst)
-            && maps::node(dst).is_none()
-            && !maps::is_own_node(dst);
+            && !maps::is_peer(cx, dst)
+            && maps::node(cx, dst).is_none()
+            && !maps::is_own_node(cx, dst);
     }
-    !ipproto::is_icmp(parsed.tuple.proto) || parsed.icmp_kind == icmp::ECHO_REQUEST
+    !ipproto::is_icmp(cx.tuple.proto) || cx.icmp_kind == icmp::ECHO_REQUEST
 }
 
 /// Handles a packet from a task to the outside, or from a process of this node to a published port.
 #[global(masquerade_outgoing)]
-pub fn outgoing(packet: Packet, parsed: &mut Parsed, vni: u32, sender: &InterfaceValue) -> Outcome {
-    if !is_carried(parsed, sender) {
+pub fn outgoing(cx: Context, packet: Packet, vni: u32, sender: &InterfaceValue) -> Outcome {
+    if !is_carried(cx, sender) {
         return Err(DropReason::Protocol);
     }
-    if parsed.ttl <= 1 && !maps::is_own_node(&parsed.tuple.dst) {
+    if cx.ttl <= 1 && !maps::is_own_node(cx, &cx.tuple.dst) {
         return Err(DropReason::TtlExpired); // before a flow is created
     }
     let is_own = sender.flags & ENDPOINT_HOST != 0;
-    if !is_own && let Err(reason) = policy::check_outgoing(parsed, sender) {
-        return reject::forbidden(packet, parsed, reason);
+    if !is_own && let Err(reason) = policy::check_outgoing(cx, sender) {
+        return reject::forbidden(cx, packet, reason);
     }
-    let scratch = conntrack::scratch()?;
-    let opens = parsed.tuple.proto != ipproto::TCP || tcp::is_syn(parsed.tcp_flags);
-    let is_remembered = conntrack::lookup_forward::<Nat>(scratch, parsed, vni);
+    let scratch = conntrack::scratch(cx);
+    let opens = cx.tuple.proto != ipproto::TCP || tcp::is_syn(cx.tcp_flags);
+    let is_remembered = conntrack::lookup_forward(cx, Kind::Nat, vni);
     let is_known = is_remembered
-        && !is_outdated(packet, opens)
-        && !(opens && is_rerouted(packet, parsed, sender, &scratch.this.value));
+        && !is_outdated(cx, packet, opens)
+        && !(opens && is_rerouted(cx, packet, sender, &scratch.this.value));
     if !is_known {
-        if !opens && (is_remembered || is_for_own_published_port(parsed, is_own)) {
-            return reject::send(packet, parsed, Sender::Task);
+        if !opens && (is_remembered || is_for_own_published_port(cx, is_own)) {
+            return reject::send(cx, packet, Sender::Task);
         }
         if !opens {
             // The connection is unknown, so its former source port is unknown too. With another
             // port the server would reply with a reset.
             return Err(DropReason::NoFlow);
         }
-        match prepare_flow(packet, parsed, sender) {
-            Err(DropReason::NoBackend) => return reject::send(packet, parsed, Sender::Task),
+        match prepare_flow(cx, packet, sender) {
+            Err(DropReason::NoBackend) => return reject::send(cx, packet, Sender::Task),
             // A task has a route for IPv6 whether or not its node has one.
-            Err(DropReason::NoRoute) if parsed.is_v6 => return reject::no_route(packet, parsed),
-            chosen => chosen?,
+            Err(DropReason::NoRoute) if cx.is_v6 => return reject::unreachable(cx, packet),
+            Ok(false) => return reject::unreachable(cx, packet),
+            chosen => drop(chosen?),
         }
-        conntrack::create::<Nat>(packet, scratch, parsed)?;
+        conntrack::create(cx, packet, Kind::Nat)?;
     }
     let value = &scratch.this.value;
     if value.vni != MASQUERADE_VNI {
-        if is_known && !host_access::is_still_allowed(packet) {
+        if is_known && !host_access::is_still_allowed(cx, packet) {
             return Err(DropReason::NotAllowed);
         }
-        let to = host_access::destination(value)?;
-        if !to.is_local() && path_mtu::is_too_long(packet, parsed, INGRESS_VNI, &to.node)? {
-            return path_mtu::reject(packet, parsed, INGRESS_VNI, &to.node, Sender::Task);
+        let to = host_access::destination(cx, value)?;
+        if !to.is_local() && path_mtu::is_too_long(cx, packet, INGRESS_VNI, &to.node)? {
+            return path_mtu::reject(cx, packet, INGRESS_VNI, &to.node, Sender::Task);
         }
-        rewrite::translate(packet, parsed)?;
-        return host_access::deliver(packet, parsed, value.vni, to);
+        rewrite::translate(cx, packet)?;
+        return host_access::deliver(cx, packet, value.vni, to);
     }
-    rewrite::translate(packet, parsed)?;
-    deliver::to_outside(packet, parsed, Verdict::MasqueradeOut)
+    // The kernel reports a silent neighbour to the packet's source, which is the node by then.
+    if is_known && conntrack::has_waited_for_reply(cx) && route::lacks_neighbour(cx, packet) {
+        return reject::unreachable(cx, packet);
+    }
+    rewrite::translate(cx, packet)?;
+    deliver::to_outside(cx, packet, Verdict::MasqueradeOut)
 }
 
 /// Whether a packet is for a published port of this node. Without a flow its connection has lost
 /// its backend, or is from before an upgrade.
 #[inline(always)]
-fn is_for_own_published_port(parsed: &Parsed, is_own: bool) -> bool {
-    let tuple = &parsed.tuple;
+fn is_for_own_published_port(cx: Context, is_own: bool) -> bool {
+    let tuple = &cx.tuple;
     if is_own {
         return !snat_ports::is_in_range(tuple.dport_be); // otherwise a process replies to a task
     }
-    maps::is_own_node(&tuple.dst) && maps::is_published(tuple.proto, tuple.dport_be)
+    maps::is_own_node(cx, &tuple.dst) && maps::is_published(cx, tuple.proto, tuple.dport_be)
 }
 
 /// Whether the known flow in the scratch memory leads nowhere any more: its backend is gone, or an
 /// address has moved to this node or away from it. `opens`: the packet may begin a new flow.
 #[global]
-fn is_outdated(packet: Packet, opens: bool) -> bool {
-    let Ok(scratch) = conntrack::scratch() else {
-        return false;
-    };
+fn is_outdated(cx: Context, packet: Packet, opens: bool) -> bool {
+    let scratch = conntrack::scratch(cx);
     let FlowEntry { key, value } = &scratch.this;
     if value.vni != MASQUERADE_VNI {
-        return host_access::is_outdated(packet, scratch, opens);
+        return host_access::is_outdated(cx, packet, scratch, opens);
     }
     // An address may come back to its interface at once, and connections outlive that.
-    (opens && !maps::is_local_address(&value.src)) || maps::is_local_address(&key.dst)
+    (opens && !maps::is_local_address(cx, &value.src)) || maps::is_local_address(cx, &key.dst)
 }
 
 /// Whether the node would send the packet from another address than the flow has, because the route
 /// to its destination has changed. The next router may refuse the old address. A TCP connection
 /// cannot change its address, so this is only for packets that may begin a flow.
 #[inline(always)]
-fn is_rerouted(
-    packet: Packet,
-    parsed: &Parsed,
-    sender: &InterfaceValue,
-    value: &FlowValue,
-) -> bool {
+fn is_rerouted(cx: Context, packet: Packet, sender: &InterfaceValue, value: &FlowValue) -> bool {
     value.vni == MASQUERADE_VNI
         && sender.snat_addr.is_none()
-        && route::source(packet, &parsed.tuple).is_ok_and(|src| *src != value.src)
+        && route::source(cx, packet, &cx.tuple).is_ok_and(|src| *src != value.src)
 }
 
-/// Writes the translation of a new flow into the scratch memory.
+/// Writes the translation of a new flow. Returns `false` if the node has no route.
 #[inline(always)]
-fn prepare_flow(
-    packet: Packet,
-    parsed: &Parsed,
-    sender: &InterfaceValue,
-) -> Result<(), DropReason> {
-    if sender.flags & ENDPOINT_HOST != 0 || maps::is_own_node(&parsed.tuple.dst) {
-        return host_access::prepare_flow(packet);
+fn prepare_flow(cx: Context, packet: Packet, sender: &InterfaceValue) -> Result<bool, DropReason> {
+    if sender.flags & ENDPOINT_HOST != 0 || maps::is_own_node(cx, &cx.tuple.dst) {
+        return host_access::prepare_flow(cx, packet).map(|()| true);
     }
-    prepare_outbound(packet, parsed, sender)
+    prepare_outbound(cx, packet, sender)
 }
 
 #[global]
 fn prepare_outbound(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     sender: &InterfaceValue,
-) -> Result<(), DropReason> {
-    policy::check_masquerade_destination(&parsed.tuple.dst)?;
-    let (mut src, scratch) = (route::source(packet, &parsed.tuple)?, conntrack::scratch()?);
+) -> Result<bool, DropReason> {
+    policy::check_masquerade_destination(cx, &cx.tuple.dst)?;
+    let (Ok(mut src), scratch) = (route::source(cx, packet, &cx.tuple), conntrack::scratch(cx))
+    else {
+        return Ok(false);
+    };
     // A route of the host through a container serves only the containers that may reach that one.
-    if host_route::router(GATEWAY_VNI).is_some()
-        && host_route::router(sender.vni).is_none_or(|router| policy::is_restricted(router))
+    if host_route::router(cx, GATEWAY_VNI).is_some()
+        && host_route::router(cx, sender.vni).is_none_or(|router| policy::is_restricted(router))
     {
         return Err(DropReason::NoRoute);
     }
     if !sender.snat_addr.is_none() {
         src = &sender.snat_addr;
-        if !maps::is_local_address(src) {
+        if !maps::is_local_address(cx, src) {
             return Err(DropReason::NoRoute);
         }
     }
     scratch.begin(MASQUERADE_VNI);
     scratch.this.value.src = *src;
-    Ok(())
+    Ok(true)
+}
+
+/// Whether the packet has a destination port that a masqueraded flow may have.
+#[inline(always)]
+pub fn may_be_reply(cx: Context, is_from_outside: bool) -> bool {
+    let may_be_kept = is_from_outside && cx.tuple.proto == ipproto::UDP;
+    (cx.has_ports() && (may_be_kept || snat_ports::may_be_allocated(cx.tuple.dport_be)))
+        || (is_from_outside && cx.is_portless())
 }
 
 /// Handles a reply in a masqueraded flow. Returns `None` if the packet is not one. `vni` is
 /// [`MASQUERADE_VNI`] for packets from the outside; for others it is the network of the task or
 /// node that replies.
 #[global(masquerade_reply)]
-pub fn reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Option<Outcome> {
-    if parsed.is_related() {
-        return related_reply(packet, parsed, vni);
+pub fn reply(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
+    if cx.is_related() {
+        return related_reply(cx, packet, vni);
     }
     let is_from_outside = vni == MASQUERADE_VNI;
-    let may_be_kept = is_from_outside && parsed.tuple.proto == ipproto::UDP;
-    let has_own_port =
-        parsed.has_ports() && (may_be_kept || snat_ports::may_be_allocated(parsed.tuple.dport_be));
-    if !(has_own_port || (is_from_outside && parsed.is_portless())) {
+    let may_be_kept = is_from_outside && cx.tuple.proto == ipproto::UDP;
+    if !may_be_reply(cx, is_from_outside) || !conntrack::lookup_reply(cx, Kind::Nat, vni) {
         return None;
     }
-    if !conntrack::lookup_reply::<Nat>(conntrack::scratch().ok()?, parsed, vni) {
+    if may_be_kept && snat_preferred::is_kept_port_superseded(cx, packet) {
         return None;
     }
-    if may_be_kept && snat_preferred::is_kept_port_superseded(packet) {
-        return None;
+    if may_be_kept && let Err(reason) = check_kept_port(cx) {
+        return Some(Err(reason));
     }
     Some(
-        rewrite::translate(packet, parsed)
-            .and_then(|()| deliver::to_task(packet, parsed, Verdict::MasqueradeIn)),
+        rewrite::translate(cx, packet)
+            .and_then(|()| deliver::to_task(cx, packet, Verdict::MasqueradeIn)),
     )
+}
+
+/// A flow that has kept its task's published port is no way around that port's bans and allow list.
+#[global]
+fn check_kept_port(cx: Context) -> Result<(), DropReason> {
+    let tuple = &cx.tuple;
+    if tuple.dport_be != conntrack::scratch(cx).this.value.dport_be {
+        return Ok(());
+    }
+    maps::published_at(cx, &tuple.dst, tuple.proto, tuple.dport_be).map_or(Ok(()), |port| {
+        policy::check_bans(cx)?;
+        policy::check_allow_list(cx, port)
+    })
 }
 
 /// Translates an ICMP error or a later fragment that belongs to the replies of a masqueraded flow,
 /// and delivers it to the task. Returns `None` if the flow is unknown.
 #[inline(always)]
-pub fn related_reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Option<Outcome> {
-    match related::translate::<Nat>(packet, parsed, vni, FLOW_REPLY) {
+pub fn related_reply(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
+    match related::translate(cx, packet, Kind::Nat, vni, FLOW_REPLY) {
         Ok(false) => None,
-        Ok(true) => Some(deliver::to_task(packet, parsed, Verdict::MasqueradeIn)),
+        Ok(true) => Some(deliver::to_task(cx, packet, Verdict::MasqueradeIn)),
         Err(reason) => Some(Err(reason)),
     }
 }

@@ -19,130 +19,127 @@ use swarm_abi::maps::{
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::masquerade;
-use crate::conntrack::{self, Scratch, Vip, related, rewrite};
+use crate::conntrack::{self, Kind, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
 use crate::lb::{self, Search, failover};
 use crate::maps::Endpoint;
 use crate::observe::{ends, service_stats};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
 use crate::rate_limit::Sender;
 use crate::reply::reject;
+use crate::scratch::Context;
 use crate::socket::state as socket_state;
 use crate::{maps, policy};
 
 /// A packet from a client to a VIP.
 #[global(vip_to_backend)]
 pub fn to_backend(
+    cx: Context,
     packet: Packet,
-    parsed: &mut Parsed,
     interface: &InterfaceValue,
     service: &ServiceValue,
 ) -> Outcome {
-    if parsed.is_related() {
-        return related_to_backend(packet, parsed, interface.vni);
+    if cx.is_related() {
+        return related_to_backend(cx, packet, interface.vni);
     }
-    if !parsed.has_ports() {
+    if !cx.has_ports() {
         return Err(DropReason::NoFlow);
     }
-    let scratch = conntrack::scratch()?;
-    let known = known_backend(scratch, parsed, interface.vni)
+    let scratch = conntrack::scratch(cx);
+    let known = known_backend(cx, interface.vni)
         .filter(|task| service.backend_count == 0 || !lb::should_leave(task, scratch))
-        .filter(|task| !failover::reconsiders(task, scratch, service.backend_count));
+        .filter(|task| !failover::reconsiders(cx, task, scratch, service.backend_count));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
-        None => match create_flow(packet, scratch, parsed, interface, service) {
+        None => match create_flow(cx, packet, interface, service) {
             Ok(endpoint) => (endpoint, true),
             Err(reason) => {
                 service_stats::no_backend(service.service);
                 if service.backend_count == 0 {
-                    return reject::send(packet, parsed, Sender::Task);
+                    return reject::send(cx, packet, Sender::Task);
                 }
                 return Err(reason);
             }
         },
     };
     let backend = service_stats::key(service.service, endpoint.mac);
-    service_stats::segment(backend, packet.len(), is_new, &scratch.segment);
+    service_stats::segment(cx, backend, packet.len(), is_new);
     maps::note_vip_client(packet.ifindex());
-    send_translated(packet, parsed, endpoint)
+    send_translated(cx, packet, endpoint)
 }
 
 /// Translates a client's packet as the flow in the scratch memory says, and sends it.
 #[inline(always)]
-pub(super) fn send_translated(packet: Packet, parsed: &mut Parsed, backend: &Endpoint) -> Outcome {
+pub(super) fn send_translated(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
     let (vni, node) = (backend.key.vni, &backend.node);
-    if !backend.is_local() && path_mtu::is_too_long(packet, parsed, vni, node)? {
-        return path_mtu::reject(packet, parsed, vni, node, Sender::Task);
+    if !backend.is_local() && path_mtu::is_too_long(cx, packet, vni, node)? {
+        return path_mtu::reject(cx, packet, vni, node, Sender::Task);
     }
-    rewrite::translate(packet, parsed)?;
-    send(packet, parsed, backend)
+    rewrite::translate(cx, packet)?;
+    send(cx, packet, backend)
 }
 
 #[inline(always)]
-fn send(packet: Packet, parsed: &Parsed, backend: &Endpoint) -> Outcome {
+fn send(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
     if backend.is_local() {
-        return deliver::local(packet, parsed, backend, Verdict::VipLocal);
+        return deliver::local(cx, packet, backend, Verdict::VipLocal);
     }
-    ends::destination(backend.party, 0);
-    encap::to_node(packet, parsed, backend.key.vni, &backend.node, &backend.mac)?;
+    ends::destination(cx, backend.party, 0);
+    encap::to_node(cx, packet, backend.key.vni, &backend.node, &backend.mac)?;
     Ok(Verdict::VipRemote)
 }
 
 /// The backend of a tracked flow, unless the connection is reopened or the backend is gone.
 #[inline(always)]
-fn known_backend(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> Option<&'static Endpoint> {
-    if !conntrack::lookup_forward::<Vip>(scratch, parsed, vni) {
+fn known_backend(cx: Context, vni: u32) -> Option<&'static Endpoint> {
+    if !conntrack::lookup_forward(cx, Kind::Vip, vni) {
         return None;
     }
-    let value = &scratch.this.value;
-    let endpoint = maps::endpoint(value.vni, &value.dst);
+    let value = &conntrack::scratch(cx).this.value;
+    let endpoint = maps::endpoint(cx, value.vni, &value.dst);
     // If the service was restricted meanwhile, `create_flow` refuses the packet.
     endpoint.filter(|endpoint| !policy::is_restricted(endpoint))
 }
 
 #[inline(always)]
 fn create_flow(
+    cx: Context,
     packet: Packet,
-    scratch: &mut Scratch,
-    parsed: &Parsed,
     interface: &InterfaceValue,
     service: &ServiceValue,
 ) -> Result<&'static Endpoint, DropReason> {
-    let (search, hash) = (
-        Search::current()?,
-        lb::hash_vip(&parsed.tuple, service.flags),
-    );
-    search.for_vip(service, hash, parsed.tuple.dport_be, parsed.is_v6);
-    if service.backend_count != 0 && socket_state::has_chosen_itself(packet, parsed) {
+    let (search, hash) = (Search::current(cx), lb::hash_vip(&cx.tuple, service.flags));
+    search.for_vip(service, hash, cx.tuple.dport_be, cx.is_v6);
+    if service.backend_count != 0 && socket_state::has_chosen_itself(cx, packet) {
         search.prefer(interface.vni, interface.name_be);
     }
-    let backend = failover::choose(packet, parsed.tcp_flags)?;
+    let backend = failover::choose(cx, packet, cx.tcp_flags)?;
     policy::check_vip_backend(backend)?;
-    lead_to(parsed, interface, backend)?;
-    conntrack::create::<Vip>(packet, scratch, parsed)?;
+    lead_to(cx, interface, backend)?;
+    conntrack::create(cx, packet, Kind::Vip)?;
     Ok(backend)
 }
 
 /// Begins a flow to a backend, with the key in the scratch memory.
 #[global(vip_lead_to)]
 pub(super) fn lead_to(
-    parsed: &Parsed,
+    cx: Context,
     client: &InterfaceValue,
     backend: &Endpoint,
 ) -> Result<(), DropReason> {
-    if !backend.has(parsed.is_v6) {
+    if !backend.has(cx.is_v6) {
         return Err(DropReason::NoBackend);
     }
-    let scratch = conntrack::scratch()?;
+    let scratch = conntrack::scratch(cx);
     scratch.begin(backend.key.vni);
     let value = &mut scratch.this.value;
-    value.dst = *backend.addr(parsed.is_v6);
+    value.dst = *backend.addr(cx.is_v6);
     // A client that is the backend itself would drop a packet from its own address.
     if value.dst == client.addr {
         value.src = client.gateway;
     }
-    if !parsed.is_echo() {
+    if !cx.is_echo() {
         value.sport_be = flow::vip_client_port(value.sport_be);
     }
     Ok(())
@@ -150,42 +147,42 @@ pub(super) fn lead_to(
 
 /// Tracks a packet that the node itself sends to an endpoint.
 #[global(vip_from_node)]
-pub fn from_node(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<(), DropReason> {
-    if !parsed.has_ports() {
+pub fn from_node(cx: Context, packet: Packet, vni: u32) -> Result<(), DropReason> {
+    if !cx.has_ports() {
         return Ok(());
     }
-    let scratch = conntrack::scratch()?;
-    if !conntrack::lookup_forward::<Vip>(scratch, parsed, vni) {
+    let scratch = conntrack::scratch(cx);
+    if !conntrack::lookup_forward(cx, Kind::Vip, vni) {
         scratch.begin(vni);
-        conntrack::create::<Vip>(packet, scratch, parsed)?;
+        conntrack::create(cx, packet, Kind::Vip)?;
     }
-    rewrite::translate(packet, parsed)
+    rewrite::translate(cx, packet)
 }
 
 /// To a task of this node (`endpoint`), which may be the client of a VIP, or to the node itself.
 #[global(vip_deliver)]
-pub fn deliver(packet: Packet, parsed: &mut Parsed, vni: u32, endpoint: &EndpointValue) -> Outcome {
+pub fn deliver(cx: Context, packet: Packet, vni: u32, endpoint: &EndpointValue) -> Outcome {
     let mut is_reply = false;
     if endpoint.flags & ENDPOINT_HOST != 0 {
         // A task may have connected with the node's address (`host_access`).
-        if let Some(outcome) = masquerade::reply(packet, parsed, vni) {
+        if let Some(outcome) = masquerade::reply(cx, packet, vni) {
             return outcome;
         }
-        if !translate_reply(packet, parsed, vni)? {
-            policy::check_unsolicited_to_node(parsed)?;
+        if !translate_reply(cx, packet, vni)? {
+            policy::check_unsolicited_to_node(cx)?;
         }
     } else if maps::vip_use(endpoint.ifindex) != 0 {
-        is_reply = translate_reply(packet, parsed, vni)?;
-        if !is_reply && tcp::is_syn_or_rst(parsed.tcp_flags) && is_from_left_backend(parsed, vni) {
+        is_reply = translate_reply(cx, packet, vni)?;
+        if !is_reply && tcp::is_syn_or_rst(cx.tcp_flags) && is_from_left_backend(cx, vni) {
             return Err(DropReason::NoFlow);
         }
     }
-    if tcp::is_syn_ack(parsed.tcp_flags) {
-        service_stats::accepted(parsed.acked);
+    if tcp::is_syn_ack(cx.tcp_flags) {
+        service_stats::accepted(cx.acked);
     }
     deliver::local(
+        cx,
         packet,
-        parsed,
         endpoint,
         if is_reply {
             Verdict::VipReply
@@ -198,51 +195,48 @@ pub fn deliver(packet: Packet, parsed: &mut Parsed, vni: u32, endpoint: &Endpoin
 /// Whether a late reply comes from the backend that a socket's connection has left. The socket
 /// would take it, and acknowledge it to the new backend.
 #[global]
-fn is_from_left_backend(parsed: &Parsed, vni: u32) -> bool {
-    conntrack::scratch().is_ok_and(|scratch| {
-        conntrack::find_unconfirmed_of_reply::<Vip>(scratch, parsed, vni)
-            && scratch.this.value.dst != parsed.tuple.src
-    })
+fn is_from_left_backend(cx: Context, vni: u32) -> bool {
+    conntrack::find_unconfirmed_of_reply(cx, Kind::Vip, vni)
+        && conntrack::scratch(cx).this.value.dst != cx.tuple.src
 }
 
 /// Restores the VIP as the source of a reply. `false`: the packet is not a reply in any flow.
 #[global]
-fn translate_reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<bool, DropReason> {
-    if parsed.is_related() {
-        return related::translate::<Vip>(packet, parsed, vni, FLOW_REPLY);
+fn translate_reply(cx: Context, packet: Packet, vni: u32) -> Result<bool, DropReason> {
+    if cx.is_related() {
+        return related::translate(cx, packet, Kind::Vip, vni, FLOW_REPLY);
     }
-    if !parsed.has_ports() {
+    if !cx.has_ports() {
         return Ok(false);
     }
-    let scratch = conntrack::scratch()?;
-    if !conntrack::lookup_reply::<Vip>(scratch, parsed, vni) {
+    if !conntrack::lookup_reply(cx, Kind::Vip, vni) {
         return Ok(false);
     }
-    rewrite::translate(packet, parsed)?;
+    rewrite::translate(cx, packet)?;
     Ok(true)
 }
 
 /// A packet to the gateway that is a reply in a connection of a task to itself: back to its sender,
 /// from the VIP.
 #[global(vip_hairpin_reply)]
-pub fn hairpin_reply(packet: Packet, parsed: &mut Parsed, interface: &InterfaceValue) -> Outcome {
+pub fn hairpin_reply(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     let vni = interface.vni;
-    if !translate_reply(packet, parsed, vni)? {
+    if !translate_reply(cx, packet, vni)? {
         return Err(DropReason::NoEndpoint);
     }
-    let endpoint = maps::endpoint(vni, &parsed.tuple.dst).ok_or(DropReason::NoEndpoint)?;
-    deliver::local(packet, parsed, endpoint, Verdict::VipReply)
+    let endpoint = maps::endpoint(cx, vni, &cx.tuple.dst).ok_or(DropReason::NoEndpoint)?;
+    deliver::local(cx, packet, endpoint, Verdict::VipReply)
 }
 
 /// Handles a packet from a client to a VIP.
 #[inline(always)]
-fn related_to_backend(packet: Packet, parsed: &mut Parsed, vni: u32) -> Outcome {
-    if !related::translate::<Vip>(packet, parsed, vni, FLOW_FORWARD)? {
-        return Err(related::drop_reason(parsed));
+fn related_to_backend(cx: Context, packet: Packet, vni: u32) -> Outcome {
+    if !related::translate(cx, packet, Kind::Vip, vni, FLOW_FORWARD)? {
+        return Err(related::drop_reason(cx));
     }
     send(
+        cx,
         packet,
-        parsed,
-        maps::endpoint(vni, &parsed.tuple.dst).ok_or(DropReason::NoFlow)?,
+        maps::endpoint(cx, vni, &cx.tuple.dst).ok_or(DropReason::NoFlow)?,
     )
 }

@@ -11,10 +11,11 @@ use crate::global::global;
 use crate::maps::{COUNTERS, DROPS, EVENTS, WATCHED};
 use crate::packet::Packet;
 use crate::scratch;
+use crate::scratch::Context;
 
 /// Counts the outcome of a program and returns the corresponding action for the kernel.
 #[inline(always)]
-pub fn finish(packet: Packet, program: Program, length: u32, outcome: Outcome) -> i32 {
+pub fn finish(cx: Context, packet: Packet, program: Program, length: u32, outcome: Outcome) -> i32 {
     match outcome {
         Ok(Verdict::Pass) => {
             verdict(program, Verdict::Pass, length);
@@ -30,7 +31,7 @@ pub fn finish(packet: Packet, program: Program, length: u32, outcome: Outcome) -
         }
         Err(reason) => {
             verdict(program, Verdict::Drop, length);
-            dropped(packet, program.index(), reason);
+            dropped(cx, packet, program.index(), reason);
             TCX_DROP
         }
     }
@@ -68,14 +69,14 @@ pub fn socket_dropped(program: Program, reason: DropReason, to: &FlowKey) {
 
 /// A function of its own, because the programs that drop packets have no stack left.
 #[global(count_drop)]
-fn dropped(packet: Packet, program: u32, reason: DropReason) {
+fn dropped(cx: Context, packet: Packet, program: u32, reason: DropReason) {
     let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
         return;
     };
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
     let count = unsafe { &mut *count };
     count.packets += 1;
-    trace::write_tuple(packet, &mut count.last.flow);
+    trace::write_tuple(cx, packet, &mut count.last.flow);
     // SAFETY: no arguments.
     count.last.time_ns = unsafe { bpf_ktime_get_ns() };
     count.last.program = program;

@@ -1,7 +1,5 @@
 //! What the slow path learns about the two ends of the current packet, from which `matrix` counts
 //! it afterwards.
-//!
-//! The functions are not inlined, so that the verifier need not follow their branches further.
 
 use swarm_abi::flow::FiveTuple;
 use swarm_abi::maps::{EdgeKey, PARTY_OUTSIDE, PARTY_UNKNOWN, is_outside};
@@ -10,7 +8,7 @@ use swarm_abi::verdict::DropReason;
 use crate::global::global;
 use crate::ip;
 use crate::packet::{L3, Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::scratch::{self, Context, Slot};
 
 /// The edge that the packets of one direction of a flow count for.
 #[derive(Clone, Copy)]
@@ -45,55 +43,50 @@ pub struct Ends {
     pub tally: Tally,
 }
 
-/// The notes of this CPU.
+/// The notes of the current packet.
 #[inline(always)]
-pub fn get() -> Option<&'static mut Ends> {
-    scratch::get(Slot::Ends)
+pub fn get(cx: Context) -> &'static mut Ends {
+    cx.get(Slot::Ends)
 }
 
-/// The bytes after the transport header of a packet.
+/// The bytes after the transport header of the packet.
 ///
 /// `frame_len` is without outer headers. It may include padding, and the length in the IP header
-/// ends at 64 KiB. `headers_len`: of the IP and the transport header.
+/// ends at 64 KiB.
 #[inline(always)]
-pub fn payload(frame_len: u32, ip_len: u16, headers_len: u32) -> u32 {
-    let in_frame = frame_len.saturating_sub(L3 as u32);
-    let len = if in_frame > u16::MAX.into() {
-        in_frame
+pub fn payload(cx: Context, frame_len: u32) -> u32 {
+    let is_big_tcp = frame_len > u32::from(u16::MAX) + L3 as u32;
+    let len = if is_big_tcp {
+        frame_len
     } else {
-        in_frame.min(ip_len.into())
+        frame_len.min(u32::from(cx.ip_len) + L3 as u32)
     };
-    len.saturating_sub(headers_len)
+    len.saturating_sub(u32::from(cx.l4) + u32::from(cx.header_len))
 }
 
 /// The packet is not counted, unless its notes are begun afterwards.
-#[inline(never)]
-pub fn clear() {
-    if let Some(ends) = get() {
-        (ends.is_noted, ends.tally.is_counted) = (false, false);
-    }
+#[inline(always)]
+pub fn clear(cx: Context) {
+    (get(cx).is_noted, get(cx).tally.is_counted) = (false, false);
 }
 
 #[inline(always)]
-fn begin(frame_len: u32, parsed: &Parsed) -> Option<&'static mut Ends> {
-    let ends = get()?;
-    scratch::copy(&mut ends.tuple, &parsed.tuple);
+fn begin(cx: Context, frame_len: u32) -> &'static mut Ends {
+    let ends = get(cx);
+    scratch::copy(&mut ends.tuple, &cx.tuple);
     (ends.source, ends.destination) = (PARTY_UNKNOWN, PARTY_OUTSIDE);
     (ends.is_noted, ends.receiver, ends.rejected) = (true, 0, None);
-    let headers_len = u32::from(parsed.l4) + u32::from(parsed.header_len);
-    let headers_len = headers_len.wrapping_sub(L3 as u32);
-    ends.payload = payload(frame_len, parsed.ip_len, headers_len);
-    Some(ends)
+    ends.payload = payload(cx, frame_len);
+    ends
 }
 
 /// Begins the notes of a packet from a veth.
 #[global(begin_task_ends)]
-pub fn from_task(packet: Packet, parsed: &Parsed) {
-    if let Some(ends) = begin(packet.len(), parsed)
-        && parsed.is_error()
-    {
-        let Some(Parsed { tuple: quoted, .. }) = ip::parse_quoted(packet, parsed) else {
-            return clear();
+pub fn from_task(cx: Context, packet: Packet) {
+    let ends = begin(cx, packet.len());
+    if cx.is_error() {
+        let Some(Parsed { tuple: quoted, .. }) = ip::parse_quoted(cx, packet) else {
+            return clear(cx);
         };
         ends.tuple.proto = quoted.proto;
         (ends.tuple.sport_be, ends.tuple.dport_be) = (quoted.dport_be, quoted.sport_be);
@@ -102,35 +95,22 @@ pub fn from_task(packet: Packet, parsed: &Parsed) {
 
 /// Begins the notes of a packet from the underlay. `frame_len`: without outer headers.
 #[global(begin_underlay_ends)]
-pub fn from_underlay(frame_len: u32, parsed: &Parsed, vni: u32) {
-    if let Some(ends) = begin(frame_len, parsed) {
-        ends.vni = vni;
-        if is_outside(vni) {
-            ends.source = PARTY_OUTSIDE;
-        }
+pub fn from_underlay(cx: Context, frame_len: u32, vni: u32) {
+    let ends = begin(cx, frame_len);
+    ends.vni = vni;
+    if is_outside(vni) {
+        ends.source = PARTY_OUTSIDE;
     }
 }
 
 /// Notes the party of the endpoint that has sent the packet.
-#[inline(never)]
-pub fn source(party: u32) {
-    if let Some(ends) = get() {
-        ends.source = party;
-    }
+#[inline(always)]
+pub fn source(cx: Context, party: u32) {
+    get(cx).source = party;
 }
 
 /// Notes the party of the endpoint to which the packet is sent, and its veth on this node.
-#[inline(never)]
-pub fn destination(party: u32, ifindex: u32) {
-    if let Some(ends) = get() {
-        (ends.destination, ends.receiver) = (party, ifindex);
-    }
-}
-
-/// Sets [`Ends::rejected`].
-#[inline(never)]
-pub fn rejected(reason: DropReason) {
-    if let Some(ends) = get() {
-        ends.rejected = Some(reason);
-    }
+#[inline(always)]
+pub fn destination(cx: Context, party: u32, ifindex: u32) {
+    (get(cx).destination, get(cx).receiver) = (party, ifindex);
 }

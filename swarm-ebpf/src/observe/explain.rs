@@ -6,13 +6,12 @@
 //! `aya-log` costs the verifier some ten thousand steps. A message has the time of its
 //! [`Step`](swarm_abi::maps::Step), the two numbers, and a text with `#` in their places.
 
-use aya_ebpf::btf_maps::PerCpuArray;
-use aya_ebpf::macros::btf_map;
 use core::hint::black_box;
 use swarm_abi::maps::Traced;
 
 use crate::config;
 use crate::maps::TRACED;
+use crate::scratch::{Context, Slot};
 
 macro_rules! reasons {
     ($($name:ident = $text:literal,)*) => {
@@ -90,9 +89,6 @@ struct Notes {
     numbers: [[u32; 2]; COUNT],
 }
 
-#[btf_map(name = "trace_reasons")]
-static NOTES: PerCpuArray<Notes, 1> = PerCpuArray::new();
-
 #[inline(always)]
 fn notes() -> Option<&'static mut Notes> {
     if !config::logs() {
@@ -101,9 +97,8 @@ fn notes() -> Option<&'static mut Notes> {
     TRACED
         .get(0)
         .filter(|traced| traced.wanted == Traced::EXPLAINED)?;
-    // SAFETY: this CPU's own element. A packet that interrupts a program for sockets may take its
-    // notes.
-    NOTES.get_ptr_mut(0).map(|notes| unsafe { &mut *notes })
+    // A packet that interrupts a program for sockets may take its notes.
+    Some(Context::look_up()?.get(Slot::Reasons))
 }
 
 impl Reason {

@@ -10,7 +10,7 @@ use swarm_abi::maps::{ServiceStats, ServiceStatsKey};
 
 use crate::global::global;
 use crate::maps::SERVICE_STATS;
-use crate::packet::Segment;
+use crate::scratch::Context;
 
 /// A SYN that waits for its reply.
 struct Handshake {
@@ -94,15 +94,15 @@ pub fn packet(key: ServiceStatsKey, length: u32, is_new: bool, is_request: bool)
 
 /// The same, and starts the clock if the packet is a SYN.
 #[inline(always)]
-pub fn segment(key: ServiceStatsKey, length: u32, is_new: bool, segment: &Segment) {
-    packet(key, length, is_new, segment.is_request);
+pub fn segment(cx: Context, key: ServiceStatsKey, length: u32, is_new: bool) {
+    packet(key, length, is_new, cx.is_request);
     // A repeated SYN keeps the time of the first one: the client has waited that long.
-    if tcp::is_syn(segment.flags)
-        && let Some(waiting) = slot(segment.seq)
-        && (is_new || waiting.seq != segment.seq)
+    if tcp::is_syn(cx.tcp_flags)
+        && let Some(waiting) = slot(cx.seq)
+        && (is_new || waiting.seq != cx.seq)
     {
         waiting.of = key;
-        waiting.seq = segment.seq;
+        waiting.seq = cx.seq;
         // SAFETY: no arguments.
         waiting.sent_ns = unsafe { bpf_ktime_get_ns() };
     }

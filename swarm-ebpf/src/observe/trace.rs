@@ -1,6 +1,5 @@
 //! Reports what the programs do with chosen packets, and copies them, while tracing is on
-//! (`swarm-agent datapath trace` and `capture`). Otherwise this costs two lookups in a map with one
-//! entry.
+//! (`swarm-agent datapath trace` and `capture`). Otherwise this costs one lookup in an array.
 
 use aya_ebpf::helpers::{bpf_ktime_get_ns, bpf_skb_load_bytes};
 use core::hint::black_box;
@@ -11,8 +10,9 @@ use swarm_abi::verdict::{DropReason, Program, Verdict};
 use super::explain;
 use crate::global::{Outcome, global};
 use crate::ip;
-use crate::maps::{FRAMES, STEPS, TRACE_TUPLES, TRACED};
+use crate::maps::{FRAMES, STEPS, TRACED};
 use crate::packet::{Packet, Parsed};
+use crate::scratch::{Context, Slot};
 use crate::socket::SockAddr;
 
 /// The trace filter, if tracing is on.
@@ -23,33 +23,39 @@ pub fn wanted() -> Option<&'static Traced> {
 
 /// Records a packet as it arrived.
 #[inline(always)]
-pub fn enter(packet: Packet, program: Program) {
-    if wanted().is_some() {
-        record(packet, program.index(), BEFORE);
+pub fn enter(cx: Context, packet: Packet, program: Program) {
+    if cx.is_traced() {
+        record(cx, packet, program.index(), BEFORE);
     }
 }
 
 /// Reports what became of it.
 #[inline(always)]
-pub fn leave(packet: Packet, program: Program, length: u32, outcome: Outcome) {
-    if wanted().is_some() {
+pub fn leave(cx: Context, packet: Packet, program: Program, length: u32, outcome: Outcome) {
+    if cx.is_traced() {
         let (verdict, reason) = match outcome {
             Ok(verdict) => (verdict.index(), 0),
             Err(reason) => (Verdict::Drop.index(), reason.index()),
         };
-        record(packet, program.index(), AFTER);
-        report_packet(program.index(), packet.ifindex(), length, verdict, reason);
+        record(cx, packet, program.index(), AFTER);
+        report_packet(cx, packet, program.index(), length, verdict << 16 | reason);
     }
 }
 
 #[global]
-fn report_packet(program: u32, ifindex: u32, length: u32, verdict: u32, reason: u32) {
+fn report_packet(cx: Context, packet: Packet, program: u32, length: u32, outcome: u32) {
     let program = if program == Program::TaskIngress.index() {
         Program::TaskIngress
     } else {
         Program::UnderlayIngress
     };
-    report(program, ifindex, length, (verdict, reason));
+    report(
+        cx,
+        program,
+        packet.ifindex(),
+        length,
+        (outcome >> 16, outcome & 0xffff),
+    );
 }
 
 /// Reports what a program has done with the address that a socket of `client` has named.
@@ -79,17 +85,21 @@ pub fn socket(
     }
 }
 
-/// Index in [`TRACE_TUPLES`] of a packet before and after the program.
+/// The 5-tuples of the current packet.
+#[inline(always)]
+fn tuples(cx: Context) -> &'static mut [FlowKey; 2] {
+    cx.get(Slot::TraceTuples)
+}
+
+/// The index there of the packet before and after the program.
 pub const BEFORE: u32 = 0;
 pub const AFTER: u32 = 1;
 
 /// Writes the addresses and ports of a packet; zeros for one that is no IP.
 #[inline(always)]
-pub fn write_tuple(packet: Packet, key: &mut FlowKey) {
-    if let Ok(parsed) = Parsed::other() {
-        let is_ip = ip::parse(packet, parsed).is_ok();
-        write_parsed(parsed, is_ip, key);
-    }
+pub fn write_tuple(cx: Context, packet: Packet, key: &mut FlowKey) {
+    let is_ip = ip::parse(packet, cx.other()).is_ok();
+    write_parsed(cx.other(), is_ip, key);
 }
 
 #[inline(always)]
@@ -103,31 +113,28 @@ fn write_parsed(parsed: &Parsed, is_ip: bool, key: &mut FlowKey) {
 
 /// Keeps them for the report. `parse` is called with a place for the headers.
 #[inline(always)]
-pub fn save_tuple(when: u32, parse: impl FnOnce(&mut Parsed) -> Result<(), DropReason>) {
-    if let (Ok(parsed), Some(element)) = (Parsed::other(), TRACE_TUPLES.get_ptr_mut(when)) {
-        let is_ip = parse(parsed).is_ok();
-        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        write_parsed(parsed, is_ip, unsafe { &mut *element });
-    }
+pub fn save_tuple(
+    cx: Context,
+    when: u32,
+    parse: impl FnOnce(&mut Parsed) -> Result<(), DropReason>,
+) {
+    let is_ip = parse(cx.other()).is_ok();
+    write_parsed(cx.other(), is_ip, &mut tuples(cx)[when as usize % 2]);
 }
 
 #[global(record_packet)]
-fn record(packet: Packet, program: u32, when: u32) {
-    if save(packet, program, when) {
+fn record(cx: Context, packet: Packet, program: u32, when: u32) {
+    if save(cx, packet, program, when) {
         copy(packet, program, when);
     }
 }
 
 /// Saves the 5-tuple of a packet, and returns whether it is to be copied.
 #[inline(always)]
-fn save(packet: Packet, program: u32, when: u32) -> bool {
-    save_tuple(when, |parsed| ip::parse(packet, parsed));
-    let (Some(traced), Some(before), Some(now)) =
-        (wanted(), TRACE_TUPLES.get(BEFORE), TRACE_TUPLES.get(when))
-    else {
-        return false;
-    };
-    traced.wanted == Traced::COPIED && traced.selects(program, before, now)
+fn save(cx: Context, packet: Packet, program: u32, when: u32) -> bool {
+    save_tuple(cx, when, |parsed| ip::parse(packet, parsed));
+    let (before, now) = (&tuples(cx)[0], &tuples(cx)[when as usize % 2]);
+    wanted().is_some_and(|it| it.wanted == Traced::COPIED && it.selects(program, before, now))
 }
 
 #[inline(never)]
@@ -158,10 +165,9 @@ fn copy(packet: Packet, program: u32, when: u32) {
 /// Reports the packet whose 5-tuples were saved. `outcome`: the numbers of its verdict and of the
 /// reason for a drop.
 #[inline(always)]
-pub fn report(program: Program, ifindex: u32, length: u32, outcome: (u32, u32)) {
-    if let (Some(before), Some(after)) = (TRACE_TUPLES.get(BEFORE), TRACE_TUPLES.get(AFTER)) {
-        submit(program, [before, after], ifindex, length, outcome);
-    }
+pub fn report(cx: Context, program: Program, ifindex: u32, length: u32, outcome: (u32, u32)) {
+    let [before, after] = &*tuples(cx);
+    submit(program, [before, after], ifindex, length, outcome);
 }
 
 /// Writes a step if it is wanted. Its reasons are logged first, so the reader of the step finds

@@ -1,24 +1,27 @@
 //! The headers of a packet as `Family::parse` returns them, independent of the IP family.
 
+use core::ops::Deref;
+
 use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::{icmp, ipproto, tcp};
 use swarm_abi::maps::{FlowKey, INGRESS_FORWARD_VNI, MASQUERADE_VNI};
-use swarm_abi::verdict::DropReason;
 
-use crate::scratch::{self, Slot};
+use super::L3;
+use crate::scratch::{Context, Slot};
 
 /// An IP packet's properties.
+#[repr(C)]
 pub struct Parsed {
     pub tuple: FiveTuple,
     /// Total length of the IP packet, native byte order. 0 in a GSO packet beyond 64 KiB.
     pub ip_len: u16,
-    /// Identification: the same in all fragments of a packet.
-    pub id_be: u32,
     pub ttl: u8,
     /// TCP flags; 0 for other protocols.
     pub tcp_flags: u8,
     /// A datagram, or a TCP segment that ends a write of its sender.
     pub is_request: bool,
+    /// Identification: the same in all fragments of a packet.
+    pub id_be: u32,
     /// TCP sequence number.
     pub seq: u32,
     /// TCP acknowledgement number.
@@ -60,16 +63,26 @@ impl Parsed {
         self.is_later_fragment || self.is_error()
     }
 
-    /// What conntrack needs of its TCP header.
+    /// Whether anything follows its transport header.
     #[inline(always)]
-    pub fn segment(&self) -> Segment {
-        Segment {
-            flags: self.tcp_flags,
-            is_request: self.is_request,
-            header_len: self.header_len,
-            seq: self.seq,
-            acked: self.acked,
-        }
+    pub fn has_payload(&self) -> bool {
+        usize::from(self.ip_len) + L3 > self.l4() + usize::from(self.header_len)
+    }
+
+    /// Both ports as they lie in the packet.
+    #[inline(always)]
+    pub fn ports_be(&self) -> u32 {
+        let ([a, b], [c, d]) = (
+            self.tuple.sport_be.to_ne_bytes(),
+            self.tuple.dport_be.to_ne_bytes(),
+        );
+        u32::from_ne_bytes([a, b, c, d])
+    }
+
+    /// Whether it is a TCP segment or a UDP datagram that is no fragment.
+    #[inline(always)]
+    pub fn is_whole_tcp_or_udp(&self) -> bool {
+        matches!(self.tuple.proto, ipproto::TCP | ipproto::UDP) && !self.fragment
     }
 
     /// Offset of the transport header.
@@ -123,28 +136,25 @@ impl Parsed {
     }
 }
 
-impl Parsed {
-    /// The place for the headers of the current packet.
+impl Context {
+    /// The packet's headers, to change them.
     #[inline(always)]
-    pub fn current() -> Result<&'static mut Self, DropReason> {
-        scratch::get(Slot::Parsed).ok_or(DropReason::Truncated)
+    pub fn parsed(self) -> &'static mut Parsed {
+        self.get(Slot::Parsed)
     }
 
-    /// The place for any others.
+    /// The place for any other headers.
     #[inline(always)]
-    pub fn other() -> Result<&'static mut Self, DropReason> {
-        scratch::get(Slot::OtherParsed).ok_or(DropReason::Truncated)
+    pub fn other(self) -> &'static mut Parsed {
+        self.get(Slot::OtherParsed)
     }
 }
 
-/// What a TCP header says about the state of its connection; zero for other protocols.
-#[derive(Clone, Copy)]
-pub struct Segment {
-    pub flags: u8,
-    /// See [`Parsed::is_request`].
-    pub is_request: bool,
-    /// See [`Parsed::header_len`].
-    pub header_len: u8,
-    pub seq: u32,
-    pub acked: u32,
+impl Deref for Context {
+    type Target = Parsed;
+
+    #[inline(always)]
+    fn deref(&self) -> &Parsed {
+        self.parsed()
+    }
 }

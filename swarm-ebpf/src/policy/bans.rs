@@ -10,8 +10,8 @@ use swarm_abi::maps::capacity;
 use swarm_abi::verdict::DropReason;
 
 use crate::global::global;
-use crate::packet::Parsed;
-use crate::{conntrack, maps};
+use crate::maps;
+use crate::scratch::Context;
 
 #[btf_map(name = "bans")]
 static BANS: LpmTrie<AllowedClient, BanValue, { capacity::BANS }> = LpmTrie::new();
@@ -23,21 +23,28 @@ static BAN_FILTER: Array<BanFilterPage, { capacity::BAN_FILTER }> = Array::new()
 /// and a new ban empties those, so it also counts for connections that exist. The backend node
 /// checks again, because it may have bans of its own.
 #[inline(always)]
-pub fn check_bans(parsed: &Parsed) -> Result<(), DropReason> {
-    let client = &parsed.tuple.src;
+pub fn check_bans(cx: Context) -> Result<(), DropReason> {
+    let client = &cx.tuple.src;
     // A node may have joined from a banned range, or got an address in one.
-    if is_banned(client) && maps::node(client).is_none() && !maps::is_local_address(client) {
+    if has_bans()
+        && is_banned(cx, client)
+        && maps::node(cx, client).is_none()
+        && !maps::is_local_address(cx, client)
+    {
         return Err(DropReason::Banned);
     }
     Ok(())
 }
 
+/// Whether the host has any ban.
+#[inline(always)]
+pub fn has_bans() -> bool {
+    word(bans::SWITCH, 0) != 0
+}
+
 /// The end of a ban is checked here, so that it needs no agent.
 #[global]
-fn is_banned(client: &Addr) -> bool {
-    if word(bans::SWITCH, 0) == 0 {
-        return false;
-    }
+fn is_banned(cx: Context, client: &Addr) -> bool {
     let bit = bans::bit(client);
     let index = (bit / 64) as usize;
     if word((index / PAGE_WORDS) as u32, index) >> (bit % 64) & 1 == 0 {
@@ -48,7 +55,7 @@ fn is_banned(client: &Addr) -> bool {
         addr: *client,
     };
     let ban = BANS.get(&Key::new(CLIENT_BITS, client));
-    ban.is_some_and(|ban| conntrack::now_s() < ban.until_s)
+    ban.is_some_and(|ban| cx.now_s() < ban.until_s)
 }
 
 #[inline(always)]

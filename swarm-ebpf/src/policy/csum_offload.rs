@@ -12,8 +12,8 @@ use swarm_abi::verdict::DropReason;
 
 use crate::config;
 use crate::global::global;
-use crate::packet::{Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::packet::Packet;
+use crate::scratch::{Context, Slot};
 
 /// The checksum is not finished (`CHECKSUM_PARTIAL`, linux/skbuff.h).
 const CHECKSUM_PARTIAL: u64 = 3;
@@ -24,30 +24,22 @@ type Words = [u64; SkbLayout::BYTES / 8];
 /// Refuses a packet whose checksum would be written into its headers, except where it belongs. In
 /// the payload it does no harm: tunnels inside tasks have it there.
 #[inline(always)]
-pub fn check_csum_offload(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
-    let proto = if parsed.is_later_fragment {
-        0
-    } else {
-        parsed.tuple.proto
-    };
-    check_csum_offload_of(packet, proto, parsed.l4)
-}
-
-/// The same for a packet with a header of this protocol at `l4`.
-#[inline(always)]
-pub fn check_csum_offload_of(packet: Packet, proto: u8, l4: u8) -> Result<(), DropReason> {
-    if is_csum_misplaced(packet, proto, l4) {
+pub fn check_csum_offload(cx: Context, packet: Packet) -> Result<(), DropReason> {
+    if is_csum_misplaced(cx, packet) {
         return Err(DropReason::Checksum);
     }
     Ok(())
 }
 
 #[global]
-fn is_csum_misplaced(packet: Packet, proto: u8, l4: u8) -> bool {
-    let (layout, l4) = (config::skb(), usize::from(l4));
-    let Some(words) = scratch::get::<Words>(Slot::Temporary) else {
-        return true;
+fn is_csum_misplaced(cx: Context, packet: Packet) -> bool {
+    let (layout, l4) = (config::skb(), cx.l4());
+    let proto = if cx.is_later_fragment {
+        0
+    } else {
+        cx.tuple.proto
     };
+    let words: &mut Words = cx.get(Slot::Temporary);
     if layout.ip_summed == 0 {
         return false;
     }

@@ -7,11 +7,10 @@ use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::{icmp, ipproto, tcp};
 use swarm_abi::maps::{FLOW_REPLY, FlowKey, InterfaceValue, PolicyFlow};
 
-use crate::conntrack;
 use crate::global::global;
 use crate::maps::{self, POLICY_FLOWS};
-use crate::packet::{Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::packet::Packet;
+use crate::scratch::{self, Context, Slot};
 use crate::socket::sk_lookup::Query;
 
 /// Seconds after its last packet for which a flow other than TCP's gets replies, as in conntrack.
@@ -20,21 +19,29 @@ const TIMEOUT_S: u32 = 180;
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
 #[inline(always)]
-fn live(key: &FlowKey) -> Option<&'static mut PolicyFlow> {
+fn live(cx: Context, key: &FlowKey) -> Option<&'static mut PolicyFlow> {
     // SAFETY: plain data. An element that is given to another key meanwhile costs one packet.
     let flow = unsafe { &mut *POLICY_FLOWS.get_ptr_mut(key)? };
-    let is_live =
-        key.proto == ipproto::TCP || conntrack::now_s().saturating_sub(flow.seen_s) <= TIMEOUT_S;
+    let is_live = key.proto == ipproto::TCP || cx.now_s().saturating_sub(flow.seen_s) <= TIMEOUT_S;
     is_live.then_some(flow)
+}
+
+/// A reply refreshes its flow, as in conntrack: a stream may go one way for long.
+#[inline(always)]
+fn refresh_if(cx: Context, flow: &mut PolicyFlow, is_reply: bool) -> bool {
+    if is_reply {
+        flow.seen_s = cx.now_s();
+    }
+    is_reply
 }
 
 /// Refreshes a flow that was begun in this direction, or begins it. One that the other side has
 /// begun stays as it is, except at a SYN: the replies of a server must not keep a forbidden client
 /// in.
 #[inline(always)]
-fn note(key: &FlowKey, is_outgoing: bool) {
-    let (seen_s, is_outgoing) = (conntrack::now_s(), u32::from(is_outgoing));
-    match live(key) {
+fn note(cx: Context, key: &FlowKey, is_outgoing: bool) {
+    let (seen_s, is_outgoing) = (cx.now_s(), u32::from(is_outgoing));
+    match live(cx, key) {
         Some(flow) if flow.is_outgoing == is_outgoing => flow.seen_s = seen_s,
         Some(_) if key.proto != ipproto::TCP => {}
         // A full map evicts.
@@ -52,25 +59,25 @@ fn note(key: &FlowKey, is_outgoing: bool) {
 
 /// Notes a packet that a task with a policy sends to an endpoint.
 #[global]
-pub fn note_outgoing(parsed: &Parsed, vni: u32) {
-    let may_begin = match parsed.tuple.proto {
-        ipproto::TCP => tcp::is_syn(parsed.tcp_flags),
-        ipproto::ICMP | ipproto::ICMPV6 => parsed.icmp_kind == icmp::ECHO_REQUEST,
-        _ => !parsed.is_later_fragment,
+pub fn note_outgoing(cx: Context, vni: u32) {
+    let may_begin = match cx.tuple.proto {
+        ipproto::TCP => tcp::is_syn(cx.tcp_flags),
+        ipproto::ICMP | ipproto::ICMPV6 => cx.icmp_kind == icmp::ECHO_REQUEST,
+        _ => !cx.is_later_fragment,
     };
-    if may_begin && let Some(key) = scratch::get(Slot::Temporary) {
-        parsed.tuple.write_reversed_key(key, vni, FLOW_REPLY);
-        note(key, true);
+    if may_begin && let Some(key) = scratch::key() {
+        cx.tuple.write_reversed_key(key, vni, FLOW_REPLY);
+        note(cx, key, true);
     }
 }
 
 /// Whether [`is_reply`] needs an entry to know that a client has begun the flow of this packet.
 #[inline(always)]
-pub(super) fn needs_entry(parsed: &Parsed) -> bool {
-    if parsed.tuple.proto != ipproto::TCP {
-        return !parsed.is_echo();
+pub(super) fn needs_entry(cx: Context) -> bool {
+    if cx.tuple.proto != ipproto::TCP {
+        return !cx.is_echo();
     }
-    tcp::is_syn(parsed.tcp_flags) && !is_to_server_port(&parsed.tuple)
+    tcp::is_syn(cx.tcp_flags) && !is_to_server_port(&cx.tuple)
 }
 
 /// Whether the ports alone show that a segment is for a server.
@@ -82,38 +89,39 @@ fn is_to_server_port(tuple: &FiveTuple) -> bool {
 
 /// Notes a first fragment that was admitted, so that the later ones are too.
 #[global]
-pub(super) fn note_fragment(parsed: &Parsed, vni: u32) {
-    if let Some(key) = scratch::get(Slot::Temporary) {
-        parsed.write_fragment_key(key, vni);
-        note(key, false);
+pub(super) fn note_fragment(cx: Context, vni: u32) {
+    if let Some(key) = scratch::key() {
+        cx.write_fragment_key(key, vni);
+        note(cx, key, false);
     }
 }
 
 /// Notes a SYN or a datagram that a task has received.
 #[global]
-pub(super) fn note_incoming(parsed: &Parsed, vni: u32) {
-    if let Some(key) = scratch::get(Slot::Temporary) {
-        parsed.tuple.write_key(key, vni, FLOW_REPLY);
-        note(key, false);
+pub(super) fn note_incoming(cx: Context, vni: u32) {
+    if let Some(key) = scratch::key() {
+        cx.tuple.write_key(key, vni, FLOW_REPLY);
+        note(cx, key, false);
     }
 }
 
 /// Whether a packet belongs to a flow that the task has begun.
 #[global(is_policy_reply)]
-pub(super) fn is_reply(packet: Packet, parsed: &Parsed, task: &InterfaceValue) -> bool {
-    if tcp::is_syn(parsed.tcp_flags) || parsed.icmp_kind == icmp::ECHO_REQUEST {
+pub(super) fn is_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bool {
+    if tcp::is_syn(cx.tcp_flags) || cx.icmp_kind == icmp::ECHO_REQUEST {
         return false;
     }
-    let (tuple, Some(key)) = (&parsed.tuple, scratch::get(Slot::Temporary)) else {
+    let (tuple, Some(key)) = (&cx.tuple, scratch::key()) else {
         return false;
     };
     tuple.write_key(key, task.vni, FLOW_REPLY);
-    if let Some(flow) = live(key) {
-        return flow.is_outgoing != 0;
+    if let Some(flow) = live(cx, key) {
+        return refresh_if(cx, flow, flow.is_outgoing != 0);
     }
-    let (ipproto::TCP, Some(query)) = (tuple.proto, scratch::get::<Query>(Slot::Temporary)) else {
+    if tuple.proto != ipproto::TCP {
         return false;
-    };
+    }
+    let query: &mut Query = cx.get(Slot::Temporary);
     // Without a source port only a listener is found. A connection to its port is none of the
     // task's own, also if the server has closed it since.
     let mut is_received = |sport_be| {
@@ -126,24 +134,25 @@ pub(super) fn is_reply(packet: Packet, parsed: &Parsed, task: &InterfaceValue) -
 /// Whether a packet that a task sends to a router belongs to a flow that the other side has begun,
 /// or follows a first fragment that was admitted.
 #[global]
-pub(super) fn is_routed_reply(packet: Packet, parsed: &Parsed, task: &InterfaceValue) -> bool {
-    if tcp::is_syn(parsed.tcp_flags) || parsed.icmp_kind == icmp::ECHO_REQUEST {
+pub(super) fn is_routed_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bool {
+    if tcp::is_syn(cx.tcp_flags) || cx.icmp_kind == icmp::ECHO_REQUEST {
         return false;
     }
-    let (tuple, Some(key)) = (&parsed.tuple, scratch::get(Slot::Temporary)) else {
+    let (tuple, Some(key)) = (&cx.tuple, scratch::key()) else {
         return false;
     };
-    if parsed.is_later_fragment {
-        parsed.write_fragment_key(key, task.vni);
-        return live(key).is_some();
+    if cx.is_later_fragment {
+        cx.write_fragment_key(key, task.vni);
+        return live(cx, key).is_some();
     }
     tuple.write_reversed_key(key, task.vni, FLOW_REPLY);
-    if let Some(flow) = live(key) {
-        return flow.is_outgoing == 0;
+    if let Some(flow) = live(cx, key) {
+        return refresh_if(cx, flow, flow.is_outgoing == 0);
     }
-    let (ipproto::TCP, Some(query)) = (tuple.proto, scratch::get::<Query>(Slot::Temporary)) else {
+    if tuple.proto != ipproto::TCP {
         return false;
-    };
+    }
+    let query: &mut Query = cx.get(Slot::Temporary);
     let (ends, context) = ([&tuple.dst, &tuple.src], packet.context());
     let listener = query.set(ends, (0, tuple.sport_be));
     listener.is_received_in(context, ipproto::TCP, task.netns_id)

@@ -20,15 +20,13 @@ mod source;
 mod transit;
 mod vxlan;
 
-#[cfg(target_arch = "bpf")]
-pub use self::access::is_allowed;
 pub use self::access::{
     check_allow_list, check_isolation, check_leaving_network, check_masquerade_destination,
     check_multicast, check_task_to_endpoint, check_unsolicited_to_node, check_vip_backend,
     is_allowed_from_own_node, is_isolated, is_left_to_ipsec, is_restricted,
 };
-pub use self::bans::check_bans;
-pub use self::csum_offload::{check_csum_offload, check_csum_offload_of};
+pub use self::bans::{check_bans, has_bans};
+pub use self::csum_offload::check_csum_offload;
 pub use self::flows::note_outgoing;
 pub use self::nodes::{
     check_forwarded, check_outgoing, check_routed, check_unparsed, client_peer, has_protected_port,
@@ -36,7 +34,7 @@ pub use self::nodes::{
 pub use self::rules::check_incoming;
 pub use self::source::{
     check_client_source, check_icmp_error, check_probe_result, check_source_network,
-    check_task_source, check_untracked_reply, is_forwarded_by_task,
+    check_task_source, check_untracked_reply, is_forwarded_by_task, is_outside,
 };
 pub use self::transit::{check_transit, is_forwarded_by_host};
 pub use self::vxlan::{

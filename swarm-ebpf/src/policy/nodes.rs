@@ -13,20 +13,16 @@ use swarm_abi::verdict::DropReason;
 use super::flows;
 use super::rules::{count, find_rule, traffic};
 use crate::global::global;
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 use crate::{config, maps, route};
 
 /// Judges a packet by the egress policy of its sender.
 #[inline(always)]
-fn check_destination(parsed: &Parsed, policy: u32, is_to_node: bool) -> Result<(), DropReason> {
+fn check_destination(cx: Context, policy: u32, is_to_node: bool) -> Result<(), DropReason> {
     let peer = if is_to_node { PEER_NODES } else { PEER_OUTSIDE };
-    let traffic = traffic(policy, peer, parsed, parsed.tuple.dport_be);
-    if !count(
-        parsed,
-        &traffic,
-        find_rule(&traffic, &parsed.tuple.dst),
-        true,
-    ) {
+    let traffic = traffic(cx, policy, peer, cx.tuple.dport_be);
+    if !count(cx, &traffic, find_rule(cx, &traffic, &cx.tuple.dst), true) {
         return Err(DropReason::EgressPolicy);
     }
     Ok(())
@@ -34,14 +30,9 @@ fn check_destination(parsed: &Parsed, policy: u32, is_to_node: bool) -> Result<(
 
 /// Judges a packet of `peer` by the policy of the published port that it is for.
 #[inline(always)]
-fn check_port(parsed: &Parsed, port: &NodeValue, peer: u32) -> Result<(), DropReason> {
-    let traffic = traffic(port.policy, peer, parsed, port.target_port_be);
-    if !count(
-        parsed,
-        &traffic,
-        find_rule(&traffic, &parsed.tuple.src),
-        false,
-    ) {
+fn check_port(cx: Context, port: &NodeValue, peer: u32) -> Result<(), DropReason> {
+    let traffic = traffic(cx, port.policy, peer, port.target_port_be);
+    if !count(cx, &traffic, find_rule(cx, &traffic, &cx.tuple.src), false) {
         return Err(DropReason::Policy);
     }
     Ok(())
@@ -49,12 +40,12 @@ fn check_port(parsed: &Parsed, port: &NodeValue, peer: u32) -> Result<(), DropRe
 
 /// Writes the policy of a packet's destination port. Returns whether the packet is for a node.
 #[global(find_port_policy)]
-fn find_port(parsed: &Parsed, place: &mut NodeValue) -> bool {
-    let tuple = &parsed.tuple;
-    if !maps::is_own_node(&tuple.dst) {
-        return maps::node_port(&tuple.dst, tuple.proto, tuple.dport_be, place);
+fn find_port(cx: Context, place: &mut NodeValue) -> bool {
+    let tuple = &cx.tuple;
+    if !maps::is_own_node(cx, &tuple.dst) {
+        return maps::node_port(cx, &tuple.dst, tuple.proto, tuple.dport_be, place);
     }
-    if let Some(port) = maps::published_port(tuple.proto, tuple.dport_be) {
+    if let Some(port) = maps::published_port(cx, tuple.proto, tuple.dport_be) {
         (place.policy, place.target_port_be) = (port.policy, port.target_port_be);
     }
     true
@@ -62,14 +53,14 @@ fn find_port(parsed: &Parsed, place: &mut NodeValue) -> bool {
 
 /// Judges a task's packet to the outside or to a node.
 #[global]
-pub fn check_outgoing(parsed: &Parsed, sender: &InterfaceValue) -> Result<(), DropReason> {
+pub fn check_outgoing(cx: Context, sender: &InterfaceValue) -> Result<(), DropReason> {
     let mut port = NodeValue::default();
-    let is_to_node = find_port(parsed, &mut port);
+    let is_to_node = find_port(cx, &mut port);
     if sender.egress_policy != 0 {
-        check_destination(parsed, sender.egress_policy, is_to_node)?;
+        check_destination(cx, sender.egress_policy, is_to_node)?;
     }
     if port.policy != 0 {
-        check_port(parsed, &port, sender.identity)?;
+        check_port(cx, &port, sender.identity)?;
     }
     Ok(())
 }
@@ -77,17 +68,17 @@ pub fn check_outgoing(parsed: &Parsed, sender: &InterfaceValue) -> Result<(), Dr
 /// Judges what a task with an egress policy sends out of its network through a router.
 #[global]
 pub fn check_routed(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     sender: &InterfaceValue,
 ) -> Result<(), DropReason> {
-    if !flows::is_routed_reply(packet, parsed, sender) {
-        let is_to_node = find_port(parsed, &mut NodeValue::default());
-        check_destination(parsed, sender.egress_policy, is_to_node)?;
-        flows::note_outgoing(parsed, sender.vni);
+    if !flows::is_routed_reply(cx, packet, sender) {
+        let is_to_node = find_port(cx, &mut NodeValue::default());
+        check_destination(cx, sender.egress_policy, is_to_node)?;
+        flows::note_outgoing(cx, sender.vni);
     }
-    if parsed.fragment {
-        flows::note_fragment(parsed, sender.vni);
+    if cx.fragment {
+        flows::note_fragment(cx, sender.vni);
     }
     Ok(())
 }
@@ -95,29 +86,29 @@ pub fn check_routed(
 /// Judges a packet that the host would forward, such as one of a virtual machine or of a VPN's
 /// client. The host may masquerade it, and the other node would then take it for this node's.
 #[global]
-pub fn check_forwarded(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
-    let (tuple, mut port) = (&parsed.tuple, NodeValue::default());
-    if !maps::node_port(&tuple.dst, tuple.proto, tuple.dport_be, &mut port)
+pub fn check_forwarded(cx: Context, packet: Packet) -> Result<(), DropReason> {
+    let (tuple, mut port) = (&cx.tuple, NodeValue::default());
+    if !maps::node_port(cx, &tuple.dst, tuple.proto, tuple.dport_be, &mut port)
         || port.policy == 0
         || !packet.is_for_host()
     {
         return Ok(());
     }
     // This node may be the router between two others.
-    let is_from_node = maps::node(&tuple.src).is_some()
-        && route::back(packet, tuple).is_ok()
-        && route::found()?.ifindex == packet.ifindex();
+    let is_from_node = maps::node(cx, &tuple.src).is_some()
+        && route::back(cx, packet, tuple).is_ok()
+        && route::found(cx).ifindex == packet.ifindex();
     if is_from_node {
         return Ok(());
     }
-    check_port(parsed, &port, PEER_OUTSIDE)
+    check_port(cx, &port, PEER_OUTSIDE)
 }
 
 /// Drops a first fragment that is too short to be judged by [`check_forwarded`]. The host would
 /// reassemble its packet. `reason`: why it was not parsed.
 #[inline(always)]
-pub fn check_unparsed(parsed: &Parsed, reason: DropReason) -> Result<(), DropReason> {
-    if reason == DropReason::Truncated && parsed.fragment && has_protected_port(&parsed.tuple.dst) {
+pub fn check_unparsed(cx: Context, reason: DropReason) -> Result<(), DropReason> {
+    if reason == DropReason::Truncated && cx.fragment && has_protected_port(cx, &cx.tuple.dst) {
         return Err(reason);
     }
     Ok(())
@@ -125,18 +116,18 @@ pub fn check_unparsed(parsed: &Parsed, reason: DropReason) -> Result<(), DropRea
 
 /// Whether an address is that of another node, where a published port has a policy.
 #[inline(always)]
-pub fn has_protected_port(addr: &Addr) -> bool {
-    maps::node(addr).is_some_and(|flags| flags & NODE_PROTECTED != 0)
+pub fn has_protected_port(cx: Context, addr: &Addr) -> bool {
+    maps::node(cx, addr).is_some_and(|flags| flags & NODE_PROTECTED != 0)
 }
 
 /// Who a client of a published port is to a policy: a node, if that has judged the packet.
 #[global]
-pub fn client_peer(parsed: &Parsed, is_host_mode: bool) -> u32 {
-    let (tuple, mut port) = (&parsed.tuple, NodeValue::default());
-    let is_judged = maps::node(&tuple.src).is_some_and(|flags| flags & NODE_JUDGES != 0)
-        && maps::node_port(&tuple.dst, tuple.proto, tuple.dport_be, &mut port)
+pub fn client_peer(cx: Context, is_host_mode: bool) -> u32 {
+    let (tuple, mut port) = (&cx.tuple, NodeValue::default());
+    let is_judged = maps::node(cx, &tuple.src).is_some_and(|flags| flags & NODE_JUDGES != 0)
+        && maps::node_port(cx, &tuple.dst, tuple.proto, tuple.dport_be, &mut port)
         && port.policy != 0;
-    if is_judged || (!is_host_mode && is_between_data_paths(&tuple.src, &tuple.dst)) {
+    if is_judged || (!is_host_mode && is_between_data_paths(cx, &tuple.src, &tuple.dst)) {
         PEER_NODES
     } else {
         PEER_OUTSIDE
@@ -146,7 +137,7 @@ pub fn client_peer(parsed: &Parsed, is_host_mode: bool) -> u32 {
 /// Nodes of 0.3.0, and those whose leader has that release, know only each other's data path
 /// addresses, and only the ports of the mesh.
 #[inline(always)]
-fn is_between_data_paths(src: &Addr, dst: &Addr) -> bool {
-    (*src == config::announced_addr() || maps::peer_has(src, PEER_POLICY))
-        && (config::is_data_path_addr(0, dst) || maps::is_peer(dst))
+fn is_between_data_paths(cx: Context, src: &Addr, dst: &Addr) -> bool {
+    (*src == config::announced_addr() || maps::peer_flags(cx, src) & PEER_POLICY != 0)
+        && (config::is_data_path_addr(0, dst) || maps::is_peer(cx, dst))
 }

@@ -15,13 +15,14 @@ use swarm_abi::verdict::DropReason;
 use super::flows;
 use crate::conntrack;
 use crate::global::global;
-use crate::maps::{self, POLICY_VERDICTS, Side};
+use crate::maps::{self, POLICY_VERDICTS};
 use crate::observe::explain::Reason;
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 
 #[inline(always)]
-pub(super) fn traffic(policy: u32, peer: u32, parsed: &Parsed, port_be: u16) -> Traffic {
-    let (proto, port_be) = match parsed.tuple.proto {
+pub(super) fn traffic(cx: Context, policy: u32, peer: u32, port_be: u16) -> Traffic {
+    let (proto, port_be) = match cx.tuple.proto {
         ipproto::ICMP | ipproto::ICMPV6 => (ipproto::ICMP, 0),
         proto => (proto, port_be),
     };
@@ -37,9 +38,11 @@ pub(super) fn traffic(policy: u32, peer: u32, parsed: &Parsed, port_be: u16) -> 
 /// The rule that admits this traffic, [`RULE_AUDITED`] or [`RULE_DENIED`]. `addr`: the peer's, which
 /// counts unless the peer is a service.
 #[global]
-pub(super) fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
+pub(super) fn find_rule(cx: Context, traffic: &Traffic, addr: &Addr) -> u32 {
     let for_peer = |peer| {
-        let rule = Side::PACKET.policy_rule(&Key::new(Traffic::BITS, Traffic { peer, ..*traffic }));
+        let rule = cx
+            .side()
+            .policy_rule(&Key::new(Traffic::BITS, Traffic { peer, ..*traffic }));
         rule.map(|found| found.rule)
     };
     let for_range = || {
@@ -50,11 +53,7 @@ pub(super) fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
             list: AllowedClient::list_of(traffic.policy, *addr),
             addr: *addr,
         };
-        for_peer(
-            Side::PACKET
-                .policy_range(&Key::new(CLIENT_BITS, client))?
-                .peer,
-        )
+        for_peer(cx.side().policy_range(&Key::new(CLIENT_BITS, client))?.peer)
     };
     for_peer(traffic.peer)
         .or_else(for_range)
@@ -66,14 +65,14 @@ pub(super) fn find_rule(traffic: &Traffic, addr: &Addr) -> u32 {
 /// Counts a verdict, and returns whether the packet passes. Of an admitted TCP connection only the
 /// SYN counts. `has_addr`: the peer's address is kept if no rule admits it.
 #[global(count_policy_verdict)]
-pub(super) fn count(parsed: &Parsed, traffic: &Traffic, rule: u32, has_addr: bool) -> bool {
+pub(super) fn count(cx: Context, traffic: &Traffic, rule: u32, has_addr: bool) -> bool {
     let is_admitted = rule > RULE_AUDITED;
     match rule {
         RULE_DENIED => Reason::Denied.note_with(traffic.policy, traffic.peer),
         RULE_AUDITED => Reason::Audited.note_with(traffic.policy, traffic.peer),
         _ => Reason::Admitted.note_with(traffic.policy, rule),
     }
-    if is_admitted && parsed.tuple.proto == ipproto::TCP && !tcp::is_syn(parsed.tcp_flags) {
+    if is_admitted && cx.tuple.proto == ipproto::TCP && !tcp::is_syn(cx.tcp_flags) {
         return true;
     }
     let mut key = VerdictKey {
@@ -82,70 +81,72 @@ pub(super) fn count(parsed: &Parsed, traffic: &Traffic, rule: u32, has_addr: boo
         addr: Addr::NONE,
     };
     if has_addr && !is_admitted {
-        key.addr = parsed.tuple.dst;
+        key.addr = cx.tuple.dst;
     }
     if let Some(count) = POLICY_VERDICTS.get_ptr_mut(&key) {
         // SAFETY: plain data. Two CPUs that count at once lose a packet.
         unsafe { (*count).packets += 1 };
     } else {
         // A full map evicts.
-        let _full = maps::insert_lru(&POLICY_VERDICTS, &key, &VerdictCount { packets: 1 }, 0);
+        let _full = maps::insert_lru(
+            &POLICY_VERDICTS,
+            &key,
+            &maps::on_stack(VerdictCount { packets: 1 }),
+            0,
+        );
     }
     rule != RULE_DENIED
 }
 
 /// Judges a packet for the task behind an interface.
 #[global]
-pub fn check_incoming(packet: Packet, parsed: &Parsed, ifindex: u32) -> Result<(), DropReason> {
+pub fn check_incoming(cx: Context, packet: Packet, ifindex: u32) -> Result<(), DropReason> {
     // None of these begins anything, and a reset may end a connection that is forbidden now.
-    if parsed.peer == PEER_NODES || parsed.is_related() || parsed.tcp_flags & tcp::RST != 0 {
+    if cx.peer == PEER_NODES || cx.is_related() || cx.tcp_flags & tcp::RST != 0 {
         return Ok(());
     }
-    let task = maps::interface(ifindex, parsed.is_v6).ok_or(DropReason::Policy)?;
+    let task = maps::interface(cx, ifindex, cx.is_v6).ok_or(DropReason::Policy)?;
     if task.policy != 0 {
-        judge(packet, parsed, task)?;
+        judge(cx, packet, task)?;
     }
     // The task's replies go through the router that has sent this, past its egress rules.
     if task.egress_policy != 0
-        && parsed.peer != PEER_OUTSIDE
-        && (parsed.tuple.proto != ipproto::TCP || tcp::is_syn(parsed.tcp_flags))
-        && !maps::is_on_link(&parsed.tuple.src, task)
+        && cx.peer != PEER_OUTSIDE
+        && (cx.tuple.proto != ipproto::TCP || tcp::is_syn(cx.tcp_flags))
+        && !maps::is_on_link(&cx.tuple.src, task)
     {
-        flows::note_incoming(parsed, task.vni);
+        flows::note_incoming(cx, task.vni);
     }
     Ok(())
 }
 
 #[inline(always)]
-fn judge(packet: Packet, parsed: &Parsed, task: &InterfaceValue) -> Result<(), DropReason> {
-    let (is_tcp, is_client) = (
-        parsed.tuple.proto == ipproto::TCP,
-        parsed.peer == PEER_OUTSIDE,
-    );
-    if !is_tcp && !is_client && flows::is_reply(packet, parsed, task) {
+fn judge(cx: Context, packet: Packet, task: &InterfaceValue) -> Result<(), DropReason> {
+    let (is_tcp, is_client) = (cx.tuple.proto == ipproto::TCP, cx.peer == PEER_OUTSIDE);
+    if !is_tcp && !is_client && flows::is_reply(cx, packet, task) {
         return Ok(());
     }
     // The task may see its gateway in place of a client.
     let source = if is_client {
-        &conntrack::scratch()?.this.key.src
+        &conntrack::scratch(cx).this.key.src
     } else {
-        &parsed.tuple.src
+        &cx.tuple.src
     };
-    let policy = if is_client && parsed.port_policy != 0 {
-        parsed.port_policy
+    let policy = if is_client && cx.port_policy != 0 {
+        cx.port_policy
     } else {
         task.policy
     };
-    let traffic = traffic(policy, parsed.peer, parsed, parsed.tuple.dport_be);
-    let rule = find_rule(&traffic, source);
-    if rule <= RULE_AUDITED && is_tcp && !is_client && flows::is_reply(packet, parsed, task) {
+    let traffic = traffic(cx, policy, cx.peer, cx.tuple.dport_be);
+    let rule = find_rule(cx, &traffic, source);
+    if rule <= RULE_AUDITED && is_tcp && !is_client && flows::is_reply(cx, packet, task) {
         return Ok(());
     }
-    if !count(parsed, &traffic, rule, false) {
+    if !count(cx, &traffic, rule, false) {
         return Err(DropReason::Policy);
     }
-    if !is_client && flows::needs_entry(parsed) {
-        flows::note_incoming(parsed, task.vni);
+    if !is_client && flows::needs_entry(cx) {
+        flows::note_incoming(cx, task.vni);
     }
     Ok(())
 }

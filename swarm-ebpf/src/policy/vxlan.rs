@@ -9,14 +9,15 @@ use swarm_abi::verdict::DropReason;
 
 use crate::global::global;
 use crate::observe::ends;
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
+use crate::scratch::Context;
 use crate::socket::SockAddr;
 use crate::{config, maps, route};
 
 /// VXLAN is accepted only from the nodes of the swarm.
 #[inline(always)]
-pub fn check_peer(node: &Addr) -> Result<(), DropReason> {
-    if !maps::is_peer(node) {
+pub fn check_peer(cx: Context, node: &Addr) -> Result<(), DropReason> {
+    if !maps::is_peer(cx, node) {
         return Err(DropReason::UnknownPeer);
     }
     Ok(())
@@ -24,8 +25,8 @@ pub fn check_peer(node: &Addr) -> Result<(), DropReason> {
 
 /// VXLAN is accepted only through an interface behind which its sender can be.
 #[inline(always)]
-pub fn check_peer_interface(packet: Packet, node: &Addr) -> Result<(), DropReason> {
-    if !route::leads_to(packet, node)? {
+pub fn check_peer_interface(cx: Context, packet: Packet, node: &Addr) -> Result<(), DropReason> {
+    if !route::leads_to(cx, packet, node)? {
         return Err(DropReason::UnknownPeer);
     }
     Ok(())
@@ -34,8 +35,13 @@ pub fn check_peer_interface(packet: Packet, node: &Addr) -> Result<(), DropReaso
 /// What the node's VXLAN device has decapsulated is accepted only if the kernel has demanded IPsec
 /// for it.
 #[inline(always)]
-pub fn check_decapsulated(packet: Packet, node: &Addr, local: &Addr) -> Result<(), DropReason> {
-    if packet.is_tagged() || !route::ipsec::protects_vxlan_from(node, local) {
+pub fn check_decapsulated(
+    cx: Context,
+    packet: Packet,
+    node: &Addr,
+    local: &Addr,
+) -> Result<(), DropReason> {
+    if packet.is_tagged() || !route::ipsec::protects_vxlan_from(cx, node, local) {
         return Err(DropReason::UnknownInterface);
     }
     Ok(())
@@ -43,8 +49,8 @@ pub fn check_decapsulated(packet: Packet, node: &Addr, local: &Addr) -> Result<(
 
 /// Packets of encrypted networks, and only those, arrive through WireGuard.
 #[inline(always)]
-pub fn check_encryption(vni: u32, ifindex: u32) -> Result<(), DropReason> {
-    if is_encrypted(vni) != maps::is_wireguard(ifindex) {
+pub fn check_encryption(cx: Context, vni: u32, ifindex: u32) -> Result<(), DropReason> {
+    if is_encrypted(vni) != maps::is_wireguard(cx, ifindex) {
         return Err(DropReason::Cleartext);
     }
     Ok(())
@@ -54,18 +60,18 @@ pub fn check_encryption(vni: u32, ifindex: u32) -> Result<(), DropReason> {
 /// the frame of a router there. Notes who that is, and returns its flags, with [`ROUTER`] only in
 /// the second case.
 #[global]
-pub fn check_inner_source(vni: u32, parsed: &mut Parsed, node: &Addr) -> Result<u32, DropReason> {
-    let (source, flags) = if let Some(source) = maps::endpoint(vni, &parsed.tuple.src) {
+pub fn check_inner_source(cx: Context, vni: u32, node: &Addr) -> Result<u32, DropReason> {
+    let (source, flags) = if let Some(source) = maps::endpoint(cx, vni, &cx.tuple.src) {
         (source, source.flags & !ROUTER)
     } else {
-        let router = maps::endpoint_named(vni, parsed.src_mac).filter(|it| it.flags & ROUTER != 0);
+        let router = maps::endpoint_named(cx, vni, cx.src_mac).filter(|it| it.flags & ROUTER != 0);
         (router.ok_or(DropReason::ForeignSource)?, ROUTER)
     };
     if source.node != *node {
         return Err(DropReason::ForeignSource);
     }
-    parsed.peer = source.identity;
-    ends::source(source.party);
+    cx.parsed().peer = source.identity;
+    ends::source(cx, source.party);
     Ok(flags)
 }
 
@@ -80,8 +86,8 @@ pub fn is_data_path_port(proto: u8, port_be: u16) -> bool {
 /// node would accept one to the data path port as encapsulated by this node, and the task could
 /// send into any network.
 #[inline(always)]
-pub fn check_egress(parsed: &Parsed) -> Result<(), DropReason> {
-    if is_data_path_port(parsed.tuple.proto, parsed.tuple.dport_be) {
+pub fn check_egress(cx: Context) -> Result<(), DropReason> {
+    if is_data_path_port(cx.tuple.proto, cx.tuple.dport_be) {
         return Err(DropReason::DataPathPort);
     }
     Ok(())

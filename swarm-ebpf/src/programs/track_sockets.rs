@@ -1,17 +1,18 @@
 //! Keeps `tcp_sockets`: a record for each TCP socket that has got a backend of a VIP, from its SYN
-//! until it is closed. The kernel reports later changes of state for these sockets only.
+//! until it is closed. The kernel reports later changes of state for these sockets only. It also
+//! notes the listeners that are bound to a device.
 
 use aya_ebpf::bindings::{
-    BPF_SOCK_OPS_STATE_CB, BPF_SOCK_OPS_STATE_CB_FLAG, BPF_SOCK_OPS_TCP_CONNECT_CB, BPF_TCP_CLOSE,
-    BPF_TCP_SYN_SENT,
+    BPF_SOCK_OPS_STATE_CB, BPF_SOCK_OPS_STATE_CB_FLAG, BPF_SOCK_OPS_TCP_CONNECT_CB,
+    BPF_SOCK_OPS_TCP_LISTEN_CB, BPF_TCP_CLOSE, BPF_TCP_SYN_SENT, bpf_sock,
 };
-use aya_ebpf::helpers::bpf_get_socket_cookie;
+use aya_ebpf::helpers::{bpf_get_netns_cookie, bpf_get_socket_cookie};
 use aya_ebpf::macros::sock_ops;
 use aya_ebpf::programs::SockOpsContext;
 use core::ffi::c_void;
-use swarm_abi::maps::SocketLbRecord;
+use swarm_abi::maps::{Hints, SocketLbRecord};
 
-use crate::maps::TCP_SOCKETS;
+use crate::maps::{self, TCP_SOCKETS};
 use crate::socket::state;
 
 #[sock_ops]
@@ -19,6 +20,7 @@ pub fn track_sockets(context: SockOpsContext) -> u32 {
     match context.op() {
         BPF_SOCK_OPS_TCP_CONNECT_CB => insert(&context),
         BPF_SOCK_OPS_STATE_CB => change(&context, context.arg(1)),
+        BPF_SOCK_OPS_TCP_LISTEN_CB => note_listener(&context),
         _ => {}
     }
     1
@@ -31,11 +33,30 @@ fn cookie(context: &SockOpsContext) -> u64 {
 }
 
 #[inline(always)]
-fn insert(context: &SockOpsContext) {
+fn socket(context: &SockOpsContext) -> *mut c_void {
     // SAFETY: the kernel passes a valid context.
     let place = unsafe { &raw const (*context.ops).__bindgen_anon_2 };
     // SAFETY: as above; this pointer is all that the union has.
-    let state = state::of_socket(unsafe { *place.cast::<*mut c_void>() });
+    unsafe { *place.cast::<*mut c_void>() }
+}
+
+/// See [`Hints::bound_listeners`].
+#[inline(always)]
+fn note_listener(context: &SockOpsContext) {
+    // SAFETY: null, or valid while the program runs.
+    let listener = unsafe { socket(context).cast::<bpf_sock>().as_ref() };
+    if listener.is_some_and(|it| it.bound_dev_if != 0)
+        && let Some(hints) = maps::hints()
+    {
+        // SAFETY: valid context.
+        let cookie = (unsafe { bpf_get_netns_cookie(context.ops.cast()) }) as u32;
+        hints.bound_listeners[cookie as usize % Hints::NAMESPACES] = cookie;
+    }
+}
+
+#[inline(always)]
+fn insert(context: &SockOpsContext) {
+    let state = state::of_socket(socket(context));
     let Some(state) = state.filter(|state| state.backend != state.client) else {
         return;
     };

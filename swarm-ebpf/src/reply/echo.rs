@@ -7,14 +7,15 @@ use swarm_abi::verdict::Verdict;
 
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
-use crate::packet::{Bytes, CsumChange, Packet, Parsed};
+use crate::packet::{Bytes, CsumChange, Packet};
+use crate::scratch::Context;
 
 /// Turns an echo request into its reply and sends it back.
 #[global(reply_to_echo)]
-pub fn reply(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> Outcome {
-    let from: u16 = packet.load(parsed.l4())?;
+pub fn reply(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+    let from: u16 = packet.load(cx.l4())?;
     let to = u16::from_ne_bytes([
-        if parsed.is_v6 {
+        if cx.is_v6 {
             icmpv6::ECHO_REPLY
         } else {
             icmp::ECHO_REPLY
@@ -22,18 +23,18 @@ pub fn reply(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> Out
         0,
     ]);
     packet.replace_l4(
-        parsed.l4() + icmp::CSUM_OFFSET,
+        cx.l4() + icmp::CSUM_OFFSET,
         from.into(),
         to.into(),
         CsumChange::word(false),
     )?;
-    packet.store(parsed.l4(), &to)?;
+    packet.store(cx.l4(), &to)?;
     // Swapping the addresses leaves every sum as it is.
-    by_family!(parsed.is_v6, F => F::store_addrs(packet, [&parsed.tuple.dst, &parsed.tuple.src]))?;
+    by_family!(cx.is_v6, F => F::store_addrs(packet, [&cx.tuple.dst, &cx.tuple.src]))?;
     let header = EthHdr {
         dst: interface.mac,
         src: mac::of_addr(&interface.gateway),
-        ether_type_be: ip::ether_type_be(parsed.is_v6),
+        ether_type_be: ip::ether_type_be(cx.is_v6),
     };
     packet.store(0, &header)?;
     Packet::redirect(packet.ifindex());

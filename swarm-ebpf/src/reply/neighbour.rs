@@ -9,22 +9,24 @@ use swarm_abi::{Addr, csum, mac};
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, V6};
 use crate::maps::{self, ANNOUNCEMENTS};
-use crate::packet::{Bytes, L3, Packet, Parsed};
+use crate::packet::{Bytes, L3, Packet};
 use crate::rate_limit;
+use crate::scratch::Context;
 
 /// Replies to a request, but not for the sender's own address (that would break duplicate address
 /// detection).
 #[global(reply_to_arp)]
-pub fn arp(packet: Packet, interface: &InterfaceValue) -> Outcome {
+pub fn arp(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     let request: ArpHdr = packet.load(eth::LEN)?;
     if request.sender == request.target {
-        return announce(packet);
+        return announce(cx, packet);
     }
     if !request.is_ipv4_request() {
         return Err(DropReason::Protocol);
     }
     let target = Addr::v4(request.target);
-    if !is_neighbour(packet, interface, &target) {
+    // A probe asks whether an address is free (RFC 5227).
+    if !is_neighbour(cx, packet, interface, &target, request.sender == [0; 4]) {
         return Err(DropReason::NoEndpoint);
     }
     let mac = mac::of(request.target);
@@ -41,63 +43,75 @@ pub fn arp(packet: Packet, interface: &InterfaceValue) -> Outcome {
     Ok(Verdict::Arp)
 }
 
-/// Whether another party than the sender has an address.
+/// Whether another party than the sender has an address. A socket whose connection failover has moved
+/// still sends to its first backend, also after that is gone. So a task with such sockets gets a reply
+/// for every address of its subnet, and `tc_task_ingress` reports the unused ones as unreachable.
 #[global]
-fn is_neighbour(packet: Packet, interface: &InterfaceValue, addr: &Addr) -> bool {
-    match maps::endpoint(interface.vni, addr) {
+fn is_neighbour(
+    cx: Context,
+    packet: Packet,
+    interface: &InterfaceValue,
+    addr: &Addr,
+    is_probe: bool,
+) -> bool {
+    match maps::endpoint(cx, interface.vni, addr) {
         Some(endpoint) => *addr != interface.addr && endpoint.ifindex != packet.ifindex(),
         None => {
             *addr == interface.gateway
-                || maps::service_at(interface.vni, addr, &mut ServiceValue::default())
+                || maps::service_at(cx, interface.vni, addr, &mut ServiceValue::default())
+                || (!is_probe
+                    && maps::has_moved_sockets(packet.ifindex())
+                    && maps::is_on_link(addr, interface))
         }
     }
 }
 
 /// Whether a packet is one of neighbour discovery.
 #[inline(always)]
-pub fn is_discovery(parsed: &Parsed) -> bool {
-    parsed.is_v6 && (icmpv6::ROUTER_SOLICITATION..=icmpv6::REDIRECT).contains(&parsed.icmp_kind)
+pub fn is_discovery(cx: Context) -> bool {
+    cx.is_v6 && (icmpv6::ROUTER_SOLICITATION..=icmpv6::REDIRECT).contains(&cx.icmp_kind)
 }
 
 /// Handles such a packet.
 #[global(reply_to_discovery)]
-pub fn discovery(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> Outcome {
-    match parsed.icmp_kind {
+pub fn discovery(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+    match cx.icmp_kind {
         icmpv6::ROUTER_ADVERTISEMENT | icmpv6::REDIRECT => Err(DropReason::RouterAdvertisement),
         // Without a source it is duplicate address detection, which an address that moves here from
         // another task has to pass.
-        icmpv6::NEIGHBOUR_SOLICITATION if !parsed.tuple.src.is_none() => {
-            advertise(packet, parsed, interface)
+        icmpv6::NEIGHBOUR_SOLICITATION if !cx.tuple.src.is_none() => {
+            advertise(cx, packet, interface)
         }
-        _ => announce(packet),
+        _ => announce(cx, packet),
     }
 }
 
 /// Turns a solicitation into its advertisement.
 #[inline(always)]
-fn advertise(packet: Packet, parsed: &Parsed, interface: &InterfaceValue) -> Outcome {
+fn advertise(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     const TARGET: usize = V6::L4 + icmp::LEN;
     const LEN: u16 = icmpv6::NEIGHBOUR_LEN as u16;
     const ROUTER: u8 = 0x80;
     const SOLICITED_AND_OVERRIDE: u8 = 0x60;
     /// Type and length of the option "target link-layer address".
     const OPTION: [u8; 2] = [2, 1];
-    if parsed.fragment {
+    if cx.fragment {
         return Err(DropReason::Fragment);
     }
-    let target = &mut Parsed::other()?.tuple.dst;
+    let target = &mut cx.other().tuple.dst;
     packet.read_words(TARGET, &mut target.words_be)?;
-    if target.is_v4() || !is_neighbour(packet, interface, target) {
+    if target.is_v4() || !is_neighbour(cx, packet, interface, target, false) {
         return Err(DropReason::NoEndpoint);
     }
     // A task that is a router is known by the MAC address of its IPv4 address.
-    let named = maps::endpoint(interface.vni, target).map_or(&*target, |found| found.addr(false));
+    let named =
+        maps::endpoint(cx, interface.vni, target).map_or(&*target, |found| found.addr(false));
     let mac = mac::of_addr(named);
     packet.resize((V6::L4 + icmpv6::NEIGHBOUR_LEN) as u32)?;
     packet.make_linear(V6::L4 + icmpv6::NEIGHBOUR_LEN);
     packet.store(0, &packet.load::<[u8; 6]>(6)?)?;
     packet.store(6, &mac)?;
-    let ends = [&*target, &parsed.tuple.src];
+    let ends = [&*target, &cx.tuple.src];
     ip::write_header(packet, ends, ipproto::ICMPV6, LEN, icmpv6::NEIGHBOUR_HOPS)?;
     let flags = SOLICITED_AND_OVERRIDE
         | if *target == interface.gateway {
@@ -136,11 +150,11 @@ pub fn is_group_report(packet: Packet, reason: DropReason) -> bool {
 
 /// Has the agent look at the sender's groups and addresses.
 #[global]
-pub fn announce(packet: Packet) -> Outcome {
+pub fn announce(cx: Context, packet: Packet) -> Outcome {
     /// As so many copies of a multicast packet.
     const COST: u32 = 100;
     let ifindex = packet.ifindex();
-    if !rate_limit::admits_multicast(ifindex, COST) {
+    if !rate_limit::admits_multicast(cx, ifindex, COST) {
         return Err(DropReason::MulticastRate);
     }
     if let Some(mut slot) = ANNOUNCEMENTS.reserve(0) {

@@ -12,19 +12,20 @@ use swarm_abi::verdict::{DropReason, Verdict};
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family, icmp_error};
 use crate::observe::ends;
-use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
+use crate::packet::{Bytes, CsumChange, L3, Packet};
 use crate::rate_limit::{self, Sender};
+use crate::scratch::Context;
 
 /// Sends the reply instead of the packet, which is as its client has sent it.
 #[inline(always)]
-pub fn send(packet: Packet, parsed: &Parsed, sender: Sender) -> Outcome {
+pub fn send(cx: Context, packet: Packet, sender: Sender) -> Outcome {
     // A ping gets a reply only from a backend.
-    if parsed.tuple.proto != ipproto::TCP && parsed.tuple.proto != ipproto::UDP {
+    if cx.tuple.proto != ipproto::TCP && cx.tuple.proto != ipproto::UDP {
         return Err(DropReason::NoBackend);
     }
     reject(
+        cx,
         packet,
-        parsed,
         sender == Sender::Client,
         icmp::PORT_UNREACHABLE,
         DropReason::NoBackend,
@@ -32,35 +33,45 @@ pub fn send(packet: Packet, parsed: &Parsed, sender: Sender) -> Outcome {
     Ok(Verdict::Refused)
 }
 
-/// Tells a task that the node has no route, so that it tries another address at once. TCP gets a
-/// reset here too: Linux ignores an ICMP error that arrives while `connect` still runs.
+/// Tells a task that the node has no route, or that the next hop is silent. Linux ignores an ICMP
+/// error that arrives while `connect` still runs, and fails the call at the SYN's retransmission. TCP
+/// over IPv6 gets a reset instead, so that the task tries another address at once.
 #[inline(always)]
-pub fn no_route(packet: Packet, parsed: &Parsed) -> Outcome {
-    reject(packet, parsed, false, icmp::NO_ROUTE, DropReason::NoRoute)?;
+pub fn unreachable(cx: Context, packet: Packet) -> Outcome {
+    if cx.is_related() {
+        return Err(DropReason::NoRoute);
+    }
+    reject(
+        cx,
+        packet,
+        false,
+        icmp::HOST_UNREACHABLE,
+        DropReason::NoRoute,
+    )?;
     Ok(Verdict::Unreachable)
 }
 
 /// Ends a TCP connection that a policy forbids, and drops every other packet for this reason.
 #[inline(always)]
-pub fn forbidden(packet: Packet, parsed: &Parsed, reason: DropReason) -> Outcome {
-    if parsed.tuple.proto != ipproto::TCP || tcp::is_syn(parsed.tcp_flags) {
+pub fn forbidden(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
+    if cx.tuple.proto != ipproto::TCP || tcp::is_syn(cx.tcp_flags) {
         return Err(reason);
     }
-    reject(packet, parsed, true, 0, reason)?;
+    reject(cx, packet, true, 0, reason)?;
     Ok(Verdict::PolicyReset)
 }
 
 /// `code`: of the ICMP error for other protocols than TCP. `reason`: for a packet without a reply.
 #[global(reject_packet)]
 fn reject(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     is_client: bool,
     code: u8,
     reason: DropReason,
 ) -> Result<(), DropReason> {
-    ends::rejected(reason);
-    if parsed.tcp_flags & tcp::RST != 0 {
+    ends::get(cx).rejected = Some(reason);
+    if cx.tcp_flags & tcp::RST != 0 || cx.is_converting() {
         return Err(reason);
     }
     let sender = if is_client {
@@ -68,26 +79,26 @@ fn reject(
     } else {
         Sender::Task
     };
-    rate_limit::check_reply(sender, &parsed.tuple.src)?;
-    let sent = if parsed.tuple.proto == ipproto::TCP {
-        reset(packet, parsed)
+    rate_limit::check_reply(cx, sender, &cx.tuple.src)?;
+    let sent = if cx.tuple.proto == ipproto::TCP && (cx.is_v6 || code != icmp::HOST_UNREACHABLE) {
+        reset(cx, packet)
     } else {
-        icmp_error::send(packet, parsed, code, 0)
+        icmp_error::send(cx, packet, code, 0)
     };
     sent.map_err(|_| reason)
 }
 
 #[global(reset_client)]
-fn reset(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
-    let l4 = by_family!(parsed.is_v6, F => F::L4);
+fn reset(cx: Context, packet: Packet) -> Result<(), DropReason> {
+    let l4 = by_family!(cx.is_v6, F => F::L4);
     // A checksum that is unfinished would be written behind the fragment header's place.
-    if parsed.l4() != l4 {
+    if cx.l4() != l4 {
         return Err(DropReason::Fragment);
     }
     let mut reset = {
         let segment: TcpHdr = packet.load(l4)?;
         let headers = (l4 - L3) as u16 + u16::from(segment.data_offset >> 4) * 4;
-        segment.reset(parsed.ip_len.saturating_sub(headers))
+        segment.reset(cx.ip_len.saturating_sub(headers))
     };
     // The kernel does not resize what it knows to come from a tunnel. The receiver trims the rest.
     if packet.resize((l4 + tcp::LEN) as u32).is_err() && packet.gso_size() != 0 {
@@ -95,7 +106,7 @@ fn reset(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
     }
     packet.make_linear(l4 + tcp::LEN);
     packet.store(0, &packet.load::<EthHdr>(0)?.reply())?;
-    let ends = [&parsed.tuple.dst, &parsed.tuple.src];
+    let ends = [&cx.tuple.dst, &cx.tuple.src];
     ip::write_header(packet, ends, ipproto::TCP, tcp::LEN as u16, ipv4::TTL)?;
     let pseudo_header = ip::pseudo_header(ends[0], ends[1], ipproto::TCP, tcp::LEN as u16);
     let rest = reset.sum();

@@ -20,8 +20,8 @@ use swarm_abi::verdict::DropReason;
 use super::ipsec;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
-use crate::packet::{LOOPBACK, Packet};
-use crate::scratch::{self, Slot};
+use crate::packet::{Bytes, LOOPBACK, Packet};
+use crate::scratch::{self, Context, Slot};
 use crate::{config, maps};
 
 /// Results of a FIB lookup (`BPF_FIB_LKUP_RET_*`, linux/bpf.h).
@@ -50,11 +50,14 @@ pub struct Route {
     /// Longest IP packet.
     pub mtu: u32,
     /// Whether the MAC addresses are there. XDP needs them. Elsewhere the kernel can fill them in.
-    pub(super) has_macs: u32,
+    pub has_macs: u32,
     /// Whether an IPsec policy selects the packets. They then go through the kernel's stack.
     pub is_ipsec: u32,
     /// From the interface to the next hop.
     pub ethernet: EthHdr,
+    /// Whether the kernel has sent a packet to the next hop since the lookup. It checks only
+    /// neighbours that it knows to be in use.
+    pub(super) is_in_use: bool,
 }
 
 impl Route {
@@ -68,7 +71,23 @@ impl Route {
         }
     }
 
-    /// The same for a route that may be one of IPsec.
+    /// The same with an Ethernet header of the route's, which is quicker than leaving that to the
+    /// kernel.
+    #[inline(always)]
+    pub fn take_directly(&mut self, packet: Packet) -> Result<(), DropReason> {
+        // Interfaces without Ethernet have shorter MAC addresses, or none.
+        if self.is_in_use && self.has_macs != 0 && self.ethernet.src[4] | self.ethernet.src[5] != 0
+        {
+            packet.store(0, &self.ethernet)?;
+            Packet::redirect(self.ifindex);
+        } else {
+            self.is_in_use = true;
+            self.take();
+        }
+        Ok(())
+    }
+
+    /// The same as [`Self::take`] for a route that may be one of IPsec.
     #[inline(always)]
     pub fn send(&self, packet: Packet) -> Result<(), DropReason> {
         if self.is_ipsec != 0 {
@@ -96,15 +115,15 @@ impl Route {
 }
 
 #[inline(always)]
-fn params() -> Result<&'static mut bpf_fib_lookup, DropReason> {
-    scratch::get(Slot::FibParams).ok_or(DropReason::NoRoute)
+fn params(cx: Context) -> &'static mut bpf_fib_lookup {
+    cx.get(Slot::FibParams)
 }
 
 /// Writes the arguments of a lookup for UDP packets with these addresses. Without `has_source` the
 /// flow has no source address yet.
 #[global(prepare_fib_lookup)]
-pub fn prepare(src: &Addr, dst: &Addr, dport_be: u16, has_source: bool) -> Result<(), DropReason> {
-    let params = params()?;
+pub fn prepare(cx: Context, src: &Addr, dst: &Addr, dport_be: u16, has_source: bool) {
+    let params = params(cx);
     params.family = by_family!(!dst.is_v4(), F => F::AF);
     (params.l4_protocol, params.sport, params.dport) = (ipproto::UDP, 0, dport_be);
     // With a length the reply contains the MTU of the route; every packet is longer than this one.
@@ -121,16 +140,14 @@ pub fn prepare(src: &Addr, dst: &Addr, dport_be: u16, has_source: bool) -> Resul
     } else {
         *source = [0; 4];
     }
-    Ok(())
 }
 
 /// The same for packets with this destination and protocol, from this address and port.
 #[inline(always)]
-fn prepare_for(tuple: &FiveTuple, src: &Addr, sport_be: u16) -> Result<(), DropReason> {
-    prepare(src, &tuple.dst, tuple.dport_be, true)?;
-    let params = params()?;
+fn prepare_for(cx: Context, tuple: &FiveTuple, src: &Addr, sport_be: u16) {
+    prepare(cx, src, &tuple.dst, tuple.dport_be, true);
+    let params = params(cx);
     (params.l4_protocol, params.sport) = (tuple.proto, sport_be);
-    Ok(())
 }
 
 /// Calls `bpf_fib_lookup`. The result is one of `BPF_FIB_LKUP_RET_*`, or an error below 0.
@@ -145,11 +162,12 @@ fn fib_lookup(context: *mut c_void, params: &mut bpf_fib_lookup, flags: u32) -> 
 /// `needs_macs`: fails if the kernel does not know the MAC address of the next hop.
 #[inline(always)]
 pub fn resolve(
+    cx: Context,
     context: *mut c_void,
     route: &mut Route,
     needs_macs: bool,
 ) -> Result<(), DropReason> {
-    let params = params()?;
+    let params = params(cx);
     let is_v6 = params.family == ip::V6::AF;
     let flags = if needs_macs {
         config::route_flags() & !SKIP_NEIGHBOUR
@@ -161,7 +179,7 @@ pub fn resolve(
         return Err(DropReason::NoRoute);
     }
     if code == FORWARDING_IS_OFF {
-        through_own_interface(route, is_v6);
+        through_own_interface(cx, route, is_v6);
         return Ok(());
     }
     if code != FOUND && code != NO_NEIGHBOUR {
@@ -182,7 +200,7 @@ pub fn resolve(
         &params.__bindgen_anon_4.ipv6_dst
     });
     if config::route_flags() == 0 {
-        use_interface(route, is_v6);
+        use_interface(cx, route, is_v6);
     } else {
         // SAFETY: as above.
         ip::read_kernel_addr(
@@ -199,8 +217,8 @@ pub fn resolve(
 /// Gives a route the address and MTU of its interface, for kernels whose lookup does not return
 /// them. An interface without an address lends the node's.
 #[global]
-fn use_interface(route: &mut Route, is_v6: bool) {
-    if let Some(nic) = maps::nic(route.ifindex) {
+fn use_interface(cx: Context, route: &mut Route, is_v6: bool) {
+    if let Some(nic) = maps::nic(cx, route.ifindex) {
         route.mtu = nic.mtu;
         scratch::copy(&mut route.src, if is_v6 { &nic.addr6 } else { &nic.addr });
     } else {
@@ -213,18 +231,18 @@ fn use_interface(route: &mut Route, is_v6: bool) {
 
 /// The MTU of an interface.
 #[global]
-pub fn mtu_of(ifindex: u32) -> u32 {
-    maps::nic(ifindex).map_or(USUAL_MTU, |nic| nic.mtu)
+pub fn mtu_of(cx: Context, ifindex: u32) -> u32 {
+    maps::nic(cx, ifindex).map_or(USUAL_MTU, |nic| nic.mtu)
 }
 
 #[inline(always)]
-fn through_own_interface(route: &mut Route, is_v6: bool) {
-    let own = maps::Side::PACKET.local_address(&LocalAddressKey {
+fn through_own_interface(cx: Context, route: &mut Route, is_v6: bool) {
+    let own = cx.side().local_address(&LocalAddressKey {
         addr: config::node_addr(),
     });
     route.ifindex = own.map_or(0, |own| own.ifindex);
     (route.has_macs, route.family) = (0, 0);
-    use_interface(route, is_v6);
+    use_interface(cx, route, is_v6);
     if is_v6 == config::is_underlay_v6() {
         route.src = config::node_addr();
     }
@@ -232,37 +250,39 @@ fn through_own_interface(route: &mut Route, is_v6: bool) {
 
 #[inline(always)]
 fn resolve_egress(
+    cx: Context,
     context: *mut c_void,
     needs_macs: bool,
 ) -> Result<&'static mut Route, DropReason> {
-    let route = scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?;
-    resolve(context, route, needs_macs)?;
+    let route = cx.get(Slot::EgressRoute);
+    resolve(cx, context, route, needs_macs)?;
     Ok(route)
 }
 
 #[global]
 fn find_route(
+    cx: Context,
     packet: Packet,
     tuple: &FiveTuple,
     src: &Addr,
     sport_be: u16,
 ) -> Result<(), DropReason> {
-    prepare_for(tuple, src, sport_be)?;
-    resolve_egress(packet.context(), false).map(drop)
+    prepare_for(cx, tuple, src, sport_be);
+    resolve_egress(cx, packet.context(), false).map(drop)
 }
 
 /// Finds the route from the node to the source of a packet. [`found`] has it then.
 #[global(find_route_back)]
-pub fn back(packet: Packet, tuple: &FiveTuple) -> Result<(), DropReason> {
-    prepare(&tuple.dst, &tuple.src, tuple.sport_be, false)?;
-    resolve_egress(packet.context(), false).map(drop)
+pub fn back(cx: Context, packet: Packet, tuple: &FiveTuple) -> Result<(), DropReason> {
+    prepare(cx, &tuple.dst, &tuple.src, tuple.sport_be, false);
+    resolve_egress(cx, packet.context(), false).map(drop)
 }
 
 /// The node's address on the route that a container's packet takes.
 #[inline(always)]
-pub fn source(packet: Packet, tuple: &FiveTuple) -> Result<&'static Addr, DropReason> {
-    find_route(packet, tuple, &tuple.src, tuple.sport_be)?;
-    let src = &found()?.src;
+pub fn source(cx: Context, packet: Packet, tuple: &FiveTuple) -> Result<&'static Addr, DropReason> {
+    find_route(cx, packet, tuple, &tuple.src, tuple.sport_be)?;
+    let src = &found(cx).src;
     if src.is_none() || *src == Addr::v4([0; 4]) || src.is_link_local() {
         return Err(DropReason::NoRoute);
     }
@@ -273,14 +293,15 @@ pub fn source(packet: Packet, tuple: &FiveTuple) -> Result<&'static Addr, DropRe
 /// `length` does not. `src` and `sport_be` select the route: those before masquerading.
 #[inline(always)]
 pub fn send(
+    cx: Context,
     packet: Packet,
     tuple: &FiveTuple,
     (src, sport_be): (&Addr, u16),
     length: u32,
 ) -> Result<u32, DropReason> {
-    find_route(packet, tuple, src, sport_be)?;
-    let route: &mut Route = scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?;
-    route.set_ipsec(ipsec::selects_sent(tuple));
+    find_route(cx, packet, tuple, src, sport_be)?;
+    let route: &mut Route = cx.get(Slot::EgressRoute);
+    route.set_ipsec(cx.has_ipsec() && ipsec::selects_sent(cx, tuple));
     if length > route.mtu {
         return Ok(route.mtu);
     }
@@ -290,8 +311,8 @@ pub fn send(
 
 /// The route to the outside that was found last.
 #[inline(always)]
-pub fn found() -> Result<&'static Route, DropReason> {
-    Ok(scratch::get(Slot::EgressRoute).ok_or(DropReason::NoRoute)?)
+pub fn found(cx: Context) -> &'static Route {
+    cx.get(Slot::EgressRoute)
 }
 
 /// Whether this node has an address outside the overlay. The map `local_addresses` is updated a
@@ -299,25 +320,37 @@ pub fn found() -> Result<&'static Route, DropReason> {
 /// packets of existing connections to that address must not reach the node's stack, which would
 /// reset them.
 #[global(is_own_by_route)]
-pub fn is_own(packet: Packet, addr: &Addr) -> bool {
-    if maps::is_local_address(addr) {
+pub fn is_own(cx: Context, packet: Packet, addr: &Addr) -> bool {
+    if maps::is_local_address(cx, addr) {
         return true;
     }
     // The kernel forwards to none of these either.
-    !addr.is_link_local()
-        && !addr.is_multicast()
-        && prepare(addr, addr, 0, false).is_ok()
-        && params().is_ok_and(|params| fib_lookup(packet.context(), params, 0) == NOT_FORWARDED)
+    if addr.is_link_local() || addr.is_multicast() {
+        return false;
+    }
+    prepare(cx, addr, addr, 0, false);
+    fib_lookup(packet.context(), params(cx), 0) == NOT_FORWARDED
+}
+
+/// Whether the next hop of a container's packet has no MAC address in the node's neighbour table.
+#[global]
+pub fn lacks_neighbour(cx: Context, packet: Packet) -> bool {
+    prepare_for(cx, &cx.tuple, &cx.tuple.src, cx.tuple.sport_be);
+    fib_lookup(packet.context(), params(cx), 0) == NO_NEIGHBOUR
 }
 
 /// The route to a packet's destination with MAC addresses, unless it needs IPsec. `context`: of the
 /// running program.
 #[cfg(target_arch = "bpf")]
 #[inline(always)]
-pub fn with_macs(context: *mut c_void, tuple: &FiveTuple) -> Result<&'static Route, DropReason> {
-    if ipsec::selects_sent(tuple) {
+pub fn with_macs(
+    cx: Context,
+    context: *mut c_void,
+    tuple: &FiveTuple,
+) -> Result<&'static Route, DropReason> {
+    if ipsec::selects_sent(cx, tuple) {
         return Err(DropReason::NoRoute);
     }
-    prepare_for(tuple, &tuple.src, tuple.sport_be)?;
-    Ok(resolve_egress(context, true)?)
+    prepare_for(cx, tuple, &tuple.src, tuple.sport_be);
+    Ok(resolve_egress(cx, context, true)?)
 }

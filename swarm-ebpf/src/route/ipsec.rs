@@ -19,9 +19,8 @@ use swarm_abi::maps::{
 
 use crate::config;
 use crate::global::global;
-use crate::maps::Side;
 use crate::packet::Packet;
-use crate::scratch::{self, Slot};
+use crate::scratch::{self, Context};
 
 /// The most that ESP adds to a packet: an IPv6 header, UDP, the ESP header, a 16-byte IV, padding
 /// with its trailer, and a 32-byte ICV.
@@ -30,18 +29,23 @@ pub const OVERHEAD: u32 = 40 + 8 + 8 + 16 + 17 + 32;
 /// `ends`, `ports_be`: the host's side first.
 #[inline(always)]
 fn find(
+    cx: Context,
     direction: u32,
     [local, remote]: [&Addr; 2],
     proto: u8,
     ports_be: [u16; 2],
 ) -> Option<&'static IpsecSelector> {
-    let key: &mut IpsecKey = scratch::get(Slot::TrieKey)?;
+    if !cx.has_ipsec() {
+        return None;
+    }
+    let key: &mut IpsecKey = scratch::key()?;
     (key.prefix_len, key.ends.direction) = (IpsecEnds::BITS, direction);
     scratch::copy(&mut key.ends.local, local);
     scratch::copy(&mut key.ends.remote, remote);
     // SAFETY: both types are a prefix length and `IpsecEnds`.
-    let found =
-        Side::PACKET.ipsec(unsafe { &*core::ptr::from_ref(key).cast::<Key<IpsecEnds>>() })?;
+    let found = cx
+        .side()
+        .ipsec(unsafe { &*core::ptr::from_ref(key).cast::<Key<IpsecEnds>>() })?;
     let mut selectors = found.selectors.iter();
     selectors
         .find(|it| it.selects(proto, ports_be))
@@ -50,23 +54,44 @@ fn find(
 
 /// Whether a policy selects a packet that the node sends.
 #[global(ipsec_selects_sent)]
-pub fn selects_sent(tuple: &FiveTuple) -> bool {
+pub fn selects_sent(cx: Context, tuple: &FiveTuple) -> bool {
     let ports_be = [tuple.sport_be, tuple.dport_be];
-    find(IPSEC_OUT, [&tuple.src, &tuple.dst], tuple.proto, ports_be).is_some()
+    find(
+        cx,
+        IPSEC_OUT,
+        [&tuple.src, &tuple.dst],
+        tuple.proto,
+        ports_be,
+    )
+    .is_some()
 }
 
 /// Whether a policy of this direction selects a packet that the node has received, or its reply.
 #[global(ipsec_selects_received)]
-pub fn selects_received(tuple: &FiveTuple, direction: u32) -> bool {
+pub fn selects_received(cx: Context, tuple: &FiveTuple, direction: u32) -> bool {
     let ports_be = [tuple.dport_be, tuple.sport_be];
-    find(direction, [&tuple.dst, &tuple.src], tuple.proto, ports_be).is_some()
+    find(
+        cx,
+        direction,
+        [&tuple.dst, &tuple.src],
+        tuple.proto,
+        ports_be,
+    )
+    .is_some()
 }
 
 /// Whether a received packet needs no IPsec, or was decrypted as its policy demands.
 #[global(ipsec_admits)]
-pub fn admits(packet: Packet, tuple: &FiveTuple) -> bool {
+pub fn admits(cx: Context, packet: Packet, tuple: &FiveTuple) -> bool {
     let ports_be = [tuple.dport_be, tuple.sport_be];
-    find(IPSEC_IN, [&tuple.dst, &tuple.src], tuple.proto, ports_be).is_none_or(|policy| {
+    find(
+        cx,
+        IPSEC_IN,
+        [&tuple.dst, &tuple.src],
+        tuple.proto,
+        ports_be,
+    )
+    .is_none_or(|policy| {
         let is_theirs = |reqid| policy.reqid == 0 || policy.reqid == reqid;
         policy.action == IPSEC_REQUIRED && packet.ipsec_reqid().is_some_and(is_theirs)
     })
@@ -74,16 +99,16 @@ pub fn admits(packet: Packet, tuple: &FiveTuple) -> bool {
 
 /// Whether a policy selects this node's VXLAN to another one.
 #[global(ipsec_selects_vxlan_to)]
-pub fn selects_vxlan_to(node: &Addr) -> bool {
+pub fn selects_vxlan_to(cx: Context, node: &Addr) -> bool {
     let ports_be = [0, config::data_path_port_be()];
     let ends = [&config::node_addr(), node];
-    find(IPSEC_OUT, ends, ipproto::UDP, ports_be).is_some()
+    find(cx, IPSEC_OUT, ends, ipproto::UDP, ports_be).is_some()
 }
 
 /// Whether the kernel takes VXLAN between these addresses only through a security association.
 #[global(ipsec_protects_vxlan_from)]
-pub fn protects_vxlan_from(node: &Addr, local: &Addr) -> bool {
+pub fn protects_vxlan_from(cx: Context, node: &Addr, local: &Addr) -> bool {
     let ports_be = [config::data_path_port_be(), 0];
-    find(IPSEC_IN, [local, node], ipproto::UDP, ports_be)
+    find(cx, IPSEC_IN, [local, node], ipproto::UDP, ports_be)
         .is_some_and(|policy| policy.action == IPSEC_REQUIRED && policy.masks_be[1] == 0)
 }

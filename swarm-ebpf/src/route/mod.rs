@@ -6,7 +6,7 @@ mod peer_cache;
 
 #[cfg(target_arch = "bpf")]
 pub use self::fib::with_macs;
-pub use self::fib::{Route, back, found, is_own, mtu_of, send, source};
+pub use self::fib::{Route, back, found, is_own, lacks_neighbour, mtu_of, send, source};
+pub use self::peer_cache::{leads_to, report_mtu, to_node};
 #[cfg(target_arch = "bpf")]
-pub use self::peer_cache::to_node_with_macs;
-pub use self::peer_cache::{cached_to_node, leads_to, send_to_node, to_node};
+pub use self::peer_cache::{refresh, to_node_by};

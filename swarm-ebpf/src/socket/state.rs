@@ -1,13 +1,16 @@
 //! What socket-level load balancing keeps with a task's socket.
 
+use aya_ebpf::helpers::bpf_get_socket_cookie;
 use core::ffi::c_void;
 use swarm_abi::maps::SocketLbState;
 
 use super::SockAddr;
 use super::sk_lookup::Query;
 use crate::global::global;
-use crate::packet::{Packet, Parsed};
+use crate::maps::TCP_SOCKETS;
+use crate::packet::Packet;
 use crate::scratch;
+use crate::scratch::Context;
 
 #[cfg(target_arch = "bpf")]
 mod storage {
@@ -66,12 +69,28 @@ pub fn of_socket(socket: *mut c_void) -> Option<&'static mut SocketLbState> {
     get(socket, false).filter(|state| state.port_be != 0 && state.is_host == 0)
 }
 
+/// Records the backend to which failover has moved the connection of a packet's socket. The
+/// statistics and the agent go by that one.
+#[global(note_moved_backend)]
+pub fn note_backend(packet: Packet, backend_be: u32) {
+    let Some(state) = of_packet(packet).filter(|state| state.backend_be != backend_be) else {
+        return;
+    };
+    state.backend_be = backend_be;
+    // SAFETY: valid context.
+    let cookie = unsafe { bpf_get_socket_cookie(packet.context()) };
+    if let Some(record) = TCP_SOCKETS.get_ptr_mut(&cookie) {
+        // SAFETY: plain data. The socket is open, so the element is its own.
+        unsafe { (*record).state.backend_be = backend_be };
+    }
+}
+
 /// The state of a task's or a host process's socket that sends this SYN to the backend it has got.
 #[inline(always)]
-pub fn of_syn(packet: Packet, parsed: &Parsed) -> Option<&'static mut SocketLbState> {
+pub fn of_syn(cx: Context, packet: Packet) -> Option<&'static mut SocketLbState> {
     let socket = Some(packet.socket()).filter(|socket| !socket.is_null())?;
     get(socket, false)
-        .filter(|state| parsed.tuple.dst == state.backend && parsed.tuple.dport_be == state.port_be)
+        .filter(|state| cx.tuple.dst == state.backend && cx.tuple.dport_be == state.port_be)
 }
 
 /// Copies the state of the socket that waits for the reply of a query, in a task's namespace or
@@ -91,10 +110,10 @@ pub fn copy_of_connecting(
 
 /// Whether the sender of a packet to a VIP has got its own task as the backend.
 #[global]
-pub fn has_chosen_itself(packet: Packet, parsed: &Parsed) -> bool {
+pub fn has_chosen_itself(cx: Context, packet: Packet) -> bool {
     of_packet(packet).is_some_and(|state| {
         state.backend == state.client
-            && parsed.tuple.dst == state.vip
-            && parsed.tuple.dport_be == state.port_be
+            && cx.tuple.dst == state.vip
+            && cx.tuple.dport_be == state.port_be
     })
 }

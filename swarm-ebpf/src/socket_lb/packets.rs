@@ -5,52 +5,51 @@ use aya_ebpf::helpers::bpf_get_socket_cookie;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{ServiceStatsKey, SocketLbRecord, SocketLbState};
 
-use crate::conntrack;
 use crate::forward::flow_notes;
 use crate::global::global;
 use crate::maps::{TCP_SOCKETS, UDP_SOCKETS};
 use crate::observe::service_stats;
-use crate::packet::{Packet, Parsed};
-use crate::scratch::{self, Slot};
+use crate::packet::Packet;
+use crate::scratch::{self, Context};
 use crate::socket::state;
 
 #[inline(always)]
-fn sender(packet: Packet, parsed: &Parsed) -> Option<&'static mut SocketLbState> {
+fn sender(cx: Context, packet: Packet) -> Option<&'static mut SocketLbState> {
     state::of_packet(packet)
-        .filter(|state| parsed.tuple.dst == state.backend && parsed.tuple.dport_be == state.port_be)
+        .filter(|state| cx.tuple.dst == state.backend && cx.tuple.dport_be == state.port_be)
 }
 
 /// Whether a packet goes to the backend that its socket has got.
 #[global(is_of_balanced_socket)]
-pub fn is_balanced(packet: Packet, parsed: &Parsed) -> bool {
-    sender(packet, parsed).is_some()
+pub fn is_balanced(cx: Context, packet: Packet) -> bool {
+    sender(cx, packet).is_some()
 }
 
 /// Counts such a packet, and does nothing for others.
 #[global(count_socket_packet)]
-pub fn count_packet(packet: Packet, parsed: &Parsed) {
-    let Some(state) = sender(packet, parsed) else {
+pub fn count_packet(cx: Context, packet: Packet) {
+    let Some(state) = sender(cx, packet) else {
         return;
     };
     let backend = ServiceStatsKey {
         service: state.service,
         backend_be: state.backend_be,
     };
-    service_stats::segment(backend, packet.len(), false, &parsed.segment());
-    flow_notes::counted(backend);
-    if !tcp::is_syn(parsed.tcp_flags) {
-        note_activity(packet, state, u16::from_be(parsed.tuple.sport_be));
+    service_stats::segment(cx, backend, packet.len(), false);
+    flow_notes::get(cx).backend = backend;
+    if !tcp::is_syn(cx.tcp_flags) {
+        note_activity(cx, packet, state, u16::from_be(cx.tuple.sport_be));
     }
 }
 
 /// Writes the time into the socket's record. A UDP socket gets its record here.
 #[inline(always)]
-fn note_activity(packet: Packet, state: &SocketLbState, port: u16) {
+fn note_activity(cx: Context, packet: Packet, state: &SocketLbState, port: u16) {
     // SAFETY: valid context.
     let cookie = unsafe { bpf_get_socket_cookie(packet.context()) };
-    let seen_s = conntrack::now_s();
+    let seen_s = cx.now_s();
     if state.proto != ipproto::TCP {
-        let Some(record) = scratch::get::<SocketLbRecord>(Slot::Temporary) else {
+        let Some(record) = scratch::key::<SocketLbRecord>() else {
             return;
         };
         scratch::copy(&mut record.state, state);

@@ -26,8 +26,8 @@ use crate::maps::{self, HOST_FLOWS, Side};
 use crate::observe::explain::Reason;
 use crate::observe::{counters, service_stats, trace};
 use crate::socket::sk_lookup::Query;
-use crate::socket::{SockAddr, state};
-use crate::{config, conntrack, policy};
+use crate::socket::{self, SockAddr, state};
+use crate::{config, policy};
 
 /// Redirects a connection or a datagram for a published port of this node to a backend.
 #[inline(always)]
@@ -182,7 +182,7 @@ fn remember(sock: SockAddr, port: &PublishedValue, backend_be: u32) {
     {
         (state.backend, state.backend_be) = (Addr::from_be32(backend_be), backend_be);
         (state.port_be, state.slot) = (port.target_port_be, sock.port_be());
-        (state.service, state.opened_s) = (port.service, conntrack::now_s());
+        (state.service, state.opened_s) = (port.service, socket::now_s());
         (state.has_sent, state.is_host) = (0, 1);
     }
 }

@@ -17,11 +17,11 @@ use swarm_abi::maps::{
 use swarm_abi::verdict::{Program, Verdict};
 
 use crate::global::global;
+use crate::ip;
 use crate::lb::{self, Search, ejections, failover};
 use crate::maps::Side;
 use crate::observe::{counters, service_stats, trace};
-use crate::socket::{SockAddr, state};
-use crate::{conntrack, ip};
+use crate::socket::{self, SockAddr, state};
 
 /// Whether the socket's address is one that stands for a VIP.
 #[inline(always)]
@@ -109,7 +109,7 @@ pub fn to_backend(sock: SockAddr, program: Program) {
         (state.former, state.backend, state.backend_be) = (state.backend, backend, backend_be);
         (state.vni, state.client) = (network.vni, network.client);
         (state.service, state.proto) = (service.service, sock.proto());
-        (state.opened_s, state.is_replied, state.has_sent) = (conntrack::now_s(), 0, 0);
+        (state.opened_s, state.is_replied, state.has_sent) = (socket::now_s(), 0, 0);
         if !state.vip.is_v4() && !use_ipv6(side, state) {
             (state.port_be, state.backend_be) = (0, 0);
             return;

@@ -16,7 +16,7 @@ use swarm_abi::maps::{
     vip_client,
 };
 use swarm_abi::verdict::{COUNTERS, DropReason, Program, Verdict};
-use swarm_agent_datapath::BanMaps;
+use swarm_agent_datapath::{BanMaps, FlowTable};
 pub use swarm_agent_datapath::{OBJECT, link_tables};
 use swarm_model::bans::BanPlan;
 use swarm_model::types::Ban;
@@ -52,6 +52,7 @@ const LOOPBACK: u32 = 1;
 pub struct Fixture {
     /// For maps this type has no method for.
     pub ebpf: Ebpf,
+    pub(crate) flows: FlowTable,
 }
 
 /// The result of one packet.
@@ -82,11 +83,20 @@ impl Maps for Fixture {
 impl Fixture {
     /// Makes the maps, and prepares the programs with this configuration.
     pub fn load(config: &Config) -> Result<Self> {
-        let ebpf = EbpfLoader::new()
+        let mut ebpf = EbpfLoader::new()
             .override_global(CONFIG_GLOBAL, config, true)
             .load(OBJECT)?;
         link_tables(&ebpf)?;
-        Ok(Self { ebpf })
+        let layout = ebpf.map_mut(names::FLOW_LAYOUT).context("no layout")?;
+        Array::try_from(layout)?.set(0, config.flows, 0)?;
+        let descriptor =
+            |name| -> Result<_> { Ok(map_data(&ebpf, name)?.fd().as_fd().try_clone_to_owned()?) };
+        let flows = FlowTable::new(
+            descriptor(names::FLOW_RECORDS)?,
+            descriptor(names::FLOW_SETS)?,
+            config.flows,
+        );
+        Ok(Self { ebpf, flows })
     }
 
     /// A program that has passed the verifier. It is loaded at its first use, which takes seconds
@@ -213,10 +223,10 @@ impl Fixture {
         self.raise_generation()
     }
 
-    /// Records in the maps that a local task is attached to a subnet.
-    pub fn has_tasks_in(&mut self, first: [u8; 4], prefix_len: u8) -> Result<()> {
+    /// Records in the maps that the task behind an interface is attached to a subnet.
+    pub fn has_task_in(&mut self, ifindex: u32, first: [u8; 4], prefix_len: u8) -> Result<()> {
         self.add_to_list(AllowedKey::subnet(
-            swarm_abi::allow_list::TASK_SUBNETS,
+            swarm_abi::allow_list::task_subnets(ifindex),
             swarm_abi::Addr::v4(first),
             prefix_len,
         ))
@@ -227,7 +237,8 @@ impl Fixture {
         let map = self.ebpf.map_mut(names::ALLOWED).context("no allowed")?;
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
         let entry = Key::new(subnet.prefix_len, subnet.client);
-        Ok(allowed.insert(&entry, AllowedValue::default(), 0)?)
+        allowed.insert(&entry, AllowedValue::default(), 0)?;
+        self.raise_generation()
     }
 
     /// Adds an address to the map `nodes`.

@@ -104,11 +104,9 @@ impl Bench {
                 ..FlowValue::default()
             },
         };
-        for half in [half, half.reversed()] {
-            self.fixture
-                .put(map, half.key, half.value)
-                .expect("maps take the flow");
-        }
+        self.fixture
+            .put_direction(map, half)
+            .expect("the table takes the flow");
     }
 
     /// Runs the program on a packet and gives the result and the counters.

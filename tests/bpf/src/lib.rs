@@ -9,6 +9,7 @@
 pub mod cluster;
 pub mod cookie;
 pub mod fixture;
+mod flows;
 pub mod golden;
 pub mod live;
 pub mod netns;

@@ -7,15 +7,14 @@
 )]
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, Ordering};
 
-use aya::Pod;
 use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use swarm_abi::flow::vip_client_port;
 use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
-use swarm_abi::maps::{BackendKey, EndpointValue, FlowKey, FlowValue, MAGLEV_SIZE, names};
+use swarm_abi::maps::{BackendKey, EndpointValue, MAGLEV_SIZE};
 use swarm_abi::verdict::{Program, Verdict};
 use swarm_abi::{Addr, mac};
 use swarm_agent_datapath::MapStore as _;
@@ -106,47 +105,6 @@ fn counted(bench: &Bench, wanted: Verdict) -> u64 {
     of_kind.map(|(_, packets)| packets).sum()
 }
 
-/// Sends a packet again and again while another thread makes a change, at most once for each
-/// packet. Returns how many were sent.
-fn send_while(bench: &mut Bench, packet: &[u8], mut change: impl FnMut() + Send) -> u64 {
-    const CHANGES: u32 = 50_000;
-    let sent = AtomicU64::new(0);
-    let change_often = || {
-        for number in 0..CHANGES {
-            let before = sent.load(Ordering::Relaxed);
-            while sent.load(Ordering::Relaxed) == before {
-                std::thread::yield_now();
-            }
-            // At another moment of the packet's path each time.
-            (0..number % 97).for_each(|_| std::hint::spin_loop());
-            change();
-        }
-    };
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(change_often);
-        while !writer.is_finished() {
-            sent.fetch_add(1, Ordering::Relaxed);
-            // A packet that could not be sent is missing from the counters. A panic would leave the
-            // writer waiting.
-            drop(bench.fixture.pass(bench.program.text(), packet));
-            // On the writer's CPU each change would otherwise wait for the end of a time slice.
-            std::thread::yield_now();
-        }
-    });
-    sent.into_inner()
-}
-
-/// The same while an entry is written with the value that it has.
-fn send_while_replacing<K: Pod + Send, V: Pod + Send>(
-    bench: &mut Bench,
-    packet: &[u8],
-    (name, key): (&str, K),
-) -> u64 {
-    let mut map = bench.fixture.shared_map::<K, V>(name).unwrap();
-    let value = map.get(&key, 0).unwrap();
-    send_while(bench, packet, move || map.insert(key, value, 0).unwrap())
-}
-
 /// The entry changes with every number of replicas. The node's own network stack would reply with
 /// a reset.
 #[test]
@@ -220,17 +178,6 @@ fn a_connection_keeps_its_task_while_the_endpoint_is_replaced() {
     let replace = |maps: &mut KernelMaps| maps.put::<Endpoints>(&key, &value).unwrap();
     let sent = send_while_planning(&mut bench, |_| segment(5000, ACK), replace);
     assert_eq!(counted(&bench, Verdict::VipLocal), 1 + sent);
-}
-
-/// Two CPUs may establish a flow at once.
-#[test]
-fn a_connection_keeps_its_task_while_its_flow_is_replaced() {
-    let mut bench = accepted(5000..5001);
-    bench.run(&segment(5000, ACK));
-    let tuple = ip(ONE, VIP, Body::Tcp(5000, 80, ACK)).tuple();
-    let entry = (names::VIP_FLOWS, tuple.forward_key(VNI));
-    let sent = send_while_replacing::<FlowKey, FlowValue>(&mut bench, &segment(5000, ACK), entry);
-    assert_eq!(counted(&bench, Verdict::VipLocal), 2 + sent);
 }
 
 /// The last segment of the handshake and the first request may be on two CPUs.

@@ -6,8 +6,8 @@
 )]
 
 use nix::sched::{CloneFlags, unshare};
-use swarm_abi::flow::FlowEntry;
-use swarm_abi::maps::{FlowKey, FlowValue, LruCounters, names};
+
+use swarm_abi::maps::{Evictions, Flow, names};
 use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::ip;
 use swarm_tests_bpf::packet::diff;
@@ -79,43 +79,29 @@ fn compare(seed: u64) -> usize {
     assert_eq!(verdicts, counted.verdicts, "seed {seed}: counters");
     for map in names::FLOWS {
         assert_eq!(
-            flows(&mut kernel, map),
+            timeless(kernel.flows(map).unwrap()),
             timeless(host.flows(map)),
             "seed {seed}: {map}"
         );
     }
-    // Nothing was evicted, so the maps hold what was added and not removed.
-    for (index, map) in (0..).zip(names::UNCONFIRMED) {
-        let held = flows(&mut kernel, map).len() as u64;
-        let lru_counters: Vec<LruCounters> =
-            kernel.on_each_cpu(names::LRU_COUNTERS, index).unwrap();
-        let counted_there: u64 = lru_counters.iter().map(|one| one.added).sum::<u64>()
-            - lru_counters.iter().map(|one| one.removed).sum::<u64>();
-        let counted_here = counted.unconfirmed[index as usize];
+    for kind in 0..3 {
+        let evictions: Vec<Evictions> = kernel.on_each_cpu(names::EVICTIONS, kind).unwrap();
+        let evicted: u64 = evictions.iter().map(|one| one.flows).sum();
         assert_eq!(
-            [counted_there, counted_here],
-            [held; 2],
-            "seed {seed}: LRU counters of {map}"
+            [evicted, counted.evicted[kind as usize]],
+            [0, 0],
+            "seed {seed}"
         );
     }
     packets
 }
 
-fn flows(kernel: &mut Fixture, map: &str) -> Vec<FlowEntry> {
-    let map = kernel.map_quietly::<FlowKey, FlowValue>(map).unwrap();
-    let halves = map.iter().map(|entry| {
-        let (key, value) = entry.unwrap();
-        FlowEntry { key, value }
-    });
-    timeless(halves.collect())
-}
-
-/// In order, without the time of their last packet and of their decision.
-fn timeless(mut flows: Vec<FlowEntry>) -> Vec<FlowEntry> {
-    for half in &mut flows {
-        half.value.seen_s = 0;
-        if half.value.is_forwarded() {
-            half.value.decide(0, half.value.service());
+/// In order, without what depends on the clock: their times and their places in the table.
+fn timeless(mut flows: Vec<Flow>) -> Vec<Flow> {
+    for flow in &mut flows {
+        (flow.seen_s, flow.stamp, flow.serial, flow.reply_way) = (0, 0, 0, 0);
+        if !flow.is_forwarded() {
+            flow.outer_sport_be = 0;
         }
     }
     flows.sort_unstable();

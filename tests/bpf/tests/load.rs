@@ -4,15 +4,16 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
+use aya::maps::MapInfo;
 use aya_obj::btf::BtfKind;
 use swarm_abi::allow_list::{AllowedKey, AllowedValue};
 use swarm_abi::bans::{BanFilterPage, BanValue};
 use swarm_abi::config::Config;
-use swarm_abi::endpoint_cache::{PathIn, PathOut};
+use swarm_abi::conntrack::table::{FlowLayout, FlowSet};
 use swarm_abi::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
-    EndpointValue, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
-    LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, MemberKey,
+    EndpointValue, Evictions, Flow, FlowKey, Hints, HostFlowKey, HostFlowValue, InterfaceKey,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable, MemberKey,
     MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey,
     PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats,
     ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
@@ -64,17 +65,13 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         ),
         (names::NICS, sizes::<NicKey, NicValue>()),
         (names::META, sizes::<u32, Meta>()),
-        (names::VIP_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::VIP_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
-        (names::PORT_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::PORT_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
-        (names::NAT_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::NAT_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
-        (names::LRU_COUNTERS, sizes::<u32, LruCounters>()),
+        (names::FLOW_RECORDS, sizes::<u32, Flow>()),
+        (names::FLOW_SETS, sizes::<u32, FlowSet>()),
+        (names::FLOW_LAYOUT, sizes::<u32, FlowLayout>()),
+        (names::EVICTIONS, sizes::<u32, Evictions>()),
+        (names::HINTS, sizes::<u32, Hints>()),
         (names::VIP_CLIENTS, sizes::<u32, VipClient>()),
         (names::QUOTAS, sizes::<QuotaKey, QuotaUsage>()),
-        (names::PATHS_OUT, sizes::<u32, PathOut>()),
-        (names::PATHS_IN, sizes::<u32, PathIn>()),
         (names::HOST_FLOWS, sizes::<HostFlowKey, HostFlowValue>()),
         (names::SOCKET_LB_STATE, sizes::<i32, SocketLbState>()),
         (names::TCP_SOCKETS, sizes::<u64, SocketLbRecord>()),
@@ -157,7 +154,10 @@ fn map_entries_are_structs_with_named_fields() {
         "ServiceStatsKey",
         "ServiceStats",
         "DropCount",
-        "LruCounters",
+        "Flow",
+        "Translation",
+        "FlowSet",
+        "Evictions",
         "Counter",
     ] {
         assert!(
@@ -210,6 +210,32 @@ fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
             "{name}: {checked} instructions"
         );
     }
+}
+
+/// Linux 6.1 refuses a program with more than 64. The compiler's sections of constants count too.
+#[test]
+fn every_program_leaves_room_for_eight_more_maps() {
+    let fixture = Fixture::load(&verifier::full_config().unwrap()).unwrap();
+    for (name, program) in fixture.with_all_programs().unwrap().ebpf.programs() {
+        let ids = program.info().unwrap().map_ids().unwrap().unwrap();
+        let name_of = |id: &u32| {
+            MapInfo::from_id(*id)
+                .unwrap()
+                .name_as_str()
+                .unwrap()
+                .to_owned()
+        };
+        assert!(
+            ids.len() <= 56,
+            "{name}: {:?}",
+            ids.iter().map(name_of).collect::<Vec<_>>()
+        );
+    }
+}
+
+#[test]
+fn the_embedded_object_has_no_dwarf() {
+    assert!(OBJECT.len() < 2 << 20, "{} bytes", OBJECT.len());
 }
 
 #[test]

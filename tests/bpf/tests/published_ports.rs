@@ -10,8 +10,8 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::UdpSocket;
 
 use swarm_abi::maps::{
-    CLIENT_AFFINITY, DSR, EndpointKey, EndpointValue, FlowKey, FlowValue, INGRESS_FORWARD_VNI,
-    PublishedKey, PublishedValue, ServiceKey, ServiceValue, names,
+    CLIENT_AFFINITY, DSR, EndpointKey, EndpointValue, INGRESS_FORWARD_VNI, PublishedKey,
+    PublishedValue, ServiceKey, ServiceValue, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_abi::{Addr, mac};
@@ -281,11 +281,7 @@ fn remove_far(cluster: &mut Cluster) {
         .unwrap();
     endpoints.remove(&world::endpoint(VNI, FAR)).unwrap();
     for name in [names::VIP_FLOWS, names::VIP_UNCONFIRMED] {
-        let mut flows = node.map::<FlowKey, FlowValue>(name).unwrap();
-        let keys: Vec<FlowKey> = flows.keys().collect::<Result<_, _>>().unwrap();
-        for key in keys {
-            flows.remove(&key).unwrap();
-        }
+        node.remove_flows(name).unwrap();
     }
 }
 

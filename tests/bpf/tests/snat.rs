@@ -12,8 +12,8 @@ use swarm_abi::config::{
 };
 use swarm_abi::csum::checksum;
 use swarm_abi::maps::{
-    EndpointKey, EndpointValue, FlowKey, FlowValue, INGRESS_VNI, INTERNAL, MASQUERADE_VNI,
-    PublishedKey, PublishedValue, names,
+    EndpointKey, EndpointValue, INGRESS_VNI, INTERNAL, MASQUERADE_VNI, PublishedKey,
+    PublishedValue, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_abi::{Addr, lb, mac};
@@ -252,8 +252,7 @@ fn a_thousand_forged_resets_do_not_end_a_connection() {
         arrives(from_server(RST, 5 + (number << 22)));
     }
     assert_eq!(arrives(from_server(ACK, 2)), Verdict::MasqueradeIn);
-    let flows = bench.fixture.map::<FlowKey, FlowValue>(names::NAT_FLOWS);
-    assert_eq!(flows.unwrap().keys().count(), 2);
+    assert_eq!(bench.fixture.flows(names::NAT_FLOWS).unwrap().len(), 1);
 }
 
 #[test]
@@ -524,4 +523,52 @@ fn occupy(bench: &mut Bench, port: u16) {
     let key = response.tuple().reply_key(MASQUERADE_VNI);
     let expected = response.to([10, 0, 9, 9]);
     bench.know(names::NAT_FLOWS, key, VNI, &expected, Addr::NONE);
+}
+
+/// STUN reports the port that one server has seen, and the peers then send to it.
+#[test]
+fn one_udp_socket_has_one_outside_port_towards_all_peers() {
+    let mut bench = publishing_sip();
+    let mut seen = |port| -> BTreeSet<u16> {
+        let to_peer = |last| {
+            ip(
+                TWO_INGRESS,
+                [203, 0, 113, last],
+                Body::Udp(port, 3_400 + u16::from(last)),
+            )
+        };
+        (1..20)
+            .map(|last| sport(&mut bench, &to_peer(last)))
+            .collect()
+    };
+    let (one, other) = (seen(41_641), seen(51_820));
+    assert!(
+        one.len() == 1 && other.len() == 1 && one != other,
+        "{one:?} {other:?}"
+    );
+}
+
+#[test]
+fn a_ban_and_an_allow_list_hold_for_a_peer_to_which_the_server_has_sent_first() {
+    let mut bench = publishing_sip();
+    let first = ip(TWO_INGRESS, CLIENT, Body::Udp(SIP, 9));
+    assert_eq!(sport(&mut bench, &first), SIP);
+    assert_eq!(receiver(&mut bench, SIP), Some(TWO_INGRESS));
+    bench
+        .fixture
+        .ban(&crate::filtering::bans::bans("192.0.2.3"))
+        .unwrap();
+    assert_eq!(receiver(&mut bench, SIP), None);
+    bench.fixture.ban(&[]).unwrap();
+    assert_eq!(receiver(&mut bench, SIP), Some(TWO_INGRESS));
+    let key = PublishedKey {
+        port_be: SIP.to_be(),
+        proto: 17,
+        pad: 0,
+    };
+    bench
+        .fixture
+        .allow(key, &[([198, 51, 100, 0], 24)])
+        .unwrap();
+    assert_eq!(receiver(&mut bench, SIP), None);
 }

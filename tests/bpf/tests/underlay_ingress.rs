@@ -2,8 +2,9 @@
 //! underlay, on node a.
 
 use swarm_abi::Addr;
+use swarm_abi::flow::FlowEntry;
 use swarm_abi::maps::{
-    FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI, names,
+    INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_abi::{lb, mac};
@@ -334,8 +335,9 @@ fn a_forwarded_packet_is_translated_on_the_backends_node() {
     bench.sends("second", &arrives, Verdict::PublishedDeliver, &expected);
     let reply = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, ACK)).tuple();
     let key = reply.reply_key(INGRESS_VNI);
-    let map = bench.fixture.map(names::PORT_UNCONFIRMED).unwrap();
-    let value: FlowValue = map.get(&key, 0).unwrap();
+    let flows = bench.fixture.flows(names::PORT_UNCONFIRMED).unwrap();
+    let FlowEntry { key: found, value } = flows[0].reply().unwrap();
+    assert_eq!((found, flows.len()), (key, 1));
     assert_eq!(
         (value.src, value.node),
         (Addr::v4(NODE_B), Addr::v4(NODE_B))

@@ -9,7 +9,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use aya::programs::{Xdp, XdpMode};
-use swarm_abi::maps::{DSR, FlowKey, FlowValue, PublishedKey, PublishedValue, names};
+use swarm_abi::maps::{DSR, PublishedKey, PublishedValue, names};
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_testkit::netns::offload;
@@ -90,12 +90,8 @@ fn the_driver_opens_establishes_and_closes_flows() {
         connection.check(1).unwrap();
         connection
     };
-    let established = |cluster: &mut Cluster| {
-        let flows = cluster
-            .node_a
-            .map_quietly::<FlowKey, FlowValue>(names::PORT_FLOWS);
-        flows.unwrap().keys().count()
-    };
+    let established =
+        |cluster: &mut Cluster| cluster.node_a.flows(names::PORT_FLOWS).unwrap().len();
     let late = |cluster: &Cluster| {
         [Verdict::PublishedForward, Verdict::PublishedReply]
             .map(|verdict| packets(cluster, Program::UnderlayIngress, verdict))
@@ -111,6 +107,38 @@ fn the_driver_opens_establishes_and_closes_flows() {
     })
     .unwrap();
     assert_eq!(late(&cluster), before.0);
+}
+
+/// The automatically assigned ports are among those that SNAT uses.
+#[test]
+fn a_port_in_the_snat_range_takes_the_fast_path() {
+    const ASSIGNED: u16 = 30_000;
+    let mut cluster = cluster("s");
+    let key = |port: u16| PublishedKey {
+        port_be: port.to_be(),
+        proto: 6,
+        pad: 0,
+    };
+    for node in [&mut cluster.node_a, &mut cluster.node_b] {
+        let port: PublishedValue = node
+            .map(names::PUBLISHED)
+            .unwrap()
+            .get(&key(PUBLISHED), 0)
+            .unwrap();
+        node.put(names::PUBLISHED, key(ASSIGNED), port).unwrap();
+    }
+    let listener = listen(&cluster.far, TARGET).unwrap();
+    let late = |port| {
+        let opened = Connection::open(&cluster.client, port, at(NODE_A, ASSIGNED), &listener);
+        opened.unwrap().check(1).unwrap();
+        packets(
+            &cluster,
+            Program::UnderlayIngress,
+            Verdict::PublishedForward,
+        )
+    };
+    // With the first connection the kernel learns the MAC addresses of the neighbours.
+    assert_eq!(late(40_000), late(40_001));
 }
 
 #[test]

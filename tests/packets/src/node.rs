@@ -3,8 +3,8 @@
 use anyhow::{Result, anyhow};
 use aya::Pod;
 use swarm_abi::config::Config;
-use swarm_abi::flow::FlowEntry;
-use swarm_abi::maps::{Meta, names};
+use swarm_abi::conntrack::table::{WAYS, Way};
+use swarm_abi::maps::{Flow, Meta, names};
 use swarm_abi::verdict::Program;
 use swarm_ebpf::{config, maps, programs};
 use swarm_fake_kernel::{Frame, Outcome, run};
@@ -25,8 +25,8 @@ pub struct Node {
 pub struct Counted {
     pub verdicts: Vec<u64>,
     pub drops: Vec<u64>,
-    /// Entries that were added to each map of [`names::UNCONFIRMED`] and not removed again.
-    pub unconfirmed: Vec<u64>,
+    /// Flows of each kind that were evicted.
+    pub evicted: Vec<u64>,
 }
 
 impl Node {
@@ -79,20 +79,18 @@ impl Node {
     ///
     /// # Panics
     /// If the map holds something else.
-    pub fn flows(&mut self, map: &str) -> Vec<FlowEntry> {
-        let entries = self.enter(|| match map {
-            names::VIP_FLOWS => maps::VIP_FLOWS.entries(),
-            names::VIP_UNCONFIRMED => maps::VIP_UNCONFIRMED.entries(),
-            names::PORT_FLOWS => maps::PORT_FLOWS.entries(),
-            names::PORT_UNCONFIRMED => maps::PORT_UNCONFIRMED.entries(),
-            names::NAT_FLOWS => maps::NAT_FLOWS.entries(),
-            names::NAT_UNCONFIRMED => maps::NAT_UNCONFIRMED.entries(),
-            other => panic!("{other} holds no flows"),
-        });
-        let halves = entries
-            .into_iter()
-            .map(|(key, value)| FlowEntry { key, value });
-        halves.collect()
+    pub fn flows(&mut self, map: &str) -> Vec<Flow> {
+        let (kind, is_established) = names::part_of_table(map).expect("a part of the flow table");
+        let first = kind.share(self.config.flows.sets).0 as usize * WAYS;
+        let slots = first..first + self.config.flows.slots(kind);
+        self.enter(|| {
+            let (sets, flows) = (maps::FLOW_SETS.elements(), maps::FLOWS.elements());
+            let is_listed = |slot: &usize| {
+                let way = Way(sets[slot / WAYS].ways[slot % WAYS]);
+                way.is_current() && way.is_established() == is_established
+            };
+            slots.filter(is_listed).map(|slot| flows[slot]).collect()
+        })
     }
 
     /// What was counted until now.
@@ -100,7 +98,7 @@ impl Node {
         self.enter(|| Counted {
             verdicts: packets(maps::COUNTERS.elements(), |counter| counter.packets),
             drops: packets(maps::DROPS.elements(), |count| count.packets),
-            unconfirmed: packets(maps::LRU_COUNTERS.elements(), |one| one.added - one.removed),
+            evicted: packets(maps::EVICTIONS.elements(), |one| one.flows),
         })
     }
 }

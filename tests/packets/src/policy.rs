@@ -49,6 +49,13 @@ impl Policies {
         }
     }
 
+    /// One service admits nothing.
+    pub fn closed_for(service: usize) -> Self {
+        let mut policies = Self::default();
+        policies.incoming[service] = Some(Vec::new());
+        policies
+    }
+
     pub fn random(random: &mut Rng) -> Self {
         let ports = [
             None,

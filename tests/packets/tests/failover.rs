@@ -124,7 +124,10 @@ impl World {
 
     fn segment(&self, port: u16, flags: u8) -> Ip {
         let Route { src, to, .. } = self.route;
-        ip(src, to.0, Body::Tcp(port, to.1, flags))
+        Ip {
+            payload: 0,
+            ..ip(src, to.0, Body::Tcp(port, to.1, flags))
+        }
     }
 
     /// Sends a client's packet. Returns the task that gets it, and how.
@@ -308,7 +311,7 @@ fn a_lost_host_costs_a_retransmission_until_its_task_is_ejected() {
     }
 }
 
-/// A backend without an endpoint is ejected first, and one of three is the limit.
+/// A backend without an endpoint is ejected first, and one of two is the limit.
 #[test]
 fn with_dsr_a_syn_leaves_a_silent_backend_that_the_limit_keeps_from_being_ejected() {
     let mut world = World::new(routes().next().unwrap());
@@ -321,7 +324,7 @@ fn with_dsr_a_syn_leaves_a_silent_backend_that_the_limit_keeps_from_being_ejecte
     (node.put(names::BACKENDS, BackendKey { backend: 99 }, gone)).unwrap();
     for (key, port) in node.enter(|| tables::PUBLISHED.entries()) {
         let value = PublishedValue {
-            backend_count: 3,
+            backend_count: 2,
             flags: DSR,
             ..port
         };
@@ -351,6 +354,25 @@ fn a_late_reply_of_the_backend_that_a_syn_has_left_does_not_reach_the_connection
             assert_ne!(first.0, second.0, "{route:?}");
             assert!(!world.accept(port, first), "{route:?}");
             assert!(world.accept(port, second), "{route:?}");
+        }
+    }
+}
+
+/// With TCP Fast Open the first task may have read the request, and only its reply is lost.
+#[test]
+fn a_syn_with_data_stays_with_its_task() {
+    for route in routes() {
+        let mut world = World::new(route);
+        for port in 4000..4010 {
+            let with_data = Ip {
+                payload: 6,
+                ..world.segment(port, SYN)
+            };
+            let first = world.request(with_data).unwrap();
+            world.wait(1_000);
+            // Linux leaves the data out when it retransmits.
+            assert_eq!(world.syn(port), Some(first), "{route:?}");
+            assert!(world.accept(port, first), "{route:?}");
         }
     }
 }
@@ -389,16 +411,13 @@ fn no_packets_of_a_client_get_a_backend_ejected() {
 }
 
 #[test]
-fn a_forwarded_connection_has_one_entry_on_the_ingress_node() {
+fn a_forwarded_connection_has_a_flow_without_a_translation_on_the_ingress_node() {
     let mut world = World::new(routes().next().unwrap());
     let far = (4000..4020)
         .filter(|port| world.connect(*port) == Some(FAR))
         .count();
     let flows = world.cluster.nodes[0].flows(names::PORT_FLOWS);
-    let forwarded = flows.iter().filter(|flow| flow.value.is_forwarded());
-    assert_eq!(
-        (forwarded.count(), flows.len()),
-        (far, far + 2 * (20 - far))
-    );
+    let forwarded = flows.iter().filter(|flow| flow.is_forwarded());
+    assert_eq!((forwarded.count(), flows.len()), (far, 20));
     assert_eq!(world.cluster.nodes[0].flows(names::PORT_UNCONFIRMED), []);
 }

@@ -294,7 +294,10 @@ fn gets_syn(path: usize, first: u8, reply: Option<u8>, seq: u32) -> Option<Party
     let cluster = &mut Cluster::new(|config| config);
     cluster.set_backends(7, &[2]);
     cluster.set_backends(9, &[4]);
-    let segment = |flags| ip(src, dst, Body::Tcp(5000, dport, flags));
+    let segment = |flags| Ip {
+        payload: 0,
+        ..ip(src, dst, Body::Tcp(5000, dport, flags))
+    };
     let (task, seen) = arrival(cluster, client, segment(first))?;
     assert_eq!(task, OLD_AND_NEW.0);
     if let Some(flags) = reply {
@@ -326,7 +329,10 @@ fn the_reply_of_a_task_that_a_syn_has_left_is_not_translated() {
         let cluster = &mut Cluster::new(|config| config);
         cluster.set_backends(7, &[2]);
         cluster.set_backends(9, &[4]);
-        let syn = ip(src, dst, Body::Tcp(5000, dport, SYN));
+        let syn = Ip {
+            payload: 0,
+            ..ip(src, dst, Body::Tcp(5000, dport, SYN))
+        };
         let (old, seen) = arrival(cluster, client, syn).unwrap();
         replace_task(cluster);
         assert_eq!(arrival(cluster, client, syn).unwrap().0, OLD_AND_NEW.1);

@@ -5,7 +5,7 @@ use core::net::Ipv4Addr;
 
 use swarm_abi::{
     Addr,
-    allow_list::{AllowedKey, AllowedValue, TASK_SUBNETS},
+    allow_list::{AllowedKey, AllowedValue, task_subnets},
     mac,
     maps::{
         ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED, EndpointKey,
@@ -150,14 +150,21 @@ pub(super) fn local_endpoint(
         egress_policy,
         netns_id: interface.netns_id.unwrap_or(u32::MAX),
         snat_addr: interface.snat_addr(false),
+        netns_cookie: u32::try_from(interface.netns & u64::from(u32::MAX)).unwrap_or_default(),
         ..InterfaceValue::default()
     };
     maps.interfaces.insert(InterfaceKey::v4(ifindex), value);
     if interface.owner == Owner::Host {
         maps.interfaces.insert(InterfaceKey::v4(0), value);
     }
-    for subnet in interface.subnets().filter(|_| !is_host) {
-        let key = AllowedKey::subnet(TASK_SUBNETS, subnet.network().into(), subnet.prefix_len());
+    let own =
+        (view.facts.interfaces.iter()).filter(|other| !is_host && other.owner == interface.owner);
+    for subnet in own.flat_map(LocalInterface::subnets) {
+        let key = AllowedKey::subnet(
+            task_subnets(ifindex),
+            subnet.network().into(),
+            subnet.prefix_len(),
+        );
         maps.allowed.insert(key, AllowedValue::default());
     }
 }

@@ -5,7 +5,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::ops::RangeInclusive;
 
-use swarm_abi::allow_list::SUB_INTERFACES;
+use swarm_abi::allow_list::FIRST_RESERVED_LIST;
 
 /// A number above zero for each name. A name keeps its number while others come and go, unless two
 /// hashes are equal.
@@ -120,7 +120,7 @@ impl<N: Ord + Clone> Numbering<N> {
 }
 
 /// The numbers of lists in the tries `allowed` and `policy_ranges`.
-pub(super) const LISTS: RangeInclusive<u32> = 1..=SUB_INTERFACES - 1;
+pub(super) const LISTS: RangeInclusive<u32> = 1..=FIRST_RESERVED_LIST - 1;
 
 #[cfg(test)]
 mod tests {

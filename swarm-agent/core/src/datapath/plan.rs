@@ -30,8 +30,8 @@ use swarm_abi::{
     allow_list::{AllowedKey, AllowedValue, SUB_INTERFACES},
     maps::{
         ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, EndpointKey, LocalAddressKey, LocalAddressValue,
-        NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO, PEER_POLICY,
-        PEER_UNKNOWN, PeerKey, PeerValue,
+        NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO, PEER_GRO_REPLIES,
+        PEER_POLICY, PEER_UNKNOWN, PeerKey, PeerValue,
     },
 };
 use swarm_model::{
@@ -280,6 +280,10 @@ fn peers(view: &View<'_>, maps: &mut DesiredMaps) {
         let secure = view.facts.secure.get(&peer.node);
         let value = PeerValue {
             flags: flag(merges, PEER_GRO)
+                | flag(
+                    peer.feature_level >= feature_level::COALESCED_REPLIES,
+                    PEER_GRO_REPLIES,
+                )
                 | flag(peer.feature_level >= feature_level::POLICY, PEER_POLICY)
                 | flag(peer.feature_level >= feature_level::FAILOVER, PEER_FAILOVER),
             secure_ifindex: secure.copied().unwrap_or_default(),

@@ -92,7 +92,8 @@ pub fn has_lost_backend(socket: &SocketLbRecord, maps: &DesiredMaps) -> Option<u
     let is_waiting =
         state.proto == ipproto::TCP && matches!(phase, SocketPhase::Open | SocketPhase::HalfClosed);
     let client = endpoint(maps, state.vni, state.client)?;
-    let is_lost = endpoint(maps, state.vni, state.backend).is_none();
+    // Failover may have moved the connection away from the address that the socket has.
+    let is_lost = endpoint(maps, state.vni, Addr::from_be32(state.backend_be)).is_none();
     (is_waiting && is_lost && client.node.is_none()).then_some(client.ifindex)
 }
 
@@ -105,7 +106,7 @@ pub fn delays_drain(socket: &SocketLbRecord, maps: &DesiredMaps, now_s: u32) -> 
     state.proto == ipproto::TCP
         && SocketPhase::of(socket, now_s) == SocketPhase::Opening
         && now_s.saturating_sub(state.opened_s) <= WAIT_S
-        && endpoint(maps, state.vni, state.backend)
+        && endpoint(maps, state.vni, Addr::from_be32(state.backend_be))
             .is_some_and(|backend| backend.flags & ENDPOINT_DRAINING != 0)
 }
 
@@ -122,6 +123,7 @@ mod tests {
         let state = SocketLbState {
             client: CLIENT,
             backend: BACKEND,
+            backend_be: BACKEND.to_be32(),
             opened_s: 100,
             proto,
             ..SocketLbState::default()
@@ -158,6 +160,13 @@ mod tests {
         let open = socket(ipproto::TCP, 1);
         let draining = maps(Some(ENDPOINT_DRAINING));
         assert_eq!(has_lost_backend(&open, &draining), None);
+        let mut moved = open;
+        moved.state.backend = Addr::v4([10, 0, 1, 9]);
+        assert_eq!(
+            has_lost_backend(&moved, &maps(Some(0))),
+            None,
+            "its first backend is gone"
+        );
     }
 
     #[test]

@@ -51,10 +51,11 @@ pub(crate) fn pin_of(directory: &Path, map: &str) -> PathBuf {
     directory.join(layout).join(map)
 }
 
-/// Whether a map outlives an upgrade that changes the layout of other maps: the conntrack maps,
-/// their LRU counters, and the marks of the tasks whose replies are looked up in them.
+/// Whether a map outlives an upgrade that changes the layout of other maps: the flow table, its
+/// counters, and what the programs have learnt about tasks.
 pub(crate) fn is_conntrack(map: &str) -> bool {
-    names::FLOWS.contains(&map) || [names::LRU_COUNTERS, names::VIP_CLIENTS].contains(&map)
+    names::FLOW_TABLE.contains(&map)
+        || [names::EVICTIONS, names::HINTS, names::VIP_CLIENTS].contains(&map)
 }
 
 /// Fails if the programs of release 0.1.0 run here. Only that release pinned a map `conntrack`,
@@ -124,10 +125,17 @@ pub(crate) fn layouts(bpffs: &Path) -> Result<Vec<String>, DataPathError> {
 /// Unpins everything in a directory and removes it.
 pub(crate) fn remove_pins(directory: &Path) -> Result<(), DataPathError> {
     for name in file_names(directory)? {
-        let pin = directory.join(name);
-        fs::remove_file(&pin).map_err(|source| failed("unpin", &pin, source))?;
+        unpin(&directory.join(name))?;
     }
     remove_directory(directory)
+}
+
+/// Removes a pin; a missing one is fine.
+pub(crate) fn unpin(pin: &Path) -> Result<(), DataPathError> {
+    match fs::remove_file(pin) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("unpin", pin, error)),
+        Ok(()) | Err(_) => Ok(()),
+    }
 }
 
 /// Removes an empty directory; a missing one is fine.

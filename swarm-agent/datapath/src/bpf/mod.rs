@@ -2,4 +2,5 @@
 //! commands of bpf(2).
 
 pub(crate) mod bpffs;
+pub(crate) mod mapping;
 pub(crate) mod syscall;

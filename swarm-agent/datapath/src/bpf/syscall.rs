@@ -145,6 +145,11 @@ pub(crate) fn take_per_cpu<K: Pod, V: Pod + Default>(
     Ok(values)
 }
 
+/// Whether a hash map or a trie has no entry.
+pub(crate) fn is_empty<K: Pod>(map: BorrowedFd<'_>) -> io::Result<bool> {
+    Ok(read::<K, K>(BPF_MAP_GET_NEXT_KEY, map, None)?.is_none())
+}
+
 /// All entries of a hash map or a trie, one by one.
 pub(crate) fn entries<K: Pod, V: Pod>(map: BorrowedFd<'_>) -> io::Result<Vec<(K, V)>> {
     let (mut all, mut last) = (Vec::new(), None);

@@ -218,6 +218,7 @@ mod tests {
         };
         (socket.state.vni, socket.state.proto) = (VNI, swarm_abi::hdr::ipproto::TCP);
         (socket.state.client, socket.state.backend) = (Addr::v4(CLIENT), Addr::v4(BACKEND));
+        socket.state.backend_be = u32::from_ne_bytes(BACKEND);
         let mut maps = DesiredMaps::default();
         let mut has_keepalive_with = |addr| {
             let addr = Addr::v4(addr);

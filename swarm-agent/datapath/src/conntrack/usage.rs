@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use swarm_abi::flow::{FlowEntry, quota_key};
-use swarm_abi::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage, names};
+use swarm_abi::maps::{QuotaKey, QuotaUsage, names};
 
 use crate::error::StoreError;
 use crate::maps::pressure::MapPressure;
@@ -18,7 +18,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// Takes one entry into account. Those of other maps do not count.
+    /// Takes one flow into account. Those of other maps do not count.
     pub(crate) fn visit_entry(&mut self, map: &'static str, half: &FlowEntry) {
         let Some(kind) = (0..)
             .zip(names::ESTABLISHED)
@@ -27,10 +27,8 @@ impl Usage {
             return;
         };
         *self.entries.entry(map).or_default() += 1;
-        if half.key.direction == FLOW_FORWARD {
-            let client = quota_key(kind, &half.key, half.value.state);
-            self.per_client.entry(client).or_default().flows += 1;
-        }
+        let client = quota_key(kind, &half.key, half.value.state);
+        self.per_client.entry(client).or_default().flows += 1;
     }
 
     /// The maps that are almost full.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use aya::maps::{Array, MapData};
-use swarm_abi::maps::{EndpointKey, FLOW_FORWARD, VipClient, names, vip_client};
+use swarm_abi::maps::{EndpointKey, VipClient, names, vip_client};
 
 use crate::error::{StoreError, failed};
 use crate::maps::kernel::KernelMaps;
@@ -15,9 +15,7 @@ pub(crate) fn restore(maps: &mut KernelMaps) -> Result<(), StoreError> {
     let mut clients = BTreeSet::new();
     for map in [names::VIP_FLOWS, names::VIP_UNCONFIRMED] {
         maps.for_each_flow(map, &mut |half| {
-            if half.key.direction == FLOW_FORWARD {
-                clients.insert((half.key.vni, half.key.src));
-            }
+            clients.insert((half.key.vni, half.key.src));
         })?;
     }
     let endpoints = maps.entries::<Endpoints>()?;
@@ -27,7 +25,10 @@ pub(crate) fn restore(maps: &mut KernelMaps) -> Result<(), StoreError> {
         Array::try_from(map).map_err(failed(name, "open"))?;
     for (vni, addr) in clients {
         if let Some(client) = endpoints.get(&EndpointKey { vni, addr }) {
-            let marked = marks.set(vip_client(client.ifindex), VipClient { used: 1 }, 0);
+            // The mark may also say that connections of the task's sockets were moved.
+            let index = vip_client(client.ifindex);
+            let used = marks.get(&index, 0).map_or(0, |it| it.used) | VipClient::TRANSLATES;
+            let marked = marks.set(index, VipClient { used }, 0);
             marked.map_err(failed(name, "write"))?;
         }
     }

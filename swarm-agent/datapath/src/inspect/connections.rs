@@ -7,8 +7,8 @@ use std::time::Duration;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
-    FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_RST, INGRESS_RETURN_VNI,
-    INGRESS_VNI, LocalAddressKey, LocalAddressValue, SocketLbRecord, names,
+    FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST, INGRESS_RETURN_VNI, INGRESS_VNI,
+    LocalAddressKey, LocalAddressValue, SocketLbRecord, names,
 };
 use swarm_abi::{Addr, mac};
 use swarm_agent_core::datapath::SocketPhase;
@@ -62,7 +62,7 @@ pub struct Connection {
     pub state: State,
     /// Whether another node has forwarded it to here.
     pub is_forwarded: bool,
-    /// Since the client's last packet.
+    /// Since its last packet.
     pub idle: Duration,
 }
 
@@ -162,9 +162,6 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
     for (kind, of_kind) in MAPS {
         for map in of_kind {
             maps.for_each_flow(map, &mut |half| {
-                if half.key.direction != FLOW_FORWARD {
-                    return;
-                }
                 let flow = Connection::of(kind, &half, &own, now_s);
                 match sockets.get(&(flow.client, flow.original)) {
                     // The socket's connection was moved to another backend.

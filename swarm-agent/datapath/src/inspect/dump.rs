@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use swarm_abi::allow_list::{AllowedClient, ROUTED_SUBNETS, SUB_INTERFACES, TASK_SUBNETS};
+use swarm_abi::allow_list::{AllowedClient, FIRST_RESERVED_LIST, ROUTED_SUBNETS, SUB_INTERFACES};
 use swarm_abi::maps::{
     ENDPOINT_DRAINING, ENDPOINT_HOST, IPSEC_IN, IpsecEnds, NIC_UNTRUSTED, PublishedKey,
     PublishedValue, Traffic,
@@ -147,15 +147,15 @@ impl Dump<'_> {
         for key in self.0.allowed.keys() {
             let (list, addr, bits) = (key.client.list, key.client.addr, key.subnet_prefix_len());
             let list = AllowedClient::list_of(list, addr);
-            if list == TASK_SUBNETS {
-                writeln!(
-                    f,
-                    "  clients in {addr}/{bits}, a network of tasks here, are seen as its gateway"
-                )?;
-            } else if list == ROUTED_SUBNETS {
+            if list == ROUTED_SUBNETS {
                 writeln!(f, "  {addr}/{bits} is routed by the host, for itself only")?;
             } else if list == SUB_INTERFACES {
                 writeln!(f, "  {addr} is a container's, on a sub-interface")?;
+            } else if let Some(ifindex) = list.checked_sub(FIRST_RESERVED_LIST) {
+                writeln!(
+                    f,
+                    "  clients in {addr}/{bits}, a network of the task at interface {ifindex}, are seen as its gateway"
+                )?;
             } else {
                 writeln!(f, "  {list:>10} {addr}/{bits}")?;
             }

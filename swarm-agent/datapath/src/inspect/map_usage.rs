@@ -13,10 +13,10 @@ use crate::maps::tables::{ForEachTable, Table};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MapUsage {
     pub map: &'static str,
-    /// A flow has two, one for each direction, unless it is forwarded to another node.
+    /// In a part of the flow table, a flow is one.
     pub entries: usize,
     pub capacity: usize,
-    /// Entries that the LRU has evicted so far. `None` for a map that never evicts.
+    /// Flows that new ones have evicted so far. `None` for a map that never evicts.
     pub evicted: Option<u64>,
 }
 
@@ -73,13 +73,12 @@ pub(crate) fn read(maps: &KernelMaps) -> Result<UsageTable, StoreError> {
     count.visit_all()?;
     let mut usage = count.usage;
     for map in names::FLOWS {
-        let mut entries = 0;
-        maps.for_each_flow(map, &mut |_half| entries += 1)?;
+        let (entries, evicted) = maps.flow_counts(map)?;
         usage.push(MapUsage {
             map,
             entries,
-            capacity: maps.max_entries(map)?,
-            evicted: maps.evicted(map, entries)?,
+            capacity: maps.flow_capacity(map)?,
+            evicted,
         });
     }
     for (map, entries, capacity) in maps.edge_usage()? {

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
+
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ use swarm_abi::maps::{Meta, names};
 use swarm_agent_core::datapath::diff;
 
 use crate::bpf::{bpffs, syscall};
-use crate::error::{StoreError, failed};
-use crate::maps::tables::{ForEachTable, Table};
+use crate::error::{StoreError, failed, io_failed};
+use crate::maps::tables::{ForEachTable, Ipsec, Table};
 
 /// Which copy: the table itself, or the alternate one.
 const OWN: usize = 0;
@@ -91,6 +91,9 @@ impl Copies {
         value: Option<&T::Value>,
     ) -> Result<(), StoreError> {
         self.settle()?;
+        if T::NAME == names::IPSEC {
+            self.set_flag(Meta::NO_IPSEC, false)?;
+        }
         let (key, value) = (T::kernel_key(key), value.map(T::kernel_value));
         let write = move |maps: &Maps, copy| maps.write::<T>(copy, &key, value.as_ref());
         write(&self.maps, ALTERNATE)?;
@@ -102,6 +105,7 @@ impl Copies {
     /// generation.
     pub(super) fn publish(&mut self) -> Result<u64, StoreError> {
         self.settle()?;
+        self.maps.note_empty_tables()?;
         if self.unpublished.is_empty() {
             return self.maps.flip(2, 1);
         }
@@ -111,11 +115,21 @@ impl Copies {
             maps.wait_for_programs()?;
             writes.iter().try_for_each(|write| write(&maps, OWN))?;
             maps.flip(1, 0)?;
-            maps.wait_for_programs()
+            maps.wait_for_programs()?;
+            maps.note_empty_tables()
         };
         let thread = thread::Builder::new().name("tables".into()).spawn(repeat);
         self.state = thread.map_or(State::Unknown, State::Settling);
         Ok(generation)
+    }
+
+    /// Sets or clears one of [`Meta::flags`], and waits until all programs see that.
+    pub(super) fn set_flag(&mut self, flag: u32, is_set: bool) -> Result<(), StoreError> {
+        self.settle()?;
+        if self.maps.set_flag(flag, is_set)? {
+            self.maps.wait_for_programs()?;
+        }
+        Ok(())
     }
 
     /// Waits until the tables themselves have the last plan, and the alternate copy may be written.
@@ -168,10 +182,35 @@ impl Maps {
             generation: before.generation + plans,
             schema_version: SCHEMA_VERSION,
             flips: before.flips.wrapping_add(flips),
+            ..before
         };
         let written = syscall::update(self.meta.as_fd(), &0_u32, &meta);
         written.map_err(io_failed(names::META, "write"))?;
         Ok(meta.generation)
+    }
+
+    /// Returns whether the flag has changed.
+    fn set_flag(&self, flag: u32, is_set: bool) -> Result<bool, StoreError> {
+        let before = self.meta()?;
+        let flags = before.flags & !flag | if is_set { flag } else { 0 };
+        if flags != before.flags {
+            let written = syscall::update(self.meta.as_fd(), &0_u32, &Meta { flags, ..before });
+            written.map_err(io_failed(names::META, "write"))?;
+        }
+        Ok(flags != before.flags)
+    }
+
+    /// Spares the programs their lookups in a table whose copies are both empty.
+    fn note_empty_tables(&self) -> Result<(), StoreError> {
+        let is_empty = |copy| {
+            let first =
+                syscall::is_empty::<<Ipsec as Table>::KernelKey>(self.table::<Ipsec>(copy)?);
+            first.map_err(io_failed(names::IPSEC, "read"))
+        };
+        if is_empty(OWN)? && is_empty(ALTERNATE)? {
+            self.set_flag(Meta::NO_IPSEC, true)?;
+        }
+        Ok(())
     }
 
     fn wait_for_programs(&self) -> Result<(), StoreError> {
@@ -233,8 +272,4 @@ impl ForEachTable for Synchronise<'_> {
             maps.write::<T>(to, &T::kernel_key(key), Some(&T::kernel_value(value)))
         })
     }
-}
-
-fn io_failed(map: &'static str, action: &'static str) -> impl FnOnce(io::Error) -> StoreError {
-    move |error| failed(map, action)(MapError::IoError(error))
 }

@@ -81,11 +81,6 @@ impl MapStore for FailingStore {
         self.inner.for_each_flow(map, visit)
     }
 
-    fn has_flow(&self, map: &'static str, key: &FlowKey) -> Result<bool, StoreError> {
-        self.spend(map, "read")?;
-        self.inner.has_flow(map, key)
-    }
-
     fn remove_flows(&mut self, map: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
         self.spend(map, "remove from")?;
         self.inner.remove_flows(map, keys)

@@ -89,11 +89,6 @@ impl MapStore for MemoryStore {
         Ok(())
     }
 
-    fn has_flow(&self, map: &'static str, key: &FlowKey) -> Result<bool, StoreError> {
-        let mut flows = self.flows.get(map).into_iter().flatten();
-        Ok(flows.any(|half| half.key == *key))
-    }
-
     fn remove_flows(&mut self, map: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
         if let Some(flows) = self.flows.get_mut(map) {
             flows.retain(|half| !keys.contains(&half.key));

@@ -6,18 +6,19 @@ use std::path::Path;
 
 use aya::Pod;
 use aya::maps::{HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap};
+use swarm_abi::conntrack::table::Kind;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::maps::{
-    Counter, DropCount, EjectionKey, Ejections, FlowKey, FlowValue, Mark, Meta, QuotaKey,
+    Counter, DropCount, EjectionKey, Ejections, Evictions, FlowKey, Mark, Meta, QuotaKey,
     QuotaUsage, ServiceStats, ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict, counter_index};
 
 use crate::bpf::{bpffs, syscall};
-use crate::error::{StoreError, failed};
+use crate::error::{StoreError, failed, io_failed};
 use crate::maps::copies::Copies;
 use crate::maps::counters::Counters;
-use crate::maps::lru_counters;
+use crate::maps::flow_table::{FlowTable, OpenTable};
 use crate::maps::store::MapStore;
 use crate::maps::tables::Table;
 
@@ -26,6 +27,7 @@ use crate::maps::tables::Table;
 pub struct KernelMaps {
     maps: BTreeMap<&'static str, Map>,
     tables: Copies,
+    flows: FlowTable,
 }
 
 impl KernelMaps {
@@ -34,12 +36,35 @@ impl KernelMaps {
         let open = |name| Ok((name, as_hash(Self::open_one(bpffs, name)?)));
         let maps = names::ALL.into_iter().map(open).collect::<Result<_, _>>()?;
         let tables = Copies::open(bpffs)?;
-        Ok(Self { maps, tables })
+        let flows = FlowTable::pinned(bpffs).map_err(io_failed(names::FLOW_RECORDS, "open"))?;
+        Ok(Self {
+            maps,
+            tables,
+            flows,
+        })
     }
 
     /// Waits until the pinned tables have the last plan that was published.
     pub fn settle(&mut self) -> Result<(), StoreError> {
         self.tables.settle()
+    }
+
+    /// Sets or clears [`Meta::CONVERTING`], and waits until all programs see that.
+    pub(crate) fn set_converting(&mut self, is_converting: bool) -> Result<(), StoreError> {
+        self.tables.set_flag(Meta::CONVERTING, is_converting)
+    }
+
+    /// Waits until every program has returned that runs now.
+    pub(crate) fn wait_for_programs(&self) -> Result<(), StoreError> {
+        let waited = syscall::wait_for_programs(self.hash_data(names::QUOTAS)?.fd().as_fd());
+        waited.map_err(io_failed(names::QUOTAS, "wait for the readers of"))
+    }
+
+    /// The flow table.
+    pub(crate) fn flows(&self) -> Result<OpenTable<'_>, StoreError> {
+        self.flows
+            .open()
+            .map_err(io_failed(names::FLOW_SETS, "map"))
     }
 
     /// Opens a single map.
@@ -55,13 +80,6 @@ impl KernelMaps {
 
     pub(crate) fn map_mut(&mut self, name: &'static str) -> Result<&mut Map, StoreError> {
         self.maps.get_mut(name).ok_or_else(|| missing(name))
-    }
-
-    fn hash<K: Pod, V: Pod>(
-        &self,
-        name: &'static str,
-    ) -> Result<HashMap<&MapData, K, V>, StoreError> {
-        HashMap::try_from(self.map(name)?).map_err(failed(name, "open"))
     }
 
     pub(crate) fn hash_mut<K: Pod, V: Pod>(
@@ -125,15 +143,18 @@ impl KernelMaps {
         Ok(info.max_entries() as usize)
     }
 
-    /// How many entries a conntrack map has evicted so far, if it evicts. `entries` is the number
-    /// it has now.
-    pub(crate) fn evicted(&self, name: &str, entries: usize) -> Result<Option<u64>, StoreError> {
-        let position = lru_counters::position(name);
-        position
-            .map(|position| {
-                lru_counters::evicted(&self.per_cpu(names::LRU_COUNTERS)?, position, entries)
-            })
-            .transpose()
+    /// How many flows a part of the table has, and how many it has evicted so far, if it evicts.
+    pub(crate) fn flow_counts(
+        &self,
+        name: &'static str,
+    ) -> Result<(usize, Option<u64>), StoreError> {
+        let (kind, is_established) = part(name)?;
+        let evictions = self
+            .per_cpu::<Evictions>(names::EVICTIONS)?
+            .get(&(kind as u32), 0);
+        let evictions = evictions.map_err(failed(names::EVICTIONS, "read"))?;
+        let evicted = (!is_established).then(|| evictions.iter().map(|it| it.flows).sum());
+        Ok((self.flows()?.count(kind, is_established), evicted))
     }
 
     pub(super) fn per_cpu<V: Pod>(
@@ -226,35 +247,35 @@ impl MapStore for KernelMaps {
         name: &'static str,
         visit: &mut dyn FnMut(FlowEntry),
     ) -> Result<(), StoreError> {
-        let data = self.hash_data(name)?;
-        let read = syscall::for_each_entry(data.fd().as_fd(), |key, value| {
-            visit(FlowEntry { key, value });
-        });
-        read.map_err(|error| failed(name, "read")(MapError::IoError(error)))
-    }
-
-    fn has_flow(&self, name: &'static str, key: &FlowKey) -> Result<bool, StoreError> {
-        match self.hash::<FlowKey, FlowValue>(name)?.get(key, 0) {
-            Ok(_) => Ok(true),
-            Err(MapError::KeyNotFound) => Ok(false),
-            Err(error) => Err(failed(name, "read")(error)),
-        }
+        let (kind, is_established) = part(name)?;
+        let read = self
+            .flows()?
+            .for_each(kind, is_established, |flow| visit(flow.forward()));
+        read.map_err(io_failed(name, "read"))
     }
 
     fn remove_flows(&mut self, name: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
-        let removed = syscall::remove_entries(self.hash_data(name)?.fd().as_fd(), keys);
-        let removed =
-            removed.map_err(|error| failed(name, "remove from")(MapError::IoError(error)))?;
-        match lru_counters::position(name) {
-            Some(position) => {
-                lru_counters::add_removed(self.map_mut(names::LRU_COUNTERS)?, position, removed)
-            }
-            None => Ok(()),
+        if keys.is_empty() {
+            return Ok(());
         }
+        let ((kind, is_established), table) = (part(name)?, self.flows()?);
+        let remove = |key| {
+            table
+                .remove(kind, key, |way| way.is_established() == is_established)
+                .map(drop)
+        };
+        keys.iter()
+            .try_for_each(remove)
+            .map_err(io_failed(name, "remove from"))
     }
 
     fn flow_capacity(&self, name: &'static str) -> Result<usize, StoreError> {
-        self.max_entries(name)
+        let ((kind, is_established), layout) = (part(name)?, self.flows.layout());
+        Ok(if is_established {
+            layout.established(kind)
+        } else {
+            layout.slots(kind)
+        })
     }
 
     fn set_quota_usage(
@@ -293,6 +314,10 @@ impl MapStore for KernelMaps {
             PerCpuHashMap::try_from(self.map_mut(name)?).map_err(failed(name, "open"))?;
         absent_is_fine(map.remove(&key)).map_err(failed(name, "remove from"))
     }
+}
+
+fn part(name: &'static str) -> Result<(Kind, bool), StoreError> {
+    names::part_of_table(name).ok_or_else(|| missing(name))
 }
 
 /// A longest-prefix map as a hash map: reading, writing and removing whole entries is the same

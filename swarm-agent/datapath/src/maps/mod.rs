@@ -10,8 +10,9 @@ mod edges;
 pub(crate) mod failing;
 #[cfg(test)]
 pub(crate) mod fake;
+pub mod flow_table;
 pub mod kernel;
-mod lru_counters;
+
 pub(crate) mod pressure;
 pub mod store;
 pub mod tables;

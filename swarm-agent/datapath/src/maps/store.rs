@@ -32,16 +32,13 @@ pub trait MapStore {
     /// The capacity of a table.
     fn capacity<T: Table>(&self) -> Result<usize, StoreError>;
 
-    /// Visits every flow in one of [`names::FLOWS`]. Flows come and go meanwhile; one may be
-    /// missed.
+    /// Visits the initiator's direction of every flow in one of [`names::FLOWS`]. Flows come and go
+    /// meanwhile; one may be missed.
     fn for_each_flow(
         &self,
         map: &'static str,
         visit: &mut dyn FnMut(FlowEntry),
     ) -> Result<(), StoreError>;
-
-    /// Whether one of these maps has a flow with this key.
-    fn has_flow(&self, map: &'static str, key: &FlowKey) -> Result<bool, StoreError>;
 
     /// Removes flows from one of these maps; a missing one is fine.
     fn remove_flows(&mut self, map: &'static str, keys: &[FlowKey]) -> Result<(), StoreError>;

@@ -1,18 +1,27 @@
 //! Loads the embedded eBPF object into the kernel, with the node's configuration and with pinned
 //! maps. `links` attaches the programs.
+//!
+//! The programs are pinned beside their maps, under a fingerprint of the object, the configuration and
+//! those maps. An agent that finds its own fingerprint loads nothing.
 
-use std::fs;
-use std::path::Path;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::io;
+use std::os::fd::AsFd as _;
+use std::path::{Path, PathBuf};
 
 use aya::maps::MapInfo;
 use aya::programs::{CgroupSockAddr, Program, ProgramError, SchedClassifier, SockOps, Xdp};
 use aya::{Ebpf, EbpfLoader};
 use aya_obj::Object;
+use aya_obj::programs::{CgroupSockAddrAttachType as Call, XdpAttachType};
 use swarm_abi::config::{CONFIG_GLOBAL, Config};
+use swarm_abi::conntrack::table::FlowLayout;
+use swarm_abi::layout::PIN_DIRECTORY;
 use swarm_abi::maps::names;
 
-use crate::bpf::bpffs;
-use crate::error::DataPathError;
+use crate::bpf::{bpffs, syscall};
+use crate::error::{DataPathError, StoreError, io_failed};
+use crate::maps::flow_table::FlowTable;
 use crate::programs::sizes::Sizes;
 use crate::programs::tables::link_tables;
 
@@ -29,25 +38,144 @@ pub(crate) const XDP_INGRESS: &str = "xdp_underlay_ingress";
 pub(crate) const TRACK_SOCKETS: &str = "track_sockets";
 /// The programs for the cgroup in the order in which they are attached. The programs that translate
 /// replies must be attached before those that translate requests.
-pub(crate) const CGROUP: [&str; 8] = [
-    "getpeername4",
-    "getpeername6",
-    "recvmsg4",
-    "recvmsg6",
-    "sendmsg4",
-    "sendmsg6",
-    "connect4",
-    "connect6",
+pub(crate) const CGROUP: [(&str, Call); 8] = [
+    ("getpeername4", Call::GetPeerName4),
+    ("getpeername6", Call::GetPeerName6),
+    ("recvmsg4", Call::UDPRecvMsg4),
+    ("recvmsg6", Call::UDPRecvMsg6),
+    ("sendmsg4", Call::UDPSendMsg4),
+    ("sendmsg6", Call::UDPSendMsg6),
+    ("connect4", Call::Connect4),
+    ("connect6", Call::Connect6),
 ];
+/// Before the fingerprint in the name of a program's pin.
+const PIN_PREFIX: &str = "program_";
 
-/// Loads the programs and pins the maps below `bpffs`, re-using maps that are pinned there.
-pub(crate) fn load(bpffs: &Path, config: &Config) -> Result<Ebpf, DataPathError> {
-    discard_foreign_maps(bpffs)?;
+/// The loaded programs of a host.
+#[derive(Debug)]
+pub(crate) struct Programs {
+    directory: PathBuf,
+    fingerprint: u64,
+}
+
+impl Programs {
+    /// Loads the programs unless they are pinned below `bpffs`, and re-uses the maps that are pinned
+    /// there. `has_xdp`: also the one for drivers.
+    pub(crate) fn load(
+        bpffs: &Path,
+        config: &Config,
+        has_xdp: bool,
+    ) -> Result<Self, DataPathError> {
+        let sizes = Sizes::of_host();
+        let pinned = FlowTable::pinned(bpffs).map(|table| table.layout()).ok();
+        let of = |flows| Self::of(bpffs, &sizes.configure(config, flows), has_xdp);
+        // This one is pinned last.
+        if let Some(programs) = pinned.map(of).filter(|it| it.pin(TRACK_SOCKETS).exists()) {
+            return Ok(programs);
+        }
+        discard_foreign_maps(bpffs, pinned.is_some())?;
+        let flows = match FlowTable::pinned(bpffs) {
+            Ok(table) => table.layout(),
+            Err(_) => new_layout(sizes.flow_sets())?,
+        };
+        let mut ebpf = create_maps(bpffs, sizes, &sizes.configure(config, flows))?;
+        let programs = of(flows);
+        programs.replace(&mut ebpf, has_xdp)?;
+        Ok(programs)
+    }
+
+    /// The identification of VXLAN packets is random, and any will do.
+    fn of(bpffs: &Path, config: &Config, has_xdp: bool) -> Self {
+        let id = |name: String| {
+            MapInfo::from_pin(bpffs::pin_of(bpffs, &name))
+                .ok()
+                .map(|it| it.id())
+        };
+        let maps: Vec<_> = names::ALL.into_iter().flat_map(copies).map(id).collect();
+        let config = Config {
+            packet_id: 0,
+            ..*config
+        };
+        let all = (env!("SWARM_EBPF_OBJECT_HASH"), config, has_xdp, maps);
+        Self {
+            directory: bpffs.join(PIN_DIRECTORY),
+            fingerprint: BuildHasherDefault::<DefaultHasher>::new().hash_one(all),
+        }
+    }
+
+    fn pin(&self, name: &str) -> PathBuf {
+        self.directory
+            .join(format!("{PIN_PREFIX}{:016x}_{name}", self.fingerprint))
+    }
+
+    /// Has the verifier check each program, and pins them in place of any others.
+    fn replace(&self, ebpf: &mut Ebpf, has_xdp: bool) -> Result<(), DataPathError> {
+        let mut names = vec![TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS];
+        names.extend(
+            CGROUP
+                .map(|(name, _)| name)
+                .into_iter()
+                .chain([TRACK_SOCKETS]),
+        );
+        names.iter().try_for_each(|name| verify(ebpf, name))?;
+        // Without it, tc forwards the packets.
+        match has_xdp.then(|| verify(ebpf, XDP_INGRESS)) {
+            Some(Ok(())) => names.insert(0, XDP_INGRESS),
+            Some(Err(error)) => tracing::warn!(%error, "cannot load the XDP program"),
+            None => {}
+        }
+        for name in bpffs::file_names(&self.directory)? {
+            if name.starts_with(PIN_PREFIX) {
+                bpffs::unpin(&self.directory.join(name))?;
+            }
+        }
+        names.into_iter().try_for_each(|name| {
+            let pin = self.pin(name);
+            let pinned = program(ebpf, name)?.pin(&pin);
+            pinned.map_err(|source| bpffs::failed("pin", &pin, io::Error::other(source)))
+        })
+    }
+
+    pub(crate) fn classifier(&self, name: &'static str) -> Result<SchedClassifier, DataPathError> {
+        SchedClassifier::from_pin(self.pin(name)).map_err(failed("open", name))
+    }
+
+    pub(crate) fn xdp(&self) -> Result<Xdp, DataPathError> {
+        Xdp::from_pin(self.pin(XDP_INGRESS), XdpAttachType::Interface)
+            .map_err(failed("open", XDP_INGRESS))
+    }
+
+    pub(crate) fn socket_tracker(&self) -> Result<SockOps, DataPathError> {
+        SockOps::from_pin(self.pin(TRACK_SOCKETS)).map_err(failed("open", TRACK_SOCKETS))
+    }
+
+    /// One of [`CGROUP`].
+    pub(crate) fn cgroup(
+        &self,
+        name: &'static str,
+        call: Call,
+    ) -> Result<CgroupSockAddr, DataPathError> {
+        CgroupSockAddr::from_pin(self.pin(name), call).map_err(failed("open", name))
+    }
+}
+
+fn new_layout(sets: u32) -> Result<FlowLayout, StoreError> {
+    let mut layout = FlowLayout {
+        sets,
+        ..FlowLayout::default()
+    };
+    for word in &mut layout.secret {
+        let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()));
+        *word = random.map_err(io_failed(names::FLOW_LAYOUT, "draw a secret for"))?;
+    }
+    Ok(layout)
+}
+
+/// Creates and pins the maps that are not pinned yet.
+fn create_maps(bpffs: &Path, sizes: Sizes, config: &Config) -> Result<Ebpf, DataPathError> {
     let mut loader = EbpfLoader::new();
-    let sizes = Sizes::of_host();
-    let config = sizes.configure(config);
-    loader.override_global(CONFIG_GLOBAL, &config, true);
-    let sized = sizes.maps();
+    loader.override_global(CONFIG_GLOBAL, config, true);
+    let sized = sizes.maps(config.flows.sets);
     let sized = sized.flat_map(|(name, entries)| copies(name).map(move |name| (name, entries)));
     let sized: Vec<_> = sized.collect();
     for (name, entries) in &sized {
@@ -58,58 +186,33 @@ pub(crate) fn load(bpffs: &Path, config: &Config) -> Result<Ebpf, DataPathError>
     for (pin, name) in &pins {
         loader.map_pin_path(name, pin.as_path());
     }
-    let mut ebpf = loader.load(OBJECT)?;
+    let ebpf = loader.load(OBJECT)?;
     link_tables(&ebpf)?;
-    for name in [TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS] {
-        classifier(&mut ebpf, name)?
-            .load()
-            .map_err(load_failed(name))?;
-    }
-    for name in CGROUP {
-        cgroup_program(&mut ebpf, name)?
-            .load()
-            .map_err(load_failed(name))?;
-    }
-    socket_tracker(&mut ebpf)?
-        .load()
-        .map_err(load_failed(TRACK_SOCKETS))?;
+    let layout = syscall::open_pinned(&bpffs::pin_of(bpffs, names::FLOW_LAYOUT));
+    let written = layout.and_then(|map| syscall::update(map.as_fd(), &0_u32, &config.flows));
+    written.map_err(io_failed(names::FLOW_LAYOUT, "write"))?;
     Ok(ebpf)
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "aya's enum; the object has four kinds"
+)]
+fn verify(ebpf: &mut Ebpf, name: &'static str) -> Result<(), DataPathError> {
+    let loaded = match program(ebpf, name)? {
+        Program::SchedClassifier(program) => program.load(),
+        Program::CgroupSockAddr(program) => program.load(),
+        Program::SockOps(program) => program.load(),
+        Program::Xdp(program) => program.load(),
+        _ => Err(ProgramError::UnexpectedProgramType),
+    };
+    loaded.map_err(failed("load", name))
 }
 
 /// The name of a map, and that of its alternate copy if it is a table.
 fn copies(name: &str) -> impl Iterator<Item = String> + use<> {
     let alternate = (names::TABLES.contains(&name)).then(|| format!("{}{name}", names::ALTERNATE));
     std::iter::once(name.to_owned()).chain(alternate)
-}
-
-pub(crate) fn socket_tracker(ebpf: &mut Ebpf) -> Result<&mut SockOps, DataPathError> {
-    let name = TRACK_SOCKETS;
-    program(ebpf, name)?.try_into().map_err(load_failed(name))
-}
-
-pub(crate) fn classifier<'a>(
-    ebpf: &'a mut Ebpf,
-    name: &'static str,
-) -> Result<&'a mut SchedClassifier, DataPathError> {
-    program(ebpf, name)?.try_into().map_err(load_failed(name))
-}
-
-/// Loads the program for drivers, which kernels before 5.18 do not take.
-pub(crate) fn xdp_program(ebpf: &mut Ebpf) -> Result<&mut Xdp, DataPathError> {
-    let xdp: &mut Xdp = program(ebpf, XDP_INGRESS)?
-        .try_into()
-        .map_err(load_failed(XDP_INGRESS))?;
-    match xdp.load() {
-        Ok(()) | Err(ProgramError::AlreadyLoaded) => Ok(xdp),
-        Err(error) => Err(load_failed(XDP_INGRESS)(error)),
-    }
-}
-
-pub(crate) fn cgroup_program<'a>(
-    ebpf: &'a mut Ebpf,
-    name: &'static str,
-) -> Result<&'a mut CgroupSockAddr, DataPathError> {
-    program(ebpf, name)?.try_into().map_err(load_failed(name))
 }
 
 fn program<'a>(ebpf: &'a mut Ebpf, name: &'static str) -> Result<&'a mut Program, DataPathError> {
@@ -122,15 +225,28 @@ fn program<'a>(ebpf: &'a mut Ebpf, name: &'static str) -> Result<&'a mut Program
 /// Removes pinned maps that do not match the object. aya 0.14 re-uses a pinned map without
 /// comparing type and sizes, and would read beyond the end of its values. The name of the directory
 /// already depends on the structs; this function detects another kind of map or another capacity.
-fn discard_foreign_maps(bpffs: &Path) -> Result<(), DataPathError> {
-    let (flows, mut others): (Vec<_>, Vec<_>) = names::ALL
+///
+/// `has_layout`: the flow table has its size and its secret. Without them its contents mean nothing.
+fn discard_foreign_maps(bpffs: &Path, has_layout: bool) -> Result<(), DataPathError> {
+    let (mut singles, mut others): (Vec<_>, Vec<_>) = names::ALL
         .into_iter()
         .partition(|name| bpffs::is_conntrack(name));
+    singles.retain(|name| !names::FLOW_TABLE.contains(name));
     others.retain(|name| !names::SOCKETS.contains(name));
+    for name in names::FLOW_TABLE.into_iter().filter(|_| !has_layout) {
+        bpffs::unpin(&bpffs::pin_of(bpffs, name))?;
+    }
+    if !names::ALL
+        .iter()
+        .any(|name| bpffs::pin_of(bpffs, name).exists())
+    {
+        return Ok(());
+    }
     let object = Object::parse(OBJECT)?;
-    discard_if_foreign(&object, bpffs, &flows)?;
-    discard_if_foreign(&object, bpffs, &names::SOCKETS)?;
-    discard_if_foreign(&object, bpffs, &others)
+    let mut groups = singles
+        .chunks(1)
+        .chain([&names::FLOW_TABLE, &names::SOCKETS, &others[..]]);
+    groups.try_for_each(|maps| discard_if_foreign(&object, bpffs, maps))
 }
 
 /// Unpins all of these maps when one of them does not fit.
@@ -153,14 +269,9 @@ fn discard_if_foreign(
         }
     }
     let Some(name) = foreign else { return Ok(()) };
-    tracing::warn!(map = name, "replacing pinned maps of another build");
-    for name in maps.iter().flat_map(|name| copies(name)) {
-        let pin = bpffs::pin_of(bpffs, &name);
-        if pin.exists() {
-            fs::remove_file(&pin).map_err(|source| bpffs::failed("unpin", &pin, source))?;
-        }
-    }
-    Ok(())
+    tracing::info!(map = name, "replacing pinned maps of another build");
+    let mut names = maps.iter().flat_map(|name| copies(name));
+    names.try_for_each(|name| bpffs::unpin(&bpffs::pin_of(bpffs, &name)))
 }
 
 fn matches_pin(wanted: &aya_obj::Map, pin: &Path, any_capacity: bool) -> bool {
@@ -175,9 +286,12 @@ fn matches_pin(wanted: &aya_obj::Map, pin: &Path, any_capacity: bool) -> bool {
     })
 }
 
-fn load_failed(program: &'static str) -> impl FnOnce(ProgramError) -> DataPathError {
+fn failed(
+    action: &'static str,
+    program: &'static str,
+) -> impl FnOnce(ProgramError) -> DataPathError {
     move |source| DataPathError::Program {
-        action: "load",
+        action,
         program,
         source,
     }

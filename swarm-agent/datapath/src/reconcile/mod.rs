@@ -13,7 +13,7 @@ use swarm_abi::conntrack::timeout::Expiry;
 use swarm_abi::maps::{ENDPOINT_DRAINING, EndpointKey, names};
 use swarm_agent_core::datapath::{DesiredMaps, MapDelta, diff};
 
-use crate::conntrack::gc::{self, Collector};
+use crate::conntrack::gc;
 use crate::conntrack::half_open;
 use crate::conntrack::keepalive::Keepalive;
 use crate::conntrack::usage::Usage;
@@ -130,7 +130,7 @@ impl Reconciler {
 
     /// Removes established flows that have been idle for too long, and all flows of removed
     /// endpoints. It reads all flows, so it should be called periodically and not after each
-    /// change. Returns the number of removed entries.
+    /// change. Returns the number of removed flows.
     pub fn sweep_flows(
         &mut self,
         store: &mut impl MapStore,
@@ -205,11 +205,13 @@ impl Reconciler {
         expiry: Option<Expiry>,
         usage: &mut Usage,
     ) -> Result<usize, StoreError> {
-        let mut collector = Collector::new(&self.gone, expiry);
+        let mut keys = Vec::new();
         let known = self.known.as_ref();
         let maps = known.filter(|_| names::ESTABLISHED.contains(&map));
         store.for_each_flow(map, &mut |half| {
-            collector.visit_entry(&half);
+            if gc::has_ended(&self.gone, expiry, &half) {
+                keys.push(half.key);
+            }
             usage.visit_entry(map, &half);
             if self.keepalives.len() < MAX_KEEPALIVES {
                 let keepalive = maps.and_then(|maps| {
@@ -219,7 +221,7 @@ impl Reconciler {
                 self.keepalives.extend(keepalive);
             }
         })?;
-        let keys = collector.keys(|key| store.has_flow(map, key))?;
+
         store.remove_flows(map, &keys)?;
         Ok(keys.len())
     }

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use crate::host::{Host, VNI, on_a_fresh_host, plan};
-use aya::maps::{HashMap, Map, MapData, PerCpuArray};
+use aya::maps::{Map, MapData, PerCpuArray};
 use swarm_abi::Addr;
+use swarm_abi::conntrack::table::Kind;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::layout::FLOW_PIN_DIRECTORY;
 use swarm_abi::maps::{
-    FlowKey, FlowValue, LocalAddressKey, LocalAddressValue, LruCounters, capacity, names,
+    Evictions, Flow, FlowKey, FlowValue, LocalAddressKey, LocalAddressValue, capacity, names,
 };
-use swarm_agent_datapath::DataPath;
+use swarm_agent_datapath::{DataPath, FlowTable};
 
-/// Flows of a client, each with two entries.
-const FLOWS: u16 = 60_000;
+/// Flows of a client. The smallest table has room for them.
+const FLOWS: u32 = 12_000;
 /// With a system call for each entry it was a second; reading them all takes a tenth.
 const CHEAP: Duration = Duration::from_millis(30);
 
@@ -22,33 +23,30 @@ fn a_task_is_removed_as_quickly_from_a_node_with_many_flows() {
     on_a_fresh_host("many", |host| {
         let mut datapath = DataPath::open(host.config.clone()).unwrap();
         datapath.apply(&plan(&[(3, 30), (4, 40)])).unwrap();
-        let map = fill(host, names::VIP_FLOWS);
+        let table = fill(host, FLOWS, Flow::ESTABLISHED);
         let before = cpu_time();
         let report = datapath.apply(&plan(&[(3, 30)])).unwrap();
         let took = cpu_time().saturating_sub(before);
         assert_eq!(report.removed, 2);
         assert!(took < CHEAP, "{took:?}");
-        assert_eq!(datapath.sweep_flows().unwrap(), 2 * usize::from(FLOWS));
-        assert!(map.keys().next().is_none());
+        assert_eq!(datapath.sweep_flows().unwrap(), FLOWS as usize);
+        assert_eq!(table.open().unwrap().count(Kind::Vip, true), 0);
         datapath.destroy().unwrap();
     });
 }
 
-/// The kernel evicts silently. This test writes the entries in the programs' place, and counts them
-/// as the programs do.
+/// This test writes the flows and the count in the programs' place.
 #[test]
 fn evicted_flows_are_counted() {
     on_a_fresh_host("evicted", |host| {
         let mut datapath = DataPath::open(host.config.clone()).unwrap();
         datapath.apply(&plan(&[(3, 30), (4, 40)])).unwrap();
-        fill(host, names::VIP_UNCONFIRMED);
-        let added = 2 * u64::from(FLOWS);
-        let mut lru_counters: PerCpuArray<_, LruCounters> =
-            PerCpuArray::try_from(pinned(host, names::LRU_COUNTERS)).unwrap();
-        let mut per_cpu = lru_counters.get(&0, 0).unwrap().to_vec();
-        per_cpu[0].added = added;
-        lru_counters.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
-
+        let table = fill(host, FLOWS, 0);
+        let mut evictions: PerCpuArray<_, Evictions> =
+            PerCpuArray::try_from(pinned(host, names::EVICTIONS)).unwrap();
+        let per_cpu = vec![Evictions { flows: 7 }; aya::util::nr_cpus().unwrap()];
+        let evicted = 7 * per_cpu.len() as u64;
+        evictions.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
         let map_usage = || {
             let observer = DataPath::attach_existing(&host.config.bpffs).unwrap();
             let map_usage = observer.map_usage().unwrap().0;
@@ -56,8 +54,11 @@ fn evicted_flows_are_counted() {
                 .map(|name| *map_usage.iter().find(|usage| usage.map == name).unwrap())
         };
         let [full, ..] = map_usage();
-        assert!(full.entries <= capacity::UNCONFIRMED, "{full:?}");
-        assert_eq!(full.evicted, Some(added - full.entries as u64));
+        let capacity = table.layout().slots(Kind::Vip);
+        assert_eq!(
+            (full.entries, full.capacity, full.evicted),
+            (FLOWS as usize, capacity, Some(evicted))
+        );
 
         // What the agent removes was not evicted.
         datapath.apply(&plan(&[(3, 30)])).unwrap();
@@ -103,15 +104,22 @@ fn pinned(host: &Host, name: &str) -> Map {
     Map::from_map_data(MapData::from_pin(pin).unwrap()).unwrap()
 }
 
-/// Writes both directions of [`FLOWS`] flows into a map.
-fn fill(host: &Host, name: &str) -> HashMap<MapData, FlowKey, FlowValue> {
-    let mut map: HashMap<_, FlowKey, FlowValue> = HashMap::try_from(pinned(host, name)).unwrap();
-    for sport in 0..FLOWS {
-        for half in [flow(sport), flow(sport).reversed()] {
-            map.insert(half.key, half.value, 0).unwrap();
-        }
+/// Writes so many flows with these flags.
+fn fill(host: &Host, flows: u32, flags: u8) -> FlowTable {
+    let table = FlowTable::pinned(&host.config.bpffs).unwrap();
+    let open = table.open().unwrap();
+    for FlowEntry { key, value } in (0..).take(flows as usize).map(flow) {
+        let mut flow = Flow {
+            seen_s: value.seen_s,
+            ..Flow::default()
+        };
+        flow.begin(Kind::Vip, &key);
+        flow.translate(&value);
+        flow.flags |= flags;
+        assert!(open.insert(Kind::Vip, &flow).unwrap());
     }
-    map
+    drop(open);
+    table
 }
 
 /// From the first task to a VIP whose backend is the second one.

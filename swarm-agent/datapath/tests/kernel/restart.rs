@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::host::{Host, VNI, flows, on_a_fresh_host, plan, programs_on};
-use aya::maps::{Array, HashMap, Map, MapData};
+use aya::maps::{Array, HashMap, Map, MapData, MapInfo};
 use aya::programs::{SchedClassifier, TcAttachType};
 use swarm_abi::Addr;
 use swarm_abi::flow::FlowEntry;
@@ -17,7 +17,7 @@ use swarm_agent_datapath::maps::kernel::KernelMaps;
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, IngressHook};
 
 #[test]
-fn a_restart_replaces_the_programs_and_keeps_the_maps() {
+fn a_restart_keeps_the_maps_and_replaces_the_programs_only_for_another_configuration() {
     on_a_fresh_host("restart", |host| {
         let task = host.task(3);
         let (ifname, ifindex) = (
@@ -41,8 +41,14 @@ fn a_restart_replaces_the_programs_and_keeps_the_maps() {
         drop(first);
         assert_eq!((programs_on("under0"), programs_on(&ifname)), before);
 
-        // Phase 3: the next agent puts its own programs in place and finds the maps full.
-        let mut second = DataPath::open(host.config.clone()).unwrap();
+        // Phase 3: the same agent loads nothing. One with another configuration puts its own programs
+        // in place, and finds the maps full.
+        let mut config = host.config.clone();
+        config.programs.packet_id += 1;
+        drop(DataPath::open(config.clone()).unwrap());
+        assert_eq!((programs_on("under0"), programs_on(&ifname)), before);
+        config.programs.random_ports ^= 1;
+        let mut second = DataPath::open(config).unwrap();
         let after = (programs_on("under0"), programs_on(&ifname));
         assert_eq!((after.0.len(), after.1.len()), (1, 1));
         assert!(
@@ -180,23 +186,26 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
 
         // Connections go on; those that were idle for minutes expire.
         let left = |map| flows(&KernelMaps::open(&host.config.bpffs).unwrap(), map).len();
-        for map in names::ESTABLISHED {
-            assert_eq!(left(map), 4, "{map}");
-        }
-        assert_eq!(new.sweep_flows().unwrap(), 6);
-        for map in names::ESTABLISHED {
-            assert_eq!(left(map), 2, "{map}");
-        }
+        assert_eq!(names::ESTABLISHED.map(left), [2; 3]);
+        assert_eq!(new.sweep_flows().unwrap(), 3);
+        assert_eq!(names::ESTABLISHED.map(left), [1; 3]);
+        // The old names lead to the table.
+        let id = |name| {
+            MapInfo::from_pin(host.config.bpffs.join(FLOW_PIN_DIRECTORY).join(name))
+                .unwrap()
+                .id()
+        };
+        assert_eq!(names::FLOWS.map(id), [id(names::FLOW_RECORDS); 6]);
         new.destroy().unwrap();
     });
 }
 
-/// Puts flows into a map of the kernel, both directions each, in which nothing was sent for so many
+/// Pins a map as release 0.4.0 had it, with flows of two entries each, in which nothing was sent for so many
 /// seconds.
 fn insert_datagram_flows(host: &Host, map: &'static str, idle_s: &[u32]) {
     let pin = host.config.bpffs.join(FLOW_PIN_DIRECTORY).join(map);
-    let data = Map::from_map_data(MapData::from_pin(pin).unwrap()).unwrap();
-    let mut map: HashMap<_, FlowKey, FlowValue> = HashMap::try_from(data).unwrap();
+    std::fs::remove_file(&pin).unwrap();
+    let mut map: HashMap<MapData, FlowKey, FlowValue> = HashMap::create(8, 0).unwrap();
     let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
     let now_s: u32 = uptime.split('.').next().unwrap().parse().unwrap();
     for idle_s in idle_s {
@@ -220,6 +229,7 @@ fn insert_datagram_flows(host: &Host, map: &'static str, idle_s: &[u32]) {
             map.insert(half.key, half.value, 0).unwrap();
         }
     }
+    map.pin(pin).unwrap();
 }
 
 /// One task sends requests to another, one at a time. A request without a reply within two seconds
@@ -304,8 +314,11 @@ fn send_through_restarts(host: &Host, config: &DataPathConfig, restarts: usize) 
     let sending =
         std::thread::spawn(move || client.run_in(move || send_until(&stop, end)).unwrap());
 
-    for _ in 0..restarts {
+    let mut config = config.clone();
+    for restart in 0..restarts {
         drop(datapath);
+        // Every second agent replaces the programs.
+        config.programs.random_ports ^= u16::from(restart % 2 == 0);
         datapath = DataPath::open(config.clone()).unwrap();
         datapath.apply(&plan(&tasks)).unwrap();
     }

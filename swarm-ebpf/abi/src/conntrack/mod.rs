@@ -1,8 +1,9 @@
-//! The computations of connection tracking, without map lookups: TCP state ([`tcp_state`]),
-//! sequence tracking ([`tcp_window`]), timeouts ([`timeout`]), and the single entry of a
-//! [`forwarded`] flow.
+//! The computations of connection tracking, without map lookups: the layout of the flow [`table`],
+//! a flow's [`record`], TCP state ([`tcp_state`]), sequence tracking ([`tcp_window`]) and timeouts
+//! ([`timeout`]).
 
-pub mod forwarded;
+pub mod record;
+pub mod table;
 pub mod tcp_state;
 pub mod tcp_window;
 #[cfg(test)]

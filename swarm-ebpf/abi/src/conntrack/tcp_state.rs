@@ -2,7 +2,9 @@
 //! change it.
 
 use crate::hdr::{ipproto, tcp};
-use crate::maps::{FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST};
+use crate::maps::{
+    FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST,
+};
 
 /// All states of a closing connection.
 pub(super) const CLOSING: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
@@ -12,7 +14,7 @@ pub(super) const CLOSING: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
 #[inline(always)]
 pub const fn initial(flags: u8) -> u8 {
     if tcp::is_syn_ack(flags) {
-        FLOW_REPLIED
+        FLOW_REPLIED | FLOW_CONTINUED
     } else {
         after_forward(0, flags)
     }

@@ -2,7 +2,7 @@
 //! numbers.
 
 use crate::hdr::tcp;
-use crate::maps::{FLOW_CONTINUED, FLOW_DSR, FLOW_REPLIED, FlowValue};
+use crate::maps::{FLOW_CONTINUED, FLOW_DSR, FLOW_REPLIED, FLOW_SYN_DATA, Flow};
 
 /// Whether the sequence number of a FIN or RST is plausible: only the two peers know these numbers.
 /// `expected` is the number that the other peer has acknowledged.
@@ -31,7 +31,7 @@ pub const fn is_valid_first_reply(flags: u8, acked: u32, first: u32) -> bool {
 /// Whether the numbers of a client's segment continue those that its flow has seen. If not, the
 /// flow may be that of an earlier connection with the same ports.
 #[inline(always)]
-pub const fn continues(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> bool {
+pub const fn continues(flow: &Flow, flags: u8, seq: u32, acked: u32) -> bool {
     if flow.state & FLOW_DSR == 0 {
         flags & tcp::ACK == 0 || is_in_window(acked, flow.acked)
     } else {
@@ -45,13 +45,8 @@ pub const fn continues(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> boo
 /// One stray or spoofed segment makes a flow, and the window has one in 1,000 of all numbers. So
 /// until the client has continued after a reply, its number must be the last one or the next.
 #[inline(always)]
-pub const fn is_of_flow(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> bool {
-    let continued = if flow.is_forwarded() {
-        FLOW_CONTINUED
-    } else {
-        FLOW_REPLIED
-    };
-    if flow.state & continued != 0 {
+pub const fn is_of_flow(flow: &Flow, flags: u8, seq: u32, acked: u32) -> bool {
+    if flow.state & FLOW_CONTINUED != 0 {
         continues(flow, flags, seq, acked)
     } else if flow.state & FLOW_DSR == 0 {
         flags & tcp::ACK == 0 || acked.wrapping_sub(flow.acked) <= 1
@@ -61,28 +56,28 @@ pub const fn is_of_flow(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> bo
 }
 
 /// Whether the backend of a flow has not accepted the SYN with this number: the first SYN was lost,
-/// or a stray segment of an earlier connection has left the flow. `forward` and `reply` are the
-/// flow's two directions.
+/// or a stray segment of an earlier connection has left the flow.
 ///
 /// A client also repeats its SYN when the reply is lost. That one counts as accepted, because the
 /// backend repeats its reply at about the same time, and the client would then acknowledge it to
-/// another backend.
+/// another backend. A backend may also have read the data of a SYN whose reply is lost.
 #[inline(always)]
-pub const fn is_syn_unaccepted(forward: &FlowValue, reply: &FlowValue, seq: u32) -> bool {
+pub const fn is_syn_unaccepted(flow: &Flow, seq: u32) -> bool {
     // The client has continued after a reply, so this may be a live connection, and the SYN may be
     // spoofed.
-    let is_alive = forward.state & FLOW_REPLIED != 0;
-    let may_have_replied = reply.state & (FLOW_REPLIED | FLOW_DSR) != 0;
+    let is_alive = flow.state & (FLOW_CONTINUED | FLOW_SYN_DATA) != 0;
+    let may_have_replied = flow.state & (FLOW_REPLIED | FLOW_DSR) != 0;
     // The number is that of the first SYN, or the next one once the reply has acknowledged it.
-    let is_retransmitted = reply.acked.wrapping_sub(seq) <= 1;
+    let is_retransmitted = flow.reply_acked.wrapping_sub(seq) <= 1;
     let is_accepted = may_have_replied && is_retransmitted;
     !is_alive && !is_accepted
 }
 
-/// Whether a SYN is the retransmission of one to which no reply was seen. Each is given as its
-/// sequence number and its time in seconds. A client waits for a second, so a copy within the same
-/// second is none.
+/// Whether a SYN is the retransmission of one without data to which no reply was seen. A client
+/// waits for a second, so a copy within the same second is none.
 #[inline(always)]
-pub const fn is_syn_unanswered(state: u8, first: (u32, u32), this: (u32, u32)) -> bool {
-    state & FLOW_REPLIED == 0 && first.0 == this.0 && first.1 != this.1
+pub const fn is_syn_unanswered(flow: &Flow, seq: u32, now_s: u32) -> bool {
+    flow.state & (FLOW_REPLIED | FLOW_SYN_DATA) == 0
+        && flow.reply_acked == seq
+        && flow.seen_s != now_s
 }

@@ -3,8 +3,8 @@ use super::tcp_window::{self, is_syn_unaccepted, is_valid_first_reply};
 use super::timeout::{Expiry, is_port_reusable, is_stale};
 use crate::hdr::{ipproto, tcp};
 use crate::maps::{
-    FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST, FlowValue,
-    INGRESS_RETURN_VNI, INGRESS_VNI,
+    FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST,
+    FLOW_SYN_DATA, Flow, FlowValue,
 };
 
 #[test]
@@ -25,24 +25,24 @@ fn only_a_bare_syn_reopens_a_closing_flow() {
 }
 
 #[test]
-fn a_syn_is_accepted_only_by_a_reply_that_acknowledges_it() {
+fn a_syn_is_accepted_only_by_a_reply_that_acknowledges_it_or_if_it_had_data() {
     const OTHER: u32 = 1 << 24;
-    let flow = |state, acked| FlowValue {
-        acked,
-        state,
-        ..FlowValue::default()
-    };
-    for (forward, reply, seq, expected) in [
-        (0, flow(0, 7), 7, true),
-        (0, flow(FLOW_REPLIED, 8), 7, false),
-        (0, flow(FLOW_REPLIED, 0), u32::MAX, false),
-        (0, flow(FLOW_REPLIED, 8), OTHER, true),
-        (FLOW_DSR, flow(FLOW_DSR, 7), 7, false),
-        (FLOW_DSR, flow(FLOW_DSR, 7), OTHER, true),
-        (FLOW_REPLIED, flow(FLOW_REPLIED, 8), OTHER, false),
+    for (state, reply_acked, seq, expected) in [
+        (0, 7, 7, true),
+        (FLOW_REPLIED, 8, 7, false),
+        (FLOW_REPLIED, 0, u32::MAX, false),
+        (FLOW_REPLIED, 8, OTHER, true),
+        (FLOW_DSR, 7, 7, false),
+        (FLOW_DSR, 7, OTHER, true),
+        (FLOW_REPLIED | FLOW_CONTINUED, 8, OTHER, false),
+        (FLOW_SYN_DATA, 7, 7, false),
     ] {
-        let found = is_syn_unaccepted(&flow(forward, 0), &reply, seq);
-        assert_eq!(found, expected, "{forward} {reply:?} {seq}");
+        let flow = Flow {
+            state,
+            reply_acked,
+            ..Flow::default()
+        };
+        assert_eq!(is_syn_unaccepted(&flow, seq), expected, "{flow:?} {seq}");
     }
 }
 
@@ -50,11 +50,7 @@ fn a_syn_is_accepted_only_by_a_reply_that_acknowledges_it() {
 fn a_connection_that_others_have_opened_is_kept() {
     let state = initial(tcp::SYN | tcp::ACK);
     assert!(!is_closed(state) && !is_reopened(state, tcp::SYN, false));
-    let value = FlowValue {
-        state,
-        ..FlowValue::default()
-    };
-    assert!(!is_stale(&value, ipproto::TCP, 24 * HOUR));
+    assert!(!is_stale(&flow(state, ipproto::TCP, 0), 24 * HOUR));
     assert_eq!(initial(tcp::SYN), 0);
 }
 
@@ -134,20 +130,17 @@ fn only_sequence_numbers_in_the_window_are_accepted() {
 
 #[test]
 fn a_flow_has_a_window_only_after_its_client_has_continued() {
-    let (local, forwarded) = (INGRESS_VNI, INGRESS_RETURN_VNI);
-    for (vni, state, has_window) in [
-        (local, 0, false),
-        (local, FLOW_REPLIED, true),
-        (forwarded, FLOW_REPLIED, false),
-        (forwarded, FLOW_CONTINUED, true),
-        (forwarded, FLOW_DSR, false),
-        (forwarded, FLOW_DSR | FLOW_CONTINUED, true),
+    for (state, has_window) in [
+        (0, false),
+        (FLOW_REPLIED, false),
+        (FLOW_CONTINUED, true),
+        (FLOW_DSR, false),
+        (FLOW_DSR | FLOW_CONTINUED, true),
     ] {
-        let flow = FlowValue {
-            vni,
+        let flow = Flow {
             state,
             acked: u32::MAX,
-            ..FlowValue::default()
+            ..Flow::default()
         };
         let found = [u32::MAX, 0, 1, u32::MAX - 1, 1 << 31].map(|number| {
             let other = 1 << 30;
@@ -158,7 +151,7 @@ fn a_flow_has_a_window_only_after_its_client_has_continued() {
             }
         });
         let expected = [true, true, has_window, has_window, false];
-        assert_eq!(found, expected, "{vni} {state}");
+        assert_eq!(found, expected, "{state}");
     }
 }
 
@@ -179,6 +172,15 @@ fn the_first_reply_acknowledges_what_was_sent() {
 }
 
 const HOUR: u32 = 3600;
+
+fn flow(state: u8, proto: u8, seen_s: u32) -> Flow {
+    Flow {
+        state,
+        proto,
+        seen_s,
+        ..Flow::default()
+    }
+}
 
 #[test]
 fn idle_flows_expire_by_their_kind() {
@@ -209,7 +211,7 @@ fn idle_flows_expire_by_their_kind() {
         };
         let found = (
             expiry.is_expired(&value, proto),
-            is_stale(&value, proto, now_s),
+            is_stale(&flow(state, proto, 1000), now_s),
         );
         assert_eq!(found, (idle, stale), "{state} {proto} {idle_s}");
     }
@@ -248,11 +250,7 @@ fn a_closing_connection_is_probed_before_it_is_removed() {
 
 #[test]
 fn a_port_is_reusable_when_its_connection_is_closed_or_idle() {
-    let seen = |state| FlowValue {
-        state,
-        seen_s: 1000,
-        ..FlowValue::default()
-    };
+    let seen = |state| flow(state, ipproto::TCP, 1000);
     assert!(!is_port_reusable(&seen(0), 1001));
     assert!(is_port_reusable(&seen(0), 1002));
     assert!(
@@ -276,6 +274,6 @@ fn a_flow_with_a_packet_after_the_clock_was_read_is_not_idle() {
         connection_s: 0,
     };
     assert!(!expiry.is_expired(&value, ipproto::TCP));
-    assert!(!is_stale(&value, ipproto::TCP, 1000));
-    assert!(!is_port_reusable(&value, 1000));
+    assert!(!is_stale(&flow(0, ipproto::TCP, 1001), 1000));
+    assert!(!is_port_reusable(&flow(0, ipproto::TCP, 1001), 1000));
 }

@@ -13,10 +13,12 @@
 //! nodes decide about an ejection.
 //!
 //! CPUs write a value at the same time, without a lock. That can lose a mark, which the next SYN
-//! makes again. The limit of half the backends is applied when the marks are read, so it holds
+//! makes again. The limit of ejected backends is applied when the marks are read, so it holds
 //! regardless.
 
-use crate::maps::{Ejections, MARK_REFUSED, MARK_REFUSING, MARK_SILENT, MARK_SUSPECT, MARKS, Mark};
+use crate::maps::{
+    Ejections, Hints, MARK_REFUSED, MARK_REFUSING, MARK_SILENT, MARK_SUSPECT, MARKS, Mark,
+};
 
 /// How often an ejected backend is tried.
 const RETRY_MS: u32 = 1_000;
@@ -151,6 +153,14 @@ impl Mark {
     }
 }
 
+impl Hints {
+    /// Whether any backend of any service may have a mark.
+    #[inline(always)]
+    pub const fn has_marks(&self, now_ms: u32) -> bool {
+        is_within(self.marked_ms, now_ms, LAPSE_MS)
+    }
+}
+
 impl Ejections {
     /// Whether any backend may have a mark.
     #[inline(always)]
@@ -185,22 +195,30 @@ impl Ejections {
         self.marks.iter().position(|mark| !mark.is_live(now_ms))
     }
 
-    /// Whether the backend of a mark is ejected. At most half of the backends are: the first ones,
-    /// and among them those that were tried lately.
+    /// Whether the backend of a mark is ejected. Silent backends come first, and are ejected while
+    /// any other is left: each SYN to one costs its client a second. Those that refuse only cost a
+    /// hop, and are ejected up to half of all backends. Among each, those tried lately come first.
     #[inline(always)]
     pub fn is_ejected(&self, index: usize, now_ms: u32) -> bool {
         // No `Option`: the compiler compares its undefined content, which the verifier refuses.
-        const UNPROVEN: usize = 2 * MARKS;
+        const REFUSING: usize = 2 * MARKS;
+        const UNPROVEN: usize = 4 * MARKS;
         let order = |index: usize| {
             let mark = &self.marks[index % MARKS];
             if !mark.is_proven(now_ms) {
                 return UNPROVEN;
             }
-            index + MARKS * usize::from(!is_within(mark.tried_ms, now_ms, STALE_MS))
+            let class = usize::from(mark.state.wrapping_sub(MARK_SILENT) & 1) * REFUSING;
+            class + index + MARKS * usize::from(!is_within(mark.tried_ms, now_ms, STALE_MS))
         };
         let own = order(index);
         let before = (0..MARKS).fold(0, |sum, other| sum + u32::from(order(other) < own));
-        own < UNPROVEN && before < self.backend_count / 2
+        let limit = if own < REFUSING {
+            self.backend_count.saturating_sub(1)
+        } else {
+            self.backend_count / 2
+        };
+        own < UNPROVEN && before < limit
     }
 
     /// The marks of the ejected backends.

@@ -59,7 +59,7 @@ fn a_backend_that_is_gone_yields_its_ejection() {
 
 proptest! {
     #[test]
-    fn at_most_half_are_ejected(
+    fn one_backend_is_always_left_and_at_most_half_are_ejected_for_refusing(
         backend_count in 0_u32..40,
         marks in prop::array::uniform16((0_u8..5, 0_u32..20_000)),
     ) {
@@ -67,6 +67,9 @@ proptest! {
         let all = Ejections { backend_count, marks, ..Ejections::default() };
         let now_ms = after(20_000);
         let proven = marks.iter().filter(|mark| mark.is_proven(now_ms)).count();
-        prop_assert_eq!(all.ejected(now_ms).count(), proven.min(backend_count as usize / 2));
+        let is_silent = |mark: &&Mark| mark.state == MARK_SILENT && mark.is_live(now_ms);
+        let (silent, count) = (marks.iter().filter(is_silent).count(), backend_count as usize);
+        let expected = silent.min(count.saturating_sub(1)).max(proven.min(count / 2));
+        prop_assert_eq!(all.ejected(now_ms).count(), expected);
     }
 }

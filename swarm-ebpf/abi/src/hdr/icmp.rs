@@ -10,8 +10,8 @@ pub const ID_OFFSET: usize = 4;
 pub const ECHO_REPLY: u8 = 0;
 /// Destination unreachable.
 pub const UNREACHABLE: u8 = 3;
-/// Code of [`UNREACHABLE`]: there is no route.
-pub const NO_ROUTE: u8 = 0;
+/// Code of [`UNREACHABLE`]: there is no route, or the next hop is silent.
+pub const HOST_UNREACHABLE: u8 = 1;
 /// Code of [`UNREACHABLE`]: no socket is bound on the port.
 pub const PORT_UNREACHABLE: u8 = 3;
 /// Code of [`UNREACHABLE`]: fragmentation needed and DF set.

@@ -1,4 +1,6 @@
-//! Capacity of each map as built; the loader may resize the hash maps.
+//! Capacity of each map as built; the loader may resize the hash maps and the flow table.
+
+use crate::conntrack::table::{SETS_PER_FORWARD_SET, WAYS};
 
 /// Entries of `endpoints`: one for each IP family of an endpoint.
 pub const ENDPOINTS: usize = 131_072;
@@ -47,20 +49,21 @@ pub const IPSEC: usize = 1_048_576;
 pub const LOCAL_ADDRESSES: usize = 1_024;
 /// Entries of `nics`.
 pub const NICS: usize = 4_096;
-/// Entries of each map of established flows, two for most flows; the loader raises it with the host's
-/// memory. Memory is used by what exists.
-pub const FLOWS: usize = 262_144;
-/// Entries of each map of other flows. An LRU map evicts before it is full.
-pub const UNCONFIRMED: usize = 65_536;
-/// Entries of `turnover`.
-pub const LRU_COUNTERS: usize = 2 * super::names::UNCONFIRMED.len();
+/// Sets of forward keys in the flow table. The loader sizes it by the host's memory.
+pub const FORWARD_SETS: u32 = 65_536;
+/// Entries of `flow_sets`.
+pub const FLOW_SETS: usize = (FORWARD_SETS * SETS_PER_FORWARD_SET) as usize;
+/// Entries of `flows`.
+pub const FLOWS: usize = FORWARD_SETS as usize * WAYS;
+/// Entries of `tcp_sockets`; the loader sizes it by the host's memory.
+pub const TCP_SOCKETS: usize = 262_144;
 /// Entries of `vip_clients` (a power of two).
 pub const VIP_CLIENTS: usize = 4_096;
 /// Entries of `shares`. An LRU map evicts before it is full.
 pub const QUOTAS: usize = 16_384;
 /// Entries of `host_flows`.
 pub const HOST_FLOWS: usize = 16_384;
-/// Entries of `udp_sockets`. `tcp_sockets` has as many as a map of established flows.
+/// Entries of `udp_sockets`.
 pub const UDP_SOCKETS: usize = 8_192;
 /// Entries of `service_stats`.
 pub const SERVICE_STATS: usize = MAGLEV + BACKENDS;
@@ -72,6 +75,8 @@ pub const EDGE_QUOTAS: usize = 2 * EDGES + 1;
 pub const EDGE_FLOWS: usize = 16_384;
 /// Entries of `fragments`, an LRU map.
 pub const FRAGMENTS: usize = 8_192;
+/// Entries of `path_mtus`, an LRU map.
+pub const PATH_MTUS: usize = 1_024;
 /// Entries of `ejections`, an LRU map.
 pub const EJECTIONS: usize = 2_048;
 /// Bytes of `events` (a power of two of pages).

@@ -88,11 +88,9 @@ pub struct Counter {
 /// `turnover` value, per CPU.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct LruCounters {
-    /// Entries added to a map.
-    pub added: u64,
-    /// Entries removed from it.
-    pub removed: u64,
+pub struct Evictions {
+    /// Unconfirmed flows that new ones have replaced.
+    pub flows: u64,
 }
 
 /// A dropped packet: a record of the `events` ring buffer.

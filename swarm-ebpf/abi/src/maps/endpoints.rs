@@ -138,6 +138,8 @@ pub struct InterfaceValue {
     pub snat_addr: Addr,
     /// [`EndpointValue::party`].
     pub party: u32,
+    /// The lower half of the cookie of the task's network namespace.
+    pub netns_cookie: u32,
 }
 
 /// `sources` key: a further address the task behind a veth owns (on its other attachments).

@@ -28,9 +28,10 @@ mod vni;
 
 pub use conntrack::{
     FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED,
-    FLOW_REPLY, FLOW_RST, FlowKey, FlowValue, HostFlowKey, HostFlowValue, QuotaKey, QuotaUsage,
+    FLOW_REPLY, FLOW_RST, FLOW_SYN_DATA, Flow, FlowKey, FlowValue, HostFlowKey, HostFlowValue,
+    QuotaKey, QuotaUsage, Translation,
 };
-pub use counters::{Counter, DropCount, Event, LruCounters, ServiceStats, ServiceStatsKey};
+pub use counters::{Counter, DropCount, Event, Evictions, ServiceStats, ServiceStatsKey};
 pub use edges::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeLimits, EdgeQuota, EdgeQuotaKey,
     FIRST_PARTY, OTHER_PROTOCOLS, PARTY_MULTICAST, PARTY_NODE, PARTY_OUTSIDE, PARTY_UNKNOWN,
@@ -65,7 +66,7 @@ pub use socket_lb::{
 pub use trace::{FRAME_BYTES, Frame, Step, Traced, Watched};
 pub use underlay::{
     LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue,
-    PEER_FAILOVER, PEER_GRO, PEER_POLICY, PeerKey, PeerValue,
+    PEER_FAILOVER, PEER_GRO, PEER_GRO_REPLIES, PEER_POLICY, PeerKey, PeerValue,
 };
 pub use vni::{
     ENCRYPTED, GATEWAY_VNI, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI,
@@ -85,13 +86,45 @@ pub struct Meta {
     /// Rises by two with each plan, one step at a time. Its lowest bit says which copy of the
     /// [tables](names::TABLES) the programs read, and a change invalidates their caches.
     pub flips: u32,
+    /// [`Self::NO_IPSEC`], [`Self::CONVERTING`].
+    pub flags: u32,
+    /// Zero.
+    pub pad: u32,
 }
 
 impl Meta {
+    /// [`Self::flags`]: both copies of `ipsec` are empty, so no packet needs a lookup there.
+    pub const NO_IPSEC: u32 = 1;
+    /// [`Self::flags`]: the flows of an earlier release are being copied into the table. A segment
+    /// without a flow must not end its connection meanwhile.
+    pub const CONVERTING: u32 = 2;
+
     /// Whether the programs read the alternate copy of the tables.
     pub const fn is_alternate(&self) -> bool {
         self.flips & 1 != 0
     }
+}
+
+/// `hints` value, entry 0: what the programs have learnt that spares most packets a lookup.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Hints {
+    /// The latest [`Ejections::marked_ms`] of any service.
+    pub marked_ms: u32,
+    /// How often a path MTU has changed. Cached routes expire with each change.
+    pub mtu_changes: u32,
+    /// The [cookies](InterfaceValue::netns_cookie) of the network namespaces that have had a listener
+    /// bound to a device, each at its value modulo the length. A socket lookup from the host's end of
+    /// a veth misses such a listener.
+    pub bound_listeners: [u32; Self::NAMESPACES],
+    /// The counter from which the next SNAT port is computed. It lies far from the fields that every
+    /// packet reads.
+    pub next_port: u32,
+}
+
+impl Hints {
+    /// The length of [`Self::bound_listeners`] (a power of two).
+    pub const NAMESPACES: usize = 4_096;
 }
 
 /// `vip_clients` value.

@@ -1,5 +1,7 @@
 //! Map names as they appear in the object file and below the pin directory.
 
+use crate::conntrack::table::Kind;
+
 /// `Hash<EndpointKey, EndpointValue>`: where every overlay address lives. Written by the agent.
 pub const ENDPOINTS: &str = "endpoints";
 /// `Hash<InterfaceKey, InterfaceValue>`: identity of the host side of each veth. Agent.
@@ -46,34 +48,34 @@ pub const NICS: &str = "nics";
 /// `Array<Meta>`, one entry. Agent.
 pub const META: &str = "meta";
 
-/// `Hash<FlowKey, FlowValue>`: established flows to VIPs, and the node's own on the ingress
-/// network. Programs.
+/// `Array<Flow>`: the records of the flow table. Programs; the agent removes flows.
+pub const FLOW_RECORDS: &str = "flows";
+/// `Array<FlowSet>`: the ways that lead to those. The same.
+pub const FLOW_SETS: &str = "flow_sets";
+/// `Array<FlowLayout>`, one entry: the size and the secret of the table. Agent.
+pub const FLOW_LAYOUT: &str = "flow_layout";
+/// The established flows to VIPs. This name and the next five stand for parts of the flow table in
+/// reports, and each is a further pin of [`FLOW_RECORDS`].
 pub const VIP_FLOWS: &str = "vip_flows";
-/// `LruHash<FlowKey, FlowValue>`: the same, before they are established and after they have closed.
-/// Programs.
+/// The same, before they are established and after they have closed.
 pub const VIP_UNCONFIRMED: &str = "vip_opening";
-/// `Hash<FlowKey, FlowValue>`: established flows to published ports. Programs.
+/// The established flows to published ports.
 pub const PORT_FLOWS: &str = "port_flows";
-/// `LruHash<FlowKey, FlowValue>`: the same, before and after. Programs.
+/// The same, before and after.
 pub const PORT_UNCONFIRMED: &str = "port_opening";
-/// `Hash<FlowKey, FlowValue>`: established flows of tasks to the outside. Programs.
+/// The established flows of tasks to the outside.
 pub const NAT_FLOWS: &str = "nat_flows";
-/// `LruHash<FlowKey, FlowValue>`: the same, before and after. Programs.
+/// The same, before and after.
 pub const NAT_UNCONFIRMED: &str = "nat_opening";
-/// `PerCpuArray<LruCounters>`, index in [`UNCONFIRMED`]: entries added to these maps and removed
-/// from them. Programs; the agent counts its own removals in the entries after these.
-pub const LRU_COUNTERS: &str = "turnover";
+/// `PerCpuArray<Evictions>`, index in [`UNCONFIRMED`]. Programs.
+pub const EVICTIONS: &str = "turnover";
+/// `Array<Hints>`, one entry. Programs.
+pub const HINTS: &str = "hints";
 /// `Array<VipClient>`, index [`super::vip_client`]: endpoints of this node that use VIPs. Programs.
 pub const VIP_CLIENTS: &str = "vip_clients";
 /// `LruHash<QuotaKey, QuotaUsage>`: how many established flows each client has. Programs; the agent
 /// corrects it.
 pub const QUOTAS: &str = "shares";
-/// `PerCpuArray<PathOut>`, index [`crate::endpoint_cache::PathOut::index`]: what the tables said.
-/// Programs.
-pub const PATHS_OUT: &str = "paths_out";
-/// `PerCpuArray<PathIn>`, index [`crate::endpoint_cache::PathIn::index`]: what the tables said.
-/// Programs.
-pub const PATHS_IN: &str = "paths_in";
 /// `LruHash<HostFlowKey, HostFlowValue>`: the original destinations of host sockets. Programs.
 pub const HOST_FLOWS: &str = "host_flows";
 /// `SkStorage<SocketLbState>`: the original destinations of the tasks' sockets. Programs.
@@ -124,6 +126,9 @@ pub const LOGS: &str = "AYA_LOGS";
 /// `LruHash<FlowKey, FlowValue>`: the translations of first fragments. Programs; not pinned.
 pub const FRAGMENTS: &str = "fragments";
 
+/// `LruHash<PeerKey, _>`: the MTUs that routers have reported. Programs; not pinned.
+pub const PATH_MTUS: &str = "path_mtus";
+
 /// The tables of a plan. Each exists twice, so that the agent never writes one that programs read.
 pub const TABLES: [&str; 19] = [
     ENDPOINTS,
@@ -152,11 +157,14 @@ pub const ALTERNATE: &str = "alt_";
 /// Before the name of a table: the array of its two copies.
 pub const COPIES: &str = "two_";
 
-/// The maps that hold established flows.
+/// The parts of the flow table that hold established flows.
 pub const ESTABLISHED: [&str; 3] = [VIP_FLOWS, PORT_FLOWS, NAT_FLOWS];
-/// The maps that hold all other flows, and evict.
+/// The parts that hold all other flows, and evict.
 pub const UNCONFIRMED: [&str; 3] = [VIP_UNCONFIRMED, PORT_UNCONFIRMED, NAT_UNCONFIRMED];
-/// Every map that holds flows.
+/// The maps of the flow table.
+pub const FLOW_TABLE: [&str; 3] = [FLOW_RECORDS, FLOW_SETS, FLOW_LAYOUT];
+
+/// Every part of the flow table.
 pub const FLOWS: [&str; 6] = [
     VIP_FLOWS,
     VIP_UNCONFIRMED,
@@ -170,7 +178,7 @@ pub const FLOWS: [&str; 6] = [
 pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
 
 /// Every map, in the order above. The loader pins these and the alternate copies.
-pub const ALL: [&str; 56] = [
+pub const ALL: [&str; 52] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -193,17 +201,13 @@ pub const ALL: [&str; 56] = [
     LOCAL_ADDRESSES,
     NICS,
     META,
-    VIP_FLOWS,
-    VIP_UNCONFIRMED,
-    PORT_FLOWS,
-    PORT_UNCONFIRMED,
-    NAT_FLOWS,
-    NAT_UNCONFIRMED,
-    LRU_COUNTERS,
+    FLOW_RECORDS,
+    FLOW_SETS,
+    FLOW_LAYOUT,
+    EVICTIONS,
+    HINTS,
     VIP_CLIENTS,
     QUOTAS,
-    PATHS_OUT,
-    PATHS_IN,
     HOST_FLOWS,
     SOCKET_LB_STATE,
     TCP_SOCKETS,
@@ -228,3 +232,9 @@ pub const ALL: [&str; 56] = [
     FRAMES,
     LOGS,
 ];
+
+/// The kind of flows that one of [`FLOWS`] stands for, and whether they are established.
+pub fn part_of_table(name: &str) -> Option<(Kind, bool)> {
+    let position = FLOWS.iter().position(|it| *it == name)?;
+    Some((Kind::ALL[position / 2], position % 2 == 0))
+}

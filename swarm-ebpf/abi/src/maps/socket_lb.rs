@@ -58,13 +58,19 @@ pub struct SocketLbState {
     pub proto: u8,
     /// 1 once a datagram of the backend was received.
     pub is_replied: u8,
-    /// 1 once a TCP socket has sent its SYN.
+    /// 1 once a TCP socket has sent its SYN, or [`Self::SENT_DATA`].
     pub has_sent: u8,
     /// 1 for a socket of a host process that has named a published port. Only its SYNs use this
     /// value.
     pub is_host: u8,
-    /// The IPv4 address of the backend, network byte order.
+    /// The IPv4 address of the backend, network byte order. Failover may have moved the connection
+    /// there from `backend`.
     pub backend_be: u32,
+}
+
+impl SocketLbState {
+    /// [`Self::has_sent`]: the SYN had data (TCP Fast Open), so it stays with its backend.
+    pub const SENT_DATA: u8 = 2;
 }
 
 /// `tcp_sockets` and `udp_sockets` value. The key is the socket's cookie.

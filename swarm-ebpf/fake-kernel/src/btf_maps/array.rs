@@ -16,7 +16,7 @@ struct Elements<T, const LENGTH: usize>(Box<[MaybeUninit<T>]>);
 
 impl<T, const LENGTH: usize> Default for Elements<T, LENGTH> {
     fn default() -> Self {
-        Self((0..LENGTH).map(|_| MaybeUninit::zeroed()).collect())
+        Self(Box::new_zeroed_slice(LENGTH))
     }
 }
 

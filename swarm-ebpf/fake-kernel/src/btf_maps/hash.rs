@@ -143,6 +143,7 @@ macro_rules! hash_map {
             };
 
             fn with<R>(&self, function: impl FnOnce(&mut Table<K, V>) -> R) -> R {
+                crate::kernel::count_hash_operation();
                 self.place.with(function)
             }
 

@@ -58,6 +58,7 @@ where
     V: Copy + 'static,
 {
     pub fn get(&self, key: &Key<K>) -> Option<&V> {
+        crate::kernel::count_hash_operation();
         let (bits, data) = (key.prefix_len, key.data);
         let found = self.place.with(|entries: &mut Entries<K, V>| {
             let matches = entries.iter().filter(|(length, prefix, _)| {

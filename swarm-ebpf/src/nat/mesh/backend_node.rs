@@ -2,64 +2,60 @@
 
 use swarm_abi::conntrack::tcp_state;
 use swarm_abi::hdr::ipproto;
-use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_VNI};
+use swarm_abi::maps::{FLOW_CONTINUED, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI};
 use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
 
 use super::{accepts_reopen, backend_of, prepare_local_flow, to_task};
-use crate::conntrack::{self, Port, Scratch, related};
+use crate::conntrack::{self, Kind, related};
 use crate::forward::encap::Tunnel;
 use crate::forward::{deliver, flow_notes};
 use crate::global::{Outcome, global};
 use crate::maps::{self, Endpoint};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
 use crate::policy;
+use crate::scratch::Context;
 
 /// A client's packet that another node has forwarded, without its encapsulation.
 #[global]
-pub fn from_ingress_node(packet: Packet, parsed: &mut Parsed, from: &mut Tunnel) -> Outcome {
-    policy::check_client_source(parsed)?;
+pub fn from_ingress_node(cx: Context, packet: Packet, from: &mut Tunnel) -> Outcome {
+    policy::check_client_source(cx)?;
     // The client may be this node itself, which connects to another one.
-    if from.mac[0] & mac::DSR != 0 && !maps::is_local_address(&parsed.tuple.src) {
+    if from.mac[0] & mac::DSR != 0 && !maps::is_local_address(cx, &cx.tuple.src) {
         // Without a node to return through, a reply goes to the client.
         from.node = Addr::NONE;
     }
     from.mac[0] &= !mac::DSR;
-    if parsed.is_related() {
-        if !related::translate::<Port>(packet, parsed, INGRESS_FORWARD_VNI, FLOW_FORWARD)? {
-            return Err(related::drop_reason(parsed));
+    if cx.is_related() {
+        if !related::translate(cx, packet, Kind::Port, INGRESS_FORWARD_VNI, FLOW_FORWARD)? {
+            return Err(related::drop_reason(cx));
         }
-        return deliver::to_task(packet, parsed, Verdict::PublishedDeliver);
+        return deliver::to_task(cx, packet, Verdict::PublishedDeliver);
     }
-    policy::check_bans(parsed)?;
-    let published = maps::published_port(parsed.tuple.proto, parsed.tuple.dport_be);
+    policy::check_bans(cx)?;
+    let published = maps::published_port(cx, cx.tuple.proto, cx.tuple.dport_be);
     if let Some(published) = published {
-        policy::check_allow_list(parsed, published)?;
+        policy::check_allow_list(cx, published)?;
     }
-    let scratch = conntrack::scratch()?;
-    let known = known_task(scratch, parsed, &from.mac);
+    let scratch = conntrack::scratch(cx);
+    let known = known_task(cx, &from.mac);
     let task = known
-        .or_else(|| maps::endpoint_named(INGRESS_VNI, from.mac))
+        .or_else(|| maps::endpoint_named(cx, INGRESS_VNI, from.mac))
         .ok_or(DropReason::NoEndpoint)?;
     if !task.is_local() {
         return Err(DropReason::NotLocal);
     }
     if is_named(task, &from.mac) {
-        flow_notes::untracked();
+        flow_notes::get(cx).is_untracked = true;
     }
     if known.is_none() {
-        prepare_local_flow(
-            packet,
-            parsed,
-            task,
-            published.ok_or(DropReason::NotPublished)?,
-        )?;
+        prepare_local_flow(cx, packet, task, published.ok_or(DropReason::NotPublished)?)?;
         scratch.this.value.node = from.node;
-        conntrack::create::<Port>(packet, scratch, parsed)?;
+        conntrack::create(cx, packet, Kind::Port)?;
     } else if scratch.this.value.node != from.node {
-        conntrack::set_ingress_node(scratch, &from.node);
+        conntrack::set_ingress_node(cx, &from.node);
     }
-    to_task(packet, parsed, task, None, Verdict::PublishedDeliver)
+    to_task(cx, packet, task, None, Verdict::PublishedDeliver)
 }
 
 #[inline(always)]
@@ -70,19 +66,15 @@ fn is_named(task: &Endpoint, mac: &[u8; 6]) -> bool {
 /// The task that the packet's flow leads to, if that is the named one. An open connection keeps its
 /// task, whichever the other node names: that one may have chosen for a spoofed packet.
 #[inline(always)]
-fn known_task(
-    scratch: &mut Scratch,
-    parsed: &Parsed,
-    named: &[u8; 6],
-) -> Option<&'static Endpoint> {
-    let has_flow = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
-    let flow = &scratch.this.value;
+fn known_task(cx: Context, named: &[u8; 6]) -> Option<&'static Endpoint> {
+    let has_flow = conntrack::lookup_forward(cx, Kind::Port, INGRESS_FORWARD_VNI);
+    let flow = &conntrack::scratch(cx).this.value;
     if !has_flow || flow.vni != INGRESS_VNI {
         return None;
     }
-    let is_open = parsed.tuple.proto == ipproto::TCP
-        && flow.state & FLOW_REPLIED != 0
+    let is_open = cx.tuple.proto == ipproto::TCP
+        && flow.state & FLOW_CONTINUED != 0
         && !tcp_state::is_closed(flow.state);
-    backend_of(flow)
-        .filter(|task| is_named(task, named) || (is_open && accepts_reopen(task, flow, parsed)))
+    backend_of(cx, flow)
+        .filter(|task| is_named(task, named) || (is_open && accepts_reopen(cx, task, flow)))
 }

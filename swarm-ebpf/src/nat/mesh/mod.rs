@@ -1,5 +1,6 @@
 //! The routing mesh for published ports: on the `ingress_node`, on the `backend_node`, and for
-//! `replies`. A `probe` finds a connection that began on another node.
+//! `replies`. A `probe` finds a connection that began on another node. Most packets for other
+//! nodes take the `relay`, which begins with the record of their `port`.
 //!
 //! The task sees the client's own address, unless that is also one of the task's network. The
 //! ingress node encapsulates the packet unchanged for the backend node, naming the backend by the
@@ -18,18 +19,18 @@
 
 mod backend_node;
 mod ingress_node;
+pub mod port;
 pub mod probe;
+pub mod relay;
 mod replies;
 
 pub use self::backend_node::from_ingress_node;
-pub use self::ingress_node::{after_refusal, follow_decision, from_client};
-#[cfg(target_arch = "bpf")]
-pub use self::ingress_node::{create_remote_flow, keeps_backend, record_decision};
+pub use self::ingress_node::{after_refusal, from_client, relay_packet};
 #[cfg(target_arch = "bpf")]
 pub use self::replies::is_from_former_backend;
 pub use self::replies::{from_backend_node, from_task, to_client};
 
-use swarm_abi::allow_list::TASK_SUBNETS;
+use swarm_abi::allow_list::task_subnets;
 use swarm_abi::conntrack::tcp_state;
 use swarm_abi::maps::{
     ENDPOINT_DRAINING, ENDPOINT_PROTECTED, EndpointValue, FlowValue, HOST_MODE, INGRESS_VNI,
@@ -41,62 +42,62 @@ use crate::conntrack::{self, rewrite};
 use crate::forward::deliver;
 use crate::global::{Outcome, global};
 use crate::maps::{self, Endpoint};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
 use crate::policy;
+use crate::scratch::Context;
 
 /// Whether a task gets what may be a new connection from the port of one that is closing. It does
 /// unless it is draining.
 #[inline(always)]
-pub fn accepts_reopen(task: &EndpointValue, flow: &FlowValue, parsed: &Parsed) -> bool {
-    task.flags & ENDPOINT_DRAINING == 0
-        || !tcp_state::is_reopened(flow.state, parsed.tcp_flags, false)
+pub fn accepts_reopen(cx: Context, task: &EndpointValue, flow: &FlowValue) -> bool {
+    task.flags & ENDPOINT_DRAINING == 0 || !tcp_state::is_reopened(flow.state, cx.tcp_flags, false)
 }
 
 /// Where the backend of a known flow is; `None` when it is gone.
 #[inline(always)]
-pub fn backend_of(value: &FlowValue) -> Option<&'static Endpoint> {
+pub fn backend_of(cx: Context, value: &FlowValue) -> Option<&'static Endpoint> {
     if value.is_forwarded() {
-        maps::endpoint_named(INGRESS_VNI, value.mac).filter(|task| !task.is_local())
+        maps::endpoint_named(cx, INGRESS_VNI, value.mac).filter(|task| !task.is_local())
     } else {
-        maps::endpoint(value.vni, &value.dst).filter(|task| task.is_local())
+        maps::endpoint(cx, value.vni, &value.dst).filter(|task| task.is_local())
     }
 }
 
 /// Writes into the scratch memory what a client's packet becomes for a task of this node.
 #[global]
 fn prepare_local_flow(
+    cx: Context,
     packet: Packet,
-    parsed: &Parsed,
     task: &Endpoint,
     port: &PublishedValue,
 ) -> Result<(), DropReason> {
-    let scratch = conntrack::scratch()?;
+    let scratch = conntrack::scratch(cx);
     scratch.begin(task.key.vni);
-    let client = &parsed.tuple.src;
-    let mut is_v6 = if task.has(parsed.is_v6) {
-        parsed.is_v6
+    let client = &cx.tuple.src;
+    let mut is_v6 = if task.has(cx.is_v6) {
+        cx.is_v6
     } else {
-        !parsed.is_v6
+        !cx.is_v6
     };
     if is_v6 && task.has(false) {
         // Most images listen on 0.0.0.0.
-        let own = maps::interface(task.ifindex, true).ok_or(DropReason::NoEndpoint)?;
+        let own = maps::interface(cx, task.ifindex, true).ok_or(DropReason::NoEndpoint)?;
         let query = scratch.query.set(
             [client, &own.addr],
-            (parsed.tuple.sport_be, port.target_port_be),
+            (cx.tuple.sport_be, port.target_port_be),
         );
-        is_v6 = query.is_received_in(packet.context(), parsed.tuple.proto, own.netns_id);
+        is_v6 = query.is_received_in(packet.context(), cx.tuple.proto, own.netns_id);
     }
     let value = &mut scratch.this.value;
     value.dst = *task.addr(is_v6);
     value.dport_be = port.target_port_be;
     // A client may have an address elsewhere that belongs to one of the task's networks as well:
     // the task would look for it beside itself, and take it for a neighbour or a VIP.
-    if is_v6 != parsed.is_v6
+    if is_v6 != cx.is_v6
         || port.flags & MASQUERADED != 0
-        || maps::is_on_list(TASK_SUBNETS, client)
+        || maps::is_on_list(cx, task_subnets(task.ifindex), client)
     {
-        value.src = maps::interface(task.ifindex, is_v6)
+        value.src = maps::interface(cx, task.ifindex, is_v6)
             .ok_or(DropReason::NoEndpoint)?
             .gateway;
     }
@@ -107,17 +108,17 @@ fn prepare_local_flow(
 /// `None` for one of the mesh.
 #[inline(always)]
 fn to_task(
+    cx: Context,
     packet: Packet,
-    parsed: &mut Parsed,
     task: &EndpointValue,
     port: Option<&PublishedValue>,
     sent: Verdict,
 ) -> Outcome {
     if task.flags & ENDPOINT_PROTECTED != 0 {
         let own = port.filter(|port| port.flags & HOST_MODE != 0);
-        parsed.port_policy = own.map_or(0, |port| port.policy);
-        parsed.peer = policy::client_peer(parsed, own.is_some());
+        cx.parsed().port_policy = own.map_or(0, |port| port.policy);
+        cx.parsed().peer = policy::client_peer(cx, own.is_some());
     }
-    rewrite::translate(packet, parsed)?;
-    deliver::local(packet, parsed, task, sent)
+    rewrite::translate(cx, packet)?;
+    deliver::local(cx, packet, task, sent)
 }

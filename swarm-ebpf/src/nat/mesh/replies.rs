@@ -9,59 +9,60 @@ use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
 
 use super::backend_of;
-use crate::conntrack::{self, Port, forwarded, related, rewrite};
+use crate::conntrack::{self, Kind, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
-use crate::packet::{Packet, Parsed};
+use crate::packet::Packet;
 use crate::rate_limit::Sender;
+use crate::scratch::Context;
 use crate::{maps, policy};
 
 /// Whether a packet that another node has returned belongs to a flow that this node has forwarded
 /// there.
 #[inline(always)]
-fn is_related_to_forwarded(packet: Packet, parsed: &mut Parsed) -> Result<bool, DropReason> {
-    related::translate::<Port>(packet, parsed, INGRESS_RETURN_VNI, FLOW_REPLY)
+fn is_related_to_forwarded(cx: Context, packet: Packet) -> Result<bool, DropReason> {
+    related::translate(cx, packet, Kind::Port, INGRESS_RETURN_VNI, FLOW_REPLY)
 }
 
 /// A reply of a backend of this node; `None` when the packet belongs to no published flow.
 #[global(mesh_reply)]
-pub fn from_task(packet: Packet, parsed: &mut Parsed, vni: u32) -> Option<Outcome> {
-    if !parsed.has_ports() {
+pub fn from_task(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
+    if !cx.has_ports() {
         return None;
     }
-    let scratch = conntrack::scratch().ok()?;
-    if !conntrack::lookup_reply::<Port>(scratch, parsed, vni) {
+    let scratch = conntrack::scratch(cx);
+    if !conntrack::lookup_reply(cx, Kind::Port, vni) {
         return None;
     }
     let value = &mut scratch.this.value;
-    if !value.node.is_none() && !maps::is_peer(&value.node) {
+    if !value.node.is_none() && !maps::is_peer(cx, &value.node) {
         // That node is lost. Another one may have its address by now, and the flow learns that from
         // the client's next packet.
         value.node = Addr::NONE;
     }
-    Some(send_reply(packet, parsed, &scratch.this.value))
+    Some(send_reply(cx, packet, &scratch.this.value))
 }
 
 #[inline(always)]
-fn send_reply(packet: Packet, parsed: &mut Parsed, value: &FlowValue) -> Outcome {
+fn send_reply(cx: Context, packet: Packet, value: &FlowValue) -> Outcome {
     let node = &value.node;
-    if !node.is_none() && path_mtu::is_too_long(packet, parsed, INGRESS_VNI, node)? {
-        return path_mtu::reject(packet, parsed, INGRESS_VNI, node, Sender::Task);
+    if !node.is_none() && path_mtu::is_too_long(cx, packet, INGRESS_VNI, node)? {
+        return path_mtu::reject(cx, packet, INGRESS_VNI, node, Sender::Task);
     }
-    rewrite::translate(packet, parsed)?;
-    to_client(packet, parsed, value)
+    rewrite::translate(cx, packet)?;
+    to_client(cx, packet, value)
 }
 
 /// Sends a translated reply to the client (DSR, or this is the ingress node), or else to the
 /// ingress node.
 #[inline(always)]
-pub fn to_client(packet: Packet, parsed: &Parsed, value: &FlowValue) -> Outcome {
+pub fn to_client(cx: Context, packet: Packet, value: &FlowValue) -> Outcome {
     let node = &value.node;
     if node.is_none() {
-        return deliver::to_outside(packet, parsed, Verdict::PublishedReply);
+        return deliver::to_outside(cx, packet, Verdict::PublishedReply);
     }
-    let client_mac = mac::of_addr(&parsed.tuple.dst);
-    encap::to_node(packet, parsed, INGRESS_RETURN_VNI, node, &client_mac)?;
+    let client_mac = mac::of_addr(&cx.tuple.dst);
+    encap::to_node(cx, packet, INGRESS_RETURN_VNI, node, &client_mac)?;
     Ok(Verdict::PublishedReturn)
 }
 
@@ -70,48 +71,42 @@ pub fn to_client(packet: Packet, parsed: &Parsed, value: &FlowValue) -> Outcome 
 /// reply: of a flow that this node has forwarded, even if the address has moved to another node
 /// since, or at least from a published port of this node.
 #[global]
-pub fn from_backend_node(packet: Packet, parsed: &mut Parsed, node: &Addr) -> Outcome {
-    if tcp::is_syn_or_rst(parsed.tcp_flags) && is_from_former_backend(parsed, node) {
+pub fn from_backend_node(cx: Context, packet: Packet, node: &Addr) -> Outcome {
+    if tcp::is_syn_or_rst(cx.tcp_flags) && is_from_former_backend(cx, node) {
         return Err(DropReason::NoFlow);
     }
-    if !is_of_forwarded(packet, parsed)?
-        && let Err(reason) = policy::check_untracked_reply(packet, parsed)
-        && (parsed.is_related() || !is_replaced())
+    if !is_of_forwarded(cx, packet)?
+        && let Err(reason) = policy::check_untracked_reply(cx, packet)
+        && (cx.is_related() || !is_replaced(cx))
     {
         return Err(reason);
     }
-    deliver::to_outside(packet, parsed, Verdict::PublishedReply)
+    deliver::to_outside(cx, packet, Verdict::PublishedReply)
 }
 
 /// Whether the flow with the key in the scratch memory leads to a task of this node by now. The node
 /// that has taken over its address may have chosen that for a spoofed packet, while the connection
 /// goes on with its own task.
 #[global(is_flow_replaced)]
-fn is_replaced() -> bool {
-    conntrack::scratch().is_ok_and(|scratch| {
-        conntrack::find::<Port>(scratch) && scratch.this.value.vni == INGRESS_VNI
-    })
+fn is_replaced(cx: Context) -> bool {
+    conntrack::find(cx, Kind::Port) && conntrack::scratch(cx).this.value.vni == INGRESS_VNI
 }
 
 #[inline(always)]
-fn is_of_forwarded(packet: Packet, parsed: &mut Parsed) -> Result<bool, DropReason> {
-    if parsed.is_related() {
-        return is_related_to_forwarded(packet, parsed);
+fn is_of_forwarded(cx: Context, packet: Packet) -> Result<bool, DropReason> {
+    if cx.is_related() {
+        return is_related_to_forwarded(cx, packet);
     }
-    Ok(forwarded::lookup_reply(conntrack::scratch()?, parsed))
+    Ok(conntrack::lookup_returned(cx))
 }
 
 /// Whether a reply to a SYN comes late from a node that the SYN has left. The client would
 /// acknowledge it to the new backend.
 #[global]
-pub fn is_from_former_backend(parsed: &Parsed, node: &Addr) -> bool {
-    conntrack::scratch().is_ok_and(|scratch| {
-        let is_found =
-            conntrack::find_unconfirmed_of_reply::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
-        let flow = &scratch.this.value;
-        is_found
-            && !(flow.is_forwarded() && flow.node == *node)
-            && (parsed.tcp_flags & tcp::SYN != 0 || flow.state & FLOW_REPLIED == 0)
-            && backend_of(flow).is_some_and(|task| task.node != *node)
-    })
+pub fn is_from_former_backend(cx: Context, node: &Addr) -> bool {
+    let is_found = conntrack::find_unconfirmed_of_reply(cx, Kind::Port, INGRESS_FORWARD_VNI);
+    let flow = &conntrack::scratch(cx).this.value;
+    is_found
+        && (cx.tcp_flags & tcp::SYN != 0 || flow.state & FLOW_REPLIED == 0)
+        && backend_of(cx, flow).is_some_and(|task| task.node != *node)
 }

@@ -4,123 +4,156 @@
 //! - VXLAN to this node's data path address: from peers only, through an interface that leads to
 //!   them, and from a peer only what an endpoint behind it may have sent; decapsulated and
 //!   delivered, replies translated back to their VIP; forwarded and returned packets of published
-//!   ports by their reserved network;
-//! - to one of this node's addresses: replies in masqueraded flows, then published ports that no
-//!   process of the node has;
+//!   ports by their reserved network; replies that GRO has merged by way of the VXLAN device
+//!   (`coalesced`);
+//! - to one of this node's addresses: packets for backends on other nodes (`mesh::relay`), replies
+//!   in masqueraded flows, then published ports that no process of the node has;
 //! - everything else is not ours and passes, unless the host would forward it into the overlay
 //!   (`transit`) or to a port whose policy forbids it.
 //!
 //! What an IPsec policy of the host does not admit is left to the kernel (`route::ipsec`).
 
+mod coalesced;
 mod decap;
 
+use aya_ebpf::bindings::tcx_action_base::TCX_NEXT;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_abi::allow_list::SUB_INTERFACES;
 use swarm_abi::hdr::ipproto;
-use swarm_abi::maps::MASQUERADE_VNI;
+use swarm_abi::maps::{INGRESS_FORWARD_VNI, MASQUERADE_VNI, PublishedValue};
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use self::decap::decapsulate;
-use crate::conntrack::fragments;
-use crate::forward::fragment;
+use crate::conntrack::{self, Kind, fragments};
+use crate::forward::{encap, flow_notes, fragment};
 use crate::global::Outcome;
 use crate::lb::Search;
 use crate::nat::{masquerade, mesh, related_dispatch};
 use crate::observe::{counters, ends, trace};
-use crate::packet::{Packet, Parsed};
+use crate::packet::{L3, Packet};
 use crate::reply::reject;
-use crate::{config, flow_cache, ip, maps, matrix, policy, route};
+use crate::scratch::Context;
+use crate::{flow_cache, ip, maps, policy, route};
 
 #[classifier]
 #[inline(always)]
 pub fn tc_underlay_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
-    maps::begin_packet();
-    if let Some(action) = flow_cache::forward(packet, Program::UnderlayIngress) {
-        return action;
-    }
+    let Some(cx) = maps::begin_packet() else {
+        return TCX_NEXT;
+    };
     let length = packet.len();
-    trace::enter(packet, Program::UnderlayIngress);
-    ends::clear();
-    let outcome = handle(packet);
-    matrix::count(packet, Program::UnderlayIngress, outcome);
-    flow_cache::learn(packet, outcome);
-    trace::leave(packet, Program::UnderlayIngress, length, outcome);
-    counters::finish(packet, Program::UnderlayIngress, length, outcome)
+    trace::enter(cx, packet, Program::UnderlayIngress);
+    flow_notes::clear(cx);
+    ends::clear(cx);
+    let outcome = handle(cx, packet);
+    flow_cache::finish(cx, packet, Program::UnderlayIngress, outcome);
+    trace::leave(cx, packet, Program::UnderlayIngress, length, outcome);
+    counters::finish(cx, packet, Program::UnderlayIngress, length, outcome)
 }
 
 #[inline(always)]
-fn handle(packet: Packet) -> Outcome {
-    Search::reset();
-    let parsed = Parsed::current()?;
-    if !packet.is_from_vxlan_device()
-        && let Some(outcome) = unless_vxlan(packet, parsed).transpose()
-    {
-        return outcome;
-    }
-    decapsulate(packet, parsed)
-}
-
-/// Handles a packet of an interface of the host. `None` if it is VXLAN for this node.
-#[inline(always)]
-fn unless_vxlan(packet: Packet, parsed: &mut Parsed) -> Result<Option<Verdict>, DropReason> {
-    if is_of_vlan(packet)? {
-        return Ok(Some(Verdict::Pass));
-    }
-    fragment::strip_sent(packet)?;
-    if let Err(reason) = ip::parse(packet, parsed) {
-        policy::check_unparsed(parsed, reason)?;
-        return policy::check_transit(packet, true).map(Some);
-    }
-    if policy::is_left_to_ipsec(packet, parsed) {
-        return Ok(Some(Verdict::Pass));
-    }
-    let tuple = &parsed.tuple;
-    if tuple.proto == ipproto::UDP
-        && tuple.dport_be == config::data_path_port_be()
-        && config::is_data_path_addr(0, &tuple.dst)
-        && !parsed.fragment
-    {
+fn handle(cx: Context, packet: Packet) -> Outcome {
+    if !packet.is_from_vxlan_device() {
+        if is_of_vlan(packet)? {
+            return Ok(Verdict::Pass);
+        }
+        fragment::strip_sent(packet)?;
+        if !is_vxlan(cx, packet) {
+            return from_outside(cx, packet);
+        }
         // An interface on top of this one (macvlan) may have the frame's MAC address. Its own
         // program comes next.
-        return Ok((!packet.is_for_host()).then_some(Verdict::Pass));
+        if !packet.is_for_host()
+            || (cx.has_ipsec()
+                && ip::parse(packet, cx.parsed()).is_ok()
+                && policy::is_left_to_ipsec(cx, packet))
+        {
+            return Ok(Verdict::Pass);
+        }
     }
-    if parsed.tuple.proto == ipproto::UDP {
-        policy::check_transit(packet, true)?;
-    }
-    to_address(packet, parsed).map(Some)
+    decapsulate(cx, packet)
+}
+
+#[inline(always)]
+fn is_vxlan(cx: Context, packet: Packet) -> bool {
+    packet.make_linear(ip::encap_len() + L3);
+    encap::is_for_this_node(packet, &mut flow_notes::get(cx).outer.node)
 }
 
 /// Handles a packet that is not VXLAN.
 #[inline(always)]
-fn to_address(packet: Packet, parsed: &mut Parsed) -> Outcome {
-    if let Some(outcome) = mesh::follow_decision(packet, parsed) {
+fn from_outside(cx: Context, packet: Packet) -> Outcome {
+    if let Err(reason) = ip::parse(packet, cx.parsed()) {
+        policy::check_unparsed(cx, reason)?;
+        return policy::check_transit(cx, packet, true);
+    }
+    if let Some(outcome) = flow_cache::forward(cx, packet, false) {
         return outcome;
     }
-    ends::from_underlay(packet.len(), parsed, MASQUERADE_VNI);
-    if maps::is_local_address(&parsed.tuple.dst) {
-        if parsed.is_related() {
-            return related_dispatch::from_outside(packet, parsed);
-        }
-        if let Some(outcome) = masquerade::reply(packet, parsed, MASQUERADE_VNI) {
-            return outcome;
-        }
-    } else if !is_for_new_address(packet, parsed) {
-        return match policy::check_forwarded(packet, parsed) {
-            Ok(()) => Ok(Verdict::Pass),
-            Err(reason) => reject::forbidden(packet, parsed, reason),
-        };
+    if policy::is_left_to_ipsec(cx, packet) {
+        return Ok(Verdict::Pass);
     }
-    let tuple = &parsed.tuple;
-    let outcome = match maps::published_at(&tuple.dst, tuple.proto, tuple.dport_be) {
-        Some(published) => mesh::from_client(packet, parsed, published),
-        None => Ok(Verdict::Pass),
+    if cx.tuple.proto == ipproto::UDP {
+        policy::check_transit(cx, packet, true)?;
+    }
+    let port = mesh::port::of_packet(cx);
+    if let Some(outcome) = port.and_then(|port| mesh::relay_packet(cx, packet, port)) {
+        return outcome;
+    }
+    Search::reset(cx);
+    ends::from_underlay(cx, packet.len(), MASQUERADE_VNI);
+    let outcome = if let Some(port) = port {
+        to_port(cx, packet, &port.published)
+    } else if maps::is_local_address(cx, &cx.tuple.dst) {
+        if cx.is_related() {
+            return related_dispatch::from_outside(cx, packet);
+        }
+        masquerade::reply(cx, packet, MASQUERADE_VNI).unwrap_or_else(|| to_host(cx, packet))
+    } else if let Some(published) = at_new_address(cx, packet) {
+        conntrack::locate(cx, Kind::Port, INGRESS_FORWARD_VNI);
+        mesh::from_client(cx, packet, published)
+    } else {
+        return match policy::check_forwarded(cx, packet) {
+            Ok(()) => Ok(Verdict::Pass),
+            Err(reason) => reject::forbidden(cx, packet, reason),
+        };
     };
-    if parsed.fragment && outcome == Ok(Verdict::Pass) {
-        fragments::forget(parsed);
+    if cx.fragment && outcome == Ok(Verdict::Pass) {
+        fragments::forget(cx);
     }
     outcome
+}
+
+/// Handles a packet for a published port, whose flow [`mesh::relay_packet`] has looked for. A task may
+/// have sent from that port, and this may be its reply.
+#[inline(always)]
+fn to_port(cx: Context, packet: Packet, published: &PublishedValue) -> Outcome {
+    let is_connection = cx.tuple.proto == ipproto::TCP && conntrack::found(cx).is_some();
+    if !is_connection && masquerade::may_be_reply(cx, true) {
+        if let Some(outcome) = masquerade::reply(cx, packet, MASQUERADE_VNI) {
+            return outcome;
+        }
+        conntrack::locate(cx, Kind::Port, INGRESS_FORWARD_VNI);
+    }
+    if !is_connection {
+        to_host(cx, packet)?;
+    }
+    mesh::from_client(cx, packet, published)
+}
+
+/// Lets a packet without a flow pass. During an upgrade its flow may not have been copied yet, and a
+/// reset would end its connection.
+#[inline(always)]
+fn to_host(cx: Context, packet: Packet) -> Outcome {
+    if cx.is_converting()
+        && mesh::probe::is_mid_connection(cx)
+        && !conntrack::has_host_socket(cx, packet, &cx.tuple)
+    {
+        return Err(DropReason::NoFlow);
+    }
+    Ok(Verdict::Pass)
 }
 
 /// Whether the interface of a VLAN gets the frame next. A tag that only gives a priority is
@@ -138,15 +171,17 @@ fn is_of_vlan(packet: Packet) -> Result<bool, DropReason> {
     Ok(packet.is_tagged())
 }
 
-/// Whether a packet is for a published port at an address that the node has got so lately that the
+/// The published port that a packet is for at an address that the node has got so lately that the
 /// agent's table does not have it. The node's stack would refuse it. The loopback addresses are the
 /// node's, too, but only for its own processes. The FIB lookup does not tell an own address from one
 /// without a route, which that of an ipvlan container may be.
 #[inline(always)]
-fn is_for_new_address(packet: Packet, parsed: &Parsed) -> bool {
-    maps::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
-        && !parsed.tuple.dst.is_loopback()
+fn at_new_address(cx: Context, packet: Packet) -> Option<&'static PublishedValue> {
+    let tuple = &cx.tuple;
+    let is_own = maps::is_published(cx, tuple.proto, tuple.dport_be)
+        && !tuple.dst.is_loopback()
         && packet.is_for_host()
-        && route::is_own(packet, &parsed.tuple.dst)
-        && !maps::is_on_list(SUB_INTERFACES, &parsed.tuple.dst)
+        && route::is_own(cx, packet, &tuple.dst)
+        && !maps::is_on_list(cx, SUB_INTERFACES, &tuple.dst);
+    is_own.then(|| maps::published_at(cx, &tuple.dst, tuple.proto, tuple.dport_be))?
 }

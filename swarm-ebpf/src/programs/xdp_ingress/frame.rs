@@ -2,11 +2,14 @@
 
 use aya_ebpf::bindings::xdp_md;
 use aya_ebpf::helpers::bpf_xdp_adjust_head;
+use swarm_abi::Addr;
 use swarm_abi::verdict::DropReason;
 
 use crate::global::{Argument, global};
 use crate::ip;
 use crate::packet::{Bytes, Inner, Parsed};
+use crate::route::{self, Route};
+use crate::scratch::Context;
 
 /// Why a frame is not sent on.
 pub(super) enum NotSent {
@@ -96,4 +99,30 @@ impl Argument for Frame {
     fn from_raw(context: Self::Raw) -> Option<Self> {
         Some(Self { context })
     }
+}
+
+/// The route to another node.
+#[inline(always)]
+pub(super) fn route_to_node(
+    cx: Context,
+    frame: Frame,
+    node: &Addr,
+) -> Result<&'static mut Route, DropReason> {
+    route::to_node_by(cx, node, || refresh_route(cx, frame, node))
+}
+
+/// The same after a new lookup.
+#[inline(always)]
+pub(super) fn current_route_to_node(
+    cx: Context,
+    frame: Frame,
+    node: &Addr,
+) -> Result<&'static mut Route, DropReason> {
+    refresh_route(cx, frame, node)?;
+    route::to_node_by(cx, node, || Ok(()))
+}
+
+#[global(xdp_refresh_route)]
+fn refresh_route(cx: Context, frame: Frame, node: &Addr) -> Result<(), DropReason> {
+    route::refresh(cx, frame.context.cast(), node)
 }

@@ -1,83 +1,73 @@
 //! A reply from a backend node: without its encapsulation on to the client.
 
+use swarm_abi::Addr;
 use swarm_abi::hdr::{EthHdr, tcp};
 use swarm_abi::maps::{INGRESS_RETURN_VNI, IPSEC_IN};
 use swarm_abi::verdict::Verdict;
 
 use super::frame::{self, Frame, NotSent, only_if};
-use super::is_mid_flow;
-use crate::conntrack::{self, forwarded};
-use crate::forward::encap::Tunnel;
-use crate::forward::endpoint_cache;
-use crate::forward::xdp_cache::{self, FastPath};
+use crate::forward::encap;
 use crate::global::global;
-use crate::ip::{self, Family, by_family};
+use crate::maps::Records;
 use crate::nat::mesh;
-use crate::packet::{Bytes, Inner, Parsed};
-use crate::{config, policy, route};
+use crate::packet::Bytes;
+use crate::scratch::{self, Context};
+use crate::{config, conntrack, ip, policy, route};
 
-/// `U`: the family between nodes.
+/// The record of a flow whose replies have passed the checks, with the route to its client.
+struct Client {
+    stamp: u32,
+    /// The slot of the flow and its serial number.
+    flow: (u32, u16),
+    /// The node that has sent the replies, and the interface through which they have come.
+    node: Addr,
+    ifindex: u32,
+    mtu: u32,
+    ethernet: EthHdr,
+}
+
+/// `node` has sent the frame.
 #[inline(always)]
-pub(super) fn returned<U: Family>(frame: Frame) -> Result<Verdict, NotSent> {
-    let inner = Inner(frame, U::ENCAP_LEN);
-    let path = by_family!(ip::is_inner_v6(inner)?, F => find::<U, F>(frame)?);
-    frame.adjust_head(U::ENCAP_LEN as i32)?;
-    let header: EthHdr = path.frame().load(0)?;
-    frame.store(0, &header).map_err(|_| NotSent::Broken)?;
+pub(super) fn returned(cx: Context, frame: Frame, node: &Addr) -> Result<Verdict, NotSent> {
+    only_if(encap::vni_of(frame)? == INGRESS_RETURN_VNI)?;
+    frame::parse(frame, true, cx.parsed())?;
+    only_if(cx.is_whole_tcp_or_udp() && conntrack::locate_returned(cx))?;
+    let found = &conntrack::scratch(cx).found;
+    let client: &mut Client = Records::CLIENTS.at(found.slot).ok_or(NotSent::ToKernel)?;
+    let is_current = (client.stamp, client.flow) == (cx.stamp(), (found.slot, found.serial))
+        && client.ifindex == frame.ifindex()
+        && ip::is_same_node(&client.node, node);
+    only_if(is_current || describe(cx, frame, node, client))?;
+    only_if(u32::from(cx.ip_len) <= client.mtu)?;
+    only_if(!(tcp::is_syn_or_rst(cx.tcp_flags) && mesh::is_from_former_backend(cx, node)))?;
+    only_if(conntrack::track::update(cx, true))?;
+    frame.adjust_head(ip::encap_len() as i32)?;
+    frame
+        .store(0, &client.ethernet)
+        .map_err(|_| NotSent::Broken)?;
     Ok(Verdict::PublishedReply)
 }
 
-/// The way of a packet of the family `F`.
-#[inline(always)]
-fn find<U: Family, F: Family>(frame: Frame) -> Result<&'static mut FastPath, NotSent> {
-    let (inner, key) = (Inner(frame, U::ENCAP_LEN), super::key()?);
-    key.is_encapsulated = true;
-    U::read_addr(frame, U::DST_OFFSET, &mut key.node)?;
-    only_if(config::is_data_path_addr(U::FIRST_WORD, &key.node))?;
-    only_if(key.read_outer::<U>(frame) == Some(INGRESS_RETURN_VNI))?;
-    let header = F::peek(inner).ok_or(NotSent::ToKernel)?;
-    let segment = key
-        .read::<F>(inner, header, frame.ifindex())
-        .ok_or(NotSent::ToKernel)?;
-    let stamp = endpoint_cache::flow_stamp();
-    let path = xdp_cache::slot::<F>(key).ok_or(NotSent::ToKernel)?;
-    if !(path.take::<F>(key, stamp) && is_mid_flow(segment.flags)) {
-        only_if(open_path(frame, path))?;
-        (path.stamp, path.key.is_encapsulated) = (stamp, true);
-        path.key.read_outer::<U>(frame).ok_or(NotSent::Broken)?;
-        path.key
-            .read::<F>(inner, header, frame.ifindex())
-            .ok_or(NotSent::Broken)?;
+/// Checks the reply and fills its record. Returns `false` if the reply is left to the kernel.
+#[global(xdp_describe_client)]
+fn describe(cx: Context, frame: Frame, node: &Addr, client: &mut Client) -> bool {
+    let outer = cx.other();
+    let is_trusted = frame::parse(frame, false, outer).is_ok()
+        && outer.tuple.dst == config::node_addr()
+        && policy::check_peer(cx, node).is_ok()
+        && policy::check_egress(cx).is_ok()
+        && !route::ipsec::selects_received(cx, &outer.tuple, IPSEC_IN)
+        && frame::route_to_node(cx, frame, node).is_ok_and(|it| it.ifindex == frame.ifindex());
+    if !is_trusted {
+        return false;
     }
-    only_if(u32::from(header.len) <= path.mtu)?;
-    Ok(path)
-}
-
-/// Finds the packet's flow, and writes its way into the entry. Returns `false` if the packet is
-/// left to the kernel.
-#[global(xdp_open_return)]
-fn open_path(frame: Frame, path: &mut FastPath) -> bool {
-    look_up(frame, path).is_ok()
-}
-
-#[inline(always)]
-fn look_up(frame: Frame, path: &mut FastPath) -> Result<(), NotSent> {
-    let parsed = Parsed::current()?;
-    frame::parse(frame, false, parsed)?;
-    only_if(parsed.tuple.dst == config::node_addr())?;
-    policy::check_peer(&parsed.tuple.src)?;
-    only_if(!route::ipsec::selects_received(&parsed.tuple, IPSEC_IN))?;
-    let to_node = route::to_node_with_macs(frame.context.cast(), &parsed.tuple.src)?;
-    only_if(to_node.ifindex == frame.ifindex())?;
-    let node = &mut Tunnel::current()?.node;
-    *node = parsed.tuple.src;
-    frame::parse(frame, true, parsed)?;
-    policy::check_egress(parsed)?;
-    only_if(!(tcp::is_syn_or_rst(parsed.tcp_flags) && mesh::is_from_former_backend(parsed, node)))?;
-    only_if(forwarded::lookup_reply(conntrack::scratch()?, parsed))?;
-    let route = route::with_macs(frame.context.cast(), &parsed.tuple)?;
-    only_if(route.ifindex == frame.ifindex())?;
-    path.frame().store(0, &route.ethernet)?;
-    (path.mtu, path.uses) = (route.mtu, xdp_cache::USES);
-    Ok(())
+    let route = route::with_macs(cx, frame.context.cast(), &cx.tuple).ok();
+    let Some(route) = route.filter(|route| route.ifindex == frame.ifindex()) else {
+        return false;
+    };
+    let found = &conntrack::scratch(cx).found;
+    (client.stamp, client.flow) = (cx.stamp(), (found.slot, found.serial));
+    (client.ifindex, client.mtu, client.ethernet) = (route.ifindex, route.mtu, route.ethernet);
+    scratch::copy(&mut client.node, node);
+    true
 }

@@ -2,7 +2,8 @@
 //! its flows do not keep others out of the maps that do.
 
 use swarm_abi::config::{Config, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT};
-use swarm_abi::maps::{FlowKey, FlowValue, capacity, names};
+use swarm_abi::conntrack::table::{FlowLayout, Kind};
+use swarm_abi::maps::names;
 use swarm_abi::verdict::Program;
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
@@ -56,10 +57,7 @@ fn the_flows_of_a_client_beyond_its_quota_stay_where_they_can_be_evicted() {
         bench.send_as(VNI, client);
         bench.run(&request); // after a reply it is established
     };
-    let established = |bench: &mut Bench| {
-        let flows = bench.fixture.map::<FlowKey, FlowValue>(names::VIP_FLOWS);
-        flows.unwrap().keys().count() / 2
-    };
+    let established = |bench: &mut Bench| bench.fixture.flows(names::VIP_FLOWS).unwrap().len();
     for port in 1..=10 {
         exchange(&mut bench, ONE, port);
     }
@@ -69,15 +67,19 @@ fn the_flows_of_a_client_beyond_its_quota_stay_where_they_can_be_evicted() {
     assert_eq!(established(&mut bench), 4);
 }
 
-/// The kernel prefers to evict entries that nothing has read lately. While a flood reads almost all
-/// entries again and again, that is the newest one.
+/// The least recently used flow is evicted. While a flood uses almost all flows again and again, that
+/// must not be the newest one.
 #[test]
 fn new_connections_get_replies_while_a_flood_uses_almost_all_entries() {
     const CONNECTIONS: u16 = 4_000;
     const BETWEEN_TWO: usize = 50;
-    let mut bench = Bench::new(Program::TaskIngress);
+    let config = Config {
+        flows: FlowLayout::seeded(16_384, 0),
+        ..world::config(NODE_A, 0)
+    };
+    let mut bench = Bench::configured(Program::TaskIngress, config);
     world::table(&mut bench.fixture, 7, &[1]).unwrap();
-    let flows = u16::try_from(capacity::UNCONFIRMED / 2 - 768).unwrap();
+    let flows = u16::try_from(config.flows.slots(Kind::Vip) - 768).unwrap();
     let mut ports = (1..=flows).cycle();
     let mut flood = |bench: &mut Bench, datagrams| {
         for port in ports.by_ref().take(datagrams) {

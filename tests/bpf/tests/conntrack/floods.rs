@@ -12,9 +12,7 @@ use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 use swarm_abi::Addr;
 use swarm_abi::mac::MeshProbe;
-use swarm_abi::maps::{
-    BackendNodeKey, BackendNodeValue, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI, names,
-};
+use swarm_abi::maps::{BackendNodeKey, BackendNodeValue, INGRESS_FORWARD_VNI, INGRESS_VNI, names};
 use swarm_abi::verdict::{Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
@@ -83,10 +81,7 @@ fn a_flood_of_segments_that_accept_a_connection_takes_few_entries() {
         bench.fixture.pass(UNDERLAY, &accepts.sent()).unwrap();
     }
     let seconds = seconds_since(start);
-    let opening = bench
-        .fixture
-        .map::<FlowKey, FlowValue>(names::PORT_UNCONFIRMED);
-    let flows = opening.unwrap().keys().count() / 2;
+    let flows = bench.fixture.flows(names::PORT_UNCONFIRMED).unwrap().len();
     assert!((1_000..=1_000 * seconds).contains(&flows), "{flows}");
 }
 

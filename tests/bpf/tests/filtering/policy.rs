@@ -1,5 +1,5 @@
-//! A task with a policy, in both families. Only the first packet between two addresses is looked up
-//! in the maps; the later ones follow the endpoint cache, and must be judged alike.
+//! A task with a policy, in both families. Each connection between two addresses is judged by
+//! itself.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"

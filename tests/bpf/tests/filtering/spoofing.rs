@@ -341,7 +341,17 @@ fn a_client_outside_has_no_address_of_the_ingress_network() {
 #[test]
 fn a_client_cannot_spoof_a_neighbour_of_the_task() {
     let mut bench = Bench::new(Program::UnderlayIngress);
-    bench.fixture.has_tasks_in([10, 0, 1, 0], 24).unwrap();
+    let key = world::endpoint(VNI, TWO);
+    let task: EndpointValue = bench
+        .fixture
+        .map(names::ENDPOINTS)
+        .unwrap()
+        .get(&key, 0)
+        .unwrap();
+    bench
+        .fixture
+        .has_task_in(task.ifindex, [10, 0, 1, 0], 24)
+        .unwrap();
     world::publish(&mut bench.fixture, 9, &[1]).unwrap();
     for (port, from) in [(4000, ONE), (4001, VIP), (4002, [10, 0, 1, 99])] {
         let packet = ip(from, NODE_A, Body::Tcp(port, PUBLISHED, SYN)).sent();

@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use swarm_abi::Addr;
 use swarm_abi::allow_list::{AllowedKey, SUB_INTERFACES};
+use swarm_abi::maps::{EndpointKey, EndpointValue, names};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_tests_bpf::cluster::{Cluster, attach};
 use swarm_tests_bpf::netns::{Netns, veth};
@@ -139,7 +140,16 @@ fn a_client_with_an_address_of_a_tasks_network_reaches_published_ports() {
     const LIKE_A_NEIGHBOUR: [u8; 4] = [10, 0, 1, 200];
     let mut cluster = Cluster::new("l").unwrap();
     for node in [&mut cluster.node_a, &mut cluster.node_b] {
-        node.has_tasks_in([10, 0, 1, 0], 24).unwrap();
+        let endpoints = node
+            .map::<EndpointKey, EndpointValue>(names::ENDPOINTS)
+            .unwrap();
+        let veths: Vec<_> = endpoints
+            .iter()
+            .map(|entry| entry.unwrap().1.ifindex)
+            .collect();
+        for ifindex in veths {
+            node.has_task_in(ifindex, [10, 0, 1, 0], 24).unwrap();
+        }
     }
     for (machine, name) in [
         (&cluster.one, "one"),

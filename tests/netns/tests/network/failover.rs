@@ -120,7 +120,7 @@ fn world() -> Result<World> {
     })
 }
 
-fn task_on(swarm: &Swarm, host: usize, service: &str) -> Result<Task> {
+pub(super) fn task_on(swarm: &Swarm, host: usize, service: &str) -> Result<Task> {
     let containers = swarm.lab.containers_of(swarm.lab.host(host), service)?;
     let mut tasks = swarm.tasks()?.into_iter();
     (tasks.find(|task| containers.contains(&task.container))).context("no task")

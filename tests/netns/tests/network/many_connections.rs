@@ -16,7 +16,7 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// The published port and the one behind it, on which the test listens in the task's place.
 const PORTS: (u16, u16) = (8081, 81);
-/// More flows than the maps of unconfirmed ones hold: each has an entry for either direction.
+/// The flows of one flood to one port.
 const FLOOD_FLOWS: u16 = 33_000;
 /// Source ports that a client uses one after the other. The kernel gives none of them to others in
 /// the task.
@@ -121,11 +121,14 @@ fn services_change_beside_the_flows(scene: &Scene) {
 
 /// Flows that get no reply displace each other, and the operator sees how many.
 fn one_datagram_each(scene: &Scene, task: &Netns) {
-    let (service, closed) = (scene.service.ip().octets(), PORTS.1 + 1);
+    let service = scene.service.ip().octets();
     let sent = task.run(|| {
         for source in 5_000..5_000 + FLOOD_FLOWS {
             let socket = UdpSocket::bind(at([0; 4], source))?;
-            socket.send_to(b"crowd", at(service, closed))?;
+            // More flows than the table of the largest host has room for.
+            for closed in PORTS.1 + 1..=PORTS.1 + 13 {
+                socket.send_to(b"crowd", at(service, closed))?;
+            }
         }
         Ok(())
     });

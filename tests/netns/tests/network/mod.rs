@@ -9,6 +9,7 @@ pub(crate) mod host;
 pub(crate) mod ipv6;
 pub(crate) mod isolation;
 pub(crate) mod many_connections;
+mod moved_connections;
 pub(crate) mod multicast;
 pub(crate) mod offloads;
 pub(crate) mod overlay;

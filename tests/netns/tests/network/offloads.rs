@@ -130,7 +130,14 @@ fn long_responses_of_a_published_port_arrive_complete_over_short_frames() {
         });
         for host in swarm.lab.hosts() {
             let server = SocketAddr::from((host.ip(), port));
+            let before = decapsulated(host);
             assert!(download(&client, server) == content, "{}", host.name());
+            // GRO coalesces the replies, and the client acknowledges fewer still.
+            let (packets, frames) = (decapsulated(host) - before, LONG as u64 / 1398);
+            assert!(
+                host.name() == format!("host{}", task.host) || packets < frames / 2,
+                "{packets} packets of {frames} frames"
+            );
             let narrow = format!("route add {} dev eth0 mtu lock 1000", swarm.lab.client_ip());
             ip_in(host.netns(), &narrow);
             assert!(download(&client, server) == content, "{}", host.name());

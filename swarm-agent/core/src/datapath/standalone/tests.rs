@@ -236,6 +236,21 @@ fn planned_for(allowed: &Rules, ports: &[BoundPort], foreign: &[Subnet]) -> Desi
     plan(&Assignments::new(), &facts)
 }
 
+/// A client from such a subnet appears as the gateway.
+#[test]
+fn each_container_has_a_list_with_its_own_subnets_only() {
+    let maps = planned(&[port(None, 81, 80), port(None, 82, 80)], &[]);
+    let lists = |ifindex| {
+        let list = swarm_abi::allow_list::task_subnets(ifindex);
+        let own = maps
+            .allowed
+            .keys()
+            .filter(|key| AllowedKey::subnet(list, Addr::v4([10, 1, 0, 0]), 24) == **key);
+        own.count()
+    };
+    assert_eq!([1, 2].map(lists), [1, 0]);
+}
+
 #[test]
 fn the_host_is_the_gateway_of_each_network_unless_another_interface_has_its_subnet() {
     let ports = [port(None, 81, 80), port(None, 82, 80)];

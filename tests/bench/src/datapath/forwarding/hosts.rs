@@ -8,7 +8,7 @@ use aya::programs::Xdp;
 use aya_obj::programs::xdp::XdpAttachType;
 use swarm_abi::{
     config::Config,
-    maps::{FlowKey, FlowValue, INGRESS_RETURN_VNI, PublishedKey, PublishedValue, names},
+    maps::{INGRESS_RETURN_VNI, PublishedKey, PublishedValue, names},
     verdict::Program,
 };
 use swarm_testkit::netns::{ip, run};
@@ -96,12 +96,10 @@ impl Mesh {
 
     /// Fails unless a map of conntrack has an entry for each of so many flows.
     pub(super) fn check_tracked(&mut self, map: &str, flows: u32) -> Result<()> {
-        let entries = self.cluster.node_a.map_quietly::<FlowKey, FlowValue>(map)?;
-        let flows = usize::try_from(flows)?;
-        let found = entries.keys().take(flows).count();
+        let found = self.cluster.node_a.flows(map)?.len();
         ensure!(
-            found == flows,
-            "{map} has {found} entries for {flows} flows"
+            found >= usize::try_from(flows)?,
+            "{map} has {found} of {flows} flows"
         );
         Ok(())
     }

@@ -6,8 +6,8 @@
 )]
 
 use swarm_abi::maps::{
-    FLOW_FIN_FORWARD, FLOW_REPLIED, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI,
-    LocalAddressKey, LocalAddressValue, PublishedKey, names,
+    FLOW_CONTINUED, FLOW_FIN_FORWARD, FLOW_REPLIED, Flow, FlowKey, INGRESS_FORWARD_VNI,
+    INGRESS_VNI, LocalAddressKey, LocalAddressValue, PublishedKey, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 use swarm_abi::{Addr, lb};
@@ -16,6 +16,8 @@ use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, SYN, ip, too_long};
 use swarm_tests_bpf::world::{
     self, CLIENT, FAR_INGRESS, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS, UNDERLAY,
 };
+
+const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
 
 /// A client's segment for which the hash selects the local backend (0) or the remote one (1).
 fn segment(backend: u64, flags: u8) -> Ip {
@@ -40,15 +42,14 @@ fn key(packet: &Ip) -> FlowKey {
 /// Makes the flow of this packet an established one that leads to `to`.
 fn establish(bench: &mut Bench, packet: &Ip, to: &Ip) {
     bench.know(names::PORT_FLOWS, key(packet), INGRESS_VNI, to, Addr::NONE);
-    change(bench, packet, |flow| flow.state = FLOW_REPLIED);
+    change(bench, packet, |flow| flow.state = OPEN);
 }
 
 /// Changes a conntrack entry as the programs do: without raising the generation.
-fn change(bench: &mut Bench, packet: &Ip, how: impl FnOnce(&mut FlowValue)) -> FlowValue {
-    let mut flows = bench.fixture.map_quietly(names::PORT_FLOWS).unwrap();
-    let mut flow: FlowValue = flows.get(&key(packet), 0).unwrap();
+fn change(bench: &mut Bench, packet: &Ip, how: impl FnOnce(&mut Flow)) -> Flow {
+    let mut flow = bench.fixture.flow(names::PORT_FLOWS, &key(packet)).unwrap();
     how(&mut flow);
-    flows.insert(key(packet), flow, 0).unwrap();
+    bench.fixture.put_flow(names::PORT_FLOWS, flow).unwrap();
     flow
 }
 
@@ -126,7 +127,7 @@ fn a_cached_flow_follows_and_updates_its_conntrack_entry() {
     let near = segment(0, ACK);
     establish(&mut bench, &near, &at_target(near, TARGET, ACK));
     bench.run(&near.sent());
-    change(&mut bench, &near, |flow| flow.dport_be = 81_u16.to_be());
+    change(&mut bench, &near, |flow| flow.to.dport_be = 81_u16.to_be());
     let expected = at_target(near, 81, ACK).delivered();
     bench.sends("changed", &near.sent(), Verdict::PublishedLocal, &expected);
 
@@ -135,5 +136,5 @@ fn a_cached_flow_follows_and_updates_its_conntrack_entry() {
     let sent = from_the_cache(&mut bench, &near, &last);
     assert_eq!(sent, at_target(last, TARGET, FIN | ACK).delivered());
     let flow = change(&mut bench, &near, |_| {});
-    assert_eq!(flow.state, FLOW_REPLIED | FLOW_FIN_FORWARD);
+    assert_eq!(flow.state, OPEN | FLOW_FIN_FORWARD);
 }

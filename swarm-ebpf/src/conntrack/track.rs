@@ -1,0 +1,250 @@
+//! Updates a flow's TCP state, sequence numbers and timestamp after a packet, and establishes or
+//! closes it. An off-path sender can spoof the 5-tuple, but must guess the sequence numbers.
+
+use swarm_abi::conntrack::table::tick;
+use swarm_abi::conntrack::{tcp_state, tcp_window, timeout};
+use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::maps::{
+    FLOW_CONTINUED, FLOW_DSR, FLOW_REPLIED, FLOW_RST, FLOW_SYN_DATA, Flow, INGRESS_VNI,
+    MASQUERADE_VNI, QuotaKey,
+};
+
+use super::ct_scratch::{found, scratch};
+use super::{Kind, quota, table};
+use crate::global::global;
+use crate::observe::explain::Reason;
+use crate::observe::service_stats;
+use crate::scratch::Context;
+
+/// Whether the packet leaves an established flow as it is, except for [`acknowledge`] and the
+/// timestamp. That holds for nearly all packets.
+#[inline(always)]
+pub fn is_mid_flow(cx: Context, flow: &Flow) -> bool {
+    const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
+    flow.is_established()
+        && cx.tcp_flags & (tcp::SYN | tcp::FIN | tcp::RST) == 0
+        && flow.state & (OPEN | FLOW_RST) == OPEN
+}
+
+/// Records what a packet has acknowledged, or where its own side is, if the other one is not seen.
+#[inline(always)]
+pub fn acknowledge(cx: Context, flow: &mut Flow, is_reply: bool) {
+    if !is_reply && flow.state & FLOW_DSR != 0 {
+        if tcp_window::is_in_window(cx.seq, flow.acked) {
+            flow.acked = cx.seq;
+        }
+    } else if cx.tcp_flags & tcp::ACK != 0 {
+        // Most data segments acknowledge nothing new, and leave the shared cache line clean.
+        if is_reply && flow.reply_acked != cx.acked {
+            flow.reply_acked = cx.acked;
+        } else if !is_reply && flow.acked != cx.acked {
+            flow.acked = cx.acked;
+        }
+    }
+}
+
+/// Updates the flow that was found. Returns `false` if the packet is none of that flow after all.
+#[global(update_flow)]
+pub fn update(cx: Context, is_reply: bool) -> bool {
+    let (place, Some(flow)) = (&mut scratch(cx).found, found(cx)) else {
+        return false;
+    };
+    // Tasks cannot spoof their addresses, so a task's SYN ends a connection that is closing.
+    if place.way.is_established() {
+        let is_outside = flow.kind == Kind::Port as u8;
+        if is_reply || is_outside || !tcp_state::is_reopened(flow.state, cx.tcp_flags, false) {
+            established(cx, flow, is_reply);
+            return true;
+        }
+        close(cx);
+    } else if timeout::is_stale(flow, cx.now_s()) {
+        return false;
+    } else if place.way.is_due(tick(cx.now_ns())) {
+        place.change(place.way.used(tick(cx.now_ns())));
+    }
+    if is_reply {
+        unconfirmed_reply(cx, flow)
+    } else {
+        unconfirmed_forward(cx, flow)
+    }
+}
+
+/// After the second FIN, or a RST that is certain, the flow is no longer established.
+#[inline(always)]
+fn established(cx: Context, flow: &mut Flow, is_reply: bool) {
+    let flags = cx.tcp_flags;
+    if !is_reply && is_forged(cx, flow) {
+        return Reason::Forged.note_with(cx.seq, cx.acked);
+    }
+    let state = if is_reply {
+        tcp_state::after_reply(flow.state, flags)
+    } else {
+        tcp_state::after_forward(flow.state, flags)
+    };
+    let is_changed = state != flow.state;
+    if is_changed && tcp::is_syn(flags) {
+        return flow.touch(state, cx.now_s());
+    }
+    let expected = if is_reply || state & FLOW_DSR != 0 {
+        flow.acked
+    } else {
+        flow.reply_acked
+    };
+    if is_changed && !tcp_window::is_in_window(cx.seq, expected) {
+        return;
+    }
+    acknowledge(cx, flow, is_reply);
+    flow.touch(state, cx.now_s());
+    // A RST counts at once if its sequence number is the expected one. For any other the receiver
+    // sends a challenge ACK (RFC 5961, section 3.2), and the agent probes the connection after a
+    // while.
+    let is_doubtful = flags & tcp::RST != 0 && cx.seq != expected;
+    if is_changed && tcp_state::is_closed(state) && !is_doubtful {
+        close(cx);
+    }
+}
+
+/// Whether neither number of an outside client's segment fits its flow. Only the task's node can
+/// tell, because it sees every segment.
+#[inline(always)]
+fn is_forged(cx: Context, flow: &Flow) -> bool {
+    !tcp_window::continues(flow, cx.tcp_flags, cx.seq, cx.acked)
+        && flow.kind == Kind::Port as u8
+        && flow.to.vni == INGRESS_VNI
+        && !tcp_window::is_in_window(cx.seq, flow.reply_acked)
+}
+
+/// A masqueraded connection keeps its port when the task opens it again, because the server may
+/// still have the old one in TIME_WAIT. Such a server replies to the first SYN with an ACK, the task
+/// replies with a RST, which ends TIME_WAIT, and the server accepts the task's second SYN if it comes
+/// from the same port.
+#[inline(always)]
+fn unconfirmed_forward(cx: Context, flow: &mut Flow) -> bool {
+    let (scratch, flags) = (scratch(cx), cx.tcp_flags);
+    let is_outside = flow.kind == Kind::Port as u8;
+    scratch.is_reopened = tcp_state::is_reopened(flow.state, flags, is_outside);
+    if scratch.is_reopened && flow.kind != Kind::Nat as u8 {
+        return false;
+    }
+    if tcp::is_syn(flags) {
+        note_syn(cx, flow);
+    }
+    let before = flow.state;
+    if !follows_reply(cx, flow) {
+        return true;
+    }
+    let mut state =
+        tcp_state::after_forward(before, flags) | tcp_state::implied_by_ack(before, flags);
+    if state & FLOW_REPLIED != 0 {
+        state |= FLOW_CONTINUED;
+    }
+    flow.touch(state, cx.now_s());
+    acknowledge(cx, flow, false);
+    // The programs see one side only of a connection that the node's own stack has, and an off-path
+    // sender could invent any number of them.
+    if tcp_state::confirms(state, flow.proto, flags)
+        && !(is_outside && !flow.is_forwarded() && flow.to.vni == MASQUERADE_VNI)
+    {
+        confirm(cx);
+    }
+    true
+}
+
+/// Records the number of a SYN, and whether the SYN may go to another backend.
+#[inline(always)]
+fn note_syn(cx: Context, flow: &mut Flow) {
+    let scratch = scratch(cx);
+    scratch.is_unanswered = tcp_window::is_syn_unanswered(flow, cx.seq, cx.now_s());
+    scratch.may_move = tcp_window::is_syn_unaccepted(flow, cx.seq);
+    // With DSR this node cannot tell whether the flow's last connection has ended.
+    scratch.may_be_new = flow.state & (FLOW_DSR | FLOW_SYN_DATA) == FLOW_DSR;
+    if scratch.is_reopened {
+        (flow.state, flow.stamp) = (0, cx.now_s());
+    }
+    if cx.has_payload() && flow.state & FLOW_CONTINUED == 0 {
+        flow.state |= FLOW_SYN_DATA;
+    }
+    if flow.reply_acked != cx.seq {
+        flow.reply_acked = cx.seq;
+        if flow.state & FLOW_DSR != 0 {
+            flow.acked = cx.seq;
+        }
+    }
+}
+
+/// Whether a client's segment can follow the replies that it has got. Off-path senders who have not
+/// seen them could otherwise open or close a connection in its name.
+#[inline(always)]
+fn follows_reply(cx: Context, flow: &Flow) -> bool {
+    let flags = cx.tcp_flags;
+    if flow.state & FLOW_DSR != 0 {
+        let is_credible = flags & tcp::FIN == 0 || tcp_window::is_in_window(cx.seq, flow.acked);
+        return flags & tcp::RST == 0 && is_credible;
+    }
+    if flow.state & FLOW_REPLIED == 0 {
+        return flags & tcp::RST == 0; // about a segment that was not a reply
+    }
+    flags & tcp::ACK == 0 || tcp_window::is_in_window(cx.acked, flow.acked)
+}
+
+#[inline(always)]
+fn unconfirmed_reply(cx: Context, flow: &mut Flow) -> bool {
+    let flags = cx.tcp_flags;
+    if tcp_state::is_closed(flow.state) && tcp::is_syn_or_rst(flags) {
+        // This is a reply in a newer connection with the same 5-tuple that is not translated, so
+        // the closed flow is obsolete.
+        if !flow.is_forwarded() {
+            table::remove(&mut scratch(cx).found);
+        }
+        return false;
+    }
+    let awaits_reply = flow.proto == ipproto::TCP && flow.state & FLOW_REPLIED == 0;
+    if awaits_reply && !tcp_window::is_valid_first_reply(flags, cx.acked, flow.reply_acked) {
+        return true;
+    }
+    if tcp::is_syn_ack(flags) {
+        service_stats::accepted(cx.acked);
+        // The client's next segment has to acknowledge this one.
+        if flow.state & FLOW_DSR == 0 {
+            flow.acked = cx.seq;
+        }
+    }
+    flow.touch(tcp_state::after_reply(flow.state, flags), cx.now_s());
+    acknowledge(cx, flow, true);
+    true
+}
+
+/// Establishes the flow that was found, unless its set is full or its client has reached its quota.
+#[global(confirm_flow)]
+fn confirm(cx: Context) {
+    let (scratch, Some(flow)) = (scratch(cx), found(cx)) else {
+        return;
+    };
+    flow.write_key(&mut scratch.other.key);
+    let (key, kind, place) = (&scratch.other.key, flow.kind.into(), &mut scratch.found);
+    if flow.kind == Kind::Nat as u8 && flow.proto == ipproto::TCP {
+        quota::release(key, QuotaKey::HALF_OPEN, flow.state);
+    }
+    if !table::has_room_to_establish(place.slot) || !quota::charge(key, kind, flow.state) {
+        return Reason::OverQuota.note();
+    }
+    if place.change(place.way.established()) {
+        flow.flags |= Flow::ESTABLISHED;
+        Reason::Established.note();
+    }
+}
+
+/// Makes the established flow that was found evictable. Retransmitted packets still find it.
+#[global(close_flow)]
+pub(super) fn close(cx: Context) {
+    let (scratch, Some(flow)) = (scratch(cx), found(cx)) else {
+        return;
+    };
+    flow.flags &= !Flow::ESTABLISHED;
+    flow.write_key(&mut scratch.other.key);
+    let (place, state) = (&mut scratch.found, flow.state);
+    if place.change(place.way.used(tick(cx.now_ns()))) {
+        quota::release(&scratch.other.key, flow.kind.into(), state);
+        Reason::Closed.note();
+    }
+}

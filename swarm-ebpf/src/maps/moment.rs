@@ -1,0 +1,99 @@
+//! What a packet program reads once, before anything else: the clock, the state of the agent's
+//! tables, and whether tracing is on.
+
+use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
+use swarm_abi::maps::Meta;
+
+use super::tables::{META, Side, read_flips};
+use super::{HINTS, TRACED};
+use crate::scratch::{Context, Slot};
+
+struct Moment {
+    now_ns: u64,
+    now_s: u32,
+    flips: u32,
+    flags: u32,
+    stamp: u32,
+    is_traced: bool,
+}
+
+/// Begins a packet. Every packet program calls this first.
+#[inline(always)]
+pub fn begin_packet() -> Option<Context> {
+    let cx = Context::look_up()?;
+    let (moment, meta) = (cx.moment(), META.get(0)?);
+    moment.flips = read_flips(meta);
+    // The agent clears a flag one grace period before it publishes what the flag would hide, so the
+    // order of these two loads does not matter.
+    moment.flags = meta.flags;
+    // SAFETY: no arguments.
+    moment.now_ns = unsafe { bpf_ktime_get_coarse_ns() };
+    moment.now_s = (moment.now_ns / 1_000_000_000) as u32;
+    let changes = moment.flips.wrapping_add(HINTS.get(0)?.mtu_changes);
+    moment.stamp = changes.wrapping_add((moment.now_ns >> 27) as u32);
+    moment.is_traced = TRACED.get(0)?.wanted != 0;
+    Some(cx)
+}
+
+impl Context {
+    #[inline(always)]
+    fn moment(self) -> &'static mut Moment {
+        self.get(Slot::Moment)
+    }
+
+    /// Nanoseconds of the monotonic clock, as of the kernel's last tick.
+    #[inline(always)]
+    pub fn now_ns(self) -> u64 {
+        self.moment().now_ns
+    }
+
+    /// Seconds of that clock.
+    #[inline(always)]
+    pub fn now_s(self) -> u32 {
+        self.moment().now_s
+    }
+
+    /// [`Meta::flips`].
+    #[inline(always)]
+    pub fn flips(self) -> u32 {
+        self.moment().flips
+    }
+
+    /// The copy of the tables that the packet reads.
+    #[inline(always)]
+    pub fn side(self) -> Side {
+        Side::of(self.flips())
+    }
+
+    /// The stamp of what is cached about routes and flows. It changes with the agent's tables, with
+    /// a path MTU, and every 134 ms: it is the sum of three counters that only rise.
+    #[inline(always)]
+    pub fn stamp(self) -> u32 {
+        self.moment().stamp
+    }
+
+    /// The stamp of what follows from the tables alone. It changes with them, and every 4.3 s in
+    /// case they were changed by hand.
+    #[inline(always)]
+    pub fn table_stamp(self) -> u32 {
+        self.flips().wrapping_add((self.now_ns() >> 32) as u32 + 1)
+    }
+
+    /// Whether the host may have an IPsec policy.
+    #[inline(always)]
+    pub fn has_ipsec(self) -> bool {
+        self.moment().flags & Meta::NO_IPSEC == 0
+    }
+
+    /// See [`Meta::CONVERTING`].
+    #[inline(always)]
+    pub fn is_converting(self) -> bool {
+        self.moment().flags & Meta::CONVERTING != 0
+    }
+
+    /// Whether tracing is on.
+    #[inline(always)]
+    pub fn is_traced(self) -> bool {
+        self.moment().is_traced
+    }
+}

@@ -1,4 +1,0 @@
-//! The programs' per-CPU caches.
-
-mod endpoint_cache;
-mod flow_cache;
