@@ -97,7 +97,7 @@ enum Name {
     Bans,
     /// sockperf, iperf3, wrk and dnsperf, beside a swarm of dockerd
     Docker,
-    /// A VIP beside one of IPVS
+    /// A VIP and the routing mesh beside IPVS
     Ipvs,
     /// The idle maps of a host with 1.5 GB
     Memory,

@@ -21,7 +21,7 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 use crate::{
     datapath::{
-        overlay,
+        open_connections, overlay,
         peers::{self, Route},
     },
     table::{Median, Peer, Row, Wanted},
@@ -43,6 +43,8 @@ const PORT: u16 = 7000;
 pub(crate) struct Measured {
     name: &'static str,
     route: Route,
+    /// A turn has this many times fewer exchanges and connections.
+    shortening: usize,
     exchange_us: Vec<f64>,
     /// Connections of one client, one after the other.
     per_second: Vec<f64>,
@@ -91,6 +93,27 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     repeat(&mut all, rounds)?;
     let mut rows = rows(&all, &COMPARED)?;
     rows.extend(at_once(&mut all, rounds)?);
+    let route = |name| find(&all, name).map(|it| &it.route);
+    for (name, ours, peer) in [
+        ("idle: port, task here", "port, task here", "nftables, here"),
+        (
+            "idle: port, elsewhere",
+            "port, elsewhere",
+            "nftables, VXLAN",
+        ),
+    ] {
+        rows.push(open_connections::idle_request(
+            name,
+            route(ours)?,
+            (peer, route(peer)?),
+            rounds,
+        )?);
+    }
+    swarm.lab.shorten_frames()?;
+    rows.push(open_connections::download(
+        route("port, elsewhere")?,
+        rounds,
+    )?);
     Ok(rows)
 }
 
@@ -131,9 +154,18 @@ impl Measured {
         Self {
             name,
             route,
+            shortening: 1,
             exchange_us: Vec::new(),
             per_second: Vec::new(),
             at_once: Vec::new(),
+        }
+    }
+
+    /// With shorter turns, for an emulated machine.
+    pub(crate) fn shortened(self) -> Self {
+        Self {
+            shortening: 10,
+            ..self
         }
     }
 
@@ -144,11 +176,11 @@ impl Measured {
 
     pub(crate) fn connect(&self) -> anyhow::Result<Rounds> {
         let Route { from, frontend, to } = &self.route;
-        connect_often(from, *frontend, to, CONNECTIONS).context(self.name)
+        connect_often(from, *frontend, to, CONNECTIONS / self.shortening).context(self.name)
     }
 
     fn measure(&mut self) -> anyhow::Result<()> {
-        let exchanged = self.exchange(EXCHANGES)?;
+        let exchanged = self.exchange(EXCHANGES / self.shortening)?;
         self.exchange_us.push(middle(&exchanged));
         let connected = self.connect()?;
         self.per_second.push(1e6 / middle(&connected));

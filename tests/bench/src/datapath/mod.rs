@@ -11,6 +11,7 @@ pub(crate) mod memory;
 mod mounts;
 pub(crate) mod netkit;
 pub(crate) mod objects;
+mod open_connections;
 pub(crate) mod overlay;
 pub(crate) mod peers;
 pub(crate) mod programs;

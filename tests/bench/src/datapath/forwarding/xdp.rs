@@ -52,7 +52,12 @@ macro_rules! at {
 const PACKETS: [Line; 6] = [
     at!(Tc, Case::Flows(1), "tc: 1 flow", [(BARE, 0.7)]),
     at!(Tc, Case::Flows(1_000), "tc: 1,000 flows", []),
-    at!(Tc, Case::Flows(FLOWS), "tc: 100,000 flows", [(BARE, 0.7)]),
+    at!(
+        Tc,
+        Case::Flows(FLOWS),
+        "tc: 100,000 flows",
+        [(BARE, 1.0 / 1.5)]
+    ),
     at!(
         Xdp,
         Case::Flows(1),
@@ -64,13 +69,18 @@ const PACKETS: [Line; 6] = [
         Xdp,
         Case::Flows(FLOWS),
         "XDP: 100,000 flows",
-        [(BARE, 0.7), (OTHER, 1.0)]
+        [(BARE, 0.7), (OTHER, 1.0 / 1.2)]
     ),
 ];
 const SINGLY: Line = at!(Xdp, Case::Singly, "XDP: 1 flow, one at a time", []);
 const SYNS: [Line; 2] = [
-    at!(Tc, Case::Syn, "tc: SYN", [(BARE, 1.0), (VXLAN, 0.55)]),
-    at!(Xdp, Case::Syn, "XDP: SYN", [(BARE, 1.0), (VXLAN, 0.55)]),
+    at!(Tc, Case::Syn, "tc: SYN", [(BARE, 1.0 / 1.5), (VXLAN, 0.55)]),
+    at!(
+        Xdp,
+        Case::Syn,
+        "XDP: SYN",
+        [(BARE, 1.0), (VXLAN, 0.55), (OTHER, 1.0 / 0.8)]
+    ),
 ];
 const SERVICES: [Line; 2] = [
     at!(Tc, Case::Syn, "tc: SYN, 1,000 services", []),
