@@ -104,12 +104,25 @@ pub fn hash(key: &FlowKey) -> Hash {
 pub fn find(key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
     let hash = hash(key);
     let [first, second] = hash.sets(config::flow_sets(), kind, key.direction);
+    if key.direction == FLOW_FORWARD {
+        prefetch(first * WAYS as u32 + hash.home());
+    }
     let (set, tagged) = match tagged(first, hash, Way::FREE) {
         Way::FREE => (second, tagged(second, hash, Way::FREE)),
         tagged => (first, tagged),
     };
     found.way = Way::FREE;
     tagged != Way::FREE && open(key, tagged, tagged.slot(set, key.direction), found).is_some()
+}
+
+/// Loads a record into the CPU's cache. BPF has no instruction for that, but nothing waits for a load
+/// whose value is not used.
+#[inline(always)]
+fn prefetch(slot: u32) {
+    if let Some(flow) = FLOWS.get_ptr(slot) {
+        // SAFETY: the first byte of an element of the map.
+        unsafe { ptr::read_volatile(flow.cast::<u8>()) };
+    }
 }
 
 /// The first way of a set with a hash's tag, other than `own`.
@@ -142,10 +155,12 @@ pub fn reopen(found: &mut Found) -> Option<()> {
     (found.flow()?.serial == found.serial).then_some(())
 }
 
+/// Of equal victims [`Offer::of`] selects the last, so the positions are permuted to make that `home`.
 #[global(offer_of_set)]
-fn offer(cx: Context, set: u32) -> u32 {
-    let tick = table::tick(cx.now_ns());
-    let offer = |set| Offer::of(|position| read(way_in(set, position)), tick).0;
+fn offer(cx: Context, set: u32, home: u32) -> u32 {
+    let (tick, mask) = (table::tick(cx.now_ns()), !home % WAYS as u32);
+    let offer =
+        |set| Offer::of(|position| read(way_in(set, position ^ mask as usize)), tick).0 ^ mask;
     FLOW_SETS.get_ptr_mut(set).map_or(0, offer)
 }
 
@@ -155,11 +170,11 @@ fn offer(cx: Context, set: u32) -> u32 {
 pub fn claim(cx: Context, key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
     let hash = hash(key);
     let [first, second] = hash.sets(config::flow_sets(), kind, FLOW_FORWARD);
-    let one = Offer(offer(cx, first));
+    let one = Offer(offer(cx, first, hash.home()));
     let other = if one.is_good() {
         Offer(0)
     } else {
-        Offer(offer(cx, second))
+        Offer(offer(cx, second, hash.home()))
     };
     let slot = if one >= other {
         one.slot(first)

@@ -133,9 +133,17 @@ impl Fixture {
         let map = self.ebpf.map_mut(names::META).context("no meta")?;
         let mut array: Array<_, Meta> = Array::try_from(map)?;
         let meta = array.get(&0, 0)?;
-        // The programs stay with the tables themselves.
-        let flips = meta.flips + 2;
-        Ok(array.set(0, Meta { flips, ..meta }, 0)?)
+        // The programs stay with the tables themselves, and no test here has an IPsec policy.
+        let (flips, flags) = (meta.flips + 2, meta.flags | Meta::NO_IPSEC);
+        Ok(array.set(
+            0,
+            Meta {
+                flips,
+                flags,
+                ..meta
+            },
+            0,
+        )?)
     }
 
     /// A hash map of the object; raises the generation, because the caller is about to change it.

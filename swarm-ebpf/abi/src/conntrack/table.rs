@@ -119,6 +119,13 @@ impl Hash {
         self.0 & 0xffff_ffff | 1
     }
 
+    /// The position in its set that a new flow takes if it is free. A lookup loads that record while
+    /// it waits for the set.
+    #[inline(always)]
+    pub const fn home(self) -> u32 {
+        (self.0 >> 1) as u32 % WAYS as u32
+    }
+
     /// The indexes in `flow_sets` of the key's two sets.
     #[inline(always)]
     pub const fn sets(self, sets: u32, kind: Kind, direction: u8) -> [u32; 2] {
