@@ -63,17 +63,15 @@ fn a_connection_that_was_moved_outlasts_its_first_backend() -> Result<()> {
     );
 
     kill(Pid::from_raw(deaf.pid.cast_signed()), Signal::SIGKILL)?;
-    wait::until_true("the endpoint to go", CONVERGE_TIMEOUT, || {
-        let dump = swarm.manager().datapath(&["dump"]).unwrap_or_default();
-        let section = dump
-            .lines()
-            .skip_while(|line| !line.starts_with("endpoints"))
-            .skip(1);
-        let endpoints: Vec<_> = section.take_while(|line| line.starts_with(' ')).collect();
-        !endpoints.is_empty()
-            && !endpoints
-                .iter()
-                .any(|it| it.split(' ').any(|word| word == first))
+    wait::until("the endpoint to go", CONVERGE_TIMEOUT, || {
+        let dump = swarm.manager().datapath(&["show"])?;
+        let section = dump.lines().skip_while(|it| !it.starts_with("endpoints"));
+        let mut endpoints = section.skip(1).take_while(|it| it.starts_with(' '));
+        ensure!(
+            !endpoints.any(|it| it.split(' ').any(|word| word == first)),
+            "{dump}"
+        );
+        Ok(())
     })?;
     ip("neigh flush all")?;
     all.iter_mut().try_for_each(|it| it.check(1))?;

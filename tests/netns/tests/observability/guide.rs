@@ -76,6 +76,13 @@ fn bpftool_prints_addresses_and_ports_as_bytes() {
         text.split_whitespace().collect::<String>()
     };
     let (services, published) = (dump("services"), dump("published"));
+    let line = "bpftool map lookup pinned /sys/fs/bpf/swarm/f*/port_flows key 7 0 0 0";
+    let slot = command(&swarm, line).unwrap().output().unwrap().stdout;
+    assert!(
+        String::from_utf8(slot)
+            .unwrap()
+            .contains(r#""backend_be": ["#)
+    );
     let vip = vip.ip().to_string().replace('.', ",");
     assert!(services.contains(&format!(",255,255,{vip}]")), "{services}");
     assert!(
