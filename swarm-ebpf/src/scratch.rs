@@ -85,7 +85,13 @@ impl Context {
         const { assert!(size_of::<T>() <= 512 && align_of::<T>() <= 8) }
         // SAFETY: inside this CPU's own element, which lives as long as the map. The types in the
         // slots that change their type consist of integers.
-        unsafe { &mut *self.0.cast::<[u64; 64]>().add(slot as usize).cast() }
+        unsafe {
+            &mut *self
+                .0
+                .cast::<[u64; 64]>()
+                .wrapping_add(slot as usize)
+                .cast()
+        }
     }
 
     /// The content of [`Slot::RateLimits`].
@@ -97,7 +103,7 @@ impl Context {
             &mut *self
                 .0
                 .cast::<[u64; 64]>()
-                .add(Slot::RateLimits as usize)
+                .wrapping_add(Slot::RateLimits as usize)
                 .cast()
         }
     }

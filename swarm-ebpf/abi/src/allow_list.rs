@@ -43,7 +43,7 @@ pub const FIRST_RESERVED_LIST: u32 = 1 << 30;
 /// The list of the subnets to which the task behind a veth is attached, by any of its interfaces.
 #[inline(always)]
 pub const fn task_subnets(ifindex: u32) -> u32 {
-    FIRST_RESERVED_LIST | ifindex % (FIRST_RESERVED_LIST / 2)
+    FIRST_RESERVED_LIST | (ifindex % (FIRST_RESERVED_LIST / 2))
 }
 /// The list of the subnets that the host routes through `swlocal0`. Masqueraded packets must not
 /// follow those routes.

@@ -143,7 +143,10 @@ layout! { LAYOUT:
     } = 128;
     FlowSet { ways: [u64; WAYS] = 0 } = 64;
     FlowLayout { secret: [u64; 12] = 0, sets: u32 = 96, pad: u32 = 100 } = 104;
-    Hints { marked_ms: u32 = 0, mtu_changes: u32 = 4, bound_listeners: [u32; Hints::NAMESPACES] = 8, next_port: u32 = 16392 } = 16396;
+    Hints {
+        marked_ms: u32 = 0, mtu_changes: u32 = 4, bound_listeners: [u32; Hints::NAMESPACES] = 8,
+        skipped_ports: [u32; Hints::SOCKETS] = 16392, next_port: u32 = 32776,
+    } = 32780;
     HostFlowKey { cookie: u64 = 0, addr: Addr = 8, port_be: u16 = 24, proto: u8 = 26, pad: [u8; 5] = 27 } = 32;
     HostFlowValue { addr: Addr = 0, port_be: u16 = 16, pad: u16 = 18 } = 20;
     ServiceStatsKey { service: u32 = 0, backend_be: u32 = 4 } = 8;

@@ -7,6 +7,7 @@ use swarm_abi::config::{
     FIRST_UNPRIVILEGED_PORT,
 };
 use swarm_abi::hdr::ipproto;
+use swarm_abi::maps::Hints;
 
 use super::ct_scratch::{Scratch, scratch};
 use super::table;
@@ -89,13 +90,35 @@ pub fn high(cx: Context, attempt: u32) -> u16 {
 /// one socket has one outside port towards all peers (RFC 4787, REQ-1). STUN depends on that.
 #[global(random_port_number)]
 fn random(cx: Context, attempt: u32, is_snat: bool) -> u32 {
-    let Scratch { this, other, .. } = scratch(cx);
-    if !is_snat || this.key.proto != ipproto::UDP {
+    if !is_snat || scratch(cx).this.key.proto != ipproto::UDP {
         // SAFETY: no arguments.
         return unsafe { bpf_get_prandom_u32() };
     }
+    hash_source(cx, (skip(cx, 0) + attempt) as u16 & 0xff)
+}
+
+/// Has the new UDP flow's socket skip so many more ports from now on, so that its later peers see
+/// the port that this one does. Returns how many it skips.
+#[global(skip_ports)]
+pub fn skip(cx: Context, more: u32) -> u32 {
+    const COUNT: u32 = 0xff;
+    let (socket, Some(hints)) = (hash_source(cx, u16::MAX), maps::hints()) else {
+        return 0;
+    };
+    let entry = &mut hints.skipped_ports[socket as usize % Hints::SOCKETS];
+    let is_own = (*entry ^ socket) & !COUNT == 0;
+    let skipped = (if is_own { *entry } else { 0 }).wrapping_add(more) & COUNT;
+    if more != 0 {
+        *entry = (socket & !COUNT) | skipped;
+    }
+    skipped
+}
+
+#[global]
+fn hash_source(cx: Context, salt: u16) -> u32 {
+    let Scratch { this, other, .. } = scratch(cx);
     crate::scratch::copy(&mut other.key, &this.key);
-    (other.key.dst, other.key.dport_be) = (Addr::NONE, attempt as u16);
+    (other.key.dst, other.key.dport_be) = (Addr::NONE, salt);
     (table::hash(&other.key).0 >> 32) as u32
 }
 

@@ -124,7 +124,11 @@ fn try_high_port(cx: Context, packet: Packet, attempt: u32) -> bool {
             || !timeout::is_port_reusable(rival, now_s)
             || (rival.proto == ipproto::TCP && timeout::idle_s(rival.seen_s, now_s) <= TIME_WAIT_S)
     });
-    !is_used && !collision::is_host_port(cx, packet, true)
+    let is_free = !is_used && !collision::is_host_port(cx, packet, true);
+    if is_free && attempt != 0 && scratch.this.key.proto == ipproto::UDP {
+        snat_ports::skip(cx, attempt);
+    }
+    is_free
 }
 
 /// Whether the flow in the scratch memory has kept its port, and a datagram from outside is no

@@ -3,16 +3,16 @@
 use anyhow::{Context as _, Result, ensure};
 use swarm_abi::conntrack::table::Kind;
 use swarm_abi::flow::{FlowEntry, outer_sport_be};
-use swarm_abi::maps::{FLOW_FORWARD, Flow, FlowKey, names};
+use swarm_abi::maps::{FLOW_FORWARD, Flow, FlowKey};
 
 use crate::fixture::Fixture;
 
 fn part(name: &str) -> Result<(Kind, bool)> {
-    names::part_of_table(name).with_context(|| format!("{name} holds no flows"))
+    Kind::of_name(name).with_context(|| format!("{name} holds no flows"))
 }
 
 impl Fixture {
-    /// The flows in one of [`names::FLOWS`].
+    /// The flows in one of [`swarm_abi::maps::names::FLOWS`].
     pub fn flows(&self, name: &str) -> Result<Vec<Flow>> {
         let ((kind, is_established), mut all) = (part(name)?, Vec::new());
         self.flows
@@ -69,7 +69,7 @@ impl Fixture {
         self.put_flow(name, flow)
     }
 
-    /// Removes all flows in one of [`names::FLOWS`].
+    /// Removes all flows in one of [`swarm_abi::maps::names::FLOWS`].
     pub fn remove_flows(&self, name: &str) -> Result<()> {
         let table = self.flows.open()?;
         for flow in self.flows(name)? {

@@ -548,6 +548,20 @@ fn one_udp_socket_has_one_outside_port_towards_all_peers() {
     );
 }
 
+/// Other sockets have a tenth of the ports towards the STUN server.
+#[test]
+fn a_peer_sees_the_port_that_a_busy_server_has_seen() {
+    let mut bench = publishing_sip();
+    let mut seen = |port, peer| {
+        let datagram = ip(TWO_INGRESS, CLIENT, Body::Udp(port, peer)).sent();
+        let (_, sent) = bench.fixture.pass("tc_task_ingress", &datagram).unwrap();
+        u16::from_be_bytes([sent[34], sent[35]])
+    };
+    for (port, peer) in (41_000..41_500).zip(10_000..) {
+        assert_eq!(seen(port, 3_478), seen(port, peer), "{port}");
+    }
+}
+
 #[test]
 fn a_ban_and_an_allow_list_hold_for_a_peer_to_which_the_server_has_sent_first() {
     let mut bench = publishing_sip();

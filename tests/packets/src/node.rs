@@ -3,8 +3,8 @@
 use anyhow::{Result, anyhow};
 use aya::Pod;
 use swarm_abi::config::Config;
-use swarm_abi::conntrack::table::{WAYS, Way};
-use swarm_abi::maps::{Flow, Meta, names};
+use swarm_abi::conntrack::table::{Kind, WAYS, Way};
+use swarm_abi::maps::{Flow, Meta};
 use swarm_abi::verdict::Program;
 use swarm_ebpf::{config, maps, programs};
 use swarm_fake_kernel::{Frame, Outcome, run};
@@ -80,7 +80,7 @@ impl Node {
     /// # Panics
     /// If the map holds something else.
     pub fn flows(&mut self, map: &str) -> Vec<Flow> {
-        let (kind, is_established) = names::part_of_table(map).expect("a part of the flow table");
+        let (kind, is_established) = Kind::of_name(map).expect("a part of the flow table");
         let first = kind.share(self.config.flows.sets).0 as usize * WAYS;
         let slots = first..first + self.config.flows.slots(kind);
         self.enter(|| {

@@ -1,8 +1,4 @@
 //! What a flow costs, and how long it lasts: under floods, and with a policy.
-#![expect(
-    clippy::unwrap_used,
-    reason = "helpers of tests: a failure ends the test"
-)]
 
 use swarm_abi::conntrack::table::Kind;
 use swarm_abi::maps::{Meta, names};

@@ -43,7 +43,7 @@ impl Mapping {
         let is_inside = (index + 1) * size_of::<T>() <= self.len;
         // SAFETY: inside the mapping, and aligned, because that begins with an element. `Pod` accepts
         // every content.
-        is_inside.then(|| unsafe { self.start.cast::<T>().add(index).read_volatile() })
+        is_inside.then(|| unsafe { self.start.cast::<T>().wrapping_add(index).read_volatile() })
     }
 }
 

@@ -74,7 +74,7 @@ impl Conversion {
                 entries.insert(key, value);
             });
             read.map_err(io_failed(name, "read"))?;
-            let Some((kind, is_established)) = names::part_of_table(name) else {
+            let Some((kind, is_established)) = Kind::of_name(name) else {
                 continue;
             };
             let records = entries
@@ -132,7 +132,9 @@ fn record(
         }
         .reversed()
         .key;
-        let reply = map.get(&reply_key).or(is_established.then_some(value))?;
+        let reply = map
+            .get(&reply_key)
+            .or_else(|| is_established.then_some(value))?;
         flow.translate(value);
         // The initiator's entry learnt of a reply with the initiator's next packet.
         flow.state |= reply.state

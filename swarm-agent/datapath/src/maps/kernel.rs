@@ -317,7 +317,7 @@ impl MapStore for KernelMaps {
 }
 
 fn part(name: &'static str) -> Result<(Kind, bool), StoreError> {
-    names::part_of_table(name).ok_or_else(|| missing(name))
+    Kind::of_name(name).ok_or_else(|| missing(name))
 }
 
 /// A longest-prefix map as a hash map: reading, writing and removing whole entries is the same

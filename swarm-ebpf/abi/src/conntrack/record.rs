@@ -2,7 +2,7 @@
 
 use super::table::Kind;
 use crate::flow::FlowEntry;
-use crate::layout::LAYOUT_HASH;
+
 use crate::maps::{
     FLOW_FORWARD, FLOW_REPLY, Flow, FlowKey, FlowValue, INGRESS_RETURN_VNI, Translation,
 };
@@ -141,17 +141,12 @@ impl Flow {
     }
 
     /// The [`Self::stamp`] of a forwarded flow that has passed all checks now. It holds for one state
-    /// of the agent's tables ([`crate::maps::Meta::flips`]), and for 16 seconds at most, in case they
+    /// of the agent's tables, which `flips` names, and for 16 seconds at most, in case they
     /// were changed by hand. The slot's last flow has had another one.
     #[inline(always)]
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "any part of a hash will do"
-    )]
     pub const fn checked(&self, flips: u32, now_s: u32) -> u32 {
         const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
-        // Flows outlive an upgrade that counts the flips from zero again.
-        let flips = flips.wrapping_add(LAYOUT_HASH as u32);
+
         let period = now_s >> 4 ^ (self.serial as u32) << 16;
         period.wrapping_mul(GOLDEN).wrapping_add(flips) << 1 | 1
     }

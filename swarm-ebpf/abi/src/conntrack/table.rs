@@ -11,18 +11,16 @@
 //! an established flow is never evicted. Each [`Kind`] has sets of its own, so a flood of one kind
 //! displaces nothing of another.
 
-use crate::maps::{FLOW_FORWARD, FlowKey};
+pub use crate::maps::capacity::{SETS_PER_FORWARD_SET, WAYS};
+use crate::maps::{FLOW_FORWARD, FlowKey, names};
 
-/// Ways of a set.
-pub const WAYS: usize = 8;
 /// The most established flows in a set. The last way is left for new flows.
 pub const MAX_ESTABLISHED: u32 = 7;
-/// Elements of `flow_sets` for each set of forward keys.
-pub const SETS_PER_FORWARD_SET: u32 = 3;
+
 /// 2^64 divided by the golden ratio, made odd.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A kind of flow. The number is its index in [`names::ESTABLISHED`](crate::maps::names::ESTABLISHED).
+/// A kind of flow. The number is its index in [`names::ESTABLISHED`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub enum Kind {
@@ -37,6 +35,12 @@ pub enum Kind {
 impl Kind {
     /// All kinds, in the order of their numbers.
     pub const ALL: [Self; 3] = [Self::Vip, Self::Port, Self::Nat];
+
+    /// The kind of flows that one of [`names::FLOWS`] stands for, and whether they are established.
+    pub fn of_name(name: &str) -> Option<(Self, bool)> {
+        let position = names::FLOWS.iter().position(|it| *it == name)?;
+        Some((Self::ALL[position / 2], position % 2 == 0))
+    }
 
     /// The first of its forward sets and their number. Published ports have half of `sets`, and the
     /// others a quarter each.
@@ -187,7 +191,7 @@ impl Way {
     /// The way of an unconfirmed flow's forward key.
     #[inline(always)]
     pub const fn forward(hash: Hash, slot: u32, tick: u64) -> Self {
-        Self(hash.tag() << 32 | tick << 8 | Self::LIVE | slot as u64 % WAYS as u64)
+        Self(hash.tag() << 32 | tick << 8 | Self::LIVE | (slot as u64 % WAYS as u64))
     }
 
     /// The way of a flow's reply key.
@@ -241,7 +245,7 @@ impl Way {
     #[inline(always)]
     #[must_use]
     pub const fn used(self, tick: u64) -> Self {
-        Self(self.0 & !(Self::ESTABLISHED | Self::TICKS << 8) | tick << 8)
+        Self((self.0 & !(Self::ESTABLISHED | (Self::TICKS << 8))) | (tick << 8))
     }
 
     /// The same way for a flow that only its replies find.

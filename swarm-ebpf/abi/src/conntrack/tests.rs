@@ -175,8 +175,8 @@ const HOUR: u32 = 3600;
 
 fn flow(state: u8, proto: u8, seen_s: u32) -> Flow {
     Flow {
-        state,
         proto,
+        state,
         seen_s,
         ..Flow::default()
     }

@@ -1,7 +1,5 @@
 //! Capacity of each map as built; the loader may resize the hash maps and the flow table.
 
-use crate::conntrack::table::{SETS_PER_FORWARD_SET, WAYS};
-
 /// Entries of `endpoints`: one for each IP family of an endpoint.
 pub const ENDPOINTS: usize = 131_072;
 /// Entries of `interfaces`: one for each IP family of a veth.
@@ -51,6 +49,10 @@ pub const LOCAL_ADDRESSES: usize = 1_024;
 pub const NICS: usize = 4_096;
 /// Sets of forward keys in the flow table. The loader sizes it by the host's memory.
 pub const FORWARD_SETS: u32 = 65_536;
+/// Ways of a set.
+pub const WAYS: usize = 8;
+/// Elements of `flow_sets` for each set of forward keys.
+pub const SETS_PER_FORWARD_SET: u32 = 3;
 /// Entries of `flow_sets`.
 pub const FLOW_SETS: usize = (FORWARD_SETS * SETS_PER_FORWARD_SET) as usize;
 /// Entries of `flows`.

@@ -117,6 +117,9 @@ pub struct Hints {
     /// bound to a device, each at its value modulo the length. A socket lookup from the host's end of
     /// a veth misses such a listener.
     pub bound_listeners: [u32; Self::NAMESPACES],
+    /// The UDP sockets whose first outside port was in use towards a peer, each at its hash modulo the
+    /// length: the upper three bytes of that hash, and how many ports it has skipped.
+    pub skipped_ports: [u32; Self::SOCKETS],
     /// The counter from which the next SNAT port is computed. It lies far from the fields that every
     /// packet reads.
     pub next_port: u32,
@@ -125,6 +128,8 @@ pub struct Hints {
 impl Hints {
     /// The length of [`Self::bound_listeners`] (a power of two).
     pub const NAMESPACES: usize = 4_096;
+    /// The length of [`Self::skipped_ports`] (a power of two).
+    pub const SOCKETS: usize = 4_096;
 }
 
 /// `vip_clients` value.

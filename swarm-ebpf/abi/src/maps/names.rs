@@ -1,7 +1,5 @@
 //! Map names as they appear in the object file and below the pin directory.
 
-use crate::conntrack::table::Kind;
-
 /// `Hash<EndpointKey, EndpointValue>`: where every overlay address lives. Written by the agent.
 pub const ENDPOINTS: &str = "endpoints";
 /// `Hash<InterfaceKey, InterfaceValue>`: identity of the host side of each veth. Agent.
@@ -232,9 +230,3 @@ pub const ALL: [&str; 52] = [
     FRAMES,
     LOGS,
 ];
-
-/// The kind of flows that one of [`FLOWS`] stands for, and whether they are established.
-pub fn part_of_table(name: &str) -> Option<(Kind, bool)> {
-    let position = FLOWS.iter().position(|it| *it == name)?;
-    Some((Kind::ALL[position / 2], position % 2 == 0))
-}

@@ -10,6 +10,7 @@ use core::ffi::c_void;
 use swarm_abi::Addr;
 use swarm_abi::conntrack::{tcp_state, tcp_window};
 use swarm_abi::hdr::{EthHdr, ipproto, tcp};
+use swarm_abi::layout::LAYOUT_HASH;
 use swarm_abi::lb::maglev_slot;
 use swarm_abi::mac::{self, Handoff, HandoffStep};
 use swarm_abi::maps::{
@@ -135,10 +136,17 @@ pub fn relay(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
     Some(relayed)
 }
 
+/// The stamp of a flow whose client passes the checks now. Flows outlive an upgrade that counts the
+/// flips from zero again.
+#[inline(always)]
+fn checked(cx: Context, flow: &Flow) -> u32 {
+    flow.checked(cx.flips().wrapping_add(LAYOUT_HASH as u32), cx.now_s())
+}
+
 #[inline(always)]
 fn follow(cx: Context, hook: impl Hook, port: &Port, flow: &mut Flow) -> Option<Relayed> {
-    if port.has_checks && flow.stamp != flow.checked(cx.flips(), cx.now_s()) {
-        admits(cx, port).then(|| flow.stamp = flow.checked(cx.flips(), cx.now_s()))?;
+    if port.has_checks && flow.stamp != checked(cx, flow) {
+        admits(cx, port).then(|| flow.stamp = checked(cx, flow))?;
     }
     let (backend, outer_sport_be) = (
         backend(cx, hook, flow.backend_be, false)?,

@@ -121,7 +121,7 @@ fn another_order_of_the_mounts_replaces_no_task() {
         ..Mount::default()
     };
     cluster.update(&id, |spec| {
-        spec.task.container.mounts = ["/b", "/a"].map(mount).into()
+        spec.task.container.mounts = ["/b", "/a"].map(mount).into();
     });
     cluster.run();
     let before = cluster.table(&id);
