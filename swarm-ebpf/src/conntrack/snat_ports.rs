@@ -83,7 +83,12 @@ pub fn candidate(cx: Context, attempt: u32, is_snat: bool) -> u16 {
 /// A random port above the node's ephemeral range, network byte order.
 #[inline(always)]
 pub fn high(cx: Context, attempt: u32) -> u16 {
-    choose((FIRST_HIGH_PORT, u16::MAX), random(cx, attempt, true))
+    let is_udp = scratch(cx).this.key.proto == ipproto::UDP;
+    let skipped = if is_udp { skip(cx, 0) } else { 0 };
+    choose(
+        (FIRST_HIGH_PORT, u16::MAX),
+        random(cx, skipped + attempt, true),
+    )
 }
 
 /// The random number of an attempt. For outbound UDP it is a keyed hash of the socket's address, so
@@ -94,7 +99,7 @@ fn random(cx: Context, attempt: u32, is_snat: bool) -> u32 {
         // SAFETY: no arguments.
         return unsafe { bpf_get_prandom_u32() };
     }
-    hash_source(cx, (skip(cx, 0) + attempt) as u16 & 0xff)
+    hash_source(cx, attempt as u16 & 0xff)
 }
 
 /// Has the new UDP flow's socket skip so many more ports from now on, so that its later peers see
@@ -114,7 +119,7 @@ pub fn skip(cx: Context, more: u32) -> u32 {
     skipped
 }
 
-#[global]
+#[inline(always)]
 fn hash_source(cx: Context, salt: u16) -> u32 {
     let Scratch { this, other, .. } = scratch(cx);
     crate::scratch::copy(&mut other.key, &this.key);

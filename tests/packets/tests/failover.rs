@@ -311,9 +311,9 @@ fn a_lost_host_costs_a_retransmission_until_its_task_is_ejected() {
     }
 }
 
-/// A backend without an endpoint is ejected first, and one of two is the limit.
+/// A backend without an endpoint is marked first. Silent ones are ejected beyond half of all.
 #[test]
-fn with_dsr_a_syn_leaves_a_silent_backend_that_the_limit_keeps_from_being_ejected() {
+fn with_dsr_syns_leave_a_silent_backend_also_if_two_of_three_are_dead() {
     let mut world = World::new(routes().next().unwrap());
     let gone = BackendValue {
         vni: INGRESS_VNI,
@@ -324,7 +324,7 @@ fn with_dsr_a_syn_leaves_a_silent_backend_that_the_limit_keeps_from_being_ejecte
     (node.put(names::BACKENDS, BackendKey { backend: 99 }, gone)).unwrap();
     for (key, port) in node.enter(|| tables::PUBLISHED.entries()) {
         let value = PublishedValue {
-            backend_count: 2,
+            backend_count: 3,
             flags: DSR,
             ..port
         };
@@ -336,11 +336,18 @@ fn with_dsr_a_syn_leaves_a_silent_backend_that_the_limit_keeps_from_being_ejecte
     for second in 0..4 {
         waiting.extend(4000 + 40 * second..4040 + 40 * second);
         waiting.retain(|port| world.syn(*port).is_none());
-        assert!(!waiting.is_empty());
+        assert!(second > 0 || !waiting.is_empty());
         world.wait(1_000);
     }
     waiting.retain(|port| world.syn(*port).is_none());
     assert_eq!(waiting, [0; 0]);
+    // One SYN a second tries an ejected backend.
+    assert!(
+        (5000..5040)
+            .filter(|port| world.syn(*port).is_none())
+            .count()
+            <= 1
+    );
 }
 
 #[test]
