@@ -155,13 +155,17 @@ pub fn reopen(found: &mut Found) -> Option<()> {
     (found.flow()?.serial == found.serial).then_some(())
 }
 
-/// Of equal victims [`Offer::of`] selects the last, so the positions are permuted to make that `home`.
+/// Of equal victims [`Offer::of`] selects the last, so the positions are rotated to make that `home`.
+/// Linux 6.1 would lose their bounds in an XOR.
 #[global(offer_of_set)]
 fn offer(cx: Context, set: u32, home: u32) -> u32 {
-    let (tick, mask) = (table::tick(cx.now_ns()), !home % WAYS as u32);
-    let offer =
-        |set| Offer::of(|position| read(way_in(set, position ^ mask as usize)), tick).0 ^ mask;
-    FLOW_SETS.get_ptr_mut(set).map_or(0, offer)
+    const POSITION: u32 = WAYS as u32 - 1;
+    let (tick, first) = (table::tick(cx.now_ns()), home.wrapping_add(1));
+    FLOW_SETS.get_ptr_mut(set).map_or(0, |set| {
+        let way = |position| read(way_in(set, first as usize + position));
+        let Offer(offer) = Offer::of(way, tick);
+        (offer & !POSITION) | (offer.wrapping_add(first) & POSITION)
+    })
 }
 
 /// Takes a slot for a new flow with a forward key, and begins its record. The caller completes it
