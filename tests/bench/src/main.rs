@@ -26,7 +26,7 @@ use crate::{
     datapath::{
         baseline, docker, encrypted, families,
         forwarding::{bans, xdp},
-        ipvs, load_balancing, memory, netkit,
+        ipvs, load_balancing, loading, memory, netkit,
         objects::Object,
         overlay, programs,
     },
@@ -101,6 +101,8 @@ enum Name {
     Ipvs,
     /// The idle maps of a host with 1.5 GB
     Memory,
+    /// An agent's CPU time at its first start and at a restart
+    Loading,
     /// Tasks on veth pairs beside tasks on netkit pairs
     Netkit,
     /// An encrypted network beside plain WireGuard
@@ -196,6 +198,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         ),
         Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
         Name::Memory => report("memory", &memory::measure(agent, manager)?),
+        Name::Loading => report("loading", &loading::measure(agent, manager, rounds)?),
         Name::Netkit => report("netkit", &netkit::measure(rounds)?),
         Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
         Name::Raft => report("raft", &raft::measure(&manager, rounds)?),

@@ -35,8 +35,8 @@ const MEASURING: [&str; 9] = [
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
-    /// netkit, bans, encrypted, failover, raft, control, no-loss, import, volume, conntrack, scale,
-    /// cron, page; or chart, which draws docs/performance.svg
+    /// netkit, bans, encrypted, loading, failover, raft, control, no-loss, import, volume, conntrack,
+    /// scale, cron, page; or chart, which draws docs/performance.svg
     name: String,
     /// The files of earlier runs with --json (chart)
     #[arg(value_name = "FILE", required_if_eq("name", "chart"), conflicts_with_all = MEASURING)]

@@ -1,10 +1,17 @@
 //! The memory of the maps of an idle node with 1.5 GB. The agent sizes its maps by `/proc/meminfo`,
 //! so a real one is started with the file of such a host. Per-CPU maps follow this machine's CPUs.
 
-use std::{collections::BTreeMap, fs, path::PathBuf};
+use std::{
+    collections::BTreeSet,
+    fs,
+    os::fd::{AsFd as _, AsRawFd as _},
+    path::PathBuf,
+};
 
 use anyhow::{Context as _, Result, ensure};
+use aya::{maps::MapInfo, programs::ProgramInfo};
 use nix::mount::{MsFlags, mount};
+use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_testkit::{
     lab::{Lab, Plan, Underlay},
     wait,
@@ -43,7 +50,11 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf) -> Result<Vec<Row>> {
     swarm.run(&format!("swarm init --advertise-addr {}", host.ip()))?;
     // The agent replies when it has loaded the programs and written its first plan.
     wait::until("the maps", CONVERGE_TIMEOUT, || host.datapath(&["verify"]))?;
-    let kib = locked_kib(host.agent_pid().context("no agent runs")?)?;
+    // The agent has mounted the BPF file system in its own namespace.
+    let agent = host.agent_pid().context("no agent runs")?;
+    let maps = map_ids(&format!("/proc/{agent}/root{}", host.bpffs().display()))?;
+    let bytes: Result<u64> = maps.into_iter().map(locked_bytes).sum();
+    let kib = u32::try_from(bytes? / 1024)?;
     Ok(vec![Row {
         name: "idle maps of a 1.5 GB host",
         unit: "MiB",
@@ -56,18 +67,28 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf) -> Result<Vec<Row>> {
     }])
 }
 
-/// The memory of all maps that a process has open, pinned or not, as `bpftool map show` has it.
-fn locked_kib(pid: u32) -> Result<u32> {
-    let mut maps = BTreeMap::new();
-    for file in fs::read_dir(format!("/proc/{pid}/fdinfo"))? {
-        // A connection may have closed since the directory was read.
-        let text = fs::read_to_string(file?.path()).unwrap_or_default();
-        let field = |name: &str| {
-            let value = text.lines().find_map(|line| line.strip_prefix(name))?;
-            value.trim().parse::<u64>().ok()
-        };
-        maps.extend(field("map_id:").zip(field("memlock:")));
+/// The pinned maps, and those that only a pinned program holds.
+fn map_ids(bpffs: &str) -> Result<BTreeSet<u32>> {
+    let (mut pinned, mut used) = (BTreeSet::new(), BTreeSet::new());
+    for directory in [PIN_DIRECTORY, FLOW_PIN_DIRECTORY] {
+        for pin in fs::read_dir(format!("{bpffs}/{directory}"))? {
+            let pin = pin?;
+            if pin.file_name().to_string_lossy().starts_with("program_") {
+                let ids = ProgramInfo::from_pin(pin.path())?.map_ids()?;
+                used.extend(ids.context("the kernel lists no maps of a program")?);
+            } else {
+                pinned.insert(MapInfo::from_pin(pin.path())?.id());
+            }
+        }
     }
-    ensure!(!maps.is_empty(), "the agent has no maps");
-    Ok(u32::try_from(maps.values().sum::<u64>() / 1024)?)
+    ensure!(!used.is_empty(), "the agent has pinned no program");
+    Ok(&pinned | &used)
+}
+
+/// The memory of a map, as `bpftool map show` has it.
+fn locked_bytes(id: u32) -> Result<u64> {
+    let map = MapInfo::from_id(id)?.fd()?;
+    let text = fs::read_to_string(format!("/proc/self/fdinfo/{}", map.as_fd().as_raw_fd()))?;
+    let value = text.lines().find_map(|line| line.strip_prefix("memlock:"));
+    Ok(value.context("fdinfo has no memlock")?.trim().parse()?)
 }

@@ -7,6 +7,7 @@ pub(crate) mod families;
 pub(crate) mod forwarding;
 pub(crate) mod ipvs;
 pub(crate) mod load_balancing;
+pub(crate) mod loading;
 pub(crate) mod memory;
 mod mounts;
 pub(crate) mod netkit;
