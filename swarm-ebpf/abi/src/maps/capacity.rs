@@ -71,8 +71,9 @@ pub const UDP_SOCKETS: usize = 8_192;
 pub const SERVICE_STATS: usize = MAGLEV + BACKENDS;
 /// Entries of `edges`, and of `edge_drops`.
 pub const EDGES: usize = 16_384;
-/// Entries of `edge_quotas`: a pair and a source for each edge, and one for all.
-pub const EDGE_QUOTAS: usize = 2 * EDGES + 1;
+/// Entries of `edge_quotas`: a pair and a source for each edge, and one for all. The last edge
+/// needs none, and one entry more would double the map's buckets.
+pub const EDGE_QUOTAS: usize = 2 * EDGES;
 /// Entries of `edge_flows`, an LRU map.
 pub const EDGE_FLOWS: usize = 16_384;
 /// Entries of `fragments`, an LRU map.
