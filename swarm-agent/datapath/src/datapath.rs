@@ -124,6 +124,7 @@ impl DataPath {
         let reserved = snat_ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
         let links = Links::open(&config.bpffs, tcx)?;
         let has_vip_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
+        upgrade::discard_stale_table(&config.bpffs)?;
         let programs = Programs::load(&config.bpffs, &config.programs, config.has_xdp())?;
         let maps = KernelMaps::open(&config.bpffs)?;
         let filled = maps.meta()?.generation > 0;

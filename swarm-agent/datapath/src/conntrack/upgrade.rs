@@ -152,6 +152,16 @@ fn record(
     Some(flow)
 }
 
+/// Unpins a table that is left from before a rollback. The earlier release has removed this one's other
+/// maps since. The table's flows have ended, and could hold the source ports of live ones.
+pub(crate) fn discard_stale_table(bpffs: &Path) -> Result<(), DataPathError> {
+    if bpffs::pin_of(bpffs, names::META).exists() || Conversion::find(bpffs).is_none() {
+        return Ok(());
+    }
+    let mut maps = names::FLOW_TABLE.into_iter();
+    maps.try_for_each(|map| bpffs::unpin(&bpffs::pin_of(bpffs, map)))
+}
+
 /// Makes each of the six old names a further pin of the table's records. That frees the old maps.
 pub(crate) fn pin_old_names(bpffs: &Path) -> Result<(), DataPathError> {
     let records = bpffs::pin_of(bpffs, names::FLOW_RECORDS);

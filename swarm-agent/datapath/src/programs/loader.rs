@@ -4,6 +4,7 @@
 //! The programs are pinned beside their maps, under a fingerprint of the object, the configuration and
 //! those maps. An agent that finds its own fingerprint loads nothing.
 
+use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::os::fd::AsFd as _;
@@ -48,6 +49,9 @@ pub(crate) const CGROUP: [(&str, Call); 8] = [
     ("connect4", Call::Connect4),
     ("connect6", Call::Connect6),
 ];
+/// The maps that tell a policy who has begun a flow. An upgrade keeps them if their entries have the same
+/// size, so a change of an entry's meaning needs another size or name.
+const INHERITED: [&str; 2] = [names::POLICY_FLOWS, names::EDGE_FLOWS];
 /// Before the fingerprint in the name of a program's pin.
 const PIN_PREFIX: &str = "program_";
 
@@ -74,6 +78,7 @@ impl Programs {
             return Ok(programs);
         }
         discard_foreign_maps(bpffs, pinned.is_some())?;
+        inherit_maps(bpffs)?;
         let flows = match FlowTable::pinned(bpffs) {
             Ok(table) => table.layout(),
             Err(_) => new_layout(sizes.flow_sets())?,
@@ -272,6 +277,25 @@ fn discard_if_foreign(
     tracing::info!(map = name, "replacing pinned maps of another build");
     let mut names = maps.iter().flat_map(|name| copies(name));
     names.try_for_each(|name| bpffs::unpin(&bpffs::pin_of(bpffs, &name)))
+}
+
+/// Pins those of [`INHERITED`] that another layout has, so that the old and the new programs share them.
+fn inherit_maps(bpffs: &Path) -> Result<(), DataPathError> {
+    let mut former = bpffs::layouts(bpffs)?;
+    former.retain(|layout| !bpffs::LAYOUTS.contains(&layout.as_str()));
+    if former.is_empty() {
+        return Ok(());
+    }
+    let maps = Object::parse(OBJECT)?.maps;
+    for name in INHERITED {
+        let fits = |old: &PathBuf| maps.get(name).is_some_and(|it| matches_pin(it, old, true));
+        let mut candidates = former.iter().map(|layout| bpffs.join(layout).join(name));
+        let pin = bpffs::pin_of(bpffs, name);
+        if let Some(old) = candidates.find(fits).filter(|_| !pin.exists()) {
+            fs::hard_link(old, &pin).map_err(|source| bpffs::failed("pin", &pin, source))?;
+        }
+    }
+    Ok(())
 }
 
 fn matches_pin(wanted: &aya_obj::Map, pin: &Path, any_capacity: bool) -> bool {

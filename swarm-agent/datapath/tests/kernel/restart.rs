@@ -200,6 +200,61 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
     });
 }
 
+#[test]
+fn an_upgrade_keeps_the_flows_of_policies_unless_their_entries_differ() {
+    on_a_fresh_host("inherit", |host| {
+        let pins = host.config.bpffs.join(PIN_DIRECTORY);
+        let start = || {
+            let mut datapath = DataPath::open(host.config.clone()).unwrap();
+            datapath.apply(&plan(&[])).unwrap();
+            [names::POLICY_FLOWS, names::EDGE_FLOWS]
+                .map(|name| MapInfo::from_pin(pins.join(name)).unwrap())
+                .map(|map| (map.id(), map.value_size()))
+        };
+        let [policy_flows, edge_flows] = start();
+        let former = host.config.bpffs.join("v0123456789abcdef");
+        std::fs::rename(&pins, &former).unwrap();
+        std::fs::rename(
+            former.join(names::EJECTIONS),
+            former.join(names::EDGE_FLOWS),
+        )
+        .unwrap();
+        let [kept, new] = start();
+        assert_eq!((kept, new.1), (policy_flows, edge_flows.1));
+        assert!(!former.exists());
+        DataPath::remove(&host.config.bpffs).unwrap();
+    });
+}
+
+/// A stale flow could hold the source port of a live one, which would then not be copied.
+#[test]
+fn an_upgrade_after_a_rollback_has_only_the_flows_of_the_running_programs() {
+    on_a_fresh_host("rollback", |host| {
+        let start = || {
+            let mut datapath = DataPath::open(host.config.clone()).unwrap();
+            datapath.apply(&plan(&[])).unwrap();
+            let maps = KernelMaps::open(&host.config.bpffs).unwrap();
+            let flows = flows(&maps, names::NAT_FLOWS);
+            let mut ports: Vec<_> = flows.iter().map(|flow| flow.key.sport_be).collect();
+            ports.sort_unstable();
+            ports
+        };
+        start();
+        insert_datagram_flows(host, names::NAT_FLOWS, &[1]);
+        assert_eq!(start(), [1]);
+
+        // An interrupted upgrade keeps the table, which its programs may use already.
+        insert_datagram_flows(host, names::NAT_FLOWS, &[2]);
+        assert_eq!(start(), [1, 2]);
+
+        // Release 0.4.0 removes the maps of other layouts, but does not know the table's pins.
+        std::fs::remove_dir_all(host.config.bpffs.join(PIN_DIRECTORY)).unwrap();
+        insert_datagram_flows(host, names::NAT_FLOWS, &[3]);
+        assert_eq!(start(), [3]);
+        DataPath::remove(&host.config.bpffs).unwrap();
+    });
+}
+
 /// Pins a map as release 0.4.0 had it, with flows of two entries each, in which nothing was sent for so many
 /// seconds.
 fn insert_datagram_flows(host: &Host, map: &'static str, idle_s: &[u32]) {
