@@ -163,7 +163,7 @@ layout! { LAYOUT:
     EdgeDrops { packets: u64 = 0 } = 8;
     EdgeQuotaKey { source: u32 = 0, destination: u32 = 4 } = 8;
     EdgeQuota { edges: u32 = 0 } = 4;
-    EdgeFlow { client: u32 = 0, seen_s: u32 = 4, sport_be: u16 = 8, dport_be: u16 = 10 } = 12;
+    EdgeFlow { client: u32 = 0, seen_s: u32 = 4, sport_be: u16 = 8, dport_be: u16 = 10, responder: u32 = 12 } = 16;
     Retransmits { counted: u32 = 0 } = 4;
     EjectionKey { service: u32 = 0, port_be: u16 = 4, is_v6: u8 = 6, pad: u8 = 7 } = 8;
     Mark { backend_be: u32 = 0, tried_ms: u32 = 4, checked_ms: u32 = 8, state: u8 = 12, unanswered: u8 = 13, pad: u16 = 14 } = 16;

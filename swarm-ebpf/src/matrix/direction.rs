@@ -14,17 +14,14 @@ use swarm_abi::maps::{ENDPOINT_HOST, EdgeCounts, EdgeFlow, EdgeKey};
 use super::edges;
 use crate::global::{Argument, global};
 use crate::maps::{self, EDGE_FLOWS};
+use crate::observe::edge_flows::{GOLDEN, flow, flow_key, hash, hashes};
 use crate::observe::ends::{self, Ends};
 use crate::packet::Packet;
 use crate::scratch::{Context, Slot};
 use crate::socket::sk_lookup::Query;
 
-/// Seconds without a packet after which a flow other than TCP's counts again, as in conntrack.
-const TIMEOUT_S: u32 = 180;
 /// The lowest source port that Linux gives to a connection by default.
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
-/// 2^64 divided by the golden ratio, made odd.
-const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 /// Slots for accepted connections (a power of two).
 const SLOTS: usize = 16_384;
@@ -59,35 +56,6 @@ impl Argument for Direction {
             _ => Self::Reply,
         })
     }
-}
-
-/// A hash of one end of a flow. The party tells equal addresses of two networks apart.
-#[inline(always)]
-fn hash(addr: &Addr, party: u32, port: u32) -> u32 {
-    let word = (u64::from(addr.fold()) << 32 | u64::from(port)).wrapping_mul(GOLDEN);
-    ((word ^ word >> 32 ^ u64::from(party)).wrapping_mul(GOLDEN) >> 32) as u32
-}
-
-#[inline(always)]
-fn hashes(ends: &Ends) -> [u32; 2] {
-    let tuple = &ends.tuple;
-    let port = |port_be: u16| u32::from(tuple.proto) << 16 | u32::from(port_be);
-    [
-        hash(&tuple.src, ends.source, port(tuple.sport_be)),
-        hash(&tuple.dst, ends.destination, port(tuple.dport_be)),
-    ]
-}
-
-/// The same for both directions.
-#[inline(always)]
-fn flow_key([one, other]: [u32; 2]) -> u64 {
-    u64::from(one.min(other)) << 32 | u64::from(one.max(other))
-}
-
-#[inline(always)]
-fn flow(key: u64) -> Option<&'static mut EdgeFlow> {
-    // SAFETY: plain data. An element that is given to another key meanwhile miscounts one flow.
-    EDGE_FLOWS.get_ptr_mut(&key).map(|it| unsafe { &mut *it })
 }
 
 /// Keeps the ports of a first fragment, or gives them to a later one. A fragment that overtakes the
@@ -144,26 +112,6 @@ fn by_headers(cx: Context) -> Direction {
     } else {
         Direction::Unknown
     }
-}
-
-/// Refreshes or makes the flow of a packet that is not TCP, and whose edge is written. Returns whether
-/// it counts as a connection.
-#[global(note_edge_flow)]
-pub fn note_flow(cx: Context, ends: &mut Ends) -> bool {
-    let ([src, dst], is_reply) = (hashes(ends), ends.tally.is_reply);
-    let (key, seen_s) = (flow_key([src, dst]), cx.now_s());
-    if let Some(flow) = flow(key) {
-        let is_expired = seen_s.saturating_sub(flow.seen_s) > TIMEOUT_S;
-        flow.seen_s = seen_s;
-        return is_expired && !is_reply;
-    }
-    let flow = EdgeFlow {
-        client: if is_reply { dst } else { src },
-        seen_s,
-        ..EdgeFlow::default()
-    };
-    // A full map evicts. Of two CPUs with a new flow, one makes it (`BPF_NOEXIST`).
-    maps::insert_lru(&EDGE_FLOWS, &key, &flow, 1).is_ok() && !is_reply
 }
 
 /// A scan may have left an edge to the client's port, so the likelier edge is looked up first.

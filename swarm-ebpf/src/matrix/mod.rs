@@ -22,6 +22,7 @@ use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use self::direction::Direction;
 use crate::global::{Outcome, global};
+use crate::observe::edge_flows;
 use crate::observe::ends::{self, Ends, Tally};
 use crate::packet::Packet;
 use crate::scratch::Context;
@@ -131,7 +132,7 @@ fn count_sent(cx: Context, packet: Packet, is_from_task: bool, verdict: Verdict)
         // A SYN+ACK for a container counts where it is delivered.
         may_begin && (is_for_outside || ends.receiver != 0) && direction::accepts(cx, ends)
     } else {
-        may_begin && direction::note_flow(cx, ends)
+        may_begin && edge_flows::note(cx, ends)
     };
     if !is_counted && !is_tcp {
         return;

@@ -39,6 +39,8 @@ pub struct Ends {
     pub payload: u32,
     /// Why the programs have replied to it themselves.
     pub rejected: Option<DropReason>,
+    /// Whether a policy has admitted it as a reply, so that its sender has not begun the flow.
+    pub is_policy_reply: bool,
     /// Written by `matrix`, for the flow cache.
     pub tally: Tally,
 }
@@ -76,7 +78,7 @@ fn begin(cx: Context, frame_len: u32) -> &'static mut Ends {
     scratch::copy(&mut ends.tuple, &cx.tuple);
     (ends.source, ends.destination) = (PARTY_UNKNOWN, PARTY_OUTSIDE);
     (ends.is_noted, ends.receiver, ends.rejected) = (true, 0, None);
-    ends.payload = payload(cx, frame_len);
+    (ends.payload, ends.is_policy_reply) = (payload(cx, frame_len), false);
     ends
 }
 

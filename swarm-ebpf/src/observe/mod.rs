@@ -2,6 +2,7 @@
 //! with explanations.
 
 pub mod counters;
+pub mod edge_flows;
 pub mod ends;
 pub mod explain;
 pub mod service_stats;

@@ -1,7 +1,8 @@
 //! Which packets to a task with a policy are replies. Those pass without a rule.
 //!
 //! `policy_flows` has the flows that such tasks have begun. For TCP the task's own sockets count as
-//! well, so a connection depends on no entry: it outlives an eviction, and the first rule.
+//! well, so a connection depends on no entry: it outlives an eviction, and the first rule. For other
+//! protocols `edge_flows` knows who has begun a flow before that rule.
 
 use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::{icmp, ipproto, tcp};
@@ -9,12 +10,12 @@ use swarm_abi::maps::{FLOW_REPLY, FlowKey, InterfaceValue, PolicyFlow};
 
 use crate::global::global;
 use crate::maps::{self, POLICY_FLOWS};
+use crate::observe::edge_flows::{self, TIMEOUT_S};
+use crate::observe::ends;
 use crate::packet::Packet;
 use crate::scratch::{self, Context, Slot};
 use crate::socket::sk_lookup::Query;
 
-/// Seconds after its last packet for which a flow other than TCP's gets replies, as in conntrack.
-const TIMEOUT_S: u32 = 180;
 /// The lowest source port that Linux gives to a connection by default.
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
@@ -30,20 +31,19 @@ fn live(cx: Context, key: &FlowKey) -> Option<&'static mut PolicyFlow> {
 #[inline(always)]
 fn refresh_if(cx: Context, flow: &mut PolicyFlow, is_reply: bool) -> bool {
     if is_reply {
-        flow.seen_s = cx.now_s();
+        (flow.seen_s, ends::get(cx).is_policy_reply) = (cx.now_s(), true);
     }
     is_reply
 }
 
-/// Refreshes a flow that was begun in this direction, or begins it. One that the other side has
-/// begun stays as it is, except at a SYN: the replies of a server must not keep a forbidden client
-/// in.
+/// Refreshes a flow, or begins it. One that the other side has begun keeps its direction, except at a
+/// SYN: the replies of a server must not let a forbidden client in.
 #[inline(always)]
 fn note(cx: Context, key: &FlowKey, is_outgoing: bool) {
     let (seen_s, is_outgoing) = (cx.now_s(), u32::from(is_outgoing));
     match live(cx, key) {
         Some(flow) if flow.is_outgoing == is_outgoing => flow.seen_s = seen_s,
-        Some(_) if key.proto != ipproto::TCP => {}
+        Some(flow) if key.proto != ipproto::TCP => drop(refresh_if(cx, flow, true)),
         // A full map evicts.
         _ => drop(maps::insert_lru(
             &POLICY_FLOWS,
@@ -105,6 +105,16 @@ pub(super) fn note_incoming(cx: Context, vni: u32) {
     }
 }
 
+/// Whether `edge_flows` shows a reply. `otherwise` is the result if it does not have the flow, and for
+/// TCP and echo messages, whose headers show who begins.
+#[inline(always)]
+pub(super) fn is_datagram_reply(cx: Context, otherwise: bool) -> bool {
+    if cx.tuple.proto == ipproto::TCP || cx.is_echo() {
+        return otherwise;
+    }
+    edge_flows::is_reply(cx, otherwise)
+}
+
 /// Whether a packet belongs to a flow that the task has begun.
 #[global(is_policy_reply)]
 pub(super) fn is_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bool {
@@ -116,10 +126,12 @@ pub(super) fn is_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bo
     };
     tuple.write_key(key, task.vni, FLOW_REPLY);
     if let Some(flow) = live(cx, key) {
-        return refresh_if(cx, flow, flow.is_outgoing != 0);
+        // The task may only have been the first to send since it has a policy.
+        let is_reply = flow.is_outgoing != 0 && is_datagram_reply(cx, true);
+        return refresh_if(cx, flow, is_reply);
     }
     if tuple.proto != ipproto::TCP {
-        return false;
+        return is_datagram_reply(cx, false);
     }
     let query: &mut Query = cx.get(Slot::Temporary);
     // Without a source port only a listener is found. A connection to its port is none of the

@@ -114,6 +114,7 @@ pub fn check_incoming(cx: Context, packet: Packet, ifindex: u32) -> Result<(), D
         && cx.peer != PEER_OUTSIDE
         && (cx.tuple.proto != ipproto::TCP || tcp::is_syn(cx.tcp_flags))
         && !maps::is_on_link(&cx.tuple.src, task)
+        && !flows::is_datagram_reply(cx, false)
     {
         flows::note_incoming(cx, task.vni);
     }

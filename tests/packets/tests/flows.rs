@@ -1,12 +1,16 @@
 //! What a flow costs, and how long it lasts: under floods, and with a policy.
 
+use std::net::Ipv6Addr;
+
 use swarm_abi::conntrack::table::Kind;
+use swarm_abi::flow::vip_client_port;
 use swarm_abi::maps::{Meta, names};
 use swarm_abi::verdict::Program;
 use swarm_ebpf::maps::tables::META;
 use swarm_fake_kernel::{Frame, kernel};
-use swarm_tests_packets::cluster::{Cluster, Fate, Party};
+use swarm_tests_packets::cluster::{Cluster, Fate, Party, TASKS};
 use swarm_tests_packets::dual_stack::DualStack;
+use swarm_tests_packets::ipv6;
 use swarm_tests_packets::packet::{ACK, Body, Ip, SYN, ethernet, ip};
 use swarm_tests_packets::policy::Policies;
 use swarm_tests_packets::world::{
@@ -101,16 +105,23 @@ fn a_flood_evicts_no_established_flow_and_none_of_another_kind() {
     connect(&mut cluster, 3000);
 }
 
-#[test]
-fn a_udp_stream_to_a_task_with_a_policy_lasts_while_it_is_used() {
-    let mut cluster = Cluster::new(|config| config);
+/// Gives the cluster IPv6 and these policies.
+#[expect(clippy::unwrap_used, reason = "a failure ends the test")]
+fn enforce(cluster: &mut Cluster, policies: Policies) {
     let setup = DualStack {
-        policies: Policies::closed_for(0),
+        policies,
+        has_failover: true,
         ..DualStack::default()
     };
     for (index, node) in cluster.nodes.iter_mut().enumerate() {
         setup.fill(index, node).unwrap();
     }
+}
+
+#[test]
+fn a_udp_stream_to_a_task_with_a_policy_lasts_while_it_is_used() {
+    let mut cluster = Cluster::new(|config| config);
+    enforce(&mut cluster, Policies::closed_for(0));
     let mut now_s = 1_000;
     for (server, address) in [(1, TWO), (2, FAR)] {
         let (request, stream) = (
@@ -128,5 +139,77 @@ fn a_udp_stream_to_a_task_with_a_policy_lasts_while_it_is_used() {
             let receiver = arrives(&mut cluster, Party::Task(server), stream);
             assert_eq!(receiver.is_some(), expected, "{now_s}");
         }
+    }
+}
+
+/// The server's datagrams must not count as the beginning of a flow, neither at once nor after the
+/// timeout.
+#[test]
+fn a_first_policy_stops_a_udp_client_although_its_server_keeps_sending() {
+    let shifted = u16::from_be(vip_client_port(40_000_u16.to_be()));
+    for (server, backend, address) in [(1, 1, TWO), (2, 2, FAR)] {
+        for (dialled, seen_port) in [(address, 40_000), (VIP, shifted)] {
+            let mut cluster = Cluster::new(|config| config);
+            enforce(&mut cluster, Policies::default());
+            cluster.set_backends(7, &[backend]);
+            let (client, server) = (Party::Task(0), Party::Task(server));
+            let request = ip(ONE, dialled, Body::Udp(40_000, TARGET));
+            let stream = ip(address, ONE, Body::Udp(TARGET, seen_port));
+            assert_eq!(arrives(&mut cluster, client, request), Some(server));
+            enforce(&mut cluster, Policies::closed_for(1));
+            for now_s in [1_001, 1_100, 1_200, 1_300] {
+                cluster.set_time_ns(now_s * SECOND_NS);
+                assert_eq!(arrives(&mut cluster, server, stream), Some(client));
+                assert_eq!(arrives(&mut cluster, client, request), None, "{now_s}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_udp_stream_outlasts_the_first_policy_of_the_task_that_has_requested_it() {
+    for (server, address) in [(1, TWO), (2, FAR)] {
+        let mut cluster = Cluster::new(|config| config);
+        enforce(&mut cluster, Policies::default());
+        let (client, server) = (Party::Task(0), Party::Task(server));
+        let request = ip(ONE, address, Body::Udp(40_000, TARGET));
+        assert_eq!(arrives(&mut cluster, client, request), Some(server));
+        // Only its ports make this one look like a reply.
+        let unrequested = ip(address, ONE, Body::Udp(TARGET, 40_001));
+        assert_eq!(arrives(&mut cluster, server, unrequested), Some(client));
+        enforce(&mut cluster, Policies::closed_for(0));
+        let stream = ip(address, ONE, Body::Udp(TARGET, 40_000));
+        for (now_s, expected) in [(1_100, Some(client)), (1_200, Some(client)), (1_400, None)] {
+            cluster.set_time_ns(now_s * SECOND_NS);
+            assert_eq!(arrives(&mut cluster, server, stream), expected, "{now_s}");
+            assert_eq!(arrives(&mut cluster, server, unrequested), None);
+        }
+    }
+}
+
+#[test]
+fn a_udp_client_that_has_sent_before_its_server_listens_gets_ipv6_afterwards() {
+    for (task, backend) in [(1, 3), (2, 4)] {
+        let mut cluster = Cluster::new(|config| config);
+        enforce(&mut cluster, Policies::default());
+        cluster.set_backends(9, &[backend]);
+        let datagram = ipv6::from_ipv4(&ip(CLIENT, NODE_A, Body::Udp(5000, PUBLISHED)).bytes());
+        let version = |cluster: &mut Cluster| match cluster.send_as(
+            Party::Outside(CLIENT),
+            &datagram,
+            true,
+        ) {
+            Fate::Arrived(at, frame) => Some((at, frame[14] >> 4)),
+            Fate::Dropped => None,
+        };
+        assert_eq!(version(&mut cluster), Some((Party::Task(task), 4)));
+        let socket = kernel::Socket {
+            proto: 17,
+            netns: Some(TASKS[task].attachments[0].2),
+            local: (Ipv6Addr::UNSPECIFIED, TARGET).into(),
+            peer: None,
+        };
+        cluster.nodes[TASKS[task].node].enter(|| kernel::open(socket));
+        assert_eq!(version(&mut cluster), Some((Party::Task(task), 6)));
     }
 }

@@ -224,10 +224,12 @@ pub struct EdgeFlow {
     pub client: u32,
     /// When its last packet was seen, seconds of the monotonic clock.
     pub seen_s: u32,
-    /// For fragments: the ports of the first one, network byte order.
+    /// The ports of the first packet or the first fragment, network byte order.
     pub sport_be: u16,
     /// See [`Self::sport_be`].
     pub dport_be: u16,
+    /// The party that has received the first packet. [`Self::client`] may be a guess by the ports.
+    pub responder: u32,
 }
 
 /// `retransmits` value, which a socket gets with its first retransmission.

@@ -6,7 +6,7 @@ use swarm_abi::maps::{FLOW_CONTINUED, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS
 use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
 
-use super::{accepts_reopen, backend_of, prepare_local_flow, to_task};
+use super::{accepts_reopen, backend_of, has_wrong_family, prepare_local_flow, to_task};
 use crate::conntrack::{self, Kind, related};
 use crate::forward::encap::Tunnel;
 use crate::forward::{deliver, flow_notes};
@@ -38,7 +38,8 @@ pub fn from_ingress_node(cx: Context, packet: Packet, from: &mut Tunnel) -> Outc
         policy::check_allow_list(cx, published)?;
     }
     let scratch = conntrack::scratch(cx);
-    let known = known_task(cx, &from.mac);
+    let known = known_task(cx, &from.mac)
+        .filter(|task| !has_wrong_family(cx, packet, task, &scratch.this.value));
     let task = known
         .or_else(|| maps::endpoint_named(cx, INGRESS_VNI, from.mac))
         .ok_or(DropReason::NoEndpoint)?;

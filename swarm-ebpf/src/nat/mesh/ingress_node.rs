@@ -13,7 +13,7 @@ use swarm_abi::{Addr, mac};
 
 use super::port::Port;
 use super::relay::{self, Backend, Hook};
-use super::{accepts_reopen, backend_of, prepare_local_flow, probe, to_task};
+use super::{accepts_reopen, backend_of, has_wrong_family, prepare_local_flow, probe, to_task};
 use crate::conntrack::{self, Kind, fragments, table};
 use crate::forward::encap::{self, Tunnel};
 use crate::forward::{flow_notes, fragment, path_mtu};
@@ -128,6 +128,7 @@ fn serve(cx: Context, packet: Packet, published: &PublishedValue, is_known: bool
     };
     let known = known
         .filter(|task| keeps_backend(cx, published, task))
+        .filter(|task| !has_wrong_family(cx, packet, task, &scratch.this.value))
         .filter(|task| !failover::reconsiders(cx, task, scratch, published.backend_count));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),

@@ -32,6 +32,7 @@ pub use self::replies::{from_backend_node, from_task, to_client};
 
 use swarm_abi::allow_list::task_subnets;
 use swarm_abi::conntrack::tcp_state;
+use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
     ENDPOINT_DRAINING, ENDPOINT_PROTECTED, EndpointValue, FlowValue, HOST_MODE, INGRESS_VNI,
     MASQUERADED, PublishedValue,
@@ -63,6 +64,27 @@ pub fn backend_of(cx: Context, value: &FlowValue) -> Option<&'static Endpoint> {
     }
 }
 
+/// Whether the task behind an interface has an IPv6 socket for the client's packet.
+#[global]
+fn listens_on_ipv6(cx: Context, packet: Packet, ifindex: u32, port_be: u16) -> bool {
+    maps::interface(cx, ifindex, true).is_some_and(|own| {
+        let (tuple, query) = (&cx.tuple, &mut conntrack::scratch(cx).query);
+        let query = query.set([&tuple.src, &own.addr], (tuple.sport_be, port_be));
+        query.is_received_in(packet.context(), tuple.proto, own.netns_id)
+    })
+}
+
+/// Whether a UDP flow is translated to IPv4 although its task listens on IPv6 by now. Its first
+/// datagram has come before the server's socket, and its client would keep it alive.
+#[inline(always)]
+fn has_wrong_family(cx: Context, packet: Packet, task: &Endpoint, flow: &FlowValue) -> bool {
+    cx.is_v6
+        && cx.tuple.proto == ipproto::UDP
+        && task.is_local()
+        && flow.dst.is_v4()
+        && listens_on_ipv6(cx, packet, task.ifindex, flow.dport_be)
+}
+
 /// Writes into the scratch memory what a client's packet becomes for a task of this node.
 #[global]
 fn prepare_local_flow(
@@ -81,12 +103,7 @@ fn prepare_local_flow(
     };
     if is_v6 && task.has(false) {
         // Most images listen on 0.0.0.0.
-        let own = maps::interface(cx, task.ifindex, true).ok_or(DropReason::NoEndpoint)?;
-        let query = scratch.query.set(
-            [client, &own.addr],
-            (cx.tuple.sport_be, port.target_port_be),
-        );
-        is_v6 = query.is_received_in(packet.context(), cx.tuple.proto, own.netns_id);
+        is_v6 = listens_on_ipv6(cx, packet, task.ifindex, port.target_port_be);
     }
     let value = &mut scratch.this.value;
     value.dst = *task.addr(is_v6);

@@ -1,0 +1,98 @@
+//! The map `edge_flows`: the flows of protocols other than TCP, of all tasks. The traffic matrix counts
+//! them, and a policy learns from them who has begun a flow that is older than the policy.
+
+use swarm_abi::Addr;
+use swarm_abi::maps::EdgeFlow;
+
+use super::ends::{self, Ends};
+use crate::global::global;
+use crate::maps::{self, EDGE_FLOWS};
+use crate::scratch::Context;
+
+/// Seconds without a packet after which such a flow has ended, as in conntrack.
+pub const TIMEOUT_S: u32 = 180;
+/// 2^64 divided by the golden ratio, made odd.
+pub const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// A hash of one end of a flow. The party tells equal addresses of two networks apart.
+#[inline(always)]
+pub fn hash(addr: &Addr, party: u32, port: u32) -> u32 {
+    let word = (u64::from(addr.fold()) << 32 | u64::from(port)).wrapping_mul(GOLDEN);
+    ((word ^ word >> 32 ^ u64::from(party)).wrapping_mul(GOLDEN) >> 32) as u32
+}
+
+/// The hashes of a packet's source and destination.
+#[inline(always)]
+pub fn hashes(ends: &Ends) -> [u32; 2] {
+    let tuple = &ends.tuple;
+    hashes_to(ends, &tuple.dst, tuple.dport_be)
+}
+
+#[inline(always)]
+fn hashes_to(ends: &Ends, dst: &Addr, dport_be: u16) -> [u32; 2] {
+    let port = |port_be: u16| u32::from(ends.tuple.proto) << 16 | u32::from(port_be);
+    [
+        hash(&ends.tuple.src, ends.source, port(ends.tuple.sport_be)),
+        hash(dst, ends.destination, port(dport_be)),
+    ]
+}
+
+/// The key of a flow, which is the same for both directions.
+#[inline(always)]
+pub fn flow_key([one, other]: [u32; 2]) -> u64 {
+    u64::from(one.min(other)) << 32 | u64::from(one.max(other))
+}
+
+/// The flow with a key, even if it has timed out.
+#[inline(always)]
+pub fn flow(key: u64) -> Option<&'static mut EdgeFlow> {
+    // SAFETY: plain data. An element that is given to another key meanwhile costs one packet.
+    EDGE_FLOWS.get_ptr_mut(&key).map(|it| unsafe { &mut *it })
+}
+
+#[inline(always)]
+fn is_live(cx: Context, flow: &EdgeFlow) -> bool {
+    cx.now_s().saturating_sub(flow.seen_s) <= TIMEOUT_S
+}
+
+/// Refreshes or makes the flow of a packet that was sent, and whose edge is written. Returns whether
+/// it counts as a connection.
+#[global(note_edge_flow)]
+pub fn note(cx: Context, ends: &mut Ends) -> bool {
+    let ([src, dst], is_reply) = (hashes(ends), ends.tally.is_reply);
+    let (key, tuple) = (flow_key([src, dst]), &ends.tuple);
+    let (responder, sport_be, dport_be) = if ends.is_policy_reply {
+        (ends.source, tuple.dport_be, tuple.sport_be)
+    } else {
+        (ends.destination, tuple.sport_be, tuple.dport_be)
+    };
+    if let Some(flow) = flow(key) {
+        let is_expired = !is_live(cx, flow);
+        if is_expired {
+            (flow.responder, flow.sport_be, flow.dport_be) = (responder, sport_be, dport_be);
+        }
+        flow.seen_s = cx.now_s();
+        return is_expired && !is_reply;
+    }
+    let flow = EdgeFlow {
+        client: if is_reply { dst } else { src },
+        seen_s: cx.now_s(),
+        sport_be,
+        dport_be,
+        responder,
+    };
+    // A full map evicts. Of two CPUs with a new flow, one makes it (`BPF_NOEXIST`).
+    maps::insert_lru(&EDGE_FLOWS, &key, &flow, 1).is_ok() && !is_reply
+}
+
+/// Whether the receiver of a packet that is being delivered has sent the first one of its flow. The
+/// sender's party and the ports are compared, so a collision of hashes admits no other service.
+#[global(is_edge_flow_reply)]
+pub fn is_reply(cx: Context, without_flow: bool) -> bool {
+    let (ends, dport_be) = (ends::get(cx), cx.tuple.dport_be);
+    let flow = flow(flow_key(hashes_to(ends, &cx.tuple.dst, dport_be)));
+    (flow.filter(|flow| is_live(cx, flow))).map_or(without_flow, |flow| {
+        (flow.responder, flow.dport_be, flow.sport_be)
+            == (ends.source, ends.tuple.sport_be, dport_be)
+    })
+}
