@@ -6,8 +6,9 @@
 
 use swarm_abi::config::FIRST_UNPRIVILEGED_PORT;
 use swarm_abi::conntrack::timeout;
+use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
-use swarm_abi::maps::{FLOW_FORWARD, Flow, FlowKey, INGRESS_FORWARD_VNI, MASQUERADE_VNI, QuotaKey};
+use swarm_abi::maps::{FLOW_FORWARD, Flow, INGRESS_FORWARD_VNI, MASQUERADE_VNI, QuotaKey};
 
 use super::ct_scratch::{Scratch, scratch};
 use super::snat_ports::{self, Pool};
@@ -56,7 +57,7 @@ fn leaves_swarm(cx: Context, scratch: &Scratch) -> bool {
 #[global]
 fn keep_source_port(cx: Context, packet: Packet) -> bool {
     let scratch = scratch(cx);
-    may_keep(cx, packet.ifindex(), &scratch.this.key)
+    may_keep(cx, packet.ifindex(), &scratch.this)
         && !collision::is_host_port(cx, packet, false)
         && !has_client(cx)
         && free_reply_direction(cx)
@@ -65,9 +66,10 @@ fn keep_source_port(cx: Context, packet: Packet) -> bool {
 /// Whether the task behind an interface may send from this UDP port of the node: the port is
 /// published and leads to the same port of that task, or nothing else gets it by chance.
 #[inline(always)]
-fn may_keep(cx: Context, ifindex: u32, key: &FlowKey) -> bool {
+fn may_keep(cx: Context, ifindex: u32, FlowEntry { key, value }: &FlowEntry) -> bool {
     let port_be = key.sport_be;
-    let Some(port) = maps::published_port(cx, ipproto::UDP, port_be) else {
+    let port = maps::published_at(cx, &value.src, ipproto::UDP, port_be);
+    let Some(port) = port.or_else(|| maps::published_port(cx, ipproto::UDP, port_be)) else {
         let kept = u32::from(FIRST_UNPRIVILEGED_PORT)..config::kept_ports_end();
         return kept.contains(&u16::from_be(port_be).into());
     };

@@ -19,6 +19,9 @@ type Quote = [u32; (ipv6::LEN + ipv6::FRAGMENT_LEN + udp::LEN) / 4];
 /// More than is quoted, see [`Packet::remove_head`].
 const HEAD_LEN: usize = size_of::<Quote>() + 8;
 
+/// Code of [`icmpv6::UNREACHABLE`], which Linux reports as `EHOSTUNREACH` (RFC 4443, section 3.1).
+const ADDRESS_UNREACHABLE: u8 = 3;
+
 /// Sends the error with this code of [`icmp::UNREACHABLE`], or its counterpart for IPv6. `mtu`: for
 /// [`icmp::FRAG_NEEDED`].
 #[global(send_icmp_error)]
@@ -27,6 +30,7 @@ pub fn send(cx: Context, packet: Packet, code: u8, mtu: u16) -> Result<(), DropR
         (false, _) => (icmp::UNREACHABLE, code),
         (true, icmp::FRAG_NEEDED) => (icmpv6::TOO_BIG, 0),
         (true, icmp::PORT_UNREACHABLE) => (icmpv6::UNREACHABLE, icmpv6::PORT_UNREACHABLE),
+        (true, icmp::HOST_UNREACHABLE) => (icmpv6::UNREACHABLE, ADDRESS_UNREACHABLE),
         (true, _) => (icmpv6::UNREACHABLE, icmpv6::NO_ROUTE),
     };
     let message = IcmpHdr {

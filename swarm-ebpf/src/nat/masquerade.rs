@@ -90,7 +90,7 @@ pub fn outgoing(cx: Context, packet: Packet, vni: u32, sender: &InterfaceValue) 
     }
     // The kernel reports a silent neighbour to the packet's source, which is the node by then.
     if is_known && conntrack::has_waited_for_reply(cx) && route::lacks_neighbour(cx, packet) {
-        return reject::unreachable(cx, packet);
+        return reject::host_unreachable(cx, packet);
     }
     rewrite::translate(cx, packet)?;
     deliver::to_outside(cx, packet, Verdict::MasqueradeOut)

@@ -6,7 +6,7 @@
 //! received. `rate_limit` limits how many there are.
 
 use swarm_abi::csum;
-use swarm_abi::hdr::{EthHdr, TcpHdr, icmp, ipproto, ipv4, tcp};
+use swarm_abi::hdr::{EthHdr, TcpHdr, icmp, icmpv6, ipproto, ipv4, tcp};
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::global::{Outcome, global};
@@ -33,21 +33,31 @@ pub fn send(cx: Context, packet: Packet, sender: Sender) -> Outcome {
     Ok(Verdict::Refused)
 }
 
-/// Tells a task that the node has no route, or that the next hop is silent. Linux ignores an ICMP
-/// error that arrives while `connect` still runs, and fails the call at the SYN's retransmission. TCP
-/// over IPv6 gets a reset instead, so that the task tries another address at once.
+/// Tells a task that the node has no route. Linux ignores an ICMP error that arrives while `connect`
+/// still runs, and fails the call at the SYN's retransmission. TCP over IPv6 gets a reset instead, so
+/// that the task tries another address at once.
 #[inline(always)]
 pub fn unreachable(cx: Context, packet: Packet) -> Outcome {
+    let code = if cx.is_v6 {
+        icmpv6::NO_ROUTE
+    } else {
+        icmp::HOST_UNREACHABLE
+    };
+    unreachable_with(cx, packet, code)
+}
+
+/// Tells a task that the next hop is silent.
+#[inline(always)]
+pub fn host_unreachable(cx: Context, packet: Packet) -> Outcome {
+    unreachable_with(cx, packet, icmp::HOST_UNREACHABLE)
+}
+
+#[inline(always)]
+fn unreachable_with(cx: Context, packet: Packet, code: u8) -> Outcome {
     if cx.is_related() {
         return Err(DropReason::NoRoute);
     }
-    reject(
-        cx,
-        packet,
-        false,
-        icmp::HOST_UNREACHABLE,
-        DropReason::NoRoute,
-    )?;
+    reject(cx, packet, false, code, DropReason::NoRoute)?;
     Ok(Verdict::Unreachable)
 }
 
@@ -80,7 +90,7 @@ fn reject(
         Sender::Task
     };
     rate_limit::check_reply(cx, sender, &cx.tuple.src)?;
-    let sent = if cx.tuple.proto == ipproto::TCP && (cx.is_v6 || code != icmp::HOST_UNREACHABLE) {
+    let sent = if cx.tuple.proto == ipproto::TCP && code != icmp::HOST_UNREACHABLE {
         reset(cx, packet)
     } else {
         icmp_error::send(cx, packet, code, 0)

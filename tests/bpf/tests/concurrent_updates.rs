@@ -6,6 +6,7 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -14,7 +15,7 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use swarm_abi::flow::vip_client_port;
 use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
-use swarm_abi::maps::{BackendKey, EndpointValue, MAGLEV_SIZE};
+use swarm_abi::maps::{BackendKey, EndpointValue, MAGLEV_SIZE, names};
 use swarm_abi::verdict::{Program, Verdict};
 use swarm_abi::{Addr, mac};
 use swarm_agent_datapath::MapStore as _;
@@ -23,7 +24,7 @@ use swarm_agent_datapath::maps::tables::{Backends, Endpoints, Maglev, Published}
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, FIN, SYN, ip};
 use swarm_tests_bpf::world::{
-    CLIENT, NODE_A, NODE_B, ONE, PUBLISHED, TWO, VIP, VNI, endpoint, table,
+    CLIENT, NODE_A, NODE_B, ONE, PUBLISHED, TWO, VIP, VIP_EMPTY, VNI, endpoint, service, table,
 };
 
 /// How many plans a test publishes, and how often each of them makes its change.
@@ -180,25 +181,34 @@ fn a_connection_keeps_its_task_while_the_endpoint_is_replaced() {
     assert_eq!(counted(&bench, Verdict::VipLocal), 1 + sent);
 }
 
+/// Returns a function that runs the bench's program on a packet, on any thread.
+fn shared_sender(bench: &mut Bench) -> impl Fn(&[u8]) + Sync + use<> {
+    let name = bench.program.text();
+    let info = bench.fixture.program(name).unwrap().info().unwrap();
+    let program = SchedClassifier::from_program_info(info, name.into()).unwrap();
+    move |packet| {
+        let options = TestRunOptions {
+            data_in: Some(packet),
+            ..TestRunOptions::default()
+        };
+        program.test_run(options).unwrap();
+    }
+}
+
 /// The last segment of the handshake and the first request may be on two CPUs.
 #[test]
 fn a_connection_keeps_its_task_while_another_cpu_establishes_it() {
     const PORTS: std::ops::Range<u16> = 5000..15_000;
     let mut bench = accepted(PORTS);
     let name = Program::TaskIngress.text();
-    let info = bench.fixture.program(name).unwrap().info().unwrap();
-    let same = SchedClassifier::from_program_info(info, name.into()).unwrap();
+    let send = shared_sender(&mut bench);
     let now = AtomicU16::new(PORTS.start);
     // Without ACK these establish nothing themselves.
     let others: Vec<_> = (0..PORTS.end).map(|port| segment(port, 0)).collect();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while let Some(other) = others.get(usize::from(now.load(Ordering::Relaxed))) {
-                let options = TestRunOptions {
-                    data_in: Some(other),
-                    ..TestRunOptions::default()
-                };
-                same.test_run(options).unwrap();
+                send(other);
             }
         });
         let established = PORTS.into_iter().try_for_each(|port| {
@@ -209,4 +219,33 @@ fn a_connection_keeps_its_task_while_another_cpu_establishes_it() {
         established.unwrap();
     });
     assert_eq!(counted(&bench, Verdict::VipRemote), 0);
+}
+
+/// Two VIPs have one backend, which would see the same 5-tuple in both connections from a port.
+#[test]
+fn two_cpus_that_want_one_source_port_at_once_get_different_ones() {
+    const PAIRS: u16 = 4_000;
+    let mut bench = Bench::new(Program::TaskIngress);
+    for vip in [VIP, VIP_EMPTY] {
+        service(&mut bench.fixture, vip, 7, &[1]).unwrap();
+    }
+    let (send, arrived) = (shared_sender(&mut bench), AtomicU16::new(0));
+    let connect = |vip| {
+        for pair in 1..=PAIRS {
+            let syn = ip(ONE, vip, Body::Tcp(5000, pair, SYN)).sent();
+            // A barrier that sleeps would release the threads too far apart.
+            arrived.fetch_add(1, Ordering::SeqCst);
+            while arrived.load(Ordering::SeqCst) < 2 * pair {
+                std::thread::yield_now();
+            }
+            send(&syn);
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| connect(VIP));
+        connect(VIP_EMPTY);
+    });
+    let flows = bench.fixture.flows(names::VIP_UNCONFIRMED).unwrap();
+    let replies: BTreeSet<_> = flows.iter().map(|flow| flow.reply().unwrap().key).collect();
+    assert_eq!([flows.len(), replies.len()], [usize::from(2 * PAIRS); 2]);
 }

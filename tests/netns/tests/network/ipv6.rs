@@ -373,3 +373,22 @@ fn a_swarm_runs_on_hosts_without_ipv4() {
         }
     }
 }
+
+#[test]
+fn a_silent_ipv6_neighbour_of_the_node_gives_no_route_to_host() {
+    let swarm = Swarm::up(1).unwrap();
+    swarm.lab.add_ipv6().unwrap();
+    swarm
+        .run("network create --driver=overlay --ipv6 both")
+        .unwrap();
+    let task = swarm.start("client", 1, "--network=both").unwrap();
+    let off = Ipv6Addr::from_bits(ipv6_of(swarm.lab.client_ip()).to_bits() + 1);
+    let connect = || {
+        Ok(TcpStream::connect_timeout(
+            &(off, 80).into(),
+            CONVERGE_TIMEOUT,
+        ))
+    };
+    let error = task.netns().run(connect).unwrap().unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::HostUnreachable);
+}
