@@ -78,7 +78,7 @@ pub struct RangeValue {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PolicyFlow {
-    /// When the side that has begun it last sent, seconds of the monotonic clock.
+    /// The time of its last packet in either direction, seconds of the monotonic clock.
     pub seen_s: u32,
     /// 1 if that is the task.
     pub is_outgoing: u32,
