@@ -36,6 +36,15 @@ fn supersede(cx: Context) {
     place.way = Way::FREE;
 }
 
+/// Removes the flow that was found, and releases its quota.
+#[global(remove_flow)]
+pub fn remove(cx: Context) {
+    if scratch(cx).found.way.is_established() {
+        track::close(cx);
+    }
+    table::remove(&mut scratch(cx).found);
+}
+
 /// Removes the flow with the key in `this`.
 #[inline(always)]
 pub fn forget(cx: Context, kind: Kind) {

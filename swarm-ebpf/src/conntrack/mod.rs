@@ -30,7 +30,7 @@ pub mod track;
 
 pub use swarm_abi::conntrack::table::Kind;
 
-pub use self::collision::{forget, has_host_socket};
+pub use self::collision::{forget, has_host_socket, remove};
 pub use self::create::{create, create_forwarded, set_ingress_node};
 pub use self::ct_scratch::{Scratch, found, scratch};
 #[cfg(target_arch = "bpf")]

@@ -53,6 +53,9 @@ pub fn to_task(cx: Context, packet: Packet, sent: Verdict) -> Outcome {
     if !endpoint.is_local() {
         return Err(DropReason::NotLocal);
     }
+    if sent == Verdict::MasqueradeIn && endpoint.flags & ENDPOINT_PROTECTED != 0 {
+        policy::check_masqueraded_reply(cx, endpoint.ifindex)?;
+    }
     local(cx, packet, endpoint, sent)
 }
 

@@ -194,10 +194,13 @@ pub fn reply(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
     if may_be_kept && let Err(reason) = check_kept_port(cx) {
         return Some(Err(reason));
     }
-    Some(
-        rewrite::translate(cx, packet)
-            .and_then(|()| deliver::to_task(cx, packet, Verdict::MasqueradeIn)),
-    )
+    let outcome = rewrite::translate(cx, packet)
+        .and_then(|()| deliver::to_task(cx, packet, Verdict::MasqueradeIn));
+    if outcome == Err(DropReason::EgressPolicy) {
+        // The server may also be a client of the task's published port, which the flow would hide.
+        conntrack::remove(cx);
+    }
+    Some(outcome)
 }
 
 /// A flow that has kept its task's published port is no way around that port's bans and allow list.

@@ -29,7 +29,8 @@ pub use self::bans::{check_bans, has_bans};
 pub use self::csum_offload::check_csum_offload;
 pub use self::flows::note_outgoing;
 pub use self::nodes::{
-    check_forwarded, check_outgoing, check_routed, check_unparsed, client_peer, has_protected_port,
+    check_forwarded, check_masqueraded_reply, check_outgoing, check_routed, check_unparsed,
+    client_peer, has_protected_port,
 };
 pub use self::rules::check_incoming;
 pub use self::source::{

@@ -5,8 +5,10 @@
 //! comes from a node. Both go by the map `nodes`, which they fill from the same assignments.
 
 use swarm_abi::Addr;
+use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
     InterfaceValue, NODE_JUDGES, NODE_PROTECTED, NodeValue, PEER_NODES, PEER_OUTSIDE, PEER_POLICY,
+    RULE_DENIED,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -61,6 +63,24 @@ pub fn check_outgoing(cx: Context, sender: &InterfaceValue) -> Result<(), DropRe
     }
     if port.policy != 0 {
         check_port(cx, &port, sender.identity)?;
+    }
+    Ok(())
+}
+
+/// Judges a reply to a masqueraded flow by the egress policy of the task behind an interface, which
+/// may have changed since the flow began. TCP is reset at the task's next segment instead.
+#[global]
+pub fn check_masqueraded_reply(cx: Context, ifindex: u32) -> Result<(), DropReason> {
+    let task = maps::interface(cx, ifindex, cx.is_v6).ok_or(DropReason::EgressPolicy)?;
+    if task.egress_policy == 0 || cx.tuple.proto == ipproto::TCP || cx.is_related() {
+        return Ok(());
+    }
+    let server = &cx.tuple.src;
+    let is_node = maps::is_own_node(cx, server) || maps::node(cx, server).is_some();
+    let peer = if is_node { PEER_NODES } else { PEER_OUTSIDE };
+    let traffic = traffic(cx, task.egress_policy, peer, cx.tuple.sport_be);
+    if find_rule(cx, &traffic, server) == RULE_DENIED {
+        return Err(DropReason::EgressPolicy);
     }
     Ok(())
 }

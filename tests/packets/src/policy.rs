@@ -56,6 +56,13 @@ impl Policies {
         policies
     }
 
+    /// One service may send out of its networks only UDP to this port of the outside.
+    pub fn egress_only_to(service: usize, port: u16) -> Self {
+        let mut policies = Self::default();
+        policies.egress[service] = Some(vec![(PEER_OUTSIDE, Some((17, port)))]);
+        policies
+    }
+
     pub fn random(random: &mut Rng) -> Self {
         let ports = [
             None,

@@ -13,6 +13,7 @@ use swarm_tests_packets::dual_stack::DualStack;
 use swarm_tests_packets::ipv6;
 use swarm_tests_packets::packet::{ACK, Body, Ip, SYN, ethernet, ip};
 use swarm_tests_packets::policy::Policies;
+use swarm_tests_packets::received::Tuple;
 use swarm_tests_packets::world::{
     CLIENT, FAR, FAR_INGRESS, NODE_A, ONE, PUBLISHED, TARGET, TWO, UNDERLAY, VIP,
 };
@@ -184,6 +185,29 @@ fn a_udp_stream_outlasts_the_first_policy_of_the_task_that_has_requested_it() {
             assert_eq!(arrives(&mut cluster, server, stream), expected, "{now_s}");
             assert_eq!(arrives(&mut cluster, server, unrequested), None);
         }
+    }
+}
+
+#[test]
+fn an_egress_policy_ends_the_udp_streams_that_it_forbids_and_no_other() {
+    let mut cluster = Cluster::new(|config| config);
+    enforce(&mut cluster, Policies::default());
+    let (task, server) = (Party::Task(0), Party::Outside(CLIENT));
+    let streams = [(40_000, 5004), (40_001, 5005)].map(|(own, port)| {
+        let request = ip(ONE, CLIENT, Body::Udp(own, port));
+        let Fate::Arrived(_, frame) = cluster.send(task, &request.bytes()) else {
+            panic!("the request to port {port} is dropped");
+        };
+        let seen = Tuple::seen(&frame).unwrap();
+        ip(CLIENT, seen.src, Body::Udp(port, seen.sport))
+    });
+    let mut arrivals = |policies| {
+        enforce(&mut cluster, policies);
+        streams.map(|stream| arrives(&mut cluster, server, stream) == Some(task))
+    };
+    assert_eq!(arrivals(Policies::default()), [true, true]);
+    for _ in 0..2 {
+        assert_eq!(arrivals(Policies::egress_only_to(0, 5004)), [true, false]);
     }
 }
 
