@@ -1,6 +1,11 @@
 //! The agent's own log, on standard error.
 
-use std::{env, fmt, io, io::IsTerminal as _};
+use std::{
+    collections::VecDeque,
+    env, fmt,
+    io::{self, IsTerminal as _, Write},
+    sync::{Mutex, PoisonError},
+};
 
 use nix::sys::stat::fstat;
 use swarm_agent_engine_api::AUDIT_TARGET;
@@ -11,6 +16,10 @@ use tracing_subscriber::{
     registry::LookupSpan,
 };
 
+/// The end of the log, for bug reports. Stays empty if the journal has the log.
+static RECENT: Mutex<VecDeque<u8>> = Mutex::new(VecDeque::new());
+const RECENT_BYTES: usize = 256 * 1024;
+
 /// Starts the log, which has the audit log whatever the filter says. Colours are for terminals, and
 /// only if NO_COLOR does not forbid them.
 pub(crate) fn start(filter: &str) {
@@ -19,19 +28,55 @@ pub(crate) fn start(filter: &str) {
         // It would panic when standard error is a file on a full disk.
         .log_internal_errors(false)
         .with_env_filter(parse(filter).unwrap_or_else(|_| EnvFilter::new("info")))
-        .with_writer(io::stderr);
+        .with_writer(|| Tee);
     if io::stderr().is_terminal() {
         output.init(); // heeds NO_COLOR
     } else if goes_to_journal() {
+        let output = output.with_writer(io::stderr);
         output.with_ansi(false).event_format(Journal).init();
     } else {
         output.with_ansi(false).init();
     }
 }
 
+/// The last lines that this process has logged.
+pub(crate) fn recent() -> Vec<u8> {
+    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    recent.iter().copied().collect()
+}
+
+/// Writes to standard error and to [`RECENT`]. Each write is one event.
+struct Tee;
+
+impl Write for Tee {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        append(&mut recent, event, RECENT_BYTES);
+        drop(recent);
+        io::stderr().write_all(event).map(|()| event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
+/// Drops the oldest lines to make room. Leaves out colours, which would hide the names of fields
+/// from the redaction.
+fn append(recent: &mut VecDeque<u8>, event: &[u8], max_bytes: usize) {
+    while !recent.is_empty() && recent.len() + event.len() > max_bytes {
+        while recent.pop_front().is_some_and(|byte| byte != b'\n') {}
+    }
+    let mut parts = event.split(|byte| *byte == b'\x1b');
+    recent.extend(parts.next().unwrap_or_default());
+    for coloured in parts {
+        recent.extend(coloured.iter().skip_while(|byte| **byte != b'm').skip(1));
+    }
+}
+
 /// The variable alone does not say so, because children with another standard error inherit it
 /// (systemd.exec(5), `$JOURNAL_STREAM`).
-fn goes_to_journal() -> bool {
+pub(crate) fn goes_to_journal() -> bool {
     let stream = fstat(io::stderr()).map(|file| format!("{}:{}", file.st_dev, file.st_ino));
     stream.is_ok_and(|stream| env::var("JOURNAL_STREAM").is_ok_and(|named| named == stream))
 }
@@ -60,5 +105,19 @@ where
         write!(writer, "<{priority}>{}: ", metadata.target())?;
         context.format_fields(writer.by_ref(), event)?;
         writeln!(writer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_recent_log_has_the_last_whole_lines_without_colours() {
+        let mut recent = VecDeque::new();
+        for event in ["the first line\n", "two\n", "\x1b[3merr\x1b[0m=m\n"] {
+            append(&mut recent, event.as_bytes(), 20);
+        }
+        assert_eq!(recent, b"two\nerr=m\n");
     }
 }

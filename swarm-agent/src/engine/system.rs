@@ -8,9 +8,13 @@ use swarm_api::system::{
     facts::{HostFacts, MissingLimits},
     metrics::{Kind, Metrics},
 };
+use swarm_model::agent_call::DiagnosticFile;
 
 use super::{LocalHost, metrics};
-use crate::cluster::membership::failed;
+use crate::cluster::{
+    agent_calls::{diagnostics, verify},
+    membership::failed,
+};
 
 #[async_trait]
 impl System for LocalHost {
@@ -50,6 +54,12 @@ impl System for LocalHost {
             probes.errors,
         );
         metrics::add(&self.member, metrics).await
+    }
+
+    async fn diagnostics(&self, max_log_bytes: u64) -> Vec<DiagnosticFile> {
+        let verify = async { verify(&self.member.plane().await?).await };
+        let options = &self.member.parts().options;
+        diagnostics::collect(options, self.executor(), verify, max_log_bytes).await
     }
 }
 

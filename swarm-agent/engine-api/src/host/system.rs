@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use swarm_api::system::{disk_usage::DiskSizes, facts::HostFacts, metrics::Metrics};
+use swarm_model::agent_call::DiagnosticFile;
 
 use super::HostError;
 
@@ -16,4 +17,7 @@ pub trait System: Send + Sync + 'static {
 
     /// Adds the metrics of this node's data path and, on a manager, of its Raft log.
     async fn collect_metrics(&self, metrics: &mut Metrics) -> Result<(), HostError>;
+
+    /// This node's files for a bug report, with the redacted end of each log.
+    async fn diagnostics(&self, max_log_bytes: u64) -> Vec<DiagnosticFile>;
 }

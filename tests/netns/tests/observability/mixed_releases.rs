@@ -9,7 +9,7 @@ use swarm_testkit::{
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
-use super::{json_rows, web};
+use super::{bundle::Bundle, json_rows, web};
 
 /// Host 1 leads, and `old` has 0.3.0.
 fn swarm(managers: usize, old: usize) -> Swarm {
@@ -70,6 +70,10 @@ fn an_older_worker_reports_flows_and_drops_and_runs_commands() {
     let mut failures = matrix["Failures"].as_array().unwrap().iter();
     let is_old = |it: &serde_json::Value| it["Node"] == "host2" && it["Kind"] == "unsupported";
     assert!(failures.any(is_old), "{matrix}");
+    let bundle = Bundle::of(swarm.manager());
+    assert!(bundle.read("nodes/host2-*/*").contains("Compared"));
+    let missing = bundle.read("missing.txt");
+    assert!(missing.contains("agent.log: its agent or"), "{missing}");
     let said = swarm.run("service exec --node host2 web busybox echo hello");
     assert_eq!(said.unwrap().trim(), "hello");
     assert_eq!(

@@ -9,6 +9,7 @@ use swarm_api::system::{
     facts::HostFacts,
     metrics::{Kind, Metrics},
 };
+use swarm_model::agent_call::DiagnosticFile;
 
 use super::{FakeHost, Result};
 
@@ -44,5 +45,14 @@ impl System for FakeHost {
     async fn collect_metrics(&self, metrics: &mut Metrics) -> Result<()> {
         metrics.one(Kind::Gauge, "fake", "Of this node alone", 7_u32);
         Ok(())
+    }
+
+    /// The log has what the host was asked to do.
+    async fn diagnostics(&self, _max_log_bytes: u64) -> Vec<DiagnosticFile> {
+        vec![DiagnosticFile {
+            name: DiagnosticFile::AGENT_LOG.to_owned(),
+            text: self.0.lock().asked.join("\n"),
+            error: String::new(),
+        }]
     }
 }
