@@ -2,23 +2,30 @@
 //! address of their own, because access to the Engine API is equivalent to root.
 
 use std::{
+    collections::BTreeMap,
     io,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use axum::{Router, extract::State, http::header, response::IntoResponse, routing::get};
+use futures::future::OptionFuture;
 use swarm_api::{
     container::{Container, ContainerState},
+    swarm::service::ServiceStatus,
     system::{
         facts::Membership,
         metrics::{CONTENT_TYPE, Kind, Metrics},
     },
 };
-use swarm_model::types::FileKind;
+use swarm_model::{
+    requests::{Problem, ProblemKind},
+    time::Timestamp,
+    types::{FileKind, Service, ServiceMode},
+};
 use tokio::{net::TcpListener, sync::Mutex};
 
-use crate::{Api, HostError, TaskScope, http::error::ApiError};
+use crate::{Api, HostError, TaskScope, http::error::ApiError, routes::current_problems};
 
 /// The label by which Docker's containers name their service.
 const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
@@ -57,7 +64,6 @@ async fn collect(api: &Api) -> String {
     metrics.add_host(&api.system.facts().await);
     api.events.add_metrics(&mut metrics);
     let membership = api.swarm.membership().await;
-    add_node(api, &membership, &mut metrics).await;
     let mut parts = vec![
         ("containers", is_added(&containers(api, &mut metrics).await)),
         (
@@ -65,12 +71,7 @@ async fn collect(api: &Api) -> String {
             is_added(&api.system.collect_metrics(&mut metrics).await),
         ),
     ];
-    if membership.control_available {
-        parts.push((
-            "cluster",
-            is_added(&cluster(api, &membership, &mut metrics).await),
-        ));
-    }
+    parts.extend(add_swarm(api, &membership, &mut metrics).await);
     metrics.add(
         Kind::Gauge,
         "swarm_measured",
@@ -89,7 +90,54 @@ fn is_added<E: core::fmt::Debug>(added: &Result<(), E>) -> bool {
     added.is_ok()
 }
 
-async fn add_node(api: &Api, membership: &Membership, metrics: &mut Metrics) {
+/// Adds this node's role, and on a manager the swarm. Returns whether each part was collected.
+/// Without a quorum each request takes seconds, and in sequence they would outlast the scrape.
+async fn add_swarm(
+    api: &Api,
+    membership: &Membership,
+    metrics: &mut Metrics,
+) -> Vec<(&'static str, bool)> {
+    let is_serving = membership.control_available;
+    let is_manager = is_serving || membership.manager;
+    let (view, objects, findings) = tokio::join!(
+        OptionFuture::from(is_serving.then(|| api.control.cluster())),
+        OptionFuture::from(is_serving.then_some(cluster(api, membership, metrics))),
+        OptionFuture::from(is_manager.then(|| current_problems(api))),
+    );
+    let swarm_id = view
+        .and_then(Result::ok)
+        .map(|it| it.cluster.id.to_string());
+    add_node(membership, swarm_id.unwrap_or_default(), metrics);
+    let problems = findings.map(|found| found.map(|it| add_problems(&it.problems, metrics)));
+    let objects = objects.map(|added| ("cluster", is_added(&added)));
+    let problems = problems.map(|added| ("problems", is_added(&added)));
+    objects.into_iter().chain(problems).collect()
+}
+
+/// Every known kind has its series, so that their absence means a failed scrape. A newer leader may
+/// list further kinds.
+fn add_problems(problems: &[Problem], metrics: &mut Metrics) {
+    let mut counts = BTreeMap::new();
+    for kind in ProblemKind::ALL {
+        counts.extend([false, true].map(|is_error| ((kind.name(), is_error), 0_u64)));
+    }
+    for problem in problems {
+        let series = (problem.kind.as_str(), problem.is_error);
+        *counts.entry(series).or_default() += 1;
+    }
+    metrics.add(
+        Kind::Gauge,
+        "swarm_problems",
+        "Problems that `swarm-manager status` lists",
+        counts.into_iter().map(|((kind, is_error), count)| {
+            let severity = if is_error { "error" } else { "warning" };
+            let labels = [("kind", kind), ("severity", severity)];
+            (labels.map(|(name, value)| (name, value.to_owned())), count)
+        }),
+    );
+}
+
+fn add_node(membership: &Membership, swarm_id: String, metrics: &mut Metrics) {
     metrics.one(
         Kind::Gauge,
         "swarm_node_manager",
@@ -99,15 +147,9 @@ async fn add_node(api: &Api, membership: &Membership, metrics: &mut Metrics) {
     if membership.node_id.is_empty() {
         return;
     }
-    let cluster = if membership.control_available {
-        api.control.cluster().await.ok()
-    } else {
-        None
-    };
-    let swarm = cluster.map(|cluster| cluster.cluster.id.to_string());
     let labels = [
         ("node_id", membership.node_id.to_string()),
-        ("swarm_id", swarm.unwrap_or_default()),
+        ("swarm_id", swarm_id),
     ];
     metrics.add(
         Kind::Gauge,
@@ -218,26 +260,53 @@ async fn cluster(
         );
     }
     let counts = api.control.service_counts().await?;
-    let counted = services.iter().map(|service| {
-        let name = service.spec.annotations.name.clone();
-        (name, counts.get(&service.id).copied().unwrap_or_default())
-    });
-    let counted: Vec<_> = counted.collect();
+    let count = |service: &Service| counts.get(&service.id).copied().unwrap_or_default();
+    add_services(&services, count, metrics);
+    Ok(())
+}
+
+fn add_services(
+    services: &[Service],
+    count: impl Fn(&Service) -> ServiceStatus,
+    metrics: &mut Metrics,
+) {
+    let name = |service: &Service| [("service", service.spec.annotations.name.clone())];
     metrics.add(
         Kind::Gauge,
         "swarm_service_tasks_running",
         "Tasks of the service that run",
-        counted
+        services
             .iter()
-            .map(|(name, count)| ([("service", name.clone())], count.running_tasks)),
+            .map(|it| (name(it), count(it).running_tasks)),
     );
     metrics.add(
         Kind::Gauge,
         "swarm_service_tasks_desired",
         "Tasks of the service that should run",
-        counted
-            .iter()
-            .map(|(name, count)| ([("service", name.clone())], count.desired_tasks)),
+        services.iter().map(|it| (name(it), desired(it, count(it)))),
     );
-    Ok(())
+    metrics.add(
+        Kind::Gauge,
+        "swarm_cron_last_success_timestamp_seconds",
+        "When a run of the cron job has last succeeded, or 0",
+        services.iter().filter_map(|service| {
+            let time = service.cron.as_ref()?.last_success.unwrap_or_default();
+            Some((name(service), time.since(Timestamp(0)).as_secs()))
+        }),
+    );
+}
+
+/// The tasks that should run now. Docker's count for a job stays the same when it has completed.
+fn desired(service: &Service, count: ServiceStatus) -> u64 {
+    if (service.cron.as_ref()).is_some_and(|cron| cron.running().is_none()) {
+        return 0;
+    }
+    match service.spec.mode {
+        ServiceMode::ReplicatedJob {
+            total_completions, ..
+        } => (count.desired_tasks).min(total_completions.saturating_sub(count.completed_tasks)),
+        ServiceMode::Replicated { .. } | ServiceMode::Global | ServiceMode::GlobalJob => {
+            count.desired_tasks
+        }
+    }
 }

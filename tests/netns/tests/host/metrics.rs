@@ -19,9 +19,9 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, run_with_stdin};
 
 use crate::network::ipv6::connect;
 
-const METRICS_PORT: u16 = 9323;
+pub(super) const METRICS_PORT: u16 = 9323;
 const PROMETHEUS: &str = "127.0.0.1:9090";
-const MONITORING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring");
+pub(super) const MONITORING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring");
 const RECORDED: &str = include_str!("metrics.txt");
 /// A published port that the service's policy does not allow.
 const FORBIDDEN: u16 = 8081;
@@ -150,6 +150,9 @@ fn swarm_with_traffic() -> Swarm {
     ];
     swarm.create("web", 2, &flags).unwrap();
     swarm.until_served().unwrap();
+    let cron = "--name=cron --mode=replicated-job --label=swarm.cron.schedule=@yearly";
+    let create = format!("service create --detach {cron} {}", swarm.lab.web_image());
+    swarm.run(&create).unwrap();
     for _ in 0..5 {
         swarm.page_from_outside(2).unwrap();
     }
