@@ -142,6 +142,12 @@ pub const VOLUME_WRITERS: FeatureLevel = FeatureLevel(5);
 /// The first level whose managers keep [`crate::types::UserSpec::allows_host_root`].
 pub const HOST_ROOT_USERS: FeatureLevel = FeatureLevel(5);
 
+/// The first level whose managers renew users, and keep [`crate::types::UserSpec::allows_logs`].
+pub const PIPELINE_USERS: FeatureLevel = FeatureLevel(5);
+
+/// The level from which an agent sends background probes, and replies to them.
+pub const PATH_PROBES: FeatureLevel = FeatureLevel(5);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -169,6 +175,7 @@ fn needed_by(object: &Object) -> FeatureLevel {
         Object::Volume(_) => VOLUMES,
         Object::Bans(_) => BANS,
         Object::User(user) if user.spec.allows_host_root => HOST_ROOT_USERS,
+        Object::User(user) if user.spec.allows_logs => PIPELINE_USERS,
         Object::User(_) => USERS,
     }
 }

@@ -1,5 +1,7 @@
 //! The calls of the control service about users.
 
+use std::time::Duration;
+
 use swarm_model::{
     error::{Code, ControlError},
     feature_level,
@@ -39,6 +41,23 @@ impl ControlClient {
                 .await
                 .map_err(of_older_leader)?,
         )
+    }
+
+    /// Lets a user expire after `lifetime` from now.
+    pub async fn renew_user(&self, name: &str, lifetime: Duration) -> Result<(), ControlError> {
+        let request = self.signed(wire::RenewUserRequest {
+            name: name.to_owned(),
+            lifetime_ns: u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX),
+        });
+        let mut rpc = self.rpc();
+        let renewed = within(CALL_TIMEOUT, rpc.renew_user(request)).await;
+        renewed.map(drop).map_err(|error| {
+            if error.code == Code::Unimplemented {
+                feature_level::not_yet("user renew", feature_level::PIPELINE_USERS)
+            } else {
+                error
+            }
+        })
     }
 
     /// Removes a user.

@@ -1,6 +1,6 @@
 //! Forwards the Engine API's requests about the cluster to this host's manager.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::{
@@ -24,7 +24,7 @@ use swarm_model::{
     ca::join_token,
     error::{Code, ControlError},
     id::{FileId, NetworkId, NodeId, ServiceId},
-    requests::{Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
+    requests::{Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange},
     types::{
         CertificateIssuer, ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node,
         NodeSpec, NodeTls, Role, Service, ServiceSpec, StoredFile, Task, User, UserSpec, Version,
@@ -36,7 +36,7 @@ use swarm_proto::{
     tls::{TlsError, new_csr, root_issuer},
 };
 
-use super::legacy_reports;
+use super::{findings, legacy_reports};
 use crate::cluster::membership::Member;
 
 /// The cluster behind this host's manager.
@@ -223,8 +223,8 @@ impl ControlPlane for Cluster {
         Ok(changes.into_iter().map(event).collect())
     }
 
-    async fn problems(&self) -> Result<Vec<Problem>, ControlError> {
-        self.member.control().problems().await
+    async fn findings(&self) -> Result<Findings, ControlError> {
+        findings::of_swarm(&self.member).await
     }
 
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>, ControlError> {
@@ -308,6 +308,10 @@ impl ControlPlane for Cluster {
     ) -> Result<(String, String), ControlError> {
         let signed = self.writer().create_user(&spec, csr_pem).await?;
         Ok((signed.cert_pem, signed.ca_pem))
+    }
+
+    async fn renew_user(&self, name: &str, lifetime: Duration) -> Result<(), ControlError> {
+        self.writer().renew_user(name, lifetime).await
     }
 
     async fn remove_user(&self, name: &str) -> Result<(), ControlError> {

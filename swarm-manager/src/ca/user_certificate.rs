@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rcgen::{Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose};
 use sha2::{Digest as _, Sha256};
+use swarm_manager_core::control::USER_CERTIFICATE_LIFETIME;
 use swarm_model::types::{UserRoot, UserSpec};
 
 use super::{
@@ -16,9 +17,6 @@ const ROOT_NAME: &str = "swarm-user-ca";
 const SERVER_NAME: &str = "swarm-engine-api";
 /// An agent gets a new one for new connections, and uses an old one only while there is no leader.
 const SERVER_LIFETIME: Duration = Duration::from_hours(30 * 24);
-/// How long a certificate outlasts its user. The leader refuses the user by name meanwhile, where
-/// a failed handshake would tell neither the user nor the audit log who has expired.
-const AFTER_EXPIRY: Duration = Duration::from_hours(365 * 24);
 
 pub(crate) fn new_user_root() -> Result<UserRoot, SignError> {
     let root = named_root(ROOT_NAME)?;
@@ -34,7 +32,7 @@ pub(crate) fn sign_user(
     csr_pem: &str,
     user: &UserSpec,
 ) -> Result<(String, String), SignError> {
-    let params = leaf_params(Vec::new(), user.lifetime + AFTER_EXPIRY)?;
+    let params = leaf_params(Vec::new(), USER_CERTIFICATE_LIFETIME)?;
     let usage = ExtendedKeyUsagePurpose::ClientAuth;
     let certificate = sign(root, csr_pem, params, &user.name, usage)?;
     let fingerprint = format!("{:x}", Sha256::digest(certificate.der()));

@@ -18,6 +18,8 @@ pub struct Grant {
     pub services: Vec<ServiceId>,
     /// Whether it may change them although they have root on their host.
     pub allows_host_root: bool,
+    /// Whether it may read their logs.
+    pub allows_logs: bool,
     /// From then on the user is refused.
     pub expires_at: Timestamp,
 }

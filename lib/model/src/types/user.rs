@@ -22,6 +22,9 @@ pub struct User {
     /// SHA-256 of the certificate's DER, as 64 hex digits. It tells this user from an earlier one
     /// of the same name.
     pub fingerprint: String,
+    /// The latest expiry that the certificate is good for. `None` for a user of 0.4.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub renewable_until: Option<Timestamp>,
 }
 
 /// What `user create` asks for.
@@ -37,7 +40,10 @@ pub struct UserSpec {
     /// Whether it may change them although they have root on their host.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub allows_host_root: bool,
-    /// The time from the creation to the expiry.
+    /// Whether it may read their logs.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub allows_logs: bool,
+    /// The time from the creation to the expiry, before any renewal.
     pub lifetime: Duration,
     /// The DNS name or IP address that the user connects to. Every manager's certificate has it.
     pub host: String,

@@ -6,7 +6,9 @@ use std::path::Path;
 
 use rcgen::{CertificateParams, KeyPair};
 use swarm_api::logs::LogSource;
-use swarm_api::swarm::extensions::user::{PATH, UserCreated, UserInfo, UserRequest};
+use swarm_api::swarm::extensions::user::{
+    PATH, UserCreated, UserInfo, UserRenewal, UserRequest, renewal_path,
+};
 use tempfile::NamedTempFile;
 
 use super::files::STANDARD;
@@ -37,6 +39,13 @@ pub(super) const COMMANDS: &[Command] = &[
         (ls_flags, handler!(ls)),
     )
     .alias(&["list"]),
+    leaf(
+        "renew",
+        "Give a user a new expiry; its file stays valid",
+        "[OPTIONS] NAME",
+        Arguments::Exactly(1),
+        (renew_flags, handler!(renew)),
+    ),
     leaf(
         "rm",
         "Remove users, and close their connections",
@@ -73,7 +82,12 @@ fn create_flags() -> Vec<Flag> {
             Kind::Bool,
             "Let the role \"release\" change services that have root on their host",
         ),
-        text("expires", "Time until the user expires (s|m|h|d)").default("90d"),
+        flag(
+            "allow-logs",
+            Kind::Bool,
+            "Let the role \"release\" read the logs of its services",
+        ),
+        expires_flag(),
         text(
             "output",
             "File to write, or \"-\" for STDOUT (default: NAME.tar)",
@@ -89,6 +103,19 @@ fn create_flags() -> Vec<Flag> {
             "Services that the role \"release\" may change",
         ),
     ]
+}
+
+fn expires_flag() -> Flag {
+    flag(
+        "expires",
+        Kind::Text,
+        "Time until the user expires (s|m|h|d)",
+    )
+    .default("90d")
+}
+
+fn renew_flags() -> Vec<Flag> {
+    vec![expires_flag()]
 }
 
 fn ls_flags() -> Vec<Flag> {
@@ -110,6 +137,7 @@ async fn create(app: &mut App, matches: &Matches) -> Outcome {
             .map(str::to_owned)
             .collect(),
         allow_host_root: matches.on("allow-host-root"),
+        allow_logs: matches.on("allow-logs"),
         lifetime: lifetime(matches.text("expires"))?,
         address: matches.text("address").to_owned(),
         certificate_request,
@@ -204,6 +232,13 @@ fn save(app: &mut App, file: Option<NamedTempFile>, output: &str, bytes: &[u8]) 
     file.write_all(bytes)?;
     file.as_file().sync_all()?;
     Ok(file.persist_noclobber(output).map(drop)?)
+}
+
+async fn renew(app: &mut App, matches: &Matches) -> Outcome {
+    let (name, lifetime) = (&matches.args[0], lifetime(matches.text("expires"))?);
+    let renewal = UserRenewal { lifetime };
+    app.client.send(&renewal_path(name), &[], &renewal).await?;
+    app.say(name)
 }
 
 async fn rm(app: &mut App, matches: &Matches) -> Outcome {

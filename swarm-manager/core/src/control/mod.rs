@@ -38,10 +38,13 @@ pub use rebalance::{preview_rebalance, request_rebalance};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
 pub use status::ejections::Ejections;
-pub use status::problems::problems;
+pub use status::problems::{Observations, findings};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 pub use status::volumes::with_volume_moves;
-pub use user::{authenticate, check_user, create_user, remove_user, server_names, user_root};
+pub use user::{
+    USER_CERTIFICATE_LIFETIME, authenticate, check_user, create_user, remove_user, renew_user,
+    server_names, user_root,
+};
 pub use volume::{change_volume, other_home, volume_source};
 
 /// Refuses a request that was made from an older specification than the current one.

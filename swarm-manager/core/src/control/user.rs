@@ -1,8 +1,8 @@
-//! Creating, removing and authenticating users. The users' root exists exactly while a user does,
-//! so every change of the users also writes the cluster, whose version orders them.
+//! Creating, renewing, removing and authenticating users. The users' root exists exactly while a
+//! user does, so each creation and removal also writes the cluster, whose version orders them.
 
 use alloc::{collections::BTreeSet, format, string::String};
-use core::net::IpAddr;
+use core::{net::IpAddr, time::Duration};
 
 use swarm_model::{
     error::{Code, ControlError},
@@ -21,6 +21,13 @@ const MAX_NAME_LEN: usize = 64;
 /// RFC 1035 section 2.3.4.
 const MAX_HOST_LEN: usize = 253;
 const MAX_HOST_LABEL_LEN: usize = 63;
+/// A certificate outlasts the last possible expiry by a year. The leader refuses the user by name
+/// meanwhile, where a failed handshake would tell neither the user nor the audit log who has expired.
+pub const USER_CERTIFICATE_LIFETIME: Duration =
+    MAX_USER_LIFETIME.saturating_add(Duration::from_hours(365 * 24));
+/// Version 0.4.0 has signed certificates for a year beyond the first expiry. A day is left for clocks.
+const OLD_RENEWAL_MARGIN: Duration = Duration::from_hours(364 * 24);
+const SECONDS_PER_DAY: u64 = 24 * 3600;
 
 /// Refuses a user that cannot be created. It runs before the certificate is signed.
 pub fn check_user(store: &Store, spec: &UserSpec) -> Result<(), ControlError> {
@@ -28,6 +35,7 @@ pub fn check_user(store: &Store, spec: &UserSpec) -> Result<(), ControlError> {
         return Err(feature_level::not_yet("users", feature_level::USERS));
     }
     check_spec(spec).map_err(|text| ControlError::new(Code::InvalidArgument, text))?;
+    check_lifetime(spec.lifetime)?;
     spec.services.iter().try_for_each(|it| validate::name(it))?;
     if store.user(&spec.name).is_some() {
         let text = format!("user {} already exists", spec.name);
@@ -55,15 +63,23 @@ fn check_spec(spec: &UserSpec) -> Result<(), String> {
         Err("only the role release is limited to services".into())
     } else if !may_release && spec.allows_host_root {
         Err("--allow-host-root is only for the role release".into())
+    } else if !may_release && spec.allows_logs {
+        Err("--allow-logs is only for the role release".into())
     } else if spec.services.len() > MAX_ITEMS {
         Err(format!("too many services: the limit is {MAX_ITEMS}"))
-    } else if spec.lifetime.as_secs() == 0 || spec.lifetime > MAX_USER_LIFETIME {
-        Err("a user must expire after at least a second and at most 3650 days".into())
     } else if !is_host(host) {
         Err(format!("{host:?} is neither a DNS name nor an IP address"))
     } else {
         Ok(())
     }
+}
+
+fn check_lifetime(lifetime: Duration) -> Result<(), ControlError> {
+    if lifetime.as_secs() == 0 || lifetime > MAX_USER_LIFETIME {
+        let text = "a user must expire after at least a second and at most 3650 days";
+        return Err(ControlError::new(Code::InvalidArgument, text));
+    }
+    Ok(())
 }
 
 fn is_host(text: &str) -> bool {
@@ -88,19 +104,51 @@ pub fn create_user(
     now: Timestamp,
 ) -> Result<Transaction, ControlError> {
     check_user(store, &spec)?;
+    let is_kept = feature_level::of(store) >= feature_level::PIPELINE_USERS;
     let user = User {
         meta: Meta::of_new_object(store.index()),
         expires_at: now + spec.lifetime,
         spec,
         fingerprint,
+        renewable_until: is_kept.then(|| now + MAX_USER_LIFETIME),
     };
     Ok(with_root(store, Some(root), now)?.create(Object::User(user)))
 }
 
+/// Lets a user expire after `lifetime` from now, also one that has expired. Its certificate stays.
+pub fn renew_user(
+    store: &Store,
+    name: &str,
+    lifetime: Duration,
+    now: Timestamp,
+) -> Result<Transaction, ControlError> {
+    let user = find(store, name)?;
+    check_lifetime(lifetime)?;
+    let of_old = || user.meta.created_at + user.spec.lifetime + OLD_RENEWAL_MARGIN;
+    let limit = user.renewable_until.unwrap_or_else(of_old);
+    let expires_at = now + lifetime;
+    if expires_at > limit {
+        let days = limit.since(now).as_secs() / SECONDS_PER_DAY;
+        let text = format!(
+            "cannot renew user {name}: its certificate lasts only {days} more days. Choose a shorter time, or remove the user and create it again"
+        );
+        return Err(ControlError::new(Code::FailedPrecondition, text));
+    }
+    let renewed = User {
+        expires_at,
+        ..user.clone()
+    };
+    Ok(Transaction::new(now).put(Object::User(renewed), user.meta.version))
+}
+
+fn find<'a>(store: &'a Store, name: &str) -> Result<&'a User, ControlError> {
+    let missing = || ControlError::new(Code::NotFound, format!("user {name} not found"));
+    store.user(name).ok_or_else(missing)
+}
+
 /// Removes a user. The root goes with the last one, which is how an operator replaces it.
 pub fn remove_user(store: &Store, name: &str, now: Timestamp) -> Result<Transaction, ControlError> {
-    let missing = || ControlError::new(Code::NotFound, format!("user {name} not found"));
-    let version = store.user(name).ok_or_else(missing)?.meta.version;
+    let version = find(store, name)?.meta.version;
     let root = user_root(store).filter(|_| store.users().count() > 1);
     Ok(with_root(store, root.cloned(), now)?.remove(ObjectId::User(name.into()), version))
 }
@@ -143,6 +191,7 @@ pub fn authenticate(
         role: user.spec.role,
         services: services.map(|service| service.id.clone()).collect(),
         allows_host_root: user.spec.allows_host_root,
+        allows_logs: user.spec.allows_logs,
         expires_at: user.expires_at,
     })
 }
@@ -159,7 +208,6 @@ pub fn server_names(store: &Store) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use alloc::vec;
-    use core::time::Duration;
 
     use swarm_model::types::FeatureLevel;
 
@@ -227,6 +275,33 @@ mod tests {
     }
 
     #[test]
+    fn a_renewed_user_keeps_its_certificate_as_long_as_that_lasts() {
+        let mut world = World::new(&["n1"]);
+        let (created, later) = (world.now, world.now + 2 * DAY);
+        world.commit(creation(&world, spec("ci"), "first"));
+        authenticate(&world.store, "ci", "first", later).unwrap_err();
+        world.commit(renew_user(&world.store, "ci", 900 * DAY, later).unwrap());
+        let grant = authenticate(&world.store, "ci", "first", later).unwrap();
+        assert_eq!(grant.expires_at, created + 902 * DAY);
+
+        let refusal = |world: &World, name, days: u32| {
+            let renewal = renew_user(&world.store, name, days * DAY, later);
+            renewal.err().map(|it| it.message).unwrap_or_default()
+        };
+        assert_eq!(refusal(&world, "jo", 1), "user jo not found");
+        assert!(refusal(&world, "ci", 0).contains("at least a second"));
+        assert!(refusal(&world, "ci", 3650).contains("lasts only 3648 more days"));
+        let of_old_release = User {
+            renewable_until: None,
+            ..world.store.user("ci").unwrap().clone()
+        };
+        let version = of_old_release.meta.version;
+        world.commit(Transaction::new(later).put(Object::User(of_old_release), version));
+        assert_eq!(refusal(&world, "ci", 363), "");
+        assert!(refusal(&world, "ci", 364).contains("lasts only 363 more days"));
+    }
+
+    #[test]
     fn the_root_goes_with_the_last_user_and_never_from_under_a_new_one() {
         let mut world = World::new(&["n1"]);
         for name in ["a", "b"] {
@@ -245,7 +320,8 @@ mod tests {
     fn a_user_that_makes_no_sense_is_refused_with_the_reason() {
         let mut world = World::new(&["n1"]);
         world.commit(creation(&world, spec("taken"), "x"));
-        let rows: [(Edit, &str); 11] = [
+        let rows: [(Edit, &str); 12] = [
+            (|it| it.allows_logs = true, "--allow-logs is only"),
             (|it| it.name = "taken".into(), "already exists"),
             (|it| it.name = "uid:0".into(), "invalid user name"),
             (|it| it.name = "../x".into(), "invalid user name"),

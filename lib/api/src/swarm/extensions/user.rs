@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `GET /swarm.v1/users` | a list of [`UserInfo`] |
 //! | `POST /swarm.v1/users` | takes a [`UserRequest`], and returns [`UserCreated`] |
+//! | `POST /swarm.v1/users/{name}/renew` | takes a [`UserRenewal`] |
 //! | `DELETE /swarm.v1/users/{name}` | removes a user |
 
 use std::{
@@ -20,6 +21,13 @@ use crate::{HttpError, json::rfc3339};
 pub const PATH: &str = "/swarm.v1/users";
 /// IANA's port for the Engine API over TLS, `docker-s`.
 pub const DEFAULT_PORT: u16 = 2376;
+/// The member of `/info` that has the caller's role, if that is below `admin`.
+pub const INFO_ROLE: &str = "UserRole";
+
+/// The path at which a user gets a new expiry.
+pub fn renewal_path(name: &str) -> String {
+    format!("{PATH}/{name}/renew")
+}
 
 /// One user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +42,9 @@ pub struct UserInfo {
     /// Whether it may change them although they have root on their host.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub allow_host_root: bool,
+    /// Whether it may read their logs.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub allow_logs: bool,
     /// RFC 3339.
     pub created_at: String,
     /// RFC 3339.
@@ -49,6 +60,7 @@ impl From<User> for UserInfo {
             role: user.spec.role.to_string(),
             services: user.spec.services,
             allow_host_root: user.spec.allows_host_root,
+            allow_logs: user.spec.allows_logs,
             created_at: rfc3339(user.meta.created_at),
             expires_at: rfc3339(user.expires_at),
             fingerprint: user.fingerprint,
@@ -69,6 +81,9 @@ pub struct UserRequest {
     /// Whether it may change them although they have root on their host.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub allow_host_root: bool,
+    /// Whether it may read their logs.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub allow_logs: bool,
     /// Nanoseconds until the user expires.
     pub lifetime: u64,
     /// `HOST[:PORT]` that the user will connect to. The default is this manager's TLS port.
@@ -92,6 +107,7 @@ impl UserRequest {
             role: self.role.parse().map_err(unknown)?,
             services: self.services.clone(),
             allows_host_root: self.allow_host_root,
+            allows_logs: self.allow_logs,
             lifetime: Duration::from_nanos(self.lifetime),
             host,
         };
@@ -110,6 +126,14 @@ fn host_and_port(address: &str, own: SocketAddr) -> Option<(String, u16)> {
         Some((host, port)) => Some((unbracketed(host), port.parse().ok().filter(|it| *it > 0)?)),
         None => Some((unbracketed(address), own.port())),
     }
+}
+
+/// The body of a renewal. The user keeps its certificate and its rights.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
+pub struct UserRenewal {
+    /// Nanoseconds from now until the user expires.
+    pub lifetime: u64,
 }
 
 /// The reply to a creation: all of a context but the private key.

@@ -7,7 +7,7 @@ mod cluster;
 mod events;
 mod networks;
 mod nodes;
-mod problems;
+pub(super) mod problems;
 mod secrets_configs;
 mod services;
 mod tasks;
@@ -317,6 +317,10 @@ impl Control for ControlApi {
         request: Request<wire::CreateUserRequest>,
     ) -> Reply<wire::ApiCertificate> {
         users::create(&self.for_author(&request), request.into_inner()).await
+    }
+
+    async fn renew_user(&self, request: Request<wire::RenewUserRequest>) -> Reply<wire::Empty> {
+        users::renew(&self.for_author(&request), request.into_inner()).await
     }
 
     async fn remove_user(&self, request: Request<wire::Reference>) -> Reply<wire::Empty> {

@@ -1,5 +1,7 @@
 //! The control service's calls for users, and the certificates that their root signs.
 
+use std::time::Duration;
+
 use swarm_manager_core::control;
 use swarm_model::{
     error::{Code, ControlError},
@@ -30,6 +32,13 @@ pub(super) async fn create(
     let spec = required(spec, "spec").map_err(malformed)?;
     let written = api.write(|store, now| sign_and_create(store, &spec, &csr_pem, now));
     Ok(Response::new(written.await?.to_wire()))
+}
+
+pub(super) async fn renew(api: &ControlApi, request: wire::RenewUserRequest) -> Reply<wire::Empty> {
+    let (name, lifetime) = (request.name, Duration::from_nanos(request.lifetime_ns));
+    api.write(|store, now| Ok(((), control::renew_user(store, &name, lifetime, now)?)))
+        .await?;
+    Ok(Response::new(wire::Empty {}))
 }
 
 pub(super) async fn remove(api: &ControlApi, request: wire::Reference) -> Reply<wire::Empty> {
