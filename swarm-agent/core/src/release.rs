@@ -1,12 +1,20 @@
 //! What the role `release` may change in a service. Everything that is not named here is frozen,
 //! so a field that is added to a specification is safe by default.
 
-use alloc::string::String;
+use alloc::{
+    collections::BTreeSet,
+    string::{String, ToString as _},
+    vec::Vec,
+};
 
 use swarm_model::{
+    id::ServiceId,
     image_reference::ImageReference,
+    labels::start,
     limits::MAX_RELEASED_REPLICAS,
-    types::{STACK_IMAGE_LABEL, ServiceMode, ServiceSpec},
+    types::{
+        Labels, STACK_IMAGE_LABEL, STACK_LABEL, Service, ServiceMode, ServiceSpec, StoredFile,
+    },
 };
 
 use crate::host_root::host_root;
@@ -26,7 +34,9 @@ pub enum ReleaseRefusal {
     )]
     HostRoot(String),
     /// Something else differs: compare what [`frozen`] leaves of both specifications.
-    #[error("the role release may change only the image and the replicas")]
+    #[error(
+        "the role release may change only the image, the label swarm.start.release and the replicas"
+    )]
     Frozen,
 }
 
@@ -69,6 +79,49 @@ pub fn is_same_repository(one: &str, other: &str) -> bool {
     one == other || repository(one).is_ok_and(|name| repository(other) == Ok(name))
 }
 
+/// Whether an image is from the registry at `HOST[:PORT]`.
+pub fn is_from_registry(image: &str, registry: &str) -> bool {
+    ImageReference::parse(image).is_ok_and(|it| it.domain().eq_ignore_ascii_case(registry))
+}
+
+fn stack(labels: &Labels) -> Option<&String> {
+    labels.get(STACK_LABEL)
+}
+
+/// Keeps a user's own services, and the others of their stacks.
+pub fn with_their_stacks(mut services: Vec<Service>, own: &[ServiceId]) -> Vec<Service> {
+    let owned = services.iter().filter(|it| own.contains(&it.id));
+    let stacks: BTreeSet<String> = owned
+        .filter_map(|it| stack(&it.spec.annotations.labels).cloned())
+        .collect();
+    services.retain(|it| {
+        own.contains(&it.id)
+            || stack(&it.spec.annotations.labels).is_some_and(|name| stacks.contains(name))
+    });
+    services
+}
+
+/// Whether one of these services uses a version of a secret or config, or is in its stack.
+pub fn is_file_of(file: &StoredFile, services: &[Service]) -> bool {
+    let of_file = stack(&file.spec.annotations.labels);
+    services.iter().any(|Service { spec, .. }| {
+        let mut used = spec.task.container.files();
+        (of_file.is_some() && of_file == stack(&spec.annotations.labels))
+            || used.any(|(kind, it)| (kind, it.name.as_str()) == file.lineage())
+    })
+}
+
+/// A specification without what a client has asked the registry, and without the differences that
+/// mean nothing. Two deployments of one file have the same.
+pub fn unresolved(spec: &ServiceSpec) -> ServiceSpec {
+    let mut spec = spec.clone().normalized();
+    if let Ok(image) = ImageReference::parse(&spec.task.container.image) {
+        spec.task.container.image = image.with_digest(None).to_string();
+    }
+    spec.task.placement.platforms.clear();
+    spec
+}
+
 /// What the role `release` may not change, without the differences that mean nothing.
 pub fn frozen(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
@@ -81,9 +134,11 @@ fn copy_permitted(from: &ServiceSpec, to: &mut ServiceSpec) {
         *count = replicas(from);
     }
     let labels = &mut to.annotations.labels;
-    labels.remove(STACK_IMAGE_LABEL);
-    let label = from.annotations.labels.get_key_value(STACK_IMAGE_LABEL);
-    labels.extend(label.map(|(name, value)| (name.clone(), value.clone())));
+    for name in [STACK_IMAGE_LABEL, start::RELEASE] {
+        labels.remove(name);
+        let label = from.annotations.labels.get_key_value(name);
+        labels.extend(label.map(|(name, value)| (name.clone(), value.clone())));
+    }
     let (from, to) = (&from.task, &mut to.task);
     to.force_update = from.force_update;
     to.local_image.clone_from(&from.local_image);
@@ -126,7 +181,9 @@ mod tests {
         let mut next = web("docker.io/shop/web:2", 100);
         next.task.force_update = 1;
         let label = (STACK_IMAGE_LABEL.into(), "shop/web:2".into());
-        next.annotations.labels.extend([label]);
+        next.annotations
+            .labels
+            .extend([label, (start::RELEASE.into(), "2".into())]);
         let mut sent = next.clone();
         sent.task.container.mounts.reverse();
         sent.insert_defaults();
@@ -165,6 +222,23 @@ mod tests {
     }
 
     #[test]
+    fn a_registry_is_known_by_its_host_and_port() {
+        for (image, registry, expected) in [
+            ("shop/web:1", "docker.io", true),
+            ("registry.example:5000/web", "Registry.example:5000", true),
+            ("registry.example:5000/web", "registry.example", false),
+            ("registry.example/web", "docker.io", false),
+            ("", "", false),
+        ] {
+            assert_eq!(
+                is_from_registry(image, registry),
+                expected,
+                "{image} {registry}"
+            );
+        }
+    }
+
+    #[test]
     fn every_other_change_is_refused() {
         let current = web("shop/web:1", 2);
         for image in ["shop/web2:1", "evil.example/shop/web:1", "shop/web/x", ""] {
@@ -173,7 +247,8 @@ mod tests {
         }
         let many = web("shop/web:1", 101);
         assert_eq!(release(&current, &many), Err(ReleaseRefusal::Replicas(100)));
-        let edits: [fn(&mut ServiceSpec); 5] = [
+        let edits: [fn(&mut ServiceSpec); 6] = [
+            |it| it.annotations.labels = [(start::AFTER.into(), "db:healthy".into())].into(),
             |it| it.mode = ServiceMode::Global,
             |it| it.task.container.env.push("A=1".into()),
             |it| it.task.container.mounts.truncate(1),

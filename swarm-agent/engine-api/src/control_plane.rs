@@ -2,7 +2,7 @@
 //! manager, and forwards the cluster's errors. A `reference` is an identifier, a name or an
 //! unambiguous prefix of an identifier.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -20,7 +20,7 @@ use swarm_model::{
     autolock::SecretKey,
     error::ControlError,
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    requests::{Grant, Preview, Problem, RebalancePlan, Rotation, VolumeChange},
+    requests::{Findings, Grant, Preview, RebalancePlan, Rotation, VolumeChange},
     types::{
         ClusterSpec, FileData, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
         ServiceSpec, StoredFile, Task, User, UserSpec, Version, Volume,
@@ -162,8 +162,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The latest notable changes that this node's manager has applied, oldest first.
     async fn past_events(&self) -> Result<Vec<Event>, ControlError>;
 
-    /// What is wrong in the cluster, errors first.
-    async fn problems(&self) -> Result<Vec<Problem>, ControlError>;
+    /// The state of the cluster and its problems. Any node has them, also without a leader.
+    async fn findings(&self) -> Result<Findings, ControlError>;
 
     /// All secrets or all configs. No response has the content of a secret.
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>, ControlError>;
@@ -217,6 +217,9 @@ pub trait ControlPlane: Send + Sync + 'static {
         spec: UserSpec,
         csr_pem: String,
     ) -> Result<(String, String), ControlError>;
+
+    /// Lets a user expire after `lifetime` from now. Its certificate stays.
+    async fn renew_user(&self, name: &str, lifetime: Duration) -> Result<(), ControlError>;
 
     /// Removes a user.
     async fn remove_user(&self, name: &str) -> Result<(), ControlError>;

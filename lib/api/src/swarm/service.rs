@@ -64,6 +64,12 @@ pub struct Service {
 /// The path of our own where a specification is sent to learn where the tasks would run.
 pub const PREVIEW_PATH: &str = "/swarm.v1/services/preview";
 
+/// The path of our own where a specification is sent to learn whether the caller may update the
+/// service to it.
+pub fn check_path(id: &str) -> String {
+    format!("/swarm.v1/services/{id}/check")
+}
+
 /// Where the tasks of a service would run.
 #[docker(output_only, requests::Preview)]
 pub struct ServicePreview {

@@ -35,6 +35,8 @@ pub(crate) struct Caller {
     pub(crate) services: Vec<ServiceId>,
     /// Whether that role may change them although they have root on their host.
     pub(crate) allows_host_root: bool,
+    /// Whether that role may read their logs.
+    pub(crate) allows_logs: bool,
     /// The users whose end is the end of these rights, and of all that are derived from them.
     pub(crate) sources: BTreeSet<UserKey>,
     pub(crate) refusals: Refusals,
@@ -49,6 +51,7 @@ impl Caller {
             role,
             services: Vec::new(),
             allows_host_root: false,
+            allows_logs: false,
             sources: BTreeSet::new(),
             refusals,
         }

@@ -2,7 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `table` | the table of routes, which takes none without a permission |
+//! | `table` | the table of routes, which takes none without a permission and an audit rule |
 //! | `shapes` | the members of replies that the roles below `admin` get |
 //! | `audit` | the audit log |
 //! | `caller` | the client of a request |
@@ -26,6 +26,7 @@ pub use swarm_model::types::UserRole as Role;
 pub use self::table::Route;
 use self::{audit::Entry, shapes::Shape};
 pub(crate) use self::{
+    audit::{Audit, Subject},
     caller::{Caller, Refusals},
     table::Routes,
 };
@@ -47,6 +48,8 @@ pub(crate) enum Permission {
     View,
     /// The handler limits the role `release` to its services.
     Release,
+    /// The same, and that role gets only these members of the JSON reply.
+    ReleaseRedacted(&'static Shape),
     Admin,
 }
 
@@ -55,7 +58,7 @@ impl Permission {
         role >= match self {
             Self::Anyone | Self::Redacted(_) | Self::RedactedUnlessOwn(..) => Role::Discover,
             Self::View => Role::View,
-            Self::Release => Role::Release,
+            Self::Release | Self::ReleaseRedacted(_) => Role::Release,
             Self::Admin => Role::Admin,
         }
     }
@@ -75,16 +78,20 @@ pub fn current_author() -> Option<String> {
 }
 
 /// Runs before every handler. A request without a caller is refused.
-async fn authorize(State(permission): State<Permission>, request: Request, next: Next) -> Response {
+async fn authorize(
+    State((permission, audit)): State<(Permission, Audit)>,
+    request: Request,
+    next: Next,
+) -> Response {
     let Some(caller) = request.extensions().get::<Caller>().cloned() else {
         return StatusCode::FORBIDDEN.into_response();
     };
-    let entry = Entry::begin(&caller, &request);
+    let entry = Entry::of_route(&caller, &request, audit);
     let response = if let Some(NotAdmitted(refusal)) = request.extensions().get() {
         Err(refusal.clone().into())
     } else if permission.admits(caller.role) {
-        let response = AUTHOR.scope(caller.name.clone(), next.run(request)).await;
-        redacted(response, permission, &caller).await
+        let handler = AUTHOR.scope(caller.name.clone(), next.run(request));
+        redacted(entry.around(handler).await, permission, &caller).await
     } else {
         let (method, path, role) = (request.method(), request.uri().path(), caller.role);
         let text = format!("{method} {path} is not permitted for the role {role}");
@@ -97,7 +104,7 @@ async fn redacted(response: Response, permission: Permission, caller: &Caller) -
     let status = response.status();
     let (shape, owner) = match permission {
         _ if caller.role == Role::Admin || !status.is_success() => return Ok(response),
-        Permission::Redacted(shape) => (shape, None),
+        Permission::Redacted(shape) | Permission::ReleaseRedacted(shape) => (shape, None),
         Permission::RedactedUnlessOwn(shape, member) => (shape, Some(member)),
         Permission::Anyone | Permission::View | Permission::Release | Permission::Admin => {
             return Ok(response);

@@ -21,7 +21,7 @@ pub(crate) struct Shape {
 
 impl Shape {
     /// This part of an object, or of each in a list.
-    pub(super) fn of(&self, value: Value, role: UserRole) -> Value {
+    pub(crate) fn of(&self, value: Value, role: UserRole) -> Value {
         let member = |(name, value): (String, Value)| {
             let names = |listed: &str| match listed.strip_prefix("view:") {
                 Some(listed) => role >= UserRole::View && listed == name,
@@ -73,7 +73,7 @@ pub(crate) const INFO: Shape = shape!(
     "ID Name Labels ServerVersion Containers ContainersRunning ContainersPaused ContainersStopped
      Images Driver LoggingDriver CgroupDriver CgroupVersion KernelVersion OperatingSystem OSVersion
      OSType Architecture NCPU MemTotal SystemTime MemoryLimit SwapLimit CpuCfsPeriod CpuCfsQuota
-     CPUShares CPUSet PidsLimit IPv4Forwarding DefaultRuntime LiveRestoreEnabled",
+     CPUShares CPUSet PidsLimit IPv4Forwarding DefaultRuntime LiveRestoreEnabled UserRole",
     "Plugins": shape!("Volume Network Authorization Log"),
     "Swarm": shape!("NodeID NodeAddr LocalNodeState ControlAvailable Nodes Managers",
         "RemoteManagers": shape!("NodeID Addr"),
@@ -109,6 +109,7 @@ pub(crate) const NODE: Shape = shape!("ID CreatedAt UpdatedAt",
 pub(crate) const NETWORK: Shape = shape!(
     "Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress ConfigOnly",
     "Labels": MAP,
+    "Options": shape!("encrypted"),
     "ConfigFrom": shape!("Network"),
     "IPAM": shape!("Driver", "Config": SUBNET),
     "Containers": shape!("", "*": shape!("Name EndpointID MacAddress IPv4Address IPv6Address")),
@@ -132,7 +133,7 @@ pub(crate) const SERVICE: Shape = shape!("ID CreatedAt UpdatedAt",
     ),
     "ServiceStatus": shape!("RunningTasks DesiredTasks CompletedTasks"),
     "JobStatus": shape!("LastExecution", "JobIteration": VERSION),
-    "CronStatus": shape!("NextRun Delayed LastSuccess",
+    "CronStatus": shape!("NextRun Delayed LastSuccess UpdatedAt",
         "LastRun": shape!("ScheduledAt StartedAt EndedAt State"),
     ),
     "UpdateStatus": shape!("State StartedAt CompletedAt view:Message"),
@@ -143,7 +144,7 @@ const ENDPOINT_SPEC: Shape = shape!("Mode", "Ports": PORT);
 const ROLLOUT: Shape = shape!("Parallelism Delay FailureAction Monitor MaxFailureRatio Order");
 const ATTACHMENT: Shape = shape!("Target Aliases");
 
-const SERVICE_SPEC: Shape = shape!("Name",
+pub(crate) const SERVICE_SPEC: Shape = shape!("Name",
     "Labels": MAP,
     "Mode": shape!("Global GlobalJob",
         "Replicated": shape!("Replicas"),
@@ -185,6 +186,12 @@ const TASK_NETWORK: Shape = shape!("ID CreatedAt UpdatedAt",
     "Version": VERSION,
     "Spec": shape!("Name Ingress Internal Attachable Scope", "Labels": MAP),
     "IPAMOptions": shape!("", "Configs": SUBNET, "Driver": shape!("Name")),
+);
+
+/// A secret or config, without its content.
+pub(crate) const FILE: Shape = shape!("ID CreatedAt UpdatedAt",
+    "Version": VERSION,
+    "Spec": shape!("Name", "Labels": MAP, "Templating": shape!("Name")),
 );
 
 const HEALTH: Shape = shape!("Status FailingStreak");

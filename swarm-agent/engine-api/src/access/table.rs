@@ -1,4 +1,5 @@
-//! The table of routes. Its router is private, so a route without a permission does not compile.
+//! The table of routes. Its router is private, so a route without a permission and an [`Audit`]
+//! does not compile.
 
 use axum::{
     Extension, Router,
@@ -8,7 +9,7 @@ use axum::{
     routing::{self, MethodRouter},
 };
 
-use super::{Permission, Role, authorize};
+use super::{Audit, Permission, Role, authorize};
 use crate::Api;
 
 /// A method on a path.
@@ -19,12 +20,23 @@ pub struct Route {
     /// The path without a version, with parameters such as `{id}`.
     pub path: String,
     permission: Permission,
+    audit: Audit,
 }
 
 impl Route {
     /// Whether a client with this role gets more than a refusal.
     pub fn is_open_to(&self, role: Role) -> bool {
         self.permission.admits(role)
+    }
+
+    /// Whether the audit log has its requests as disclosures.
+    pub const fn discloses(&self) -> bool {
+        matches!(self.audit, Audit::Discloses(_))
+    }
+
+    /// Whether the audit log has its requests as changes.
+    pub const fn changes(&self) -> bool {
+        matches!(self.audit, Audit::Changes(_))
     }
 }
 
@@ -40,9 +52,10 @@ macro_rules! methods {
             self,
             path: &str,
             permission: Permission,
+            audit: Audit,
             handler: impl Handler<T, Api>,
         ) -> Self {
-            self.with(Method::$method, path, permission, routing::$name(handler))
+            self.with(Method::$method, path, permission, audit, routing::$name(handler))
         }
     )+};
 }
@@ -55,14 +68,16 @@ impl Routes {
         method: Method,
         path: &str,
         permission: Permission,
+        audit: Audit,
         handler: MethodRouter<Api>,
     ) -> Self {
-        let guarded = handler.route_layer(from_fn_with_state(permission, authorize));
+        let guarded = handler.route_layer(from_fn_with_state((permission, audit), authorize));
         self.router = self.router.route(path, guarded);
         self.listed.push(Route {
             method,
             path: path.to_owned(),
             permission,
+            audit,
         });
         self
     }

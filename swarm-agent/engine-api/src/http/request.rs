@@ -54,26 +54,19 @@ pub(crate) fn ok(value: &impl Serialize) -> HandlerResult {
     Ok(json_body(StatusCode::OK, value))
 }
 
-/// What a reply tells the audit log beyond the request's path.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Subject {
-    /// The name or identifier of the object.
-    pub(crate) object: String,
-    /// The names of the members that have changed.
-    pub(crate) fields: Vec<String>,
-}
+/// The identifier of a new object, which a reply passes to the audit log.
+#[derive(Clone, Debug)]
+pub(crate) struct CreatedId(pub(crate) String);
 
 /// A successful JSON response to a creation.
 #[expect(clippy::unnecessary_wraps, reason = "the last expression of handlers")]
 pub(crate) fn created(value: &impl Serialize) -> HandlerResult {
     let members = serde_json::to_value(value).unwrap_or_default();
-    let mut names = ["ID", "Id", "Name"].into_iter();
-    let object = names.find_map(|name| members.get(name)?.as_str());
-    let subject = Subject {
-        object: object.unwrap_or_default().to_owned(),
-        fields: Vec::new(),
-    };
-    Ok((Extension(subject), json_body(StatusCode::CREATED, value)).into_response())
+    let id = ["ID", "Id"]
+        .into_iter()
+        .find_map(|name| members.get(name)?.as_str());
+    let id = CreatedId(id.unwrap_or_default().to_owned());
+    Ok((Extension(id), json_body(StatusCode::CREATED, value)).into_response())
 }
 
 /// Success without a body.

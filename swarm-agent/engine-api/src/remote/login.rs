@@ -125,17 +125,18 @@ impl Login {
         let is_own =
             |event: &Event| event.kind == "user" && sources.iter().any(|it| it.name == event.id);
         let mut changes = events.filter(|event| ready(is_own(event) || is_demotion(event)));
-        let mut confirmed = Instant::now();
+        let (mut confirmed, mut expires_at) = (Instant::now(), grant.expires_at);
         while confirmed.elapsed() < UNCONFIRMED_TIMEOUT {
             // The leader's clock decides about the expiry, and may be behind.
-            let left = grant.expires_at.since(now());
+            let left = expires_at.since(now());
             let wait = left.clamp(Duration::from_millis(500), RECHECK_PERIOD);
             let event = timeout(wait, changes.next()).await.unwrap_or_default();
             if event.as_ref().is_some_and(is_demotion) {
                 return;
             }
             match self.grant(api).await {
-                Ok(_) => confirmed = Instant::now(),
+                // The user may have been renewed.
+                Ok(grant) => (confirmed, expires_at) = (Instant::now(), grant.expires_at),
                 Err(error) if error.status() == 401 => return,
                 Err(_) if !api.swarm.membership().await.manager => return,
                 Err(_) => {}

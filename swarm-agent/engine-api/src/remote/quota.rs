@@ -28,7 +28,7 @@ const MAX_CONNECTIONS: usize = 256;
 /// The requests of a role below `admin` that are worked on at once. A stream counts only until its
 /// header is sent.
 const MAX_REQUESTS: usize = 4;
-/// The only body that such a role may send is a service's specification.
+/// The largest body that such a role may send is the specification of a service or a config.
 const MAX_BODY_BYTES: usize = 2 * MAX_SERVICE_BYTES;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -73,6 +73,7 @@ impl Quota {
             role,
             services: grant.services,
             allows_host_root: grant.allows_host_root,
+            allows_logs: grant.allows_logs,
             sources: login.sources(),
             ..caller
         });

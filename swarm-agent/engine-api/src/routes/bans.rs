@@ -11,8 +11,9 @@ use swarm_api::{
 use crate::{
     Bans,
     access::{
+        Audit::{Changes, Reads},
         Permission::{Admin, View},
-        Routes,
+        Routes, Subject,
     },
     http::{
         error::ApiError,
@@ -20,11 +21,12 @@ use crate::{
     },
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get(PATH, View, list)
-        .post(ADD_PATH, Admin, add)
-        .post(REMOVE_PATH, Admin, remove)
+        .get(PATH, View, Reads(Subject::Ban), list)
+        .post(ADD_PATH, Admin, Changes(Subject::Ban), add)
+        .post(REMOVE_PATH, Admin, Changes(Subject::Ban), remove)
 }
 
 async fn list(State(bans): State<Arc<dyn Bans>>) -> HandlerResult {

@@ -21,17 +21,18 @@ use swarm_api::{
 
 use crate::{
     Api, Builder, FileStream,
-    access::{Permission::Admin, Routes},
+    access::{Audit::Changes, Permission::Admin, Routes, Subject},
     http::request::{HandlerResult, Query, discard_body, empty, json_lines, now, ok},
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .post("/grpc", Admin, grpc)
-        .post("/session", Admin, session)
-        .post("/build", Admin, build)
-        .post("/build/cancel", Admin, cancel)
-        .post("/build/prune", Admin, prune)
+        .post("/grpc", Admin, Changes(Subject::Build), grpc)
+        .post("/session", Admin, Changes(Subject::Build), session)
+        .post("/build", Admin, Changes(Subject::Build), build)
+        .post("/build/cancel", Admin, Changes(Subject::Build), cancel)
+        .post("/build/prune", Admin, Changes(Subject::Build), prune)
 }
 
 /// Succeeds without a BuildKit, too: after a refusal buildx would try to run one in a container,

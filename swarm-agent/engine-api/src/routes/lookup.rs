@@ -1,19 +1,28 @@
-//! Finds the identifiers of what users name, and fails with Docker's errors.
+//! Finds the identifiers of what users name, and fails with Docker's errors. The audit log gets
+//! the name and identifier of a route's subject from here.
 
 use std::collections::BTreeMap;
 
 use swarm_api::{
     HttpError,
-    swarm::service_spec::{ResolvedNetworks, ServiceSpec},
+    swarm::{
+        extensions::volume_home::hostname,
+        service_spec::{ResolvedNetworks, ServiceSpec},
+    },
 };
 use swarm_model::{
     error::Code,
     id::NetworkId,
     local_networks::NetworkRecord,
-    types::{Network, Node},
+    types::{FileKind, Network, Node, Service, StoredFile, Task},
 };
 
-use crate::{Api, http::error::ApiError, preconditions};
+use crate::{
+    Api,
+    access::{Subject, audit},
+    http::error::ApiError,
+    preconditions,
+};
 
 /// Fails on nodes that cannot serve requests about the cluster.
 pub(crate) async fn manager(api: &Api) -> Result<(), ApiError> {
@@ -22,11 +31,41 @@ pub(crate) async fn manager(api: &Api) -> Result<(), ApiError> {
 
 /// The node that a path names; `self` is this one.
 pub(crate) async fn node(api: &Api, reference: &str) -> Result<Node, ApiError> {
-    if reference == "self" {
+    let node = if reference == "self" {
         let membership = api.swarm.membership().await;
-        return Ok(api.control.node(membership.node_id.as_str()).await?);
-    }
-    Ok(api.control.node(reference).await?)
+        api.control.node(membership.node_id.as_str()).await?
+    } else {
+        api.control.node(reference).await?
+    };
+    audit::found(Subject::Node, node.id.as_str(), &hostname(&node));
+    Ok(node)
+}
+
+/// The service that a path names.
+pub(crate) async fn service(api: &Api, reference: &str) -> Result<Service, ApiError> {
+    let service = api.control.service(reference).await?;
+    let name = &service.spec.annotations.name;
+    audit::found(Subject::Service, service.id.as_str(), name);
+    Ok(service)
+}
+
+/// The task that a path names.
+pub(crate) async fn task(api: &Api, reference: &str) -> Result<Task, ApiError> {
+    let task = api.control.task(reference).await?;
+    audit::found(Subject::Task, task.id.as_str(), &task.name());
+    Ok(task)
+}
+
+/// The secret or config that a path names.
+pub(crate) async fn file(
+    api: &Api,
+    kind: FileKind,
+    reference: &str,
+) -> Result<StoredFile, ApiError> {
+    let file = api.control.file(kind, reference).await?;
+    let name = &file.spec.annotations.name;
+    audit::found(Subject::File(kind), file.id.as_str(), name);
+    Ok(file)
 }
 
 /// All networks by identifier, for printing tasks.

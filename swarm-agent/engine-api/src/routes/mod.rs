@@ -1,12 +1,13 @@
 //! The handlers, by the first segment of their path. Each subject lists its own routes.
 //!
-//! A new route is a handler and a line in the subject's `routes()`, with its permission.
-//! If it needs something new of
-//! this node, add a method to the subject's trait in `host/`, and implement it in the files of the
-//! same name in `swarm-agent/src/engine/` and `tests/api/support/fake_host/`.
+//! A new route is a handler and a line in the subject's `routes()`, with its permission and its
+//! rule for the audit log. If it needs something new of this node, add a method to the subject's
+//! trait in `host/`, and implement it in the files of the same name in
+//! `swarm-agent/src/engine/` and `tests/api/support/fake_host/`.
 
 mod bans;
 pub(crate) mod build;
+mod bundle;
 mod containers;
 pub(crate) mod events;
 mod images;
@@ -20,13 +21,20 @@ mod swarm;
 mod system;
 mod volumes;
 
-use axum::{Router, extract::Request};
-use swarm_api::HttpError;
+use axum::{
+    Extension, Router,
+    extract::{Request, State},
+};
+use swarm_api::{HttpError, swarm::extensions::bundle::PATH as BUNDLE_PATH};
 
+pub(crate) use self::swarm::problems::current as current_problems;
 use crate::{
     Api, Route,
-    access::Routes,
-    http::{error::ApiError, request::discard_body},
+    access::{Audit::Discloses, Caller, Permission::Admin, Routes, Subject},
+    http::{
+        error::ApiError,
+        request::{HandlerResult, discard_body},
+    },
 };
 
 pub(crate) fn router(api: Api) -> Router {
@@ -50,6 +58,12 @@ fn all() -> Routes {
         .merge(plugins::routes())
         .merge(bans::routes())
         .merge(page::routes())
+        .post(BUNDLE_PATH, Admin, Discloses(Subject::Swarm), bundle)
+}
+
+/// The bundle is made of the replies of other routes.
+async fn bundle(State(api): State<Api>, Extension(caller): Extension<Caller>) -> HandlerResult {
+    bundle::collect(api.clone(), router(api), caller).await
 }
 
 async fn page_not_found(request: Request) -> ApiError {

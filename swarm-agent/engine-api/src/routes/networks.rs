@@ -25,8 +25,9 @@ use swarm_model::{
 use crate::{
     Api, TaskScope,
     access::{
+        Audit::{Changes, Reads},
         Permission::{Admin, Redacted},
-        Routes, shapes,
+        Routes, Subject, audit, shapes,
     },
     http::{
         error::ApiError,
@@ -36,13 +37,14 @@ use crate::{
     routes::{labels, lookup::find_local},
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get("/networks", Redacted(&shapes::NETWORK), list)
-        .post("/networks/create", Admin, create)
-        .post("/networks/prune", Admin, prune)
-        .get("/networks/{id}", Redacted(&shapes::NETWORK), inspect)
-        .delete("/networks/{id}", Admin, remove)
+        .get("/networks", Redacted(&shapes::NETWORK), Reads(Subject::Network), list)
+        .post("/networks/create", Admin, Changes(Subject::Network), create)
+        .post("/networks/prune", Admin, Changes(Subject::Network), prune)
+        .get("/networks/{id}", Redacted(&shapes::NETWORK), Reads(Subject::Network), inspect)
+        .delete("/networks/{id}", Admin, Changes(Subject::Network), remove)
 }
 
 /// The cluster's networks. A worker shows those that it was assigned.
@@ -241,6 +243,7 @@ async fn inspect_swarm(
 async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let mut request = NetworkCreate::from_json(&body)?;
+    audit::named(&request.name);
     let has_global_driver = follow_plugin(&api, &mut request).await?;
     if request.is_local() {
         return create_local(&api, request).await;
@@ -367,6 +370,8 @@ async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult
         _ if is_users_own(&local, &id) => {}
         Ok(()) => match api.control.network(&id).await {
             Ok(network) => {
+                let name = &network.spec.annotations.name;
+                audit::found(Subject::Network, network.id.as_str(), name);
                 api.control.remove_network(&network.id).await?;
                 return empty(StatusCode::NO_CONTENT);
             }
@@ -378,6 +383,8 @@ async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult
         }
         Err(_) => {}
     }
-    remove_local(&api, find_local(&local, &id)?).await?;
+    let network = find_local(&local, &id)?;
+    audit::found(Subject::Network, &network.id, network.name());
+    remove_local(&api, network).await?;
     empty(StatusCode::NO_CONTENT)
 }

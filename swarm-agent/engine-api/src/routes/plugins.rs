@@ -17,22 +17,27 @@ use swarm_api::{
 use super::images::upload;
 use crate::{
     Api, PluginChange, PluginTarget, Plugins, PullEvent, PushEvent,
-    access::{Permission::Admin, Routes},
+    access::{
+        Audit::{Changes, Reads},
+        Permission::Admin,
+        Routes, Subject, audit,
+    },
     http::request::{
         HandlerResult, Query, empty, json_lines, json_request, now, ok, parse_filters,
         registry_auth,
     },
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get("/plugins", Admin, list)
-        .post("/plugins/create", Admin, create)
-        .get("/plugins/privileges", Admin, privileges)
-        .post("/plugins/pull", Admin, install)
-        .get("/plugins/{*rest}", Admin, inspect)
-        .post("/plugins/{*rest}", Admin, act)
-        .delete("/plugins/{*rest}", Admin, remove)
+        .get("/plugins", Admin, Reads(Subject::Plugin), list)
+        .post("/plugins/create", Admin, Changes(Subject::Plugin), create)
+        .get("/plugins/privileges", Admin, Reads(Subject::Plugin), privileges)
+        .post("/plugins/pull", Admin, Changes(Subject::Plugin), install)
+        .get("/plugins/{*rest}", Admin, Reads(Subject::Plugin), inspect)
+        .post("/plugins/{*rest}", Admin, Changes(Subject::Plugin), act)
+        .delete("/plugins/{*rest}", Admin, Changes(Subject::Plugin), remove)
 }
 
 fn text<'a>(query: &'a Query, name: &str) -> &'a str {
@@ -49,7 +54,9 @@ fn installed(api: &Api) -> Vec<Plugin> {
 }
 
 fn find(api: &Api, name: &str) -> Result<Plugin, HttpError> {
-    plugin::find(installed(api), name)
+    let found = plugin::find(installed(api), name)?;
+    audit::found(Subject::Plugin, &found.id, &found.name);
+    Ok(found)
 }
 
 fn announce(api: &Api, action: &str, id: &str, name: &str) {
@@ -77,6 +84,7 @@ async fn create(State(api): State<Api>, query: Query, request: Request) -> Handl
     let (archive, receiving) = upload(request);
     let creating = async {
         let name = plugin::local_name(text(&query, "name"))?;
+        audit::named(&name);
         let id = host(&api)?.create(&name, archive).await?;
         announce(&api, "create", &id, &name);
         empty(StatusCode::NO_CONTENT)
@@ -90,6 +98,7 @@ async fn install(State(api): State<Api>, query: Query, request: Request) -> Hand
         "" => plugin::local_name(remote.split('@').next().unwrap_or_default())?,
         alias => plugin::local_name(alias)?,
     };
+    audit::named(&name);
     pull(api, remote, name.clone(), PluginTarget::New(name), request).await
 }
 

@@ -1,13 +1,19 @@
 //! What the handlers with the permission `Release` check. [`swarm_agent_core::release`] decides.
 
+use serde_json::json;
 use swarm_agent_core::release::{self, ReleaseRefusal};
 use swarm_api::{HttpError, json::changed_members, swarm::service_spec::ServiceSpec};
 use swarm_model::{
     error::{Code, ControlError},
-    types::{self, Service, Version},
+    id::ServiceId,
+    types::{self, FileKind, FileSpec, Service, StoredFile, Version},
 };
 
-use crate::{Api, Role, access::Caller, http::error::ApiError};
+use crate::{
+    Api, Role,
+    access::{Caller, Subject, audit, shapes},
+    http::error::ApiError,
+};
 
 /// Refuses another's service. The leader accepts `version` only while the service has the
 /// specification of that version, which must therefore be the one that was compared here.
@@ -47,6 +53,10 @@ pub(super) fn permitted(
         return Ok(wanted);
     }
     release::release(current, &wanted).map_err(|refusal| {
+        audit::fields(&changed(
+            &current.clone().normalized(),
+            &wanted.clone().normalized(),
+        ));
         let text = if refusal == ReleaseRefusal::Frozen {
             let fields = changed(&release::frozen(current), &release::frozen(&wanted));
             format!("{refusal}, not {}", fields.join(", "))
@@ -63,17 +73,140 @@ pub(super) fn changed(before: &types::ServiceSpec, after: &types::ServiceSpec) -
     changed_members(&before, &after)
 }
 
+/// The caller's services, and the others of their stacks.
+async fn stack_services(api: &Api, caller: &Caller) -> Result<Vec<Service>, ApiError> {
+    let services = api.control.services().await?;
+    Ok(release::with_their_stacks(services, &caller.services))
+}
+
+/// Whether a service is not the caller's own, but in a stack with one that is. `stack deploy` sends
+/// an update for such a service, too.
+pub(super) async fn is_of_own_stack_only(
+    api: &Api,
+    caller: &Caller,
+    service: &Service,
+) -> Result<bool, ApiError> {
+    if caller.may_read_all(service.id.as_str()) {
+        return Ok(false);
+    }
+    let services = stack_services(api, caller).await?;
+    Ok(services.iter().any(|it| it.id == service.id))
+}
+
+/// Leaves another's service as it is, and returns the warning that says so. Only the members that
+/// the caller can read are compared, or the reply would confirm a guess about the others.
+pub(super) fn pass_over(
+    caller: &Caller,
+    current: &types::ServiceSpec,
+    wanted: &types::ServiceSpec,
+) -> Result<String, HttpError> {
+    let [before, after] = [current, wanted].map(|spec| {
+        let shown = ServiceSpec::from_core(&release::unresolved(spec), false);
+        shapes::SERVICE_SPEC.of(json!(shown), caller.role)
+    });
+    let (user, name) = (&caller.name, &current.annotations.name);
+    let fields = changed_members(&before, &after);
+    if !fields.is_empty() {
+        audit::fields(&fields);
+        let fields = fields.join(", ");
+        let text = format!("user {user} may not change the service {name}: {fields}");
+        return Err(HttpError::new(403, text));
+    }
+    audit::no_effect();
+    Ok(format!(
+        "{name} stays as it is: user {user} may not change it, and settings that it cannot read were not compared"
+    ))
+}
+
+/// The secrets or configs that a caller below `admin` may know of.
+pub(super) async fn files(
+    api: &Api,
+    caller: &Caller,
+    kind: FileKind,
+) -> Result<Vec<StoredFile>, ApiError> {
+    // The route's permission takes out the content, and no handler stores one of this caller's.
+    audit::no_effect();
+    let services = stack_services(api, caller).await?;
+    let mut files = api.control.files(kind).await?;
+    files.retain(|file| release::is_file_of(file, &services));
+    Ok(files)
+}
+
+/// One of [`files`]. The refusal does not say whether there is another of that name.
+pub(super) async fn file(
+    api: &Api,
+    caller: &Caller,
+    kind: FileKind,
+    reference: &str,
+) -> Result<StoredFile, ApiError> {
+    let is_named = |it: &StoredFile| it.id.as_str() == reference || it.lineage().1 == reference;
+    let file = files(api, caller, kind).await?.into_iter().find(is_named);
+    let file = file.ok_or_else(|| {
+        let (user, word) = (&caller.name, kind.name());
+        let text = format!("no service or stack of user {user} has the {word} {reference}");
+        HttpError::new(403, text)
+    })?;
+    audit::found(Subject::File(kind), file.id.as_str(), file.lineage().1);
+    Ok(file)
+}
+
+/// Leaves a secret or config as it is. The content is not compared, or the reply would confirm a
+/// guess about it.
+pub(super) fn pass_over_file(current: &StoredFile, wanted: &FileSpec) -> Result<(), HttpError> {
+    let spec = &current.spec;
+    if (&spec.annotations, spec.is_template) == (&wanted.annotations, wanted.is_template) {
+        return Ok(());
+    }
+    let (kind, name) = (current.kind.name(), &spec.annotations.name);
+    let text = format!("the role release may not change the {kind} {name}");
+    Err(HttpError::new(403, text))
+}
+
+/// Refuses the log of another's service, and any log without the admin's consent.
+pub(super) fn check_logs(
+    caller: &Caller,
+    service: &ServiceId,
+    name: &str,
+) -> Result<(), HttpError> {
+    let user = &caller.name;
+    let text = if !caller.may_read_all(service.as_str()) {
+        format!("user {user} may not read the log of the service {name}")
+    } else if caller.role != Role::Admin && !caller.allows_logs {
+        format!("user {user} may not read logs: it needs a user created with --allow-logs")
+    } else {
+        return Ok(());
+    };
+    Err(HttpError::new(403, text))
+}
+
 /// Refuses an image of another repository, because the agent would connect to its registry.
 pub(super) async fn check_image(api: &Api, caller: &Caller, image: &str) -> Result<(), ApiError> {
+    let has_it = |it: &Service| release::is_same_repository(&it.spec.task.container.image, image);
+    if caller.role == Role::Admin || stack_services(api, caller).await?.iter().any(has_it) {
+        return Ok(());
+    }
+    let text = format!("no service of user {} has the image {image}", caller.name);
+    Err(HttpError::new(403, text).into())
+}
+
+/// Refuses a registry that none of the caller's services uses, because the agent would connect to it.
+pub(super) async fn check_registry(
+    api: &Api,
+    caller: &Caller,
+    registry: &str,
+) -> Result<(), ApiError> {
     if caller.role == Role::Admin {
         return Ok(());
     }
     for id in &caller.services {
         let own = api.control.service(id.as_str()).await?.spec.task.container;
-        if release::is_same_repository(&own.image, image) {
+        if release::is_from_registry(&own.image, registry) {
             return Ok(());
         }
     }
-    let text = format!("no service of user {} has the image {image}", caller.name);
+    let text = format!(
+        "no service of user {} has an image from {registry}",
+        caller.name
+    );
     Err(HttpError::new(403, text).into())
 }

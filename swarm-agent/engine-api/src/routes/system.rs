@@ -9,7 +9,7 @@ use axum::{
 use swarm_api::{
     HttpError,
     logs::flag,
-    swarm::cluster::ClusterInfo,
+    swarm::{cluster::ClusterInfo, extensions::user::INFO_ROLE},
     system::{
         disk_usage::DiskUsage,
         facts::{self, ClusterFacts, Membership, SwarmInfo},
@@ -21,23 +21,26 @@ use swarm_model::error::ControlError;
 
 use super::events;
 use crate::{
-    Api, HostError,
+    Api, HostError, Role,
     access::{
+        Audit::Reads,
+        Caller,
         Permission::{Admin, Anyone, Redacted},
-        Routes, shapes,
+        Routes, Subject, shapes,
     },
     http::request::{HandlerResult, Query, now, ok},
     preconditions,
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get("/_ping", Anyone, ping)
-        .head("/_ping", Anyone, ping_head)
-        .get("/version", Anyone, version)
-        .get("/info", Redacted(&shapes::INFO), info)
-        .get("/events", Anyone, events::events)
-        .get("/system/df", Admin, disk_usage)
+        .get("/_ping", Anyone, Reads(Subject::Host), ping)
+        .head("/_ping", Anyone, Reads(Subject::Host), ping_head)
+        .get("/version", Anyone, Reads(Subject::Host), version)
+        .get("/info", Redacted(&shapes::INFO), Reads(Subject::Host), info)
+        .get("/events", Anyone, Reads(Subject::Host), events::events)
+        .get("/system/df", Admin, Reads(Subject::Host), disk_usage)
 }
 
 /// The headers of a ping, in addition to those of every response.
@@ -65,7 +68,7 @@ async fn version(State(api): State<Api>) -> HandlerResult {
     ok(&VersionInfo::new(&api.system.facts().await))
 }
 
-async fn info(State(api): State<Api>) -> HandlerResult {
+async fn info(State(api): State<Api>, Extension(caller): Extension<Caller>) -> HandlerResult {
     let facts = api.system.facts().await;
     let membership = api.swarm.membership().await;
     let cluster = match preconditions::check_manager(&membership) {
@@ -94,7 +97,13 @@ async fn info(State(api): State<Api>) -> HandlerResult {
         Vec::new()
     });
     let counts = facts::Counts::new(&containers, &images);
-    ok(&Info::new(&facts, swarm, counts, warnings, now()))
+    let info = Info::new(&facts, swarm, counts, warnings, now());
+    if caller.role == Role::Admin {
+        return ok(&info);
+    }
+    let mut shown = serde_json::json!(info);
+    shown[INFO_ROLE] = caller.role.name().into();
+    ok(&shown)
 }
 
 async fn cluster_facts(api: &Api) -> Result<ClusterFacts, ControlError> {

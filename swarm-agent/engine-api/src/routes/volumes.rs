@@ -16,7 +16,11 @@ use swarm_model::labels::{review, table::Kind};
 
 use crate::{
     Containers, HostError, System, Volumes,
-    access::{Permission::Admin, Routes},
+    access::{
+        Audit::{Changes, Reads},
+        Permission::Admin,
+        Routes, Subject, audit,
+    },
     http::request::{
         HandlerResult, Query, created, empty, json_request, now, ok, parse_filters, random_hex,
     },
@@ -24,14 +28,15 @@ use crate::{
     state::event_bus::EventBus,
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get("/volumes", Admin, list)
-        .post("/volumes/create", Admin, create)
-        .post("/volumes/prune", Admin, prune)
+        .get("/volumes", Admin, Reads(Subject::Volume), list)
+        .post("/volumes/create", Admin, Changes(Subject::Volume), create)
+        .post("/volumes/prune", Admin, Changes(Subject::Volume), prune)
         // The name of a plugin's volume may have slashes.
-        .get("/volumes/{*name}", Admin, inspect)
-        .delete("/volumes/{*name}", Admin, remove)
+        .get("/volumes/{*name}", Admin, Reads(Subject::Volume), inspect)
+        .delete("/volumes/{*name}", Admin, Changes(Subject::Volume), remove)
 }
 
 async fn list(
@@ -80,6 +85,7 @@ async fn create(
         request.name = random_hex()?;
         request.labels.insert(ANONYMOUS.to_owned(), String::new());
     }
+    audit::named(&request.name);
     let (volume, is_new) = volume_host.create_volume(request).await?;
     if is_new {
         let warnings = review::warnings(Kind::Volume, &volume.labels);
@@ -96,6 +102,7 @@ async fn remove(
     Path(name): Path<String>,
     query: Query,
 ) -> HandlerResult {
+    audit::named(&name);
     let force = flag(&query, "force");
     if let Some(service) = volume_host.service_of(&name) {
         let text = format!(

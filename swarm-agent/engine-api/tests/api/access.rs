@@ -8,6 +8,7 @@ use std::{
 
 use futures::future::join_all;
 use swarm_agent_engine_api::{Role, list_routes};
+use swarm_api::swarm::extensions::page::LINKS_PATH;
 use tokio::{
     io::{
         AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader,
@@ -21,7 +22,7 @@ use crate::support::with_web;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(20);
 
 /// All that `discover` may do. The test of real hosts searches each reply for planted secrets.
-const DISCOVER: [&str; 16] = [
+const DISCOVER: [&str; 17] = [
     "GET /_ping",
     "GET /containers/json",
     "GET /containers/{id}/json",
@@ -38,13 +39,16 @@ const DISCOVER: [&str; 16] = [
     "GET /tasks/{id}",
     "GET /version",
     "HEAD /_ping",
+    "POST /swarm.v1/ui/links",
 ];
 
 /// What each further role adds.
-const VIEW: [&str; 11] = [
+const VIEW: [&str; 13] = [
     "GET /swarm.v1/bans",
+    "GET /swarm.v1/containers",
     "GET /swarm.v1/problems",
     "GET /swarm.v1/stats",
+    "GET /swarm.v1/status",
     "GET /swarm.v1/volumes",
     "GET /traffic/connections",
     "GET /traffic/drops",
@@ -54,7 +58,20 @@ const VIEW: [&str; 11] = [
     "GET /traffic/services",
     "GET /traffic/test",
 ];
-const RELEASE: [&str; 2] = ["GET /distribution/{*rest}", "POST /services/{id}/update"];
+const RELEASE: [&str; 12] = [
+    "GET /configs",
+    "GET /configs/{id}",
+    "GET /distribution/{*rest}",
+    "GET /secrets",
+    "GET /secrets/{id}",
+    "GET /services/{id}/logs",
+    "GET /tasks/{id}/logs",
+    "POST /auth",
+    "POST /configs/{id}/update",
+    "POST /secrets/{id}/update",
+    "POST /services/{id}/update",
+    "POST /swarm.v1/services/{id}/check",
+];
 
 async fn send(socket: &Path, head: &str) -> BufReader<UnixStream> {
     write(UnixStream::connect(socket).await.unwrap(), head).await
@@ -108,14 +125,24 @@ async fn every_route_admits_the_roles_that_its_permission_names() {
             .map(async |(role, user)| (*role, status_of(user.connect().await, &request, "").await));
         let mut statuses = join_all(over_tls).await;
         for request in [request.clone(), request.replace("/v1.52", "")] {
-            statuses.push((
-                Role::Discover,
-                status(&engine.read_only, &request, "").await,
-            ));
+            let read_only = status(&engine.read_only, &request, "").await;
+            // A link is for a user, and this socket has none.
+            if route.path == LINKS_PATH {
+                assert_eq!(read_only, 403);
+            } else {
+                statuses.push((Role::Discover, read_only));
+            }
             statuses.push((Role::Admin, status(&engine.socket, &request, "").await));
         }
         for (role, status) in statuses {
-            assert_eq!(status == 403, !route.is_open_to(role), "{request} {role}");
+            // This role does not learn which secrets and configs exist.
+            let is_hidden =
+                role == Role::Release && matches!(&*path, "/secrets/nosuch" | "/configs/nosuch");
+            assert_eq!(
+                status == 403,
+                !route.is_open_to(role) || is_hidden,
+                "{request} {role}"
+            );
             assert_ne!(status, 401, "{request} {role}");
         }
         let least = Role::ALL.into_iter().find(|role| route.is_open_to(*role));

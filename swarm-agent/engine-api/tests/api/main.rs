@@ -8,6 +8,8 @@
 
 mod access;
 mod attach;
+mod audit;
+mod bundle;
 mod cluster;
 mod docker;
 mod files;
@@ -19,6 +21,7 @@ mod objects;
 mod openapi;
 mod overview;
 mod page;
+mod pipeline;
 mod storage;
 mod support;
 mod tls;

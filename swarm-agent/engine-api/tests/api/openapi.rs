@@ -9,11 +9,13 @@ use swarm_api::{
     bans::{BanInfo, BanList, BanRequest, BansChanged},
     swarm::{
         extensions::{
+            bundle::DiagnosticBundle,
+            containers::StandaloneContainer,
             page::{PageLink, PageLinkRequest, PageLogin, PageSession, SESSION_PATH},
-            problem::{Problem, Problems},
+            problem::{ManagerSummary, Problem, Problems, Status, StatusCounts},
             rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
             stats::{NodeUsage, ServiceUsage, TaskUsage},
-            user::{UserCreated, UserInfo, UserRequest},
+            user::{UserCreated, UserInfo, UserRenewal, UserRequest},
             volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove},
         },
         secret_config::{FileContent, FileRotation, RotatedService},
@@ -96,15 +98,16 @@ fn every_schema_has_the_members_of_its_type() {
         )+};
     }
     check_all!(
-        Edge EdgeDrop EdgeVerdict Party Rtt
+        DiagnosticBundle Edge EdgeDrop EdgeVerdict Party Rtt
         LastNetworkTest NodeUsage Problem Problems ServiceUsage TaskUsage
+        ManagerSummary Status StatusCounts
         FileContent FileRotation RotatedService
         PlannedMove RebalancePlan RebalanceRequest StayingService
-        PageLink PageLinkRequest PageLogin PageSession
+        PageLink PageLinkRequest PageLogin PageSession StandaloneContainer
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference
         NetworkProblem NetworkTestReport PlacedTasks PolicyTraffic ProbeResult RefusedNodes
         ServicePreview ServiceTraffic UntestedNode UserCreated UserInfo UserRequest Verification
-        VolumeCopy VolumeHome VolumeHomes VolumeMove
+        UserRenewal VolumeCopy VolumeHome VolumeHomes VolumeMove
     );
     assert_eq!(schemas.keys().next(), None);
 }

@@ -22,13 +22,13 @@ use crate::{
     },
 };
 
-async fn call(user: &User, method: Method, path: &str, body: &Value) -> Response {
+pub(crate) async fn call(user: &User, method: Method, path: &str, body: &Value) -> Response {
     let json = [("content-type", "application/json")];
     let body = Some(body.to_string()).filter(|_| method == Method::POST);
     exchange(user.connect().await, method, path, body, &json).await
 }
 
-async fn get(user: &User, path: &str) -> Response {
+pub(crate) async fn get(user: &User, path: &str) -> Response {
     call(user, Method::GET, path, &Value::Null).await
 }
 
@@ -162,8 +162,9 @@ async fn the_role_release_changes_only_the_image_and_replicas_of_its_own_service
     let only = "the role release may change only";
     let root = json!([{"Type": "bind", "Source": "/", "Target": "/host"}]);
     let mounted = with("Mounts", root);
-    let frozen =
-        format!("{only} the image and the replicas, not TaskTemplate.ContainerSpec.Mounts");
+    let frozen = format!(
+        "{only} the image, the label swarm.start.release and the replicas, not TaskTemplate.ContainerSpec.Mounts"
+    );
     let other = format!("{only} the tag or digest of the image busybox");
     for (name, spec, reason) in [
         ("web", &mounted, frozen.as_str()),

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::{
     Containers,
+    access::audit,
     http::request::{HandlerResult, Query, empty, ok},
     routes::containers::find,
 };
@@ -23,8 +24,9 @@ const CHUNKS: usize = 16;
 
 fn path(query: &Query) -> Result<&str, HttpError> {
     let path = query.get("path").filter(|path| !path.is_empty());
-    path.map(String::as_str)
-        .ok_or_else(|| HttpError::invalid("bad parameter: path cannot be empty"))
+    let path = path.ok_or_else(|| HttpError::invalid("bad parameter: path cannot be empty"))?;
+    audit::file(path);
+    Ok(path)
 }
 
 /// What is at a path.

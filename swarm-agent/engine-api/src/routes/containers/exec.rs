@@ -34,11 +34,15 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     Api, ExecSession, HostError,
+    access::{Subject, audit},
     http::{
         hijack::{self, Input, InputEnd},
         request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
     },
-    routes::{containers::find, lookup::manager},
+    routes::{
+        containers::find,
+        lookup::{self, manager},
+    },
     state::exec_store::ExecInstance,
 };
 
@@ -66,7 +70,7 @@ pub(crate) async fn create_in_task(
     let (_, body) = json_request(request).await?;
     let request: ExecCreate = json::parse(&body)?;
     manager(&api).await?;
-    let task = api.control.task(&id).await?;
+    let task = lookup::task(&api, &id).await?;
     let nodes = api.control.nodes().await?;
     let node = nodes.iter().find(|node| node.id == task.node);
     let container = exec_container(&task, node).map_err(|text| HttpError::new(409, text))?;
@@ -192,6 +196,9 @@ impl Run {
         })?;
         let command = command
             .ok_or_else(|| HttpError::new(409, format!("exec command {id} has already run")))?;
+        let name = command.event.attributes.get("name");
+        let name = name.map_or("", String::as_str);
+        audit::found(Subject::Container, &command.container, name);
         Ok(Self { api, command, raw })
     }
 

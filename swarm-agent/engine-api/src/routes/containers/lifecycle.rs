@@ -24,27 +24,32 @@ use swarm_api::{
 use super::find;
 use crate::{
     Api, HostError, RemoveOptions, StopOptions, WaitCondition,
-    access::{Permission::Admin, Routes},
+    access::{
+        Audit::{Changes, Reads},
+        Permission::Admin,
+        Routes, Subject, audit,
+    },
     http::request::{HandlerResult, Query, created, empty, json_request, now, ok, parse_filters},
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .post("/containers/create", Admin, create)
-        .post("/containers/prune", Admin, prune)
-        .delete("/containers/{id}", Admin, remove)
-        .delete("/containers/{id}/{alias}", Admin, remove_link)
-        .post("/containers/{id}/start", Admin, start)
-        .post("/containers/{id}/stop", Admin, stop)
-        .post("/containers/{id}/restart", Admin, restart)
-        .post("/containers/{id}/kill", Admin, kill)
-        .post("/containers/{id}/pause", Admin, set_paused::<true>)
-        .post("/containers/{id}/unpause", Admin, set_paused::<false>)
-        .post("/containers/{id}/wait", Admin, wait)
-        .post("/containers/{id}/rename", Admin, rename)
-        .post("/containers/{id}/update", Admin, update)
-        .post("/networks/{id}/connect", Admin, connect)
-        .post("/networks/{id}/disconnect", Admin, disconnect)
+        .post("/containers/create", Admin, Changes(Subject::Container), create)
+        .post("/containers/prune", Admin, Changes(Subject::Container), prune)
+        .delete("/containers/{id}", Admin, Changes(Subject::Container), remove)
+        .delete("/containers/{id}/{alias}", Admin, Changes(Subject::Container), remove_link)
+        .post("/containers/{id}/start", Admin, Changes(Subject::Container), start)
+        .post("/containers/{id}/stop", Admin, Changes(Subject::Container), stop)
+        .post("/containers/{id}/restart", Admin, Changes(Subject::Container), restart)
+        .post("/containers/{id}/kill", Admin, Changes(Subject::Container), kill)
+        .post("/containers/{id}/pause", Admin, Changes(Subject::Container), set_paused::<true>)
+        .post("/containers/{id}/unpause", Admin, Changes(Subject::Container), set_paused::<false>)
+        .post("/containers/{id}/wait", Admin, Reads(Subject::Container), wait)
+        .post("/containers/{id}/rename", Admin, Changes(Subject::Container), rename)
+        .post("/containers/{id}/update", Admin, Changes(Subject::Container), update)
+        .post("/networks/{id}/connect", Admin, Changes(Subject::Container), connect)
+        .post("/networks/{id}/disconnect", Admin, Changes(Subject::Container), disconnect)
 }
 
 /// A query parameter; empty if it is missing.
@@ -71,7 +76,13 @@ async fn create(State(api): State<Api>, query: Query, request: Request) -> Handl
             return Err(HttpError::new(404, text).into());
         }
     }
+    audit::named(name.as_deref().unwrap_or_default());
+    let is_unnamed = name.is_none();
     let mut reply = api.lifecycle.create_container(name, request).await?;
+    if is_unnamed {
+        // The audit log gets the generated name.
+        drop(find(&*api.containers, &reply.id).await);
+    }
     reply.warnings.extend(warnings);
     created(&reply)
 }
@@ -134,6 +145,7 @@ async fn kill(State(api): State<Api>, Path(id): Path<String>, query: Query) -> H
         let refusal = HttpError::from(error);
         cannot(refusal.status(), &refusal)
     })?;
+    audit::found(Subject::Container, &container.id, &container.name);
     if !container.is_active() {
         let reason = format!("container {} is not running", container.id);
         return Err(cannot(409, &reason).into());
@@ -250,6 +262,7 @@ async fn update(State(api): State<Api>, Path(id): Path<String>, request: Request
     let parsed = json::parse_request::<ContainerUpdate>(&body)?;
     let (mut warnings, update) = (parsed.warnings(), parsed.value);
     let container = find(&*api.containers, &id).await?;
+    audit::fields(&json::changed_members(&ContainerUpdate::default(), &update));
     let updated = api.lifecycle.update_container(&container.id, update);
     warnings.extend(updated.await?);
     ok(&ContainerUpdated { warnings })

@@ -27,9 +27,10 @@ use swarm_api::{
 use crate::{
     Containers, Images, Role, System,
     access::{
+        Audit::{Changes, Discloses, Reads},
         Caller,
         Permission::{Admin, Anyone, Redacted},
-        Routes, shapes,
+        Routes, Subject, audit, shapes,
     },
     http::{
         error::ApiError,
@@ -38,36 +39,35 @@ use crate::{
     },
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
         .merge(lifecycle::routes())
         .get(
             "/containers/json",
-            Redacted(&shapes::CONTAINER_SUMMARY),
-            list,
+            Redacted(&shapes::CONTAINER_SUMMARY), Reads(Subject::Container), list,
         )
         .get(
             "/containers/{id}/json",
-            Redacted(&shapes::CONTAINER),
-            inspect,
+            Redacted(&shapes::CONTAINER), Reads(Subject::Container), inspect,
         )
-        .get("/containers/{id}/logs", Admin, logs)
-        .get("/containers/{id}/stats", Anyone, stats::stats)
-        .get("/containers/{id}/top", Admin, stats::top)
-        .get("/containers/{id}/archive", Admin, archive::read)
-        .head("/containers/{id}/archive", Admin, archive::stat)
-        .put("/containers/{id}/archive", Admin, archive::write)
-        .post("/containers/{id}/attach", Admin, attach::attach)
-        .get("/containers/{id}/attach/ws", Admin, attach::websocket)
-        .post("/containers/{id}/resize", Admin, attach::resize)
-        .get("/containers/{id}/export", Admin, archive::export)
-        .get("/containers/{id}/changes", Admin, archive::changes)
-        .post("/containers/{id}/exec", Admin, exec::create)
-        .post("/tasks/{id}/exec", Admin, exec::create_in_task)
-        .post("/exec/{id}/start", Admin, exec::start)
-        .post("/exec/{id}/resize", Admin, exec::resize)
-        .get("/swarm.v1/exec/{id}/ws", Admin, terminal::start)
-        .get("/exec/{id}/json", Admin, exec::inspect)
+        .get("/containers/{id}/logs", Admin, Discloses(Subject::Container), logs)
+        .get("/containers/{id}/stats", Anyone, Reads(Subject::Container), stats::stats)
+        .get("/containers/{id}/top", Admin, Discloses(Subject::Container), stats::top)
+        .get("/containers/{id}/archive", Admin, Discloses(Subject::Container), archive::read)
+        .head("/containers/{id}/archive", Admin, Reads(Subject::Container), archive::stat)
+        .put("/containers/{id}/archive", Admin, Changes(Subject::Container), archive::write)
+        .post("/containers/{id}/attach", Admin, Changes(Subject::Container), attach::attach)
+        .get("/containers/{id}/attach/ws", Admin, Changes(Subject::Container), attach::websocket)
+        .post("/containers/{id}/resize", Admin, Changes(Subject::Container), attach::resize)
+        .get("/containers/{id}/export", Admin, Discloses(Subject::Container), archive::export)
+        .get("/containers/{id}/changes", Admin, Reads(Subject::Container), archive::changes)
+        .post("/containers/{id}/exec", Admin, Changes(Subject::Container), exec::create)
+        .post("/tasks/{id}/exec", Admin, Changes(Subject::Task), exec::create_in_task)
+        .post("/exec/{id}/start", Admin, Changes(Subject::Container), exec::start)
+        .post("/exec/{id}/resize", Admin, Changes(Subject::Container), exec::resize)
+        .get("/swarm.v1/exec/{id}/ws", Admin, Changes(Subject::Container), terminal::start)
+        .get("/exec/{id}/json", Admin, Reads(Subject::Container), exec::inspect)
 }
 
 async fn list(
@@ -125,7 +125,9 @@ pub(crate) async fn find(
     container_host: &dyn Containers,
     reference: &str,
 ) -> Result<Container, ApiError> {
-    Ok(container_host.container(reference).await?)
+    let container = container_host.container(reference).await?;
+    audit::found(Subject::Container, &container.id, &container.name);
+    Ok(container)
 }
 
 async fn inspect(

@@ -25,6 +25,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{Parameters, announce};
 use crate::{
     Api, FileStream, ImportSource,
+    access::audit,
     http::{
         error::ApiError,
         request::{HandlerResult, created, json_lines, json_request, now},
@@ -44,6 +45,7 @@ pub(super) async fn save(api: &Api, names: &[String], parameters: &Parameters) -
     if names.is_empty() {
         return Err(HttpError::invalid("name at least one image to save").into());
     }
+    audit::named(&names.join(","));
     let images = api.images.images().await?;
     let (mut references, mut ids) = (Vec::new(), Vec::new());
     for name in names {

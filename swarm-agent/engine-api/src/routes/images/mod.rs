@@ -4,8 +4,6 @@
 mod archives;
 mod registry;
 
-use std::sync::Arc;
-
 use axum::{
     Extension,
     extract::{self, FromRequestParts, Path, Request, State},
@@ -16,7 +14,8 @@ use swarm_api::{
     filters::{self, Filters},
     image::{
         self, DistributionInspect, Image, ImageSummary, ImagesPruned, Removal, is_prunable,
-        login::LoggedIn, request,
+        login::{LoggedIn, Login},
+        request,
     },
     json,
     logs::flag,
@@ -25,11 +24,12 @@ use swarm_api::{
 
 pub(super) use self::archives::upload;
 use crate::{
-    Api, Images,
+    Api,
     access::{
+        Audit::{Changes, Discloses, Reads},
         Caller,
         Permission::{Admin, Release},
-        Routes,
+        Routes, Subject, audit,
     },
     http::{
         error::ApiError,
@@ -39,20 +39,21 @@ use crate::{
     routes::swarm::local_images,
 };
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .post("/auth", Admin, log_in)
-        .post("/commit", Admin, archives::commit)
-        .get("/images/json", Admin, list)
-        .post("/images/create", Admin, create)
-        .get("/images/get", Admin, archives::save_several)
-        .post("/images/load", Admin, archives::load)
-        .post("/images/prune", Admin, prune)
-        .get("/images/search", Admin, registry::search)
-        .get("/images/{*rest}", Admin, read)
-        .post("/images/{*rest}", Admin, act)
-        .delete("/images/{*rest}", Admin, remove)
-        .get("/distribution/{*rest}", Release, distribution)
+        .post("/auth", Release, Changes(Subject::Registry), log_in)
+        .post("/commit", Admin, Changes(Subject::Container), archives::commit)
+        .get("/images/json", Admin, Reads(Subject::Image), list)
+        .post("/images/create", Admin, Changes(Subject::Image), create)
+        .get("/images/get", Admin, Discloses(Subject::Image), archives::save_several)
+        .post("/images/load", Admin, Changes(Subject::Image), archives::load)
+        .post("/images/prune", Admin, Changes(Subject::Image), prune)
+        .get("/images/search", Admin, Reads(Subject::Image), registry::search)
+        .get("/images/{*rest}", Admin, Discloses(Subject::Image), read)
+        .post("/images/{*rest}", Admin, Changes(Subject::Image), act)
+        .delete("/images/{*rest}", Admin, Changes(Subject::Image), remove)
+        .get("/distribution/{*rest}", Release, Reads(Subject::Image), distribution)
 }
 
 /// Query parameters, of which some may be repeated.
@@ -147,6 +148,8 @@ async fn read(
         Some((name, wanted @ ("json" | "history"))) => (name, wanted),
         Some(_) | None => return Err(HttpError::no_route().into()),
     };
+    // Only the archive has the image's files.
+    audit::no_effect();
     let images = api.images.images().await?;
     let (image, platform) = (image::find(&images, name)?, parameters.platform()?);
     if !image.is_for(&platform) {
@@ -179,6 +182,7 @@ async fn tag(api: &Api, reference: &str, parameters: &Parameters) -> HandlerResu
     let name = name.ok_or_else(|| HttpError::invalid("the parameter repo is required"))?;
     let images = api.images.images().await?;
     let id = &image::find(&images, reference)?.id;
+    audit::found(Subject::Image, id, &name.familiar());
     api.images.tag_image(reference, &name).await?;
     announce(api, "tag", id, &name.familiar());
     empty(StatusCode::CREATED)
@@ -186,8 +190,10 @@ async fn tag(api: &Api, reference: &str, parameters: &Parameters) -> HandlerResu
 
 async fn create(State(api): State<Api>, parameters: Parameters, request: Request) -> HandlerResult {
     if parameters.text("fromImage").is_empty() && !parameters.text("fromSrc").is_empty() {
+        audit::named(parameters.text("repo"));
         return archives::import(&api, &parameters, request).await;
     }
+    audit::named(parameters.text("fromImage"));
     let auth = registry_auth(request.headers());
     registry::pull(api, &parameters, auth).await
 }
@@ -206,9 +212,17 @@ async fn distribution(
     ok(&DistributionInspect::from_digest(&image))
 }
 
-async fn log_in(State(image_host): State<Arc<dyn Images>>, request: Request) -> HandlerResult {
+async fn log_in(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    request: Request,
+) -> HandlerResult {
     let (_, body) = json_request(request).await?;
-    image_host.log_in(&json::parse(&body)?).await?;
+    let login: Login = json::parse(&body)?;
+    // A URL can have a password before its host.
+    audit::named(login.registry().rsplit('@').next().unwrap_or_default());
+    release::check_registry(&api, &caller, login.registry()).await?;
+    api.images.log_in(&login).await?;
     ok(&LoggedIn::new())
 }
 
@@ -223,6 +237,7 @@ async fn remove(
     let images = api.images.images().await?;
     let containers = api.containers.containers().await?;
     let image = image::find(&images, &name)?;
+    audit::found(Subject::Image, &image.id, &image.tags.join(","));
     let removal = Removal::new(image, &name, &containers, parameters.flag("force"))?;
     remove_image(&api, image, &removal).await?;
     ok(&removal.report())

@@ -10,7 +10,7 @@ use swarm_api::{
     logs::flag,
     swarm::{
         address,
-        cluster::{ClusterSpec, InitRequest, JoinRequest, Swarm, UnlockKey},
+        cluster::{ClusterInfo, ClusterSpec, InitRequest, JoinRequest, Swarm, UnlockKey},
     },
     system::facts::MembershipState,
 };
@@ -22,6 +22,7 @@ use swarm_model::{
 
 use crate::{
     Api, HostError, HostInit, HostJoin, TokenRotation,
+    access::audit,
     http::{
         error::ApiError,
         request::{HandlerResult, Query, empty, json_request, object_version, ok},
@@ -139,14 +140,26 @@ pub(crate) async fn update(
     let version = object_version(&query, "swarm")?;
     let spec: ClusterSpec = json::parse(&body)?;
     manager(&api).await?;
-    let current = api.control.cluster().await?.cluster;
+    let mut view = api.control.cluster().await?;
     let rotation = TokenRotation {
         worker: flag(&query, "rotateWorkerToken"),
         manager: flag(&query, "rotateManagerToken"),
         unlock_key: flag(&query, "rotateManagerUnlockKey"),
     };
     let root = spec.signing_root();
-    let spec = spec.into_core(&current.spec)?;
+    let spec = spec.into_core(&view.cluster.spec)?;
+    let before = ClusterInfo::from_core(&view).spec;
+    view.cluster.spec.clone_from(&spec);
+    let mut fields = json::changed_members(&before, &ClusterInfo::from_core(&view).spec);
+    let replaced = [
+        (rotation.worker, "JoinTokens.Worker"),
+        (rotation.manager, "JoinTokens.Manager"),
+        (rotation.unlock_key, "UnlockKey"),
+        (root.is_some(), "CAConfig.SigningCACert"),
+    ];
+    let replaced = replaced.into_iter().filter(|(is_replaced, _)| *is_replaced);
+    fields.extend(replaced.map(|(_, name)| name.to_owned()));
+    audit::fields(&fields);
     api.control
         .update_cluster(version, spec, rotation, root)
         .await?;

@@ -4,13 +4,14 @@
 mod all_nodes;
 mod backup;
 mod cluster;
+mod containers;
 mod import;
 pub(super) mod local_images;
 mod matrix;
 mod network_test;
 mod node_reports;
 mod nodes;
-mod problems;
+pub(super) mod problems;
 mod secrets_configs;
 mod services;
 mod stats;
@@ -23,7 +24,8 @@ use swarm_api::{
         cluster::DATA_PATH_PORT_PATH,
         extensions::{
             backup::{BACKUP_PATH, RESTORE_PATH},
-            problem::PATH as PROBLEMS_PATH,
+            containers::PATH as CONTAINERS_PATH,
+            problem::{PATH as PROBLEMS_PATH, STATUS_PATH},
             rebalance,
             stats::PATH as STATS_PATH,
             user, volume_home,
@@ -35,91 +37,99 @@ use swarm_api::{
 use swarm_model::types::FileKind;
 
 use crate::access::{
-    Permission::{self, Admin, Redacted, RedactedUnlessOwn, Release, View},
-    Routes, shapes,
+    Audit::{Changes, Discloses, Reads},
+    Permission::{self, Admin, Redacted, RedactedUnlessOwn, Release, ReleaseRedacted, View},
+    Routes, Subject, shapes,
 };
 
 const SERVICE: Permission = RedactedUnlessOwn(&shapes::SERVICE, "ID");
 const TASK: Permission = RedactedUnlessOwn(&shapes::TASK, "ServiceID");
+const FILE: Permission = ReleaseRedacted(&shapes::FILE);
 
+#[rustfmt::skip]
 pub(super) fn routes() -> Routes {
     Routes::default()
-        .get(api_traffic::CONNECTIONS, View, node_reports::connections)
-        .get(api_traffic::SERVICES, View, node_reports::services)
-        .get(api_traffic::DROPS, View, node_reports::drops)
-        .get(api_traffic::POLICY, View, node_reports::policy)
-        .get(api_traffic::matrix::PATH, View, matrix::edges)
-        .get(api_traffic::matrix::HISTORY_PATH, View, matrix::history)
-        .post(api_traffic::VERIFY, Admin, node_reports::verify)
-        .get(api_traffic::TEST, View, network_test::last)
-        .post(api_traffic::TEST, Admin, network_test::of_swarm)
-        .post(api_traffic::TEST_NODE, Admin, network_test::of_node)
-        .get(PROBLEMS_PATH, View, problems::list)
-        .get(STATS_PATH, View, stats::stats)
-        .get("/swarm", Admin, cluster::inspect)
-        .post("/swarm/init", Admin, cluster::init)
-        .post("/swarm/join", Admin, cluster::join)
-        .post("/swarm/leave", Admin, cluster::leave)
-        .post("/swarm/update", Admin, cluster::update)
-        .post(DATA_PATH_PORT_PATH, Admin, cluster::data_path_port)
-        .get("/swarm/unlockkey", Admin, cluster::unlock_key)
-        .post("/swarm/unlock", Admin, cluster::unlock)
-        .post(BACKUP_PATH, Admin, backup::backup)
-        .post(RESTORE_PATH, Admin, backup::restore)
-        .get(user::PATH, Admin, users::list)
-        .post(user::PATH, Admin, users::create)
-        .delete(&format!("{}/{{name}}", user::PATH), Admin, users::remove)
+        .get(api_traffic::CONNECTIONS, View, Reads(Subject::Traffic), node_reports::connections)
+        .get(api_traffic::SERVICES, View, Reads(Subject::Traffic), node_reports::services)
+        .get(api_traffic::DROPS, View, Reads(Subject::Traffic), node_reports::drops)
+        .get(api_traffic::POLICY, View, Reads(Subject::Traffic), node_reports::policy)
+        .get(api_traffic::matrix::PATH, View, Reads(Subject::Traffic), matrix::edges)
+        .get(api_traffic::matrix::HISTORY_PATH, View, Reads(Subject::Traffic), matrix::history)
+        .post(api_traffic::VERIFY, Admin, Changes(Subject::Traffic), node_reports::verify)
+        .get(api_traffic::TEST, View, Reads(Subject::Traffic), network_test::last)
+        .post(api_traffic::TEST, Admin, Changes(Subject::Traffic), network_test::of_swarm)
+        .post(api_traffic::TEST_NODE, Admin, Changes(Subject::Traffic), network_test::of_node)
+        .get(PROBLEMS_PATH, View, Reads(Subject::Swarm), problems::list)
+        .get(STATUS_PATH, View, Reads(Subject::Swarm), problems::status)
+        .get(STATS_PATH, View, Reads(Subject::Swarm), stats::stats)
+        .get(CONTAINERS_PATH, View, Reads(Subject::Container), containers::list)
+        .get("/swarm", Admin, Discloses(Subject::Swarm), cluster::inspect)
+        .post("/swarm/init", Admin, Changes(Subject::Swarm), cluster::init)
+        .post("/swarm/join", Admin, Changes(Subject::Swarm), cluster::join)
+        .post("/swarm/leave", Admin, Changes(Subject::Swarm), cluster::leave)
+        .post("/swarm/update", Admin, Changes(Subject::Swarm), cluster::update)
+        .post(DATA_PATH_PORT_PATH, Admin, Changes(Subject::Swarm), cluster::data_path_port)
+        .get("/swarm/unlockkey", Admin, Discloses(Subject::Swarm), cluster::unlock_key)
+        .post("/swarm/unlock", Admin, Changes(Subject::Swarm), cluster::unlock)
+        .post(BACKUP_PATH, Admin, Discloses(Subject::Swarm), backup::backup)
+        .post(RESTORE_PATH, Admin, Changes(Subject::Swarm), backup::restore)
+        .get(user::PATH, Admin, Reads(Subject::User), users::list)
+        .post(user::PATH, Admin, Changes(Subject::User), users::create)
+        .delete(&format!("{}/{{name}}", user::PATH), Admin, Changes(Subject::User), users::remove)
+        .post(&user::renewal_path("{name}"), Admin, Changes(Subject::User), users::renew)
         .merge(object_routes())
         .merge(file_routes(FileKind::Secret))
         .merge(file_routes(FileKind::Config))
 }
 
+#[rustfmt::skip]
 fn object_routes() -> Routes {
     Routes::default()
-        .get("/nodes", Redacted(&shapes::NODE), nodes::list)
-        .get("/nodes/{id}", Redacted(&shapes::NODE), nodes::inspect)
-        .delete("/nodes/{id}", Admin, nodes::remove)
-        .post("/nodes/{id}/update", Admin, nodes::update)
-        .post(&node::import_path("{id}"), Admin, import::step)
-        .get("/services", SERVICE, services::list)
-        .post("/services/create", Admin, services::create)
-        .post(service::PREVIEW_PATH, Admin, services::preview)
-        .post(rebalance::PATH, Admin, services::rebalance)
-        .get("/services/{id}", SERVICE, services::inspect)
-        .delete("/services/{id}", Admin, services::remove)
-        .post("/services/{id}/update", Release, services::update)
-        .get("/services/{id}/logs", Admin, services::logs)
-        .get("/tasks", TASK, tasks::list)
-        .get("/tasks/{id}", TASK, tasks::inspect)
-        .get("/tasks/{id}/logs", Admin, tasks::logs)
-        .get(volume_home::PATH, View, volumes::list)
-        .get(&volume_home::path("{name}"), Admin, volumes::inspect)
+        .get("/nodes", Redacted(&shapes::NODE), Reads(Subject::Node), nodes::list)
+        .get("/nodes/{id}", Redacted(&shapes::NODE), Reads(Subject::Node), nodes::inspect)
+        .delete("/nodes/{id}", Admin, Changes(Subject::Node), nodes::remove)
+        .post("/nodes/{id}/update", Admin, Changes(Subject::Node), nodes::update)
+        .post(&node::import_path("{id}"), Admin, Changes(Subject::Node), import::step)
+        .get("/services", SERVICE, Reads(Subject::Service), services::list)
+        .post("/services/create", Admin, Changes(Subject::Service), services::create)
+        .post(service::PREVIEW_PATH, Admin, Reads(Subject::Service), services::preview)
+        .post(rebalance::PATH, Admin, Changes(Subject::Service), services::rebalance)
+        .get("/services/{id}", SERVICE, Reads(Subject::Service), services::inspect)
+        .delete("/services/{id}", Admin, Changes(Subject::Service), services::remove)
+        .post("/services/{id}/update", Release, Changes(Subject::Service), services::update)
+        .post(
+            &service::check_path("{id}"),
+            Release, Reads(Subject::Service), services::check_update,
+        )
+        .get("/services/{id}/logs", Release, Discloses(Subject::Service), services::logs)
+        .get("/tasks", TASK, Reads(Subject::Task), tasks::list)
+        .get("/tasks/{id}", TASK, Reads(Subject::Task), tasks::inspect)
+        .get("/tasks/{id}/logs", Release, Discloses(Subject::Task), tasks::logs)
+        .get(volume_home::PATH, View, Reads(Subject::Volume), volumes::list)
+        .get(&volume_home::path("{name}"), Admin, Reads(Subject::Volume), volumes::inspect)
         .post(
             &volume_home::path("{name}/move"),
-            Admin,
-            volumes::begin_move,
+            Admin, Changes(Subject::Volume), volumes::begin_move,
         )
-        .delete(&volume_home::path("{name}/move"), Admin, volumes::cancel)
-        .post(&volume_home::path("{name}/adopt"), Admin, volumes::adopt)
-        .delete(&volume_home::path("{name}/adopt"), Admin, volumes::unpin)
+        .delete(&volume_home::path("{name}/move"), Admin, Changes(Subject::Volume), volumes::cancel)
+        .post(&volume_home::path("{name}/adopt"), Admin, Changes(Subject::Volume), volumes::adopt)
+        .delete(&volume_home::path("{name}/adopt"), Admin, Changes(Subject::Volume), volumes::unpin)
 }
 
+#[rustfmt::skip]
 fn file_routes(kind: FileKind) -> Routes {
-    let path = secret_config::path(kind);
+    let (path, subject) = (secret_config::path(kind), Subject::File(kind));
+    let (one, rotation) = (format!("{path}/{{id}}"), secret_config::rotation_path(kind, "{id}"));
+    let read = match kind {
+        FileKind::Secret => Reads(subject),
+        FileKind::Config => Discloses(subject),
+    };
     Routes::default()
-        .get(path, Admin, secrets_configs::list)
-        .post(&format!("{path}/create"), Admin, secrets_configs::create)
-        .get(&format!("{path}/{{id}}"), Admin, secrets_configs::inspect)
-        .delete(&format!("{path}/{{id}}"), Admin, secrets_configs::remove)
-        .post(
-            &format!("{path}/{{id}}/update"),
-            Admin,
-            secrets_configs::update,
-        )
-        .post(
-            &secret_config::rotation_path(kind, "{id}"),
-            Admin,
-            secrets_configs::rotate,
-        )
+        .get(path, FILE, read, secrets_configs::list)
+        .post(&format!("{path}/create"), Admin, Changes(subject), secrets_configs::create)
+        .get(&one, FILE, read, secrets_configs::inspect)
+        .delete(&one, Admin, Changes(subject), secrets_configs::remove)
+        .post(&format!("{one}/update"), Release, Changes(subject), secrets_configs::update)
+        .post(&rotation, Admin, Changes(subject), secrets_configs::rotate)
         .extension(kind)
 }

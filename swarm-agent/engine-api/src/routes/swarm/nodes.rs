@@ -13,6 +13,7 @@ use swarm_model::labels::{review, table::Kind};
 
 use crate::{
     Api,
+    access::audit,
     http::request::{HandlerResult, Query, empty, json_request, object_version, ok, parse_filters},
     routes::{
         labels,
@@ -48,7 +49,13 @@ pub(crate) async fn update(
     let version = object_version(&query, "node")?;
     manager(&api).await?;
     let spec = spec.into_core()?;
-    let node = node(&api, &id).await?;
+    let mut node = node(&api, &id).await?;
+    let before = Node::from_core(&node).spec;
+    node.spec.clone_from(&spec);
+    audit::fields(&json::changed_members(
+        &before,
+        &Node::from_core(&node).spec,
+    ));
     let warnings = review::warnings(Kind::Node, &spec.annotations.labels);
     api.control.update_node(&node.id, version, spec).await?;
     labels::log(&format!("node {}", node.id), &warnings);

@@ -14,23 +14,35 @@ use swarm_api::{
 use swarm_model::types::FileKind;
 
 use crate::{
-    Api,
+    Api, Role,
+    access::{Caller, audit},
     http::request::{
         HandlerResult, Query, created, empty, json_request, object_version, ok, parse_filters,
     },
-    routes::lookup::manager,
+    routes::{
+        lookup::{self, manager},
+        release,
+    },
 };
 
 type Kind = Extension<FileKind>;
 
+/// The member of a specification that has the content.
+const CONTENT: &str = "Data";
+
 pub(crate) async fn list(
     State(api): State<Api>,
     Extension(kind): Kind,
+    Extension(caller): Extension<Caller>,
     query: Query,
 ) -> HandlerResult {
     let filters = parse_filters(&query, filters::FILES)?;
     manager(&api).await?;
-    let files = api.control.files(kind).await?;
+    let files = if caller.role == Role::Admin {
+        api.control.files(kind).await?
+    } else {
+        release::files(&api, &caller, kind).await?
+    };
     let matching = files.iter().filter(|file| filters::file(&filters, file));
     ok(&matching.map(File::from_core).collect::<Vec<File>>())
 }
@@ -38,10 +50,16 @@ pub(crate) async fn list(
 pub(crate) async fn inspect(
     State(api): State<Api>,
     Extension(kind): Kind,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
 ) -> HandlerResult {
     manager(&api).await?;
-    ok(&File::from_core(&api.control.file(kind, &id).await?))
+    let file = if caller.role == Role::Admin {
+        lookup::file(&api, kind, &id).await?
+    } else {
+        release::file(&api, &caller, kind, &id).await?
+    };
+    ok(&File::from_core(&file))
 }
 
 pub(crate) async fn create(
@@ -51,7 +69,9 @@ pub(crate) async fn create(
 ) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     manager(&api).await?;
-    let id = api.control.create_file(kind, FileSpec::from_json(&body)?);
+    let spec = FileSpec::from_json(&body)?;
+    audit::named(&spec.annotations.name);
+    let id = api.control.create_file(kind, spec);
     created(&FileCreated {
         id: id.await?.to_string(),
     })
@@ -60,6 +80,7 @@ pub(crate) async fn create(
 pub(crate) async fn update(
     State(api): State<Api>,
     Extension(kind): Kind,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     query: Query,
     request: Request,
@@ -68,12 +89,25 @@ pub(crate) async fn update(
     let version = object_version(&query, kind.name())?;
     manager(&api).await?;
     let spec = FileSpec::from_json(&body)?;
-    let id = api.control.file(kind, &id).await?.id;
+    if caller.role != Role::Admin {
+        release::pass_over_file(&release::file(&api, &caller, kind, &id).await?, &spec)?;
+        return empty(StatusCode::OK);
+    }
+    let current = lookup::file(&api, kind, &id).await?;
+    let is_relabelled = spec.annotations.labels != current.spec.annotations.labels;
+    let mut fields = Vec::from_iter(is_relabelled.then(|| "Labels".to_owned()));
+    audit::fields(&fields);
     let keep_content = flag(&query, KEEP_CONTENT);
     let updated = api
         .control
-        .update_file(kind, &id, version, spec, keep_content);
+        .update_file(kind, &current.id, version, spec, keep_content);
     updated.await?;
+    // Only the leader can compare the content of a secret. Other content is another version.
+    let named = api.control.file(kind, current.lineage().1).await;
+    if named.is_ok_and(|named| named.id != current.id) {
+        fields.push(CONTENT.to_owned());
+        audit::fields(&fields);
+    }
     empty(StatusCode::OK)
 }
 
@@ -86,7 +120,11 @@ pub(crate) async fn rotate(
     let (_, body) = json_request(request).await?;
     manager(&api).await?;
     let data = FileContent::from_json(&body)?;
+    lookup::file(&api, kind, &id).await?;
     let rotation = api.control.rotate_file(kind, &id, data).await?;
+    if rotation.is_new {
+        audit::fields(&[CONTENT.to_owned()]);
+    }
     ok(&FileRotation::from(rotation))
 }
 
@@ -96,7 +134,7 @@ pub(crate) async fn remove(
     Path(id): Path<String>,
 ) -> HandlerResult {
     manager(&api).await?;
-    let id = api.control.file(kind, &id).await?.id;
+    let id = lookup::file(&api, kind, &id).await?.id;
     api.control.remove_file(kind, &id).await?;
     empty(StatusCode::NO_CONTENT)
 }

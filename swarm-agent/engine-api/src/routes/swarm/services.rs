@@ -4,7 +4,6 @@ use axum::{
     Extension,
     extract::{Path, Request, State},
     http::StatusCode,
-    response::IntoResponse as _,
 };
 use swarm_api::{
     HttpError, filters, json,
@@ -26,18 +25,18 @@ use swarm_model::{
 
 use crate::{
     Api, LogSelector,
-    access::Caller,
+    access::{Caller, audit},
     http::{
         error::ApiError,
         log_stream::stream,
         request::{
-            HandlerResult, Query, Subject, created, empty, json_request, object_version, ok,
-            parse_filters, registry_auth,
+            HandlerResult, Query, created, empty, json_request, object_version, ok, parse_filters,
+            registry_auth,
         },
     },
     routes::{
         labels,
-        lookup::{manager, service_networks},
+        lookup::{self, manager, service_networks},
         release,
         swarm::local_images,
     },
@@ -95,6 +94,7 @@ async fn new_spec(
     if spec.name.is_empty() {
         spec.name = random_name();
     }
+    audit::named(&spec.name);
     let networks = service_networks(api, &spec).await?;
     let mut spec = spec.into_core(&networks)?;
     spec.task.container.registry_auth = registry_auth(&headers);
@@ -122,15 +122,12 @@ pub(crate) async fn rebalance(
     let RebalanceRequest { services } =
         serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
     manager(&api).await?;
+    audit::named(&services.join(","));
     let plan = api
         .control
         .rebalance_services(&services, flag(&query, DRY_RUN))
         .await?;
-    let subject = Subject {
-        object: services.join(","),
-        fields: Vec::new(),
-    };
-    Ok((Extension(subject), ok(&RebalancePlan::from(plan))?).into_response())
+    ok(&RebalancePlan::from(plan))
 }
 
 pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
@@ -194,19 +191,21 @@ pub(crate) async fn update(
     let (headers, body) = json_request(request).await?;
     let version = object_version(&query, "service")?;
     manager(&api).await?;
-    let current = api.control.service(&id).await?;
+    let current = lookup::service(&api, &id).await?;
+    let rollback = query.get("rollback").map(String::as_str) == Some("previous");
+    if !rollback && release::is_of_own_stack_only(&api, &caller, &current).await? {
+        let (spec, _) = requested(&api, &body).await?;
+        let warnings = Some(vec![release::pass_over(&caller, &current.spec, &spec)?]);
+        return ok(&ServiceUpdated { warnings });
+    }
     release::check_service(&caller, &current, version)?;
     let previous = current.rollback_spec().unwrap_or(&current.spec);
-    let rollback = query.get("rollback").map(String::as_str) == Some("previous");
     // With a rollback, clients send the present specification, but ask for the previous one.
     let (spec, of_request) = if rollback {
         let restored = release::permitted(&caller, &current.spec, previous.clone())?;
         (restored, Vec::new())
     } else {
-        let parsed = json::parse_request::<ServiceSpec>(&body)?;
-        let (of_request, spec) = (parsed.warnings(), parsed.value);
-        let networks = service_networks(&api, &spec).await?;
-        let mut spec = spec.into_core(&networks)?;
+        let (mut spec, of_request) = requested(&api, &body).await?;
         // Registry credentials are never shown, so a client that changes something else cannot
         // send them back.
         let kept = match query.get("registryAuthFrom").map(String::as_str) {
@@ -222,31 +221,60 @@ pub(crate) async fn update(
         (spec, of_request)
     };
     let warnings = warnings(&api, &spec, of_request).await?;
-    let subject = Subject {
-        object: current.spec.annotations.name.clone(),
-        fields: release::changed(&current.spec, &spec),
-    };
+    audit::fields(&release::changed(&current.spec, &spec));
     api.control
         .update_service(&current.id, version, spec, rollback)
         .await?;
-    Ok((Extension(subject), ok(&ServiceUpdated { warnings })?).into_response())
+    ok(&ServiceUpdated { warnings })
+}
+
+/// The specification in the body of an update, and the warnings about the request.
+async fn requested(api: &Api, body: &[u8]) -> Result<(types::ServiceSpec, Vec<String>), ApiError> {
+    let parsed = json::parse_request::<ServiceSpec>(body)?;
+    let (of_request, spec) = (parsed.warnings(), parsed.value);
+    let networks = service_networks(api, &spec).await?;
+    Ok((spec.into_core(&networks)?, of_request))
+}
+
+/// Refuses what the caller's role may not ask of an update, and changes nothing. The reply has a
+/// warning if the update would leave the service as it is.
+pub(crate) async fn check_update(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(id): Path<String>,
+    request: Request,
+) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    manager(&api).await?;
+    let current = lookup::service(&api, &id).await?;
+    let (spec, _) = requested(&api, &body).await?;
+    let warnings = if release::is_of_own_stack_only(&api, &caller, &current).await? {
+        Some(vec![release::pass_over(&caller, &current.spec, &spec)?])
+    } else {
+        release::check_service(&caller, &current, current.meta.version)?;
+        release::permitted(&caller, &current.spec, spec)?;
+        None
+    };
+    ok(&ServiceUpdated { warnings })
 }
 
 pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     manager(&api).await?;
-    let service = api.control.service(&id).await?;
+    let service = lookup::service(&api, &id).await?;
     api.control.remove_service(&service.id).await?;
     empty(StatusCode::OK)
 }
 
 pub(crate) async fn logs(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     query: Query,
 ) -> HandlerResult {
     let options = LogOptions::from_query(&query, true)?;
     manager(&api).await?;
-    let service = api.control.service(&id).await?;
+    let service = lookup::service(&api, &id).await?;
+    release::check_logs(&caller, &service.id, &service.spec.annotations.name)?;
     let lines = api
         .control
         .logs(LogSelector::Service(service.id), options.query.clone())

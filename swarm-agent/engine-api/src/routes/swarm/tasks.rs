@@ -25,7 +25,10 @@ use crate::{
         log_stream::stream,
         request::{HandlerResult, Query, ok, parse_filters},
     },
-    routes::lookup::{manager, networks_by_id, node},
+    routes::{
+        lookup::{self, manager, networks_by_id, node},
+        release,
+    },
 };
 
 pub(crate) async fn list(
@@ -123,12 +126,14 @@ pub(crate) async fn inspect(
 
 pub(crate) async fn logs(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     query: Query,
 ) -> HandlerResult {
     let options = LogOptions::from_query(&query, true)?;
     manager(&api).await?;
-    let task = api.control.task(&id).await?;
+    let task = lookup::task(&api, &id).await?;
+    release::check_logs(&caller, &task.service, &task.service_annotations.name)?;
     let lines = api
         .control
         .logs(LogSelector::Task(task.id), options.query.clone())

@@ -1,6 +1,9 @@
 //! `/swarm.v1/users`.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 
 use axum::{
     Extension,
@@ -10,13 +13,13 @@ use axum::{
 use swarm_agent_core::host_root::host_root;
 use swarm_api::{
     HttpError,
-    swarm::extensions::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRequest},
+    swarm::extensions::user::{DEFAULT_PORT, UserCreated, UserInfo, UserRenewal, UserRequest},
 };
 use swarm_model::types::{Service, UserSpec};
 
 use crate::{
     Api,
-    access::Caller,
+    access::{Caller, audit},
     http::request::{HandlerResult, created, empty, json_request, ok},
     routes::lookup::manager,
 };
@@ -38,6 +41,7 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
             reference.clone_from(&service.spec.annotations.name);
         }
     }
+    note_rights(&spec);
     let mut warnings = service_warnings(&spec, &services);
     if api.tls_address.is_none() {
         warnings.push(format!(
@@ -54,6 +58,34 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerR
         root_certificate,
         warnings,
     })
+}
+
+fn note_rights(user: &UserSpec) {
+    audit::named(&user.name);
+    audit::granted(user.role.name(), &user.services);
+    let consents = [
+        (user.allows_host_root, "AllowHostRoot"),
+        (user.allows_logs, "AllowLogs"),
+    ];
+    let given = consents.into_iter().filter(|(is_given, _)| *is_given);
+    audit::fields(&given.map(|(_, name)| name.to_owned()).collect::<Vec<_>>());
+}
+
+pub(crate) async fn renew(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    request: Request,
+) -> HandlerResult {
+    audit::named(&name);
+    let (_, body) = json_request(request).await?;
+    let UserRenewal { lifetime } =
+        serde_json::from_slice(&body).map_err(HttpError::invalid_json)?;
+    manager(&api).await?;
+    audit::fields(&["ExpiresAt".to_owned()]);
+    api.control
+        .renew_user(&name, Duration::from_nanos(lifetime))
+        .await?;
+    empty(StatusCode::OK)
 }
 
 /// Where other machines reach this manager's TLS port, or would reach it.
@@ -95,6 +127,7 @@ pub(crate) async fn remove(
     Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
 ) -> HandlerResult {
+    audit::named(&name);
     manager(&api).await?;
     // The connection would end before the reply.
     if name == caller.name {

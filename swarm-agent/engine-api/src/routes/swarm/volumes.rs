@@ -24,7 +24,7 @@ use swarm_model::{
 use super::all_nodes;
 use crate::{
     Api, Role,
-    access::Caller,
+    access::{Caller, audit},
     http::request::{HandlerResult, Query, ok},
     routes::lookup,
 };
@@ -89,6 +89,7 @@ pub(crate) async fn inspect(State(api): State<Api>, Path(name): Path<String>) ->
 }
 
 async fn change(api: &Api, name: &str, change: VolumeChange) -> HandlerResult {
+    audit::named(name);
     let volume = api.control.change_volume(name, change).await?;
     ok(&VolumeHome::from_core(&volume, &api.control.nodes().await?))
 }

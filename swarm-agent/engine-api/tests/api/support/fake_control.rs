@@ -424,18 +424,27 @@ impl ControlPlane for FakeControl {
         Ok(Vec::new())
     }
 
-    async fn problems(&self) -> Result<Vec<swarm_model::requests::Problem>> {
+    async fn findings(&self) -> Result<swarm_model::requests::Findings> {
+        use swarm_model::requests::{Findings, Problem, ProblemKind};
         let state = self.0.lock();
         if state.is_leaderless {
-            return Err(ControlError::no_leader());
+            let lost = Problem::new(ProblemKind::Quorum, Problem::SWARM, "the quorum is lost");
+            return Ok(Findings {
+                problems: vec![lost.severe()],
+                ..Findings::default()
+            });
         }
-        let problem = |task: &Task| swarm_model::requests::Problem {
+        let problem = |task: &Task| Problem {
             id: task.service.to_string(),
             cause: task.status.err.clone(),
             public_cause: swarm_model::requests::public_error(task),
-            ..swarm_model::requests::Problem::default()
+            ..Problem::default()
         };
-        Ok(state.tasks.values().map(problem).collect())
+        Ok(Findings {
+            has_quorum: true,
+            problems: state.tasks.values().map(problem).collect(),
+            ..Findings::default()
+        })
     }
 
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>> {
@@ -540,6 +549,10 @@ impl ControlPlane for FakeControl {
 
     async fn create_user(&self, spec: UserSpec, csr_pem: String) -> Result<(String, String)> {
         Ok((spec.name, csr_pem))
+    }
+
+    async fn renew_user(&self, name: &str, _: std::time::Duration) -> Result<()> {
+        Err(ControlError::new(Code::NotFound, name))
     }
 
     async fn remove_user(&self, name: &str) -> Result<()> {

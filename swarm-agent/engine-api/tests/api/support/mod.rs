@@ -1,6 +1,7 @@
 //! An engine for tests: the real server on a real socket over in-memory fakes of the cluster and
 //! the host.
 
+pub(crate) mod audit_log;
 pub(crate) mod client;
 mod fake_agents;
 pub(crate) mod fake_builder;
@@ -32,15 +33,21 @@ pub(crate) struct Engine {
 impl Engine {
     /// Serves `world`.
     pub(crate) async fn start(world: World) -> Self {
-        let directory = tempfile::tempdir().unwrap();
+        Self::start_in(world, tempfile::tempdir().unwrap()).await
+    }
+
+    /// The same with the files of an earlier agent.
+    pub(crate) async fn start_in(world: World, directory: tempfile::TempDir) -> Self {
         let socket = directory.path().join("swarm.sock");
         let world = Arc::new(world);
+        audit_log::install();
         let api = Api::new(
             Arc::new(FakeControl(world.clone())),
             Arc::new(FakeHost(world.clone())),
             Arc::new(fake_builder::NoBuilder),
         );
-        let api = api.with_page(Bundle::of(&directory.path().join("bin/swarm-agent")));
+        let bundle = Bundle::of(&directory.path().join("bin/swarm-agent"));
+        let api = api.with_page(bundle, directory.path().to_owned());
         let listener = bind(&socket).await.unwrap();
         let shutdown = CancellationToken::new();
         tokio::spawn(serve(listener, api.clone(), shutdown.clone()));

@@ -58,6 +58,7 @@ impl Engine {
             role,
             services: services.cloned().collect(),
             allows_host_root: false,
+            allows_logs: false,
             expires_at: now() + Duration::from_hours(1),
         };
         state.grants.insert(user.fingerprint.clone(), grant);

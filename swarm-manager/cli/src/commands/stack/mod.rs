@@ -6,6 +6,7 @@ mod deploy;
 mod files;
 mod ports;
 mod preflight;
+mod release;
 mod remove;
 
 use std::collections::BTreeMap;

@@ -5,15 +5,18 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 use swarm_api::network::NetworkResource;
+use swarm_api::swarm::extensions::user::INFO_ROLE;
 use swarm_api::swarm::secret_config::{File, FileSpec, path};
 use swarm_api::swarm::service::{PREVIEW_PATH, Service};
 use swarm_api::swarm::service_spec::{Replicated, ReplicatedJob, ServiceMode, ServiceSpec};
 use swarm_model::labels::{cron, start};
-use swarm_model::types::{FileKind, Labels};
+use swarm_model::types::{FileKind, Labels, UserRole};
 
 use super::ports::{self, Holders};
+use super::release;
 use crate::BINARY;
 use crate::app::App;
+use crate::commands::labels::annotations;
 use crate::compose::{NAMESPACE, Plan, Planned, Stack, is_predefined, reworded};
 use crate::error::{CliError, Outcome};
 
@@ -24,6 +27,8 @@ pub(super) struct Existing {
     pub(super) services: BTreeMap<String, Service>,
     secrets: Vec<File>,
     configs: Vec<File>,
+    /// Whether the client has the role `release`, which sees only a part of all this.
+    is_release: bool,
 }
 
 impl Existing {
@@ -42,6 +47,7 @@ impl Existing {
             services: by_name.collect(),
             secrets: app.client.get(path(FileKind::Secret), &[]).await?,
             configs: app.client.get(path(FileKind::Config), &[]).await?,
+            is_release: info[INFO_ROLE] == UserRole::Release.name(),
         })
     }
 
@@ -76,7 +82,7 @@ pub(super) fn belongs(labels: &Labels, stack: &Stack) -> bool {
 /// Checks a plan against the swarm, and orders its services so that none needs a port that a later
 /// one gives up.
 pub(super) async fn check(
-    app: &App,
+    app: &mut App,
     stack: &Stack,
     plan: &mut Plan,
     swarm: &Existing,
@@ -85,10 +91,14 @@ pub(super) async fn check(
     networks(stack, plan, swarm)
         .and_then(|()| external_files(stack, plan, swarm))
         .and_then(|()| services(stack, plan, swarm))
+        .and_then(|()| pruned_dependencies(stack, plan, pruned))
         .and_then(|()| ports::check_chosen(stack, &plan.services, &swarm.services))
         .map_err(CliError::refused)?;
     let holders = Holders::of(swarm.services.values());
     ports::order(stack, &mut plan.services, &holders, pruned).map_err(CliError::refused)?;
+    if swarm.is_release {
+        return release::narrow(app, stack, plan, swarm, pruned).await;
+    }
     previews(app, stack, plan, swarm, &holders).await
 }
 
@@ -147,6 +157,24 @@ fn services(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> 
             let text =
                 format!("service mode change is not allowed: remove the service {name} first");
             return Err(stack.refusal(&["services", key, "deploy", "mode"], &text));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to prune a service for which another one's rollout would then wait in vain.
+fn pruned_dependencies(stack: &Stack, plan: &Plan, pruned: &[&Service]) -> Result<(), String> {
+    for Planned { key, spec } in &plan.services {
+        let owner = annotations(&spec.name, &spec.labels);
+        let entries = start::dependencies(&spec.labels).unwrap_or_default();
+        let entries = entries.iter().filter(|it| stack.key_of(it.name).is_none());
+        let mut names = entries.flat_map(|entry| owner.meanings_of(entry.name));
+        if let Some(name) = names.find(|name| pruned.iter().any(|it| it.spec.name == *name)) {
+            let text = format!(
+                "--prune would remove {name}, which this service starts after: remove it from the label {} too",
+                start::AFTER
+            );
+            return Err(stack.refusal(&["services", key], &text));
         }
     }
     Ok(())

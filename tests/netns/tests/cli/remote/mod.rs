@@ -1,7 +1,9 @@
 //! Clients on another machine: Docker's and ours, over a real sshd and over TLS.
 
 mod overview;
+mod pipelines;
 mod relay;
+mod release;
 mod sshd;
 mod users;
 

@@ -139,7 +139,7 @@ fn assert_audited(swarm: &Swarm) {
 /// On an address other than loopback the page has TLS, with the certificate that `ui` has named.
 fn a_user_logs_in_to_the_page_until_its_removal(laptop: &Laptop<'_>) {
     let origin = format!("https://{}:2378", laptop.swarm.lab.host(2).ip());
-    laptop.fails("swarm -c ci ui", "not permitted for the role release");
+    laptop.fails("swarm -c ci ui", "the page is off on this manager");
     laptop.fails("swarm -c root ui --off --user ci", "conflicting options");
     laptop.ok("swarm -c root user create jo --role release --service web");
     let printed = laptop.ok("swarm -c root ui --user jo --listen 0.0.0.0:2378 2>&1");

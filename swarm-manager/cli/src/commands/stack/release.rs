@@ -1,0 +1,95 @@
+//! `stack deploy` with the role `release`, which only updates its own services.
+
+use std::mem::take;
+
+use swarm_api::swarm::service::{Service, ServiceUpdated, check_path};
+use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_model::types::FileKind;
+
+use super::preflight::Existing;
+use crate::app::App;
+use crate::compose::{Plan, Planned, Stack, file_references};
+use crate::error::{CliError, Outcome};
+
+/// Refuses a plan that needs more than the role may do. Otherwise it leaves only the user's own
+/// services in the plan, and warns of what cannot be compared.
+pub(super) async fn narrow(
+    app: &mut App,
+    stack: &Stack,
+    plan: &mut Plan,
+    swarm: &Existing,
+    pruned: &[&Service],
+) -> Outcome {
+    if let Some(service) = pruned.first() {
+        let name = &service.spec.name;
+        return Err(CliError::refused(format!(
+            "the role release may not remove the service {name}"
+        )));
+    }
+    let refuse = |at: [&str; 2], action: String| {
+        CliError::refused(stack.refusal(&at, &format!("the role release may not {action}")))
+    };
+    for Planned { key, spec } in take(&mut plan.networks) {
+        if swarm.network(&spec.name).is_none() {
+            return Err(refuse(
+                ["networks", &key],
+                format!("create the network {}", spec.name),
+            ));
+        }
+    }
+    let mut warnings = Vec::new();
+    for (kind, Planned { key, spec }) in take(&mut plan.files) {
+        let (word, name) = (kind.name(), &spec.name);
+        let known = swarm
+            .file(kind, name)
+            .map(|it| (&it.spec.labels, it.spec.templating.is_some()));
+        if known != Some((&spec.labels, spec.templating.is_some())) {
+            let action = format!("create or change the {word} {name}");
+            return Err(refuse([&format!("{word}s"), &key], action));
+        }
+        warnings.push(format!(
+            "{word} {name} stays as it is: the role release can neither compare nor change its content"
+        ));
+    }
+    for Planned { key, spec } in take(&mut plan.services) {
+        let Some(known) = swarm.services.get(&spec.name) else {
+            return Err(refuse(
+                ["services", &key],
+                format!("create the service {}", spec.name),
+            ));
+        };
+        match check(app, spec.clone(), known, swarm).await {
+            Ok(None) => plan.services.push(Planned { key, spec }),
+            Ok(Some(passed_over)) => warnings.extend(passed_over),
+            Err(CliError::Daemon {
+                status: 403,
+                message,
+            }) => {
+                return Err(CliError::refused(
+                    stack.refusal(&["services", &key], &message),
+                ));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    warnings.iter().try_for_each(|text| app.warn(text))
+}
+
+/// Asks whether an update is permitted. Returns warnings if it would leave the service as it is.
+async fn check(
+    app: &App,
+    mut spec: ServiceSpec,
+    known: &Service,
+    swarm: &Existing,
+) -> Result<Option<Vec<String>>, CliError> {
+    for kind in [FileKind::Secret, FileKind::Config] {
+        for (name, id) in file_references(&mut spec, kind) {
+            if let Some(file) = swarm.file(kind, name) {
+                id.clone_from(&file.id);
+            }
+        }
+    }
+    spec.task_template.force_update = known.spec.task_template.force_update;
+    let reply: ServiceUpdated = app.client.post(&check_path(&known.id), &[], &spec).await?;
+    Ok(reply.warnings)
+}
