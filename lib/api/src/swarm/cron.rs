@@ -14,6 +14,8 @@ pub struct CronStatus {
     pub last_run: Option<CronRun>,
     /// When a run has last succeeded.
     pub last_success: Option<String>,
+    /// When the specification was last changed. The service's `UpdatedAt` changes with every run.
+    pub updated_at: Option<String>,
 }
 
 /// One run of a cron job.

@@ -103,6 +103,9 @@ pub(crate) fn rotate(
     service.spec_version = service.spec_version.saturating_add(1);
     service.update_status = None;
     service.meta.note_new_spec();
+    if let Some(cron) = &mut service.cron {
+        cron.updated_at = Some(now);
+    }
     // A client may be waiting for a run that it has forced.
     let run = service
         .cron
@@ -168,11 +171,13 @@ fn is_only_forced(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 }
 
 fn is_unfinished(store: &Store, service: &Service) -> bool {
+    if service.spec.mode.is_job() {
+        return false;
+    }
     let Some(status) = &service.update_status else {
         // The leader may not have begun yet.
         let mut tasks = store.tasks_of_service(&service.id);
-        return !service.spec.mode.is_job()
-            && tasks.any(|it| it.is_wanted() && is_task_dirty(service, it, store.node(&it.node)));
+        return tasks.any(|it| it.is_wanted() && is_task_dirty(service, it, store.node(&it.node)));
     };
     matches!(status.state, UpdateState::Updating | UpdateState::Paused)
 }

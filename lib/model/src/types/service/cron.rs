@@ -29,6 +29,10 @@ pub struct CronStatus {
     /// The run before the last one, as it was when that began. A client that has forced it may not
     /// have seen its end.
     pub previous_run: Option<CronRun>,
+    /// When the specification was last changed; every run changes the service's own time. `None` if
+    /// a release before 0.5.0 has made the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub updated_at: Option<Timestamp>,
 }
 
 /// Two instants and all between them.

@@ -18,7 +18,10 @@ pub(super) fn settings(spec: &ServiceSpec) -> Option<Settings> {
 
 /// The state of a new service.
 pub(crate) fn on_create(spec: &ServiceSpec, now: Timestamp) -> Option<CronStatus> {
-    let mut status = CronStatus::default();
+    let mut status = CronStatus {
+        updated_at: Some(now),
+        ..CronStatus::default()
+    };
     follow(&mut status, &settings(spec)?, now);
     Some(status)
 }
@@ -44,6 +47,7 @@ pub(crate) fn on_update(
         last_run: run_in_progress(store, before),
         ..CronStatus::default()
     });
+    status.updated_at = Some(now);
     let was_suspended = old.as_ref().is_some_and(|old| old.suspend);
     if was_suspended != wanted.suspend || old.is_none_or(|old| old.schedule != wanted.schedule) {
         follow(status, &wanted, now);

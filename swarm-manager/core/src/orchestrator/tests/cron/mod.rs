@@ -113,9 +113,13 @@ fn only_the_schedule_and_force_start_a_run() {
     assert_eq!(runs_in(&mut cluster, &id, 2), [10]);
     let service = cluster.service(&id);
     assert!(service.meta.has_spec_of(seen));
+    let created = service.meta.created_at;
+    assert_eq!(status(&cluster, &id).updated_at, Some(created));
     assert!(service.previous_spec.is_none() && service.update_status.is_none());
 
     cluster.update(&id, |spec| spec.task.container.image = "nginx:2".into());
+    let updated = cluster.service(&id).meta.updated_at;
+    assert!(updated > created && status(&cluster, &id).updated_at == Some(updated));
     roll_back(&mut cluster, &id);
     assert_eq!(cluster.table(&id), ["0 n1 running/complete v1"]);
     assert_eq!(shown(&cluster, &id), Some(UpdateState::Completed));
