@@ -28,6 +28,8 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)
         | AgentRequest::Usage
+        | AgentRequest::Containers
+        | AgentRequest::Diagnostics { .. }
         | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),
     }
     let reply = timeout(AGENT_CALL_TIMEOUT, read(logs, &selector, request)).await;

@@ -53,6 +53,7 @@ impl HostSample {
             total_nano_cpus: NANO_CPUS * self.cpus,
             memory_bytes: memory.saturating_sub(self.available_memory_bytes),
             total_memory_bytes: memory,
+            ..HostUsage::default()
         }
     }
 }
@@ -76,6 +77,7 @@ mod tests {
             total_nano_cpus: 2_000_000_000,
             memory_bytes: 1_024,
             total_memory_bytes: 4_096,
+            ..HostUsage::default()
         };
         assert_eq!(sample("40 0 20 200 60 0 10 0 25 0").since(before), expected);
         assert_eq!(before.since(before).nano_cpus, 0);

@@ -3,6 +3,7 @@
 //! atomically; after a crash either the old or the new content is there.
 
 mod bans;
+mod containers;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use swarm_model::{
 };
 
 pub(crate) use self::bans::{BanList, BanScope};
+pub(crate) use self::containers::{CONTAINERS_DIRECTORY, ContainerDefinition};
 pub(crate) use self::tasks::{LocalTask, LocalTasks};
 use crate::host::interfaces::Announced;
 
@@ -167,6 +169,10 @@ impl StateDir {
             root: root.to_owned(),
             writing: Arc::default(),
         }
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.root
     }
 
     /// Which node this host is; `None` outside a swarm.

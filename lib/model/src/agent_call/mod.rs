@@ -4,6 +4,8 @@
 //! A new kind of call is a variant of [`AgentRequest`], and of [`ReplyItem`] if it needs one. An
 //! agent that does not know a request replies [`CallFailure::Unsupported`].
 
+mod containers;
+mod diagnostics;
 mod exec;
 mod import;
 mod plugin;
@@ -15,6 +17,8 @@ mod volumes;
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
+pub use containers::StandaloneContainer;
+pub use diagnostics::DiagnosticFile;
 pub use exec::{CallInput, ExecRequest, STDIN_CHUNK_BYTES, STDIN_WINDOW, exec_container};
 pub use import::{
     ImportReply, ImportRequest, Survey, SurveyedContainer, SurveyedImage, SurveyedVolume,
@@ -90,6 +94,13 @@ pub enum AgentRequest {
     Plugin(PluginCall),
     /// CPU and memory: one [`ReplyItem::HostUsage`], and [`ReplyItem::TaskUsage`] for each task.
     Usage,
+    /// The containers that belong to no task: [`ReplyItem::Container`].
+    Containers,
+    /// The node's files for a bug report: [`ReplyItem::Diagnostic`]. It includes a `Verify`.
+    Diagnostics {
+        /// Maximal size of each log.
+        max_log_bytes: u64,
+    },
 }
 
 impl AgentRequest {
@@ -140,6 +151,8 @@ pub enum ReplyItem {
     PluginFailure(PluginFailure),
     HostUsage(HostUsage),
     TaskUsage(TaskUsage),
+    Container(StandaloneContainer),
+    Diagnostic(DiagnosticFile),
 }
 
 /// An image that a node has.

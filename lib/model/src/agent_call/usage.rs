@@ -13,6 +13,9 @@ pub struct HostUsage {
     /// Without what the kernel can reclaim.
     pub memory_bytes: u64,
     pub total_memory_bytes: u64,
+    /// The file system of the state directory, as `df` counts it. Both are 0 if unknown.
+    pub disk_bytes: u64,
+    pub total_disk_bytes: u64,
 }
 
 /// A task whose container runs. The serde names are the JSON of the Engine API.

@@ -20,6 +20,7 @@ pub(crate) struct Replies {
 pub(crate) struct Polls {
     /// By the nodes that were asked.
     pub(crate) usage: Shared<BTreeSet<NodeId>, Replies>,
+    pub(crate) containers: Shared<(), Replies>,
     pub(crate) volumes: Shared<(), Replies>,
     pub(crate) network_test: watch::Sender<LastNetworkTest>,
 }

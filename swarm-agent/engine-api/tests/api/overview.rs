@@ -71,6 +71,17 @@ async fn stats_name_silent_nodes_and_refuse_unknown_names() {
 }
 
 #[tokio::test]
+async fn standalone_containers_of_all_nodes_are_listed_and_their_volumes_only_for_an_admin() {
+    let engine = with_web().await;
+    for (role, volumes) in [(Role::Admin, json!(["data"])), (Role::View, json!([]))] {
+        let report = get_as(&engine, role, "/swarm.v1/containers").await;
+        let row = &report["Rows"][0];
+        assert_eq!((&row["Name"], &row["Volumes"]), (&json!("tool"), &volumes));
+        assert_eq!(report["Failures"][0]["Kind"], "unsupported");
+    }
+}
+
+#[tokio::test]
 async fn a_viewer_reads_the_last_network_test() {
     let engine = with_web().await;
     let none = get_as(&engine, Role::View, "/traffic/test").await;

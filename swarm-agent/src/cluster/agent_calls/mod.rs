@@ -1,5 +1,7 @@
 //! Serves the calls of managers to this node's agent; see [`swarm_model::agent_call`].
 
+mod containers;
+pub(crate) mod diagnostics;
 mod exec;
 mod images;
 mod import;
@@ -13,7 +15,7 @@ use std::sync::Arc;
 use swarm_agent_executor::Executor;
 use swarm_agent_plugin::Plugins;
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem},
+    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem, Verification},
     error::ControlError,
     types::Role,
 };
@@ -142,11 +144,7 @@ impl CallHandler {
                 let traffic = self.plane.traffic().await?;
                 tokio::task::spawn_blocking(move || traffic.reply(&query)).await?
             }
-            AgentRequest::Verify => {
-                let mut verification = inspect::verify(&self.plane).await?;
-                verification.differences.truncate(MAX_DIFFERENCES);
-                vec![ReplyItem::Verification(verification)]
-            }
+            AgentRequest::Verify => vec![ReplyItem::Verification(verify(&self.plane).await?)],
             AgentRequest::Exec(request) => {
                 // A task of its own, which outlives a cancelled call to end the command.
                 let (executor, state) = (Arc::clone(&self.executor), self.state.clone());
@@ -173,6 +171,12 @@ impl CallHandler {
                 return plugins::serve(&self.plugins, &call, &reply).await;
             }
             AgentRequest::Usage => self.sampler.usage(&*self.executor, &self.state).await?,
+            AgentRequest::Diagnostics { max_log_bytes } => {
+                let (options, verify) = (&self.options, verify(&self.plane));
+                let files = diagnostics::collect(options, &*self.executor, verify, max_log_bytes);
+                return diagnostics::send(Box::pin(files).await, &reply).await;
+            }
+            AgentRequest::Containers => containers::list(&*self.executor, &self.state).await?,
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
             AgentRequest::Volumes { name } => {
                 volumes::list(&*self.executor, self.options.volume_disk(), name).await?
@@ -208,4 +212,11 @@ impl CallHandler {
         });
         thread.await?
     }
+}
+
+/// Compares the maps with the plan and repairs them. Lists only the first differences.
+pub(crate) async fn verify(plane: &DataPlane) -> anyhow::Result<Verification> {
+    let mut verification = inspect::verify(plane).await?;
+    verification.differences.truncate(MAX_DIFFERENCES);
+    Ok(verification)
 }

@@ -8,11 +8,15 @@ use std::{
 
 use swarm_agent_executor::{Container, Executor, Status};
 use swarm_api::container::stats::{MemoryStats, ResourceUsage};
-use swarm_model::agent_call::{ReplyItem, TaskUsage};
+use swarm_model::agent_call::{HostUsage, ReplyItem, TaskUsage};
 use tokio::sync::Mutex;
 
 use crate::{
-    host::{container_usage::read_usage, usage::HostSample},
+    host::{
+        container_usage::read_usage,
+        disk::{self, Space},
+        usage::HostSample,
+    },
     state::StateDir,
     worker::spec::{SERVICE_LABEL, TASK_LABEL},
 };
@@ -26,6 +30,7 @@ const MAX_PERIOD: Duration = Duration::from_secs(10);
 struct Sample {
     at: Instant,
     host: HostSample,
+    disk: Space,
     /// By the task's identifier.
     tasks: BTreeMap<String, TaskSample>,
 }
@@ -82,6 +87,7 @@ impl Sample {
             anyhow::Ok(Self {
                 tasks: tasks.map(|it| (it.usage.task_id.clone(), it)).collect(),
                 host: HostSample::read()?,
+                disk: disk::space(state.root())?,
                 at: Instant::now(),
             })
         };
@@ -89,7 +95,11 @@ impl Sample {
     }
 
     fn since(&self, before: &Self) -> Vec<ReplyItem> {
-        let host = self.host.since(before.host);
+        let host = HostUsage {
+            disk_bytes: self.disk.used,
+            total_disk_bytes: self.disk.total,
+            ..self.host.since(before.host)
+        };
         let most = host.total_nano_cpus;
         let tasks = self.tasks.iter().map(|(id, task)| {
             // A task that has started in between has used all its time since then.

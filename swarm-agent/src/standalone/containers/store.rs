@@ -25,9 +25,11 @@ use swarm_model::standalone::{
     restart::Supervision,
 };
 
-use crate::{cluster::membership::failed_text, config::Options, state::make_dir};
-
-const DIRECTORY: &str = "standalone";
+use crate::{
+    cluster::membership::failed_text,
+    config::Options,
+    state::{CONTAINERS_DIRECTORY as DIRECTORY, make_dir},
+};
 
 /// What the agent keeps of a container beside the executor's record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

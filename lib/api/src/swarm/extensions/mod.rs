@@ -1,6 +1,8 @@
 //! The swarm's routes that Docker's API does not have.
 
 pub mod backup;
+pub mod bundle;
+pub mod containers;
 pub mod page;
 pub mod problem;
 pub mod rebalance;

@@ -53,6 +53,10 @@ pub struct NodeUsage {
     pub memory_bytes: u64,
     /// The memory that it has.
     pub total_memory_bytes: u64,
+    /// The space in use on the file system of its state directory.
+    pub disk_bytes: u64,
+    /// The size of that file system. 0 for a node of a release before 0.5.0.
+    pub total_disk_bytes: u64,
     /// The number of running tasks.
     pub tasks: u64,
     /// Their CPU.
@@ -136,6 +140,8 @@ impl NodeUsage {
             total_nano_cpus: host.total_nano_cpus,
             memory_bytes: host.memory_bytes,
             total_memory_bytes: host.total_memory_bytes,
+            disk_bytes: host.disk_bytes,
+            total_disk_bytes: host.total_disk_bytes,
             tasks,
             task_nano_cpus,
             task_memory_bytes,

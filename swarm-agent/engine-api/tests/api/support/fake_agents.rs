@@ -3,7 +3,7 @@
 use swarm_model::{
     agent_call::{
         AgentRequest, CallFailure, Connection, DropReport, Reply, ReplyItem, ServiceTraffic,
-        Verification,
+        StandaloneContainer, Verification,
     },
     id::NodeId,
 };
@@ -29,6 +29,14 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
             CallFailure::NotConnected,
         ),
         AgentRequest::Usage => (Vec::new(), CallFailure::Timeout),
+        AgentRequest::Containers => {
+            let row = StandaloneContainer {
+                name: "tool".to_owned(),
+                volumes: vec!["data".to_owned()],
+                ..StandaloneContainer::default()
+            };
+            (vec![ReplyItem::Container(row)], CallFailure::Unsupported)
+        }
         AgentRequest::Drops => (
             vec![ReplyItem::Drops(DropReport::default())],
             CallFailure::Unsupported,
@@ -42,6 +50,7 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
             return Ok(Vec::new());
         }
         AgentRequest::Exec(_)
+        | AgentRequest::Diagnostics { .. }
         | AgentRequest::ReadVolume(_)
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)
