@@ -81,6 +81,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let (callable, executor) = (parts.plugins.clone(), Arc::clone(&parts.executor));
     let networks = Arc::clone(parts.network.plugins());
     let managed = ManagedPlugins::resume(directory, runner, callable, executor, networks).await;
+    let state_dir = parts.options.state_dir.clone();
     let host = LocalHost::resume(parts).await?;
     let maintenance = crate::engine::admin::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");
@@ -92,7 +93,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     }
     let api = crate::engine::api(host.clone()).with_tls_address(tls_address);
     let api = api.with_plugins(Arc::new(Installed(Arc::clone(&managed))));
-    let api = api.with_page(Bundle::of(&std::env::current_exe()?));
+    let api = api.with_page(Bundle::of(&std::env::current_exe()?), state_dir);
     tokio::select! {
     () = swarm_agent_engine_api::serve(listeners.main, api.clone(), shutdown.clone()) => {}
     never = crate::engine::serve_tls(api.clone(), tls) => match never {},

@@ -82,14 +82,21 @@ pub async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
 
 /// Serves until `shutdown`, which also ends open streams such as followed logs.
 pub async fn serve(listener: UnixListener, api: Api, shutdown: CancellationToken) {
-    let forwarders = [
+    let background = [
         tokio::spawn(events::forward_container_events(api.clone())),
         tokio::spawn(events::forward_cluster_events(api.clone())),
         tokio::spawn(build::forward_events(api.clone())),
+        tokio::spawn(resume_page(api.clone())),
     ];
     shutdown.run_until_cancelled(accept(listener, api)).await;
-    for task in forwarders {
+    for task in background {
         task.abort();
+    }
+}
+
+async fn resume_page(api: Api) {
+    if let Some(page) = &api.page {
+        page.resume(&api).await;
     }
 }
 

@@ -8,6 +8,7 @@ use rustls::{
     crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarm_api::{HttpError, swarm::extensions::page::PageLinkRequest};
 use tokio_rustls::TlsAcceptor;
@@ -16,6 +17,14 @@ pub(super) struct Certificate {
     pub(super) acceptor: TlsAcceptor,
     /// SHA-256 in hex, as browsers show it.
     pub(super) fingerprint: String,
+    pub(super) pem: Pem,
+}
+
+/// A certificate as it is saved.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Pem {
+    chain: String,
+    key: String,
     pub(super) is_self_signed: bool,
 }
 
@@ -36,7 +45,19 @@ impl Certificate {
         read.map_err(|error| HttpError::new(500, format!("cannot make a certificate: {error}")))
     }
 
+    pub(super) fn saved(pem: &Pem) -> Result<Self, HttpError> {
+        Self::from_pem(&pem.chain, &pem.key, pem.is_self_signed).map_err(|error| {
+            let text = format!("cannot use the saved certificate: {error}; run \"ui --off\"");
+            HttpError::new(500, text)
+        })
+    }
+
     fn from_pem(chain: &str, key: &str, is_self_signed: bool) -> Result<Self, Box<dyn Error>> {
+        let pem = Pem {
+            chain: chain.to_owned(),
+            key: key.to_owned(),
+            is_self_signed,
+        };
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes());
         let chain = chain.collect::<Result<Vec<_>, _>>()?;
         let own = chain.first().ok_or("--tls-cert has no certificate")?;
@@ -50,7 +71,7 @@ impl Certificate {
         Ok(Self {
             acceptor: Arc::new(config).into(),
             fingerprint,
-            is_self_signed,
+            pem,
         })
     }
 }

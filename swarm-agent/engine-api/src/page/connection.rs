@@ -29,6 +29,7 @@ use super::{
     certificate::Certificate,
     guard::{self, Guard},
     sessions::{Holder, SESSION_LIFETIME, Session, Sessions},
+    store::Store,
 };
 use crate::{
     Api,
@@ -39,6 +40,7 @@ use crate::{
         websocket::protocols,
     },
     remote::{End, Transport, last_reply, serve_until},
+    state::page::FromBrowser,
 };
 
 const KEY_HEADER: &str = "x-swarm-key";
@@ -56,6 +58,7 @@ pub(super) struct Site {
     pub(super) guard: Guard,
     pub(super) tls: Option<Certificate>,
     pub(super) sessions: Sessions,
+    pub(super) store: Store,
 }
 
 struct Connection {
@@ -67,6 +70,13 @@ struct Connection {
 }
 
 impl Site {
+    /// Does nothing unless the page is set to stay on.
+    pub(super) async fn save_sessions(self: &Arc<Self>) {
+        let site = self.clone();
+        let current = move || site.sessions.saved(now());
+        self.store.save_sessions(current).await;
+    }
+
     pub(super) async fn serve(self: Arc<Self>, stream: TcpStream, caller: Caller, mut end: End) {
         let Some(acceptor) = self.tls.as_ref().map(|it| it.acceptor.clone()) else {
             return self.serve_http(stream, caller, end).await;
@@ -142,7 +152,7 @@ impl Connection {
         caller.refusals = session.quota.refusals.clone();
         // This needs no leader, so it comes before the rights.
         if is_session && head.method == Method::DELETE {
-            self.leave_session(&head.headers, &cookie);
+            self.leave_session(&head.headers, &cookie).await;
             let set = [(header::SET_COOKIE, cookie.set("", Duration::ZERO))];
             let reply = (StatusCode::NO_CONTENT, set).into_response();
             return Ok(recorded(caller, head, reply));
@@ -152,7 +162,8 @@ impl Connection {
         if is_session && head.method == Method::GET {
             return Ok(json_body(StatusCode::OK, &describe(&session, &grant)));
         }
-        let request = Request::from_parts(head.clone(), body);
+        let mut request = Request::from_parts(head.clone(), body);
+        request.extensions_mut().insert(FromBrowser);
         let called = session
             .quota
             .call(routes, request, (caller.clone(), login), grant);
@@ -164,7 +175,7 @@ impl Connection {
         let key = key.or_else(|| protocols(headers).find_map(|it| it.strip_prefix(KEY_PROTOCOL)));
         let find = |value| self.site.sessions.find([value, key?], now());
         let found = cookie.values(headers).into_iter().find_map(find);
-        let text = "not logged in: run \"swarm-manager ui\" on a manager, and open its link";
+        let text = "not logged in: run \"swarm-manager ui\", and open its link";
         found.ok_or_else(|| HttpError::new(401, text))
     }
 
@@ -189,18 +200,19 @@ impl Connection {
         let session = sessions.begin(&token, [&value, &key], now());
         let described = describe(&*session.ok_or_else(invalid)?, &grant);
         // The browser is about to replace the cookie of its earlier session.
-        self.leave_session(&head.headers, cookie);
+        self.leave_session(&head.headers, cookie).await;
         let set = [(header::SET_COOKIE, cookie.set(&value, SESSION_LIFETIME))];
         let reply = json_body(StatusCode::CREATED, &PageSession { key, ..described });
         Ok(recorded(caller, head, (set, reply).into_response()))
     }
 
     /// Ends the session of the request's cookie, but not this connection before its reply.
-    fn leave_session(&self, headers: &HeaderMap, cookie: &Cookie) {
+    async fn leave_session(&self, headers: &HeaderMap, cookie: &Cookie) {
         self.end_with(sleep(REPLY_TIMEOUT).boxed());
         for value in cookie.values(headers) {
             self.site.sessions.end(value, now());
         }
+        self.site.save_sessions().await;
     }
 
     fn end_with(&self, end: End) {
@@ -226,6 +238,7 @@ fn describe(session: &Session, grant: &Grant) -> PageSession {
         name: session.holder.login.name.clone(),
         role: grant.role.to_string(),
         services: grant.services.iter().map(ToString::to_string).collect(),
+        allows_logs: grant.allows_logs,
         expires_at: rfc3339(session.expires_at.min(grant.expires_at)),
     }
 }

@@ -67,7 +67,7 @@ impl Guard {
         }
     }
 
-    fn hosts(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    pub(super) fn hosts(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.hosts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -75,12 +75,15 @@ impl Guard {
         self.hosts().insert(host.to_owned());
     }
 
+    pub(super) fn admits(&self, host: &str) -> bool {
+        is_loopback(host) || self.hosts().contains(host)
+    }
+
     /// Returns the port that the browser has connected to, which after `ssh -L` can be any.
     pub(super) fn check(&self, method: &Method, headers: &HeaderMap) -> Result<u16, HttpError> {
         let text = |name| Some(headers.get(name)?.to_str().unwrap_or_default());
         let authority = text(header::HOST).unwrap_or_default();
-        let known = split_authority(authority)
-            .filter(|(host, _)| is_loopback(host) || self.hosts().contains(host));
+        let known = split_authority(authority).filter(|(host, _)| self.admits(host));
         let Some((_, port)) = known else {
             let text = "the page is not served under this name: make a link with \"ui --address\"";
             return Err(HttpError::new(403, text));

@@ -13,6 +13,7 @@ use crate::{
     Api, Role,
     http::request::now,
     remote::{Login, Rights},
+    state::page::UserKey,
 };
 
 /// As for a user's name.
@@ -38,11 +39,34 @@ pub(super) async fn holder(
     let grant = Grant {
         role,
         services,
-        allows_host_root: false,
         expires_at: now() + LINK_LIFETIME + SESSION_LIFETIME,
+        ..Grant::default()
     };
     let rights = Rights::Fixed(grant, api.swarm.membership().await.node_id);
     let login = Login::new(name, rights);
+    Ok(Holder { login, role })
+}
+
+/// For a user below `admin`, which may ask only for itself and may not change the port.
+pub(super) fn own_holder(
+    request: &PageLinkRequest,
+    user: &UserKey,
+    role: Role,
+) -> Result<Holder, HttpError> {
+    let own = |given: &str, own: &str| if given == own { own } else { "" }.to_owned();
+    let permitted = PageLinkRequest {
+        user: own(&request.user, &user.name),
+        role: own(&request.role, role.name()),
+        address: request.address.clone(),
+        ..PageLinkRequest::default()
+    };
+    if *request != permitted {
+        let text = format!(
+            "the role {role} may ask only for a link to its own user: run \"ui\" with no option but --address"
+        );
+        return Err(HttpError::new(403, text));
+    }
+    let login = Login::new(user.name.clone(), Rights::OfUser(user.fingerprint.clone()));
     Ok(Holder { login, role })
 }
 

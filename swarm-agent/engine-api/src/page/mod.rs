@@ -1,10 +1,12 @@
 //! The web page's port, which is closed until an admin asks for a link. It serves the page's files
-//! to anyone, and the API to sessions. Nothing of it is stored, so it ends with the agent.
+//! to anyone, and the API to sessions. It ends with the agent, unless it is set to stay on.
 //!
 //! | module | subject |
 //! |---|---|
+//! | `port` | the listener |
 //! | `link` | whom a link logs in, and where it leads |
 //! | `connection` | the requests of a browser |
+//! | `store` | the files of a page that stays on |
 //! | `sessions` | links and sessions, and their secrets |
 //! | `guard` | `Host`, `Origin`, and the headers of every reply |
 //! | `bundle` | the page's files |
@@ -15,49 +17,66 @@ mod certificate;
 mod connection;
 mod guard;
 mod link;
+mod port;
 mod sessions;
+mod store;
 
-use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use swarm_api::{
     HttpError,
     swarm::extensions::page::{DEFAULT_LISTEN, PageLink, PageLinkRequest},
 };
-use tokio::{net::TcpListener, sync::Mutex};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::{Mutex, MutexGuard};
+use tracing::warn;
 
 pub use self::bundle::Bundle;
 use self::{
-    certificate::Certificate, connection::Site, guard::Guard, link::Address, sessions::Sessions,
+    certificate::Certificate,
+    connection::Site,
+    link::Address,
+    port::{Port, storage_error},
+    store::Store,
 };
 use crate::{
-    Api,
-    http::request::{now, random_hex},
-    remote::{self, check_role},
-    server,
+    Api, Role,
+    remote::check_role,
     state::page::{Page, UserKey},
 };
 
+/// The time between attempts to open a saved port, whose address the host may get late at its boot.
+const REOPEN_PERIOD: Duration = Duration::from_secs(5);
+
 struct Switch {
     bundle: Bundle,
+    /// Where the settings are saved.
+    directory: PathBuf,
     port: Mutex<Option<Port>>,
 }
 
-/// The page while it is on.
-struct Port {
-    bound: SocketAddr,
-    site: Arc<Site>,
-    server: AbortOnDropHandle<Infallible>,
+impl Api {
+    /// Lets admins turn on the web page with these files. A page that is set to stay on is saved in
+    /// `directory`.
+    #[must_use]
+    pub fn with_page(mut self, bundle: Bundle, directory: PathBuf) -> Self {
+        self.page = Some(Arc::new(Switch {
+            bundle,
+            directory,
+            port: Mutex::default(),
+        }));
+        self
+    }
 }
 
-impl Api {
-    /// Lets admins turn on the web page with these files.
-    #[must_use]
-    pub fn with_page(mut self, bundle: Bundle) -> Self {
-        let port = Mutex::default();
-        self.page = Some(Arc::new(Switch { bundle, port }));
-        self
+impl Switch {
+    /// The port, after opening it if it is closed and saved.
+    async fn port(&self, api: &Api) -> Result<MutexGuard<'_, Option<Port>>, HttpError> {
+        let mut port = self.port.lock().await;
+        if port.is_none() {
+            *port = Port::reopen(api, &self.bundle, Store::new(&self.directory)).await?;
+        }
+        Ok(port)
     }
 }
 
@@ -75,8 +94,8 @@ impl Page for Switch {
         self.bundle.check()?;
         let mut holder = link::holder(api, &request, caller).await?;
         holder.login.makers.clone_from(sources);
-        let (certificate, token) = (Certificate::of_operator(&request)?, random_hex()?);
-        let mut port = self.port.lock().await;
+        let certificate = Certificate::of_operator(&request)?;
+        let mut port = self.port(api).await?;
         let listen = match (request.listen.as_str(), port.as_ref()) {
             ("", Some(open)) => open.bound,
             ("", None) => parse_listen(DEFAULT_LISTEN)?,
@@ -85,8 +104,10 @@ impl Page for Switch {
         let has_tls = port.as_ref().is_some_and(|it| it.site.tls.is_some())
             || certificate.is_some()
             || !listen.ip().is_loopback();
-        let address = Address::new(&request.address, listen, membership.node_addr, has_tls)?;
-        let port = if let Some(open) = port.as_ref() {
+        let given = request.address.as_str();
+        let address = port.as_ref().map_or(given, |open| open.address(given));
+        let address = Address::new(address, listen, membership.node_addr, has_tls)?;
+        let port = if let Some(open) = port.as_mut() {
             open.check_same(listen, certificate.as_ref())?;
             open
         } else {
@@ -94,28 +115,61 @@ impl Page for Switch {
                 None if has_tls => Some(Certificate::self_signed(&address.host)?),
                 given => given,
             };
-            &*port.insert(Port::open(api, &self.bundle, listen, tls).await?)
+            let site = Site::new(api, &self.bundle, tls, Store::new(&self.directory));
+            port.insert(Port::open(site, listen, "name another address with --listen").await?)
         };
-        let (name, role) = (holder.login.name.clone(), holder.role);
-        port.site.guard.admit(&address.host);
-        port.site.sessions.add_link(&token, holder, now());
-        let own = port.site.tls.as_ref().filter(|it| it.is_self_signed);
-        Ok(PageLink {
-            link: format!("{}/#login={token}", address.origin(port.bound.port())),
-            name,
-            role: role.to_string(),
-            listen: port.bound.to_string(),
-            fingerprint: own.map(|it| it.fingerprint.clone()).unwrap_or_default(),
-        })
+        let is_new_host = !port.site.guard.admits(&address.host);
+        let link = port.link(holder, &address)?;
+        if request.persist {
+            port.persist(given).await?;
+        } else if is_new_host && port.is_persistent() {
+            port.persist("").await?;
+        }
+        Ok(link)
     }
 
-    async fn turn_off(&self) {
-        let mut port = self.port.lock().await;
-        if let Some(Port { server, .. }) = port.take() {
-            server.abort();
-            // The address is free again before the next link is made.
-            drop(server.await);
+    async fn own_link(
+        &self,
+        api: &Api,
+        request: PageLinkRequest,
+        user: &UserKey,
+        role: Role,
+    ) -> Result<PageLink, HttpError> {
+        let holder = link::own_holder(&request, user, role)?;
+        let node = api.swarm.membership().await.node_addr;
+        let port = self.port(api).await?;
+        let off = "the page is off on this manager: an admin turns it on with \"ui --persist\"";
+        let port = port.as_ref().ok_or_else(|| HttpError::new(409, off))?;
+        let (given, has_tls) = (request.address.as_str(), port.site.tls.is_some());
+        let address = Address::new(port.address(given), port.bound, node, has_tls)?;
+        if !given.is_empty() && !port.site.guard.admits(&address.host) {
+            let text = format!("the page is not served as {given}: only an admin can add a name");
+            return Err(HttpError::new(403, text));
         }
+        port.link(holder, &address)
+    }
+
+    async fn resume(&self, api: &Api) {
+        let mut is_reported = false;
+        while let Err(error) = self.port(api).await.map(drop) {
+            if !std::mem::replace(&mut is_reported, true) {
+                warn!(%error, "cannot turn the web page on again; retrying");
+            }
+            tokio::time::sleep(REOPEN_PERIOD).await;
+        }
+    }
+
+    async fn turn_off(&self) -> Result<(), HttpError> {
+        let mut port = self.port.lock().await;
+        let open = port.take();
+        let store = open.as_ref().map(|it| it.site.store.clone());
+        let store = store.unwrap_or_else(|| Store::new(&self.directory));
+        let cleared = store.clear().await;
+        if let Some(open) = open {
+            open.close().await;
+        }
+        drop(port);
+        cleared.map_err(|error| storage_error("remove", &error))
     }
 }
 
@@ -125,58 +179,4 @@ fn parse_listen(text: &str) -> Result<SocketAddr, HttpError> {
             "invalid address {text:?} to listen on: write IP:PORT, such as {DEFAULT_LISTEN}"
         ))
     })
-}
-
-impl Port {
-    async fn open(
-        api: &Api,
-        bundle: &Bundle,
-        listen: SocketAddr,
-        tls: Option<Certificate>,
-    ) -> Result<Self, HttpError> {
-        let failed = |error: std::io::Error| {
-            let advice = "name another address with --listen";
-            let text = format!("cannot serve the page on {listen}: {error}; {advice}");
-            HttpError::new(409, text)
-        };
-        let listener = TcpListener::bind(listen).await.map_err(failed)?;
-        let bound = listener.local_addr().map_err(failed)?;
-        let site = Arc::new(Site {
-            api: api.clone(),
-            routes: server::service(api.clone()),
-            bundle: bundle.clone(),
-            guard: Guard::new(tls.is_some()),
-            tls,
-            sessions: Sessions::default(),
-        });
-        let served = site.clone();
-        let serve = move |stream, caller, overdue| served.clone().serve(stream, caller, overdue);
-        let server = AbortOnDropHandle::new(tokio::spawn(remote::accept(listener, serve)));
-        Ok(Self {
-            bound,
-            site,
-            server,
-        })
-    }
-
-    /// A further link changes nothing for the sessions that there are.
-    fn check_same(
-        &self,
-        listen: SocketAddr,
-        certificate: Option<&Certificate>,
-    ) -> Result<(), HttpError> {
-        let (bound, present) = (self.bound, self.site.tls.as_ref());
-        let is_present =
-            |it: &Certificate| present.is_some_and(|p| p.fingerprint == it.fingerprint);
-        let difference = if listen.ip() != bound.ip() || ![0, bound.port()].contains(&listen.port())
-        {
-            format!("at {bound}")
-        } else if certificate.is_some_and(|it| !is_present(it)) {
-            "without this certificate".to_owned()
-        } else {
-            return Ok(());
-        };
-        let text = format!("the page is already on {difference}: run \"ui --off\" first");
-        Err(HttpError::new(409, text))
-    }
 }

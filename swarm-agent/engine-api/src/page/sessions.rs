@@ -5,22 +5,31 @@
 //! host. Its key is in the page's `localStorage`, which only this port's scripts can read.
 
 use std::{
-    collections::BTreeMap,
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use swarm_model::time::Timestamp;
+use swarm_model::{
+    id::{NodeId, ServiceId},
+    requests::Grant,
+    time::Timestamp,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Role,
-    remote::{Login, Quota},
+    remote::{Login, Quota, Rights},
+    state::page::UserKey,
 };
 
 pub(super) const LINK_LIFETIME: Duration = Duration::from_mins(5);
 pub(super) const SESSION_LIFETIME: Duration = Duration::from_hours(12);
+/// Of a user's links, and of its sessions. A further one ends the oldest.
+const MAX_PER_USER: usize = 16;
 
 type Digest = [u8; 32];
 
@@ -36,6 +45,13 @@ pub(super) struct Holder {
     pub(super) role: Role,
 }
 
+impl Holder {
+    /// Any user can make links for itself, so what these take from the agent is bounded together.
+    fn is_same_user(&self, other: &Self) -> bool {
+        matches!(self.login.rights, Rights::OfUser(_)) && self.login.name == other.login.name
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) holder: Holder,
@@ -44,6 +60,27 @@ pub(super) struct Session {
     /// Cancelled at the logout.
     pub(super) ended: CancellationToken,
     key: Digest,
+}
+
+/// A session as it is saved. Neither of its secrets can be derived from it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SavedSession {
+    cookie: Digest,
+    key: Digest,
+    expires_at: Timestamp,
+    name: String,
+    role: Role,
+    rights: SavedRights,
+    makers: BTreeSet<UserKey>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum SavedRights {
+    OfUser(String),
+    Fixed {
+        services: Vec<ServiceId>,
+        node: NodeId,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +94,44 @@ struct Tables {
     sessions: BTreeMap<Digest, Arc<Session>>,
 }
 
+impl Tables {
+    fn insert(
+        &mut self,
+        holder: Holder,
+        [cookie, key]: [Digest; 2],
+        expires_at: Timestamp,
+    ) -> Arc<Session> {
+        let own = (self.sessions.iter()).filter(|(_, it)| it.holder.is_same_user(&holder));
+        let quota = own.clone().next().map(|(_, it)| it.quota.clone());
+        for oldest in surplus(own.map(|(cookie, it)| (it.expires_at, *cookie))) {
+            self.end(&oldest);
+        }
+        let session = Arc::new(Session {
+            holder,
+            expires_at,
+            quota: quota.unwrap_or_default(),
+            ended: CancellationToken::new(),
+            key,
+        });
+        self.sessions.insert(cookie, session.clone());
+        session
+    }
+
+    fn end(&mut self, cookie: &Digest) {
+        if let Some(session) = self.sessions.remove(cookie) {
+            session.ended.cancel();
+        }
+    }
+}
+
+/// The entries of a user, given with their expiry, that make room for one more.
+fn surplus(own: impl Iterator<Item = (Timestamp, Digest)>) -> Vec<Digest> {
+    let mut own: Vec<_> = own.collect();
+    own.sort_unstable_by_key(|entry| Reverse(entry.0));
+    let oldest = own.into_iter().skip(MAX_PER_USER - 1);
+    oldest.map(|(_, digest)| digest).collect()
+}
+
 impl Sessions {
     /// The tables without what has expired.
     fn at(&self, now: Timestamp) -> MutexGuard<'_, Tables> {
@@ -67,8 +142,13 @@ impl Sessions {
     }
 
     pub(super) fn add_link(&self, token: &str, holder: Holder, now: Timestamp) {
+        let mut tables = self.at(now);
+        let own = (tables.links.iter()).filter(|(_, link)| link.0.is_same_user(&holder));
+        for oldest in surplus(own.map(|(token, link)| (link.1, *token))) {
+            tables.links.remove(&oldest);
+        }
         let link = (holder, now + LINK_LIFETIME);
-        self.at(now).links.insert(digest(token), link);
+        tables.links.insert(digest(token), link);
     }
 
     pub(super) fn link(&self, token: &str, now: Timestamp) -> Option<Holder> {
@@ -79,19 +159,12 @@ impl Sessions {
     pub(super) fn begin(
         &self,
         token: &str,
-        [cookie, key]: [&str; 2],
+        secrets: [&str; 2],
         now: Timestamp,
     ) -> Option<Arc<Session>> {
         let mut tables = self.at(now);
-        let session = Arc::new(Session {
-            holder: tables.links.remove(&digest(token))?.0,
-            expires_at: now + SESSION_LIFETIME,
-            quota: Quota::default(),
-            ended: CancellationToken::new(),
-            key: digest(key),
-        });
-        tables.sessions.insert(digest(cookie), session.clone());
-        Some(session)
+        let (holder, _) = tables.links.remove(&digest(token))?;
+        Some(tables.insert(holder, secrets.map(digest), now + SESSION_LIFETIME))
     }
 
     pub(super) fn find(&self, [cookie, key]: [&str; 2], now: Timestamp) -> Option<Arc<Session>> {
@@ -101,16 +174,55 @@ impl Sessions {
 
     /// Ends the session of a cookie, with its streams.
     pub(super) fn end(&self, cookie: &str, now: Timestamp) {
-        if let Some(session) = self.at(now).sessions.remove(&digest(cookie)) {
-            session.ended.cancel();
-        }
+        self.at(now).end(&digest(cookie));
+    }
+
+    pub(super) fn saved(&self, now: Timestamp) -> Vec<SavedSession> {
+        let saved = |(cookie, session): (&Digest, &Arc<Session>)| {
+            let Holder { login, role } = session.holder.clone();
+            SavedSession {
+                cookie: *cookie,
+                key: session.key,
+                expires_at: session.expires_at,
+                name: login.name,
+                role,
+                rights: match login.rights {
+                    Rights::OfUser(fingerprint) => SavedRights::OfUser(fingerprint),
+                    Rights::Fixed(Grant { services, .. }, node) => {
+                        SavedRights::Fixed { services, node }
+                    }
+                },
+                makers: login.makers,
+            }
+        };
+        self.at(now).sessions.iter().map(saved).collect()
+    }
+
+    pub(super) fn restore(&self, saved: SavedSession, now: Timestamp) {
+        let (role, expires_at) = (saved.role, saved.expires_at);
+        let rights = match saved.rights {
+            SavedRights::OfUser(fingerprint) => Rights::OfUser(fingerprint),
+            SavedRights::Fixed { services, node } => {
+                let grant = Grant {
+                    role,
+                    services,
+                    expires_at,
+                    ..Grant::default()
+                };
+                Rights::Fixed(grant, node)
+            }
+        };
+        let mut login = Login::new(saved.name, rights);
+        login.makers = saved.makers;
+        let secrets = [saved.cookie, saved.key];
+        self.at(now)
+            .insert(Holder { login, role }, secrets, expires_at);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remote::Rights;
 
     #[test]
     fn a_link_expires_after_five_minutes_and_its_session_after_twelve_hours() {
@@ -127,5 +239,31 @@ mod tests {
         let name = |now| Some(sessions.find(["a", "b"], now)?.holder.login.name.clone());
         assert_eq!(name(at(298 + 12 * 3600)).as_deref(), Some("early"));
         assert_eq!(name(at(299 + 12 * 3600)), None);
+    }
+
+    #[test]
+    fn a_users_seventeenth_link_or_session_ends_its_oldest_and_none_of_another_user() {
+        let at = |seconds| Timestamp::default() + Duration::from_secs(seconds);
+        let sessions = Sessions::default();
+        let add = |name: &str, token: &str, second| {
+            let login = Login::new(name.to_owned(), Rights::OfUser(String::new()));
+            let role = Role::View;
+            sessions.add_link(token, Holder { login, role }, at(second));
+        };
+        add("al", "al", 0);
+        let other = sessions.begin("al", ["al", ""], at(0)).unwrap();
+        let begin = |second: u64| {
+            let token = second.to_string();
+            add("jo", &token, second);
+            sessions.begin(&token, [&token, ""], at(second)).unwrap()
+        };
+        let own: Vec<_> = (1..=17).map(begin).collect();
+        let ended = [&other, &own[0], &own[1]].map(|it| it.ended.is_cancelled());
+        assert_eq!(ended, [false, true, false]);
+        for second in 21..=37_u64 {
+            add("jo", &second.to_string(), second);
+        }
+        let valid = ["21", "22"].map(|token| sessions.link(token, at(37)).is_some());
+        assert_eq!(valid, [false, true]);
     }
 }

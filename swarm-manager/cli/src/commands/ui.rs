@@ -36,6 +36,11 @@ fn flags() -> Vec<Flag> {
             "Name of the session in the audit log (default: yours)",
         ),
         flag("off", Kind::Bool, "Turn the page off, and end all sessions"),
+        flag(
+            "persist",
+            Kind::Bool,
+            "Keep the page on, with its address and sessions, when the agent restarts",
+        ),
         text(
             "role",
             "What the session may do (\"view\", \"release\", \"admin\")",
@@ -77,6 +82,7 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
         address: given("address"),
         certificate: given("tls-cert"),
         key: given("tls-key"),
+        persist: matches.on("persist"),
     };
     let link: PageLink = app.client.post(LINKS_PATH, &[], &request).await?;
     app.say(&link.link)?;

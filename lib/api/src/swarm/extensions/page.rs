@@ -21,7 +21,8 @@ pub const SESSION_PATH: &str = "/swarm.v1/ui/session";
 /// Where the page is served by default. The port follows Docker's 2375 to 2377.
 pub const DEFAULT_LISTEN: &str = "127.0.0.1:2378";
 
-/// Asks for a link. An unknown member is refused, because it may have been meant as a limit.
+/// Asks for a link. An unknown member is refused, because it may have been meant as a limit. A user
+/// below `admin` gets one for itself, while the page is on.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct PageLinkRequest {
@@ -42,6 +43,10 @@ pub struct PageLinkRequest {
     /// Its private key, PEM.
     #[debug(skip)]
     pub key: String,
+    /// Whether the page stays on, with its address and its sessions, after restarts of the agent.
+    // An agent of 0.4.0 refuses the member.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub persist: bool,
 }
 
 /// A link that logs one browser in.
@@ -81,6 +86,8 @@ pub struct PageSession {
     pub role: String,
     /// The identifiers of the services that the role `release` may change.
     pub services: Vec<String>,
+    /// Whether the role `release` may read their logs.
+    pub allows_logs: bool,
     /// RFC 3339.
     pub expires_at: String,
 }

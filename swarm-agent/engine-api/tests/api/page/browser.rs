@@ -59,7 +59,10 @@ impl Browser {
         request["Listen"] = json!("127.0.0.1:0");
         let reply = engine.post(LINKS_PATH, request).await;
         assert_eq!(reply.status, 201, "{}", reply.json());
-        let link = reply.json();
+        Self::of(reply.json())
+    }
+
+    pub(super) fn of(link: Value) -> Self {
         let address: SocketAddr = link["Listen"].as_str().unwrap().parse().unwrap();
         let headers = BTreeMap::from([
             ("host", address.to_string()),

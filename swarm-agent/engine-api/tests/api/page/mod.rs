@@ -2,5 +2,6 @@
 
 mod browser;
 mod guards;
+mod restarts;
 mod sessions;
 mod websockets;

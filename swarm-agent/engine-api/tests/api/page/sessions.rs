@@ -7,7 +7,7 @@ use swarm_api::swarm::extensions::page::{LINKS_PATH, SESSION_PATH};
 use swarm_model::types::User;
 
 use super::browser::{Browser, STREAM, until_closed, with_page};
-use crate::support::{Engine, client::exchange, refused, web, world::now};
+use crate::support::{Engine, client::exchange, refused, users::User as Client, web, world::now};
 
 #[tokio::test]
 async fn a_link_works_once_and_its_session_needs_both_cookie_and_key_until_the_logout() {
@@ -21,7 +21,9 @@ async fn a_link_works_once_and_its_session_needs_both_cookie_and_key_until_the_l
 
     let session = browser.get(SESSION_PATH).await.json();
     let end = &login.json()["ExpiresAt"];
-    let expected = json!({"Name": "ui:jo", "Role": "view", "Services": [], "ExpiresAt": end});
+    let expected = json!({
+        "Name": "ui:jo", "Role": "view", "Services": [], "AllowsLogs": false, "ExpiresAt": end,
+    });
     assert_eq!(session, expected);
     let other = Browser::logged_in(&engine, json!({})).await;
     for name in ["cookie", "x-swarm-key"] {
@@ -103,6 +105,42 @@ async fn a_users_session_needs_the_leader_and_ends_with_the_user() {
     let refusal = refused(401, "user jo has been removed");
     assert_eq!(jo.get("/services").await.refusal(), refusal);
     assert_eq!(unused.log_in().await.refusal(), refusal);
+}
+
+#[tokio::test]
+async fn every_user_gets_a_link_with_its_own_role_and_no_other() {
+    let engine = with_page().await;
+    let users = [Role::Discover, Role::View, Role::Release].map(|it| (it, engine.user(it)));
+    let ask = async |user: &Client, request: Value| {
+        let (body, json) = (request.to_string(), ("content-type", "application/json"));
+        let stream = user.connect().await;
+        exchange(stream, Method::POST, LINKS_PATH, Some(body), &[json]).await
+    };
+    let (status, text) = ask(&users[1].1, json!({})).await.refusal();
+    assert!(status == 409 && text.contains("ui --persist"), "{text}");
+    Browser::with_link(&engine, json!({})).await;
+    for (role, user) in &users {
+        for (member, value) in [
+            ("Role", json!("admin")),
+            ("User", json!("admin")),
+            ("Name", json!("jo")),
+            ("Services", json!(["web"])),
+            ("Listen", json!("127.0.0.1:0")),
+            ("Key", json!("key")),
+            ("Persist", json!(true)),
+        ] {
+            let status = ask(user, json!({member: value})).await.status;
+            assert_eq!(status, 403, "{role} {member}");
+        }
+        let mut browser = Browser::of(ask(user, json!({})).await.json());
+        let session = browser.log_in().await.json();
+        assert_eq!([&session["Name"], &session["Role"]], [role.name(); 2]);
+        assert_eq!(browser.get("/swarm").await.status, 403);
+        let renewal = browser.send(Method::POST, LINKS_PATH, json!({})).await;
+        assert_eq!(renewal.status, 403);
+        engine.world.lock().grants.remove(&user.fingerprint);
+        assert_eq!(browser.get("/services").await.status, 401);
+    }
 }
 
 #[tokio::test]
