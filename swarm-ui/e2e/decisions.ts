@@ -1,9 +1,9 @@
 // How the page, the events and the command line explain what the controllers decide.
 
 import assert from "node:assert/strict";
-import { shows, type Tab } from "./browser.ts";
+import { shows, type Tab, untilCount } from "./browser.ts";
 import { examine } from "./examine.ts";
-import { act } from "./operator.ts";
+import { act, rows } from "./operator.ts";
 import { outputs, swarm, untilPrints } from "./swarm.ts";
 
 const CREATE = "service create --detach --constraint node.role==worker";
@@ -22,6 +22,12 @@ export async function runsACronJobAndSeesItFail(tab: Tab): Promise<void> {
   await shows(schedule, /Last run\s*Failed/);
   await shows(tab.get("region", "Decisions"), /has failed.*cron: fail.*Started.*cron: run/);
   await shows(tab.get("main"), "The last run has failed. Task: non-zero exit (3)");
+  await swarm("service update --detach --force dump");
+  await tab.get("button", "With history").click();
+  await untilCount(rows(tab, "Tasks").filter({ hasText: "Failed" }), 2);
+  await tab.get("button", "Current").click();
+  await untilCount(rows(tab, "Tasks").filter({ hasText: "Failed" }), 1);
+  await shows(schedule, /Last run\s*Failed/);
   await examine(tab, "cron-job");
 
   const { stdout, stderr } = await outputs("service ps dump");

@@ -8,7 +8,7 @@ import { swarm, until, untilPrints, variable } from "./swarm.ts";
 
 const IMAGE_OF_WEB = "service ls --filter name=shop_web --format {{.Image}}";
 
-const rows = (tab: Tab, table: string): Locator => tab.get("table", table).getByRole("row");
+export const rows = (tab: Tab, table: string): Locator => tab.get("table", table).getByRole("row");
 
 function openTab(tab: Tab, name: string): Promise<void> {
   return tab.get("navigation", "Service").getByRole("link", { name }).click();
@@ -35,6 +35,7 @@ export async function findsABrokenServiceAndItsCause(tab: Tab): Promise<void> {
   assert.doesNotMatch(tab.page.url(), /login/);
   const problem = tab.get("region", "Problems").getByRole("listitem").filter({ hasText: "shop_report" });
   await shows(problem, "scheduling constraints not satisfied");
+  await shows(problem.getByRole("code"), /^swarm-manager .*shop_report/);
   await examine(tab, "overview");
   await problem.getByRole("link", { name: "shop_report" }).click();
   await tab.untilTitle("shop_report");
@@ -191,9 +192,17 @@ export async function isToldThatTheAgentIsGone(tab: Tab): Promise<void> {
   await tab.visit("/", "Overview");
   await examine(tab, "overview-later");
   assert.deepEqual(tab.faults(), []);
-  tab.tolerate(/^console: (Failed to load resource: net::ERR_|WebSocket connection to)/);
+  tab.tolerate(/^console: (Failed to load resource: (net::ERR_|.* 503 )|WebSocket connection to)/);
   process.kill(Number(variable("AGENT_PID")), "SIGKILL");
   await shows(tab.get("status"), "Disconnected");
   await shows(tab.get("region", "Problems"), "shop_report");
   await examine(tab, "disconnected");
+}
+
+export async function goesOnWhenTheAgentIsBack(tab: Tab): Promise<void> {
+  // tests/netns/tests/page.rs reads this line.
+  console.log("start the agent");
+  await shows(tab.get("banner"), "Live");
+  await tab.visit("/configs", "Configs");
+  await shows(tab.get("main"), "The swarm has no configs");
 }

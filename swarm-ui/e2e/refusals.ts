@@ -16,6 +16,10 @@ export async function aUsedLinkGivesNoSession(tab: Tab): Promise<void> {
 export async function aViewerChangesNothing(viewer: Tab, admin: Tab): Promise<void> {
   const replicas = (): Promise<string> => swarm("service ls --filter name=shop_report --format {{.Replicas}}");
   await viewer.untilTitle("Overview");
+  await viewer.visit("/networks/vault", "vault");
+  await shows(viewer.page.locator(".page-title"), "encrypted");
+  await viewer.visit("/secrets", "Secrets");
+  await shows(viewer.get("main"), "The role view may not see secrets");
   await viewer.visit("/services/shop_report/logs", "shop_report");
   await shows(viewer.get("main"), "The role view may not read logs");
   await examine(viewer, "viewer");

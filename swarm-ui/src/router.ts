@@ -52,5 +52,6 @@ export const href = {
   node: (idOrHostname: string): string => to("nodes", idOrHostname),
   network: (name: string): string => to("networks", name),
   volume: (name: string): string => to("volumes", name),
+  file: (kind: "secret" | "config", name: string): string => to(`${kind}s`, name),
   map: (parameters: Record<string, string | undefined> = {}): string => to("map") + query(parameters),
 };

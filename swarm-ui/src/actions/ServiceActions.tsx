@@ -1,21 +1,30 @@
-// Scale a service, change its image, roll it back, run a job.
+// Scale a service, change its image, roll it back, restart it, run a job.
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ApiError } from "../api/client.ts";
 import type { Service } from "../api/types.ts";
 import type { Loaded } from "../data/poll.ts";
+import { useHealth } from "../data/swarm.ts";
 import { type Change, command, isReplicas } from "../model/changes.ts";
 import { plural } from "../model/format.ts";
 import { isReference, shortImage } from "../model/image.ts";
-import { imageOf, isJob, scaleOf } from "../model/service.ts";
+import { expectedTasks, imageOf, isJob, replicas, scaleOf } from "../model/service.ts";
+import { isTroubled } from "../model/tone.ts";
 import { Diff } from "../ui/Diff.tsx";
+import type { IconName } from "../ui/Icon.tsx";
 import { Await, Notice } from "../ui/States.tsx";
 import { ActionButton, Confirm } from "./Action.tsx";
 import { RebalanceAction } from "./Rebalance.tsx";
 import { changeService, Overtaken, readService } from "./requests.ts";
 
-const NAMES = { scale: "Scale", image: "Change image", rollback: "Roll back", run: "Run now" } as const;
+const NAMES = {
+  scale: "Scale",
+  image: "Change image",
+  rollback: "Roll back",
+  run: "Run now",
+  restart: "Restart",
+} as const;
 
 type Kind = Change["kind"];
 
@@ -72,7 +81,12 @@ function Consequence({ service, change }: { service: Service; change: Change }):
       </p>
     );
   }
-  if (change.kind === "image") {
+  if (change.kind === "restart") {
+    return (
+      <p>All tasks are replaced as in an update. Replicas that have used up their restart attempts get new ones.</p>
+    );
+  }
+  if (change.kind !== "scale") {
     return (
       <p>
         The service has <code>{shortImage(imageOf(service.Spec))}</code> now. The new image is pinned to its digest, and
@@ -82,16 +96,30 @@ function Consequence({ service, change }: { service: Service; change: Change }):
   }
   return (
     <>
-      <p>
-        The service has {plural(scaleOf(service.Spec) ?? 0, "replica")} now.{" "}
-        {isJob(service) && !service.CronStatus && "The job will run again."}
-      </p>
+      <p>The service has {plural(scaleOf(service.Spec) ?? 0, "replica")} now.</p>
       {/^0+$/.test(change.replicas) && <Notice tone="warn">All of its tasks will stop.</Notice>}
     </>
   );
 }
 
-function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind; onClose: () => void }): JSX.Element {
+/** Every change of a job without a schedule runs it, and so does a new task template of a one-shot service. */
+function RunWarning({ service, kind }: { service: Service; kind: Kind }): JSX.Element | null {
+  if (!isJob(service) && service.ServiceStatus?.CompletedTasks && kind !== "scale") {
+    return <Notice tone="warn">Replacing its completed tasks runs them again.</Notice>;
+  }
+  if (!isJob(service) || service.CronStatus || kind === "run") return null;
+  const how = { rollback: ", with the previous specification", image: ", with this image" };
+  return <Notice tone="warn">The job will run again{kind === "rollback" || kind === "image" ? how[kind] : ""}.</Notice>;
+}
+
+interface DialogProps {
+  service: Service;
+  kind: Kind;
+  action: string;
+  onClose: () => void;
+}
+
+function ChangeDialog({ service, kind, action, onClose }: DialogProps): JSX.Element {
   const [text, setText] = useState(
     kind === "scale" ? String(scaleOf(service.Spec)) : shortImage(imageOf(service.Spec)),
   );
@@ -121,7 +149,7 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
   const titles: Partial<Record<Kind, string>> = { image: `Change the image of ${name}`, run: `Run ${name} now` };
   return (
     <Confirm
-      name={NAMES[kind]}
+      name={action}
       title={titles[kind] ?? `${NAMES[kind]} ${name}`}
       command={command(name, change)}
       isReady={Boolean(shown.data) && isValid(change)}
@@ -134,6 +162,7 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
       <Await loaded={shown} what="the service">
         {(it) => <Consequence service={it} change={change} />}
       </Await>
+      <RunWarning service={service} kind={kind} />
       {earlier && (
         <div class="labelled">
           <span>Changed meanwhile</span>
@@ -147,26 +176,28 @@ function ChangeDialog({ service, kind, onClose }: { service: Service; kind: Kind
 }
 
 export function ServiceActions({ service }: { service: Service }): JSX.Element {
-  const [kind, setKind] = useState<Kind>();
-  const button = (it: Kind, icon: "scale" | "image" | "undo" | "play", obstacle?: string): JSX.Element => (
+  const [open, setOpen] = useState<{ kind: Kind; action: string }>();
+  const isFailing = isTroubled(useHealth()(service)) && replicas(service).running < expectedTasks(service);
+  const nameOf = (it: Kind): string => (it === "restart" && isFailing ? "Try again" : NAMES[it]);
+  const button = (it: Kind, icon: IconName, obstacle?: string): JSX.Element => (
     <ActionButton
-      name={NAMES[it]}
+      name={nameOf(it)}
       icon={icon}
-      ability="release"
+      ability={it === "scale" && isJob(service) ? "scaleJob" : "release"}
       serviceId={service.ID}
       obstacle={obstacle}
-      onClick={() => setKind(it)}
+      onClick={() => setOpen({ kind: it, action: nameOf(it) })}
     />
   );
   const isGlobal = scaleOf(service.Spec) === undefined;
   return (
     <>
-      {isJob(service) && button("run", "play")}
+      {isJob(service) ? button("run", "play") : button("restart", "restart")}
       {button("scale", "scale", isGlobal ? "A global service has one task on each node." : undefined)}
       {button("image", "image")}
       {button("rollback", "undo", service.PreviousSpec ? undefined : "The service has no previous specification.")}
       {service.Spec.Mode.Replicated && <RebalanceAction service={service} />}
-      {kind && <ChangeDialog service={service} kind={kind} onClose={() => setKind(undefined)} />}
+      {open && <ChangeDialog service={service} {...open} onClose={() => setOpen(undefined)} />}
     </>
   );
 }

@@ -27,7 +27,14 @@ export interface Platform {
 }
 
 export interface TaskSpec {
-  ContainerSpec?: { Image?: string; Labels?: Labels; Mounts?: Mount[]; TTY?: boolean };
+  ContainerSpec?: {
+    Image?: string;
+    Labels?: Labels;
+    Mounts?: Mount[];
+    TTY?: boolean;
+    Secrets?: { SecretID: string; SecretName: string }[];
+    Configs?: { ConfigID: string; ConfigName: string }[];
+  };
   Resources?: { Limits?: Resources; Reservations?: Resources };
   Placement?: { Constraints?: string[]; Platforms?: Platform[] };
   Networks?: { Target: string }[];
@@ -94,13 +101,15 @@ export interface Service extends Stored {
   ServiceStatus?: { RunningTasks: number; DesiredTasks: number; CompletedTasks?: number };
   /** The oldest is first. */
   Decisions?: Decision[];
-  CronStatus?: { NextRun?: string; Delayed?: boolean; LastRun?: CronRun; LastSuccess?: string };
+  CronStatus?: { NextRun?: string; Delayed?: boolean; LastRun?: CronRun; LastSuccess?: string; UpdatedAt?: string };
+  JobStatus?: { JobIteration: { Index?: number } };
 }
 
 export interface Task extends Stored {
   Spec: TaskSpec;
   ServiceID?: string;
   Slot?: number;
+  JobIteration?: { Index?: number };
   NodeID?: string;
   DesiredState: string;
   Status: {
@@ -137,6 +146,27 @@ export interface Network {
   Labels?: Labels | null;
   Options?: Labels | null;
   IPAM?: { Config?: { Subnet?: string }[] | null };
+}
+
+/** A secret or a config. */
+export interface StoredFile extends Stored {
+  Spec: { Name: string; Labels?: Labels };
+}
+
+/** A container that belongs to no task. */
+export interface Container {
+  ID: string;
+  Name: string;
+  Node: string;
+  Image: string;
+  State: string;
+  Networks: string[];
+  Volumes: string[];
+}
+
+export interface Containers {
+  Rows: Container[];
+  Warning: string | null;
 }
 
 export interface Info {
@@ -196,6 +226,8 @@ export interface Session {
   Role: "discover" | "view" | "release" | "admin";
   /** The IDs of the services that the role `release` may change. */
   Services: string[];
+  /** Whether that role may read their logs. */
+  AllowsLogs?: boolean;
   ExpiresAt: string;
 }
 
@@ -207,6 +239,8 @@ export interface Problem {
   Name: string;
   Summary: string;
   Cause: string;
+  /** The next command to type. */
+  Remedy?: string;
   TaskID: string;
   Since: string | null;
 }
@@ -226,6 +260,9 @@ export interface NodeUsage extends Usage {
   NodeID: string;
   TotalNanoCPUs: number;
   TotalMemoryBytes: number;
+  DiskBytes: number;
+  /** 0 if the node does not report it. */
+  TotalDiskBytes: number;
   Tasks: number;
 }
 

@@ -26,6 +26,8 @@ interface Props {
   series: readonly Series[];
   format: (value: number) => string;
   height?: number;
+  /** The most that there can be, which is then the top of the scale. */
+  capacity?: number;
 }
 
 const colourOf = ({ tone }: Series, index: number): string => COLOURS[tone ?? (index === 0 ? "first" : "second")];
@@ -66,7 +68,7 @@ function options(props: () => Props, width: number, onCursor: (index: number | u
     padding: [8, 4, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
-    scales: { y: { range: (_plot, _lowest, highest) => [0, ceiling(highest)] } },
+    scales: { y: { range: (_plot, _lowest, highest) => [0, props().capacity || ceiling(highest)] } },
     axes: [
       { ...axis, size: 20, space: 60, incrs: TIME_STEPS, grid: { show: false }, values: timeLabels },
       {

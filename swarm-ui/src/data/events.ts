@@ -22,6 +22,9 @@ const AFFECTED: Record<string, string[]> = {
   service: ["/tasks", "/services", PROBLEMS],
   node: ["/nodes", "/services", PROBLEMS],
   network: ["/networks"],
+  secret: ["/secrets", PROBLEMS],
+  config: ["/configs", PROBLEMS],
+  user: [PROBLEMS],
   volume: ["/swarm.v1/volumes", PROBLEMS],
 };
 

@@ -2,7 +2,19 @@
 
 import { useMemo } from "preact/hooks";
 import { ApiError, filters, query } from "../api/client.ts";
-import type { Info, Network, Problems, Service, Stats, SwarmNode, Task, VolumeHomes } from "../api/types.ts";
+import type {
+  Containers,
+  Info,
+  Network,
+  Problems,
+  Service,
+  Stats,
+  StoredFile,
+  SwarmNode,
+  Task,
+  VolumeHomes,
+} from "../api/types.ts";
+import type { FileKind } from "../model/files.ts";
 import { type Ability, refusal } from "../model/roles.ts";
 import { health } from "../model/service.ts";
 import type { State } from "../model/tone.ts";
@@ -45,16 +57,24 @@ export function useProblems(): Loaded<Problems> {
 /** The state of a service, in agreement with the list of problems. */
 export function useHealth(): (service: Service) => State {
   const { data, error } = useProblems();
-  const problems = data?.HasQuorum && !data.Warning && !error ? data.Problems : undefined;
-  return (service) =>
-    health(
-      service,
-      problems?.filter((it) => it.ID === service.ID),
-    );
+  return (service) => {
+    const own = data?.HasQuorum && !error ? data.Problems.filter((it) => it.ID === service.ID) : undefined;
+    // An incomplete list does not show that a service has no problem.
+    return health(service, data?.Warning && own?.length === 0 ? undefined : own);
+  };
 }
 
 export function useStats(wanted: { services?: string; nodes?: string; tasks?: boolean } | null): Loaded<Stats> {
   return usePermitted("usage", wanted && `/swarm.v1/stats${query(wanted)}`, 3000);
+}
+
+export function useContainers(): Loaded<Containers> {
+  return usePermitted("containers", "/swarm.v1/containers", 10_000);
+}
+
+/** The list of configs has their content, so each request is a line in the audit log. Events reload both lists. */
+export function useFiles(kind: FileKind): Loaded<StoredFile[]> {
+  return usePermitted("files", `/${kind}s`, 3_600_000);
 }
 
 export function useVolumes(): Loaded<VolumeHomes> {

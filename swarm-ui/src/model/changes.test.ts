@@ -92,3 +92,15 @@ test("a difference names members, items of lists, and whole commands", () => {
     { path: "L.constructor", removed: [], added: ['""'] },
   ]);
 });
+
+test("the role release scales no job, and reads the logs of its services only if that was granted", () => {
+  const ci = { Name: "ci", Role: "release" as const, Services: ["s1"], ExpiresAt: "" };
+  const granted = { ...ci, AllowsLogs: true };
+  const asked = [
+    may(ci, "scaleJob", "s1"),
+    may(ci, "logs", "s1"),
+    may(granted, "logs", "s1"),
+    may(granted, "logs", "s2"),
+  ];
+  assert.deepEqual(asked, [false, false, true, false]);
+});

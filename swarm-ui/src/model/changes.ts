@@ -8,7 +8,7 @@ export type Change =
   | { kind: "scale"; replicas: string }
   | { kind: "image"; image: string }
   | { kind: "rollback" }
-  | { kind: "run" };
+  | { kind: "run" | "restart" };
 
 export interface Update {
   query: Record<string, string>;
@@ -32,6 +32,7 @@ export function command(name: string, change: Change): string {
     case "rollback":
       return commandLine("service", "rollback", name);
     case "run":
+    case "restart":
       return commandLine("service", "update", "--force", name);
   }
 }
@@ -75,6 +76,7 @@ export function update({ Spec, Version }: Service, change: Change, found?: Distr
     case "rollback":
       return { query: { version, rollback: "previous" }, spec: Spec };
     case "run":
+    case "restart":
       return { query: { version }, spec: forced(Spec) };
   }
 }

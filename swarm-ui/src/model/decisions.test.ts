@@ -26,8 +26,10 @@ test("a cron job's state is that of its last run, unless that went well", () => 
     [job("soon"), job("soon", "succeeded"), job(), job("soon", "running"), job("soon", "failed")].map((it) =>
       stateOf(it),
     ),
-    ["ok Scheduled", "ok Scheduled", "idle Suspended", "busy Running", "warn Failed"],
+    ["ok Scheduled", "ok Scheduled", "idle Suspended", "busy Running", "idle Failed"],
   );
+  assert.equal(stateOf(job("soon", "failed"), "job-failed"), "warn Failed");
+  assert.equal(stateOf(job("soon", "running"), "run-overdue"), "warn Run overdue");
   assert.equal(stateOf(job("soon", "succeeded"), "run-missed"), "warn Run missed");
 });
 
@@ -36,7 +38,7 @@ test("a rollout waits while that is the last decision about its start", () => {
   const other = { Controller: "versions", Outcome: "done" } as Decision;
   assert.equal(stateOf({ Decisions: [start("waiting"), other] }), "busy Waiting");
   assert.equal(stateOf({ Decisions: [start("waiting")] }, "rollout-blocked"), "warn Blocked");
-  assert.equal(stateOf({ Decisions: [start("failed")] }), "warn Blocked");
+  assert.equal(stateOf({ Decisions: [start("failed")] }), "idle Blocked");
   assert.equal(stateOf({ Decisions: [start("failed"), start("done")] }), "busy Starting");
 });
 

@@ -20,7 +20,7 @@ const UPDATES: Record<string, [string, Tone]> = {
   completed: ["update completed", "ok"],
   rollback_started: ["rollback started", "warn"],
   rollback_paused: ["rollback paused", "warn"],
-  rollback_completed: ["rollback completed", "ok"],
+  rollback_completed: ["rollback completed", "warn"],
 };
 
 const ACTIONS: Record<string, string> = { create: "created", update: "updated", remove: "removed" };

@@ -1,7 +1,8 @@
 // What a node's record says about it.
 
-import type { SwarmNode } from "../api/types.ts";
+import type { Resources, SwarmNode, Task } from "../api/types.ts";
 import { natural, sentence } from "./format.ts";
+import { hasEnded } from "./task.ts";
 import type { State } from "./tone.ts";
 
 export function hostname(node: SwarmNode): string {
@@ -24,6 +25,13 @@ export function nodeState({ Status, Spec, ManagerStatus }: SwarmNode): State {
 
 export function nodeRole(node: SwarmNode): string {
   return node.ManagerStatus?.Leader ? "Leader" : sentence(node.Spec.Role);
+}
+
+/** The sum of what a node's tasks have reserved. */
+export function reserved(tasks: readonly Task[]): Required<Resources> {
+  const all = tasks.filter((it) => !hasEnded(it)).map((it) => it.Spec.Resources?.Reservations);
+  const sum = (member: keyof Resources): number => all.reduce((total, it) => total + (it?.[member] ?? 0), 0);
+  return { NanoCPUs: sum("NanoCPUs"), MemoryBytes: sum("MemoryBytes") };
 }
 
 export function byHostname(nodes: readonly SwarmNode[]): SwarmNode[] {

@@ -9,8 +9,8 @@ export function byCause(problems: readonly Problem[]): Problem[] {
     const key = `${problem.ID} ${problem.Cause || problem.Summary}`;
     // The worst comes first, so its severity holds.
     const first = joined.get(key);
-    const Kind = first && problem.Kind !== "update-paused" ? first.Kind : problem.Kind;
-    joined.set(key, first ? { ...first, Kind, Summary: `${first.Summary}, and ${problem.Summary}` } : problem);
+    const { Kind, Remedy } = first && problem.Kind !== "update-paused" ? first : problem;
+    joined.set(key, first ? { ...first, Kind, Remedy, Summary: `${first.Summary}, and ${problem.Summary}` } : problem);
   }
   return [...joined.values()];
 }

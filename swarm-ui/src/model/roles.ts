@@ -8,7 +8,10 @@ const NEEDS = {
   traffic: ["view", "see traffic"],
   problems: ["view", "see problems"],
   usage: ["view", "see CPU and memory"],
+  containers: ["view", "see the nodes' containers"],
   release: ["release", "change services"],
+  scaleJob: ["admin", "scale jobs"],
+  files: ["admin", "see secrets and configs"],
   logs: ["admin", "read logs"],
   terminal: ["admin", "open a terminal"],
   volumes: ["view", "see volumes"],
@@ -22,6 +25,7 @@ export type Ability = keyof typeof NEEDS;
 /** Why the session may not do something, or nothing if it may. */
 export function refusal(session: Session, ability: Ability, serviceId?: string): string | undefined {
   const [role, what] = NEEDS[ability];
+  if (ability === "logs" && session.AllowsLogs && seesWhole(session, serviceId)) return undefined;
   if (ROLES.indexOf(session.Role) < ROLES.indexOf(role)) {
     return `The role ${session.Role} may not ${what}. That needs the role ${role}.`;
   }

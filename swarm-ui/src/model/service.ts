@@ -38,13 +38,24 @@ export function replicas(service: Service): { running: number; desired: number }
   return { running: CompletedTasks, desired: scaleOf(service.Spec) ?? DesiredTasks + CompletedTasks };
 }
 
+/** The replicas that should run. Those of a one-shot service that have exited with 0 should not. */
+export function expectedTasks(service: Service): number {
+  const { DesiredTasks = 0, CompletedTasks = 0 } = service.ServiceStatus ?? {};
+  return service.Spec.Mode.Replicated ? Math.max(DesiredTasks - CompletedTasks, 0) : DesiredTasks;
+}
+
+/** When the service was last changed, if that is known. Every run of a cron job changes its record. */
+export function updatedAt({ UpdatedAt, CronStatus }: Service): string | undefined {
+  return CronStatus ? CronStatus.UpdatedAt : UpdatedAt;
+}
+
 const UPDATES: Record<string, State> = {
   updating: { tone: "busy", label: "Updating" },
   paused: { tone: "warn", label: "Update paused" },
   completed: { tone: "ok", label: "Update completed" },
   rollback_started: { tone: "busy", label: "Rolling back" },
   rollback_paused: { tone: "warn", label: "Rollback paused" },
-  rollback_completed: { tone: "ok", label: "Rolled back" },
+  rollback_completed: { tone: "idle", label: "Rolled back" },
 };
 
 /** A cron job has an update status only so that Docker's client does not wait for its tasks. */
@@ -61,12 +72,16 @@ const WARNINGS: Record<string, string> = {
   "run-missed": "Run missed",
   "rebalance-failed": "Move failed",
   "no-devices": "No devices",
+  "retired-version": "Retired version",
+  "policy-denied": "Denied by policy",
+  "log-lines-dropped": "Dropping logs",
+  "run-overdue": "Run overdue",
 };
 
 function byRecord(service: Service): State {
   const { running, desired } = replicas(service);
   const update = updateState(service);
-  if (update && update.tone !== "ok") return { tone: update.tone, label: update.label };
+  if (update?.tone === "busy" || update?.tone === "warn") return { tone: update.tone, label: update.label };
   const cron = cronState(service);
   if (cron) return cron;
   if (isJob(service)) {
@@ -75,25 +90,34 @@ function byRecord(service: Service): State {
       ? { tone: "busy", label: "Running" }
       : { tone: "warn", label: "Incomplete" };
   }
-  if (desired === 0) return { tone: "idle", label: service.Spec.Mode.Global ? "No nodes" : "Stopped" };
+  const expected = expectedTasks(service);
+  if (expected === 0 && service.ServiceStatus?.CompletedTasks) return { tone: "idle", label: "Completed" };
+  if (expected === 0) return { tone: "idle", label: service.Spec.Mode.Global ? "No nodes" : "Stopped" };
   if (running === 0) return { tone: "bad", label: "Down" };
-  return running < desired ? { tone: "warn", label: "Degraded" } : { tone: "ok", label: "Healthy" };
+  return running < expected ? { tone: "warn", label: "Degraded" } : { tone: "ok", label: "Healthy" };
 }
 
 /**
- * `problems` are the service's own, if they are known. Only the leader can tell a service that is starting from one
- * that is stuck, and only it knows of running tasks that are ejected or lack their data.
+ * `problems` are the service's own in the leader's list. They alone decide whether it is in trouble, and how badly; its
+ * record only supplies the word. The record decides only while there is no list, as without a quorum.
  */
 export function health(service: Service, problems?: readonly Problem[]): State {
   const state = byRecord(service);
   if (!problems) return state;
-  const isRecorded = service.UpdateStatus?.State?.endsWith("paused") || service.CronStatus || hold(service);
-  if (problems.length === 0) return isTroubled(state) && !isRecorded ? STARTING : state;
+  if (problems.length === 0) {
+    if (!isTroubled(state)) return state;
+    const isRecorded = service.UpdateStatus?.State?.endsWith("paused") || service.CronStatus || hold(service);
+    return isRecorded ? { ...state, tone: "idle" } : STARTING;
+  }
   const tone = problems.some((it) => it.Severity === "error") ? "bad" : "warn";
-  if (problems.some((it) => it.Kind === "rollout-blocked")) return { tone, label: "Blocked" };
-  if (isJob(service) && problems.some((it) => it.Kind === "job-failed")) return { tone, label: "Failed" };
-  if (isTroubled(state)) return tone === "bad" ? { ...state, tone } : state;
-  return { tone, label: state.tone === "busy" ? state.label : (WARNINGS[problems[0]?.Kind ?? ""] ?? "Warning") };
+  const has = (kind: string): boolean => problems.some((it) => it.Kind === kind);
+  if (has("rollout-blocked")) return { tone, label: "Blocked" };
+  if (has("job-failed")) return { tone, label: "Failed" };
+  if (has("unhealthy")) return { tone, label: "Unhealthy" };
+  if (has("rolled-back") && !isTroubled(state)) return { tone, label: "Rolled back" };
+  const named = WARNINGS[problems[0]?.Kind ?? ""];
+  if (isTroubled(state) || (state.tone === "busy" && !isJob(service))) return { tone, label: state.label };
+  return { tone, label: named ?? "Warning" };
 }
 
 export function networkIds({ Spec }: Service): string[] {

@@ -1,14 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Problem, Service, VolumeHome } from "../api/types.ts";
+import type { Problem, Service, StoredFile, VolumeHome } from "../api/types.ts";
+import { usesOf } from "./files.ts";
+import { isEncrypted } from "./network.ts";
+import { reserved } from "./node.ts";
 import { byCause } from "./problems.ts";
 import { service, spec, task } from "./samples.ts";
-import { health } from "./service.ts";
-import { bySlot, currentOf, explanation, progress } from "./task.ts";
+import { health, updatedAt } from "./service.ts";
+import { bySlot, currentOf, explanation, progress, rolledBack, splitError } from "./task.ts";
 import { isMountOf, withCopies } from "./volume.ts";
 
 function stateOf(running: number, desired: number, kinds?: string[], more: Partial<Service> = {}): string {
-  const problems = kinds?.map((Kind) => ({ Kind, Severity: "warning" }) as Problem);
+  const problems = kinds?.map(
+    (Kind) => ({ Kind, Severity: Kind === "missing-replicas" ? "error" : "warning" }) as Problem,
+  );
   const ServiceStatus = { RunningTasks: running, DesiredTasks: desired };
   const { tone, label } = health(service({ ServiceStatus, ...more }), problems);
   return `${tone} ${label}`;
@@ -25,12 +30,96 @@ test("a service's state agrees with the list of problems", () => {
   assert.equal(stateOf(0, 2, ["missing-replicas"]), "bad Down");
   assert.equal(stateOf(2, 2, ["ejected"]), "warn Task ejected");
   assert.equal(stateOf(2, 2, ["of-a-later-release"]), "warn Warning");
-  assert.equal(stateOf(2, 2, [], { UpdateStatus: { State: "paused" } }), "warn Update paused");
+  assert.equal(stateOf(2, 2, ["update-paused"], { UpdateStatus: { State: "paused" } }), "warn Update paused");
+  assert.equal(stateOf(2, 2, [], { UpdateStatus: { State: "paused" } }), "idle Update paused");
+  assert.equal(stateOf(2, 2, ["policy-denied"]), "warn Denied by policy");
+  assert.equal(stateOf(0, 2, ["unhealthy"]), "warn Unhealthy");
   assert.equal(stateOf(0, 1, ["job-failed"], { Spec: spec({ Mode: { ReplicatedJob: {} } }) }), "warn Failed");
 });
 
+test("a rollback is a warning only if the list has it", () => {
+  const more = { UpdateStatus: { State: "rollback_completed" } };
+  assert.equal(stateOf(2, 2, ["retired-version", "rolled-back"], more), "warn Rolled back");
+  assert.equal(stateOf(2, 2, [], more), "ok Healthy");
+});
+
+test("a one-shot service that has exited with 0 is completed", () => {
+  const once = (RunningTasks: number, CompletedTasks: number) => ({
+    ServiceStatus: { RunningTasks, DesiredTasks: 2, CompletedTasks },
+  });
+  const states = [once(0, 2), once(1, 1), once(0, 1)].map((it) => stateOf(0, 0, [], it));
+  assert.deepEqual(states, ["idle Completed", "ok Healthy", "busy Starting"]);
+});
+
+test("a cron job's runs do not count as updates", () => {
+  const times = [undefined, { UpdatedAt: "then" }, {}].map((CronStatus) => updatedAt(service({ CronStatus })));
+  assert.deepEqual(times, [service().UpdatedAt, "then", undefined]);
+});
+
+test("a replicated job's current tasks are those of its last run, on whichever nodes", () => {
+  const run = (id: number, Index: number, state: string) => ({
+    ...task(id, 0, "complete", state),
+    NodeID: `n${id}`,
+    JobIteration: { Index },
+  });
+  const tasks = [run(1, 1, "failed"), run(2, 2, "failed"), run(3, 2, "complete")];
+  const current = (Mode: Service["Spec"]["Mode"]): string[] => {
+    const job = service({ Spec: spec({ Mode }), JobStatus: { JobIteration: { Index: 2 } } });
+    return bySlot(tasks, () => job).flatMap((slot) => currentOf(slot, job).map((it) => it.ID));
+  };
+  assert.deepEqual([current({ ReplicatedJob: {} }), current({ GlobalJob: {} })], [["3"], ["2", "3"]]);
+});
+
+test("a health check's output is taken from the task's error", () => {
+  assert.deepEqual(splitError("unhealthy container; health check: a; b\nc"), ["unhealthy container", "a; b\nc"]);
+  assert.deepEqual(splitError("exit 3; other"), ["exit 3; other"]);
+});
+
+test("a rolled-back specification is found in its failed task", () => {
+  const made = (id: number, desired: string, state: string, Image: string) => ({
+    ...task(id, 1, desired, state),
+    Spec: { ContainerSpec: { Image } },
+  });
+  const tasks = [
+    made(1, "shutdown", "failed", "a:0"),
+    made(2, "shutdown", "failed", "a:2"),
+    made(3, "running", "running", "a:1"),
+  ];
+  assert.deepEqual(rolledBack(tasks, ""), { failed: tasks[1], present: tasks[2] });
+  assert.equal(rolledBack(tasks, "1")?.failed, tasks[0]);
+  assert.equal(rolledBack(tasks.slice(2), "2"), undefined);
+});
+
+test("a secret's versions are listed with their services and running tasks, the retired ones first", () => {
+  const using = (SecretID: string) => ({ ContainerSpec: { Secrets: [{ SecretID, SecretName: "key" }] } });
+  const file = { ID: "new", Spec: { Name: "key" } } as StoredFile;
+  const paused = service({ Spec: spec({ TaskTemplate: using("new") }) });
+  const tasks = ["running", "shutdown"].map((state, id) => ({ ...task(id, 1, state, state), Spec: using("old") }));
+  const uses = usesOf("secret", file, [paused, service({ ID: "other" })], tasks);
+  assert.deepEqual(
+    uses.map((it) => [it.version, it.isCurrent, it.isSpecified, it.running]),
+    [
+      ["old", false, false, 1],
+      ["new", true, true, 0],
+    ],
+  );
+  assert.deepEqual(usesOf("config", file, [paused], tasks), []);
+});
+
+test("a network is encrypted by the values that encrypt it", () => {
+  const shown = ["", "true", "1", "false", "0"].map((encrypted) => isEncrypted({ Options: { encrypted } }));
+  assert.deepEqual([...shown, isEncrypted({})], [true, true, true, false, false, false]);
+});
+
+test("a node's reservations are those of its tasks that have not ended", () => {
+  const Spec = { Resources: { Reservations: { MemoryBytes: 5 } } };
+  const tasks = ["running", "starting", "failed"].map((state, id) => ({ ...task(id, 1, "running", state), Spec }));
+  assert.deepEqual(reserved(tasks), { NanoCPUs: 0, MemoryBytes: 10 });
+});
+
 test("problems of one object with one cause are listed once", () => {
-  const problem = (ID: string, Kind: string, Cause: string) => ({ ID, Kind, Summary: Kind, Cause }) as Problem;
+  const problem = (ID: string, Kind: string, Cause: string) =>
+    ({ ID, Kind, Summary: Kind, Cause, Remedy: Kind }) as Problem;
   const all = [
     problem("a", "missing", "x"),
     problem("b", "missing", "x"),
@@ -39,7 +128,7 @@ test("problems of one object with one cause are listed once", () => {
     problem("a", "d", ""),
   ];
   const [first, ...rest] = byCause(all);
-  assert.deepEqual(first, { ID: "a", Kind: "update-paused", Summary: "missing, and update-paused", Cause: "x" });
+  assert.deepEqual(first, { ...all[2], Summary: "missing, and update-paused" });
   assert.deepEqual(rest, [all[1], all[3], all[4]]);
 });
 
@@ -53,7 +142,9 @@ test("the current tasks say why they wait", () => {
     task(6, 3, "remove", "shutdown"),
     task(7, 4, "shutdown", "rejected", "no such image"),
   ];
-  const shown = bySlot(tasks).flatMap((slot) => currentOf(slot, true).map((it) => [it.ID, explanation(it, slot)]));
+  const shown = bySlot(tasks, () => service()).flatMap((slot) =>
+    currentOf(slot, service()).map((it) => [it.ID, explanation(it, slot)]),
+  );
   assert.deepEqual(shown, [
     ["2", "Waits for the restart delay. The previous task failed: exit 3"],
     ["4", "Waits for the previous task to stop."],

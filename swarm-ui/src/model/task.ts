@@ -1,6 +1,7 @@
 // Tasks: their names and states, which of them matter now, and why one waits.
 
-import type { Task } from "../api/types.ts";
+import type { Service, Task } from "../api/types.ts";
+import { differences } from "./diff.ts";
 import { natural, sentence } from "./format.ts";
 import type { State, Tone } from "./tone.ts";
 
@@ -42,12 +43,15 @@ export function taskState(task: Task): State {
   return { tone: isRunning(task) ? "ok" : "busy", label };
 }
 
-function slotOf(task: Task): string {
-  return `${task.ServiceID}.${task.Slot || task.NodeID}`;
-}
+/** Finds a task's service, if it is known. */
+export type ServiceOf = (task: Task) => Service | undefined;
 
-/** The tasks of each slot, the newest first. */
-export function bySlot(tasks: readonly Task[]): Task[][] {
+/** The tasks of each slot, the newest first. A replicated job has a slot 0, and each of a job's runs has its own slots. */
+export function bySlot(tasks: readonly Task[], serviceOf: ServiceOf): Task[][] {
+  const slotOf = (task: Task): string => {
+    const place = task.Slot || (serviceOf(task)?.Spec.Mode.ReplicatedJob ? 0 : task.NodeID);
+    return `${task.ServiceID}.${place}.${task.JobIteration?.Index ?? 0}`;
+  };
   const slots = new Map<string, Task[]>();
   for (const task of tasks.toSorted((one, other) => Date.parse(other.CreatedAt) - Date.parse(one.CreatedAt))) {
     const slot = slots.get(slotOf(task));
@@ -57,10 +61,34 @@ export function bySlot(tasks: readonly Task[]): Task[][] {
   return [...slots].sort(([one], [other]) => natural(one, other)).map(([, slot]) => slot);
 }
 
-/** The tasks that have not ended, and `withLast` also one that has failed or completed and was not replaced. */
-export function currentOf(slot: readonly Task[], withLast: boolean): Task[] {
-  const isLast = (task: Task): boolean => task === slot[0] && !["shutdown", "remove"].includes(task.Status.State);
-  return slot.filter((task) => !hasEnded(task) || (withLast && isLast(task)));
+/**
+ * The tasks that have not ended. With their service, also one that has failed or completed and was not replaced, unless
+ * it is of an earlier run of a job.
+ */
+export function currentOf(slot: readonly Task[], service: Service | undefined): Task[] {
+  const isLast = (task: Task): boolean =>
+    task === slot[0] &&
+    !["shutdown", "remove"].includes(task.Status.State) &&
+    (task.JobIteration?.Index ?? 0) === (service?.JobStatus?.JobIteration.Index ?? 0);
+  return slot.filter((task) => !hasEnded(task) || (service && isLast(task)));
+}
+
+/** A task's error, and apart from it the last output of the health check that has ended the task. */
+export function splitError(text: string): [error: string, healthOutput?: string] {
+  const [, error, output] = /^(.*?); health check: (.*)$/s.exec(text) ?? [];
+  return error === undefined ? [text] : [error, output];
+}
+
+/**
+ * The task that an automatic rollback has taken back, which is all that is left of that specification, and one that has
+ * the present specification. `named` is the task that the problem names.
+ */
+export function rolledBack(tasks: readonly Task[], named: string): { failed: Task; present: Task } | undefined {
+  const newest = tasks.toSorted((one, other) => Date.parse(other.CreatedAt) - Date.parse(one.CreatedAt));
+  const present = newest.find(isWanted);
+  const others = newest.filter((it) => differences(present?.Spec, it.Spec).length > 0);
+  const failed = others.find((it) => it.ID === named) ?? others.find((it) => ENDED[it.Status.State] === "bad");
+  return present && failed && { failed, present };
 }
 
 /** Why a task does not simply run. `slot` has the tasks of its slot, the newest first. */

@@ -11,6 +11,7 @@ import { lazy } from "../ui/lazy.tsx";
 import { PageHeader } from "../ui/Page.tsx";
 import { Empty } from "../ui/States.tsx";
 import { EventsView } from "../views/Events.tsx";
+import { FilesView, FileView } from "../views/Files.tsx";
 import { NetworksView, NetworkView } from "../views/Networks.tsx";
 import { NodeView } from "../views/nodes/Node.tsx";
 import { NodesView } from "../views/nodes/Nodes.tsx";
@@ -45,6 +46,10 @@ function route([section, name, tab]: readonly string[]): JSX.Element | undefined
       return name ? <NetworkView name={name} /> : <NetworksView />;
     case "volumes":
       return name ? <VolumeView name={name} /> : <VolumesView />;
+    case "secrets":
+      return name ? <FileView kind="secret" name={name} /> : <FilesView kind="secret" />;
+    case "configs":
+      return name ? <FileView kind="config" name={name} /> : <FilesView kind="config" />;
     case "events":
       return <EventsView />;
     default:

@@ -11,7 +11,7 @@ import { Loading } from "../ui/States.tsx";
 const TEXTS = {
   none: ["Log in to the swarm", "There are no passwords here."],
   used: ["This link no longer works", "A link works once, and for five minutes."],
-  ended: ["Your session has ended", "It has expired, its user was removed, or the agent was restarted."],
+  ended: ["Your session has ended", "It has expired, its user was removed, or the page was turned off or restarted."],
   left: ["You have logged out", "The session has ended in all tabs."],
 } as const;
 
@@ -48,10 +48,10 @@ function Content({ login }: { login: Exclude<Login, { state: "in" }> }): JSX.Ele
     <div class="login-card">
       <Logo />
       <h1>{title}</h1>
-      <p>{text} Run this on a manager, and open the link that it prints:</p>
+      <p>{text} Run this on a manager or with your user's context, and open the link that it prints:</p>
       <Command text="swarm-manager ui" />
       <p class="muted">
-        That session can only look. Add <code>--role admin</code> for logs, terminals and changes.
+        A user gets its own role. An admin can only look, unless it adds <code>--role admin</code>.
       </p>
       {login.state === "used" && sessionKey.get() && (
         <button type="button" class="button" onClick={() => location.reload()}>

@@ -2,7 +2,16 @@
 
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { useById, useNetworks, useNodes, useServices, useTasks, useVolumes } from "../data/swarm.ts";
+import {
+  useById,
+  useContainers,
+  useFiles,
+  useNetworks,
+  useNodes,
+  useServices,
+  useTasks,
+  useVolumes,
+} from "../data/swarm.ts";
 import { shortImage } from "../model/image.ts";
 import { hostname, reference } from "../model/node.ts";
 import { type Findable, ranked, taskFilter } from "../model/search.ts";
@@ -34,6 +43,8 @@ function useItems(search: string): Item[] {
   const networks = useNetworks().data ?? [];
   const volumes = useVolumes().data?.Volumes ?? [];
   const tasks = useTasks(taskFilter(settled)).data ?? [];
+  const containers = useContainers().data?.Rows ?? [];
+  const secrets = useFiles("secret").data ?? [];
   const nameOf = useTaskName();
   const item = (icon: IconName, name: string, to: string, id?: string, detail?: string): Item => {
     return { kind: icon, icon, name, to, id, detail };
@@ -47,6 +58,11 @@ function useItems(search: string): Item[] {
     ...nodes.map((it) => item("node", hostname(it), href.node(reference(it, nodes)), it.ID, it.Status.Addr)),
     ...networks.map((it) => item("network", it.Name, href.network(it.Name), it.Id)),
     ...volumes.map((it) => item("volume", it.Name, href.volume(it.Name))),
+    ...secrets.map((it) => item("secret", it.Spec.Name, href.file("secret", it.Spec.Name), it.ID)),
+    ...containers.map(({ ID, Name, Node, Image }) => ({
+      ...item("task", Name, href.node(Node), ID, `${shortImage(Image)} on ${Node}`),
+      kind: "container",
+    })),
     ...tasks.map((it) => item("task", nameOf(it), href.task(it.ID), it.ID, it.ID)),
   ];
 }
@@ -79,7 +95,7 @@ export function Palette({ onClose }: { onClose: () => void }): JSX.Element {
           aria-expanded={found.length > 0}
           aria-controls="found"
           aria-activedescendant={at < 0 ? undefined : `found-${at}`}
-          placeholder="Search services, stacks, tasks, nodes, networks and volumes"
+          placeholder="Search services, tasks, containers, nodes and more"
           spellcheck={false}
           value={search}
           onKeyDown={onKeyDown}
@@ -91,9 +107,9 @@ export function Palette({ onClose }: { onClose: () => void }): JSX.Element {
         <kbd>Esc</kbd>
       </div>
       <div id="found" class="palette-list" role="listbox" aria-label="Results" hidden={found.length === 0}>
-        {found.map(({ name, detail, kind, icon, to }, index) => (
+        {found.map(({ name, detail, kind, icon, to, id }, index) => (
           <a
-            key={to}
+            key={`${to} ${id}`}
             id={`found-${index}`}
             href={to}
             class="palette-item"

@@ -19,5 +19,6 @@ export const SECTIONS: readonly Section[] = [
   { name: "Nodes", to: "#/nodes", icon: "node", key: "n", routes: ["nodes"] },
   { name: "Networks", to: "#/networks", icon: "network", key: "w", routes: ["networks"] },
   { name: "Volumes", to: "#/volumes", icon: "volume", key: "v", routes: ["volumes"] },
+  { name: "Secrets", to: "#/secrets", icon: "secret", key: "c", routes: ["secrets", "configs"] },
   { name: "Events", to: "#/events", icon: "events", key: "e", routes: ["events"] },
 ];

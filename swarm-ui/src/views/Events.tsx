@@ -21,8 +21,8 @@ const ICONS: Record<string, IconName> = {
   node: "node",
   network: "network",
   volume: "volume",
-  secret: "lock",
-  config: "logs",
+  secret: "secret",
+  config: "config",
   user: "user",
 };
 

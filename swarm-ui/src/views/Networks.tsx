@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import type { Network, Service } from "../api/types.ts";
 import { useNetworks, useServices } from "../data/swarm.ts";
 import { natural } from "../model/format.ts";
+import { isEncrypted } from "../model/network.ts";
 import { matches } from "../model/search.ts";
 import { networkIds } from "../model/service.ts";
 import { href, setQuery, useRoute } from "../router.ts";
@@ -13,6 +14,7 @@ import { Await, Empty } from "../ui/States.tsx";
 import { Badge } from "../ui/Status.tsx";
 import { type Column, Table } from "../ui/Table.tsx";
 import { Ago } from "../ui/Time.tsx";
+import { ContainersCard } from "./parts/Containers.tsx";
 import { Missing } from "./parts/Missing.tsx";
 import { ServiceTable } from "./services/Services.tsx";
 
@@ -21,7 +23,7 @@ function subnets(network: Network): string {
 }
 
 function Traits({ network: { Ingress, Internal, Attachable, Options } }: { network: Network }): JSX.Element {
-  const encrypted = Options?.encrypted !== undefined && Options.encrypted !== "false";
+  const encrypted = isEncrypted({ Options });
   const traits = Object.entries({ ingress: Ingress, internal: Internal, attachable: Attachable, encrypted });
   return <>{traits.map(([name, isSet]) => isSet && <Badge key={name}>{name}</Badge>)}</>;
 }
@@ -109,6 +111,7 @@ export function NetworkView({ name }: { name: string }): JSX.Element {
           }}
         </Await>
       </Card>
+      <ContainersCard of={(it) => it.Networks.includes(network.Name)} />
     </>
   );
 }

@@ -4,7 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 import type { NodeUsage, Service, SwarmNode } from "../api/types.ts";
 import { useHealth, useNodes, useServices, useStats } from "../data/swarm.ts";
 import { memory, percent, plural } from "../model/format.ts";
-import { byStack, isJob, replicas } from "../model/service.ts";
+import { byStack, expectedTasks, isJob, replicas } from "../model/service.ts";
 import { isTroubled, rank, type State, type Tone } from "../model/tone.ts";
 import { href } from "../router.ts";
 import { Card, PageHeader } from "../ui/Page.tsx";
@@ -66,8 +66,9 @@ function sum<T>(items: readonly T[] | undefined, of: (item: T) => number): numbe
 }
 
 function tasksOf(services: readonly Service[] | undefined): { running: number; desired: number } {
-  const counts = services?.filter((it) => !isJob(it)).map(replicas);
-  return { running: sum(counts, (it) => Math.min(it.running, it.desired)), desired: sum(counts, (it) => it.desired) };
+  const own = services?.filter((it) => !isJob(it));
+  const running = sum(own, (it) => Math.min(replicas(it).running, expectedTasks(it)));
+  return { running, desired: sum(own, expectedTasks) };
 }
 
 function Tiles(props: { services?: Service[]; nodes?: SwarmNode[]; usage?: NodeUsage[] }): JSX.Element {

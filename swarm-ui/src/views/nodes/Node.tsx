@@ -2,18 +2,19 @@
 
 import type { JSX } from "preact";
 import { NodeAction } from "../../actions/NodeAction.tsx";
-import type { SwarmNode } from "../../api/types.ts";
+import type { NodeUsage, Resources, SwarmNode, Task } from "../../api/types.ts";
 import { useNodes, useStats, useTasks } from "../../data/swarm.ts";
-import { sentence } from "../../model/format.ts";
-import { hostname, nodeRole, nodeState } from "../../model/node.ts";
+import { bytes, memory, percent, plural, sentence } from "../../model/format.ts";
+import { hostname, nodeRole, nodeState, reserved } from "../../model/node.ts";
 import { Card, Facts, LabelList, PageHeader } from "../../ui/Page.tsx";
 import { Await, Empty } from "../../ui/States.tsx";
-import { StateBadge } from "../../ui/Status.tsx";
+import { Bar, StateBadge } from "../../ui/Status.tsx";
 import { Ago } from "../../ui/Time.tsx";
+import { ContainersCard } from "../parts/Containers.tsx";
 import { Missing } from "../parts/Missing.tsx";
 import { ProblemsOf } from "../parts/Problems.tsx";
 import { TimelineCard } from "../parts/Timeline.tsx";
-import { UsageCard } from "../parts/Usage.tsx";
+import { shareTone, UsageCard } from "../parts/Usage.tsx";
 import { TasksCard } from "../services/Tasks.tsx";
 import { useMeasuredVolumes, VolumeTable } from "../volumes/Volumes.tsx";
 import { capacity } from "./Nodes.tsx";
@@ -36,6 +37,33 @@ function Volumes({ node }: { node: SwarmNode }): JSX.Element {
   );
 }
 
+function share(used: number, total: number | undefined, format: (value: number) => string): JSX.Element | undefined {
+  if (!total) return undefined;
+  return (
+    <span class="share">
+      <span class="num">
+        {format(used)} of {format(total)} <span class="muted">({percent(used / total)})</span>
+      </span>
+      <Bar share={used / total} tone={shareTone(used / total)} />
+    </span>
+  );
+}
+
+function Capacity({ usage, total, tasks }: { usage?: NodeUsage; total?: Resources; tasks?: Task[] }): JSX.Element {
+  const taken = tasks && reserved(tasks);
+  return (
+    <Card title="Capacity">
+      <Facts
+        items={[
+          ["Disk in use", (usage && share(usage.DiskBytes, usage.TotalDiskBytes, bytes)) ?? "not reported"],
+          ["CPU reserved", taken && share(taken.NanoCPUs, total?.NanoCPUs, (it) => plural(it / 1e9, "CPU"))],
+          ["Memory reserved", taken && share(taken.MemoryBytes, total?.MemoryBytes, memory)],
+        ]}
+      />
+    </Card>
+  );
+}
+
 function Body({ node }: { node: SwarmNode }): JSX.Element {
   const tasks = useTasks({ node: [node.ID] });
   const stats = useStats({ nodes: node.ID, tasks: true });
@@ -48,12 +76,14 @@ function Body({ node }: { node: SwarmNode }): JSX.Element {
           id={node.ID}
           stats={stats}
           usage={usage}
-          cpus={(usage?.TotalNanoCPUs || Resources?.NanoCPUs || 1e9) / 1e9}
+          capacity={usage ? { NanoCPUs: usage.TotalNanoCPUs, MemoryBytes: usage.TotalMemoryBytes } : Resources}
         />
         <TasksCard tasks={tasks} stats={stats.data} hide="node" />
+        <ContainersCard node={hostname(node)} />
         <Volumes node={node} />
       </div>
       <div class="column">
+        <Capacity usage={usage} total={Resources} tasks={tasks.data} />
         <Card title="Details">
           <Facts
             items={[

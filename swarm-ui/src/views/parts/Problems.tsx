@@ -7,6 +7,7 @@ import { useProblems } from "../../data/swarm.ts";
 import { sentence } from "../../model/format.ts";
 import { byCause } from "../../model/problems.ts";
 import { href } from "../../router.ts";
+import { Command } from "../../ui/Command.tsx";
 import { Card } from "../../ui/Page.tsx";
 import { Await, Notice } from "../../ui/States.tsx";
 import { StatusIcon } from "../../ui/Status.tsx";
@@ -20,7 +21,8 @@ const keyOf = (it: Problem): string => `${it.Kind} ${it.ID} ${it.Summary}`;
 
 /** Where to go on looking. */
 function lead({ Kind, Name, TaskID }: Problem): JSX.Element | undefined {
-  const isOfRollout = Kind === "update-paused" || (Kind === "rollout-blocked" && !TaskID);
+  const isOfRollout = ["update-paused", "rolled-back"].includes(Kind) || (Kind === "rollout-blocked" && !TaskID);
+  if (Kind === "policy-denied") return <a href={href.service(Name, "traffic")}>Traffic</a>;
   if (isOfRollout) return <a href={href.service(Name, "rollout")}>Rollout</a>;
   return TaskID ? <a href={href.task(TaskID)}>Task</a> : undefined;
 }
@@ -38,11 +40,12 @@ function Item({ problem }: { problem: Problem }): JSX.Element {
               {problem.Name}
             </a>
           ) : (
-            <strong>Swarm</strong>
+            <strong>{problem.Name || "Swarm"}</strong>
           )}{" "}
           <span class="problem-summary">{sentence(problem.Summary)}</span>
         </div>
         {problem.Cause && <div class="problem-cause">{problem.Cause}</div>}
+        {problem.Remedy && <Command text={problem.Remedy} />}
       </div>
       <div class="problem-aside">
         {problem.Since && <Ago time={problem.Since} />}
@@ -76,7 +79,7 @@ function AllClear({ isStale }: { isStale: boolean }): JSX.Element {
       <StatusIcon tone={isStale ? "idle" : "ok"} />
       <div>
         <strong>{isStale ? "There were no problems when the swarm last replied" : "No problems"}</strong>
-        {!isStale && <p class="muted">No node is down, no replica is missing, and no update is stuck.</p>}
+        {!isStale && <p class="muted">Nothing needs an operator.</p>}
       </div>
     </div>
   );
@@ -112,6 +115,7 @@ export function ProblemsOf({ ids }: { ids: readonly string[] }): JSX.Element | n
             {sentence(it.Summary)}.
           </strong>{" "}
           {sentence(it.Cause)}
+          {it.Remedy && <Command text={it.Remedy} />}
         </Notice>
       ))}
     </div>

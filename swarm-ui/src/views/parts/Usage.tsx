@@ -1,7 +1,7 @@
-// CPU and memory: as figures, bars and charts.
+// CPU, memory and disks: as figures, bars and charts.
 
 import type { JSX } from "preact";
-import type { NodeUsage, Stats, Usage } from "../../api/types.ts";
+import type { NodeUsage, Resources, Stats, Usage } from "../../api/types.ts";
 import type { Loaded } from "../../data/poll.ts";
 import { useUsageHistory } from "../../data/usage.ts";
 import { memory, percent, sentence } from "../../model/format.ts";
@@ -39,10 +39,10 @@ export function usageColumns<T>(of: (row: T) => Usage | undefined): Column<T>[] 
 }
 
 export function nodeUsageColumns<T>(of: (row: T) => NodeUsage | undefined): Column<T>[] {
-  const column = (title: string, used: keyof Usage): Column<T> => {
+  const column = (title: string, used: keyof Usage | "DiskBytes"): Column<T> => {
     const shareOf = (row: T): number | undefined => {
       const usage = of(row);
-      return usage && usage[used] / (usage[`Total${used}`] || 1);
+      return usage?.[`Total${used}`] ? usage[used] / usage[`Total${used}`] : undefined;
     };
     const cell = (row: T): JSX.Element => {
       const share = shareOf(row);
@@ -55,7 +55,7 @@ export function nodeUsageColumns<T>(of: (row: T) => NodeUsage | undefined): Colu
     };
     return { title, cell, sort: (row) => shareOf(row) ?? -1 };
   };
-  return [column("CPU", "NanoCPUs"), column("Memory", "MemoryBytes")];
+  return [column("CPU", "NanoCPUs"), column("Memory", "MemoryBytes"), { ...column("Disk", "DiskBytes"), wide: true }];
 }
 
 /** Names the nodes whose figures are missing. */
@@ -68,11 +68,12 @@ interface Props {
   id: string;
   stats: Loaded<Stats>;
   usage: Usage | undefined;
-  /** A host's CPU is shown as a share of all its CPUs. */
-  cpus?: number;
+  /** A host's charts end at what it has, and its CPU is shown as a share of all its CPUs. */
+  capacity?: Resources;
 }
 
-export function UsageCard({ id, stats, usage, cpus = 1 }: Props): JSX.Element {
+export function UsageCard({ id, stats, usage, capacity }: Props): JSX.Element {
+  const cpus = (capacity?.NanoCPUs || 1e9) / 1e9;
   const samples = useUsageHistory(id, stats.error ? undefined : usage);
   // An axis has round numbers in the unit that it is given.
   const isLarge = samples.some((it) => (it.usage?.MemoryBytes ?? 0) > 500 * 2 ** 20);
@@ -86,6 +87,7 @@ export function UsageCard({ id, stats, usage, cpus = 1 }: Props): JSX.Element {
         series={series}
         format={(it) => format(it * unit)}
         height={120}
+        capacity={(capacity?.[member] ?? 0) / unit}
       />
     );
   };

@@ -36,6 +36,8 @@ export function objectLink(type: string, id: string, name: string): string | und
     node: href.node(id),
     network: href.network(name),
     volume: href.volume(name),
+    secret: href.file("secret", name),
+    config: href.file("config", name),
   };
   return links[type];
 }

@@ -150,8 +150,8 @@ function Viewer({ object, name, tasks }: { object: string; name: string; tasks: 
   );
 }
 
-export function Logs({ object, name, tasks }: Props): JSX.Element {
-  const reason = refusal(useSession(), "logs");
+export function Logs({ object, name, tasks, serviceId }: Props & { serviceId?: string }): JSX.Element {
+  const reason = refusal(useSession(), "logs", serviceId);
   if (reason) {
     return (
       <Card flush>

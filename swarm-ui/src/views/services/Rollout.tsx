@@ -5,12 +5,12 @@ import { parseExact, stringifyExact } from "../../api/json.ts";
 import type { Service, Task } from "../../api/types.ts";
 import { type Loaded, usePoll } from "../../data/poll.ts";
 import { useSession } from "../../data/session.ts";
-import { useTasks } from "../../data/swarm.ts";
+import { useProblems, useTasks } from "../../data/swarm.ts";
 import { commandLine } from "../../model/changes.ts";
 import { duration, plural, sentence } from "../../model/format.ts";
 import { seesWhole } from "../../model/roles.ts";
-import { isJob, replicas, updateState } from "../../model/service.ts";
-import { progress } from "../../model/task.ts";
+import { expectedTasks, isJob, updateState } from "../../model/service.ts";
+import { progress, rolledBack } from "../../model/task.ts";
 import { Command, CopyButton } from "../../ui/Command.tsx";
 import { Diff } from "../../ui/Diff.tsx";
 import { Card, Facts } from "../../ui/Page.tsx";
@@ -36,7 +36,7 @@ function Redacted({ service }: { service: Service }): JSX.Element | null {
 function Progress({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }): JSX.Element {
   const fresh = useTasks({ service: [service.ID], "_up-to-date": ["true"] });
   const bar = (all: Task[], upToDate: Task[]): JSX.Element => {
-    const parts = progress(all, new Set(upToDate.map((it) => it.ID)), replicas(service).desired);
+    const parts = progress(all, new Set(upToDate.map((it) => it.ID)), expectedTasks(service));
     return (
       <div class="progress">
         <div class="progress-bar" aria-hidden="true">
@@ -73,19 +73,23 @@ function strategy(service: Service): string {
 }
 
 export function Rollout({ service, tasks }: { service: Service; tasks: Loaded<Task[]> }): JSX.Element {
+  const problem = useProblems().data?.Problems.find((it) => it.ID === service.ID && it.Kind === "rolled-back");
   const { tone, label } = updateState(service) ?? { tone: "idle", label: "No update is under way" };
+  const undone = problem && rolledBack(tasks.data ?? [], problem.TaskID);
   const { StartedAt, CompletedAt, Message } = (!service.CronStatus && service.UpdateStatus) || {};
   const difference = ({ Spec, PreviousSpec }: Service): JSX.Element => {
+    if (undone) return <Diff before={undone.present.Spec} after={undone.failed.Spec} />;
     if (!PreviousSpec) return <Empty icon="undo" title="The service has no previous specification" />;
     return <Diff before={PreviousSpec} after={Spec} />;
   };
   return (
     <div class="columns">
       <div class="column">
-        <Card title="Rollout" actions={<Status tone={tone}>{label}</Status>}>
+        <Card title="Rollout" actions={<Status tone={problem ? "warn" : tone}>{label}</Status>}>
           {!isJob(service) && <Progress service={service} tasks={tasks} />}
           <Facts
             items={[
+              ["Cause", problem && sentence(problem.Cause)],
               ["Message", Message && sentence(Message)],
               ["Started", StartedAt && <Ago time={StartedAt} />],
               ["Took", StartedAt && CompletedAt && duration(Date.parse(CompletedAt) - Date.parse(StartedAt))],
@@ -93,7 +97,11 @@ export function Rollout({ service, tasks }: { service: Service; tasks: Loaded<Ta
             ]}
           />
         </Card>
-        <Card title="Difference" note="from the previous specification to the present one" flush>
+        <Card
+          title="Difference"
+          note={undone ? "of the update that was rolled back" : "from the previous specification to the present one"}
+          flush
+        >
           <Await loaded={useExact(service)} what="the specification">
             {difference}
           </Await>

@@ -7,10 +7,11 @@ import type { Service, Task } from "../../api/types.ts";
 import type { Loaded } from "../../data/poll.ts";
 import { useSession } from "../../data/session.ts";
 import { useHealth, useNetworks, useServices, useStats, useTasks, useVolumes } from "../../data/swarm.ts";
+import type { FileKind } from "../../model/files.ts";
 import { memory, plural } from "../../model/format.ts";
 import { digestOf } from "../../model/image.ts";
 import { type Ability, may } from "../../model/roles.ts";
-import { imageOf, isJob, mode, networkIds, portText, replicas, stackOf } from "../../model/service.ts";
+import { imageOf, isJob, mode, networkIds, portText, replicas, stackOf, updatedAt } from "../../model/service.ts";
 import { isMountOf } from "../../model/volume.ts";
 import { href } from "../../router.ts";
 import { lazy } from "../../ui/lazy.tsx";
@@ -54,6 +55,8 @@ function Details({ service }: { service: Service }): JSX.Element {
       {it.Name}
     </a>
   );
+  const file = (kind: FileKind, name: string): JSX.Element => link((it) => href.file(kind, it))({ Name: name });
+  const updated = updatedAt(service);
   const digest = digestOf(imageOf(service.Spec));
   return (
     <Card title="Details">
@@ -65,11 +68,13 @@ function Details({ service }: { service: Service }): JSX.Element {
           ["Networks", networks.map(link(href.network))],
           ["Virtual IPs", service.Endpoint?.VirtualIPs?.map((it) => code(it.Addr ?? ""))],
           ["Volumes", volumes?.map(link(href.volume))],
+          ["Secrets", ContainerSpec?.Secrets?.map((it) => file("secret", it.SecretName))],
+          ["Configs", ContainerSpec?.Configs?.map((it) => file("config", it.ConfigName))],
           ["Constraints", Placement?.Constraints?.map(code)],
           ["Reservation", resources(Resources?.Reservations)],
           ["Limit", resources(Resources?.Limits)],
           ["Created", <Ago key="created" time={service.CreatedAt} />],
-          ["Updated", <Ago key="updated" time={service.UpdatedAt} />],
+          ["Updated", updated && <Ago key="updated" time={updated} />],
         ]}
       />
     </Card>
@@ -105,7 +110,7 @@ function Tab({ service, tab }: { service: Service; tab: string }): JSX.Element {
   const name = service.Spec.Name;
   switch (tab) {
     case "logs":
-      return <Logs object={`/services/${service.ID}`} name={name} tasks={tasks} />;
+      return <Logs object={`/services/${service.ID}`} name={name} tasks={tasks} serviceId={service.ID} />;
     case "rollout":
       return <Rollout service={service} tasks={tasks} />;
     case "traffic":
@@ -127,7 +132,7 @@ export function ServiceView({ name, tab = "" }: { name: string; tab?: string }):
   if (!service) return <Missing kind="service" name={name} loaded={loaded} />;
   const [stack, state, { running, desired }] = [stackOf(service), health(service), replicas(service)];
   const tabs = TABS.map(([id, text, needs]) => {
-    return { id, text, to: href.service(name, id || undefined), isLocked: needs && !may(session, needs) };
+    return { id, text, to: href.service(name, id || undefined), isLocked: needs && !may(session, needs, service.ID) };
   });
   return (
     <>

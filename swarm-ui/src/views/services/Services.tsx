@@ -6,7 +6,7 @@ import { useHealth, useServices, useStats } from "../../data/swarm.ts";
 import { natural, plural } from "../../model/format.ts";
 import { shortImage } from "../../model/image.ts";
 import { matches } from "../../model/search.ts";
-import { byStack, imageOf, isJob, portText, replicas, stackOf } from "../../model/service.ts";
+import { byStack, imageOf, isJob, portText, replicas, stackOf, updatedAt } from "../../model/service.ts";
 import { isTroubled, rank, type State } from "../../model/tone.ts";
 import { href, setQuery, useRoute } from "../../router.ts";
 import { Command } from "../../ui/Command.tsx";
@@ -71,12 +71,11 @@ const UPDATED: Column<Service> = {
   title: "Updated",
   numeric: true,
   wide: true,
-  sort: (it) => Date.parse(it.UpdatedAt),
-  cell: (it) => (
-    <span class="muted">
-      <Ago time={it.UpdatedAt} />
-    </span>
-  ),
+  sort: (it) => Date.parse(updatedAt(it) ?? it.CreatedAt),
+  cell: (it) => {
+    const time = updatedAt(it);
+    return <span class="muted">{time ? <Ago time={time} /> : <Nothing />}</span>;
+  },
 };
 
 function StackHeading(name: string): JSX.Element {

@@ -7,7 +7,7 @@ import { useSession } from "../../data/session.ts";
 import { useServices, useStats, useTasks } from "../../data/swarm.ts";
 import { sentence } from "../../model/format.ts";
 import { may } from "../../model/roles.ts";
-import { bySlot, explanation, hasEnded, isRunning, taskState } from "../../model/task.ts";
+import { bySlot, explanation, hasEnded, isRunning, splitError, taskState } from "../../model/task.ts";
 import { href } from "../../router.ts";
 import { Card, Facts, PageHeader, Tabs } from "../../ui/Page.tsx";
 import { Notice } from "../../ui/States.tsx";
@@ -62,10 +62,11 @@ export function TaskView({ id, tab = "" }: { id: string; tab?: string }): JSX.El
   const siblings = useTasks(service ? { service: [service.ID] } : null).data ?? [];
   if (!task?.Status) return <Missing kind="task" name={id} loaded={loaded} />;
   const state = taskState(task);
-  const why = explanation(task, bySlot(siblings).find((slot) => slot.some((it) => it.ID === task.ID)) ?? []);
+  const slot = bySlot(siblings, () => service).find((all) => all.some((it) => it.ID === task.ID));
+  const [why, output] = splitError(explanation(task, slot ?? []) ?? "");
   const tabs = [
     { id: "", text: "Details", to: href.task(id) },
-    { id: "logs", text: "Logs", to: href.task(id, "logs"), isLocked: !may(session, "logs") },
+    { id: "logs", text: "Logs", to: href.task(id, "logs"), isLocked: !may(session, "logs", task.ServiceID) },
     { id: "terminal", text: "Terminal", to: href.task(id, "terminal"), isLocked: !may(session, "terminal") },
   ];
   const own = service ? [[service.Spec.Name, href.service(service.Spec.Name)] as const] : [];
@@ -77,8 +78,15 @@ export function TaskView({ id, tab = "" }: { id: string; tab?: string }): JSX.El
         status={<StateBadge state={state} />}
       />
       {why && <Notice tone={state.tone}>{why}</Notice>}
+      {output && (
+        <Card title="Health check" note="its last output" flush>
+          <pre class="json">{output}</pre>
+        </Card>
+      )}
       <Tabs label="Task" current={tab} tabs={tabs} />
-      {tab === "logs" && <Logs object={`/tasks/${task.ID}`} name={nameOf(task)} tasks={{ data: [task] }} />}
+      {tab === "logs" && (
+        <Logs object={`/tasks/${task.ID}`} name={nameOf(task)} tasks={{ data: [task] }} serviceId={task.ServiceID} />
+      )}
       {tab === "terminal" && <Terminal tasks={{ data: [task] }} />}
       {tab !== "logs" && tab !== "terminal" && <Summary task={task} />}
     </>

@@ -1,8 +1,9 @@
 // The tasks of a service or a node, each with why it does not run.
 
 import type { JSX } from "preact";
-import type { Stats, Task } from "../../api/types.ts";
+import type { Service, Stats, Task } from "../../api/types.ts";
 import type { Loaded } from "../../data/poll.ts";
+import { useById, useServices } from "../../data/swarm.ts";
 import { natural } from "../../model/format.ts";
 import { bySlot, currentOf, explanation, taskState } from "../../model/task.ts";
 import { rank } from "../../model/tone.ts";
@@ -69,9 +70,11 @@ export function TasksCard({ tasks, stats, hide }: Props): JSX.Element {
   const show = useRoute().query.get("tasks") ?? "";
   const nameOf = useTaskName();
   const usage = new Map(stats?.Tasks.map((it) => [it.TaskID, it]));
+  const services = useById(useServices());
+  const serviceOf = (task?: Task): Service | undefined => services.get(task?.ServiceID ?? "");
   // The successor of a node's ended task may be on another node, so the task is not the last of its slot.
-  const current = (slot: Task[]): Task[] => currentOf(slot, hide === "service");
-  const rows = bySlot(tasks.data ?? [])
+  const current = (slot: Task[]): Task[] => currentOf(slot, hide === "service" ? serviceOf(slot[0]) : undefined);
+  const rows = bySlot(tasks.data ?? [], serviceOf)
     .flatMap((slot) =>
       (show ? slot : current(slot)).map((task) => ({ task, name: nameOf(task), why: explanation(task, slot) })),
     )

@@ -15,6 +15,7 @@ import { Card, Facts, PageHeader } from "../../ui/Page.tsx";
 import { Await, Empty, Notice } from "../../ui/States.tsx";
 import { Badge, StateBadge, Status } from "../../ui/Status.tsx";
 import { type Column, Table } from "../../ui/Table.tsx";
+import { ContainersCard } from "../parts/Containers.tsx";
 import { NodeLink, Nothing } from "../parts/links.tsx";
 import { Missing } from "../parts/Missing.tsx";
 import { TimelineCard } from "../parts/Timeline.tsx";
@@ -103,7 +104,10 @@ export function VolumesView(): JSX.Element {
 
 function Users({ name }: { name: string }): JSX.Element {
   const { Role: role } = useSession();
-  const none = role === "admin" ? "No service mounts this volume" : `The role ${role} does not see what services mount`;
+  const none =
+    role === "admin"
+      ? "No service mounts this volume"
+      : `The role ${role} does not see what services and containers mount`;
   return (
     <Card title="Services" flush>
       <Await loaded={useServices()} what="the services">
@@ -150,6 +154,7 @@ export function VolumeView({ name }: { name: string }): JSX.Element {
         <TimelineCard title="History" id={name} limit={4} />
       </div>
       <Users name={name} />
+      <ContainersCard of={(it) => it.Volumes.includes(name)} />
     </>
   );
 }
