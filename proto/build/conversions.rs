@@ -31,7 +31,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
     ("swarm_model::import", "CopyVerdict=Verdict"),
     (
         "swarm_model::agent_call",
-        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault HostUsage TaskUsage",
+        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault HostUsage TaskUsage StandaloneContainer DiagnosticFile",
     ),
     (
         "swarm_model::assignments",
@@ -51,7 +51,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
     ),
     (
         "swarm_model::requests",
-        "ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem",
+        "ServicePreview=Preview Rotation RotatedService RebalancePlan PlannedMove StayingService PlacedTasks RefusedNodes VolumeChange Grant Problem Findings ManagerFinding SwarmCounts",
     ),
     (
         "crate::client",

@@ -15,7 +15,7 @@ use swarm_model::{
     },
     error::ControlError,
     id::{FileId, NodeId, TaskId},
-    requests::SecretReply,
+    requests::{Findings, SecretReply},
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -170,6 +170,11 @@ impl AgentsClient {
     /// Sends probes between the node whose certificate the channel has and a few others.
     pub async fn test_node(mut self) -> Result<NetworkTestReport, ControlError> {
         read(within(NODE_TEST_TIMEOUT, self.inner.test_node(wire::Empty {})).await?)
+    }
+
+    /// The state of the swarm, and its problems.
+    pub async fn findings(mut self) -> Result<Findings, ControlError> {
+        read(within(CALL_TIMEOUT, self.inner.get_findings(wire::Empty {})).await?)
     }
 
     /// Subscribes to the calls for the node whose certificate the channel has.

@@ -70,7 +70,7 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<NodeCertificate>();
     survives::<ServiceCounts>();
     survives::<ClusterEvent>();
-    survives::<swarm_model::requests::Problem>();
+    survives::<swarm_model::requests::Findings>();
 }
 
 #[test]

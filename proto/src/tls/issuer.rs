@@ -1,6 +1,8 @@
 //! The issuer of a certificate, as `node inspect` shows it.
 
-use swarm_model::types::CertificateIssuer;
+use std::time::Duration;
+
+use swarm_model::{time::Timestamp, types::CertificateIssuer};
 use x509_parser::certificate::X509Certificate;
 
 use super::{TlsError, verify::parse_chain};
@@ -10,6 +12,14 @@ pub fn root_issuer(ca_pem: &str) -> Result<CertificateIssuer, TlsError> {
     let chain = parse_chain(ca_pem)?;
     let first = chain.first().ok_or(TlsError::NoCertificate)?;
     Ok(as_issuer(&parse(first)?))
+}
+
+/// The end of a root's validity. If there are several roots, the first one's.
+pub fn root_expiry(ca_pem: &str) -> Result<Timestamp, TlsError> {
+    let chain = parse_chain(ca_pem)?;
+    let first = chain.first().ok_or(TlsError::NoCertificate)?;
+    let seconds = parse(first)?.validity().not_after.timestamp();
+    Ok(Timestamp::default() + Duration::from_secs(seconds.try_into().unwrap_or_default()))
 }
 
 /// The issuer of the first certificate in a chain. It is either one of the trusted roots or another

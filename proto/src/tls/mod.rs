@@ -28,7 +28,7 @@ pub use credentials::{
     CA_FILE, CERT_FILE, Credentials, CredentialsError, KEY_FILE, reseal_key, was_key_exposed,
 };
 pub use identity::{Identity, Peer};
-pub use issuer::{issuer_of, root_issuer};
+pub use issuer::{issuer_of, root_expiry, root_issuer};
 pub use verify::TlsError;
 
 /// DNS name and organisational unit of managers' certificates.

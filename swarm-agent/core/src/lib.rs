@@ -12,6 +12,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod datapath;
+pub mod findings;
 #[cfg(test)]
 #[path = "../../../lib/model/src/fixtures.rs"]
 mod fixtures;
@@ -22,6 +23,7 @@ pub mod host_root;
 pub mod network_encryption;
 pub mod network_test;
 pub mod notifications;
+pub mod redaction;
 pub mod release;
 pub mod secret_drivers;
 pub mod volumes;

@@ -112,6 +112,8 @@ pub struct Session {
     pub warnings: watch::Receiver<Vec<String>>,
     /// The tasks to which this node sends no new connections.
     pub ejections: watch::Receiver<Vec<swarm_model::types::Ejection>>,
+    /// The faults that the agent has found.
+    pub findings: watch::Receiver<swarm_model::types::HostFindings>,
     pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     /// The multicast groups and floating addresses of the containers, for the other nodes.
     pub announcements: watch::Receiver<Announcements>,
@@ -278,6 +280,7 @@ impl Session {
         description.tls = self.facts.borrow().clone();
         description.warnings.clone_from(&self.warnings.borrow());
         description.ejections.clone_from(&self.ejections.borrow());
+        description.findings.clone_from(&self.findings.borrow());
         description.held_ports.clone_from(&self.held_ports.borrow());
         description
             .tunnel_keys
@@ -378,7 +381,7 @@ impl Session {
         let (mut announcements, mut addresses) =
             (self.announcements.clone(), self.addresses.clone());
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
-        let mut plugins = self.plugins.clone();
+        let (mut plugins, mut findings) = (self.plugins.clone(), self.findings.clone());
         plugins.mark_unchanged();
         let mut missing_devices = self.missing_devices.clone();
         missing_devices.mark_unchanged();
@@ -396,6 +399,7 @@ impl Session {
                 Ok(()) = held_ports.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = warnings.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = ejections.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = findings.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = announcements.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = addresses.changed() => AgentEvent::Description(self.hello().description),

@@ -320,7 +320,7 @@ impl Renewer {
     }
 }
 
-fn validity(peer: &Peer) -> Validity {
+pub(crate) fn validity(peer: &Peer) -> Validity {
     let moment = |seconds: i64| {
         Timestamp(
             u64::try_from(seconds)

@@ -8,6 +8,7 @@ mod bans;
 mod builder;
 mod containers;
 mod control_plane;
+mod findings;
 mod images;
 mod legacy_reports;
 mod lifecycle;

@@ -126,6 +126,7 @@ impl HostFacts {
             shutting_down: false,
             plugins: Drivers::default(),
             devices: self.devices.clone(),
+            findings: swarm_model::types::HostFindings::default(),
         }
     }
 }

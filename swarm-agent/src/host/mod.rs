@@ -3,7 +3,9 @@
 
 pub(crate) mod container_usage;
 pub(crate) mod devices;
+pub(crate) mod disk;
 pub(crate) mod facts;
+pub(crate) mod findings;
 pub(crate) mod firewall;
 pub(crate) mod interfaces;
 pub(crate) mod port_conflicts;

@@ -1,11 +1,14 @@
 //! Opens connections to the leader for transfers and commands, which must not share one with the
 //! session: a slow reader would delay its heartbeats.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
 
 use swarm_model::error::{Code, ControlError};
 use swarm_proto::{
-    client::AgentsClient,
+    client::{AgentsClient, CaClient},
     tls::{self, Identity},
 };
 use tokio::sync::watch;
@@ -25,12 +28,34 @@ impl LeaderLink {
 
     /// A client with a new connection to the first manager, which is the leader or forwards to it.
     pub(crate) fn connect(&self) -> Result<AgentsClient, ControlError> {
-        let failed = |text: &str| ControlError::new(Code::Unavailable, text);
-        let (identity, managers) = self.0.get().ok_or_else(|| failed("the node is locked"))?;
-        let manager = managers.borrow().first().map(|it| it.addr.to_string());
+        let manager = self.opened()?.1.borrow().first().map(|it| it.addr);
         let manager = manager.ok_or_else(|| failed("no manager is known"))?;
-        let channel = tls::any_manager(manager, identity);
-        let channel = channel.map_err(|error| failed(&error.to_string()))?;
-        Ok(AgentsClient::new(channel))
+        self.connect_to(manager)
     }
+
+    /// The same to one of the managers.
+    pub(crate) fn connect_to(&self, manager: SocketAddr) -> Result<AgentsClient, ControlError> {
+        let channel = tls::any_manager(manager.to_string(), &self.opened()?.0);
+        Ok(AgentsClient::new(
+            channel.map_err(|error| failed(&error.to_string()))?,
+        ))
+    }
+
+    /// Whether a manager of this swarm listens at an address. It needs no leader to reply.
+    pub(crate) async fn reaches(&self, manager: SocketAddr) -> bool {
+        let opened = self.opened().ok();
+        let channel = opened.and_then(|it| tls::any_manager(manager.to_string(), &it.0).ok());
+        match channel {
+            Some(channel) => CaClient::new(channel).root_certificate().await.is_ok(),
+            None => false,
+        }
+    }
+
+    fn opened(&self) -> Result<&(Arc<Identity>, Managers), ControlError> {
+        self.0.get().ok_or_else(|| failed("the node is locked"))
+    }
+}
+
+fn failed(text: &str) -> ControlError {
+    ControlError::new(Code::Unavailable, text)
 }

@@ -9,6 +9,7 @@ mod adoption;
 mod leader_link;
 mod names;
 mod notifications;
+mod path_probes;
 mod persist;
 pub(crate) mod registry_auth;
 mod runner;
@@ -155,7 +156,7 @@ impl Worker {
         let (received, notifications) = mpsc::channel(MAX_COMMANDS);
         let own_notification = watch::Sender::default();
         let exchange = notifications::run(
-            host.network.host_address(),
+            Arc::clone(&host.network),
             own_notification.subscribe(),
             received,
         );

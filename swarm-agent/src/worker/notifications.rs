@@ -1,16 +1,17 @@
 //! Sends and receives the notifications by which nodes without a manager report ended tasks to each
 //! other. One is a datagram with identifiers of tasks, separated by spaces. The data path lets only
-//! those of other nodes' agents in.
+//! those of other nodes' agents in. The background probes of the overlay share their socket.
 
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::future::OptionFuture;
 use swarm_abi::notifications::PORT;
-use swarm_agent_core::notifications::Notification;
+use swarm_agent_core::{findings::Probe, notifications::Notification};
 use swarm_agent_net::host_pair;
 use swarm_model::id::{ID_LEN, TaskId};
 use tokio::{
@@ -19,6 +20,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tracing::{debug, warn};
+
+use super::path_probes::PathProbes;
+use crate::network::Network;
 
 /// Managers that work have updated all nodes within this time, and no notification is sent.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -34,16 +38,17 @@ pub(super) type Received = (Ipv4Addr, Vec<TaskId>);
 
 /// Exchanges notifications at the host's address on the ingress network, whichever that is.
 pub(super) async fn run(
-    mut address: watch::Receiver<Option<Ipv4Addr>>,
+    network: Arc<Network>,
     own: watch::Receiver<Notification>,
     received: mpsc::Sender<Received>,
 ) {
+    let mut address = network.host_address();
     loop {
         let present = *address.borrow_and_update();
-        let (own, received) = (&own, &received);
+        let (network, own, received) = (&*network, &own, &received);
         let serve = |address| async move {
             loop {
-                exchange(address, own.clone(), received).await;
+                exchange(network, address, own.clone(), received).await;
                 sleep(REBIND_DELAY).await;
             }
         };
@@ -55,6 +60,7 @@ pub(super) async fn run(
 }
 
 async fn exchange(
+    network: &Network,
     address: Ipv4Addr,
     own: watch::Receiver<Notification>,
     received: &mpsc::Sender<Received>,
@@ -64,9 +70,11 @@ async fn exchange(
         // A neighbour could reach the address through another interface, where no program checks
         // the sender.
         socket.bind_device(Some(host_pair::HOST_NAME.as_bytes()))?;
+        let probes = PathProbes::new(network, &socket);
         tokio::select! {
             () = send(&socket, own) => Ok(()),
-            failed = receive(&socket, received) => failed,
+            failed = receive(&socket, &probes, received) => failed,
+            never = probes.run(address) => match never {},
         }
     };
     if let Err(error) = served.await {
@@ -96,12 +104,20 @@ async fn send(socket: &UdpSocket, mut own: watch::Receiver<Notification>) {
     }
 }
 
-async fn receive(socket: &UdpSocket, received: &mpsc::Sender<Received>) -> io::Result<()> {
+async fn receive(
+    socket: &UdpSocket,
+    probes: &PathProbes<'_>,
+    received: &mpsc::Sender<Received>,
+) -> io::Result<()> {
     let mut datagram = [0; TASKS_PER_DATAGRAM * (ID_LEN + 1)];
     loop {
         let (length, SocketAddr::V4(sender)) = socket.recv_from(&mut datagram).await? else {
             continue;
         };
+        if let Some(probe) = Probe::parse(&datagram[..length]) {
+            probes.receive(probe, *sender.ip()).await;
+            continue;
+        }
         let text = String::from_utf8_lossy(&datagram[..length]);
         let tasks = text.split(' ').filter_map(|id| id.parse().ok()).collect();
         if sender.port() == PORT && received.send((*sender.ip(), tasks)).await.is_err() {

@@ -28,7 +28,7 @@ use crate::{
         forwarding::{bans, xdp},
         ipvs, load_balancing, loading, memory, netkit,
         objects::Object,
-        overlay, programs,
+        overlay, probes, programs,
     },
     services::{conntrack, convergence, import, no_loss, plan, volume_move},
 };
@@ -103,6 +103,8 @@ enum Name {
     Memory,
     /// An agent's CPU time at its first start and at a restart
     Loading,
+    /// The CPU time of an idle agent with and without background probes
+    Probes,
     /// Tasks on veth pairs beside tasks on netkit pairs
     Netkit,
     /// An encrypted network beside plain WireGuard
@@ -198,6 +200,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         ),
         Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
         Name::Memory => report("memory", &memory::measure(agent, manager)?),
+        Name::Probes => report("probes", &probes::measure(agent, manager, rounds)?),
         Name::Loading => report("loading", &loading::measure(agent, manager, rounds)?),
         Name::Netkit => report("netkit", &netkit::measure(rounds)?),
         Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),

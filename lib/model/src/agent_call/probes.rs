@@ -68,6 +68,8 @@ pub struct ProbeLink {
     pub longest_request: u16,
     /// The shortest round-trip time.
     pub rtt: Option<Duration>,
+    /// The share of probes that did not return, once the path had passed. Agents of 0.4.0 report 0.
+    pub loss_percent: u16,
 }
 
 /// The outcome of a network test. Nodes are named by their host names.
@@ -97,6 +99,8 @@ pub struct ProbeResult {
     pub full_size: u16,
     /// The length of the longest probe that has returned.
     pub longest: u16,
+    /// The share of probes that did not return, on a path that has passed a full-size one.
+    pub loss_percent: u16,
     /// The [`NetworkProblem::cause`] of a failure.
     pub cause: Option<String>,
 }

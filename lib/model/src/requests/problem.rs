@@ -1,20 +1,121 @@
-//! An entry in the list of what is wrong in the swarm.
+//! The list of what is wrong in the swarm. `status`, the web page, the metric `swarm_problems` and
+//! the alerts all show this one list.
 
-use alloc::{borrow::ToOwned as _, string::String};
+use alloc::{borrow::ToOwned as _, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
-use super::port_conflicts::name;
-use crate::{error::NO_LEADER, id::TaskId, time::Timestamp, types::Node};
+use crate::{id::TaskId, time::Timestamp};
+
+/// Makes [`ProblemKind`] from rows of a variant, its name and its usual remedy. In a remedy, `{}`
+/// stands for the name of the problem's object.
+macro_rules! kinds {
+    ($($variant:ident $name:literal $remedy:literal)+) => {
+        /// The kinds of problems. Their names are label values of a metric, and never change.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum ProblemKind {
+            $($variant),+
+        }
+
+        impl ProblemKind {
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            /// The name for programs.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name),+
+                }
+            }
+
+            const fn remedy(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $remedy),+
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    Quorum "quorum" "systemctl status swarm-agent   # on {}"
+    Split "split" "swarm-manager swarm join-token manager   # on the side to keep"
+    NodeDown "node-down" "systemctl status swarm-agent   # on {}; `node rm {}` if it is gone for good"
+    NodeWarning "node-warning" "swarm-manager node inspect --pretty {}"
+    DiskFull "disk-full" "swarm-manager system df   # on {}"
+    MapFull "map-full" "swarm-agent datapath show   # on {}"
+    CertificateExpires "certificate-expires" "journalctl -u swarm-agent -g certificate   # on {}"
+    UserExpires "user-expires" "swarm-manager user renew {}   # or `user rm {}`"
+    Path "path" "swarm-manager network test"
+    CutOff "cut-off" "swarm-manager network test"
+    MissingReplicas "missing-replicas" "swarm-manager service ps --no-trunc {}"
+    CrashLoop "crash-loop" "swarm-manager service logs --tail 20 {}"
+    Unhealthy "unhealthy" "swarm-manager service logs --tail 20 {}"
+    Ejected "ejected" "swarm-manager service ps --no-trunc {}"
+    PolicyDenied "policy-denied" "swarm-manager policy ls"
+    LogLinesDropped "log-lines-dropped" "swarm-manager service inspect --pretty {}   # then check its log collector"
+    UpdatePaused "update-paused" "swarm-manager service rollback {}   # or update it again"
+    RolledBack "rolled-back" "swarm-manager service update {}   # with a fix, or as it is to accept the rollback"
+    RetiredVersion "retired-version" "swarm-manager secret update NAME FILE   # or `config update`"
+    RolloutBlocked "rollout-blocked" "swarm-manager service ps --no-trunc {}"
+    RebalanceFailed "rebalance-failed" "swarm-manager service ps --no-trunc {}"
+    NoDevices "no-devices" "swarm-manager service ps --no-trunc {}"
+    JobFailed "job-failed" "swarm-manager service logs --tail 20 {}"
+    RunMissed "run-missed" "swarm-manager service update --force {}   # runs it now"
+    RunOverdue "run-overdue" "swarm-manager service ps --no-trunc {}"
+    WithoutData "without-data" "swarm-manager service ps --no-trunc {}"
+    Volume "volume" "swarm-manager volume inspect {}"
+    VolumeCopies "volume-copies" "swarm-manager volume adopt {} NODE"
+}
+
+/// The state of the swarm in a few numbers, and its problems.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Findings {
+    /// Without a quorum, only the managers are known, and the one problem is about them.
+    pub has_quorum: bool,
+    pub managers: Vec<ManagerFinding>,
+    /// `None` without a quorum, and under a leader of 0.4.0.
+    pub counts: Option<SwarmCounts>,
+    /// Errors first.
+    pub problems: Vec<Problem>,
+    /// Why the list is incomplete, or empty.
+    pub warning: String,
+}
+
+/// A manager, as the leader sees it or, without one, the node that asks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManagerFinding {
+    /// Its hostname, or else its node's identifier.
+    pub name: String,
+    /// Its advertised address and port.
+    pub addr: String,
+    pub is_leader: bool,
+    pub is_reachable: bool,
+}
+
+/// The size of the swarm, and how much of it works.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmCounts {
+    pub nodes: u64,
+    pub ready_nodes: u64,
+    /// The ready nodes that probe their paths to others.
+    pub probing_nodes: u64,
+    /// The pairs of ready nodes between which probes are lost.
+    pub faulty_paths: u64,
+    /// The services that are no jobs, and their tasks.
+    pub services: u64,
+    pub running_tasks: u64,
+    pub desired_tasks: u64,
+    pub jobs: u64,
+}
 
 /// Something that needs an operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
-    /// A name for programs, such as `missing-replicas`.
+    /// The name of a [`ProblemKind`]. It is text, so that those of later releases can be read.
     pub kind: String,
     /// Whether something is out of service. Otherwise it is a warning.
     pub is_error: bool,
-    /// `service`, `node`, `volume` or `swarm`.
+    /// `service`, `node`, `volume`, `user` or `swarm`.
     pub object: String,
     /// The object's identifier.
     pub id: String,
@@ -24,8 +125,10 @@ pub struct Problem {
     pub summary: String,
     /// Why, if that is known.
     pub cause: String,
-    /// The cause for the roles below `admin`.
+    /// The cause for the roles below `admin`, and for workers.
     pub public_cause: String,
+    /// The next command to type. Every viewer may read it.
+    pub remedy: String,
     /// The task that the cause is from, if any.
     pub task: TaskId,
     /// When it began or last happened. Zero if that is not known.
@@ -33,32 +136,22 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// What a manager without a leader can say.
-    pub fn no_quorum() -> Self {
-        let summary = "the quorum is lost: tasks keep running, but nothing can be changed";
-        Self {
-            is_error: true,
-            ..Self::new("quorum", ["swarm", "", ""], summary).because(NO_LEADER)
-        }
-    }
+    /// The subject of a problem of the whole swarm.
+    pub const SWARM: [&str; 3] = ["swarm", "", ""];
 
-    /// A node is a manager of a second cluster.
-    pub fn split(node: &Node) -> Self {
-        let summary = "the swarm is split: a second leader takes changes too";
-        let cause = "--force-new-cluster was used while other managers ran. Choose the side to keep, and on each manager of the other run `swarm join` with a token and a manager of that side";
+    /// A warning with the usual remedy of its kind.
+    pub fn new(
+        kind: ProblemKind,
+        [object, id, name]: [&str; 3],
+        summary: impl Into<String>,
+    ) -> Self {
         Self {
-            is_error: true,
-            ..Self::new("split", ["node", node.id.as_str(), name(node)], summary).because(cause)
-        }
-    }
-
-    pub fn new(kind: &str, [object, id, name]: [&str; 3], summary: impl Into<String>) -> Self {
-        Self {
-            kind: kind.to_owned(),
+            kind: kind.name().to_owned(),
             object: object.to_owned(),
             id: id.to_owned(),
             name: name.to_owned(),
             summary: summary.into(),
+            remedy: kind.remedy().replace("{}", name),
             ..Self::default()
         }
     }
@@ -69,6 +162,20 @@ impl Problem {
         Self {
             public_cause: cause.clone(),
             cause,
+            ..self
+        }
+    }
+
+    /// With another remedy than that of its kind.
+    pub fn then(self, remedy: impl Into<String>) -> Self {
+        let remedy = remedy.into();
+        Self { remedy, ..self }
+    }
+
+    /// As an error.
+    pub fn severe(self) -> Self {
+        Self {
+            is_error: true,
             ..self
         }
     }

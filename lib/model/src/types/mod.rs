@@ -4,6 +4,7 @@
 mod ban;
 pub mod cluster;
 mod drivers;
+mod findings;
 pub mod health;
 mod local_image;
 pub mod logs;
@@ -25,6 +26,7 @@ use alloc::{collections::BTreeMap, string::String};
 pub use ban::*;
 pub use cluster::*;
 pub use drivers::*;
+pub use findings::*;
 pub use health::*;
 pub use local_image::LocalImage;
 pub use logs::*;

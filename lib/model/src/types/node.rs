@@ -219,6 +219,9 @@ pub struct NodeDescription {
     /// The devices and privileges that its tasks may ask for.
     #[serde(skip_serializing_if = "super::DeviceOffer::is_empty")]
     pub devices: super::DeviceOffer,
+    /// The faults that its agent has found. A manager of 0.4.0 drops them.
+    #[serde(skip_serializing_if = "super::HostFindings::is_empty")]
+    pub findings: super::HostFindings,
 }
 
 impl NodeDescription {

@@ -32,6 +32,12 @@ const SAMPLES: u32 = 5;
 /// Length of a small probe, and of the IPv4 and UDP headers in it.
 const SMALL: u16 = 64;
 const HEADERS: u16 = 28;
+/// Length and number of the probes by which the loss of a path is counted. Each follows the reply
+/// to the one before, or else a round, so that they fill no queue.
+const COUNTED: u16 = SMALL + 1;
+const COUNTED_PROBES: u16 = 20;
+/// Rounds after the last of those until the missing ones count as lost.
+const LINGER_ROUNDS: u32 = 20;
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
 
@@ -57,6 +63,10 @@ struct Link {
     /// The bisection's last length, and the shortest one that was lost.
     tried: u16,
     too_long: u16,
+    /// The counted probes that were sent and that have returned, and the rounds since the last one.
+    counted: u16,
+    returned: u16,
+    lingered: u32,
 }
 
 impl Link {
@@ -71,7 +81,17 @@ impl Link {
         } else {
             ROUNDS
         };
-        self.has_passed() || self.rounds > limit
+        if self.has_passed() {
+            return self.returned >= COUNTED_PROBES || self.lingered > LINGER_ROUNDS;
+        }
+        self.rounds > limit
+    }
+
+    /// The length of the next counted probe, unless all were sent.
+    fn count(&mut self) -> Option<u16> {
+        let is_due = self.counted < COUNTED_PROBES;
+        self.counted += u16::from(is_due);
+        is_due.then_some(COUNTED)
     }
 
     fn request(&mut self, length: u16, now: Duration) -> Datagram {
@@ -90,6 +110,10 @@ impl Link {
         if self.replies == 0 {
             return vec![SMALL];
         }
+        if self.has_passed() {
+            self.lingered += u32::from(self.counted == COUNTED_PROBES);
+            return Vec::from_iter(self.count());
+        }
         if self.rounds <= SEARCH_AFTER {
             return vec![full];
         }
@@ -104,6 +128,10 @@ impl Link {
 
     /// Notes a reply. Returns the length of the request that follows it at once.
     fn replied(&mut self, length: u16, rtt: Duration) -> Option<u16> {
+        if length == COUNTED && self.returned < self.counted {
+            self.returned += 1;
+            return self.count();
+        }
         if self.replies == 0 {
             self.rounds = 0;
         }
@@ -152,6 +180,9 @@ impl Prober {
                     rounds: 0,
                     tried: 0,
                     too_long: 0,
+                    counted: 0,
+                    returned: 0,
+                    lingered: 0,
                 };
                 links.insert((partner.number, from.path()), link);
             }
@@ -219,6 +250,10 @@ impl Prober {
 
     /// What it has seen.
     pub fn into_links(self) -> Vec<ProbeLink> {
-        self.links.into_values().map(|link| link.seen).collect()
+        let seen = |link: Link| ProbeLink {
+            loss_percent: (link.counted - link.returned) * 100 / COUNTED_PROBES,
+            ..link.seen
+        };
+        self.links.into_values().map(seen).collect()
     }
 }

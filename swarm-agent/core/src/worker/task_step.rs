@@ -2,9 +2,12 @@
 //! next action, and from the action's outcome to the next status. Both are defined for every
 //! combination of states.
 
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
 
-use swarm_model::types::TaskState;
+use swarm_model::{health_check::Probe, types::TaskState};
+
+/// The bytes from the end of a probe's output that a task's error quotes.
+const QUOTED_OUTPUT: usize = 240;
 
 /// What to do next with a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +49,8 @@ pub enum Outcome {
     Unhealthy {
         /// Its exit code.
         code: i32,
+        /// The last probe.
+        probe: Option<Probe>,
     },
     /// The action failed for this reason.
     Failed(String),
@@ -109,8 +114,9 @@ pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static
             "task: non-zero exit ({code}): out of memory: the limit is {} MiB (--limit-memory)",
             limit_bytes >> 20
         ),
-        Outcome::Unhealthy { code } => {
-            format!("task: non-zero exit ({code}): dockerexec: unhealthy container")
+        Outcome::Unhealthy { code, probe } => {
+            let output = probe.as_ref().map(probe_output).unwrap_or_default();
+            format!("task: non-zero exit ({code}): dockerexec: unhealthy container{output}")
         }
         Outcome::Done => String::new(),
     };
@@ -186,6 +192,20 @@ fn message(state: TaskState) -> &'static str {
     }
 }
 
+/// A part of its own in the task's error, because only the role `admin` may read it. It is one line,
+/// and has no separator of such parts.
+fn probe_output(probe: &Probe) -> String {
+    let words = (probe.output).split(|letter: char| letter.is_whitespace() || letter.is_control());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    let line = words.join(" ").replace(';', ",");
+    let end = &line[line.ceil_char_boundary(line.len().saturating_sub(QUOTED_OUTPUT))..];
+    match (end, probe.exit_code) {
+        ("", code) => format!("; health check: no output (exit code {code})"),
+        (_, ..0) => format!("; health check: {end}"),
+        (_, code) => format!("; health check: {end} (exit code {code})"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use alloc::string::ToString;
@@ -246,7 +266,10 @@ mod tests {
                 code: 137,
                 limit_bytes: 0,
             },
-            Outcome::Unhealthy { code: 0 },
+            Outcome::Unhealthy {
+                code: 0,
+                probe: None,
+            },
             Outcome::Failed("no".to_string()),
         ];
         for observed in STATES {
@@ -294,15 +317,25 @@ mod tests {
             ),
             (
                 Action::Wait,
-                Outcome::Unhealthy { code: 137 },
+                Outcome::Unhealthy {
+                    code: 137,
+                    probe: Some(Probe {
+                        exit_code: 7,
+                        output: "curl: refused;\n\x1b port 80\n".into(),
+                        ..Probe::default()
+                    }),
+                },
                 Failed,
-                "task: non-zero exit (137): dockerexec: unhealthy container",
+                "task: non-zero exit (137): dockerexec: unhealthy container; health check: curl: refused, port 80 (exit code 7)",
             ),
             (Action::Start, Outcome::Done, Running, ""),
             (Action::Start, Outcome::Exited { code: 0 }, Complete, ""),
             (
                 Action::Start,
-                Outcome::Unhealthy { code: 0 },
+                Outcome::Unhealthy {
+                    code: 0,
+                    probe: None,
+                },
                 Failed,
                 "task: non-zero exit (0): dockerexec: unhealthy container",
             ),

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use swarm_agent_core::datapath::DesiredMaps;
+use swarm_model::types::MAP_WARNING;
 
 use crate::error::StoreError;
 use crate::maps::store::MapStore;
@@ -33,7 +34,7 @@ impl fmt::Display for MapPressure {
         } = self;
         write!(
             f,
-            "the data path's map {map} has room for {capacity} entries and needs {wanted}"
+            "{MAP_WARNING}{map} has room for {capacity} entries and needs {wanted}"
         )
     }
 }

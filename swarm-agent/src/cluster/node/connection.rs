@@ -1,28 +1,41 @@
 //! The node's connections to the managers: its session, the renewal of its certificate, the
 //! publisher of its tasks' logs, and the handler of the managers' calls.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use swarm_agent_core::findings::overdue_certificate;
 use swarm_agent_executor::Executor;
 use swarm_agent_session::{DesiredRole, Session, SessionStatus};
 use swarm_model::types::{Announcements, Drivers, TunnelKey};
-use swarm_proto::client::Hello;
-use tokio::sync::{mpsc, watch};
+use swarm_proto::{client::Hello, now, tls::Identity};
+use tokio::{
+    sync::{mpsc, watch},
+    task::spawn_blocking,
+    time::sleep,
+};
 use tracing::error;
 
 use super::{NodeError, until};
 use crate::{
     cluster::{
         agent_calls::CallHandler,
-        certificates::{Certificates, Renewer},
+        certificates::{Certificates, Renewer, validity},
         log_publisher::LogPublishing,
         node_key::NodeKey,
     },
     config::Options,
-    host::{devices, facts::HostFacts, firewall, port_conflicts},
+    host::{
+        devices,
+        facts::HostFacts,
+        findings::{Findings, full_disks},
+        firewall, port_conflicts,
+    },
     state::{KnownManager, NodeState},
     worker,
 };
+
+/// The time between two checks of the disks and the certificate.
+const CHECK_PERIOD: Duration = Duration::from_secs(15);
 
 /// Connects to the managers of the swarm, once the node's private key is open.
 pub(super) struct Connection {
@@ -32,6 +45,7 @@ pub(super) struct Connection {
     pub(super) facts: HostFacts,
     pub(super) warnings: watch::Receiver<Vec<String>>,
     pub(super) ejections: watch::Receiver<Vec<swarm_model::types::Ejection>>,
+    pub(super) findings: Findings,
     pub(super) addresses: watch::Receiver<Vec<IpAddr>>,
     pub(super) calls: CallHandler,
     pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
@@ -71,6 +85,8 @@ impl Connection {
         self.opened.send_replace(Some(Arc::clone(&certificates)));
         let identity = certificates.identity();
         let cdi_spec_dirs = self.options.containers.cdi_spec_dirs.clone();
+        let checks = check_host(self.findings.clone(), &self.options, Arc::clone(identity));
+        tokio::spawn(until(stop.clone(), checks));
         let publishing = LogPublishing {
             node: self.state.node_id,
             identity: Arc::clone(identity),
@@ -102,6 +118,7 @@ impl Connection {
             held_ports: port_conflicts::follow().await,
             warnings: firewall::add_warning(self.warnings),
             ejections: self.ejections,
+            findings: self.findings.subscribe(),
             addresses: self.addresses,
             tunnel_keys: self.tunnel_keys,
             announcements: self.announcements,
@@ -119,6 +136,28 @@ impl Connection {
         };
         if let Err(error) = session.run().await {
             error!(%error, "no session with the managers");
+        }
+    }
+}
+
+/// Keeps the findings about the disks and the certificate up to date.
+fn check_host(
+    findings: Findings,
+    options: &Options,
+    identity: Arc<Identity>,
+) -> impl Future<Output = ()> + use<> {
+    let volumes = options.containers_dir().join("volumes");
+    let directories = [options.state_dir.clone(), volumes, options.run_dir.clone()];
+    async move {
+        loop {
+            let directories = directories.clone();
+            let disks = spawn_blocking(move || full_disks(&directories)).await;
+            findings.update(|found| {
+                found.disks = disks.unwrap_or_default();
+                found.certificate_expires =
+                    overdue_certificate(validity(&identity.this_node()), now());
+            });
+            sleep(CHECK_PERIOD).await;
         }
     }
 }

@@ -173,6 +173,7 @@ impl Node {
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
             ejections: plane.ejections(),
+            findings: plane.findings().clone(),
             addresses: plane.addresses(),
             calls: CallHandler::new(parts, plane.clone(), leader.clone()),
             tunnel_keys,

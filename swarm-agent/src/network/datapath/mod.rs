@@ -34,6 +34,7 @@ use tracing::debug;
 
 use self::traffic::{NewNames, Traffic};
 use super::lock;
+use crate::host::findings::Findings;
 
 /// Why the kernel's maps were not programmed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -114,6 +115,7 @@ pub(crate) struct DataPlane {
 struct Outputs {
     warnings: watch::Sender<Vec<String>>,
     ejections: watch::Sender<Vec<Ejection>>,
+    findings: Findings,
     addresses: watch::Sender<Vec<IpAddr>>,
     gro: watch::Sender<Option<bool>>,
     needs: watch::Sender<Needs>,
@@ -153,6 +155,11 @@ impl DataPlane {
     /// The tasks that the programs have ejected.
     pub(crate) fn ejections(&self) -> watch::Receiver<Vec<Ejection>> {
         self.outputs.ejections.subscribe()
+    }
+
+    /// The faults of this host. The data plane reports the denied connections.
+    pub(crate) const fn findings(&self) -> &Findings {
+        &self.outputs.findings
     }
 
     /// The host's addresses that other nodes have to know.

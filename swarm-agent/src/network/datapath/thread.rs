@@ -141,6 +141,7 @@ impl Plane {
     fn unload(self) -> Result<(), DataPlaneError> {
         self.outputs.warnings.send_replace(Vec::new());
         self.outputs.ejections.send_replace(Vec::new());
+        (self.outputs.findings).update(|found| found.denials.clear());
         self.outputs.gro.send_replace(None);
         self.outputs.needs.send_replace(Needs::default());
         self.datapath.destroy().map_err(|error| kernel(&error))
@@ -219,6 +220,8 @@ impl Plane {
         {
             warn!(%error, "cannot sample the traffic matrix; idle edges stay in the maps");
         }
+        let denials = self.recorder.denials();
+        (self.outputs.findings).update(|found| found.denials = denials);
     }
 
     fn traffic(&mut self) -> Result<Traffic, DataPlaneError> {

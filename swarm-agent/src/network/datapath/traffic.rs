@@ -7,13 +7,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use swarm_agent_core::datapath::{EdgeReader, EdgeReading, IdleEdges, LocalFacts};
+use swarm_agent_core::{
+    datapath::{EdgeReader, EdgeReading, IdleEdges, LocalFacts},
+    findings::{DENIAL_WINDOW, denials},
+};
 use swarm_agent_datapath::{DataPath, DataPathError};
 use swarm_model::{
     agent_call::ReplyItem,
     assignments::Assignments,
     id::NodeId,
     matrix::{EdgeKey, History, MatrixQuery, Totals, VerdictPackets},
+    types::Denial,
 };
 
 use crate::network::lock;
@@ -74,6 +78,11 @@ impl Recorder {
         let result = datapath.remove_edges(&idle, &mut removed);
         lock(&self.history).add(self.reader.forget(&removed), now);
         result
+    }
+
+    /// The connections of services that policies have denied lately.
+    pub(super) fn denials(&self) -> Vec<Denial> {
+        denials(&lock(&self.history).edges(DENIAL_WINDOW, Vec::new()).1)
     }
 
     /// Returns the moment of the reading.

@@ -157,9 +157,11 @@ impl Runner {
     async fn give_up(&mut self) -> Outcome {
         self.container_status().unhealthy = true;
         self.send(Report::Status(self.task.clone().into(), self.local.clone()));
+        let probe = self.health().and_then(|it| it.borrow().log.last().cloned());
         let exit = self.end_container().await;
         Outcome::Unhealthy {
             code: exit.as_ref().map_or(-1, exit_code),
+            probe,
         }
     }
 

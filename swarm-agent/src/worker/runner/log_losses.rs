@@ -4,51 +4,58 @@ use std::time::Duration;
 
 use swarm_agent_core::worker::Outcome;
 use swarm_agent_executor::LogLosses;
+use swarm_model::types::{LOG_LINES_DROPPED, STILL_RISING};
 use tokio::time::sleep;
 
 use super::Runner;
 use crate::worker::Report;
 
 const POLL: Duration = Duration::from_secs(10);
+/// The polls without a dropped line after which the collector counts as working again.
+const QUIET_POLLS: u32 = 6;
 /// How this part of an error begins.
 const SUBJECT: &str = "log lines ";
 
 impl Runner {
     /// Waits for the container's end. Each report is a write to the Raft log, so the next one is
-    /// due when the number has doubled.
+    /// due when the number has doubled, has stopped rising, or rises again.
     pub(super) async fn wait_with_log_losses(&mut self) -> Outcome {
         let (Ok(id), host) = (self.container_id(), self.host.clone()) else {
             return self.wait().await;
         };
-        let mut shown: u64 = 0;
+        let (mut shown, mut is_rising) = (0_u64, false);
         loop {
-            let doubled = async {
-                while host.executor.log_losses(&id).dropped <= shown.saturating_mul(2) {
+            let change = async {
+                let (mut last, mut quiet_polls) = (shown, 0);
+                loop {
+                    let dropped = host.executor.log_losses(&id).dropped;
+                    let limit = shown.saturating_mul(if is_rising { 2 } else { 1 });
+                    quiet_polls = if dropped == last { quiet_polls + 1 } else { 0 };
+                    if dropped > limit || (is_rising && quiet_polls > QUIET_POLLS) {
+                        return dropped > limit;
+                    }
+                    (last, quiet_polls) = (dropped, quiet_polls.min(QUIET_POLLS));
                     sleep(POLL).await;
                 }
             };
-            tokio::select! {
+            is_rising = tokio::select! {
                 outcome = self.wait() => return outcome,
-                () = doubled => {}
-            }
-            shown = self.show_log_losses().dropped;
+                rises = change => rises,
+            };
+            shown = self.show_log_losses(is_rising).dropped;
             self.send(Report::Status(self.task.clone().into(), self.local.clone()));
         }
     }
 
-    pub(super) fn show_log_losses(&mut self) -> LogLosses {
+    pub(super) fn show_log_losses(&mut self, is_rising: bool) -> LogLosses {
         let losses = self
             .container_id()
             .map(|id| self.host.executor.log_losses(&id));
         let losses = losses.unwrap_or_default();
         let status = &mut self.local.status;
-        let bound = if status.state.is_terminal() {
-            ""
-        } else {
-            "at least "
-        };
+        let bound = if is_rising { STILL_RISING } else { "" };
         let LogLosses { dropped, pending } = losses;
-        let dropped = (dropped > 0).then(|| format!("{SUBJECT}dropped: {bound}{dropped}"));
+        let dropped = (dropped > 0).then(|| format!("{LOG_LINES_DROPPED}{bound}{dropped}"));
         let pending =
             (pending > 0).then(|| format!("{SUBJECT}not delivered at the exit: {pending}"));
         let others = status

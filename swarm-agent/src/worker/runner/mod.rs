@@ -156,7 +156,7 @@ impl Runner {
             }
             if let Outcome::Exited { code }
             | Outcome::OutOfMemory { code, .. }
-            | Outcome::Unhealthy { code } = outcome
+            | Outcome::Unhealthy { code, .. } = outcome
             {
                 self.container_status().exit_code = code;
             }
@@ -295,7 +295,7 @@ impl Runner {
             self.add_warnings();
         }
         if state.is_terminal() {
-            self.show_log_losses();
+            self.show_log_losses(false);
         }
         debug!(task = %self.task.id, name = self.task.name(), ?state, err = self.local.status.err, "task");
         self.send(Report::Status(self.task.clone().into(), self.local.clone()));

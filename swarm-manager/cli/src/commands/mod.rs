@@ -18,6 +18,7 @@ pub(crate) mod plugins;
 mod secret_config;
 mod service;
 mod stack;
+mod status;
 mod swarm;
 mod system;
 #[cfg(test)]
@@ -251,6 +252,7 @@ const TOP_LEVEL: &[Command] = &[
         Section::Swarm,
         stack::COMMANDS,
     ),
+    status::STATUS.section(Section::Swarm),
     group("swarm", "Manage Swarm", Section::Swarm, swarm::COMMANDS),
     ui::UI.section(Section::Swarm),
     group(

@@ -7,7 +7,7 @@ use swarm_model::{
     error::{Code, ControlError},
     limits::shorten,
     store::size_of,
-    types::{Announcements, Drivers, NodeDescription, Task, TaskStatus},
+    types::{Announcements, Drivers, HostFindings, NodeDescription, Task, TaskStatus},
 };
 
 /// Length of a container's identifier.
@@ -48,8 +48,10 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     stored.announcements.truncate();
     stored.addresses.truncate(NodeDescription::MAX_ADDRESSES);
     stored.plugins.truncate();
+    stored.findings.truncate();
     let rest = NodeDescription {
         plugins: Drivers::default(),
+        findings: HostFindings::default(),
         warnings: Vec::new(),
         held_ports: Vec::new(),
         announcements: Announcements::default(),

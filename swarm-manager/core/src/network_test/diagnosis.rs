@@ -19,6 +19,10 @@ use super::pairs::{ALL_PAIRS_UP_TO, Member, NetworkTest};
 
 /// The [`NetworkProblem::cause`] of an agent that could not run its part.
 pub const NODE_FAILED: &str = "node-failed";
+/// The [`NetworkProblem::cause`] of a path that loses some packets.
+pub const PACKET_LOSS: &str = "packet-loss";
+/// The loss from which a path fails. One probe is 5 %.
+const FAILING_LOSS_PERCENT: u16 = 10;
 /// Number of pairs that a message names.
 const NAMED_PAIRS: usize = 6;
 /// What VXLAN and WireGuard add to a packet, each without its outer IP header, in bytes.
@@ -46,6 +50,28 @@ enum Cause<'a> {
     NoTunnel,
     WireGuardBlocked,
     MeshFailed,
+    PacketLoss,
+}
+
+/// How else the cause of a failed test shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    /// The agents' background probes are lost, too.
+    Probes,
+    /// Only encrypted networks suffer.
+    Encryption,
+    TestOnly,
+}
+
+impl Coverage {
+    /// `cause` is a [`NetworkProblem::cause`].
+    pub(crate) fn of(cause: &str) -> Self {
+        match cause {
+            "wrong-address" | "unknown-sender" | "port-blocked" | PACKET_LOSS => Self::Probes,
+            "no-tunnel" | "wireguard-blocked" => Self::Encryption,
+            _ => Self::TestOnly,
+        }
+    }
 }
 
 /// A member that has reported.
@@ -99,11 +125,14 @@ impl<'a> Evidence<'a> {
         link: &ProbeLink,
     ) -> Option<(Cause<'a>, Direction<'a>)> {
         if link.longest_reply >= link.full_size {
-            return None;
+            let pair = (from.name(), to.name()).min((to.name(), from.name()));
+            return (link.loss_percent >= FAILING_LOSS_PERCENT)
+                .then_some((Cause::PacketLoss, pair));
         }
         let overlay =
             (from.link(to, ProbePath::Overlay)).filter(|_| link.path != ProbePath::Overlay);
         let of_overlay = overlay.and_then(|overlay| self.cause((from, to), overlay));
+        let of_overlay = of_overlay.filter(|(cause, _)| *cause != Cause::PacketLoss);
         let is_narrow = matches!(of_overlay, Some((Cause::MtuBlackHole(_), _)));
         let arrived = to.link(from, link.path).map_or(0, |it| it.longest_request);
         let (there, back) = ((from.name(), to.name()), (to.name(), from.name()));
@@ -169,6 +198,7 @@ impl Cause<'_> {
             Self::NoTunnel => "no-tunnel",
             Self::WireGuardBlocked => "wireguard-blocked",
             Self::MeshFailed => "mesh-failed",
+            Self::PacketLoss => PACKET_LOSS,
         }
     }
 
@@ -213,6 +243,10 @@ impl Cause<'_> {
             Self::MeshFailed => format!(
                 "The routing mesh fails {ways}, although the overlay works. See `swarm-manager \
                  drops`, and the first node's `ip rule`."
+            ),
+            Self::PacketLoss => format!(
+                "Packets are lost {pairs}. Look for errors and drops in `ip -s link` of the nodes, \
+                 and for congestion or rate limits on UDP between them."
             ),
         }
     }
@@ -293,6 +327,7 @@ fn add_results<'a>(
                 rtt_micros: link.rtt.and_then(|rtt| rtt.as_micros().try_into().ok()),
                 full_size: link.full_size,
                 longest: link.longest_reply,
+                loss_percent: link.loss_percent,
                 cause: found.map(|(cause, _)| cause.name().into()),
             });
         }

@@ -8,5 +8,6 @@ mod pairs;
 #[cfg(test)]
 mod tests;
 
-pub use diagnosis::{NODE_FAILED, Outcome, report};
+pub(crate) use diagnosis::Coverage;
+pub use diagnosis::{NODE_FAILED, Outcome, PACKET_LOSS, report};
 pub use pairs::{Member, NetworkTest};

@@ -7,6 +7,7 @@ use alloc::{
 };
 use core::{
     net::{IpAddr, SocketAddrV4},
+    sync::atomic::{AtomicU32, Ordering},
     time::Duration,
 };
 
@@ -104,6 +105,27 @@ fn problems(report: &NetworkTestReport) -> Vec<String> {
 
 fn seen_by<'a>(test: &NetworkTest, all: &'a mut [Outcome], name: &str) -> &'a mut Outcome {
     &mut all[test.members.iter().position(|it| it.name == name).unwrap()]
+}
+
+#[test]
+fn a_path_that_loses_some_probes_fails_with_its_loss() {
+    static SEEN: AtomicU32 = AtomicU32::new(0);
+    let wire: Wire = |from, to, path, _| {
+        (from, to, path) != ("a", "b", ProbePath::Overlay)
+            || !SEEN.fetch_add(1, Ordering::Relaxed).is_multiple_of(3)
+    };
+    let test = of_swarm(&cluster(&["a", "b", "c"]));
+    let report = report(&test, &probe(&test, true, wire));
+    assert_eq!(
+        problems(&report),
+        ["packet-loss: Packets are lost between a and b"]
+    );
+    let lossy = report.results.iter().filter(|it| it.loss_percent > 0);
+    let losses: Vec<u16> = lossy.map(|it| it.loss_percent).collect();
+    assert!(
+        matches!(losses.iter().sum(), 55..=75) && losses.len() <= 2,
+        "{losses:?}"
+    );
 }
 
 #[test]

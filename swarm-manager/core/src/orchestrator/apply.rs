@@ -11,7 +11,7 @@ use swarm_model::{
     id::{NodeId, Random, ServiceId, TaskId},
     labels::node_wait,
     store::Draft,
-    types::{Meta, Service, Task, TaskState, TaskStatus, UpdateStatus},
+    types::{Controller, Decision, Meta, Service, Task, TaskState, TaskStatus, UpdateStatus},
 };
 
 use super::{
@@ -59,7 +59,7 @@ pub(super) fn apply_plan(
                 constraint_enforcer::ENFORCED.clone_into(&mut task.status.err);
             }),
             Action::Status(status) => write_status(draft, &service.id, status),
-            Action::RollBack { message } => roll_back(draft, &service.id, message),
+            Action::RollBack { message, failed } => roll_back(draft, &service.id, message, &failed),
         }
     }
 }
@@ -230,10 +230,18 @@ fn write_status(draft: &mut Draft<'_>, id: &ServiceId, status: UpdateStatus) {
     }
 }
 
-fn roll_back(draft: &mut Draft<'_>, id: &ServiceId, cause: alloc::string::String) {
+/// The decision keeps the cause, which the end of the rollback replaces in the update's status.
+fn roll_back(draft: &mut Draft<'_>, id: &ServiceId, cause: alloc::string::String, failed: &TaskId) {
     let (store, now) = (draft.base(), draft.now());
+    let error = draft.task(failed).map(|it| it.status.err.clone());
+    let decision = Decision::done(Controller::Update, "rollback", cause.as_str());
+    let decision = decision
+        .about(failed)
+        .with_detail(error.unwrap_or_default());
     let service = draft.service(id);
-    if let Some(service) = service.and_then(|it| changes::roll_back(store, it, Some(cause), now)) {
+    let service = service.and_then(|it| changes::roll_back(store, it, Some(cause), now));
+    if let Some(mut service) = service {
+        service.decide(now, decision);
         draft.put_service(service);
     }
 }

@@ -11,6 +11,7 @@
 
 pub(crate) mod changes;
 pub(crate) mod cron;
+mod failed_job;
 mod orphans;
 mod reaper;
 pub(crate) mod rebalance;
@@ -58,8 +59,11 @@ enum Action {
     Enforce { task: TaskId },
     /// Record the progress of the update.
     Status(UpdateStatus),
-    /// Return to the previous specification.
-    RollBack { message: alloc::string::String },
+    /// Return to the previous specification, because of this task.
+    RollBack {
+        message: alloc::string::String,
+        failed: TaskId,
+    },
 }
 
 /// A task to be made.
@@ -206,9 +210,11 @@ pub(crate) fn reconcile_service(
     apply::apply_plan(draft, &service, plan, &mut barrier, rng);
     let wake = wake
         .into_iter()
-        .chain(orphans::mark_orphaned(draft, id, part));
+        .chain(orphans::mark_orphaned(draft, id, part))
+        .chain(start_order::deadline(&service).filter(|at| *at > draft.now()));
     reaper::reap(draft, id, Some(&service), part);
     skipped_nodes::record(draft, &service);
+    failed_job::record(draft, id);
     barrier.settled(wake.min())
 }
 

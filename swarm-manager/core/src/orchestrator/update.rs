@@ -292,6 +292,7 @@ impl Progress<'_> {
             Some(Ok(())) => {
                 return Action::RollBack {
                     message: format!("update rolled back {cause}"),
+                    failed: task.id.clone(),
                 };
             }
             Some(Err(refusal)) => format!("update paused {cause}; cannot roll back: {refusal}"),

@@ -271,6 +271,10 @@ impl Manager {
         ControlClient::new(tls::unix(&self.socket()))
     }
 
+    pub(crate) fn agents(&self) -> swarm_proto::client::AgentsClient {
+        swarm_proto::client::AgentsClient::new(tls::unix(&self.socket()))
+    }
+
     async fn init(&self) -> anyhow::Result<()> {
         let csr = new_csr()?;
         fs::write(self.certificates().join(KEY_FILE), &csr.key_pem)?;

@@ -15,4 +15,5 @@ pub(crate) mod objects;
 mod open_connections;
 pub(crate) mod overlay;
 pub(crate) mod peers;
+pub(crate) mod probes;
 pub(crate) mod programs;

@@ -1,10 +1,12 @@
 //! The commands with which an operator inspects live traffic.
 
+mod bundle;
 mod guide;
 mod matrix;
 mod mixed_releases;
 mod network_test;
 mod reports;
+mod status;
 mod trace;
 
 use std::{

@@ -26,6 +26,8 @@ pub enum Controller {
     Start,
     /// Rebalancing.
     Rebalance,
+    /// Rolling updates.
+    Update,
 }
 
 impl Controller {
@@ -37,6 +39,7 @@ impl Controller {
             Self::Cron => "cron",
             Self::Start => "start",
             Self::Rebalance => "rebalance",
+            Self::Update => "update",
         }
     }
 }

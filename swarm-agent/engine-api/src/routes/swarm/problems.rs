@@ -1,41 +1,52 @@
-//! `/swarm.v1/problems`: what is wrong in the swarm, also while it has no leader.
+//! `/swarm.v1/status` and `/swarm.v1/problems`: what is wrong in the swarm. They work on every node,
+//! also while the swarm has no leader.
 
 use axum::{Extension, extract::State};
-use swarm_api::swarm::extensions::problem::{Problem, Problems};
-use swarm_model::{
-    error::{Code, Reason},
-    requests,
+use swarm_api::{
+    HttpError,
+    swarm::extensions::problem::{Problems, Status},
+    system::facts::MembershipState,
 };
+use swarm_model::{error::ControlError, requests::Findings};
 
 use crate::{
     Api,
     access::Caller,
-    http::request::{HandlerResult, ok},
-    routes::lookup,
+    http::{
+        error::ApiError,
+        request::{HandlerResult, ok},
+    },
+    preconditions::NotManager,
 };
 
-const OLD_LEADER: &str = "the leader is too old to list problems: upgrade it to version 0.4.0";
+/// The one list of problems.
+pub(crate) async fn current(api: &Api) -> Result<Findings, ControlError> {
+    api.control.findings().await
+}
+
+async fn shown(api: &Api, caller: &Caller) -> Result<Status, ApiError> {
+    if api.swarm.membership().await.state == MembershipState::Inactive {
+        return Err(HttpError::from(NotManager::NoSwarm).into());
+    }
+    let found = current(api).await?;
+    Ok(Status::from_core(found, |id| caller.may_read_all(id)))
+}
+
+pub(crate) async fn status(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+) -> HandlerResult {
+    ok(&shown(&api, &caller).await?)
+}
 
 pub(crate) async fn list(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
 ) -> HandlerResult {
-    lookup::manager(&api).await?;
-    let (has_quorum, found, warning) = match api.control.problems().await {
-        Ok(found) => (true, found, None),
-        Err(error) if error.reason == Some(Reason::NoLeader) => {
-            (false, vec![requests::Problem::no_quorum()], None)
-        }
-        Err(error) if error.code == Code::Unimplemented => (true, Vec::new(), Some(OLD_LEADER)),
-        Err(error) => return Err(error.into()),
-    };
-    let shown = |problem: requests::Problem| {
-        let is_redacted = !caller.may_read_all(&problem.id);
-        Problem::from_core(problem, is_redacted)
-    };
+    let status = shown(&api, &caller).await?;
     ok(&Problems {
-        has_quorum,
-        problems: found.into_iter().map(shown).collect(),
-        warning: warning.map(str::to_owned),
+        has_quorum: status.has_quorum,
+        problems: status.problems,
+        warning: status.warning,
     })
 }

@@ -35,11 +35,15 @@ pub(crate) struct Screen {
 
 impl Screen {
     pub(crate) fn new(matches: &Matches) -> Self {
-        let mut period = tokio::time::interval(PERIOD);
+        Self::with_period(PERIOD, !matches.on("no-stream"))
+    }
+
+    pub(crate) fn with_period(period: Duration, is_streaming: bool) -> Self {
+        let mut period = tokio::time::interval(period);
         period.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             period,
-            is_streaming: !matches.on("no-stream"),
+            is_streaming,
             has_shown: false,
         }
     }

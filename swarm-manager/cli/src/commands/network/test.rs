@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_api::traffic::{self, NetworkTestReport, ProbePath, ProbeResult};
-use swarm_manager_core::network_test::NODE_FAILED;
+use swarm_manager_core::network_test::{NODE_FAILED, PACKET_LOSS};
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};
@@ -134,6 +134,7 @@ fn cell(report: &NetworkTestReport, (from, to, path): (&str, &str, ProbePath)) -
     let result = &report.results[found];
     match (result.rtt_micros, &result.cause) {
         (None, _) => "FAIL".to_owned(),
+        (Some(_), Some(cause)) if cause == PACKET_LOSS => format!("LOSS {}%", result.loss_percent),
         (Some(_), Some(_)) => format!("MTU {}", result.longest),
         (Some(micros), None) => format!("{}.{:03}ms", micros / 1000, micros % 1000),
     }
@@ -154,6 +155,7 @@ mod tests {
             rtt_micros,
             full_size: 1450,
             longest,
+            loss_percent: 0,
             cause: (longest < 1450).then(|| "why".to_owned()),
         };
         let results = [

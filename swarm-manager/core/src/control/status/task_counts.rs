@@ -2,13 +2,13 @@
 //! store until its replacement runs, so that the node can keep it if it returns. For users it does
 //! not run, and is to be shut down.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::{
     labels::node_wait,
     store::Store,
     time::Timestamp,
-    types::{Node, NodeState, Service, ServiceMode, Task, TaskState},
+    types::{Node, NodeState, RestartCondition, Service, ServiceMode, Task, TaskState},
 };
 
 use crate::orchestrator::{start_order, wait_for_node};
@@ -22,7 +22,7 @@ pub struct TaskCounts {
     /// Tasks that should run: the replicas, or the tasks of a job that may run at the same time. If
     /// each node has its own task, the nodes whose task is wanted and has not succeeded.
     pub desired: u64,
-    /// Tasks of a job that have succeeded.
+    /// Tasks of a job that have succeeded, or slots of a one-shot service whose last task has.
     pub completed: u64,
 }
 
@@ -41,12 +41,39 @@ pub fn task_counts(store: &Store, service: &Service, now: Timestamp) -> TaskCoun
             nodes.insert(&task.node);
         }
     }
+    if is_one_shot(service) {
+        counts.completed = completed_slots(store, service);
+    }
     counts.desired = match service.spec.mode {
         ServiceMode::Replicated { replicas } => replicas,
         ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
         ServiceMode::Global | ServiceMode::GlobalJob => nodes.len() as u64,
     };
     counts
+}
+
+/// Whether a service is meant to exit with 0 and stay ended, as older stacks run their jobs. One
+/// that publishes a port is a server, which a signal may have ended with 0.
+pub(super) fn is_one_shot(service: &Service) -> bool {
+    let restart = service.spec.task.restart.as_ref();
+    let mut ports = service.endpoint.iter().flat_map(|it| &it.ports);
+    restart.is_some_and(|it| it.condition != RestartCondition::Any)
+        && ports.next().is_none()
+        && !service.spec.mode.is_job()
+}
+
+fn completed_slots(store: &Store, service: &Service) -> u64 {
+    let mut newest = BTreeMap::<_, &Task>::new();
+    let tasks = store.tasks_of_service(&service.id);
+    for task in tasks.filter(|it| it.desired_state != TaskState::Remove) {
+        let node = service.spec.mode.is_per_node().then_some(&task.node);
+        let known = newest.entry((task.slot, node)).or_insert(task);
+        if task.meta.created_at > known.meta.created_at {
+            *known = task;
+        }
+    }
+    let is_complete = |task: &&Task| task.status.state == TaskState::Complete;
+    newest.into_values().filter(is_complete).count() as u64
 }
 
 /// A task as `service ps` shows it.

@@ -15,6 +15,7 @@ use std::sync::{Arc, atomic::AtomicUsize};
 use swarm_manager_core::ca::check_node_role;
 use swarm_model::{
     agent_call::{CallFailure, VolumePass},
+    ca::{Method, may_call},
     id::{FileId, NodeId, TaskId},
     types::Role,
 };
@@ -31,7 +32,9 @@ use self::relay::{ACCEPT_TIMEOUT, Accepted, CALL_QUEUE, Outgoing, Parts, begin, 
 pub(crate) use self::{plugins::call_plugin, relay::Relay};
 use super::{
     agent_stream::{until_closed, until_store},
-    caller, malformed, refuse,
+    caller::{self, Caller},
+    control::problems::findings,
+    malformed, refuse,
 };
 use crate::daemon::{Manager, Running};
 
@@ -179,6 +182,21 @@ impl Agents for AgentsApi {
         let node = caller::node_of(&request)?;
         let report = network_test::of_node(&running, &node).await;
         Ok(Response::new(report.map_err(refuse)?.to_wire()))
+    }
+
+    async fn get_findings(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<wire::Findings>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        running.raft.linearize().await.map_err(refuse)?;
+        let mut found = findings(&running.raft.store().read(), &running);
+        let caller = request.extensions().get::<Caller>();
+        let may_read_all = caller.is_some_and(|it| may_call(it.role(), Method::Control));
+        for problem in found.problems.iter_mut().filter(|_| !may_read_all) {
+            problem.cause.clone_from(&problem.public_cause);
+        }
+        Ok(Response::new(found.to_wire()))
     }
 
     async fn listen(

@@ -10,15 +10,21 @@ use std::{
 use futures::future::join_all;
 use swarm_manager_core::network_test::{Member, NetworkTest, Outcome, report};
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, CallInput, NetworkTestReport, ReplyItem},
+    agent_call::{
+        AgentRequest, CallFailure, CallInput, NetworkProblem, NetworkTestReport, ReplyItem,
+    },
     error::{Code, ControlError},
     id::{NodeId, Random as _},
+    time::Timestamp,
 };
 use swarm_proto::Wire as _;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::relay::{Accepted, begin, next_part};
-use crate::{clock::SystemRandom, daemon::Running};
+use super::relay::{Accepted, Relay, begin, next_part};
+use crate::{
+    clock::{SystemRandom, now},
+    daemon::Running,
+};
 
 /// How long a node may take to prepare, and to clean up.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +42,14 @@ pub(super) struct NetworkTests {
     cursor: Mutex<u16>,
     /// The nodes whose own test runs.
     requesters: Mutex<BTreeSet<NodeId>>,
+    /// The end of the last test of all nodes, and what it has found.
+    last: Mutex<(Timestamp, Vec<NetworkProblem>)>,
+}
+
+impl Relay {
+    pub(crate) fn last_network_test(&self) -> (Timestamp, Vec<NetworkProblem>) {
+        lock(&self.tests.last).clone()
+    }
 }
 
 impl Default for NetworkTests {
@@ -45,6 +59,7 @@ impl Default for NetworkTests {
         Self {
             cursor: Mutex::new(u16::from_ne_bytes(cursor)),
             requesters: Mutex::default(),
+            last: Mutex::default(),
         }
     }
 }
@@ -69,7 +84,9 @@ pub(super) async fn of_swarm(running: &Running) -> NetworkTestReport {
         let mut cursor = lock(&running.agents.tests.cursor);
         NetworkTest::of_swarm(&store, &mut cursor, &mut SystemRandom)
     };
-    run(running, &test, None).await
+    let report = run(running, &test, None).await;
+    *lock(&running.agents.tests.last) = (now(), report.problems.clone());
+    report
 }
 
 /// Tests the caller's node against a few others. Every node may ask for that, but once at a time.

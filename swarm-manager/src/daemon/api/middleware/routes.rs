@@ -156,6 +156,7 @@ mod tests {
             ("/swarm.v1.Agents/GetSecret", false, true, true, true),
             ("/swarm.v1.Agents/TestNetwork", false, false, true, true),
             ("/swarm.v1.Agents/TestNode", false, true, true, true),
+            ("/swarm.v1.Agents/GetFindings", false, true, true, true),
             ("/swarm.v1.Control/GetCluster", false, false, true, true),
             ("/swarm.v1.Raft/AppendEntries", false, false, true, true),
             ("/swarm.v1.Raft/AppendStream", false, false, true, true),

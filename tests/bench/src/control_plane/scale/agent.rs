@@ -247,6 +247,7 @@ fn session(
         held_ports: watch::channel(Vec::new()).1,
         warnings: watch::channel(Vec::new()).1,
         ejections: watch::channel(Vec::new()).1,
+        findings: watch::Sender::default().subscribe(),
         tunnel_keys: watch::channel(Vec::new()).1,
         announcements: watch::Sender::default().subscribe(),
         addresses: watch::channel(Vec::new()).1,

@@ -10,9 +10,11 @@ pub(super) const PLACEMENTS: &str = "tasks that are placed";
 pub(super) const ENDPOINT_P99: &str = "endpoint change, p99";
 pub(super) const NODE_LOST: &str = "node lost until its tasks run elsewhere";
 pub(super) const MARKED_DOWN: &str = "nodes marked down after the election";
+pub(super) const STATUS: &str = "the list of problems";
 /// Placements per second, at every size.
 const MIN_PLACEMENTS: f64 = 4000.0;
-/// Milliseconds until all nodes have acknowledged a changed endpoint, at every size.
+/// Milliseconds until all nodes have acknowledged a changed endpoint, and for the list of problems,
+/// at every size.
 const MAX_ENDPOINT_MS: f64 = 1000.0;
 
 /// Until the tasks of a lost node run on others: its silence with the default heartbeat period, and
@@ -52,7 +54,7 @@ impl Figure {
         let at_most = |most: f64| Some((format!("<= {most}"), self.value <= most));
         match self.name {
             PLACEMENTS => Some((format!(">= {MIN_PLACEMENTS}"), self.value >= MIN_PLACEMENTS)),
-            ENDPOINT_P99 => at_most(MAX_ENDPOINT_MS),
+            ENDPOINT_P99 | STATUS => at_most(MAX_ENDPOINT_MS),
             NODE_LOST => at_most(super::ms(max_node_lost(self.nodes)).round()),
             MARKED_DOWN => at_most(0.0),
             _ => None,

@@ -173,6 +173,7 @@ impl Swarm<'_> {
             "ms/s",
             each(rest.ms_per_second),
         );
+        add(figures::STATUS, "ms", ms(self.status().await?));
         let times = self.change_endpoints().await?;
         add(
             "endpoint change, p50",
@@ -263,6 +264,20 @@ impl Swarm<'_> {
             kib: count(leader.memory_kib()?),
             ms_per_second: ms(used) / REST.as_secs_f64(),
         })
+    }
+
+    /// The median time in which a follower gets the reply to `swarm-manager status`.
+    async fn status(&self) -> anyhow::Result<Duration> {
+        let mut times = Vec::new();
+        let all = &self.managers.all;
+        let follower = &all[(self.managers.leader().await? + 1) % all.len()];
+        for _ in 0..5 {
+            let began = Instant::now();
+            follower.agents().findings().await?;
+            times.push(began.elapsed());
+        }
+        times.sort();
+        Ok(times[times.len() / 2])
     }
 
     /// Changes endpoints that all nodes know, one after the other. Returns the times until the last

@@ -1,28 +1,32 @@
 //! The problems that controllers have found with a service: a run of a cron job that has failed or
-//! was missed, a rollout that cannot go on, and other failures that stand.
+//! is late, a rollout that cannot go on or was rolled back, and other failures that stand.
 
 use alloc::{format, string::String, vec::Vec};
+use core::time::Duration;
 
 use swarm_model::{
-    requests::Problem,
+    requests::{Problem, ProblemKind},
     store::Store,
     time::Timestamp,
-    types::{Controller, Decision, Outcome, RunState, Service},
+    types::{Controller, Decision, Outcome, RunState, Service, UpdateState},
 };
 
 use super::{GRACE, services::with_error_of};
 
 /// The action of a rollout that waits for a service that does not exist.
 const MISSING: &str = "missing";
+/// How long after its time a run may wait, as for the one before it.
+const OVERDUE_AFTER: Duration = Duration::from_mins(5);
 
 pub(super) fn problems(store: &Store, service: &Service, now: Timestamp) -> Vec<Problem> {
     let standing = service.standing_decisions();
     let standing = standing.filter_map(|it| of_standing(service, it, now));
     let runs = failed_run(store, service).or_else(|| missed_run(service));
-    standing.chain(runs).collect()
+    let others = [runs, overdue_run(service, now), rolled_back(service)];
+    standing.chain(others.into_iter().flatten()).collect()
 }
 
-fn problem(service: &Service, kind: &str, summary: impl Into<String>) -> Problem {
+fn problem(service: &Service, kind: ProblemKind, summary: impl Into<String>) -> Problem {
     let name = service.spec.annotations.name.as_str();
     Problem::new(kind, ["service", service.id.as_str(), name], summary)
 }
@@ -36,15 +40,34 @@ fn of_standing(service: &Service, decision: &Decision, now: Timestamp) -> Option
     let found = if decision.is_by(Controller::Start) {
         Problem {
             is_error: service.spec_in_force().is_none() && !service.spec.mode.is_job(),
-            ..problem(service, "rollout-blocked", "the rollout is blocked")
+            ..problem(
+                service,
+                ProblemKind::RolloutBlocked,
+                "the rollout is blocked",
+            )
         }
     } else if decision.is_by(Controller::Rebalance) {
-        problem(service, "rebalance-failed", "a task could not be moved")
+        problem(
+            service,
+            ProblemKind::RebalanceFailed,
+            "a task could not be moved",
+        )
     } else if decision.is_by(Controller::Devices) {
-        problem(service, "no-devices", "no node offers what it needs")
+        problem(
+            service,
+            ProblemKind::NoDevices,
+            "no node offers what it needs",
+        )
     } else {
-        let kind = format!("{}-failed", decision.controller);
-        problem(service, &kind, "a controller has failed")
+        // A later release has made the decision.
+        Problem {
+            kind: format!("{}-failed", decision.controller),
+            ..problem(
+                service,
+                ProblemKind::RolloutBlocked,
+                "a controller has failed",
+            )
+        }
     };
     Some(Problem {
         task: decision.task.clone().unwrap_or_default(),
@@ -61,7 +84,7 @@ fn failed_run(store: &Store, service: &Service) -> Option<Problem> {
         RunState::TimedOut => "the last run has timed out",
         RunState::Running | RunState::Succeeded => return None,
     };
-    let found = problem(service, "job-failed", summary);
+    let found = problem(service, ProblemKind::JobFailed, summary);
     let mut decisions = service.decisions.iter();
     let decision =
         decisions.rfind(|it| it.is_by(Controller::Cron) && it.outcome == Outcome::Failed);
@@ -80,9 +103,44 @@ fn missed_run(service: &Service) -> Option<Problem> {
     let cron = service.cron.as_ref()?;
     let last_start = cron.last_run.map(|run| run.started_at).unwrap_or_default();
     let since = cron.missed.filter(|at| *at > cron.since.max(last_start))?;
-    let found = problem(service, "run-missed", "a run was missed");
+    let found = problem(service, ProblemKind::RunMissed, "a run was missed");
     Some(Problem {
         since,
         ..found.because("it could not start within its deadline")
+    })
+}
+
+fn overdue_run(service: &Service, now: Timestamp) -> Option<Problem> {
+    let cron = service.cron.as_ref()?;
+    let since = cron.next_run.filter(|at| now.since(*at) >= OVERDUE_AFTER)?;
+    let cause = if cron.running().is_some() {
+        "the run before it has not ended"
+    } else {
+        let decision = service.standing_decisions().next();
+        decision.map_or("it has not begun", |it| it.message.as_str())
+    };
+    let found = problem(service, ProblemKind::RunOverdue, "a run is overdue");
+    Some(Problem {
+        since,
+        ..found.because(cause)
+    })
+}
+
+/// An automatic rollback is a problem until the next update. One by hand is none.
+fn rolled_back(service: &Service) -> Option<Problem> {
+    let update = service.update_status.as_ref()?;
+    let states = [UpdateState::RollbackStarted, UpdateState::RollbackCompleted];
+    let decision = service.latest_decision(Controller::Update);
+    let decision =
+        decision.filter(|it| it.at == update.started_at && states.contains(&update.state))?;
+    let summary = "its last update has failed, and was rolled back";
+    let mut found = problem(service, ProblemKind::RolledBack, summary).because(&decision.message);
+    if !decision.detail.is_empty() {
+        found.cause.clone_from(&decision.detail);
+    }
+    Some(Problem {
+        task: decision.task.clone().unwrap_or_default(),
+        since: decision.at,
+        ..found
     })
 }

@@ -1,103 +1,108 @@
-//! What is wrong in the swarm, each with its cause. The leader computes the list on request, so
-//! that no client has to read all tasks for it.
+//! What is wrong in the swarm, each with its cause and remedy. The leader computes the list on
+//! request, so that no client has to read all tasks for it.
 
 mod decisions;
+mod expiries;
+mod nodes;
+mod paths;
 mod services;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
-use alloc::{format, vec::Vec};
+use alloc::{string::ToString as _, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
-    requests::{Problem, port_conflicts::name},
+    agent_call::NetworkProblem,
+    id::NodeId,
+    requests::{Findings, ManagerFinding, SwarmCounts, port_conflicts::name},
     store::Store,
     time::Timestamp,
-    types::{Availability, Node, NodeState, Reachability, Volume, VolumeData, VolumePolicy},
-    volumes::copies_warning,
+    types::{Node, NodeState, Reachability},
 };
 
-use super::ejections::Ejections;
+use self::paths::Paths;
+use super::{ejections::Ejections, task_counts::task_counts};
 
 /// How long a task may take to start, or a node to connect, before that alone is a problem.
 const GRACE: Duration = Duration::from_mins(1);
 
-/// All problems, errors first. `nodes` are all nodes with the status that `node inspect` shows.
-pub fn problems(store: &Store, nodes: &[Node], now: Timestamp) -> Vec<Problem> {
-    let ejections = Ejections::find(store);
-    let mut all = of_managers(nodes);
-    all.extend(nodes.iter().filter_map(|node| of_node(node, now)));
-    all.extend(store.volumes().filter_map(|it| of_volume(store, it)));
+/// What the leader knows beside its store.
+#[derive(Clone, Debug, Default)]
+pub struct Observations {
+    /// All nodes, with the status that `node inspect` shows.
+    pub nodes: Vec<Node>,
+    /// The managers of a second cluster.
+    pub rivals: Vec<NodeId>,
+    /// The end of the root certificate.
+    pub root_expires: Option<Timestamp>,
+    /// The end of the last `network test`, and what it has found.
+    pub network_test: (Timestamp, Vec<NetworkProblem>),
+}
+
+/// The state of the swarm and all its problems, errors first.
+pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings {
+    let (ejections, paths) = (Ejections::find(store), Paths::find(&seen.nodes));
+    let mut all = nodes::of_managers(seen);
+    all.extend(seen.nodes.iter().flat_map(|it| nodes::problems(it, now)));
+    all.extend(paths.problems(store));
+    all.extend(paths::of_network_test(store, &seen.network_test, now));
+    all.extend(nodes::denials(store, &seen.nodes));
+    all.extend(expiries::problems(store, seen.root_expires, now));
+    all.extend(store.volumes().filter_map(|it| volumes::problem(store, it)));
     for service in store.services() {
         all.extend(services::problems(store, service, &ejections, now));
         all.extend(decisions::problems(store, service, now));
     }
     all.sort_by_cached_key(|it| (!it.is_error, it.kind.clone(), it.name.clone()));
-    all
+    let mut managers: Vec<_> = seen.nodes.iter().filter_map(manager).collect();
+    managers.sort_by(|one, other| one.name.cmp(&other.name));
+    Findings {
+        has_quorum: true,
+        managers,
+        counts: Some(counts(store, &seen.nodes, &paths, now)),
+        problems: all,
+        ..Findings::default()
+    }
+}
+
+fn manager(node: &Node) -> Option<ManagerFinding> {
+    let manager = node.manager.as_ref()?;
+    Some(ManagerFinding {
+        name: name(node).into(),
+        addr: manager.addr.to_string(),
+        is_leader: manager.leader,
+        is_reachable: manager.reachability != Reachability::Unreachable,
+    })
+}
+
+fn counts(store: &Store, nodes: &[Node], paths: &Paths<'_>, now: Timestamp) -> SwarmCounts {
+    let ready = nodes.iter().filter(|node| is_ready(node));
+    let mut counts = SwarmCounts {
+        nodes: nodes.len() as u64,
+        ready_nodes: ready.clone().count() as u64,
+        probing_nodes: ready.filter(|node| paths::probes(node)).count() as u64,
+        faulty_paths: paths.count() as u64,
+        ..SwarmCounts::default()
+    };
+    for service in store.services() {
+        if service.spec.mode.is_job() {
+            counts.jobs += 1;
+            continue;
+        }
+        let tasks = task_counts(store, service, now);
+        counts.services += 1;
+        counts.running_tasks += tasks.running;
+        counts.desired_tasks += tasks.desired.saturating_sub(tasks.completed);
+    }
+    counts
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status.state == NodeState::Ready
 }
 
 fn subject(node: &Node) -> [&str; 3] {
     ["node", node.id.as_str(), name(node)]
-}
-
-fn of_managers(nodes: &[Node]) -> Vec<Problem> {
-    let managers = nodes.iter().filter(|node| node.manager.is_some());
-    let lost = managers.clone().filter(|node| {
-        let manager = node.manager.as_ref();
-        manager.is_some_and(|it| it.reachability == Reachability::Unreachable)
-    });
-    let all = managers.count();
-    let (left, needed) = (all - lost.clone().count(), all / 2 + 1);
-    let summary = format!("{left} of {all} managers reply, and the quorum is {needed}");
-    let problem = |node| {
-        Problem::new("quorum", subject(node), &summary).because("the leader cannot reach it")
-    };
-    lost.map(problem).collect()
-}
-
-fn of_node(node: &Node, now: Timestamp) -> Option<Problem> {
-    let status = &node.status;
-    let away = |summary| Problem {
-        since: status.since,
-        ..Problem::new("node-down", subject(node), summary)
-    };
-    let problem = match status.state {
-        NodeState::Down => Problem {
-            is_error: node.spec.availability != Availability::Drain,
-            ..away("the node is down")
-        },
-        NodeState::Unknown | NodeState::Disconnected if now.since(status.since) >= GRACE => {
-            away("the node is not connected")
-        }
-        NodeState::Ready if !status.message.is_empty() => {
-            Problem::new("node-warning", subject(node), "the node has a warning")
-        }
-        NodeState::Unknown | NodeState::Disconnected | NodeState::Ready => return None,
-    };
-    Some(problem.because(&status.message))
-}
-
-/// A volume's record outlives its services, and is no problem then.
-fn of_volume(store: &Store, volume: &Volume) -> Option<Problem> {
-    let mut users = volume.users.iter();
-    let is_used = users.any(|user| store.service_by_name(&user.service).is_some());
-    if !is_used || volume.policy() == VolumePolicy::Cache || volume.data == VolumeData::Shared {
-        return None;
-    }
-    let (name, home) = (volume.name.as_str(), &volume.hostname);
-    let state = store.node(&volume.node).map(|node| node.status.state);
-    let summary = if volume.is_lost() {
-        format!("its home {home} has left the swarm")
-    } else if volume.data == VolumeData::Missing {
-        format!("its data is missing on {home}")
-    } else if state == Some(NodeState::Down) {
-        format!("its home {home} is down")
-    } else {
-        let (cause, summary) = (copies_warning(store, volume)?, "its copy may lack data");
-        return Some(Problem::new("volume-copies", ["volume", name, name], summary).because(cause));
-    };
-    Some(Problem {
-        is_error: volume.policy().is_strict(),
-        ..Problem::new("volume", ["volume", name, name], summary).because(&volume.message)
-    })
 }

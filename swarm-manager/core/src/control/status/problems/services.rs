@@ -1,19 +1,27 @@
 //! The problems of one service, and the tasks that explain them.
 
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+use core::time::Duration;
 
 use swarm_model::{
-    requests::{Problem, port_conflicts::name, public_error},
+    requests::{Problem, ProblemKind, port_conflicts::name, public_error},
     store::Store,
     time::Timestamp,
-    types::{Node, NodeState, Service, Task, TaskState, UpdateState},
+    types::{
+        LOG_LINES_DROPPED, Node, NodeState, STILL_RISING, Service, Task, TaskState, UpdateState,
+    },
 };
 
 use super::GRACE;
-use crate::control::status::{ejections::Ejections, task_counts::task_counts};
+use crate::control::status::{
+    ejections::Ejections,
+    task_counts::{is_one_shot, task_counts},
+};
 
 /// The crash-loop count from which a task is a problem even while it runs.
 const CRASH_LOOP: u32 = 2;
+/// How long the lines that a task has dropped are a problem after its end.
+const LOSS_SHOWN_FOR: Duration = Duration::from_mins(10);
 
 /// The tasks that have held one place of a service, the newest first.
 type Slot<'a> = Vec<&'a Task>;
@@ -40,10 +48,18 @@ pub(super) fn problems(
     let without_data = |task: &Task| Some(task.volume_warning.clone()).filter(|it| !it.is_empty());
     let all = [
         review.missing().or_else(|| review.crash_loop()),
+        review.unhealthy(),
+        review.dropped_lines(),
         review.paused_update(),
         review.retired_version(),
-        review.of_running("ejected", "without new connections", |it| ejections.of(it)),
-        review.of_running("without-data", "without the data of a volume", without_data),
+        review.of_running(ProblemKind::Ejected, "without new connections", |it| {
+            ejections.of(it)
+        }),
+        review.of_running(
+            ProblemKind::WithoutData,
+            "without the data of a volume",
+            without_data,
+        ),
     ];
     all.into_iter().flatten()
 }
@@ -91,7 +107,7 @@ pub(super) fn with_error_of(problem: Problem, task: &Task) -> Problem {
 }
 
 impl Review<'_> {
-    fn problem(&self, kind: &str, summary: impl Into<String>) -> Problem {
+    fn problem(&self, kind: ProblemKind, summary: impl Into<String>) -> Problem {
         let (id, name) = (
             self.service.id.as_str(),
             &self.service.spec.annotations.name,
@@ -126,18 +142,23 @@ impl Review<'_> {
         let counts = task_counts(self.store, self.service, self.now);
         let is_job = self.service.spec.mode.is_job();
         let problem = if is_job {
-            self.problem("job-failed", "the job has not completed")
+            self.problem(ProblemKind::JobFailed, "the job has not completed")
         } else if counts.running < counts.desired {
             let summary = format!("{} of {} replicas run", counts.running, counts.desired);
             Problem {
                 is_error: counts.running == 0,
-                ..self.problem("missing-replicas", summary)
+                ..self.problem(ProblemKind::MissingReplicas, summary)
             }
         } else {
             return None;
         };
-        let is_done = |task: &Task| is_job && task.status.state == TaskState::Complete;
-        let is_empty = |slot: &&Slot<'_>| !slot.iter().any(|it| self.runs(it) || is_done(it));
+        let may_end = is_job || is_one_shot(self.service);
+        let is_done = |task: &Task| may_end && task.status.state == TaskState::Complete;
+        // A one-shot service's earlier success says nothing about its newest task.
+        let counted = if is_job { usize::MAX } else { 1 };
+        let is_empty = |slot: &&Slot<'_>| {
+            !slot.iter().any(|it| self.runs(it)) && !slot.iter().take(counted).any(|it| is_done(it))
+        };
         let empty: Vec<&Slot<'_>> = self.slots.iter().filter(is_empty).collect();
         self.explained(problem, &empty)
     }
@@ -177,12 +198,55 @@ impl Review<'_> {
                 task.name(),
                 task.early_ends
             );
-            Some(with_error_of(self.problem("crash-loop", summary), failure))
+            Some(with_error_of(
+                self.problem(ProblemKind::CrashLoop, summary),
+                failure,
+            ))
+        })
+    }
+
+    /// Stands until a slot's next task has run for a while.
+    fn unhealthy(&self) -> Option<Problem> {
+        let is_settled = |task: &&Task| {
+            self.runs(task) && (task.started).is_none_or(|it| self.now.since(it.seen) >= GRACE)
+        };
+        let slots = self.slots.iter().filter(|it| !it.iter().any(is_settled));
+        let is_unhealthy = |task: &&Task| {
+            let container = task.status.container.as_ref();
+            container.is_some_and(|it| it.unhealthy)
+                && (task.is_wanted() || task.spec_version == self.service.spec_version)
+        };
+        let mut failures = slots.filter_map(|slot| last_failure(slot));
+        let task = failures.find(is_unhealthy).filter(|_| !self.is_idle())?;
+        let summary = format!("{} has failed its health check", task.name());
+        Some(with_error_of(
+            self.problem(ProblemKind::Unhealthy, summary),
+            task,
+        ))
+    }
+
+    fn dropped_lines(&self) -> Option<Problem> {
+        self.slots.iter().flatten().find_map(|task| {
+            let mut parts = task.status.err.split("; ");
+            let count = parts.find_map(|it| it.strip_prefix(LOG_LINES_DROPPED))?;
+            let is_current = if task.status.state.is_terminal() {
+                self.now.since(task.status.timestamp) < LOSS_SHOWN_FOR
+            } else {
+                self.runs(task) && count.starts_with(STILL_RISING)
+            };
+            let summary = format!("the log driver of {} has dropped lines", task.name());
+            is_current.then(|| Problem {
+                task: task.id.clone(),
+                ..(self.problem(ProblemKind::LogLinesDropped, summary))
+                    .because(format!("its collector has not taken {count}"))
+            })
         })
     }
 
     fn paused_update(&self) -> Option<Problem> {
-        let update = self.service.update_status.as_ref()?;
+        // Only for Docker's client does a failed job count as paused.
+        let update = self.service.update_status.as_ref();
+        let update = update.filter(|_| !self.service.spec.mode.is_job())?;
         let summary = match update.state {
             UpdateState::Paused => "the update is paused",
             UpdateState::RollbackPaused => "the rollback is paused",
@@ -196,7 +260,7 @@ impl Review<'_> {
         let named = tasks.find(|task| update.message.contains(task.id.as_str()));
         let failures = self.slots.iter().filter_map(|slot| last_failure(slot));
         let mut failures = failures.filter(|task| task.spec_version == self.service.spec_version);
-        let problem = self.problem("update-paused", summary);
+        let problem = self.problem(ProblemKind::UpdatePaused, summary);
         let problem = match named.or_else(|| failures.next()) {
             Some(task) => with_error_of(problem, task),
             None => problem.because(&update.message),
@@ -212,7 +276,7 @@ impl Review<'_> {
         let (kind, file) = files.find(|(kind, it)| is_retired(*kind, &it.file))?;
         let kind = kind.name();
         let problem = self.problem(
-            "retired-version",
+            ProblemKind::RetiredVersion,
             format!("it uses a retired version of a {kind}"),
         );
         Some(Problem {
@@ -227,7 +291,7 @@ impl Review<'_> {
     /// One problem for all running tasks for which `cause` returns a text.
     fn of_running(
         &self,
-        kind: &str,
+        kind: ProblemKind,
         condition: &str,
         cause: impl Fn(&Task) -> Option<String>,
     ) -> Option<Problem> {

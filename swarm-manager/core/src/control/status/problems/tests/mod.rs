@@ -1,11 +1,14 @@
+mod kinds;
+
 use alloc::{borrow::ToOwned as _, format, string::String, vec::Vec};
 
 use swarm_model::{
+    requests::Problem,
     store::Object,
     types::{
         Controller, CronRun, CronStatus, Decision, Ejection, JobStatus, ManagerStatus, RunState,
         Service, ServiceMode, StartHold, Started, Task, TaskState, UpdateState, UpdateStatus,
-        Version, VolumeAccess, VolumeUser,
+        Version, Volume, VolumeAccess, VolumeData, VolumePolicy, VolumeUser,
     },
 };
 
@@ -55,7 +58,11 @@ fn lines(nodes: &[Node], objects: Vec<Object>) -> Vec<String> {
             it.kind, it.name, it.summary, it.cause
         )
     };
-    let found = problems(&store, nodes, at(100));
+    let seen = Observations {
+        nodes: nodes.into(),
+        ..Observations::default()
+    };
+    let found = findings(&store, &seen, at(100)).problems;
     found.into_iter().map(line).collect()
 }
 

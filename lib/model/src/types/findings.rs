@@ -1,0 +1,82 @@
+//! Faults that only a node's agent can see. They are part of its description, so each change is a
+//! write to the Raft log: no field has a number that changes often.
+
+use alloc::{string::String, vec::Vec};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{id::NodeId, limits::shorten, time::Timestamp};
+
+/// The faults that an agent has found. The leader turns them into problems.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostFindings {
+    /// The overlay paths to peers on which background probes are lost.
+    pub paths: Vec<PathFault>,
+    /// Whether none of the last peers that the node has probed replies.
+    pub is_cut_off: bool,
+    /// The connections of services that policies on this node have denied lately.
+    pub denials: Vec<Denial>,
+    /// The disks that are nearly full.
+    pub disks: Vec<FullDisk>,
+    /// The end of the node's certificate, if its renewal is overdue.
+    pub certificate_expires: Option<Timestamp>,
+}
+
+impl HostFindings {
+    /// Most entries of each list.
+    pub const MAX: usize = 16;
+
+    /// Whether nothing was found.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Limits them to what the managers store.
+    pub fn truncate(&mut self) {
+        self.paths.truncate(Self::MAX);
+        self.denials.truncate(Self::MAX);
+        self.disks.truncate(Self::MAX);
+        for denial in &mut self.denials {
+            shorten(&mut denial.source);
+            shorten(&mut denial.destination);
+        }
+        (self.disks.iter_mut()).for_each(|disk| shorten(&mut disk.path));
+    }
+}
+
+/// A peer from which probes do not return.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PathFault {
+    pub peer: NodeId,
+    /// Whether all are lost, and not only some.
+    pub is_broken: bool,
+}
+
+/// Connections that a policy denies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Denial {
+    /// The name of the service that opens them.
+    pub source: String,
+    /// Their destination as `policy check` takes it, such as `db:5432/tcp`.
+    pub destination: String,
+}
+
+/// A file system that is nearly full.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FullDisk {
+    /// The directory of the agent or of containerd that is on it.
+    pub path: String,
+    /// The share that is used, as `df` prints it.
+    pub percent: u16,
+}
+
+/// The beginning of a host's warning about an eBPF map that is nearly full.
+pub const MAP_WARNING: &str = "the data path's map ";
+/// The beginning of the part of a task's error that counts the lines its log driver has dropped.
+pub const LOG_LINES_DROPPED: &str = "log lines dropped: ";
+/// The word before that count while it still rises.
+pub const STILL_RISING: &str = "at least ";

@@ -1,0 +1,12 @@
+//! What a node contributes to the list of problems: the faults that only its agent can see, and the
+//! state of the managers while they have no leader.
+
+mod host;
+mod leaderless;
+mod paths;
+#[cfg(test)]
+mod tests;
+
+pub use host::{DENIAL_WINDOW, denials, full_disk, overdue_certificate};
+pub use leaderless::{unavailable, without_leader};
+pub use paths::{PathMonitor, Probe};

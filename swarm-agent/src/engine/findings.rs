@@ -1,0 +1,131 @@
+//! Gets the list of problems from the leader. Without one, finds out which managers reply.
+
+use std::{net::SocketAddr, time::Duration};
+
+use futures::future::{MaybeDone, join_all, maybe_done};
+use swarm_agent_core::findings::{unavailable, without_leader};
+use swarm_api::system::facts::{Membership, MembershipState};
+use swarm_model::{
+    error::{Code, ControlError, Reason},
+    id::NodeId,
+    requests::{Findings, ManagerFinding},
+};
+use swarm_proto::client::{AgentsClient, Phase};
+use tokio::time::{sleep, timeout};
+
+use crate::{cluster::membership::Member, worker::LeaderLink};
+
+/// A manager waits 5 s for a leader. Prometheus waits 10 s for the metric of the problems.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(6);
+/// How long the leader has before the managers are asked too, and how long those have.
+const HEAD_START: Duration = Duration::from_secs(1);
+const MANAGER_TIMEOUT: Duration = Duration::from_secs(2);
+const OLD_LEADER: &str = "the leader is too old to know all problems: upgrade the managers";
+
+pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> {
+    let membership = member.membership();
+    let own = if membership.manager {
+        member.local().status().await.ok().map(|it| it.phase)
+    } else {
+        None
+    };
+    let is_locked = own == Some(Phase::Locked);
+    let is_active = membership.state == MembershipState::Active && !is_locked;
+    let Some(link) = member.phase.leader().filter(|_| is_active) else {
+        let hostname = &member.parts().facts.engine.hostname;
+        return Ok(unavailable(hostname, is_locked, &membership.error));
+    };
+    let is_serving = own == Some(Phase::Running);
+    let client = if is_serving {
+        AgentsClient::new(member.parts().options.manager_channel())
+    } else {
+        link.connect()?
+    };
+    let mut managers = Box::pin(maybe_done(async {
+        sleep(HEAD_START).await;
+        ask_managers(member, &membership, &link).await
+    }));
+    let asking = async {
+        managers.as_mut().await;
+        std::future::pending().await
+    };
+    let error = tokio::select! {
+        found = ask_leader(client, LEADER_TIMEOUT) => match found {
+            Ok(found) => return Ok(found),
+            Err(error) => error,
+        },
+        never = asking => never,
+    };
+    if error.code == Code::Unimplemented {
+        return of_older_leader(member, is_serving).await;
+    }
+    if ![Code::Unavailable, Code::DeadlineExceeded].contains(&error.code) {
+        return Err(error);
+    }
+    managers.as_mut().await;
+    let managers = MaybeDone::take_output(managers.as_mut()).unwrap_or_default();
+    // The manager that was asked may be the only one that is down, or cut off.
+    let replies = managers.iter().filter(|(_, it)| it.is_reachable);
+    let has_majority = replies.clone().count() > managers.len() / 2;
+    if has_majority && error.reason != Some(Reason::NoLeader) {
+        let clients = replies.filter_map(|(addr, _)| link.connect_to(*addr).ok());
+        let found = join_all(clients.map(|it| ask_leader(it, MANAGER_TIMEOUT))).await;
+        if let Some(found) = found.into_iter().flatten().next() {
+            return Ok(found);
+        }
+    }
+    Ok(without_leader(
+        managers.into_iter().map(|it| it.1).collect(),
+    ))
+}
+
+async fn ask_leader(client: AgentsClient, limit: Duration) -> Result<Findings, ControlError> {
+    let late = |_| ControlError::new(Code::DeadlineExceeded, "the leader does not reply");
+    timeout(limit, client.findings()).await.map_err(late)?
+}
+
+async fn ask_managers(
+    member: &Member,
+    membership: &Membership,
+    link: &LeaderLink,
+) -> Vec<(SocketAddr, ManagerFinding)> {
+    let parts = member.parts();
+    let assignments = parts.network.assignments().borrow().clone();
+    let name = |node: &NodeId| match assignments.peer(node) {
+        Some(peer) => peer.hostname.clone(),
+        None if *node == membership.node_id => parts.facts.engine.hostname.clone(),
+        None => node.to_string(),
+    };
+    let asked = membership.managers.iter().map(|(node, addr)| {
+        let name = name(node);
+        async move {
+            let replies = timeout(MANAGER_TIMEOUT, link.reaches(*addr)).await;
+            let manager = ManagerFinding {
+                name,
+                addr: addr.to_string(),
+                is_leader: false,
+                is_reachable: replies.unwrap_or_default(),
+            };
+            (*addr, manager)
+        }
+    });
+    join_all(asked).await
+}
+
+/// A leader of 0.4.0 has fewer problems, and lists them only for managers. One of 0.3.0 has none.
+async fn of_older_leader(member: &Member, is_manager: bool) -> Result<Findings, ControlError> {
+    let problems = if is_manager {
+        match member.control().problems().await {
+            Err(error) if error.code == Code::Unimplemented => Vec::new(),
+            listed => listed?,
+        }
+    } else {
+        Vec::new()
+    };
+    Ok(Findings {
+        has_quorum: true,
+        problems,
+        warning: OLD_LEADER.to_owned(),
+        ..Findings::default()
+    })
+}

@@ -1,0 +1,69 @@
+//! Sends the background probes of the overlay, and replies to those of other nodes.
+//! [`PathMonitor`] decides.
+
+use std::{convert::Infallible, net::Ipv4Addr, sync::Mutex};
+
+use swarm_abi::notifications::PORT;
+use swarm_agent_core::findings::{PathMonitor, Probe};
+use tokio::{net::UdpSocket, time::sleep};
+use tracing::debug;
+
+use crate::network::{Network, lock};
+
+/// The probes on one socket. Their findings end with it.
+pub(super) struct PathProbes<'a> {
+    network: &'a Network,
+    socket: &'a UdpSocket,
+    monitor: Mutex<PathMonitor>,
+}
+
+impl<'a> PathProbes<'a> {
+    pub(super) fn new(network: &'a Network, socket: &'a UdpSocket) -> Self {
+        Self {
+            network,
+            socket,
+            monitor: Mutex::default(),
+        }
+    }
+
+    /// `own` is the address of the socket.
+    pub(super) async fn run(&self, own: Ipv4Addr) -> Infallible {
+        let assignments = self.network.assignments();
+        sleep(PathMonitor::FIRST_PAUSE).await;
+        loop {
+            let set = assignments.borrow().clone();
+            let (due, pause) = lock(&self.monitor).tick(own, &set);
+            drop(set);
+            self.report();
+            for peer in due {
+                self.send(Probe::Request, peer).await;
+            }
+            sleep(pause).await;
+        }
+    }
+
+    pub(super) async fn receive(&self, probe: Probe, sender: Ipv4Addr) {
+        match probe {
+            Probe::Request => self.send(Probe::Reply, sender).await,
+            Probe::Reply => lock(&self.monitor).replied(sender),
+        }
+    }
+
+    async fn send(&self, probe: Probe, peer: Ipv4Addr) {
+        if let Err(error) = self.socket.send_to(probe.bytes(), (peer, PORT)).await {
+            debug!(%peer, %error, "cannot send a probe; it counts as lost");
+        }
+    }
+
+    fn report(&self) {
+        let findings = self.network.plane().findings();
+        findings.update(|found| lock(&self.monitor).report(found));
+    }
+}
+
+impl Drop for PathProbes<'_> {
+    fn drop(&mut self) {
+        self.monitor = Mutex::default();
+        self.report();
+    }
+}

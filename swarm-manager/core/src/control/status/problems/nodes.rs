@@ -1,0 +1,120 @@
+//! The problems of managers and nodes, and those that their agents have found.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    vec::Vec,
+};
+
+use swarm_model::{
+    requests::{Problem, ProblemKind},
+    store::Store,
+    time::Timestamp,
+    types::{Availability, FullDisk, HostFindings, MAP_WARNING, Node, NodeState, Reachability},
+};
+
+use super::{GRACE, Observations, expiries::time_left, is_ready, subject};
+
+pub(super) fn of_managers(seen: &Observations) -> Vec<Problem> {
+    let managers = seen.nodes.iter().filter(|node| node.manager.is_some());
+    let lost = managers.clone().filter(|node| {
+        let manager = node.manager.as_ref();
+        manager.is_some_and(|it| it.reachability == Reachability::Unreachable)
+    });
+    let all = managers.count();
+    let (left, needed) = (all - lost.clone().count(), all / 2 + 1);
+    let summary = format!("{left} of {all} managers reply, and the quorum is {needed}");
+    let problem = |node| {
+        Problem::new(ProblemKind::Quorum, subject(node), &summary)
+            .because("the leader cannot reach it")
+    };
+    let rivals = seen.nodes.iter().filter(|it| seen.rivals.contains(&it.id));
+    lost.map(problem).chain(rivals.map(split)).collect()
+}
+
+/// A node is a manager of a second cluster.
+fn split(node: &Node) -> Problem {
+    let summary = "the swarm is split: a second leader takes changes too";
+    let cause = "--force-new-cluster was used while other managers ran. Choose the side to keep, and on each manager of the other run `swarm join` with a token and a manager of that side";
+    let found = Problem::new(ProblemKind::Split, subject(node), summary);
+    found.because(cause).severe()
+}
+
+pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
+    let status = &node.status;
+    let away = |summary| Problem {
+        since: status.since,
+        ..Problem::new(ProblemKind::NodeDown, subject(node), summary).because(&status.message)
+    };
+    match status.state {
+        NodeState::Down => Vec::from([Problem {
+            is_error: node.spec.availability != Availability::Drain,
+            ..away("the node is down")
+        }]),
+        NodeState::Unknown | NodeState::Disconnected if now.since(status.since) >= GRACE => {
+            Vec::from([away("the node is not connected")])
+        }
+        NodeState::Unknown | NodeState::Disconnected => Vec::new(),
+        NodeState::Ready => warnings(node).chain(of_host(node, now)).collect(),
+    }
+}
+
+fn warnings(node: &Node) -> impl Iterator<Item = Problem> {
+    let parts = node.status.message.split("; ").filter(|it| !it.is_empty());
+    let (maps, others): (Vec<&str>, _) = parts.partition(|it| it.starts_with(MAP_WARNING));
+    let rows = [
+        (ProblemKind::MapFull, "an eBPF map is nearly full", maps),
+        (ProblemKind::NodeWarning, "the node has a warning", others),
+    ];
+    let rows = rows.into_iter().filter(|(.., causes)| !causes.is_empty());
+    rows.map(move |(kind, summary, causes)| {
+        Problem::new(kind, subject(node), summary).because(causes.join("; "))
+    })
+}
+
+/// The findings of a node's agent, unless they may be outdated.
+pub(super) fn reported(node: &Node) -> Option<&HostFindings> {
+    let description = node.description.as_ref().filter(|_| is_ready(node));
+    description.map(|it| &it.findings)
+}
+
+fn of_host(node: &Node, now: Timestamp) -> Vec<Problem> {
+    let Some(found) = reported(node) else {
+        return Vec::new();
+    };
+    let disk = |FullDisk { path, percent }: &FullDisk| Problem {
+        is_error: *percent >= 100,
+        ..Problem::new(
+            ProblemKind::DiskFull,
+            subject(node),
+            "a disk is nearly full",
+        )
+        .because(format!("the file system of {path} is {percent} % full"))
+    };
+    let certificate = found.certificate_expires.map(|end| {
+        let summary = format!("its certificate {}", time_left(end, now));
+        let found = Problem::new(ProblemKind::CertificateExpires, subject(node), summary);
+        found.because("the agent has not been able to renew it")
+    });
+    found.disks.iter().map(disk).chain(certificate).collect()
+}
+
+/// One problem for each service whose connections some node denies.
+pub(super) fn denials(store: &Store, nodes: &[Node]) -> Vec<Problem> {
+    let mut denied = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for denial in nodes.iter().filter_map(reported).flat_map(|it| &it.denials) {
+        let destinations = denied.entry(&denial.source).or_default();
+        destinations.insert(&denial.destination);
+    }
+    let problem = |(name, destinations): (&str, BTreeSet<&str>)| {
+        let subject = ["service", store.service_by_name(name)?.id.as_str(), name];
+        let first = destinations.first()?;
+        let cause = match destinations.len() - 1 {
+            0 => format!("no rule allows {first}"),
+            more => format!("no rule allows {first} and {more} more"),
+        };
+        let summary = "a policy denies its connections";
+        Some(Problem::new(ProblemKind::PolicyDenied, subject, summary).because(cause))
+    };
+    denied.into_iter().filter_map(problem).collect()
+}

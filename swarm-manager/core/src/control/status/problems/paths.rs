@@ -1,0 +1,126 @@
+//! The problems of the network between the nodes: what their background probes have found, and the
+//! last `network test`.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+
+use swarm_model::{
+    agent_call::{NetworkProblem, PROBE_PORT},
+    feature_level,
+    id::NodeId,
+    network_options::is_encrypted,
+    requests::{
+        Problem, ProblemKind,
+        port_conflicts::{name, some},
+    },
+    store::Store,
+    time::Timestamp,
+    types::Node,
+};
+
+use super::{GRACE, is_ready, nodes::reported, subject};
+use crate::network_test::Coverage;
+
+/// Whether a node sends probes. They go between the nodes' addresses on the ingress network.
+pub(super) fn probes(node: &Node) -> bool {
+    let level = node.description.as_ref().map(|it| it.feature_level);
+    node.attachment.is_some() && level.is_some_and(|it| it >= feature_level::PATH_PROBES)
+}
+
+/// The faulty paths between ready nodes. A node that is away has a problem of its own.
+pub(super) struct Paths<'a> {
+    nodes: BTreeMap<&'a NodeId, &'a Node>,
+    /// Whether each pair is broken, and not only lossy. Either end may have reported it.
+    pairs: BTreeMap<[&'a NodeId; 2], bool>,
+}
+
+impl<'a> Paths<'a> {
+    pub(super) fn find(all: &'a [Node]) -> Self {
+        let ready = all.iter().filter(|node| is_ready(node));
+        let nodes: BTreeMap<_, _> = ready.map(|node| (&node.id, node)).collect();
+        let mut pairs = BTreeMap::new();
+        for (id, node) in &nodes {
+            let faults = reported(node).into_iter().flat_map(|it| &it.paths);
+            for fault in faults.filter(|it| nodes.contains_key(&it.peer)) {
+                let pair = [(*id).min(&fault.peer), (*id).max(&fault.peer)];
+                *pairs.entry(pair).or_default() |= fault.is_broken;
+            }
+        }
+        Self { nodes, pairs }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.pairs.len()
+    }
+
+    /// One problem for each node that is cut off, and one for each faulty path between the others.
+    pub(super) fn problems(&self, store: &Store) -> Vec<Problem> {
+        let port = store.cluster().map_or(0, |it| it.data_path_port);
+        let blocked = format!(
+            "no probe returns: a firewall may block UDP port {port} (VXLAN), or a node's own may block UDP port {PROBE_PORT} on swhost0"
+        );
+        let (mut all, mut cut_off) = (Vec::new(), BTreeSet::new());
+        for (id, node) in &self.nodes {
+            let peers = self.unreached_by(node);
+            if peers.len() >= 2 {
+                let summary = format!("its overlay networks do not reach {}", some(&peers));
+                let found = Problem::new(ProblemKind::CutOff, subject(node), summary);
+                all.push(found.because(&blocked).severe());
+                cut_off.insert(*id);
+            }
+        }
+        let others = self.pairs.iter();
+        let others = others.filter(|(pair, _)| !pair.iter().any(|id| cut_off.contains(id)));
+        for (pair, &is_broken) in others {
+            let mut ends = pair.map(|id| self.nodes[id]);
+            ends.sort_by_key(|node| name(node));
+            let (state, cause) = if is_broken {
+                ("is broken", blocked.as_str())
+            } else {
+                ("loses packets", "a fifth or more of the probes are lost")
+            };
+            let summary = format!("the overlay path to {} {state}", name(ends[1]));
+            all.push(Problem {
+                is_error: is_broken,
+                ..Problem::new(ProblemKind::Path, subject(ends[0]), summary).because(cause)
+            });
+        }
+        all
+    }
+
+    /// The names of the ready peers that a node has lost, if it hears none at all.
+    fn unreached_by(&self, node: &Node) -> Vec<String> {
+        let found = reported(node).filter(|it| it.is_cut_off);
+        let faults = found.into_iter().flat_map(|it| &it.paths);
+        let peers = faults.filter_map(|it| self.nodes.get(&it.peer));
+        let mut names: Vec<String> = peers.map(|peer| name(peer).into()).collect();
+        names.sort();
+        names
+    }
+}
+
+/// The failures of the last test. Those that background probes find too are left to them after a
+/// while, because they also see the end of the fault. The others stand until the next test.
+pub(super) fn of_network_test(
+    store: &Store,
+    (at, found): &(Timestamp, Vec<NetworkProblem>),
+    now: Timestamp,
+) -> Vec<Problem> {
+    let stands = |problem: &&NetworkProblem| match Coverage::of(&problem.cause) {
+        Coverage::Probes => now.since(*at) < GRACE,
+        Coverage::Encryption => store.networks().any(|it| is_encrypted(&it.spec.options)),
+        Coverage::TestOnly => true,
+    };
+    let problem = |NetworkProblem { cause, message }: &NetworkProblem| {
+        let summary = format!("the last network test has failed with {cause}");
+        Problem {
+            since: *at,
+            ..Problem::new(ProblemKind::Path, Problem::SWARM, summary).because(message)
+        }
+    };
+    found.iter().filter(stands).map(problem).collect()
+}
