@@ -150,11 +150,16 @@ pub(super) async fn file(
     Ok(file)
 }
 
-/// Leaves a secret or config as it is. The content is not compared, or the reply would confirm a
-/// guess about it.
+/// Leaves a secret or config as it is. A secret's content is not compared, or the reply would
+/// confirm a guess about it.
 pub(super) fn pass_over_file(current: &StoredFile, wanted: &FileSpec) -> Result<(), HttpError> {
     let spec = &current.spec;
-    if (&spec.annotations, spec.is_template) == (&wanted.annotations, wanted.is_template) {
+    let keeps_content = current.kind == FileKind::Secret
+        || wanted.data.bytes().is_empty()
+        || wanted.data == spec.data;
+    let keeps_rest =
+        (&spec.annotations, spec.is_template) == (&wanted.annotations, wanted.is_template);
+    if keeps_content && keeps_rest {
         return Ok(());
     }
     let (kind, name) = (current.kind.name(), &spec.annotations.name);

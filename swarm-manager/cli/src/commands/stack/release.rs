@@ -8,6 +8,7 @@ use swarm_model::types::FileKind;
 
 use super::preflight::Existing;
 use crate::app::App;
+use crate::commands::secret_config::relabel;
 use crate::compose::{Plan, Planned, Stack, file_references};
 use crate::error::{CliError, Outcome};
 
@@ -40,16 +41,20 @@ pub(super) async fn narrow(
     let mut warnings = Vec::new();
     for (kind, Planned { key, spec }) in take(&mut plan.files) {
         let (word, name) = (kind.name(), &spec.name);
-        let known = swarm
-            .file(kind, name)
-            .map(|it| (&it.spec.labels, it.spec.templating.is_some()));
-        if known != Some((&spec.labels, spec.templating.is_some())) {
-            let action = format!("create or change the {word} {name}");
-            return Err(refuse([&format!("{word}s"), &key], action));
+        let at = [&*format!("{word}s"), &key];
+        let Some(known) = swarm.file(kind, name) else {
+            return Err(refuse(at, format!("create the {word} {name}")));
+        };
+        // For this role the request changes nothing, and is refused if it would.
+        match relabel(app, kind, known, &spec).await {
+            Err(CliError::Daemon { status: 403, .. }) => {
+                return Err(refuse(at, format!("change the {word} {name}")));
+            }
+            checked => checked?,
         }
-        warnings.push(format!(
-            "{word} {name} stays as it is: the role release can neither compare nor change its content"
-        ));
+        warnings.extend((kind == FileKind::Secret).then(|| {
+            format!("secret {name} stays as it is: the role release can neither compare nor change its content")
+        }));
     }
     for Planned { key, spec } in take(&mut plan.services) {
         let Some(known) = swarm.services.get(&spec.name) else {
