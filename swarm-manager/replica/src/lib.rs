@@ -23,6 +23,7 @@ mod platform;
 pub mod snapshot_encoding;
 mod state_machine;
 mod store;
+pub mod ticks;
 pub mod timing;
 pub mod types;
 

@@ -26,6 +26,7 @@ use openraft::{Instant as _, async_runtime::watch::WatchReceiver as _};
 use swarm_manager_replica::{
     compaction,
     drive::{self, DriveHandle},
+    ticks,
     timing::UNREACHABLE_AFTER,
 };
 use swarm_model::{
@@ -512,10 +513,13 @@ impl Manager {
         Ok(running)
     }
 
-    /// Starts the tasks that compact the log, rotate the disk's keys and notice a failure of Raft.
+    /// Starts the tasks that compact the log, pause Raft's timer, rotate the disk's keys and notice
+    /// a failure of Raft.
     fn spawn_upkeep(self: &Arc<Self>, running: &Arc<Running>) {
         let compaction = compaction::run((*running.raft).clone());
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(compaction));
+        let ticks = ticks::run((*running.raft).clone());
+        tokio::spawn(running.stop.clone().run_until_cancelled_owned(ticks));
         let keep = autolock::keep(Arc::clone(self), Arc::clone(running));
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(keep));
         let plugins = network_plugins::run(Arc::clone(running));

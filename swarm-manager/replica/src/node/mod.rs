@@ -360,10 +360,17 @@ impl<P: Platform> RaftNode<P> {
         let mut metrics = self.raft.server_metrics();
         while self.leadership() == (Leadership::Here { term }) {
             self.silence().known_at(P::Types::now());
+            // The only voter cannot lose its quorum, and every open stream of an agent waits here.
+            let has_peers = metrics
+                .borrow_watched()
+                .membership_config
+                .voter_ids()
+                .count()
+                > 1;
             tokio::select! {
                 biased;
                 changed = metrics.changed() => if changed.is_err() { return },
-                () = P::Types::sleep(QUORUM_CHECK) => {}
+                () = P::Types::sleep(QUORUM_CHECK), if has_peers => {}
             }
         }
     }

@@ -11,6 +11,7 @@ use swarm_manager_core::dispatch::Feed;
 use swarm_manager_replica::{
     Leadership, LogStore, Platform, Written, compaction, config,
     drive::{self, DriveHandle},
+    ticks,
     timing::{LEADER_WAIT_TIMEOUT, REACH_TIMEOUT},
     write,
 };
@@ -139,6 +140,7 @@ impl Process {
         cluster.set_process(host, Some(Arc::clone(&process)));
         spawn(Arc::clone(&process).watch_leadership());
         spawn(leading.run());
+        spawn(ticks::run(raft.clone()));
         spawn(compaction::run(raft));
         Ok(process)
     }

@@ -1,0 +1,22 @@
+//! Stops openraft's timer while this manager leads and has no other member. The timer fires 50 times
+//! a second, for heartbeats and elections, and a single manager needs neither.
+
+use openraft::{ServerState, async_runtime::watch::WatchReceiver as _};
+
+use crate::{node::RaftNode, platform::Platform};
+
+/// Follows the role and the membership until Raft stops.
+pub async fn run<P: Platform>(raft: RaftNode<P>) {
+    let mut metrics = raft.raft().server_metrics();
+    loop {
+        let is_alone = {
+            let now = metrics.borrow_watched();
+            // A learner counts, because it needs heartbeats.
+            now.state == ServerState::Leader && now.membership_config.nodes().count() == 1
+        };
+        raft.raft().runtime_config().tick(!is_alone);
+        if metrics.changed().await.is_err() {
+            return;
+        }
+    }
+}
