@@ -1,12 +1,12 @@
 //! The connections in the conntrack tables, with the names of their services and tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_abi::maps::FlowKey;
+use swarm_abi::{Addr, maps::FlowKey};
 use swarm_agent_datapath::{
     DataPathError,
     inspect::connections::{self, Address, Kind, State},
-    maps::tables::Published,
+    maps::tables::{LocalAddresses, Published},
 };
 use swarm_model::agent_call::{Connection, ConnectionState};
 
@@ -30,7 +30,13 @@ impl Inspector {
         service: Option<&str>,
         limit: usize,
     ) -> Result<Flows, DataPathError> {
-        let ports = self.ports()?;
+        let mut ports = self.ports()?;
+        // The maps know no service for a port with `mode=host`.
+        if let Some((name, own)) = service.and_then(|it| Some((it, self.names.published(it)?))) {
+            for (_, on) in ports.iter_mut().filter(|(port, _)| own.contains(port)) {
+                name.clone_into(&mut on.service);
+            }
+        }
         let (mut flows, policies) = (Flows::default(), self.names.policies());
         for entry in self.observer.connections()? {
             let on = self.service(&entry, &ports);
@@ -48,6 +54,19 @@ impl Inspector {
             }
         }
         Ok(flows)
+    }
+
+    /// Whether [`Self::flows`] can have a row for this name.
+    pub(crate) fn knows_service(&self, name: &str) -> Result<bool, DataPathError> {
+        let is_known = self.names.published(name).is_some();
+        Ok(is_known || self.ports()?.values().any(|on| on.service == name))
+    }
+
+    /// The addresses at which clients reach published ports: this node's own, and the other nodes'.
+    pub(crate) fn node_addresses(&self) -> Result<BTreeSet<Addr>, DataPathError> {
+        let own = self.observer.entries::<LocalAddresses>()?.into_keys();
+        let peers = self.names.peers.iter().copied();
+        Ok(own.map(|key| key.addr).chain(peers).collect())
     }
 
     /// Which service each published port belongs to.

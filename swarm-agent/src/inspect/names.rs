@@ -8,6 +8,7 @@ use std::{
 use ipnet::IpNet;
 use swarm_abi::{
     Addr,
+    hdr::ipproto,
     maps::{FlowKey, INGRESS_VNI, PublishedKey, ServiceStats},
 };
 use swarm_agent_datapath::{
@@ -17,7 +18,7 @@ use swarm_agent_datapath::{
 use swarm_model::{
     assignments::{Assignment, Assignments, EndpointInfo, ServiceInfo},
     id::NetworkId,
-    types::{NetworkAllocation, is_placeholder},
+    types::{NetworkAllocation, PortConfig, Protocol, is_placeholder},
 };
 
 use super::containers::ContainerName;
@@ -33,12 +34,19 @@ pub(crate) struct ServiceOn {
 /// The counters by service and address of the backend (network byte order).
 pub(crate) type Counted = BTreeMap<(ServiceOn, u32), ServiceStats>;
 
+/// Published ports, each as its IP protocol and its number.
+pub(crate) type PortSet = BTreeSet<(u8, u16)>;
+
 /// Names by VNI and address.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     services: BTreeMap<(u32, Addr), ServiceOn>,
     tasks: BTreeMap<(u32, Addr), String>,
     subnets: BTreeMap<String, NetworkAllocation>,
+    /// By the name of each service that this node knows.
+    published: BTreeMap<String, PortSet>,
+    /// The addresses of the other nodes.
+    pub(super) peers: BTreeSet<Addr>,
     pub(super) endpoints: BTreeMap<(u32, Addr), EndpointInfo>,
     pub(super) assigned: Assignments,
 }
@@ -60,9 +68,11 @@ impl Names {
                         .subnets
                         .extend(network.allocation.map(|found| (name, found)));
                 }
-                Assignment::Task(_)
-                | Assignment::Peer(_)
-                | Assignment::ThisNode(_)
+                Assignment::Task(task) => {
+                    names.add_ports(&task.service_annotations.name, &task.status.host_ports);
+                }
+                Assignment::Peer(peer) => names.peers.extend([Addr::from(peer.data_path_addr)]),
+                Assignment::ThisNode(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_)
                 | Assignment::Container(_)
@@ -74,6 +84,7 @@ impl Names {
     }
 
     fn add_service(&mut self, service: &ServiceInfo, networks: &Networks<'_>) {
+        self.add_ports(&service.name, &service.ports);
         for vip in &service.virtual_ips {
             let Some((allocation, network)) = networks.get(&vip.network).cloned() else {
                 continue;
@@ -87,6 +98,22 @@ impl Names {
             let keys = keys(allocation, vip.address, None);
             self.services.extend(keys.map(|key| (key, on.clone())));
         }
+    }
+
+    fn add_ports(&mut self, service: &str, ports: &[PortConfig]) {
+        let ports = ports.iter().filter(|port| port.published_port != 0);
+        let ports = ports.filter_map(|port| match port.protocol {
+            Protocol::Tcp => Some((ipproto::TCP, port.published_port)),
+            Protocol::Udp => Some((ipproto::UDP, port.published_port)),
+            Protocol::Sctp => None,
+        });
+        let known = self.published.entry(service.to_owned()).or_default();
+        known.extend(ports);
+    }
+
+    /// The ports that a service publishes; `None` if this node does not know the service.
+    pub(crate) fn published(&self, service: &str) -> Option<&PortSet> {
+        self.published.get(service)
     }
 
     fn add_task(&mut self, endpoint: &EndpointInfo, networks: &Networks<'_>) {
@@ -293,6 +320,10 @@ mod tests {
                 address: [10, 0, 0, 2].into(),
                 ..Attachment::default()
             }],
+            ports: vec![PortConfig {
+                published_port: 8080,
+                ..PortConfig::default()
+            }],
             ..ServiceInfo::default()
         };
         let endpoint = EndpointInfo {
@@ -326,6 +357,8 @@ mod tests {
             [2, 3].map(|last| Addr::v4([10, 0, 0, last])).into()
         );
         assert_eq!(names.addresses("web.1").len(), 1);
+        assert_eq!(names.published("web"), Some(&[(6, 8080)].into()));
+        assert_eq!(names.published("wep"), None);
         assert_eq!(names.any_name(Addr::v4([10, 0, 0, 3])), Some("web.1"));
     }
 }

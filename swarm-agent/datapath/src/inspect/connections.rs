@@ -8,7 +8,7 @@ use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{
     FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST, INGRESS_RETURN_VNI, INGRESS_VNI,
-    LocalAddressKey, LocalAddressValue, SocketLbRecord, names,
+    LocalAddressKey, LocalAddressValue, PublishedKey, PublishedValue, SocketLbRecord, names,
 };
 use swarm_abi::{Addr, mac};
 use swarm_agent_core::datapath::SocketPhase;
@@ -17,7 +17,7 @@ use crate::bpf::syscall;
 use crate::error::StoreError;
 use crate::maps::kernel::KernelMaps;
 use crate::maps::store::MapStore as _;
-use crate::maps::tables::LocalAddresses;
+use crate::maps::tables::{LocalAddresses, Published};
 
 /// The kind of address that the client connects to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +71,7 @@ impl Connection {
         kind: Kind,
         FlowEntry { key, value }: &FlowEntry,
         own: &OwnAddresses,
+        published: &PublishedPorts,
         now_s: u32,
     ) -> Self {
         let address = |vni, addr, port_be| Address {
@@ -84,7 +85,13 @@ impl Connection {
                 // A packet for another node is not translated, and the MAC address names its
                 // backend.
                 let backend = mac::address(value.mac).map_or(Addr::NONE, Addr::v4);
-                (0, address(INGRESS_VNI, backend, value.dport_be))
+                let port = published.get(&PublishedKey {
+                    port_be: key.dport_be,
+                    proto: key.proto,
+                    pad: 0,
+                });
+                let port_be = port.map_or(value.dport_be, |it| it.target_port_be);
+                (0, address(INGRESS_VNI, backend, port_be))
             }
             Kind::Published => (0, address(value.vni, value.dst, value.dport_be)),
             Kind::Outbound => (0, address(0, value.src, value.sport_be)),
@@ -136,6 +143,7 @@ impl Connection {
 
 /// The node's own addresses.
 type OwnAddresses = BTreeMap<LocalAddressKey, LocalAddressValue>;
+type PublishedPorts = BTreeMap<PublishedKey, PublishedValue>;
 
 /// The maps of each kind: established connections, and all others.
 const MAPS: [(Kind, [&str; 2]); 3] = [
@@ -151,6 +159,7 @@ const MAPS: [(Kind, [&str; 2]); 3] = [
 pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreError> {
     let now_s = syscall::monotonic_s();
     let own = maps.entries::<LocalAddresses>()?;
+    let published = maps.entries::<Published>()?;
     let mut found = Vec::new();
     for map in [names::TCP_SOCKETS, names::UDP_SOCKETS] {
         let sockets = maps.sockets(map)?.into_iter();
@@ -162,7 +171,7 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
     for (kind, of_kind) in MAPS {
         for map in of_kind {
             maps.for_each_flow(map, &mut |half| {
-                let flow = Connection::of(kind, &half, &own, now_s);
+                let flow = Connection::of(kind, &half, &own, &published, now_s);
                 match sockets.get(&(flow.client, flow.original)) {
                     // The socket's connection was moved to another backend.
                     Some(index) if flow.proto == ipproto::TCP => {
@@ -198,7 +207,17 @@ mod tests {
         };
         let own = LocalAddressKey { addr: NODE };
         let own = OwnAddresses::from([(own, LocalAddressValue::default())]);
-        Connection::of(Kind::Published, &FlowEntry { key, value }, &own, 100)
+        let port = PublishedKey {
+            port_be: key.dport_be,
+            proto: key.proto,
+            pad: 0,
+        };
+        let target = PublishedValue {
+            target_port_be: 80_u16.to_be(),
+            ..PublishedValue::default()
+        };
+        let (entry, published) = (FlowEntry { key, value }, [(port, target)].into());
+        Connection::of(Kind::Published, &entry, &own, &published, 100)
     }
 
     #[test]
@@ -227,8 +246,7 @@ mod tests {
             state: FLOW_REPLIED | FLOW_FIN_REPLY,
             ..FlowValue::default()
         });
-        let port = 8080;
-        assert_eq!(elsewhere.translated, Address { port, ..translated });
+        assert_eq!(elsewhere.translated, translated);
         assert_eq!(elsewhere.state, State::Closing);
         assert_eq!((elsewhere.client.vni, elsewhere.original.vni), (0, 0));
     }

@@ -38,15 +38,20 @@ pub(super) fn run(
     file: Option<&Path>,
 ) -> anyhow::Result<()> {
     let (bpffs, names) = (&options.bpffs, &Inspector::open(options)?.names);
-    let sides = sides(names, filter)?;
-    if sides.iter().any(|side| side.len() > 1) {
-        bail!("cannot capture a service with several addresses: name a task or an address");
+    let mut sides = sides(names, filter)?;
+    for side in &mut sides {
+        // The programs select by address alone, and frames are not filtered here.
+        if side.addresses.len() != 1 && !side.is_any() {
+            bail!("cannot capture a service with several addresses: name a task or an address");
+        }
+        side.ports.clear();
     }
     if let Some(other) = filter.programs.iter().find(|one| !PROGRAMS.contains(one)) {
         bail!("{other} copies no packets; `datapath trace` shows what it decides");
     }
     let interrupt = Interrupt::catch()?;
-    let frames = Watch::<Frame>::open(bpffs, kernel_filter(names, filter, Traced::COPIED)?)?;
+    let traced = kernel_filter(names, filter, &sides, Traced::COPIED)?;
+    let frames = Watch::<Frame>::open(bpffs, traced)?;
     let mut out: Box<dyn Write> = match file {
         Some(path) => Box::new(File::create(path).with_context(|| path.display().to_string())?),
         None if io::stdout().is_terminal() => {

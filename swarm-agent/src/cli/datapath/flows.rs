@@ -1,5 +1,6 @@
 //! `swarm-agent datapath flows`: the connections in this node's conntrack tables.
 
+use anyhow::bail;
 use swarm_api::traffic::{Changes, Connection};
 
 use super::interrupt::Interrupt;
@@ -16,6 +17,13 @@ pub(super) fn run(
     follow: bool,
     format: Format,
 ) -> anyhow::Result<()> {
+    if let Some(name) = service
+        && !Inspector::open(options)?.knows_service(name)?
+    {
+        bail!(
+            "no service {name} is known to this node; it knows those of its tasks' networks, and those with published ports"
+        );
+    }
     let interrupt = Interrupt::catch()?;
     let mut header = line(
         ["PROTOCOL", "CLIENT", "ASKS FOR", "SERVED BY", "STATE"],

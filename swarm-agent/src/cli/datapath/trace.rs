@@ -1,6 +1,6 @@
 //! `swarm-agent datapath trace`: what each program decides about live packets.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use anyhow::{Context as _, bail};
 use swarm_abi::{
@@ -16,17 +16,33 @@ use crate::{
     cli::{PacketFilter, admin::request, output::put},
     config::Options,
     engine::admin,
-    inspect::{Inspector, names::Names, protocol},
+    inspect::{
+        Inspector,
+        names::{Names, PortSet},
+        protocol,
+    },
 };
 
-/// One side of the traced packets: the addresses of a task or service, or a single one. Empty
-/// for all.
-pub(super) type Side = BTreeSet<Addr>;
+/// One side of the traced packets. Empty for all.
+#[derive(Debug, Default)]
+pub(super) struct Side {
+    /// Those of a task or service, or a single one.
+    pub(super) addresses: BTreeSet<Addr>,
+    /// A service's published ports. A packet for a task on another node has only these.
+    pub(super) ports: PortSet,
+}
+
+impl Side {
+    pub(super) fn is_any(&self) -> bool {
+        self.addresses.is_empty() && self.ports.is_empty()
+    }
+}
 
 /// Prints until interrupted.
 pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> anyhow::Result<()> {
-    let (bpffs, names) = (&options.bpffs, &Inspector::open(options)?.names);
-    let sides = sides(names, filter)?;
+    let inspector = Inspector::open(options)?;
+    let (bpffs, names) = (&options.bpffs, &inspector.names);
+    let (sides, nodes) = (sides(names, filter)?, inspector.node_addresses()?);
     if explain {
         request(options, admin::ENABLE_LOG)?;
     }
@@ -36,13 +52,13 @@ pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> an
     } else {
         Traced::REPORTED
     };
-    let steps = Watch::<Step>::open(bpffs, kernel_filter(names, filter, wanted)?)?;
+    let steps = Watch::<Step>::open(bpffs, kernel_filter(names, filter, &sides, wanted)?)?;
     let mut log = explain.then(|| Explanations::open(bpffs)).transpose()?;
     put("tracing packets:\n")?;
     let (mut first, policies) = (None, names.policies());
     interrupt.follow(steps, |step| {
         let reasons = log.as_mut().map(|log| log.of(&step)).unwrap_or_default();
-        if !covers(&sides, &step.before) && !covers(&sides, &step.after) {
+        if !covers(&sides, &nodes, &step.before) && !covers(&sides, &nodes, &step.after) {
             return Ok(());
         }
         let start = *first.get_or_insert(step.time_ns);
@@ -79,11 +95,11 @@ fn with_names(policies: &Policies<'_>, reason: &str) -> String {
     words.join(" ")
 }
 
-/// The addresses on both sides.
+/// The addresses and ports on both sides.
 pub(super) fn sides(names: &Names, filter: &PacketFilter) -> anyhow::Result<[Side; 2]> {
     let of = |name: &Option<String>| {
         let name = name.as_deref();
-        name.map_or(Ok(Side::new()), |name| side(names, name))
+        name.map_or(Ok(Side::default()), |name| side(names, name))
     };
     Ok([of(&filter.from)?, of(&filter.to)?])
 }
@@ -92,10 +108,11 @@ pub(super) fn sides(names: &Names, filter: &PacketFilter) -> anyhow::Result<[Sid
 pub(super) fn kernel_filter(
     names: &Names,
     filter: &PacketFilter,
+    sides: &[Side; 2],
     wanted: u32,
 ) -> anyhow::Result<Traced> {
-    let [one, other] = sides(names, filter)?.map(|side| match side.first() {
-        Some(only) if side.len() == 1 => *only,
+    let [one, other] = sides.each_ref().map(|side| match side.addresses.first() {
+        Some(only) if side.addresses.len() == 1 && side.ports.is_empty() => *only,
         Some(_) | None => Addr::NONE,
     });
     let programs = (filter.programs.iter()).fold(0, |bits, program| bits | 1 << program.index());
@@ -117,11 +134,12 @@ pub(super) fn kernel_filter(
 }
 
 fn side(names: &Names, name: &str) -> anyhow::Result<Side> {
-    if let Ok(address) = name.parse::<std::net::IpAddr>() {
-        return Ok(Side::from([Addr::from(address)]));
-    }
-    let found = names.addresses(name);
-    if found.is_empty() {
+    let address = name.parse::<IpAddr>().map(Addr::from);
+    let found = Side {
+        addresses: address.map_or_else(|_| names.addresses(name), |it| [it].into()),
+        ports: names.published(name).cloned().unwrap_or_default(),
+    };
+    if found.is_any() {
         bail!(
             "no service or task {name} is known to this node; it knows those of its tasks' networks"
         );
@@ -129,11 +147,19 @@ fn side(names: &Names, name: &str) -> anyhow::Result<Side> {
     Ok(found)
 }
 
-/// Whether a packet goes from one side to the other, or back.
-fn covers(sides: &[Side; 2], packet: &FlowKey) -> bool {
-    let touches =
-        |side: &Side| side.is_empty() || side.contains(&packet.src) || side.contains(&packet.dst);
-    sides.iter().all(touches)
+/// Whether a packet goes from one side to the other, or back. Ports count at the addresses of
+/// `nodes`.
+fn covers(sides: &[Side; 2], nodes: &BTreeSet<Addr>, packet: &FlowKey) -> bool {
+    let has = |side: &Side, addr: Addr, port_be: u16| {
+        let is_node = nodes.contains(&addr) || IpAddr::from(addr).is_loopback();
+        side.addresses.contains(&addr)
+            || (is_node && side.ports.contains(&(packet.proto, u16::from_be(port_be))))
+    };
+    sides.iter().all(|side| {
+        side.is_any()
+            || has(side, packet.src, packet.sport_be)
+            || has(side, packet.dst, packet.dport_be)
+    })
 }
 
 fn line(names: &Names, step: &Step, since_ns: u64) -> String {
@@ -177,10 +203,24 @@ mod tests {
             dst: addr(dst),
             ..FlowKey::default()
         };
-        let sides = [Side::from([addr(1)]), Side::from([addr(2), addr(3)])];
-        assert!(covers(&sides, &packet(1, 3)) && covers(&sides, &packet(2, 1)));
-        assert!(!covers(&sides, &packet(1, 4)) && !covers(&sides, &packet(2, 3)));
-        assert!(covers(&[Side::new(), Side::new()], &packet(8, 9)));
+        let side = |addresses: &[u8], ports: PortSet| Side {
+            addresses: addresses.iter().copied().map(addr).collect(),
+            ports,
+        };
+        let sides = [side(&[1], [].into()), side(&[2, 3], [(6, 81)].into())];
+        let nodes = [addr(7)].into();
+        let traced = |packet: FlowKey| covers(&sides, &nodes, &packet);
+        assert!(traced(packet(1, 3)) && traced(packet(2, 1)));
+        assert!(!traced(packet(1, 4)) && !traced(packet(2, 3)));
+        assert!(covers(&Default::default(), &nodes, &packet(8, 9)));
+        let tcp = |(src, sport): (u8, u16), (dst, dport): (u8, u16)| FlowKey {
+            proto: 6,
+            sport_be: sport.to_be(),
+            dport_be: dport.to_be(),
+            ..packet(src, dst)
+        };
+        assert!(traced(tcp((1, 999), (7, 81))) && traced(tcp((7, 81), (1, 999))));
+        assert!(!traced(tcp((1, 999), (7, 82))) && !traced(tcp((1, 999), (8, 81))));
     }
 
     #[test]

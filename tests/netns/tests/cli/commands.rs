@@ -244,7 +244,7 @@ fn see_a_connection(swarm: &Swarm) {
             "{words:?}"
         );
         anyhow::ensure!(
-            words[5].starts_with("web.") && words[6] == "open",
+            words[4].ends_with(":80") && words[5].starts_with("web.") && words[6] == "open",
             "{words:?}"
         );
         Ok(())
@@ -265,8 +265,9 @@ fn see_a_connection(swarm: &Swarm) {
         rows.any(|words| words[..3] == ["web", "ingress", "1"]),
         "{top}"
     );
-    let others = host.datapath(&["flows", "--service", "nosuch"]).unwrap();
-    assert_eq!(others.lines().count(), 1, "{others}");
+    let unknown = host.datapath(&["flows", "--service", "nosuch"]);
+    let unknown = format!("{:#}", unknown.unwrap_err());
+    assert!(unknown.contains("no service nosuch"), "{unknown}");
     let top = host.datapath(&["top", "--readings", "1"]).unwrap();
     let mut rows = top
         .lines()
@@ -281,7 +282,7 @@ fn trace_a_request(swarm: &Swarm) {
     let host = swarm.manager();
     let client = swarm.lab.client_ip().to_string();
     let mut trace = host.datapath_command("trace");
-    trace.args(["--from", &client, "--to", &host.ip().to_string()]);
+    trace.args(["--from", &client, "--to", "web"]);
     let mut trace = trace.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(trace.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "tracing packets:");

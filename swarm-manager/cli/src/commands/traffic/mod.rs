@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
+use swarm_api::swarm::service::Service;
 use swarm_api::traffic::{
     self, Changes, Connection, DropReport, OfNode, Report, ServiceTraffic, Verification,
 };
@@ -174,10 +174,13 @@ async fn fetch<T: DeserializeOwned>(
 }
 
 async fn flows(app: &mut App, matches: &Matches) -> Outcome {
-    let service = matches.text("service");
+    let mut service = matches.text("service").to_owned();
+    // The nodes know a service only by its name, and the user may have given its ID.
     if !service.is_empty() {
-        let _exists: Value = app.client.get(&format!("/services/{service}"), &[]).await?;
+        let found: Service = app.client.get(&format!("/services/{service}"), &[]).await?;
+        service = found.spec.name;
     }
+    let service = service.as_str();
     let mut changes = Changes::default();
     let mut is_first = true;
     loop {
