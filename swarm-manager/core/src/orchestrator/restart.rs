@@ -12,7 +12,7 @@
 //! [`super::node_drain`]. If the node was down and returns before the replacement runs, it keeps
 //! the task.
 
-use alloc::vec::Vec;
+use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
@@ -66,6 +66,15 @@ pub(super) fn ended_by_itself(task: &Task) -> bool {
         | TaskState::Shutdown
         | TaskState::Remove
         | TaskState::Orphaned => false,
+    }
+}
+
+/// The words that follow "has failed". Every role may read them, unlike the task's error.
+pub(super) fn how_failed(task: &Task) -> String {
+    match task.status.container.as_ref().map_or(0, |it| it.exit_code) {
+        0 if task.status.state == TaskState::Rejected => " to start".into(),
+        0 => String::new(),
+        code => format!(" with exit code {code}"),
     }
 }
 

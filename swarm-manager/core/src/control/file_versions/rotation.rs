@@ -104,7 +104,9 @@ fn check_not_paused(service: &Service) -> Result<(), ControlError> {
     let state = service.update_status.as_ref().map(|status| status.state);
     // While a rollout waits, the status is that of a repair.
     let is_paused = state == Some(UpdateState::Paused) && service.start_hold.is_none();
-    if !is_paused || !service.previous_spec.as_ref().is_some_and(differs) {
+    // A job that has failed is paused too, and new content does not run it.
+    let is_resumed = is_paused && !service.spec.mode.is_job();
+    if !is_resumed || !service.previous_spec.as_ref().is_some_and(differs) {
         return Ok(());
     }
     let name = &service.spec.annotations.name;

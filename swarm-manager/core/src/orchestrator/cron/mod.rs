@@ -29,8 +29,7 @@ use swarm_model::{
 };
 
 pub(crate) use requests::{on_create, on_update};
-use run::Progress;
-pub(super) use run::clear_the_way;
+pub(super) use run::{Progress, clear_the_way, progress};
 pub(crate) use timers::CronTimers;
 
 /// How long a run of which no node has a task may delay the next one.
@@ -53,7 +52,7 @@ pub(crate) fn drive(
         return timers.set_alarm(id, None);
     };
     let running = stored.cron.as_ref().and_then(CronStatus::running);
-    let progress = running.map(|_| run::progress(draft, stored));
+    let progress = running.map(|_| progress(draft, stored));
     let is_held = stored.start_hold.is_some() && progress != Some(Progress::Active);
     let is_timed_out =
         if let Some(job) = stored.job_status.filter(|_| running.is_some() && !is_held) {

@@ -23,7 +23,7 @@ use crate::orchestrator::{
 
 /// How far the run in progress has come.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(in crate::orchestrator) enum Progress {
     /// A node works on one of its tasks.
     Active,
     /// No node has a task of it. The time is that of its newest task.
@@ -33,7 +33,7 @@ pub(super) enum Progress {
     Failed(Option<TaskId>),
 }
 
-pub(super) fn progress(draft: &Draft<'_>, service: &Service) -> Progress {
+pub(in crate::orchestrator) fn progress(draft: &Draft<'_>, service: &Service) -> Progress {
     let slots = Slots::of(dirty_slots::tasks(draft, &service.id, None), service);
     let live = slots.by_key.values().flat_map(Slot::live);
     let live = live.map(|task| task.status.state);

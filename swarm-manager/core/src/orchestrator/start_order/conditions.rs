@@ -2,6 +2,7 @@
 //! so they quote no error of a task. They have no counts either, because each new one is a write.
 
 use alloc::{format, string::String, vec::Vec};
+use core::time::Duration;
 
 use swarm_model::{
     constraint::Constraint,
@@ -10,6 +11,7 @@ use swarm_model::{
     labels::start::{self, Condition, Dependency, RELEASE},
     rollout::is_task_dirty,
     store::Draft,
+    time::Timestamp,
     types::{
         Availability, Controller, Decision, Node, NodeState, Outcome, Service, ServiceMode, Task,
         TaskState, UpdateState,
@@ -21,6 +23,12 @@ use crate::orchestrator::{
     restart,
     slots::{Slot, SlotKey, Slots},
 };
+
+/// The action of a rollout that waits for a request.
+const MISSING: &str = "missing";
+/// How long the other requests of a deployment may take to arrive. The rollout then counts as
+/// blocked, and still begins if they come later.
+const MISSING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a condition is not met.
 #[derive(Debug, Default)]
@@ -88,12 +96,27 @@ pub(super) fn obstacle(draft: &Draft<'_>, service: &Service) -> Option<Decision>
     let decision = if worst.is_final {
         Decision::failed(Controller::Start, "blocked", message)
     } else if all.iter().any(|(_, unmet)| unmet.is_missing) {
-        Decision::waiting(Controller::Start, "missing", message)
+        let has_failed = missing(service).is_some_and(|it| it.outcome == Outcome::Failed);
+        if has_failed || deadline(service).is_some_and(|at| at <= draft.now()) {
+            Decision::failed(Controller::Start, MISSING, message)
+        } else {
+            Decision::waiting(Controller::Start, MISSING, message)
+        }
     } else {
         Decision::waiting(Controller::Start, "waiting", message)
     };
     let task = worst.task.clone();
     Some(Decision { task, ..decision })
+}
+
+fn missing(service: &Service) -> Option<&Decision> {
+    super::standing(service).filter(|it| it.action == MISSING)
+}
+
+/// When a rollout that waits for a request counts as blocked.
+pub(crate) fn deadline(service: &Service) -> Option<Timestamp> {
+    let waiting = missing(service).filter(|it| it.outcome == Outcome::Waiting);
+    waiting.map(|it| it.at + MISSING_TIMEOUT)
 }
 
 /// The service that a name in the labels of `own` means.
@@ -139,6 +162,7 @@ fn check(
             check_places(draft, other, &slots, |slot| {
                 slot.live().any(|task| serves(draft, task))
             })
+            .map_err(|unmet| given_up(draft, other, &slots).unwrap_or(unmet))
         }
         // The job's earlier specification does not prepare what this rollout needs.
         Condition::Completed if is_rolled_back(own, other) => {
@@ -257,6 +281,26 @@ fn serves(draft: &Draft<'_>, task: &Task) -> bool {
         && is_up(draft, task)
 }
 
+/// The end of a task that keeps a service from becoming healthy, if it has one.
+fn given_up(draft: &Draft<'_>, service: &Service, slots: &Slots<'_>) -> Option<Unmet> {
+    let finished = (slots.by_key.values()).filter(|slot| restart::is_finished(slot));
+    let task = finished.filter_map(Slot::newest).find(|task| {
+        let node = draft.node(&task.node);
+        let is_left = service.spec.mode.is_per_node() && !node.is_some_and(is_active);
+        // An update replaces a task of an earlier specification.
+        !is_left && !is_task_dirty(service, task, node)
+    })?;
+    let end = if task.status.state == TaskState::Complete {
+        "exited".into()
+    } else {
+        format!("failed{}", restart::how_failed(task))
+    };
+    Some(Unmet {
+        task: Some(task.id.clone()),
+        ..Unmet::for_good(format!("it has {end}, and is not restarted"))
+    })
+}
+
 /// The failure that keeps a job from completing, if it has one.
 fn failure(slots: &Slots<'_>, otherwise: Unmet) -> Unmet {
     let open = || slots.by_key.values().filter(|slot| !has_succeeded(slot));
@@ -264,21 +308,16 @@ fn failure(slots: &Slots<'_>, otherwise: Unmet) -> Unmet {
     if let Some(task) = given_up.and_then(Slot::newest) {
         return Unmet {
             task: Some(task.id.clone()),
-            ..Unmet::for_good(format!("it has failed{}", how(task)))
+            ..Unmet::for_good(format!("it has failed{}", restart::how_failed(task)))
         };
     }
     let mut ended = open().flat_map(|slot| slot.tasks.iter().rev());
     ended
         .find(|task| restart::ended_by_itself(task))
         .map_or(otherwise, |task| {
-            Unmet::for_now(format!("it is tried again after failing{}", how(task)))
+            Unmet::for_now(format!(
+                "it is tried again after failing{}",
+                restart::how_failed(task)
+            ))
         })
-}
-
-fn how(task: &Task) -> String {
-    match task.status.container.as_ref().map_or(0, |it| it.exit_code) {
-        0 if task.status.state == TaskState::Rejected => " to start".into(),
-        0 => String::new(),
-        code => format!(" with exit code {code}"),
-    }
 }

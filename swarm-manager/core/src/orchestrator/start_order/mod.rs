@@ -24,7 +24,7 @@ use swarm_model::{
 };
 
 use super::barrier::Barrier;
-pub(crate) use conditions::mismatch;
+pub(crate) use conditions::{deadline, mismatch};
 pub(crate) use hold::{cancel, on_create, on_update, repair};
 
 /// The service whose tasks the orchestrators keep up. It must not be stored.

@@ -429,3 +429,52 @@ fn a_condition_that_cannot_be_met_and_an_older_manager_are_refused_by_name() {
     let expected = "label swarm.start.after cannot be used yet";
     assert!(refusal.message.starts_with(expected), "{refusal}");
 }
+
+/// The message of the rollout's failure, which clients see as a paused update.
+fn blocked(cluster: &Cluster, id: &ServiceId) -> Option<String> {
+    let shown = cluster.service(id).shown_update_status();
+    let paused = shown.filter(|it| it.state == UpdateState::Paused);
+    paused.map(|it| it.message)
+}
+
+#[test]
+fn a_dependency_that_is_not_restarted_blocks_until_it_is_updated() {
+    let mut cluster = swarm();
+    let mut spec = member("db", "");
+    (spec.task.restart, spec.task.container.image) = (job("db", "").task.restart, "bad".into());
+    let db = cluster.create(spec).unwrap();
+    let app = cluster.create(member("app", "db:healthy")).unwrap();
+    cluster.run();
+    let expected = "waiting for s_db to be healthy: it has failed, and is not restarted";
+    assert_eq!(blocked(&cluster, &app).unwrap(), expected);
+    image(&mut cluster, &db, "good");
+    cluster.pass(WHILE);
+    assert_eq!(images(&cluster, &app), ["nginx:1"]);
+}
+
+#[test]
+fn a_dependency_that_stays_missing_blocks_until_it_comes() {
+    for (exists, expected) in [
+        (false, "waiting for db to be healthy: it does not exist"),
+        (true, "waiting for s_db to be healthy: it has no tasks"),
+    ] {
+        let mut cluster = swarm();
+        let mut idle = member("db", "");
+        idle.mode = ServiceMode::Replicated { replicas: 0 };
+        let db = exists.then(|| cluster.create(idle).unwrap());
+        let app = cluster.create(member("app", "db:healthy")).unwrap();
+        cluster.pass(WHILE);
+        assert_eq!(blocked(&cluster, &app), None);
+        cluster.pass(WHILE);
+        assert_eq!(blocked(&cluster, &app).unwrap(), expected);
+        let commits = cluster.commits;
+        cluster.pass(3 * WHILE);
+        assert_eq!(cluster.commits, commits);
+        match db {
+            Some(db) => cluster.update(&db, |spec| *spec = member("db", "")),
+            None => drop(cluster.create(member("db", "")).unwrap()),
+        }
+        cluster.pass(WHILE);
+        assert_eq!(images(&cluster, &app), ["nginx:1"]);
+    }
+}

@@ -3,7 +3,7 @@
 
 use swarm_model::{
     time::Timestamp,
-    types::{ServiceSpec, Task, Version},
+    types::{ServiceSpec, Task, UpdateState, Version},
 };
 
 use super::*;
@@ -102,7 +102,55 @@ fn a_failed_task_of_a_job_is_repeated_unless_the_policy_forbids_it() {
         let id = cluster.create(spec).unwrap();
         cluster.pass(20 * SECOND);
         assert_eq!(cluster.table(&id), expected, "{condition:?}");
+        let has_failed = condition == Condition::None;
+        assert_eq!(paused(&cluster, &id).is_some(), has_failed, "{condition:?}");
     }
+}
+
+/// The message of a paused update.
+fn paused(cluster: &Cluster, id: &ServiceId) -> Option<String> {
+    let status = cluster.service(id).shown_update_status()?;
+    assert_eq!(status.state, UpdateState::Paused);
+    Some(status.message)
+}
+
+#[test]
+fn a_job_is_paused_from_its_final_failure_until_its_next_run() {
+    let mut cluster = Cluster::new(&["n1"]);
+    cluster.conduct = works;
+    let mut spec = replicated(2, 2);
+    spec.task.restart = Some(RestartPolicy {
+        condition: RestartCondition::None,
+        ..RestartPolicy::default()
+    });
+    let id = cluster.create(spec).unwrap();
+    cluster.run();
+    let task = cluster.running(&id)[0].id.clone();
+    cluster.report(&task, TaskState::Failed, "secret text");
+    cluster.run();
+    assert_eq!(paused(&cluster, &id), None, "the other task still runs");
+    cluster.pass(3 * SECOND);
+    assert_eq!(paused(&cluster, &id).unwrap(), "the run has failed");
+    cluster.update(&id, |spec| spec.task.force_update += 1);
+    assert_eq!(paused(&cluster, &id), None);
+    cluster.pass(5 * SECOND);
+    assert_eq!((paused(&cluster, &id), counts(&cluster, &id).2), (None, 2));
+}
+
+#[test]
+fn a_global_job_is_paused_while_an_unfinished_node_is_away() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    cluster.conduct = works;
+    let id = cluster.create(job(ServiceMode::GlobalJob)).unwrap();
+    cluster.run();
+    cluster.edit_node("n2", |node| node.spec.availability = Availability::Drain);
+    cluster.run();
+    cluster.pass(5 * SECOND);
+    let expected = "the run has failed: a task has lost its node";
+    assert_eq!(paused(&cluster, &id).unwrap(), expected);
+    cluster.edit_node("n2", |node| node.spec.availability = Availability::Active);
+    cluster.pass(5 * SECOND);
+    assert_eq!((paused(&cluster, &id), counts(&cluster, &id).2), (None, 2));
 }
 
 #[test]
