@@ -112,14 +112,17 @@ impl TaskFilters {
 
     /// Whether a task matches. `service` is the task's service, if it still exists. A task that was
     /// made from an older specification is not up to date, unless only the placement differs and
-    /// its `node` still fits.
+    /// its `node` still fits, or it is of a job's current run, which outlasts a new secret.
     pub fn matches(
         &self,
         task: &types::Task,
         service: Option<&types::Service>,
         node: Option<&types::Node>,
     ) -> bool {
-        let current = service.is_some_and(|service| !is_task_dirty(service, task, node));
+        let current = service.is_some_and(|service| {
+            let run = service.job_status.map(|job| job.iteration);
+            (run.is_some() && run == task.job_iteration) || !is_task_dirty(service, task, node)
+        });
         self.filters.prefix("id", task.id.as_str())
             && self.filters.prefix("name", &task.container_name())
             && self

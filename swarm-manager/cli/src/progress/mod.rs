@@ -6,6 +6,7 @@ mod failed;
 mod modes;
 pub(crate) mod rotation;
 mod screen;
+pub(crate) mod stall;
 
 use std::collections::BTreeSet;
 
@@ -15,12 +16,18 @@ use swarm_api::{
 };
 use swarm_model::{time::Timestamp, types::Controller};
 
+pub(crate) use failed::last_error;
 use modes::Mode;
 pub(crate) use screen::Screen;
+use stall::Stall;
 
 /// How long the tasks of a converged service must go on running, unless its update configuration
 /// says otherwise; nanoseconds.
 const DEFAULT_MONITOR: i64 = 5_000_000_000;
+
+/// How long the tasks must show that the service cannot converge; nanoseconds. Right after a
+/// request, they may still be those of the time before.
+const STALL_TIMEOUT: i64 = 2_000_000_000;
 
 /// A line of progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,10 +73,16 @@ pub(crate) enum ProgressError {
     UpdatePaused(String),
     #[error("service rollback paused: {0}")]
     RollbackPaused(String),
+    #[error("the update of {name} was rolled back")]
+    RolledBack { name: String },
+    #[error("job {name}: another update has replaced this run")]
+    RunReplaced { name: String },
     #[error(
-        "job {name} failed: {failed} out of {total} tasks failed and will not be restarted: {error}"
+        "{kind} {name} failed: {failed} out of {total} tasks failed and will not be restarted: {error}"
     )]
-    JobFailed {
+    TasksFailed {
+        /// "job" or "service".
+        kind: &'static str,
         name: String,
         failed: u64,
         total: u64,
@@ -79,7 +92,7 @@ pub(crate) enum ProgressError {
     #[error("the rollout of {name} is blocked: {reason}")]
     Blocked { name: String, reason: String },
     #[error("job {name}: {message}; `service ps {name}` shows its tasks")]
-    ForcedRun { name: String, message: String },
+    RunFailed { name: String, message: String },
     #[error("unrecognized service mode")]
     Mode,
     #[error("no replica count")]
@@ -88,11 +101,42 @@ pub(crate) enum ProgressError {
     JobStatus,
 }
 
+impl ProgressError {
+    /// Whether the cause is the error of a task, which the text lacks.
+    pub(crate) fn lacks_task_error(&self) -> bool {
+        matches!(
+            self,
+            Self::UpdatePaused(_)
+                | Self::RollbackPaused(_)
+                | Self::RolledBack { .. }
+                | Self::RunFailed { .. }
+        )
+    }
+}
+
+/// Whether the managers have given up the service's last update.
+pub(crate) fn has_failed(service: &Service) -> bool {
+    let mut states = service.update_status.iter().map(|it| it.state.as_str());
+    states.any(|state| matches!(state, "paused" | "rollback_paused" | "rollback_completed"))
+}
+
+/// The change that a command has asked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Goal {
+    /// A new specification. A rollback is then a failure.
+    Update,
+    Rollback,
+}
+
 /// The state of waiting for one service.
 #[derive(Debug)]
 pub(crate) struct Reducer {
     /// The service as the user named it.
     name: String,
+    goal: Goal,
+    /// The number of the job's run at the first poll.
+    run: Option<u64>,
+    stall: Stall,
     mode: Option<Mode>,
     monitor: i64,
     converged: bool,
@@ -105,9 +149,12 @@ pub(crate) struct Reducer {
 
 impl Reducer {
     /// Starts to wait.
-    pub(crate) fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str, goal: Goal) -> Self {
         Self {
             name: name.to_owned(),
+            goal,
+            run: None,
+            stall: Stall::default(),
             mode: None,
             monitor: DEFAULT_MONITOR,
             converged: false,
@@ -136,6 +183,11 @@ impl Reducer {
         }
         if self.mode.is_none() {
             self.mode = Some(Mode::of(service)?);
+            self.run = modes::iteration(service);
+        }
+        if service.cron_status.is_none() && self.run != modes::iteration(service) {
+            let name = service.spec.name.clone();
+            return Err(ProgressError::RunReplaced { name });
         }
         if self.on_update_status(service, lines)? == Verdict::Done {
             return Ok(Verdict::Done);
@@ -193,8 +245,10 @@ impl Reducer {
             "completed" if !self.converged => return Ok(Verdict::Done),
             "paused" if service.cron_status.is_some() => {
                 let name = service.spec.name.clone();
-                return Err(ProgressError::ForcedRun { name, message });
+                return Err(ProgressError::RunFailed { name, message });
             }
+            // The job's tasks say more.
+            "paused" if service.job_status.is_some() => {}
             "paused" => {
                 self.on_start_order(service, lines)?;
                 return Err(ProgressError::UpdatePaused(message));
@@ -206,6 +260,10 @@ impl Reducer {
                 self.rollback = true;
             }
             "rollback_paused" => return Err(ProgressError::RollbackPaused(message)),
+            "rollback_completed" if self.goal == Goal::Update => {
+                let name = service.spec.name.clone();
+                return Err(ProgressError::RolledBack { name });
+            }
             "rollback_completed" => {
                 if !self.converged {
                     self.closing = Some(Line::lasting("rollback", message));
@@ -241,8 +299,9 @@ impl Reducer {
             if self.converged_at.take().is_some() {
                 lines.push(Line::new("verify", "Detected task failure"));
             }
-            return Ok(Verdict::Continue);
+            return self.unconverged(&view, now, lines);
         }
+        self.stall = Stall::default();
         // The completed tasks of a job cannot fail later, so there is nothing to verify.
         if service.job_status.is_some() {
             lines.push(Line::lasting("", "job complete"));
@@ -250,6 +309,31 @@ impl Reducer {
         }
         lines.extend(self.verifying(now));
         Ok(Verdict::Continue)
+    }
+
+    /// Ends the wait for a service that will not converge.
+    fn unconverged(
+        &mut self,
+        view: &View<'_>,
+        now: i64,
+        lines: &mut Vec<Line>,
+    ) -> Result<Verdict, ProgressError> {
+        let (service, name) = (view.service, view.service.spec.name.clone());
+        let status = service.update_status.clone().unwrap_or_default();
+        if status.state == "paused" {
+            let message = status.message;
+            return Err(ProgressError::RunFailed { name, message });
+        }
+        // During an update, its failure action decides.
+        let is_updating = matches!(status.state.as_str(), "updating" | "rollback_started");
+        let end = failed::end(view).filter(|_| !is_updating && self.awaited.is_none());
+        let Some(end) = self.stall.confirmed(end, now, STALL_TIMEOUT) else {
+            return Ok(Verdict::Continue);
+        };
+        end?;
+        let text = format!("Service {name} has completed, and is not restarted");
+        lines.push(Line::lasting("", text));
+        Ok(Verdict::Done)
     }
 
     /// The line that says how long the tasks still have to run; none when that time is over.
@@ -323,6 +407,7 @@ impl TaskView {
 
 const RUNNING: u32 = 9;
 const COMPLETE: u32 = 10;
+const SHUTDOWN: u32 = 11;
 const FAILED: u32 = 12;
 
 /// A state's place in a task's life; 0 for states that are not shown.
@@ -338,7 +423,7 @@ fn rank(state: &str) -> u32 {
         "starting" => 8,
         "running" => RUNNING,
         "complete" => COMPLETE,
-        "shutdown" => 11,
+        "shutdown" => SHUTDOWN,
         "failed" => FAILED,
         "rejected" => 13,
         _ => 0,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_api::swarm::service::Service;
 
-use super::{COMPLETE, Line, ProgressError, RUNNING, TaskView, View, failed};
+use super::{COMPLETE, Line, ProgressError, RUNNING, SHUTDOWN, TaskView, View, failed};
 use crate::format::text::short_id;
 
 /// With more tasks than this, only the overall line is shown.
@@ -60,7 +60,7 @@ fn replicas(service: &Service) -> Result<u64, ProgressError> {
 }
 
 /// The number of the job's run.
-fn iteration(service: &Service) -> Option<u64> {
+pub(super) fn iteration(service: &Service) -> Option<u64> {
     let status = service.job_status.as_ref()?;
     Some(status.job_iteration.index)
 }
@@ -195,14 +195,17 @@ pub(super) struct Global {
 impl Global {
     fn update(&mut self, view: &View<'_>, lines: &mut Vec<Line>) -> bool {
         let ranked = view.tasks.iter().filter(|task| task.is_ranked());
-        let tasks = least_advanced(ranked, |task| &task.node, |task| (task.desired, task.state));
+        let mut tasks =
+            least_advanced(ranked, |task| &task.node, |task| (task.desired, task.state));
+        // A node that is down or drained gets no task.
+        tasks.retain(|_, task| view.is_live(task) && task.state != SHUTDOWN);
         let nodes = tasks.len() as u64;
+        // The tasks have not been created yet, or no node fits. Both may change.
+        if nodes == 0 {
+            lines.push(Line::new("overall progress", "waiting for new tasks"));
+            return false;
+        }
         if !self.started {
-            // The tasks have not been created yet, or no node fits. Both may change.
-            if nodes == 0 {
-                lines.push(Line::new("overall progress", "waiting for new tasks"));
-                return false;
-            }
             lines.push(overall(0, nodes, view.rollback));
             self.started = true;
         }

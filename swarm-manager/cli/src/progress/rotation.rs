@@ -31,10 +31,7 @@ pub(crate) fn poll(swarm: &Swarm, nodes: &[Node]) -> (Vec<Line>, Verdict) {
         let reported = nodes.iter().map(|node| &node.description.tls_info);
         reported.filter(|reported| same(reported, wanted)).count()
     };
-    let certificates = count(|a, b| {
-        a.cert_issuer_public_key == b.cert_issuer_public_key
-            && a.cert_issuer_subject == b.cert_issuer_subject
-    });
+    let certificates = count(has_same_issuer);
     let settled = certificates == nodes.len() && !swarm.info.root_rotation_in_progress;
     // Nodes drop the old root only after every certificate has been replaced.
     let roots = if settled {
@@ -55,6 +52,20 @@ pub(crate) fn poll(swarm: &Swarm, nodes: &[Node]) -> (Vec<Line>, Verdict) {
         Verdict::Continue
     };
     (lines, verdict)
+}
+
+/// The nodes that the present phase of the rotation waits for.
+pub(crate) fn awaited<'n>(swarm: &Swarm, nodes: &'n [Node]) -> impl Iterator<Item = &'n Node> {
+    nodes.iter().filter(|node| {
+        let (reported, wanted) = (&node.description.tls_info, &swarm.info.tls_info);
+        !has_same_issuer(reported, wanted)
+            || (!swarm.info.root_rotation_in_progress && reported.trust_root != wanted.trust_root)
+    })
+}
+
+fn has_same_issuer(a: &TlsInfo, b: &TlsInfo) -> bool {
+    a.cert_issuer_public_key == b.cert_issuer_public_key
+        && a.cert_issuer_subject == b.cert_issuer_subject
 }
 
 fn counted(id: &str, done: usize, all: usize) -> Line {
@@ -124,6 +135,8 @@ mod tests {
             let (lines, seen) = poll(swarm, &nodes);
             assert_eq!([&*lines[1].text, &*lines[2].text], counts);
             assert_eq!(seen, verdict);
+            let lagging = usize::from(counts.contains(&"1/2 nodes"));
+            assert_eq!(awaited(swarm, &nodes).count(), lagging);
         }
         let (lines, _) = poll(&after, &[]);
         // sha256 of "new"

@@ -19,12 +19,21 @@ fn read<T: serde::de::DeserializeOwned>(value: &Value) -> T {
 }
 
 fn nodes() -> Vec<Node> {
-    read(&json!([{"ID": "n1", "Status": {"State": "ready"}}]))
+    read(&json!(
+        ["n1", "n3"].map(|id| json!({"ID": id, "Status": {"State": "ready"}}))
+    ))
 }
 
 /// Runs polls (service, tasks, seconds) and returns what a pipe would show of each.
 fn polls(polls: &[(Value, Vec<Value>, i64)]) -> (Vec<String>, Result<Verdict, ProgressError>) {
-    let mut reducer = Reducer::new("web");
+    polls_for(Goal::Update, polls)
+}
+
+fn polls_for(
+    goal: Goal,
+    polls: &[(Value, Vec<Value>, i64)],
+) -> (Vec<String>, Result<Verdict, ProgressError>) {
+    let mut reducer = Reducer::new("web", goal);
     let mut screen = Screen::new(None);
     let mut shown = Vec::new();
     let mut verdict = Ok(Verdict::Continue);
@@ -110,6 +119,7 @@ fn a_failure_while_verifying_starts_the_clock_again() {
 fn the_update_status_decides_the_end() {
     let with = |state: &str| {
         let mut service = service(1);
+        service["Spec"]["Name"] = json!("web");
         service["UpdateStatus"] = json!({"State": state, "Message": "why"});
         service
     };
@@ -132,10 +142,15 @@ fn the_update_status_decides_the_end() {
         )
     );
     let done = vec![task(1, "running")];
-    let (shown, _) = polls(&[
+    let rolled_back = [
         (with("rollback_completed"), done.clone(), 0),
         (with("rollback_completed"), done, 5),
-    ]);
+    ];
+    assert_eq!(
+        polls(&rolled_back).1.unwrap_err().to_string(),
+        "the update of web was rolled back"
+    );
+    let (shown, _) = polls_for(Goal::Rollback, &rolled_back);
     assert_eq!(shown[1], "verify: Service web converged\nrollback: why\n");
 }
 
@@ -198,19 +213,127 @@ fn a_job_ends_without_verification() {
     );
 }
 
-/// The verdict about a job with two slots or nodes. Its tasks are `place observed desired`, oldest
-/// first.
-fn job_verdict(mode: &Value, tasks: &[&str]) -> Result<Verdict, String> {
-    let service =
-        json!({"JobStatus": {"JobIteration": {}}, "Spec": {"Name": "migrate", "Mode": mode}});
+/// Tasks from `place observed desired`, oldest first.
+fn history(tasks: &[&str]) -> Vec<Value> {
     let tasks = tasks.iter().enumerate().map(|(second, task)| {
         let words: Vec<&str> = task.split(' ').collect();
-        json!({"Slot": words[0].parse::<u64>().unwrap(), "NodeID": words[0], "JobIteration": {},
+        json!({"Slot": words[0].parse::<u64>().unwrap(), "NodeID": format!("n{}", words[0]),
+               "ID": format!("t{second}"), "JobIteration": {},
                "CreatedAt": format!("2026-01-01T00:00:0{second}Z"), "DesiredState": words[2],
                "Status": {"State": words[1], "Err": format!("exit {second}")}})
     });
-    let (_, verdict) = polls(&[(service, tasks.collect(), 0)]);
+    tasks.collect()
+}
+
+/// The verdict about a service that stays as it is for some seconds.
+fn lasting_verdict(service: &Value, tasks: &[&str], seconds: i64) -> Result<Verdict, String> {
+    let poll = |second| (service.clone(), history(tasks), second);
+    let (_, verdict) = polls(&[poll(0), poll(seconds)]);
     verdict.map_err(|error| error.to_string())
+}
+
+fn job(mode: &Value) -> Value {
+    json!({"JobStatus": {"JobIteration": {}}, "Spec": {"Name": "migrate", "Mode": mode}})
+}
+
+/// The verdict about a job with two slots or nodes.
+fn job_verdict(mode: &Value, tasks: &[&str]) -> Result<Verdict, String> {
+    lasting_verdict(&job(mode), tasks, 0)
+}
+
+#[test]
+fn the_wait_for_a_service_ends_when_its_tasks_are_not_restarted() {
+    let (runs, failed, done) = (
+        "1 running running",
+        "3 failed shutdown",
+        "3 complete shutdown",
+    );
+    let error = "service web failed: 1 out of 2 tasks failed and will not be restarted: exit 1";
+    let (none, on_failure) = (
+        json!({"Condition": "none"}),
+        json!({"Condition": "on-failure"}),
+    );
+    for mode in [
+        json!({"Replicated": {"Replicas": 2}}),
+        json!({"Global": {}}),
+    ] {
+        for (policy, tasks, seconds, expected) in [
+            (&none, &[runs, failed][..], 2, Err(error.to_owned())),
+            (&none, &[runs, failed], 1, Ok(Verdict::Continue)),
+            (
+                &json!({"MaxAttempts": 3}),
+                &[runs, failed],
+                2,
+                Err(error.to_owned()),
+            ),
+            (
+                &none,
+                &[runs, failed, "3 ready ready"],
+                2,
+                Ok(Verdict::Continue),
+            ),
+            (&on_failure, &[runs, failed], 2, Ok(Verdict::Continue)),
+            (&on_failure, &[runs, done], 2, Ok(Verdict::Done)),
+            (
+                &on_failure,
+                &["1 starting running", done],
+                2,
+                Ok(Verdict::Continue),
+            ),
+            (
+                &json!({"Condition": "any"}),
+                &[runs, done],
+                2,
+                Ok(Verdict::Continue),
+            ),
+        ] {
+            let task = json!({"RestartPolicy": policy});
+            let mut service = json!({"Spec": {"Name": "web", "Mode": mode, "TaskTemplate": task}});
+            let found = lasting_verdict(&service, tasks, seconds);
+            assert_eq!(found, expected, "{mode} {policy} {tasks:?}");
+            service["UpdateStatus"] = json!({"State": "updating"});
+            assert_eq!(lasting_verdict(&service, tasks, 2), Ok(Verdict::Continue));
+        }
+    }
+}
+
+#[test]
+fn a_global_service_waits_for_no_node_that_gets_no_task() {
+    let mut service = json!({"Spec": {"Name": "web", "Mode": {"Global": {}}}});
+    // Node 2 is down, and node 3 was drained.
+    let tasks = [
+        "1 running running",
+        "2 running shutdown",
+        "3 shutdown shutdown",
+    ];
+    let poll = |second| (service.clone(), history(&tasks), second);
+    assert_eq!(polls(&[poll(0), poll(5)]).1, Ok(Verdict::Done));
+    service["Decisions"] =
+        json!([{"Controller": "devices", "Outcome": "failed", "Message": "skips every node"}]);
+    let error = "the rollout of web is blocked: it skips every node";
+    assert_eq!(lasting_verdict(&service, &[], 2), Err(error.to_owned()));
+}
+
+#[test]
+fn the_wait_for_a_job_ends_when_its_run_is_paused_or_replaced() {
+    let first = job(&json!({"GlobalJob": {}}));
+    let mut paused = first.clone();
+    paused["UpdateStatus"] = json!({"State": "paused", "Message": "the run has failed"});
+    let lost = "job migrate: the run has failed; `service ps migrate` shows its tasks";
+    let found = lasting_verdict(&paused, &["2 running shutdown"], 0);
+    assert_eq!(found, Err(lost.to_owned()));
+    let mut second = first.clone();
+    second["JobStatus"]["JobIteration"]["Index"] = json!(1);
+    let (_, verdict) = polls(&[(first, vec![], 0), (second, vec![], 1)]);
+    let replaced = "job migrate: another update has replaced this run";
+    assert_eq!(verdict.unwrap_err().to_string(), replaced);
+}
+
+#[test]
+fn the_cause_of_a_failed_update_is_the_named_task_or_the_newest() {
+    let tasks: Vec<Task> = read(&json!(history(&["1 failed shutdown"; 3])));
+    assert_eq!(last_error(&tasks, "failure of task t1"), Some("exit 1"));
+    assert_eq!(last_error(&tasks, "rolled back"), Some("exit 2"));
 }
 
 #[test]

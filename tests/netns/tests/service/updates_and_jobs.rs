@@ -130,6 +130,10 @@ fn a_job_runs_to_its_end_and_again_with_every_update() {
     let error = format!("{:#}", host.swarm(&failing).unwrap_err());
     let expected = "job each failed: 2 out of 2 tasks failed and will not be restarted";
     assert!(error.contains(expected), "{error}");
+    let again = host.docker(&["service", "update", "--force", "each"]);
+    let error = format!("{:#}", again.unwrap_err());
+    let expected = "service update paused: the run has failed";
+    assert!(error.contains(expected), "{error}");
 }
 
 #[test]

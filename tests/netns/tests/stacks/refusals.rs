@@ -34,7 +34,7 @@ fn objects(swarm: &Swarm) -> String {
 }
 
 /// The service `z`, the other lines of its file, and a part of the error.
-const REFUSED: [(&str, &str, &str); 12] = [
+const REFUSED: [(&str, &str, &str); 13] = [
     (
         "ports: ['30000:80']",
         "  a: {<<: *idle, ports: [70]}",
@@ -94,6 +94,11 @@ const REFUSED: [(&str, &str, &str); 12] = [
         "",
         "  a: {<<: *idle, ports: ['82:80']}\n  b: {<<: *idle, ports: ['81:80']}",
         "cannot exchange ports",
+    ),
+    (
+        "deploy: {labels: ['swarm.start.after=b:healthy']}",
+        "",
+        "services.z: --prune would remove st_b, which this service starts after",
     ),
 ];
 

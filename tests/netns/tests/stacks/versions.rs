@@ -120,8 +120,9 @@ fn new_content_rolls_services_with_both_clients_and_by_hand_and_rolls_back() {
     let before = runs();
     let (succeeded, said) = update(&swarm, "secret update -q st_key", "bad");
     assert!(!succeeded && said.contains("Job job gets"), "{said}");
-    let rolled_back = "st_web: the update was rolled back";
+    let rolled_back = "the update of st_web was rolled back\nlast error of a task of st_web: ";
     assert!(said.contains(rolled_back), "{said}");
+    assert!(said.contains("fail at their next run: job."), "{said}");
     until_read(&swarm, "3c");
     let (succeeded, said) = update(&swarm, "config update -d st_motd", "d");
     assert!(

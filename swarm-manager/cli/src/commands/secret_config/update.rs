@@ -3,7 +3,6 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use swarm_api::swarm::secret_config::{FileContent, FileRotation, rotation_path};
-use swarm_api::swarm::service::Service;
 use swarm_model::types::FileKind;
 
 use super::content;
@@ -45,23 +44,20 @@ pub(super) async fn run(app: &mut App, matches: &Matches, kind: FileKind) -> Out
     }
     let mut errors = Vec::new();
     for service in rotation.services.iter().filter(|it| !it.job) {
-        let waited = until_updated(app, &service.id, matches.on("quiet")).await;
+        let waited = wait::for_service(app, &service.id, matches.on("quiet")).await;
         errors.extend(waited.err().map(|source| CliError::Target {
             target: service.name.clone(),
             source: Box::new(source),
         }));
     }
-    join(errors)
-}
-
-/// A service that has rolled back has converged, too, but without the content.
-async fn until_updated(app: &mut App, id: &str, quiet: bool) -> Outcome {
-    wait::for_service(app, id, quiet).await?;
-    let service: Service = app.client.get(&format!("/services/{id}"), &[]).await?;
-    let mut statuses = service.update_status.iter();
-    if statuses.any(|status| status.state.starts_with("rollback")) {
-        let text = "the update was rolled back, so the service has its previous content";
-        return Err(CliError::refused(text));
+    // No job runs because of new content, so none has tried it.
+    let jobs = rotation.services.iter().filter(|it| it.job);
+    let jobs: Vec<&str> = jobs.map(|it| it.name.as_str()).collect();
+    if !errors.is_empty() && !jobs.is_empty() {
+        errors.push(CliError::refused(format!(
+            "these jobs keep the new content, and may fail at their next run: {}. To withdraw it, update the {word} {name} with the earlier content",
+            jobs.join(", ")
+        )));
     }
-    Ok(())
+    join(errors)
 }

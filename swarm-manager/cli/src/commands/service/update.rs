@@ -46,7 +46,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if let Some(warning) = warning {
         app.warn(warning)?;
     }
-    finish(app, matches, name).await
+    finish(app, matches, matches.on("rollback")).await
 }
 
 /// A rollback restores the whole previous specification, so it takes no other changes.
@@ -74,10 +74,14 @@ async fn network_ids(app: &App, matches: &Matches) -> Result<BTreeMap<String, St
     Ok(ids)
 }
 
-async fn finish(app: &mut App, matches: &Matches, name: &str) -> Outcome {
+async fn finish(app: &mut App, matches: &Matches, is_rollback: bool) -> Outcome {
+    let name = &matches.args[0];
     app.say(name)?;
     if matches.on("detach") {
         return Ok(());
+    }
+    if is_rollback {
+        return wait::for_rollback(app, name, matches.on("quiet")).await;
     }
     wait::for_service(app, name, matches.on("quiet")).await
 }
@@ -94,5 +98,5 @@ pub(super) async fn rollback(app: &mut App, matches: &Matches) -> Outcome {
         auth: None,
     };
     send(app, &service, &extras).await?;
-    finish(app, matches, name).await
+    finish(app, matches, true).await
 }

@@ -22,7 +22,7 @@ use crate::commands::labels::{self, annotations};
 use crate::commands::service::{Extras, registry, send};
 use crate::commands::wait;
 use crate::compose::{IMAGE, Plan, Planned, file_references};
-use crate::error::{CliError, Outcome, join};
+use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 
 /// How long the managers may take to release a port that has moved to another service.
@@ -86,15 +86,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if matches.on("detach") {
         return Ok(());
     }
-    let mut errors = Vec::new();
-    for (id, name) in ids.into_iter().zip(names) {
-        if has_order && !matches.on("quiet") {
-            app.say(format_args!("Waiting for service {name}"))?;
-        }
-        let waited = wait::for_service(app, &id, matches.on("quiet")).await;
-        errors.extend(waited.err());
-    }
-    join(errors)
+    let services: Vec<_> = ids.into_iter().zip(names).collect();
+    wait::for_stack(app, &services, has_order, matches.on("quiet")).await
 }
 
 /// Warns of policy labels that the files lack, such as those that `policy suggest` has proposed.

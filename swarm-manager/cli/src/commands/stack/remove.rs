@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use swarm_api::swarm::task::Task;
+use swarm_api::swarm::{node::Node, task::Task};
 
 use super::{checked, members};
 use crate::app::App;
+use crate::commands::wait::now;
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
+use crate::progress::stall::Stall;
 
 pub(super) const POLL: Duration = Duration::from_millis(200);
 /// The states of tasks that have ended.
@@ -95,14 +97,21 @@ pub(super) async fn remove_object(
     }
 }
 
-/// Waits until all tasks of the stack have ended.
+/// Waits until all tasks of the stack have ended, or only nodes that are down have some.
 async fn wait(app: &App, stack: &str) -> Outcome {
-    let wanted = members(stack, []);
+    let (wanted, mut stall) = (members(stack, []), Stall::default());
     loop {
-        let tasks: Vec<Task> = app.client.get("/tasks", &[("filters", &wanted)]).await?;
-        let has_ended = |task: &Task| ENDED.contains(&task.status.state.as_str());
-        if tasks.iter().all(has_ended) {
+        let mut tasks: Vec<Task> = app.client.get("/tasks", &[("filters", &wanted)]).await?;
+        tasks.retain(|task| !ENDED.contains(&task.status.state.as_str()));
+        if tasks.is_empty() {
             return Ok(());
+        }
+        let nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
+        let awaited = (nodes.iter()).filter(|node| tasks.iter().any(|it| it.node_id == node.id));
+        if let Some(names) = stall.down_nodes(awaited, now(app)) {
+            return Err(CliError::refused(format!(
+                "stack {stack} is removed, but its tasks may still run on nodes that are down: {names}. They stop when the nodes return"
+            )));
         }
         tokio::time::sleep(POLL).await;
     }

@@ -8,10 +8,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{ca_flags, fetch, merge_ca, token};
 use crate::BINARY;
 use crate::app::App;
-use crate::commands::wait::draw;
+use crate::commands::wait::{draw, now};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
-use crate::progress::{Line, Screen, Verdict, rotation};
+use crate::progress::{Line, Screen, Verdict, rotation, stall::Stall};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -92,17 +92,18 @@ fn rotate(swarm: &mut Swarm, matches: &Matches) {
     }
 }
 
-/// Waits until no rotation is in progress and every node trusts the cluster's root, or the user
-/// interrupts.
+/// Waits until no rotation is in progress and every node trusts the cluster's root, the user
+/// interrupts, or only nodes that are down are left.
 async fn wait(app: &mut App, quiet: bool) -> Outcome {
     let mut screen = Screen::new(app.terminal.screen);
+    let mut stall = Stall::default();
     let mut interrupt = signal(SignalKind::interrupt())?;
     if !quiet {
         draw(app, &mut screen, &rotation::begin())?;
     }
     loop {
         let (lines, verdict) = tokio::select! {
-            polled = poll(app) => polled?,
+            polled = poll(app, &mut stall) => polled?,
             _ = interrupt.recv() => return interrupted(app, quiet),
         };
         if !quiet {
@@ -118,9 +119,14 @@ async fn wait(app: &mut App, quiet: bool) -> Outcome {
     }
 }
 
-async fn poll(app: &App) -> Result<(Vec<Line>, Verdict), CliError> {
+async fn poll(app: &App, stall: &mut Stall) -> Result<(Vec<Line>, Verdict), CliError> {
     let swarm: Swarm = app.client.get("/swarm", &[]).await?;
     let nodes: Vec<_> = app.client.get("/nodes", &[]).await?;
+    if let Some(names) = stall.down_nodes(rotation::awaited(&swarm, &nodes), now(app)) {
+        return Err(CliError::refused(format!(
+            "the rotation waits for nodes that are down: {names}. It goes on when they return, or after `{BINARY} node rm`"
+        )));
+    }
     Ok(rotation::poll(&swarm, &nodes))
 }
 
