@@ -87,6 +87,7 @@ fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change(
         "starts with the data",
         "outages under a job",
         "automatic rollbacks",
+        "failed jobs",
         "restores",
     ] {
         assert!(exercised.contains_key(case), "{case}: {exercised:?}");

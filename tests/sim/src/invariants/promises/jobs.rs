@@ -103,3 +103,31 @@ impl Runs {
         }
     }
 }
+
+/// A client ends with an error when a job is paused, so none of its tasks may be left to run.
+pub(super) fn check_paused(
+    store: &Store,
+    events: &[Event],
+    count: Count<'_>,
+) -> Result<(), String> {
+    for event in events {
+        let Event::Updated {
+            new: Object::Service(job),
+            ..
+        } = event
+        else {
+            continue;
+        };
+        let Some(run) = job.job_status.filter(|_| job.update_status.is_some()) else {
+            continue;
+        };
+        count("failed jobs");
+        let tasks = store.tasks_of_service(&job.id);
+        let mut tasks = tasks.filter(|task| task.job_iteration == Some(run.iteration));
+        let is_open = |task: &Task| task.is_wanted() && !task.status.state.is_terminal();
+        if let Some(task) = tasks.find(|it| is_open(it) || it.status.state == TaskState::Complete) {
+            return Err(format!("the job of task {} is paused", task.id));
+        }
+    }
+    Ok(())
+}

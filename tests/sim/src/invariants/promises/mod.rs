@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `data` | An acknowledged write is never lost, and no task starts without its data in silence. |
 //! | `writers` | No volume has two writers without consent. |
-//! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. |
+//! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. None is paused while it can complete. |
 //! | `changes` | No accepted change is undone, except by a rollback of that change. |
 //! | `named` | When the faults end, the swarm converges or names what it waits for. |
 
@@ -46,6 +46,7 @@ impl Promises {
             return Ok(());
         }
         self.data.note(store, events, author, count);
+        jobs::check_paused(store, events, count)?;
         changes::check(events, author, count)
     }
 }

@@ -173,6 +173,7 @@ impl Operator {
                 SchedulingRequest::RotateFile(FileKind::Secret, SECRET, data).into()
             }
             Command::Release => return stack::release(number, one_of(&["", MISSING])).into(),
+            Command::RunJob if number.is_multiple_of(4) => stack::failing_migration(number).into(),
             Command::ChangeEnvironment => edit(APP, Edit::AddVariable(format!("V{number}=1"))),
             Command::RunJob => edit(one_of(&[MIGRATE, BACKUP]), Edit::Force),
             Command::Promote if self.cluster.managers().len() >= MAX_MANAGERS => return Vec::new(),

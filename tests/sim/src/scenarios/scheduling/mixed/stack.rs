@@ -17,7 +17,7 @@ use crate::{
         scheduling_requests::SchedulingRequest, worker::SLOW,
     },
     env::{Env, lock},
-    invariants::promises::changes::APP,
+    invariants::promises::changes::{APP, MISSING},
 };
 
 pub(super) const MIGRATE: &str = "m-migrate";
@@ -180,6 +180,15 @@ pub(super) fn release(number: u64, tag: &str) -> [Request; 2] {
             edit,
         },
     ]
+}
+
+/// A migration that cannot start, and is not tried again.
+pub(super) fn failing_migration(number: u64) -> ServiceSpec {
+    let mut spec = slow_job(MIGRATE);
+    label(&mut spec, start::RELEASE, &number.to_string());
+    spec.task.container.image = format!("shop:{MISSING}");
+    spec.task.restart.get_or_insert_default().condition = RestartCondition::None;
+    spec
 }
 
 /// Deploys what works, and ends the schedule, so that the swarm can come to rest.
