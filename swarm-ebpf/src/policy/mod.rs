@@ -32,7 +32,7 @@ pub use self::nodes::{
     check_forwarded, check_masqueraded_reply, check_outgoing, check_routed, check_unparsed,
     client_peer, has_protected_port,
 };
-pub use self::rules::check_incoming;
+pub use self::rules::{check_incoming, is_client_admitted};
 pub use self::source::{
     check_client_source, check_icmp_error, check_probe_result, check_source_network,
     check_task_source, check_untracked_reply, is_forwarded_by_task, is_outside,

@@ -7,8 +7,8 @@ use swarm_abi::Addr;
 use swarm_abi::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN, RULE_AUDITED,
-    RULE_DENIED, Traffic, VerdictCount, VerdictKey,
+    HOST_MODE, InterfaceValue, PEER_ANY, PEER_AUDIT, PEER_NODES, PEER_OUTSIDE, PEER_UNKNOWN,
+    RULE_AUDITED, RULE_DENIED, Traffic, VerdictCount, VerdictKey,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -119,6 +119,25 @@ pub fn check_incoming(cx: Context, packet: Packet, ifindex: u32) -> Result<(), D
         flows::note_incoming(cx, task.vni);
     }
     Ok(())
+}
+
+/// Whether the client of the published flow in the scratch memory is still admitted. The packet is a
+/// reply of its task on the network `vni`. TCP is reset at the client's next segment instead, and a
+/// node has judged its own clients.
+#[global]
+pub fn is_client_admitted(cx: Context, vni: u32) -> bool {
+    let (tuple, to) = (&cx.tuple, &conntrack::scratch(cx).this.value);
+    if tuple.proto == ipproto::TCP || maps::node(cx, &to.dst).is_some() {
+        return true;
+    }
+    let task = maps::endpoint(cx, vni, &tuple.src);
+    let task = task.and_then(|task| maps::interface(cx, task.ifindex, cx.is_v6));
+    let of_task = task.map_or(0, |task| task.policy);
+    let port = maps::published_at(cx, &to.src, tuple.proto, to.sport_be);
+    let port = port.filter(|port| port.flags & HOST_MODE != 0 && port.policy != 0);
+    let policy = port.map_or(of_task, |port| port.policy);
+    let traffic = traffic(cx, policy, PEER_OUTSIDE, tuple.sport_be);
+    of_task == 0 || find_rule(cx, &traffic, &to.dst) != RULE_DENIED
 }
 
 #[inline(always)]

@@ -182,7 +182,7 @@ fn route(cx: Context, packet: Packet, interface: &InterfaceValue, source_vni: u3
         if let Some(outcome) = masquerade::reply(cx, packet, source_vni) {
             return outcome;
         }
-        if let Some(outcome) = mesh::from_task(cx, packet, source_vni) {
+        if let Some(outcome) = mesh::from_task(cx, packet, source_vni, interface) {
             return outcome;
         }
         if host_route::to_host(cx, packet, interface) {

@@ -56,6 +56,13 @@ impl Policies {
         policies
     }
 
+    /// One service admits only clients from outside.
+    pub fn public(service: usize) -> Self {
+        let mut policies = Self::default();
+        policies.incoming[service] = Some(vec![(PEER_OUTSIDE, Some((17, TARGET)))]);
+        policies
+    }
+
     /// One service may send out of its networks only UDP to this port of the outside.
     pub fn egress_only_to(service: usize, port: u16) -> Self {
         let mut policies = Self::default();

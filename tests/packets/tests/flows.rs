@@ -212,6 +212,30 @@ fn an_egress_policy_ends_the_udp_streams_that_it_forbids_and_no_other() {
 }
 
 #[test]
+fn a_policy_that_forbids_the_client_of_a_published_port_ends_the_udp_stream_to_it() {
+    for (task, backend) in [(1, 3), (2, 4)] {
+        let mut cluster = Cluster::new(|config| config);
+        enforce(&mut cluster, Policies::default());
+        cluster.set_backends(9, &[backend]);
+        let (client, server) = (Party::Outside(CLIENT), Party::Task(task));
+        let request = ip(CLIENT, NODE_A, Body::Udp(5000, PUBLISHED));
+        let Fate::Arrived(_, frame) = cluster.send(client, &request.bytes()) else {
+            panic!("the request to task {task} is dropped");
+        };
+        let seen = Tuple::seen(&frame).unwrap();
+        let stream = ip(seen.dst, seen.src, Body::Udp(seen.dport, seen.sport));
+        for (policies, expected) in [
+            (Policies::default(), Some(client)),
+            (Policies::closed_for(1), None),
+            (Policies::public(1), Some(client)),
+        ] {
+            enforce(&mut cluster, policies);
+            assert_eq!(arrives(&mut cluster, server, stream), expected, "{task}");
+        }
+    }
+}
+
+#[test]
 fn a_udp_client_that_has_sent_before_its_server_listens_gets_ipv6_afterwards() {
     for (task, backend) in [(1, 3), (2, 4)] {
         let mut cluster = Cluster::new(|config| config);

@@ -4,6 +4,7 @@
 use swarm_abi::hdr::tcp;
 use swarm_abi::maps::{
     FLOW_REPLIED, FLOW_REPLY, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
+    InterfaceValue,
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
@@ -26,13 +27,16 @@ fn is_related_to_forwarded(cx: Context, packet: Packet) -> Result<bool, DropReas
 
 /// A reply of a backend of this node; `None` when the packet belongs to no published flow.
 #[global(mesh_reply)]
-pub fn from_task(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
+pub fn from_task(cx: Context, packet: Packet, vni: u32, via: &InterfaceValue) -> Option<Outcome> {
     if !cx.has_ports() {
         return None;
     }
     let scratch = conntrack::scratch(cx);
     if !conntrack::lookup_reply(cx, Kind::Port, vni) {
         return None;
+    }
+    if via.policy != 0 && !policy::is_client_admitted(cx, vni) {
+        return Some(Err(DropReason::Policy));
     }
     let value = &mut scratch.this.value;
     if !value.node.is_none() && !maps::is_peer(cx, &value.node) {
