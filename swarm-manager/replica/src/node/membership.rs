@@ -61,6 +61,14 @@ impl<P: Platform> RaftNode<P> {
             let last = metrics.replication.as_ref()?.get(&id)?;
             Some(last.map_or(0, |log| log.index))
         };
+        // openraft replies to the change of the membership before its metrics have the learner.
+        let is_known = |metrics: &RaftMetrics<P::Types>| {
+            matched(metrics).is_some() || metrics.replication.is_none()
+        };
+        let wait = self.raft().wait(None);
+        if wait.metrics(is_known, "a new learner").await.is_err() {
+            return false;
+        }
         loop {
             let (began, goal) = (P::Types::now(), self.progress().last);
             let is_over =
