@@ -157,7 +157,11 @@ impl Connection {
             let reply = (StatusCode::NO_CONTENT, set).into_response();
             return Ok(recorded(caller, head, reply));
         }
-        let (grant, revoked) = login.admit(api, &session.quota).await?;
+        let admitted = login.admit(api, &session.quota).await;
+        if admitted.as_ref().is_err_and(|error| error.status() == 401) {
+            self.leave_session(&head.headers, &cookie).await;
+        }
+        let (grant, revoked) = admitted?;
         self.end_with(until_ended(session.clone(), revoked).boxed());
         if is_session && head.method == Method::GET {
             return Ok(json_body(StatusCode::OK, &describe(&session, &grant)));
@@ -197,7 +201,7 @@ impl Connection {
         // If the leader cannot be asked, the link stays valid.
         let grant = login.grant(api).await?;
         let (value, key) = (random_hex()?, random_hex()?);
-        let session = sessions.begin(&token, [&value, &key], now());
+        let session = sessions.begin(&token, [&value, &key], &grant, now());
         let described = describe(&*session.ok_or_else(invalid)?, &grant);
         // The browser is about to replace the cookie of its earlier session.
         self.leave_session(&head.headers, cookie).await;

@@ -155,16 +155,19 @@ impl Sessions {
         Some(self.at(now).links.get(&digest(token))?.0.clone())
     }
 
-    /// Uses a link up for a session with this cookie and this key.
+    /// Uses a link up for a session with this cookie and this key. It ends with its present rights at
+    /// the latest, so that the renewal of an expired user revives no session.
     pub(super) fn begin(
         &self,
         token: &str,
         secrets: [&str; 2],
+        grant: &Grant,
         now: Timestamp,
     ) -> Option<Arc<Session>> {
         let mut tables = self.at(now);
         let (holder, _) = tables.links.remove(&digest(token))?;
-        Some(tables.insert(holder, secrets.map(digest), now + SESSION_LIFETIME))
+        let expires_at = grant.expires_at.min(now + SESSION_LIFETIME);
+        Some(tables.insert(holder, secrets.map(digest), expires_at))
     }
 
     pub(super) fn find(&self, [cookie, key]: [&str; 2], now: Timestamp) -> Option<Arc<Session>> {
@@ -224,6 +227,13 @@ impl Sessions {
 mod tests {
     use super::*;
 
+    fn lasting() -> Grant {
+        Grant {
+            expires_at: Timestamp(u64::MAX),
+            ..Grant::default()
+        }
+    }
+
     #[test]
     fn a_link_expires_after_five_minutes_and_its_session_after_twelve_hours() {
         let at = |seconds| Timestamp::default() + Duration::from_secs(seconds);
@@ -233,9 +243,17 @@ mod tests {
             let (login, role) = (Login::new(name, rights), Role::View);
             sessions.add_link(token, Holder { login, role }, at(0));
         }
-        assert!(sessions.begin("early", ["a", "b"], at(299)).is_some());
+        assert!(
+            sessions
+                .begin("early", ["a", "b"], &lasting(), at(299))
+                .is_some()
+        );
         assert!(sessions.link("late", at(299)).is_some());
-        assert!(sessions.begin("late", ["c", "d"], at(300)).is_none());
+        assert!(
+            sessions
+                .begin("late", ["c", "d"], &lasting(), at(300))
+                .is_none()
+        );
         let name = |now| Some(sessions.find(["a", "b"], now)?.holder.login.name.clone());
         assert_eq!(name(at(298 + 12 * 3600)).as_deref(), Some("early"));
         assert_eq!(name(at(299 + 12 * 3600)), None);
@@ -251,11 +269,13 @@ mod tests {
             sessions.add_link(token, Holder { login, role }, at(second));
         };
         add("al", "al", 0);
-        let other = sessions.begin("al", ["al", ""], at(0)).unwrap();
+        let other = sessions.begin("al", ["al", ""], &lasting(), at(0)).unwrap();
         let begin = |second: u64| {
             let token = second.to_string();
             add("jo", &token, second);
-            sessions.begin(&token, [&token, ""], at(second)).unwrap()
+            sessions
+                .begin(&token, [&token, ""], &lasting(), at(second))
+                .unwrap()
         };
         let own: Vec<_> = (1..=17).map(begin).collect();
         let ended = [&other, &own[0], &own[1]].map(|it| it.ended.is_cancelled());

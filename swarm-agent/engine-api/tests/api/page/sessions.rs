@@ -98,6 +98,7 @@ async fn a_users_session_needs_the_leader_and_ends_with_the_user() {
 
     // The fake leader sends no event at a removal, but is asked often after an expiry.
     let world = || engine.world.lock();
+    let renewed = world().grants.clone();
     world().grants.get_mut(&fingerprint).unwrap().expires_at = now();
     let events = jo.events().await;
     world().grants.clear();
@@ -105,6 +106,8 @@ async fn a_users_session_needs_the_leader_and_ends_with_the_user() {
     let refusal = refused(401, "user jo has been removed");
     assert_eq!(jo.get("/services").await.refusal(), refusal);
     assert_eq!(unused.log_in().await.refusal(), refusal);
+    world().grants = renewed;
+    assert_eq!(jo.get("/services").await.status, 401);
 }
 
 #[tokio::test]
