@@ -5,7 +5,7 @@ use alloc::{string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{id::NodeId, limits::shorten, time::Timestamp};
+use crate::{id::NodeId, time::Timestamp};
 
 /// The faults that an agent has found. The leader turns them into problems.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,18 +30,6 @@ impl HostFindings {
     /// Whether nothing was found.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// Limits them to what the managers store.
-    pub fn truncate(&mut self) {
-        self.paths.truncate(Self::MAX);
-        self.denials.truncate(Self::MAX);
-        self.disks.truncate(Self::MAX);
-        for denial in &mut self.denials {
-            shorten(&mut denial.source);
-            shorten(&mut denial.destination);
-        }
-        (self.disks.iter_mut()).for_each(|disk| shorten(&mut disk.path));
     }
 }
 

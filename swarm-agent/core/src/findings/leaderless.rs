@@ -37,7 +37,7 @@ pub fn without_leader(mut managers: Vec<ManagerFinding>) -> Findings {
                 "{left} of {all} managers reply, and the quorum is {needed}: no reply from {names}"
             ))
             .then(
-                "systemctl start swarm-agent   # on the missing managers, or repair the network to them\n\
+                "swarm-manager status   # on the missing managers: start or unlock them, or repair the network to them\n\
                  swarm-manager swarm init --force-new-cluster   # only if they are gone for good and stay off, on one remaining manager",
             )
     };

@@ -48,7 +48,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     stored.announcements.truncate();
     stored.addresses.truncate(NodeDescription::MAX_ADDRESSES);
     stored.plugins.truncate();
-    stored.findings.truncate();
+    findings(&mut stored.findings);
     let rest = NodeDescription {
         plugins: Drivers::default(),
         findings: HostFindings::default(),
@@ -65,6 +65,19 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
         return Err(ControlError::new(Code::InvalidArgument, text));
     }
     Ok(stored)
+}
+
+fn findings(found: &mut HostFindings) {
+    found.paths.truncate(HostFindings::MAX);
+    found.denials.truncate(HostFindings::MAX);
+    found.disks.truncate(HostFindings::MAX);
+    for denial in &mut found.denials {
+        shorten(&mut denial.source);
+        shorten(&mut denial.destination);
+    }
+    for disk in &mut found.disks {
+        shorten(&mut disk.path);
+    }
 }
 
 /// Shortens a text to at most this many bytes.

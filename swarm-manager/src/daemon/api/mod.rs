@@ -10,6 +10,7 @@ pub(crate) mod ca;
 pub(crate) mod caller;
 pub(crate) mod control;
 pub(crate) mod dispatcher;
+mod findings;
 pub(crate) mod listener;
 pub(crate) mod local;
 pub(crate) mod logs;

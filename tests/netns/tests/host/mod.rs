@@ -2,6 +2,7 @@
 //! image, and `swarm-agent check`.
 
 pub(crate) mod agent_image;
+mod alerts;
 mod api_socket;
 mod check;
 pub(crate) mod crash_recovery;

@@ -33,7 +33,7 @@ pub(crate) use self::{plugins::call_plugin, relay::Relay};
 use super::{
     agent_stream::{until_closed, until_store},
     caller::{self, Caller},
-    control::problems::findings,
+    findings::findings,
     malformed, refuse,
 };
 use crate::daemon::{Manager, Running};

@@ -7,7 +7,7 @@ mod cluster;
 mod events;
 mod networks;
 mod nodes;
-pub(super) mod problems;
+mod problems;
 mod secrets_configs;
 mod services;
 mod tasks;

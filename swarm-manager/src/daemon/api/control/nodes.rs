@@ -3,20 +3,13 @@
 use swarm_manager_core::control;
 use swarm_model::{
     id::NodeId,
-    store::Store,
     types::{Node, NodeSpec, Version},
 };
 use swarm_proto::{Wire as _, convert::required, wire};
 use tonic::Response;
 
 use super::{ControlApi, Items, Reply};
-use crate::{
-    clock::now,
-    daemon::{
-        Running,
-        api::{malformed, refuse},
-    },
-};
+use crate::daemon::api::{findings::shown, malformed, refuse};
 
 pub(super) async fn list(api: &ControlApi) -> Reply<Items<wire::Node>> {
     api.list(|store, running| {
@@ -66,14 +59,4 @@ pub(super) async fn remove(
     })
     .await?;
     Ok(Response::new(wire::Empty {}))
-}
-
-/// A node with everything that only this manager sees, or that follows from other objects.
-pub(super) fn shown(store: &Store, running: &Running, node: Node) -> Node {
-    let node = running.with_live_status(node).with_warnings();
-    let node = control::with_unenforced_bans(store, node, now());
-    control::with_volume_moves(
-        store,
-        swarm_model::requests::with_port_conflicts(store, node),
-    )
 }

@@ -60,7 +60,9 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
 }
 
 fn warnings(node: &Node) -> impl Iterator<Item = Problem> {
-    let parts = node.status.message.split("; ").filter(|it| !it.is_empty());
+    let is_move = |part: &str| part.starts_with("volume ") && part.contains(" is moving to ");
+    let parts = node.status.message.split("; ");
+    let parts = parts.filter(|it| !it.is_empty() && !is_move(it));
     let (maps, others): (Vec<&str>, _) = parts.partition(|it| it.starts_with(MAP_WARNING));
     let rows = [
         (ProblemKind::MapFull, "an eBPF map is nearly full", maps),

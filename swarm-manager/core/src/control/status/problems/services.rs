@@ -100,6 +100,16 @@ pub(super) fn with_error_of(problem: Problem, task: &Task) -> Problem {
         since: task.status.timestamp,
         ..problem
     };
+    // A task that has never run has no log.
+    let has_run = task
+        .status
+        .container
+        .as_ref()
+        .is_some_and(|it| it.exit_code != 0);
+    if problem.kind == ProblemKind::JobFailed.name() && !has_run {
+        let remedy = format!("swarm-manager service ps --no-trunc {}", problem.name);
+        return problem.then(remedy);
+    }
     if problem.cause.is_empty() && task.status.state == TaskState::Complete {
         return problem.because("its process has exited with the code 0");
     }

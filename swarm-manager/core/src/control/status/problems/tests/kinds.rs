@@ -209,7 +209,7 @@ const OF_NODES: &[Row] = &[
         |it| drop(it.seen.nodes.remove(1))),
     (NodeWarning, "n1: the node has a warning: bans are not enforced",
         |it| it.seen.nodes[0].status.message = "bans are not enforced".into(),
-        |it| it.seen.nodes[0].status.message.clear()),
+        |it| it.seen.nodes[0].status.message = "volume data is moving to n2".into()),
     (MapFull, "n1: an eBPF map is nearly full: the data path's map flows",
         |it| it.seen.nodes[0].status.message = "the data path's map flows has room".into(),
         |it| it.seen.nodes[0].status.message.clear()),
