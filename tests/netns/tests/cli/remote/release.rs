@@ -39,7 +39,7 @@ networks:
 secrets:
   key: {file: ./key}
 configs:
-  site: {file: ./key}
+  site: {file: "./${SITE:-site}"}
 "#;
 
 #[test]
@@ -76,7 +76,7 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
         let words = "stack deploy -q -c shop.yml shop";
         let deploy = format!("{client} -c ci {words}");
         laptop.ok(&format!(
-            "echo planted >key; RELEASE={first} {of_admin} -c root {words} -d"
+            "echo planted >key; echo one >site; RELEASE={first} {of_admin} -c root {words} -d"
         ));
         let before = files();
         let printed = laptop.ok(&format!(
@@ -96,6 +96,7 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
             "may not read the log",
         );
         for (variable, reason) in [
+            ("SITE=key", "may not change the config shop_site"),
             ("DEBUG=1", "not TaskTemplate.ContainerSpec.Env"),
             (
                 "DB=2",
@@ -105,6 +106,6 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
             laptop.fails(&format!("{variable} RELEASE=9 {deploy}"), reason);
         }
     }
-    // Our client has refused both before its first change.
+    // Our client has refused each before its first change.
     assert_eq!(releases(), "4\n4\n");
 }
