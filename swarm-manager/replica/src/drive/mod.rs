@@ -278,8 +278,15 @@ impl<P: Platform> Drive<P> {
             };
             control::member_fixes(&self.raft.store().read(), &members, self.raft.raft_id())
         };
+        let mut has_failed = false;
         for fix in fixes {
+            // A manager deletes its state when its node is no member any more. After a failed
+            // removal it still votes, and the swarm may need that vote.
+            if has_failed && matches!(fix, MemberFix::Record { manager: None, .. }) {
+                continue;
+            }
             if let Err(error) = self.fix_member(&fix).await {
+                has_failed = true;
                 tracing::warn!(?fix, %error, "cannot correct the Raft membership; retrying");
                 P::Types::sleep(RETRY_PAUSE).await;
             }
