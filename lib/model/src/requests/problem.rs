@@ -77,7 +77,7 @@ pub struct Findings {
     pub counts: Option<SwarmCounts>,
     /// Errors first.
     pub problems: Vec<Problem>,
-    /// Why the list is incomplete, or empty.
+    /// The reason for which the list is incomplete, or empty.
     pub warning: String,
 }
 

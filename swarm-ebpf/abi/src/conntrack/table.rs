@@ -261,7 +261,7 @@ impl Way {
         self.tag() & 1 != 0
     }
 
-    /// Ticks since its last use, and [`Self::SKEW`] more.
+    /// Ticks since its last use, and `SKEW` more.
     #[inline(always)]
     pub const fn age(self, tick: u64) -> u64 {
         (tick + Self::SKEW).wrapping_sub(self.0 >> 8) & Self::TICKS

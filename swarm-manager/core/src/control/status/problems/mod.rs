@@ -28,7 +28,7 @@ use super::{ejections::Ejections, task_counts::task_counts};
 /// How long a task may take to start, or a node to connect, before that alone is a problem.
 const GRACE: Duration = Duration::from_mins(1);
 
-/// What the leader knows beside its store.
+/// The knowledge of the leader beside its store.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
     /// All nodes, with the status that `node inspect` shows.
