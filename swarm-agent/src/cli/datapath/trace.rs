@@ -26,7 +26,7 @@ use crate::{
 /// One side of the traced packets. Empty for all.
 #[derive(Debug, Default)]
 pub(super) struct Side {
-    /// Those of a task or service, or a single one.
+    /// The addresses of a task or service, or a single address.
     pub(super) addresses: BTreeSet<Addr>,
     /// A service's published ports. A packet for a task on another node has only these.
     pub(super) ports: PortSet,

@@ -21,7 +21,7 @@ pub struct Status {
     pub counts: Option<StatusCounts>,
     /// Errors first.
     pub problems: Vec<Problem>,
-    /// Why the list is incomplete.
+    /// The reason for which the list is incomplete.
     pub warning: Option<String>,
 }
 
@@ -89,7 +89,7 @@ pub struct Problems {
     pub has_quorum: bool,
     /// Errors first.
     pub problems: Vec<Problem>,
-    /// Why the list is incomplete.
+    /// The reason for which the list is incomplete.
     pub warning: Option<String>,
 }
 

@@ -77,7 +77,7 @@ async fn watch(app: &mut App, service: &str, goal: Goal, quiet: bool, others: &[
     }
 }
 
-/// Those of the services whose update has failed.
+/// The services among `ids` whose update has failed.
 async fn failed(app: &App, ids: &[&str]) -> Result<Vec<Service>, CliError> {
     if ids.is_empty() {
         return Ok(Vec::new());
