@@ -51,6 +51,7 @@ kinds! {
     CrashLoop "crash-loop" "swarm-manager service logs --tail 20 {}"
     Unhealthy "unhealthy" "swarm-manager service logs --tail 20 {}"
     Ejected "ejected" "swarm-manager service ps --no-trunc {}"
+    PortClosed "port-closed" "swarm-manager service inspect --pretty {}   # then compare the target port"
     PolicyDenied "policy-denied" "swarm-manager policy ls"
     LogLinesDropped "log-lines-dropped" "swarm-manager service inspect --pretty {}   # then check its log collector"
     UpdatePaused "update-paused" "swarm-manager service rollback {}   # or update it again"

@@ -68,3 +68,6 @@ pub const MAP_WARNING: &str = "the data path's map ";
 pub const LOG_LINES_DROPPED: &str = "log lines dropped: ";
 /// The word before that count while it still rises.
 pub const STILL_RISING: &str = "at least ";
+/// The beginning of the part of a task's error that names its closed ports. A process that listens
+/// on the loopback address only does not count.
+pub const NO_LISTENER: &str = "no process of the task listens for other hosts on";

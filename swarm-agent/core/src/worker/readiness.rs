@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::{ops::RangeInclusive, time::Duration};
 
-use swarm_model::types::{NodeNetwork, Protocol, Task};
+use swarm_model::types::{NO_LISTENER, NodeNetwork, Protocol, Task};
 
 /// How long a task may take to listen on its published ports, or on any port if earlier tasks of
 /// its service did.
@@ -151,9 +151,6 @@ impl ReadinessCheck {
         }
     }
 }
-
-/// A process that listens on the loopback address only does not count.
-const NO_LISTENER: &str = "no process of the task listens for other hosts on";
 
 /// Joins ports, which are in order.
 fn runs(ports: impl IntoIterator<Item = (Protocol, u16)>) -> Vec<Run> {

@@ -4,11 +4,13 @@ use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
+    constraint::Constraint,
     requests::{Problem, ProblemKind, port_conflicts::name, public_error},
     store::Store,
     time::Timestamp,
     types::{
-        LOG_LINES_DROPPED, Node, NodeState, STILL_RISING, Service, Task, TaskState, UpdateState,
+        LOG_LINES_DROPPED, NO_LISTENER, Node, NodeState, STILL_RISING, Service, Task, TaskState,
+        UpdateState,
     },
 };
 
@@ -20,6 +22,8 @@ use crate::control::status::{
 
 /// The crash-loop count from which a task is a problem even while it runs.
 const CRASH_LOOP: u32 = 2;
+/// The longest life of a task whose failure counts for a slow crash loop.
+const SLOW_CRASH: Duration = Duration::from_mins(10);
 /// How long the lines that a task has dropped are a problem after its end.
 const LOSS_SHOWN_FOR: Duration = Duration::from_mins(10);
 
@@ -47,7 +51,14 @@ pub(super) fn problems(
     };
     let without_data = |task: &Task| Some(task.volume_warning.clone()).filter(|it| !it.is_empty());
     let all = [
-        review.missing().or_else(|| review.crash_loop()),
+        (review.missing().or_else(|| review.without_node()))
+            .or_else(|| review.stalled_update())
+            .or_else(|| review.crash_loop()),
+        review.of_running(
+            ProblemKind::PortClosed,
+            "with a closed published port",
+            closed_port,
+        ),
         review.unhealthy(),
         review.dropped_lines(),
         review.paused_update(),
@@ -90,6 +101,27 @@ fn last_failure<'a>(slot: &[&'a Task]) -> Option<&'a Task> {
     let last = slot.iter().copied().find(|task| !is_live(task))?;
     let ends = [TaskState::Complete, TaskState::Failed, TaskState::Rejected];
     ends.contains(&last.status.state).then_some(last)
+}
+
+/// The warning of a task that does not listen on its only target port. Of several ports, some are
+/// often unused.
+fn closed_port(task: &Task) -> Option<String> {
+    let ports = &task.endpoint.as_ref()?.ports;
+    let mut targets = ports.iter().map(|it| (it.protocol, it.target_port));
+    let (first, mut parts) = (targets.next()?, task.status.err.split("; "));
+    let warning = parts.find(|it| it.starts_with(NO_LISTENER))?;
+    targets.all(|it| it == first).then(|| warning.into())
+}
+
+/// The lifetimes of the tasks that have failed in a row before a running one, the newest first.
+fn crashes(slot: &[&Task], running: &Task) -> Vec<Duration> {
+    let lifetime = |task: &&Task| {
+        let life = task.status.timestamp.since(task.started?.reported);
+        let has_crashed = task.status.state == TaskState::Failed && life < SLOW_CRASH;
+        (has_crashed && task.spec_version == running.spec_version).then_some(life)
+    };
+    let ended = slot.iter().filter(|task| !is_live(task));
+    ended.map_while(lifetime).collect()
 }
 
 pub(super) fn with_error_of(problem: Problem, task: &Task) -> Problem {
@@ -196,18 +228,65 @@ impl Review<'_> {
         Some(with_error_of(problem, late).because(cause))
     }
 
-    /// Keeps a service in the list for the moments in which its failing tasks run.
+    /// A global service whose constraints no node meets has no pending task that could say so.
+    fn without_node(&self) -> Option<Problem> {
+        let spec = &self.service.spec;
+        let counts = |task: &&Task| is_live(task) || task.status.state == TaskState::Complete;
+        if !spec.mode.is_per_node() || self.is_idle() || self.slots.iter().flatten().any(counts) {
+            return None;
+        }
+        let constraints = Constraint::parse_all(&spec.task.placement.constraints);
+        let fits = |node: &Node| constraints.iter().all(|it| it.matches(node));
+        let name = &spec.annotations.name;
+        (!self.store.nodes().any(fits)).then(|| {
+            self.problem(ProblemKind::MissingReplicas, "it runs on no node")
+                .because("no node meets its constraints")
+                .then(format!("swarm-manager service inspect --pretty {name}"))
+        })
+    }
+
+    /// A start-first update whose new task fails or gets no node. No replica is missing meanwhile.
+    fn stalled_update(&self) -> Option<Problem> {
+        let state = self.service.update_status.as_ref()?.state;
+        if ![UpdateState::Updating, UpdateState::RollbackStarted].contains(&state) {
+            return None;
+        }
+        let is_new = |task: &&Task| task.spec_version == self.service.spec_version;
+        let is_unplaced = |task: &&Task| {
+            is_live(task)
+                && task.status.state < TaskState::Assigned
+                && !task.status.err.is_empty()
+                && self.now.since(task.meta.created_at) >= GRACE
+        };
+        let task = self.slots.iter().find_map(|slot| {
+            let mut new = slot.iter().copied().filter(is_new);
+            let is_done = |it: &Task| self.runs(it) || it.status.state == TaskState::Complete;
+            if new.clone().any(is_done) {
+                return None;
+            }
+            new.find(is_unplaced)
+                .or_else(|| last_failure(slot).filter(is_new))
+        })?;
+        let summary = format!(
+            "the update waits for {}, whose new task does not start",
+            task.name()
+        );
+        Some(with_error_of(
+            self.problem(ProblemKind::RolloutBlocked, summary),
+            task,
+        ))
+    }
+
+    /// Keeps a service in the list while its failing tasks run, until one has lived twice as long.
     fn crash_loop(&self) -> Option<Problem> {
         self.slots.iter().find_map(|slot| {
             let task = slot.iter().find(|task| self.runs(task))?;
-            let is_young = self.now.since(task.started?.seen) < GRACE;
-            let failure =
-                last_failure(slot).filter(|_| is_young && task.early_ends >= CRASH_LOOP)?;
-            let summary = format!(
-                "{} has ended {} times in a row",
-                task.name(),
-                task.early_ends
-            );
+            let lifetimes = crashes(slot, task);
+            let longest = lifetimes.iter().max().copied().unwrap_or_default();
+            let is_young = self.now.since(task.started?.seen) < GRACE.max(longest * 2);
+            let ends = task.early_ends.max(lifetimes.len().try_into().ok()?);
+            let failure = last_failure(slot).filter(|_| is_young && ends >= CRASH_LOOP)?;
+            let summary = format!("{} has ended {ends} times in a row", task.name());
             Some(with_error_of(
                 self.problem(ProblemKind::CrashLoop, summary),
                 failure,

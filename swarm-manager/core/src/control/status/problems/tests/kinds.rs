@@ -6,17 +6,19 @@ use core::time::Duration;
 use swarm_model::{
     requests::ProblemKind::{
         self, CertificateExpires, CrashLoop, CutOff, DiskFull, Ejected, JobFailed, LogLinesDropped,
-        MapFull, MissingReplicas, NoDevices, NodeDown, NodeWarning, Path, PolicyDenied, Quorum,
-        RebalanceFailed, RetiredVersion, RolledBack, RolloutBlocked, RunMissed, RunOverdue, Split,
-        Unhealthy, UpdatePaused, UserExpires, VolumeCopies, WithoutData,
+        MapFull, MissingReplicas, NoDevices, NodeDown, NodeWarning, Path, PolicyDenied, PortClosed,
+        Quorum, RebalanceFailed, RetiredVersion, RolledBack, RolloutBlocked, RunMissed, RunOverdue,
+        Split, Unhealthy, UpdatePaused, UserExpires, VolumeCopies, WithoutData,
     },
     types::{
-        Attachment, ContainerStatus, Denial, FileKind, FileReference, FullDisk, HostFindings,
-        OtherCopy, PathFault, RestartCondition, RestartPolicy, StoredFile, User, UserSpec,
+        Attachment, ContainerStatus, Denial, Endpoint, FileKind, FileReference, FullDisk,
+        HostFindings, NO_LISTENER, OtherCopy, PathFault, RestartCondition, RestartPolicy,
+        StoredFile, User, UserSpec,
     },
 };
 
 use super::*;
+use crate::fixtures::port;
 
 const DAY: u64 = 24 * 3600;
 /// The second at which the list is made.
@@ -171,6 +173,37 @@ impl World {
         });
     }
 
+    /// A start-first update has made a task beside the running one.
+    fn start_first(&mut self, state: TaskState, err: &str) {
+        self.web.spec_version = 1;
+        self.update(UpdateState::Updating, 9);
+        self.tasks.push(Task {
+            spec_version: 1,
+            ..task(1, 9, state, err)
+        });
+    }
+
+    /// Two tasks have failed after 100 s each, and the third has run for a little longer.
+    fn crash_slowly(&mut self) {
+        let crashed = |second| {
+            let mut task = Task {
+                started: started(second).started,
+                ..task(1, second, TaskState::Failed, EXIT)
+            };
+            task.status.timestamp = at(second + 100);
+            task
+        };
+        self.tasks = vec![started(NOW - 110), crashed(1), crashed(200)];
+    }
+
+    fn publish(&mut self, targets: &[u16]) {
+        let ports = targets.iter().map(|target| port(8080, *target)).collect();
+        self.tasks[0].endpoint = Some(Endpoint {
+            ports,
+            ..Endpoint::default()
+        });
+    }
+
     /// The running task has just replaced one that has failed.
     fn replace(&mut self, err: &str, unhealthy: bool) {
         let mut failed = task(1, 2, TaskState::Failed, err);
@@ -254,6 +287,23 @@ const OF_SERVICES: &[Row] = &[
     (CrashLoop, "web.1 has ended 3 times in a row",
         |it| { it.replace(EXIT, false); it.tasks[0].early_ends = 3 },
         |it| it.tasks[0].started = started(3).started),
+    (CrashLoop, "web.1 has ended 2 times in a row: task: non-zero exit (3)",
+        World::crash_slowly, |it| it.tasks[0] = started(NOW - 200)),
+    (MissingReplicas, "web: it runs on no node: no node meets its constraints",
+        |it| {
+            (it.web.spec.mode, it.tasks) = (ServiceMode::Global, vec![task(0, 2, TaskState::Shutdown, "")]);
+            it.web.spec.task.placement.constraints = vec!["node.labels.typo==x".into()];
+        },
+        |it| it.web.spec.task.placement.constraints.clear()),
+    (RolloutBlocked, "the update waits for web.1, whose new task does not start: no suitable node",
+        |it| it.start_first(TaskState::Pending, "no suitable node"),
+        |it| it.tasks[1].status.state = TaskState::Preparing),
+    (RolloutBlocked, "the update waits for web.1, whose new task does not start: task: non-zero exit (3)",
+        |it| it.start_first(TaskState::Failed, EXIT),
+        |it| it.tasks.push(Task { spec_version: 1, ..started(20) })),
+    (PortClosed, "web.1 runs with a closed published port: no process",
+        |it| { it.publish(&[81]); it.tasks[0].status.err = format!("{NO_LISTENER} port 81/tcp") },
+        |it| it.publish(&[81, 80])),
     (Unhealthy, "web.1 has failed its health check: unhealthy; health check: refused",
         |it| it.replace("unhealthy; health check: refused", true),
         |it| it.tasks[0].started = started(3).started),
