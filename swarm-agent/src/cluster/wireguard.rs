@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use swarm_agent_core::network_encryption::{Needs, RotationState, Step, turn};
+use swarm_agent_core::{
+    findings::TunnelMonitor,
+    network_encryption::{Needs, RotationState, Step, turn},
+};
 use swarm_agent_encryption::{Tunnel, TunnelError, WireGuardPeer};
 use swarm_agent_net::{NetError, Netlink, vxlan::WIREGUARD_PREFIX};
 use swarm_model::{assignments::Peer, id::NodeId, types::TunnelKey};
@@ -92,6 +95,8 @@ pub(crate) struct Encryption {
     ifindex_by_peer: BTreeMap<NodeId, u32>,
     /// Whether an operator wants new keys.
     is_asked: bool,
+    monitor: TunnelMonitor,
+    started: Instant,
 }
 
 impl Encryption {
@@ -106,6 +111,8 @@ impl Encryption {
             tunnels: BTreeMap::new(),
             ifindex_by_peer: BTreeMap::new(),
             is_asked: false,
+            monitor: TunnelMonitor::default(),
+            started: Instant::now(),
         }
     }
 
@@ -208,6 +215,8 @@ impl Encryption {
         }
         let live = situation.handshakes.iter().map(|(_, node)| node.clone());
         self.live_peers.send_replace(live.collect());
+        let silent = (self.monitor).silent_peers(&situation, self.started.elapsed());
+        (self.plane.findings()).update(|found| found.silent_tunnels = silent);
         Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
     }
 

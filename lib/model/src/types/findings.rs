@@ -21,6 +21,8 @@ pub struct HostFindings {
     pub disks: Vec<FullDisk>,
     /// The end of the node's certificate, if its renewal is overdue.
     pub certificate_expires: Option<Timestamp>,
+    /// The peers whose WireGuard tunnel completes no handshake.
+    pub silent_tunnels: Vec<NodeId>,
 }
 
 impl HostFindings {

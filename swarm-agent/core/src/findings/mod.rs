@@ -6,7 +6,9 @@ mod leaderless;
 mod paths;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 
 pub use host::{DENIAL_WINDOW, denials, full_disk, overdue_certificate};
 pub use leaderless::{unavailable, without_leader};
 pub use paths::{PathMonitor, Probe};
+pub use tunnels::TunnelMonitor;

@@ -7,7 +7,7 @@ use swarm_model::{
     feature_level,
     matrix::{Counts, EdgeKey, EdgeRow, Party, PartyKind, VerdictPackets},
     requests::ManagerFinding,
-    types::{FeatureLevel, HostFindings},
+    types::{FeatureLevel, HostFindings, TunnelKey},
 };
 
 use super::*;
@@ -205,4 +205,32 @@ fn without_a_leader_the_missing_managers_are_named_and_only_a_minority_may_force
     assert!(cause.contains("do not reach each other") && !may_force);
     let (cause, may_force) = problem([false; 3]);
     assert!(cause.starts_with("no reply from m1") && !may_force);
+}
+
+#[test]
+fn a_tunnel_is_silent_after_half_a_minute_with_a_key_and_without_a_handshake() {
+    let peer = |name, keys| Peer {
+        node: id(name),
+        tunnel_keys: alloc::vec![TunnelKey::default(); keys],
+        ..Peer::default()
+    };
+    let mut state = crate::network_encryption::RotationState::default();
+    state.needs.others = [peer("keyed", 1), peer("plain", 0)].into();
+    state.own = [(0, Duration::ZERO), (1, Duration::ZERO)].into();
+    let mut monitor = TunnelMonitor::default();
+    for (second, is_live, is_silent) in [
+        (5, false, false),
+        (34, false, false),
+        (35, false, true),
+        (36, true, false),
+        (99, false, false),
+    ] {
+        state.handshakes = is_live.then(|| (0, id("keyed"))).into_iter().collect();
+        let expected: Vec<swarm_model::id::NodeId> =
+            is_silent.then(|| id("keyed")).into_iter().collect();
+        assert_eq!(
+            monitor.silent_peers(&state, Duration::from_secs(second)),
+            expected
+        );
+    }
 }

@@ -69,6 +69,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
 
 fn findings(found: &mut HostFindings) {
     found.paths.truncate(HostFindings::MAX);
+    found.silent_tunnels.truncate(HostFindings::MAX);
     found.denials.truncate(HostFindings::MAX);
     found.disks.truncate(HostFindings::MAX);
     for denial in &mut found.denials {

@@ -36,25 +36,35 @@ pub(super) struct Paths<'a> {
     nodes: BTreeMap<&'a NodeId, &'a Node>,
     /// Whether each pair is broken, and not only lossy. Either end may have reported it.
     pairs: BTreeMap<[&'a NodeId; 2], bool>,
+    /// The other pairs, between which only encrypted networks fail.
+    tunnels: BTreeSet<[&'a NodeId; 2]>,
 }
 
 impl<'a> Paths<'a> {
     pub(super) fn find(all: &'a [Node]) -> Self {
         let ready = all.iter().filter(|node| is_ready(node));
         let nodes: BTreeMap<_, _> = ready.map(|node| (&node.id, node)).collect();
-        let mut pairs = BTreeMap::new();
+        let (mut pairs, mut tunnels) = (BTreeMap::new(), BTreeSet::new());
         for (id, node) in &nodes {
             let faults = reported(node).into_iter().flat_map(|it| &it.paths);
             for fault in faults.filter(|it| nodes.contains_key(&it.peer)) {
                 let pair = [(*id).min(&fault.peer), (*id).max(&fault.peer)];
                 *pairs.entry(pair).or_default() |= fault.is_broken;
             }
+            let silent = reported(node).into_iter().flat_map(|it| &it.silent_tunnels);
+            let silent = silent.filter(|peer| nodes.contains_key(peer));
+            tunnels.extend(silent.map(|peer| [(*id).min(peer), (*id).max(peer)]));
         }
-        Self { nodes, pairs }
+        tunnels.retain(|pair| !pairs.contains_key(pair));
+        Self {
+            nodes,
+            pairs,
+            tunnels,
+        }
     }
 
     pub(super) fn count(&self) -> usize {
-        self.pairs.len()
+        self.pairs.len() + self.tunnels.len()
     }
 
     /// One problem for each node that is cut off, and one for each faulty path between the others.
@@ -89,7 +99,17 @@ impl<'a> Paths<'a> {
                 ..Problem::new(ProblemKind::Path, subject(ends[0]), summary).because(cause)
             });
         }
+        all.extend(self.tunnels.iter().map(|pair| self.of_tunnel(*pair)));
         all
+    }
+
+    fn of_tunnel(&self, pair: [&NodeId; 2]) -> Problem {
+        let mut ends = pair.map(|id| self.nodes[id]);
+        ends.sort_by_key(|node| name(node));
+        let summary = format!("its encrypted networks do not reach {}", name(ends[1]));
+        Problem::new(ProblemKind::Path, subject(ends[0]), summary)
+            .because("WireGuard completes no handshake: a firewall may block its UDP ports")
+            .severe()
     }
 
     /// The names of the ready peers that a node has lost, if it hears none at all.
