@@ -73,3 +73,5 @@ pub const STILL_RISING: &str = "at least ";
 /// The beginning of the part of a task's error that names its closed ports. A process that listens
 /// on the loopback address only does not count.
 pub const NO_LISTENER: &str = "no process of the task listens for other hosts on";
+/// The beginning of the part of a task's error that quotes the output of its health check.
+pub const PROBE_OUTPUT: &str = "health check: ";

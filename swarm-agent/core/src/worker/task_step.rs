@@ -4,7 +4,10 @@
 
 use alloc::{format, string::String, vec::Vec};
 
-use swarm_model::{health_check::Probe, types::TaskState};
+use swarm_model::{
+    health_check::Probe,
+    types::{PROBE_OUTPUT, TaskState},
+};
 
 /// The bytes from the end of a probe's output that a task's error quotes.
 const QUOTED_OUTPUT: usize = 240;
@@ -192,7 +195,7 @@ fn message(state: TaskState) -> &'static str {
     }
 }
 
-/// A part of its own in the task's error, because only the role `admin` may read it. It is one line,
+/// A part of its own in the task's error, because only readers of the log get it. It is one line,
 /// and has no separator of such parts.
 fn probe_output(probe: &Probe) -> String {
     let words = (probe.output).split(|letter: char| letter.is_whitespace() || letter.is_control());
@@ -200,9 +203,9 @@ fn probe_output(probe: &Probe) -> String {
     let line = words.join(" ").replace(';', ",");
     let end = &line[line.ceil_char_boundary(line.len().saturating_sub(QUOTED_OUTPUT))..];
     match (end, probe.exit_code) {
-        ("", code) => format!("; health check: no output (exit code {code})"),
-        (_, ..0) => format!("; health check: {end}"),
-        (_, code) => format!("; health check: {end} (exit code {code})"),
+        ("", code) => format!("; {PROBE_OUTPUT}no output (exit code {code})"),
+        (_, ..0) => format!("; {PROBE_OUTPUT}{end}"),
+        (_, code) => format!("; {PROBE_OUTPUT}{end} (exit code {code})"),
     }
 }
 

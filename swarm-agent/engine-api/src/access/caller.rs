@@ -10,7 +10,10 @@ use swarm_api::system::{
     decision_events::{DETAIL, MESSAGE},
     events::{AUTHOR, Event},
 };
-use swarm_model::{id::ServiceId, types::UserRole};
+use swarm_model::{
+    id::ServiceId,
+    types::{PROBE_OUTPUT, UserRole},
+};
 use tokio::net::UnixStream;
 
 use crate::state::page::UserKey;
@@ -78,6 +81,14 @@ impl Caller {
         self.role == UserRole::Admin || self.may_release(service)
     }
 
+    /// Removes a health check's output from a task's error, unless the caller may read logs.
+    pub(crate) fn withhold_output(&self, error: &mut String) {
+        if self.role != UserRole::Admin && !self.allows_logs {
+            let parts = error.split("; ").filter(|it| !it.starts_with(PROBE_OUTPUT));
+            *error = parts.collect::<Vec<_>>().join("; ");
+        }
+    }
+
     /// What the caller may see of an event. Filters apply to the result, because they would reveal
     /// the rest letter by letter. The action of an exec event contains the command's arguments.
     pub(crate) fn visible(&self, mut event: Event) -> Option<Event> {
@@ -100,6 +111,9 @@ impl Caller {
                 other => PUBLIC_ATTRIBUTES.split(' ').any(|public| public == other),
             }
         });
+        if let Some(detail) = event.attributes.get_mut(DETAIL) {
+            self.withhold_output(detail);
+        }
         is_visible.then_some(event)
     }
 }

@@ -3,6 +3,7 @@
 use hyper::Method;
 use serde_json::{Value, json};
 use swarm_agent_engine_api::Role;
+use swarm_model::types::{Controller, Decision, TaskState};
 
 use crate::{
     support::{Engine, audit_log, refused, users::User, web, with_web, world::World},
@@ -152,5 +153,29 @@ async fn the_role_release_reads_and_changes_no_file_and_compares_only_configs() 
         }
         assert_eq!(get(&ci, &format!("{list}/other")).await.status, 403);
         assert_eq!(engine.get(list).await.json(), before);
+    }
+}
+
+#[tokio::test]
+async fn the_role_release_gets_a_health_checks_output_only_with_the_logs() {
+    let engine = with_web().await;
+    let ci = engine.user(Role::Release);
+    let error = "unhealthy container; health check: planted (exit code 1)";
+    for task in engine.world.lock().tasks.values_mut() {
+        (task.status.state, task.status.err) = (TaskState::Failed, error.to_owned());
+    }
+    for service in engine.world.lock().services.values_mut() {
+        let rollback = Decision::done(Controller::Update, "rollback", "rolled back");
+        service.decisions.push(rollback.with_detail(error));
+    }
+    for allows_logs in [false, true] {
+        for grant in engine.world.lock().grants.values_mut() {
+            grant.allows_logs = allows_logs;
+        }
+        for path in ["/tasks", "/services", "/services/web", "/swarm.v1/status"] {
+            let reply = get(&ci, path).await.json().to_string();
+            let shown = ["unhealthy", "planted"].map(|word| reply.contains(word));
+            assert_eq!(shown, [true, allows_logs], "{path}: {reply}");
+        }
     }
 }

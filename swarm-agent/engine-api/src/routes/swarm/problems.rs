@@ -28,7 +28,10 @@ async fn shown(api: &Api, caller: &Caller) -> Result<Status, ApiError> {
     if api.swarm.membership().await.state == MembershipState::Inactive {
         return Err(HttpError::from(NotManager::NoSwarm).into());
     }
-    let found = current(api).await?;
+    let mut found = current(api).await?;
+    for problem in &mut found.problems {
+        caller.withhold_output(&mut problem.cause);
+    }
     Ok(Status::from_core(found, |id| caller.may_read_all(id)))
 }
 

@@ -42,7 +42,11 @@ use crate::{
     },
 };
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
+pub(crate) async fn list(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::SERVICES)?;
     manager(&api).await?;
     let services = api.control.services().await?;
@@ -58,7 +62,7 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult 
             service_status: counts
                 .as_ref()
                 .map(|counts| counts.get(&service.id).copied().unwrap_or_default()),
-            ..Service::from_core(service, flag(&query, "insertDefaults"))
+            ..visible(service, &query, &caller)
         })
         .collect();
     ok(&listed)
@@ -66,15 +70,22 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult 
 
 pub(crate) async fn inspect(
     State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
     Path(id): Path<String>,
     query: Query,
 ) -> HandlerResult {
     manager(&api).await?;
     let service = api.control.service(&id).await?;
-    ok(&Service::from_core(
-        &service,
-        flag(&query, "insertDefaults"),
-    ))
+    ok(&visible(&service, &query, &caller))
+}
+
+/// The decision to roll back quotes the error of a task.
+fn visible(service: &types::Service, query: &Query, caller: &Caller) -> Service {
+    let mut shown = Service::from_core(service, flag(query, "insertDefaults"));
+    for decision in &mut shown.decisions {
+        caller.withhold_output(&mut decision.detail);
+    }
+    shown
 }
 
 /// A name for a service without one: like Docker's, two words with an underscore between them.

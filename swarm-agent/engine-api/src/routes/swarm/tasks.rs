@@ -72,6 +72,7 @@ fn visible(mut task: types::Task, caller: &Caller) -> types::Task {
     if !caller.may_read_all(task.service.as_str()) {
         task.status.err = public_error(&task);
     }
+    caller.withhold_output(&mut task.status.err);
     task
 }
 
