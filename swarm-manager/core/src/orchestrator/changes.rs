@@ -6,6 +6,7 @@
 //! | an update | the specification before it |
 //! | an update while the same author's waits | the one before both |
 //! | `--force` of a job, or of a service whose rollout waits | what it did before: this is an action |
+//! | an unfinished or failing update, sent again | what it did before |
 //! | a rotation | the earlier content |
 //! | a rotation while another change is unfinished or waits | the state before that change, with the new content |
 
@@ -33,11 +34,12 @@ pub(crate) fn update(
     now: Timestamp,
 ) -> Service {
     let is_forced = is_only_forced(&before.spec, &spec);
+    let is_retry = is_retry(store, before, &spec, now);
     let mut service = with_spec(store, before, spec, false, now);
     let is_held = before.start_hold.is_some();
     let is_action =
         is_forced && (is_held || (before.spec.mode.is_job() && before.previous_spec.is_some()));
-    if !is_action {
+    if !is_action && !is_retry {
         let is_other = before.author != author;
         let keeps_image = before.spec.task.container.image == service.spec.task.container.image;
         service.has_untried_change = keeps_image
@@ -160,6 +162,25 @@ fn with_spec(
     cron::on_update(store, before, &mut service, rollback, now);
     service.meta.note_new_spec();
     service
+}
+
+/// Whether an update repeats one that has not worked yet, as when a failed pipeline runs again.
+fn is_retry(store: &Store, before: &Service, spec: &ServiceSpec, now: Timestamp) -> bool {
+    let mut same = before.spec.clone();
+    let credentials = &spec.task.container.registry_auth;
+    same.task.container.registry_auth.clone_from(credentials);
+    // A retry without an outdated task begins no update, so the next one finds no status.
+    let is_failing = || {
+        let mut tasks = store.tasks_of_service(&before.id);
+        before.update_status.is_none()
+            && tasks.any(|it| it.is_wanted() && it.early_ends > 0)
+            && is_untried(store, before, now)
+    };
+    before.previous_spec.is_some()
+        && before.start_hold.is_none()
+        && !spec.mode.is_job()
+        && same.normalized() == spec.clone().normalized()
+        && (is_unfinished(store, before) || is_failing())
 }
 
 fn is_only_forced(old: &ServiceSpec, new: &ServiceSpec) -> bool {

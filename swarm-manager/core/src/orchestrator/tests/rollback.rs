@@ -112,3 +112,14 @@ fn a_manual_rollback_returns_and_a_second_one_toggles() {
         assert_eq!(running[0].spec.container.image, expected);
     }
 }
+
+#[test]
+fn a_failed_update_that_is_sent_again_keeps_its_rollback_until_it_has_worked() {
+    let (mut cluster, id) = failing_update(FailureAction::Pause);
+    for (pause, is_kept) in [(0, true), (0, true), (60, false)] {
+        cluster.pass(pause * SECOND);
+        cluster.update(&id, |_spec| {});
+        let previous = cluster.service(&id).previous_spec.as_ref().unwrap();
+        assert_eq!(previous.task.container.image == "nginx:1", is_kept);
+    }
+}
