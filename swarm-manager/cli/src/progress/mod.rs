@@ -2,6 +2,7 @@
 //! ends. [`Reducer`] takes each poll of the service, its tasks and the nodes, and returns the lines
 //! to show and whether to go on. Requests, the clock and the terminal are the caller's part.
 
+mod deadline;
 mod failed;
 mod modes;
 pub(crate) mod rotation;
@@ -16,6 +17,7 @@ use swarm_api::{
 };
 use swarm_model::{time::Timestamp, types::Controller};
 
+use deadline::Deadline;
 pub(crate) use failed::last_error;
 use modes::Mode;
 pub(crate) use screen::Screen;
@@ -93,6 +95,8 @@ pub(crate) enum ProgressError {
     Blocked { name: String, reason: String },
     #[error("job {name}: {message}; `service ps {name}` shows its tasks")]
     RunFailed { name: String, message: String },
+    #[error("{name} makes no progress, and the swarm goes on trying: {cause}")]
+    NoProgress { name: String, cause: String },
     #[error("unrecognized service mode")]
     Mode,
     #[error("no replica count")]
@@ -137,6 +141,7 @@ pub(crate) struct Reducer {
     /// The number of the job's run at the first poll.
     run: Option<u64>,
     stall: Stall,
+    deadline: Deadline,
     mode: Option<Mode>,
     monitor: i64,
     converged: bool,
@@ -155,6 +160,7 @@ impl Reducer {
             goal,
             run: None,
             stall: Stall::default(),
+            deadline: Deadline::default(),
             mode: None,
             monitor: DEFAULT_MONITOR,
             converged: false,
@@ -323,6 +329,11 @@ impl Reducer {
         if status.state == "paused" {
             let message = status.message;
             return Err(ProgressError::RunFailed { name, message });
+        }
+        if self.awaited.is_none()
+            && let Some(cause) = self.deadline.passed(view, now)
+        {
+            return Err(ProgressError::NoProgress { name, cause });
         }
         // During an update, its failure action decides.
         let is_updating = matches!(status.state.as_str(), "updating" | "rollback_started");

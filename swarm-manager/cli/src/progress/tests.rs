@@ -408,3 +408,77 @@ fn a_screen_redraws_its_rows() {
         "\n\x1b[1A\x1b[2K\r1/1: running   \r\x1b[1B"
     );
 }
+
+#[test]
+fn a_wait_without_progress_ends_with_its_cause_and_a_slow_task_has_no_deadline() {
+    type Tasks = fn(i64) -> Vec<Value>;
+    fn with(state: &str, error: &str, minute: i64) -> Value {
+        let mut task = task(1, state);
+        task["CreatedAt"] = json!(format!("2026-01-01T00:{minute:02}:00Z"));
+        task["Status"]["Err"] = json!(error);
+        task
+    }
+    let (global, many) = (json!({"Spec": {"Mode": {"Global": {}}}}), service(99));
+    let rows: [(&Value, Tasks, usize, &str); 7] = [
+        (
+            &global,
+            |_| vec![],
+            1,
+            "no active node meets its constraints",
+        ),
+        (
+            &many,
+            |_| vec![with("pending", "no suitable node (a)", 0)],
+            1,
+            "no suitable node (a)",
+        ),
+        (
+            &many,
+            |_| vec![with("pending", "no suitable node (in use)", 0)],
+            10,
+            "(in use)",
+        ),
+        (
+            &many,
+            |at| vec![with("failed", "exit 3", at)],
+            10,
+            "its tasks keep ending: exit 3",
+        ),
+        (
+            &many,
+            |_| vec![with("pending", "volume data is moving", 0)],
+            30,
+            "",
+        ),
+        (
+            &many,
+            |_| vec![with("failed", "exit 3", 0), task(1, "preparing")],
+            30,
+            "",
+        ),
+        (
+            &many,
+            |at| {
+                (2..at)
+                    .map(|slot| task(slot, "running"))
+                    .chain([with("failed", "", at)])
+                    .collect()
+            },
+            30,
+            "",
+        ),
+    ];
+    for (service, tasks, minutes, cause) in rows {
+        let all: Vec<_> = (0..=30)
+            .map(|at| (service.clone(), tasks(at), at * 60))
+            .collect();
+        let (shown, verdict) = polls(&all);
+        let error = verdict.err().map(|it| it.to_string()).unwrap_or_default();
+        assert_eq!(
+            (shown.len() - 1, error.is_empty()),
+            (minutes, cause.is_empty()),
+            "{error}"
+        );
+        assert!(error.ends_with(cause), "{error}");
+    }
+}

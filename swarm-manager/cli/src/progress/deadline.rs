@@ -1,0 +1,102 @@
+//! The progress deadline of a wait. The swarm tries for ever to place and restart tasks, but a
+//! pipeline must end. Tasks that are merely slow, as during a pull or a volume's move, have none.
+
+use std::collections::BTreeSet;
+
+use swarm_model::time::Timestamp;
+
+use super::{COMPLETE, FAILED, SHUTDOWN, TaskView, View, modes::iteration, stall::Stall};
+
+/// In nanoseconds.
+const MINUTE: i64 = 60_000_000_000;
+/// The deadline for obstacles that other services can end, as a database does by starting. It is
+/// the default of Kubernetes and Nomad.
+const LONG: i64 = 10 * MINUTE;
+/// The failures that make a crash loop.
+const FAILURES: usize = 5;
+
+/// The obstacles since the last progress.
+#[derive(Debug, Default)]
+pub(super) struct Deadline {
+    /// The most tasks that have run or completed at one poll.
+    best: usize,
+    unplaced: Stall,
+    /// The creation times of the failed tasks that were seen.
+    seen: BTreeSet<Option<Timestamp>>,
+    /// The polls that have found a new failure.
+    failures: Vec<i64>,
+}
+
+impl Deadline {
+    /// Returns the cause once the wait is to end. `now` is in nanoseconds.
+    pub(super) fn passed(&mut self, view: &View<'_>, now: i64) -> Option<String> {
+        let run = iteration(view.service);
+        let tasks = (view.tasks.iter()).filter(|it| run.is_none() || it.iteration == run);
+        let is_success = |task: &TaskView| run.is_some() && task.state == COMPLETE;
+        let good = tasks
+            .clone()
+            .filter(|it| it.is_running() || is_success(it))
+            .count();
+        if good > self.best {
+            (self.best, self.unplaced) = (good, Stall::default());
+            self.failures.clear();
+        }
+        let mut newest = None;
+        for task in tasks
+            .clone()
+            .filter(|it| it.state >= FAILED || it.state == COMPLETE)
+        {
+            if !is_success(task) && self.seen.insert(task.created) {
+                newest = Some(task);
+            }
+        }
+        let delay = (view.service.spec.update_config.as_ref()).map_or(0, |it| it.delay);
+        if let Some(task) = newest {
+            self.failures.push(now);
+            let is_late = now - self.failures[0] >= LONG.saturating_add(delay);
+            if is_late && self.failures.len() >= FAILURES {
+                let error = Some(task.error.as_str()).filter(|it| !it.is_empty());
+                return Some(format!(
+                    "its tasks keep ending: {}",
+                    error.unwrap_or("exit code 0")
+                ));
+            }
+        }
+        // The running tasks of a job make room for its others.
+        let is_working = run.is_some() && tasks.clone().any(TaskView::is_running);
+        let found = unplaced(view, tasks).filter(|_| !is_working);
+        let timeout = found.map_or(0, |it| it.1).saturating_add(delay);
+        let (cause, _) = self.unplaced.confirmed(found, now, timeout)?;
+        Some(cause.to_owned())
+    }
+}
+
+/// The reason for which a task has no node, and its timeout.
+fn unplaced<'t>(
+    view: &View<'_>,
+    mut tasks: impl Iterator<Item = &'t TaskView> + Clone,
+) -> Option<(&'t str, i64)> {
+    let (service, mode) = (view.service, &view.service.spec.mode);
+    let is_per_node = mode.global.is_some() || mode.global_job.is_some();
+    if is_per_node && service.cron_status.is_none() && tasks.clone().all(|it| it.state == SHUTDOWN)
+    {
+        return Some(("no active node meets its constraints", MINUTE));
+    }
+    let has = |task: &TaskView, texts: &[&str]| texts.iter().any(|it| task.error.contains(it));
+    let task = tasks.find(|it| {
+        it.state_name == "pending"
+            && it.desired <= COMPLETE
+            && has(it, &["no suitable node", "has one writer"])
+    })?;
+    let may_end = has(
+        task,
+        &[
+            "insufficient",
+            "in use",
+            "not available",
+            "max replicas",
+            "one writer",
+        ],
+    );
+    Some((&task.error, if may_end { LONG } else { MINUTE }))
+}
