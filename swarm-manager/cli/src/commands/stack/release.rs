@@ -30,10 +30,12 @@ pub(super) async fn narrow(
     let refuse = |at: [&str; 2], action: String| {
         CliError::refused(stack.refusal(&at, &format!("the role release may not {action}")))
     };
-    for Planned { key, spec } in take(&mut plan.networks) {
+    for Planned { key, spec } in &mut plan.networks {
+        // The deployment warns of a changed network. Of its options, the role sees only this one.
+        spec.options.retain(|name, _| name == "encrypted");
         if swarm.network(&spec.name).is_none() {
             return Err(refuse(
-                ["networks", &key],
+                ["networks", key.as_str()],
                 format!("create the network {}", spec.name),
             ));
         }

@@ -35,7 +35,7 @@ services:
       update_config: {monitor: 1ms}
       labels: {swarm.start.after: "migrate:completed", swarm.start.release: "${RELEASE}"}
 networks:
-  back:
+  back: {internal: "${INTERNAL:-false}"}
 secrets:
   key: {file: ./key}
 configs:
@@ -87,7 +87,14 @@ fn a_pipeline_with_the_role_release_logs_in_deploys_a_stack_and_reads_logs() {
         assert!(printed.contains("shop_db stays as it is"), "{printed}");
         assert_eq!((releases(), files()), (format!("{next}\n{next}\n"), before));
         if client == "swarm" {
-            laptop.ok(&format!("RELEASE={next} {deploy} --detach=false"));
+            assert!(!printed.contains("Ignoring changed"), "{printed}");
+            let printed = laptop.ok(&format!(
+                "INTERNAL=true RELEASE={next} {deploy} --detach=false 2>&1"
+            ));
+            assert!(
+                printed.contains("Ignoring changed options of network shop_back: internal."),
+                "{printed}"
+            );
             let log = laptop.ok("docker -c ci service logs shop_migrate");
             assert!(log.contains("migrated"), "{log}");
         }
