@@ -64,7 +64,7 @@ kinds! {
     RunMissed "run-missed" "swarm-manager service update --force {}   # runs it now"
     RunOverdue "run-overdue" "swarm-manager service ps --no-trunc {}"
     WithoutData "without-data" "swarm-manager service ps --no-trunc {}"
-    Volume "volume" "swarm-manager volume inspect {}"
+    Volume "volume" "swarm-manager volume ls --all-nodes"
     VolumeCopies "volume-copies" "swarm-manager volume adopt {} NODE"
 }
 

@@ -70,6 +70,35 @@ fn background_probes_find_a_blocked_path_and_a_node_that_is_cut_off() {
 }
 
 #[test]
+fn a_blocked_tunnel_and_a_closed_port_are_problems_until_they_end() {
+    let swarm = Swarm::up(2).unwrap();
+    for (from, to) in [(1, 2), (2, 1)] {
+        swarm
+            .lab
+            .drop_matching(from, to, "udp dport 4790-4791")
+            .unwrap();
+    }
+    swarm
+        .run("network create --driver overlay --opt encrypted app")
+        .unwrap();
+    swarm.start("client", 1, "--network=app").unwrap();
+    swarm.start("db", 2, "--network=app").unwrap();
+    swarm
+        .run("service update --detach --publish-add=8080:81 db")
+        .unwrap();
+    let expected = [
+        "path host1: its encrypted networks do not reach host2",
+        "port-closed db: db.1 runs with a closed published port",
+    ];
+    until_problems(swarm.manager(), &expected);
+    swarm.lab.heal().unwrap();
+    swarm
+        .run("service update --detach --publish-rm=81 db")
+        .unwrap();
+    until_problems(swarm.manager(), &[]);
+}
+
+#[test]
 fn without_a_quorum_every_node_names_the_missing_managers_and_the_way_back() {
     let swarm = Swarm::up_with(4, 3).unwrap();
     until_problems(swarm.lab.host(4), &[]);
