@@ -34,8 +34,10 @@ pub(crate) fn check() -> anyhow::Result<bool> {
 fn dependencies(selection: &[&str]) -> anyhow::Result<BTreeSet<String>> {
     let mut tree = process::cargo();
     tree.args(["tree", "--edges", "normal,dev", "--prefix", "none"])
-        .args(["--no-dedupe", "--format", "{p} {f}"])
+        .args(["--format", "{p} {f}"])
         .args(selection);
     let listed = process::output(&mut tree)?;
-    Ok(listed.lines().map(str::to_owned).collect())
+    // cargo marks a subtree that it has printed before.
+    let lines = listed.lines().map(|line| line.trim_end_matches(" (*)"));
+    Ok(lines.map(str::to_owned).collect())
 }
