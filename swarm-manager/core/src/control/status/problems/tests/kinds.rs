@@ -193,7 +193,7 @@ impl World {
             task.status.timestamp = at(second + 100);
             task
         };
-        self.tasks = vec![started(NOW - 110), crashed(1), crashed(200)];
+        self.tasks = vec![started(NOW - 110), crashed(2), crashed(200)];
     }
 
     fn publish(&mut self, targets: &[u16]) {
