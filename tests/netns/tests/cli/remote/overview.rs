@@ -67,7 +67,7 @@ fn every_manager_shows_the_authors_the_usage_and_the_problems_of_the_swarm() {
     swarm.lab.host_mut(2).kill_agent().unwrap();
     let manager = Pid::from_raw(swarm.lab.host(2).manager_pid().unwrap());
     kill(manager, Signal::SIGKILL).unwrap();
-    until_problem(swarm.manager(), "quorum : The swarm does not have a leader");
+    until_problem(swarm.manager(), "quorum : 1 of 2 managers reply");
 }
 
 fn until_changes_are_listed(host: &Host) {
