@@ -2,13 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_abi::{Addr, maps::FlowKey};
+use swarm_abi::{
+    Addr,
+    hdr::ipproto,
+    maps::{FlowKey, INGRESS_VNI},
+};
 use swarm_agent_datapath::{
     DataPathError,
     inspect::connections::{self, Address, Kind, State},
     maps::tables::{LocalAddresses, Published},
 };
-use swarm_model::agent_call::{Connection, ConnectionState};
+use swarm_model::agent_call::{Connection, ConnectionState, PROBE_PORT};
 
 use super::{Inspector, names::ServiceOn};
 
@@ -40,7 +44,9 @@ impl Inspector {
         let (mut flows, policies) = (Flows::default(), self.names.policies());
         for entry in self.observer.connections()? {
             let on = self.service(&entry, &ports);
-            if service.is_some_and(|wanted| on.is_none_or(|on| on.service != wanted)) {
+            if is_probe(&entry)
+                || service.is_some_and(|wanted| on.is_none_or(|on| on.service != wanted))
+            {
                 continue;
             }
             if flows.rows.len() < limit {
@@ -117,6 +123,12 @@ impl Inspector {
     fn label(&self, end: Address) -> String {
         super::names::label(end.addr, end.port, self.names.name(end.vni, end.addr))
     }
+}
+
+/// Whether a flow is of the agents' background probes, which would add a row for each recent peer.
+fn is_probe(entry: &connections::Connection) -> bool {
+    let is_agent = |end: Address| (end.vni, end.port) == (INGRESS_VNI, PROBE_PORT);
+    entry.proto == ipproto::UDP && is_agent(entry.client) && is_agent(entry.original)
 }
 
 /// A connection's first packet as a policy sees it.

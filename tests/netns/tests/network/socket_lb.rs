@@ -140,7 +140,8 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
             .all(|it| line.contains(it))
     };
     assert_eq!(flows.lines().filter(is_listed).count(), 2, "{flows}");
-    assert_eq!(conntrack_entries(&swarm), 0);
+    // The background probes between the two hosts have one entry, once they have begun.
+    assert!(conntrack_entries(&swarm) <= 1, "{flows}");
     let _echo = UdpEcho::start(&tasks[1].on_app().unwrap(), PORT).unwrap();
     udp_round_trip(&asker, asked[0]).unwrap();
 

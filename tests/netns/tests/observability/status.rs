@@ -67,6 +67,8 @@ fn background_probes_find_a_blocked_path_and_a_node_that_is_cut_off() {
     until_problems(worker, &["cut-off host3: "]);
     swarm.lab.heal().unwrap();
     until_problems(worker, &[]);
+    let flows = worker.datapath(&["flows"]).unwrap();
+    assert!(!flows.contains(":1012"), "{flows}");
 }
 
 #[test]
