@@ -10,9 +10,19 @@ fn the_rest_of_two_hundred_seeds_break_no_invariant() {
 }
 
 #[test]
-fn sixty_further_operators_lose_no_write_and_no_change() {
-    // The later ones have found rare faults.
-    for seed in (90..143).chain([644, 650, 865, 1153, 1338, 1629, 1865]) {
+fn further_operators_with_even_seeds_lose_no_write_and_no_change() {
+    assert_operators_lose_nothing(0);
+}
+
+#[test]
+fn further_operators_with_odd_seeds_lose_no_write_and_no_change() {
+    assert_operators_lose_nothing(1);
+}
+
+fn assert_operators_lose_nothing(parity: u64) {
+    // The later seeds have found rare faults.
+    let seeds = (90..143).chain([644, 650, 865, 1153, 1338, 1629, 1865]);
+    for seed in seeds.filter(|seed| seed % 2 == parity) {
         assert_eq!(
             outcome(Feature::Mixed, seed, None).violation,
             None,
