@@ -11,7 +11,6 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use sha2::{Digest as _, Sha256};
 
 use crate::netns::Netns;
 
@@ -100,7 +99,7 @@ fn transfer<A: Into<IpAddr> + Copy>(
 }
 
 fn send(stream: &mut TcpStream, bytes: u64, hashed: bool) -> anyhow::Result<Vec<u8>> {
-    let mut hash = Sha256::new();
+    let mut hash = blake3::Hasher::new();
     let mut chunk = vec![0x5a; CHUNK];
     let mut left = bytes;
     let mut round = 0_u64;
@@ -119,17 +118,17 @@ fn send(stream: &mut TcpStream, bytes: u64, hashed: bool) -> anyhow::Result<Vec<
         round += 1;
     }
     stream.shutdown(std::net::Shutdown::Write)?;
-    Ok(hash.finalize().to_vec())
+    Ok(hash.finalize().as_bytes().to_vec())
 }
 
 fn receive(stream: &mut TcpStream, hashed: bool) -> anyhow::Result<(u64, Vec<u8>)> {
-    let mut hash = Sha256::new();
+    let mut hash = blake3::Hasher::new();
     let mut chunk = vec![0; CHUNK];
     let mut received = 0;
     loop {
         let size = stream.read(&mut chunk).context("receiving")?;
         if size == 0 {
-            return Ok((received, hash.finalize().to_vec()));
+            return Ok((received, hash.finalize().as_bytes().to_vec()));
         }
         if hashed {
             hash.update(&chunk[..size]);
