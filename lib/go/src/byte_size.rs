@@ -5,6 +5,7 @@ use alloc::{format, string::String};
 /// Reads a size, which is never negative. Units are powers of 1024, upper or lower case, with or
 /// without `b` or `ib`.
 pub fn parse(text: &str) -> Result<i64, String> {
+    let text = text.trim();
     let invalid = || format!("invalid size: '{text}'");
     let end = text
         .rfind(|c: char| c.is_ascii_digit() || c == '.' || c == ' ')

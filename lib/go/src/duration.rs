@@ -1,12 +1,13 @@
-//! Go's durations: `1h2m3.5s` to nanoseconds and back.
+//! Go's durations: `1h2m3.5s` to nanoseconds and back. Unlike Go, the parser also takes days.
 
 use alloc::{
     borrow::ToOwned as _,
     format,
     string::{String, ToString as _},
 };
+use core::time::Duration;
 
-const UNITS: [(&str, f64); 8] = [
+const UNITS: [(&str, f64); 9] = [
     ("ns", 1.0),
     ("us", 1e3),
     ("µs", 1e3),
@@ -15,10 +16,22 @@ const UNITS: [(&str, f64); 8] = [
     ("s", 1e9),
     ("m", 60e9),
     ("h", 3600e9),
+    ("d", 86_400e9),
 ];
 
 /// Reads a duration as nanoseconds.
 pub fn parse(text: &str) -> Result<i64, String> {
+    i64::try_from(total(text)?).map_err(|_| format!("time: invalid duration {text:?}"))
+}
+
+/// Reads a duration that is not negative. One of more than 584 years saturates.
+pub fn unsigned(text: &str) -> Option<Duration> {
+    let nanos = total(text).ok().filter(|nanos| *nanos >= 0)?;
+    Some(Duration::from_nanos(nanos.try_into().unwrap_or(u64::MAX)))
+}
+
+fn total(text: &str) -> Result<i128, String> {
+    let text = text.trim();
     let invalid = || format!("time: invalid duration {text:?}");
     let (sign, mut rest) = match text.as_bytes().first() {
         Some(b'-') => (-1, &text[1..]),
@@ -51,10 +64,10 @@ pub fn parse(text: &str) -> Result<i64, String> {
         let Some((_, nanos)) = UNITS.iter().find(|(name, _)| *name == unit) else {
             return Err(format!("time: unknown unit {unit:?} in duration {text:?}"));
         };
-        total += nanoseconds(number, *nanos).ok_or_else(invalid)?;
+        total = total.saturating_add(nanoseconds(number, *nanos).ok_or_else(invalid)?);
         rest = &rest[letters..];
     }
-    i64::try_from(total * sign).map_err(|_| invalid())
+    Ok(total * sign)
 }
 
 /// `number` (digits with at most one point) times a whole number of nanoseconds.
@@ -74,7 +87,7 @@ fn nanoseconds(number: &str, unit: f64) -> Option<i128> {
     let mut scale = unit;
     for digit in fraction.chars().take(18) {
         scale /= 10;
-        nanos += i128::from(digit.to_digit(10)?) * scale;
+        nanos = nanos.checked_add(i128::from(digit.to_digit(10)?) * scale)?;
     }
     Some(nanos)
 }
@@ -128,6 +141,7 @@ mod tests {
             ("90s", 90_000_000_000, "1m30s"),
             ("2160h", 7_776_000_000_000_000, "2160h0m0s"),
             ("1h30m", 5_400_000_000_000, "1h30m0s"),
+            ("1d12h", 129_600_000_000_000, "36h0m0s"),
             ("20ms", 20_000_000, "20ms"),
             ("1500us", 1_500_000, "1.5ms"),
             ("7ns", 7, "7ns"),
@@ -145,7 +159,7 @@ mod tests {
             ("x", "time: invalid duration \"x\""),
             ("", "time: invalid duration \"\""),
             ("5", "time: missing unit in duration \"5\""),
-            ("5d", "time: unknown unit \"d\" in duration \"5d\""),
+            ("5w", "time: unknown unit \"w\" in duration \"5w\""),
             ("1.2.3s", "time: invalid duration \"1.2.3s\""),
             ("300000000h", "time: invalid duration \"300000000h\""),
         ] {

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regex::Regex;
 use serde::Deserialize;
+use swarm_go::regexp;
 use swarm_model::types::Labels;
 
 use crate::{HttpError, network::NetworkResource};
@@ -112,7 +112,7 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
     if !pattern.contains(|c| "\\.+*?()|[]{}^$".contains(c)) {
         return text.contains(pattern);
     }
-    text == pattern || Regex::new(pattern).is_ok_and(|regex| regex.is_match(text))
+    text == pattern || regexp::compile(pattern).is_some_and(|regex| regex.is_match(text))
 }
 
 /// Filters of `/networks`.

@@ -3,6 +3,8 @@
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use swarm_go::value::boolean;
+
 use super::NetworkRecord;
 use crate::network_options::MTU;
 
@@ -64,15 +66,6 @@ pub fn is_bridge_option(name: &str) -> bool {
 
 fn is_fixed(name: &str) -> bool {
     FIXED.iter().any(|(known, _)| *known == name)
-}
-
-/// Go's spellings of a truth value.
-fn boolean(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
-        _ => None,
-    }
 }
 
 /// Refuses options that have an effect in Docker and would have none here. A bridge's name

@@ -21,8 +21,6 @@ use crate::format::table::{Columns, Row, render};
 use crate::format::{human, time};
 use crate::values::duration;
 
-const NANOS_PER_DAY: u64 = 24 * 3600 * 1_000_000_000;
-
 pub(super) const COMMANDS: &[Command] = &[
     leaf(
         "create",
@@ -184,13 +182,9 @@ fn new_key() -> Result<(String, String), rcgen::Error> {
     Ok((key.serialize_pem(), request.pem()?))
 }
 
-/// Whole days or one of Go's durations, in nanoseconds.
+/// A duration in nanoseconds.
 fn lifetime(text: &str) -> Result<u64, CliError> {
-    let days = text.strip_suffix('d').and_then(|it| it.parse::<u64>().ok());
-    let other = || u64::try_from(duration::parse(text).ok()?).ok();
-    let nanos = days
-        .map(|it| it.saturating_mul(NANOS_PER_DAY))
-        .or_else(other);
+    let nanos = duration::unsigned(text).and_then(|it| it.as_nanos().try_into().ok());
     nanos.ok_or_else(|| {
         CliError::refused(format!(
             "invalid argument {text:?} for \"--expires\" flag: write a time such as 90d or 12h"
@@ -279,7 +273,7 @@ mod tests {
     #[test]
     fn a_lifetime_is_whole_days_or_one_of_gos_durations() {
         let read = ["90d", "36h", "-1h", "1.5d", "never"].map(|it| lifetime(it).ok());
-        let [long, short] = [180, 3].map(|halves| Some(halves * NANOS_PER_DAY / 2));
+        let [long, short] = [2160, 36].map(|hours: u64| Some(hours * 3_600_000_000_000));
         assert_eq!(read, [long, short, None, None, None]);
     }
 }

@@ -219,7 +219,7 @@ impl Matches {
     pub(crate) fn strings(&self, name: &str) -> Vec<&str> {
         self.list(name)
             .iter()
-            .flat_map(|list| list.split(','))
+            .flat_map(|list| swarm_go::value::required_list(list))
             .collect()
     }
 

@@ -160,7 +160,7 @@ pub(crate) fn cidr(value: &str) -> Result<String, String> {
         let range = text.parse::<IpNet>().map(|range| range.trunc().to_string());
         range.map_err(|_| format!("invalid string being converted to CIDR: {text}"))
     };
-    let all: Result<Vec<String>, String> = value.split(',').map(|part| one(part.trim())).collect();
+    let all: Result<Vec<String>, String> = swarm_go::value::required_list(value).map(one).collect();
     Ok(all?.join(","))
 }
 

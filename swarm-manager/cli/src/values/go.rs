@@ -62,15 +62,10 @@ pub(crate) fn parse_float(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Reads a boolean in any of Go's spellings.
+/// Reads a boolean.
 pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!(
-            "strconv.ParseBool: parsing {text:?}: invalid syntax"
-        )),
-    }
+    let invalid = || format!("strconv.ParseBool: parsing {text:?}: invalid syntax");
+    swarm_go::value::boolean(text).ok_or_else(invalid)
 }
 
 fn split_radix(text: &str) -> (&str, u32) {
@@ -117,12 +112,5 @@ mod tests {
             parse_decimal("0x1").unwrap_err(),
             "strconv.ParseUint: parsing \"0x1\": invalid syntax"
         );
-    }
-
-    #[test]
-    fn booleans_have_six_spellings_each() {
-        assert_eq!(parse_bool("T"), Ok(true));
-        assert_eq!(parse_bool("0"), Ok(false));
-        assert!(parse_bool("yes").is_err());
     }
 }

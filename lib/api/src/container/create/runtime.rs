@@ -212,11 +212,8 @@ pub(super) fn read_security_options(
     for option in options {
         let invalid = || HttpError::new(500, format!("invalid --security-opt: {option:?}"));
         let pair = option.split_once('=').or_else(|| option.split_once(':'));
-        let switch = || match pair.map_or("true", |(_, value)| value) {
-            "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
-            "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-            _ => Err(invalid()),
-        };
+        let switch =
+            || swarm_go::value::boolean(pair.map_or("true", |it| it.1)).ok_or_else(invalid);
         match pair.unwrap_or((option, "")) {
             ("no-new-privileges", _) => privileges.no_new_privileges = switch()?,
             ("writable-cgroups", _) => runtime.writable_cgroups = switch()?,

@@ -6,7 +6,7 @@ use core::net::Ipv6Addr;
 
 use regex::Regex;
 use serde::{Deserialize, Serialize};
-use swarm_go::byte_size;
+use swarm_go::{byte_size, regexp, value};
 
 use crate::types::{Labels, LogDriver};
 
@@ -116,11 +116,11 @@ struct Selection {
 
 impl Selection {
     fn of(name: &str, option: Options<'_, '_>) -> Result<Self, LogRefusal> {
-        let names = option(name).into_iter().flat_map(|value| value.split(','));
+        let names = option(name).into_iter().flat_map(|it| value::list(it));
         let regex = format!("{name}-regex");
         let pattern = option(&regex).map(|text| {
             let reason = || format!("'{text}' is not a valid regular expression");
-            Regex::new(text).map_err(|_| LogRefusal::value(&regex, reason()))
+            regexp::compile(text).ok_or_else(|| LogRefusal::value(&regex, reason()))
         });
         Ok(Self {
             names: names.map(ToOwned::to_owned).collect(),
@@ -415,15 +415,11 @@ fn check_names(name: &str, driver: &LogDriver) -> Result<(), LogRefusal> {
     }
 }
 
-/// An option that is on or off, in the spellings that Docker takes.
+/// An option that is on or off.
 fn switch(name: &str, option: Options<'_, '_>) -> Result<Option<bool>, LogRefusal> {
-    let read = |text: &String| match text.as_str() {
-        "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-        _ => Err(LogRefusal::value(
-            name,
-            format!("'{text}' is neither true nor false"),
-        )),
+    let read = |text: &String| {
+        let reason = || format!("'{text}' is neither true nor false");
+        value::boolean(text).ok_or_else(|| LogRefusal::value(name, reason()))
     };
     option(name).map(read).transpose()
 }

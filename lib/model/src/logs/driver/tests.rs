@@ -50,8 +50,8 @@ fn drivers_and_options_that_cannot_be_honoured_are_refused_by_name() {
         ),
         (
             "json-file",
-            &[("compress", "yes")],
-            "invalid log opt 'compress': 'yes' is neither true nor false",
+            &[("compress", "maybe")],
+            "invalid log opt 'compress': 'maybe' is neither true nor false",
         ),
         (
             "journald",

@@ -109,7 +109,7 @@ fn members<'a>(stack: &str, further: impl IntoIterator<Item = (&'a str, &'a str)
 fn load(app: &mut App, matches: &Matches, interpolates: bool) -> Result<Document, CliError> {
     let names = matches.list("compose-file").iter();
     let names: Vec<String> = names
-        .flat_map(|names| names.split(','))
+        .flat_map(|names| swarm_go::value::required_list(names))
         .map(str::to_owned)
         .collect();
     let text = |text: OsString| text.to_string_lossy().into_owned();

@@ -57,11 +57,7 @@ impl Scalar {
         let integer = || integer(text, is_plain);
         Some(match self {
             Self::Text => text.into(),
-            Self::Bool => match text.to_lowercase().as_str() {
-                "true" | "yes" | "y" | "on" => true.into(),
-                "false" | "no" | "n" | "off" => false.into(),
-                _ => return None,
-            },
+            Self::Bool => swarm_go::value::boolean(text)?.into(),
             Self::Count => integer().filter(|number| *number >= 0)?.into(),
             Self::Integer => integer()?.into(),
             Self::Mode if is_plain => u32::try_from(integer()?).ok()?.into(),

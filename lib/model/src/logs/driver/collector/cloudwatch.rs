@@ -3,8 +3,8 @@
 use alloc::{borrow::ToOwned, format, string::String};
 use core::time::Duration;
 
-use regex::Regex;
 use serde::{Deserialize, Serialize};
+use swarm_go::regexp;
 
 use super::{MAX_COUNT, http_url, number, required};
 use crate::logs::driver::{LogRefusal, Options, switch};
@@ -54,7 +54,7 @@ pub struct CloudWatch {
     pub flush_interval: Duration,
     /// How many lines may wait.
     pub max_lines: Option<u64>,
-    /// A valid regular expression. A line that it does not match continues the previous event.
+    /// A pattern in Rust's syntax. A line that it does not match continues the previous event.
     pub multiline_pattern: Option<String>,
     /// Lines are in the embedded metric format.
     pub embedded_metrics: bool,
@@ -116,11 +116,11 @@ fn multiline_pattern(option: Options<'_, '_>) -> Result<Option<String>, LogRefus
             return Err(LogRefusal::value(DATETIME, reason));
         }
     };
-    if Regex::new(&pattern).is_err() {
+    let Some(regex) = regexp::compile(&pattern) else {
         let reason = format!("'{pattern}' is not a valid regular expression");
         return Err(LogRefusal::value(name, reason));
-    }
-    Ok(Some(pattern))
+    };
+    Ok(Some(regex.as_str().to_owned()))
 }
 
 /// Replaces the codes of strftime by what they can print. As in Docker, the other text is part of

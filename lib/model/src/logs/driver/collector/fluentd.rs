@@ -12,6 +12,7 @@ use crate::logs::driver::{LogRefusal, Options, switch, with_port};
 pub(crate) const OPTIONS: &[&str] = &[
     ADDRESS,
     "fluentd-async",
+    OLD_ASYNC,
     RECONNECT_INTERVAL,
     BUFFER_LIMIT,
     "fluentd-max-retries",
@@ -23,6 +24,8 @@ pub(crate) const OPTIONS: &[&str] = &[
 ];
 
 const ADDRESS: &str = "fluentd-address";
+/// The name of `fluentd-async` that Docker takes up to version 27.
+const OLD_ASYNC: &str = "fluentd-async-connect";
 const BUFFER_LIMIT: &str = "fluentd-buffer-limit";
 const RECONNECT_INTERVAL: &str = "fluentd-async-reconnect-interval";
 
@@ -67,9 +70,10 @@ impl Fluentd {
         let limit = limit.transpose();
         let limit = limit.map_err(|reason| LogRefusal::value(BUFFER_LIMIT, reason))?;
         let retries: Option<u32> = number("fluentd-max-retries", 0..=MAX_COUNT, option)?;
+        let old_async = switch(OLD_ASYNC, option)?;
         Ok(Self {
             address: address(option(ADDRESS).map_or("", String::as_str))?,
-            is_required: switch("fluentd-async", option)? == Some(false),
+            is_required: switch("fluentd-async", option)?.or(old_async) == Some(false),
             max_lines: limit.filter(|limit| *limit > 0).map(i64::unsigned_abs),
             retry_wait: duration("fluentd-retry-wait", option)?.unwrap_or(Duration::from_secs(1)),
             max_retries: retries.map(|count| if count == 0 { RETRIES_FOR_ZERO } else { count }),

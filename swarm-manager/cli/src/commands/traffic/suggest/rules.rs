@@ -91,7 +91,9 @@ impl<'a> Suggestions<'a> {
         self.rules.iter().map(|((name, label), rules)| {
             let label = format!("{label}.suggested");
             let earlier = self.services[name].spec.labels.get(&label);
-            let earlier = earlier.into_iter().flat_map(|list| list.split(','));
+            let earlier = earlier
+                .into_iter()
+                .flat_map(|list| swarm_go::value::list(list));
             let mut rules: BTreeSet<&str> = rules.iter().map(String::as_str).collect();
             rules.extend(earlier.filter(|rule| *rule != "none"));
             let list = Vec::from_iter(rules).join(",").replace('\'', r"'\''");
