@@ -7,6 +7,7 @@
 use alloc::{borrow::ToOwned as _, format, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
+use swarm_go::value::{boolean, given, list};
 
 use crate::{
     standalone::runtime::Device,
@@ -151,17 +152,16 @@ pub fn check(labels: &Labels) -> Result<(), String> {
 }
 
 fn read_privileged(labels: &Labels) -> Result<bool, String> {
-    labels.get(PRIVILEGED).map_or(Ok(false), |value| {
-        let invalid = |_| format!("label {PRIVILEGED}: {value:?} is neither true nor false");
-        value.parse().map_err(invalid)
+    let value = labels.get(PRIVILEGED).and_then(|it| given(it));
+    value.map_or(Ok(false), |value| {
+        let invalid = || format!("label {PRIVILEGED}: {value:?} is neither true nor false");
+        boolean(value).ok_or_else(invalid)
     })
 }
 
 fn read_devices(labels: &Labels) -> Result<HostAccess, String> {
     let mut access = HostAccess::default();
-    let list = labels.get(DEVICES).filter(|list| !list.trim().is_empty());
-    for entry in list.into_iter().flat_map(|list| list.split(',')) {
-        let entry = entry.trim();
+    for entry in labels.get(DEVICES).into_iter().flat_map(|it| list(it)) {
         if is_cdi_name(entry) {
             access.cdi_devices.push(entry.to_owned());
         } else {
@@ -241,7 +241,7 @@ mod tests {
             (DEVICES, "/dev/a:/dev/b:x", "bad mode specified: x"),
             (DEVICES, "a.com/gpu=0:/dev/gpu", "takes no path"),
             (DEVICES, "/dev/tty{{.Task.Slot}}", "has a template"),
-            (PRIVILEGED, "yes", "neither true nor false"),
+            (PRIVILEGED, "maybe", "neither true nor false"),
         ] {
             let container = labelled(name, value);
             let refusal = check(&container.labels).unwrap_err();

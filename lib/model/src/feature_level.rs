@@ -16,7 +16,7 @@ use alloc::{format, string::String};
 use crate::{
     devices::HostAccess,
     error::{Code, ControlError},
-    labels::{policy, traffic},
+    labels::{policy, spellings, traffic},
     logs::driver,
     network_options,
     store::{Change, Kind, Object, Store, Transaction},
@@ -148,6 +148,9 @@ pub const PIPELINE_USERS: FeatureLevel = FeatureLevel(5);
 /// The level from which an agent sends background probes, and replies to them.
 pub const PATH_PROBES: FeatureLevel = FeatureLevel(5);
 
+/// The first level whose labels take every spelling of a boolean, a list and a duration.
+const SPELLINGS: FeatureLevel = FeatureLevel(5);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -204,7 +207,12 @@ fn needed_for_labels(labels: &Labels) -> FeatureLevel {
 /// The level that managers and agents need for a network. Older agents would treat it as a plain
 /// overlay network.
 pub fn needed_for_network(spec: &NetworkSpec) -> FeatureLevel {
-    let settings = if spec.ipam_plugin().is_some() {
+    let encrypted = spec.options.get(network_options::ENCRYPTED);
+    let is_respelt = network_options::is_encrypted(&spec.options)
+        && encrypted.is_some_and(|it| !["", "true", "1"].contains(&it.as_str()));
+    let settings = if is_respelt && spec.driver == NetworkDriver::Overlay {
+        SPELLINGS
+    } else if spec.ipam_plugin().is_some() {
         NETWORK_PLUGINS
     } else if spec.ipv6.is_some() {
         IPV6
@@ -256,13 +264,25 @@ pub fn check_nodes(store: &Store, what: &str, needed: FeatureLevel) -> Result<()
     Err(ControlError::new(Code::FailedPrecondition, text))
 }
 
+/// Refuses a label whose value a manager or an agent of the swarm would misread.
+pub fn check_spellings(store: &Store, labels: &Labels) -> Result<(), ControlError> {
+    let Some((name, value)) = spellings::first_new(labels) else {
+        return Ok(());
+    };
+    let what = format!("the spelling {value:?} in label {name}");
+    if of(store) < SPELLINGS {
+        return Err(not_yet(&what, SPELLINGS));
+    }
+    check_nodes(store, &what, SPELLINGS)
+}
+
 /// The level that the agent of a node needs to run a task. Agents ignore the assignments and fields
 /// that they do not know. That must neither start a task without its files nor give it more rights,
 /// more of the node's files or another network than its user wants.
 pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
     // An older agent would run the task without its devices.
     if !HostAccess::of(&task.container).is_empty() {
-        return DEVICES;
+        return spellings::first_new(&task.container.labels).map_or(DEVICES, |_| SPELLINGS);
     }
     // An older agent would make a local directory.
     if task.container.volume_plugins().next().is_some() {

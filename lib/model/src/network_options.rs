@@ -7,6 +7,8 @@ use alloc::{
     vec::Vec,
 };
 
+use swarm_go::value::boolean;
+
 /// Option of a network: the longest IP packet that tasks send on it.
 pub const MTU: &str = "com.docker.network.driver.mtu";
 /// Option of a network: its packets are encrypted between nodes.
@@ -46,7 +48,12 @@ pub fn mtu(options: &BTreeMap<String, String>) -> Option<u32> {
 pub fn is_encrypted(options: &BTreeMap<String, String>) -> bool {
     options
         .get(ENCRYPTED)
-        .is_some_and(|value| matches!(value.as_str(), "" | "true" | "1"))
+        .is_some_and(|value| value.is_empty() || boolean(value) == Some(true))
+}
+
+/// Whether the swarm's labels ask to encrypt new networks.
+pub fn is_encrypted_by_default(labels: &BTreeMap<String, String>) -> bool {
+    labels.get(ENCRYPTED_BY_DEFAULT).and_then(|it| boolean(it)) == Some(true)
 }
 
 /// The name that an interface's options ask for.
@@ -82,7 +89,7 @@ pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in options {
         match name.as_str() {
             MTU => check_mtu(value)?,
-            ENCRYPTED if !is_encrypted(options) && !matches!(value.as_str(), "false" | "0") => {
+            ENCRYPTED if !is_encrypted(options) && boolean(value).is_none() => {
                 return Err(format!(
                     "invalid value {value:?} of the network option {ENCRYPTED}: expected no value, true or false"
                 ));

@@ -5,6 +5,7 @@
 //! | `table` | every `swarm.*` label, with its kinds of object and its parser |
 //! | `review` | what is refused, and what gets a warning |
 //! | `near_miss` | the labels that an unknown name may stand for |
+//! | `spellings` | the values that the previous release cannot read |
 //! | `traffic`, `policy`, `volume`, `node_wait`, `cron`, `rebalance`, `start` | what the values mean |
 
 pub mod cron;
@@ -13,6 +14,7 @@ pub mod node_wait;
 pub mod policy;
 pub mod rebalance;
 pub mod review;
+pub(crate) mod spellings;
 pub mod start;
 pub mod table;
 #[cfg(test)]

@@ -4,14 +4,27 @@
 use alloc::vec::Vec;
 
 use super::{
-    policy,
+    cron, policy, rebalance, start,
     table::{LABELS, Label},
     traffic,
 };
-use crate::spelling::{distance, is_within};
+use crate::{
+    devices,
+    spelling::{distance, is_within},
+};
 
 /// Words with this many equal letters at their start are forms of one: `policy`, `policies`.
 const STEM: usize = 5;
+
+/// The prefixes that no other tool is known to use.
+const FAMILIES: [&str; 6] = [
+    cron::PREFIX,
+    devices::PREFIX,
+    policy::PREFIX,
+    rebalance::LABEL,
+    start::PREFIX,
+    traffic::PREFIX,
+];
 
 /// The label that a name is a misspelling of.
 pub(super) fn nearest(name: &str) -> Option<&'static Label> {
@@ -20,13 +33,13 @@ pub(super) fn nearest(name: &str) -> Option<&'static Label> {
     near.min_by_key(|label| distance(lower.get(..label.name.len()).unwrap_or(&lower), label.name))
 }
 
-/// The labels under the prefix of a name, if no other tool is known to use that.
+/// The labels under the prefix of a name, if that is one of [`FAMILIES`].
 pub(super) fn family(name: &str) -> Vec<&'static Label> {
     let is_its = |prefix: &&str| {
         let mut given = words(name);
         words(prefix).all(|known| given.next().is_some_and(|word| is_like(word, known, 1)))
     };
-    let prefix = [traffic::PREFIX, policy::PREFIX].into_iter().find(is_its);
+    let prefix = FAMILIES.into_iter().find(is_its);
     let is_under = |label: &&Label| prefix.is_some_and(|it| label.name.starts_with(it));
     of_users().filter(is_under).collect()
 }

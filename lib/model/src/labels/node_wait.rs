@@ -10,6 +10,8 @@
 use alloc::string::String;
 use core::time::Duration;
 
+use swarm_go::value::given;
+
 use crate::{
     time::Timestamp,
     types::{Availability, Labels, Node, NodeState},
@@ -21,7 +23,7 @@ pub const WAIT: &str = "swarm.node.wait";
 /// node.
 pub const AT_HOME: Duration = Duration::from_mins(5);
 /// The value of [`WAIT`] without an end.
-const ALWAYS: &str = "always";
+pub(super) const ALWAYS: &str = "always";
 /// Stands for [`ALWAYS`]: a century.
 const NO_END: Duration = Duration::from_hours(24 * 365 * 100);
 
@@ -32,7 +34,7 @@ pub struct InvalidWait(String);
 
 /// How long the tasks of a service wait for their node; `None` if they do not.
 pub fn wait(labels: &Labels) -> Result<Option<Duration>, InvalidWait> {
-    let Some(value) = labels.get(WAIT) else {
+    let Some(value) = labels.get(WAIT).and_then(|it| given(it)) else {
         return Ok(None);
     };
     if value == ALWAYS {
@@ -40,22 +42,12 @@ pub fn wait(labels: &Labels) -> Result<Option<Duration>, InvalidWait> {
     }
     duration(value)
         .map(Some)
-        .ok_or_else(|| InvalidWait(value.clone()))
+        .ok_or_else(|| InvalidWait(value.into()))
 }
 
-/// Reads the value of a label: a whole number of seconds, minutes or hours.
+/// Reads the duration in a label, and limits it so that it can be added to a time.
 pub fn duration(value: &str) -> Option<Duration> {
-    let unit = value.char_indices().next_back()?;
-    let seconds = match unit.1 {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        _ => return None,
-    };
-    let number = value.get(..unit.0).and_then(|digits| digits.parse().ok());
-    let number: u32 = number?;
-    let wait = Duration::from_secs(seconds).saturating_mul(number);
-    Some(wait.min(NO_END))
+    Some(swarm_go::duration::unsigned(value)?.min(NO_END))
 }
 
 /// Whether tasks with this wait time are still pinned to the node.
@@ -73,11 +65,11 @@ mod tests {
     #[test]
     fn the_label_is_a_duration_or_always() {
         let read = |value: &str| wait(&[(WAIT.to_string(), value.to_string())].into());
-        for (value, seconds) in [("90s", 90), ("10m", 600), ("24h", 86_400), ("0s", 0)] {
+        for (value, seconds) in [("90s", 90), ("1h30m", 5400), ("1d", 86_400), ("0s", 0)] {
             assert_eq!(read(value), Ok(Some(Duration::from_secs(seconds))));
         }
         assert_eq!(read("always"), Ok(Some(NO_END)));
-        for value in ["", "10", "m", "-1m", "1.5h", "10 m", "5d", "ever", "10µ"] {
+        for value in ["10", "m", "-1m", "10 m", "ever", "10µ"] {
             assert_eq!(read(value), Err(InvalidWait(value.to_string())));
         }
         assert_eq!(wait(&Labels::default()), Ok(None));

@@ -11,8 +11,6 @@ use crate::{
 
 /// The label of a service.
 pub const LABEL: &str = "swarm.rebalance";
-/// No label begins with this yet.
-pub(super) const PREFIX: &str = "swarm.rebalance.";
 const AUTO: &str = "auto";
 
 /// Whether the service is rebalanced without a request. An earlier release may have stored any
@@ -44,7 +42,7 @@ pub fn obstacle(spec: &ServiceSpec) -> Option<&'static str> {
         Some("it is a job")
     } else if spec.mode.is_per_node() {
         Some("it is a global service")
-    } else if spec.annotations.labels.contains_key(node_wait::WAIT) {
+    } else if node_wait::wait(&spec.annotations.labels) != Ok(None) {
         Some("its tasks wait for their nodes (swarm.node.wait)")
     } else if ports.any(|port| port.publish_mode == PublishMode::Host) {
         Some("its tasks publish a port in host mode")

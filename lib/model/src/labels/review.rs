@@ -30,10 +30,15 @@ pub fn check(kind: Kind, labels: &Labels) -> Result<(), String> {
     Ok(())
 }
 
-/// A warning for each label that is misspelt, or belongs to another kind of object.
+/// A warning for each label that is misspelt, is empty, or belongs to another kind of object.
 pub fn warnings(kind: Kind, labels: &Labels) -> Vec<String> {
-    let names = labels.keys();
-    names.filter_map(|name| mistake(kind, name)).collect()
+    let warning = |(name, value): (&String, &String)| {
+        let is_ours = || table::find(name).is_some_and(|label| label.value.is_some());
+        let is_empty = value.trim().is_empty() && is_ours();
+        let empty = is_empty.then(|| format!("label {name} is empty, and has no effect"));
+        mistake(kind, name).or(empty)
+    };
+    labels.iter().filter_map(warning).collect()
 }
 
 /// The warnings about a service, its containers and its volumes. `existing` are the swarm's

@@ -70,9 +70,11 @@ const MARKS: &str = "._-+:/@";
 
 /// The services that a rollout waits for.
 pub fn dependencies(labels: &Labels) -> Result<Vec<Dependency<'_>>, InvalidStart> {
-    let entries = labels.get(AFTER).into_iter().flat_map(|it| it.split(','));
+    let entries = labels
+        .get(AFTER)
+        .into_iter()
+        .flat_map(|it| swarm_go::value::list(it));
     entries
-        .map(str::trim)
         .map(|entry| dependency(entry).ok_or_else(|| InvalidStart::Entry(entry.into())))
         .collect()
 }

@@ -6,6 +6,8 @@ use alloc::{
     string::{String, ToString},
 };
 
+use swarm_go::value::{boolean, given};
+
 use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Task, Volume};
 use super::{cron, node_wait, policy, rebalance, start, traffic, volume};
 use crate::{devices, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
@@ -78,17 +80,11 @@ impl Kind {
     }
 
     /// Under these prefixes a label that it does not take is refused, as in every release. Agents
-    /// close the ports of a service whose labels they cannot read.
+    /// close the ports of a service whose labels they cannot read. No prefix may be added: its
+    /// labels were free in an earlier release.
     pub(super) const fn reserved(self) -> &'static [&'static str] {
         match self {
-            Self::Service | Self::Task => &[
-                cron::PREFIX,
-                devices::PREFIX,
-                traffic::PREFIX,
-                policy::PREFIX,
-                rebalance::PREFIX,
-                start::PREFIX,
-            ],
+            Self::Service | Self::Task => &[traffic::PREFIX, policy::PREFIX],
             Self::Container | Self::Network => &[policy::PREFIX],
             Self::Node => &[traffic::PREFIX],
             Self::Volume | Self::Engine | Self::Secret | Self::Swarm => &[],
@@ -435,7 +431,7 @@ fn read_traffic(labels: &Labels) -> Result<(), String> {
 
 fn read_boolean(labels: &Labels) -> Result<(), String> {
     let mut all = labels.iter();
-    match all.find(|(_, value)| value.parse::<bool>().is_err()) {
+    match all.find(|(_, value)| given(value).is_some() && boolean(value).is_none()) {
         Some((name, value)) => Err(format!("label {name}: {value:?} is neither true nor false")),
         None => Ok(()),
     }

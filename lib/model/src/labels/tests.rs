@@ -110,6 +110,14 @@ fn a_label_on_the_wrong_object_is_refused_only_under_a_reserved_prefix() {
         (Container, "traffic.alow=::1", false, "did you mean"),
         (Container, "traffic.allow.53/udp=::1", false, ""),
         (Node, "import.data.db=true", false, ""),
+        (Service, "cron.enable=true", false, "a service takes"),
+        (Task, "cron.schedule=@daily", false, "deploy.labels"),
+        (Task, "container.name=a", false, "is not known"),
+        (Service, "start.order=1", false, "is not known"),
+        (Service, "rebalance.at=night", false, "is not known"),
+        (Service, "node.wait=", false, "is empty"),
+        (Service, "traffic.allow=,", true, "not an IP address"),
+        (Service, "policy.allow=", true, "swarm.policy.allow"),
         (Task, "traffic.allow=::1", true, "deploy.labels"),
         (Task, "policy.allow=web", true, "deploy.labels"),
         (Container, "policy.allow=web", true, "set it on a service"),
@@ -120,7 +128,7 @@ fn a_label_on_the_wrong_object_is_refused_only_under_a_reserved_prefix() {
         (Node, "traffic.wieght=2", true, "did you mean"),
         (Container, "traffic.allow=lan", true, "not an IP address"),
         (Container, "traffic.allow.http=::1", true, ".PORT"),
-        (Swarm, "network.encrypted=yes", true, "neither true"),
+        (Swarm, "network.encrypted=maybe", true, "neither true"),
     ] {
         let labels = labels(&format!("swarm.{label}"));
         let refusal = check(kind, &labels).err();

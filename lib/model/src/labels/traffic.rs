@@ -210,6 +210,7 @@ impl Rules {
                 None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
                 None if name == SOURCE && value == GATEWAY => rules.masquerades = true,
                 None if name == SOURCE => return Err(InvalidRule::SeenSource(value.clone())),
+                None if name == DRAIN_TIMEOUT && value.trim().is_empty() => {}
                 None if name == DRAIN_TIMEOUT => {
                     let invalid = || InvalidRule::DrainTimeout(value.clone());
                     rules.drain_timeout =
@@ -389,12 +390,12 @@ fn port_and_protocols(text: &str) -> Option<(u16, &'static [Protocol])> {
 
 fn sources(label: &str, text: &str) -> Result<Vec<IpNet>, InvalidRule> {
     let read = |text: &str| {
-        source(text.trim()).map_err(|_| InvalidRule::Source {
+        source(text).map_err(|_| InvalidRule::Source {
             label: String::from(label),
-            given: String::from(text.trim()),
+            given: String::from(text),
         })
     };
-    text.split(',').map(read).collect()
+    swarm_go::value::required_list(text).map(read).collect()
 }
 
 /// An address or a subnet. Host bits are cleared.

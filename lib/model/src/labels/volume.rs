@@ -13,6 +13,8 @@
 use alloc::string::String;
 use core::time::Duration;
 
+use swarm_go::value::given;
+
 use super::node_wait::duration;
 use crate::types::{Cluster, Labels, VolumePolicy};
 
@@ -56,7 +58,10 @@ pub fn check(labels: &Labels) -> Result<(), InvalidLabel> {
     {
         return Err(InvalidLabel::Writers(value.clone()));
     }
-    match labels.get(MAX_DOWNTIME).filter(|it| duration(it).is_none()) {
+    match labels
+        .get(MAX_DOWNTIME)
+        .filter(|it| given(it).is_some() && duration(it).is_none())
+    {
         Some(value) => Err(InvalidLabel::MaxDowntime(value.clone())),
         None => Ok(()),
     }
@@ -64,7 +69,8 @@ pub fn check(labels: &Labels) -> Result<(), InvalidLabel> {
 
 fn value<'a>(name: &str, labels: &'a Labels, swarm: Option<&'a Cluster>) -> Option<&'a str> {
     let default = || swarm?.spec.annotations.labels.get(name);
-    labels.get(name).or_else(default).map(String::as_str)
+    let own = labels.get(name).filter(|it| given(it).is_some());
+    own.or_else(default).map(String::as_str)
 }
 
 /// The policy of a service with these labels.

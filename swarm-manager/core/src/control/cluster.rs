@@ -53,6 +53,7 @@ pub fn update_cluster(
     sizes::cluster(&update.spec, Some(&cluster.spec))?;
     validate::cluster_spec(&update.spec)?;
     let before = &cluster.spec.annotations.labels;
+    swarm_model::feature_level::check_spellings(store, &update.spec.annotations.labels)?;
     super::volume::check_volume_policy(store, &update.spec.annotations.labels, Some(before))?;
     let mut cluster = cluster.clone();
     let autolock = update.spec.auto_lock_managers;

@@ -44,6 +44,7 @@ pub fn create_network(
     }
     sizes::object("network", &spec, None)?;
     validate::network_spec(&spec)?;
+    swarm_model::feature_level::check_spellings(store, &spec.annotations.labels)?;
     let name = &spec.annotations.name;
     if store.network_by_name(name).is_some() {
         return Err(ControlError::new(
@@ -78,8 +79,7 @@ fn is_encrypted_by_default(store: &Store) -> bool {
     let labels = store
         .cluster()
         .map(|cluster| &cluster.spec.annotations.labels);
-    let given = labels.and_then(|labels| labels.get(network_options::ENCRYPTED_BY_DEFAULT));
-    given.is_some_and(|value| value == "true")
+    labels.is_some_and(network_options::is_encrypted_by_default)
 }
 
 fn check_subnets(store: &Store, spec: &NetworkSpec) -> Result<(), ControlError> {

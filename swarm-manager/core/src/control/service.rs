@@ -186,6 +186,8 @@ fn check_labels(
         let what = format!("label {label}");
         return Err(feature_level::not_yet(&what, feature_level::CRON));
     }
+    feature_level::check_spellings(store, labels)?;
+    feature_level::check_spellings(store, &spec.task.container.labels)?;
     check_volume_policy(
         store,
         labels,

@@ -331,7 +331,8 @@ fn remember_slot_nodes(draft: &mut Draft<'_>, id: &ServiceId) {
             .spec
             .annotations
             .labels
-            .contains_key(node_wait::WAIT);
+            .get(node_wait::WAIT)
+            .is_some_and(|it| !it.trim().is_empty());
     if waits && !service.spec.mode.is_per_node() {
         nodes = service.slot_nodes.clone();
         let ran = draft.tasks_of_service(id);

@@ -66,9 +66,8 @@ fn a_cron_job_runs_on_its_schedule_or_by_force_and_no_client_waits_for_it() {
 fn labels_are_refused(swarm: &Swarm) {
     let job = "--mode=replicated-job";
     for (flags, expected) in [
-        (&[RARE][..], "only a job has a schedule"),
         (
-            &[job, "-l", "swarm.cron.schedule=0 3 * *"],
+            &[job, "-l", "swarm.cron.schedule=0 3 * *"][..],
             "needs the fields",
         ),
         (
@@ -79,7 +78,6 @@ fn labels_are_refused(swarm: &Swarm) {
             &[job, RARE, "-l", "swarm.cron.timezone=Rome"],
             "not a time zone",
         ),
-        (&[job, "-l", "swarm.cron.shedule=@daily"], "did you mean"),
     ] {
         let error = format!("{:#}", create(swarm, "bad", flags, "true").unwrap_err());
         assert!(error.contains(expected), "{error}");

@@ -9,75 +9,53 @@ use alloc::{
     string::{String, ToString as _},
 };
 
-use croner::{
-    Cron, CronComponent,
-    parser::{CronParser, FixedTimeRule, Year},
-};
-use jiff::{
-    ZonedDateTime,
-    tz::{TimeZone, TimeZoneDatabase},
-};
+use croner::{Cron, CronComponent};
+use jiff::{ZonedDateTime, tz::TimeZone};
 
+use super::expression::Times;
 use crate::time::Timestamp;
 
 /// How far a search looks. Leap days are at most eight years apart. Without a limit, croner takes
 /// seconds to give up an expression whose times all fall into the gaps of daylight saving.
 pub(super) const SEARCH_YEARS: i16 = 10;
-/// The longest expression, in bytes. The leader parses it at every decision.
-const MAX_LEN: usize = 512;
 const NANOS: u64 = 1_000_000_000;
 
 /// When a job runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    pub(super) expression: Cron,
+    pub(super) times: Times,
     pub(super) zone: TimeZone,
-}
-
-pub(super) fn expression(text: &str) -> Result<Cron, String> {
-    let fields = text.split_whitespace().count();
-    let is_name = fields == 1 && text.trim_start().starts_with('@');
-    if !is_name && !(5..=6).contains(&fields) {
-        return Err("it needs the fields [SECOND] MINUTE HOUR DAY MONTH WEEKDAY".into());
-    }
-    if text.len() > MAX_LEN {
-        return Err(format!("it is longer than {MAX_LEN} bytes"));
-    }
-    let parser = CronParser::builder()
-        .year(Year::Disallowed)
-        .fixed_time_rule(FixedTimeRule::NoWildcard);
-    parser.build().parse(text).map_err(|error| {
-        if is_name {
-            "the names are @hourly, @daily, @weekly, @monthly and @yearly".into()
-        } else {
-            error.to_string()
-        }
-    })
-}
-
-pub(super) fn zone(name: &str) -> Option<TimeZone> {
-    let found = TimeZoneDatabase::bundled().get(name).ok();
-    found.filter(|zone| !zone.is_unknown())
 }
 
 impl Schedule {
     /// The first instant that is later than `at`.
     pub fn after(&self, at: Timestamp) -> Option<Timestamp> {
-        let (search, start) = self.search_from(at)?;
+        let (search, start) = match &self.times {
+            Times::Fields(fields) => self.search_from(fields, at)?,
+            Times::Every(seconds) => {
+                let period = seconds.get().checked_mul(NANOS)?;
+                return self.latest(at)?.0.checked_add(period).map(Timestamp);
+            }
+        };
         instant(&search.find_next_occurrence(&start, false).ok()?).filter(|next| *next > at)
     }
 
     /// The last instant that is not later than `at`.
     pub fn latest(&self, at: Timestamp) -> Option<Timestamp> {
-        let (search, start) = self.search_from(at)?;
+        let (search, start) = match &self.times {
+            Times::Fields(fields) => self.search_from(fields, at)?,
+            Times::Every(seconds) => {
+                return Some(Timestamp(at.0 / NANOS / *seconds * seconds.get() * NANOS));
+            }
+        };
         instant(&search.find_previous_occurrence(&start, true).ok()?).filter(|last| *last <= at)
     }
 
     /// The expression, limited to the years around `at`, and the whole second of `at`.
-    fn search_from(&self, at: Timestamp) -> Option<(Cron, ZonedDateTime)> {
+    fn search_from(&self, fields: &Cron, at: Timestamp) -> Option<(Cron, ZonedDateTime)> {
         let start = whole_second(at)?.to_zoned_datetime(self.zone.clone());
         let (first, last) = (start.year() - SEARCH_YEARS, start.year() + SEARCH_YEARS);
-        let mut search = self.expression.clone();
+        let mut search = fields.clone();
         let all = &search.pattern.years;
         let mut years = CronComponent::new(all.min, all.max, 0, 0);
         years.parse(&format!("{first}-{last}")).ok()?;

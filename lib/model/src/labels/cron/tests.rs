@@ -84,7 +84,10 @@ fn labels_that_would_start_no_run_are_refused() {
         ("schedule=@weekly|timezone=asia/kathmandu", ""),
         ("schedule=0 3 * *", "it needs the fields"),
         ("schedule=0 0 3 * * * 2030", "it needs the fields"),
-        ("schedule=@every 5m", "it needs the fields"),
+        ("schedule=@every 5", "takes a duration"),
+        ("schedule=TZ=Mars @daily", "not a time zone"),
+        ("schedule=TZ=Asia/Tokyo @daily|timezone=Asia/Tokyo", ""),
+        ("schedule=TZ=Asia/Tokyo @daily|timezone=UTC", "not the time"),
         ("schedule=@reboot", "the names are @hourly"),
         ("schedule=61 * * * *", "is not a schedule"),
         ("schedule=*/0 * * * *", "is not a schedule"),
@@ -95,8 +98,8 @@ fn labels_that_would_start_no_run_are_refused() {
         ("schedule=@daily|overlap=allow", "neither forbid nor"),
         ("schedule=@daily|deadline=0s", "at least a second"),
         ("schedule=@daily|timeout=-1h", "at least a second"),
-        ("schedule=@daily|suspend=yes", "neither true nor false"),
-        ("timezone=UTC", "no effect without swarm.cron.schedule"),
+        ("schedule=@daily|suspend=maybe", "neither true nor false"),
+        ("timezone=UTC", ""),
     ] {
         let mut spec = ServiceSpec {
             mode: ServiceMode::GlobalJob,
@@ -116,6 +119,44 @@ fn labels_that_would_start_no_run_are_refused() {
     }
 }
 
+#[test]
+fn expressions_mean_what_they_mean_elsewhere_and_ambiguous_ones_get_a_warning() {
+    // A Thursday.
+    let now = time("2026-01-01T12:00:00Z");
+    for (expression, expected, is_ambiguous) in [
+        ("0 3 */1 * MON", "01-05T03:00 01-12T03:00", false),
+        ("0 3 15 * */1", "01-15T03:00 02-15T03:00", false),
+        ("0 3 */2 * *", "01-03T03:00 01-05T03:00", false),
+        ("0 3 2 * MON", "01-02T03:00 01-05T03:00", false),
+        ("0/5 * * * *", "01-01T12:05 01-01T12:10", false),
+        ("0 7/30 ? * * ?", "01-01T12:07 01-01T12:37", false),
+        ("0 3 * * MON/2", "01-02T03:00 01-05T03:00", false),
+        ("@every 1h30m", "01-01T13:30 01-01T15:00", false),
+        (
+            "CRON_TZ=Asia/Tokyo @daily",
+            "01-01T15:00 01-02T15:00",
+            false,
+        ),
+        ("0 3 1-7 * */7", "01-02T03:00 01-03T03:00", true),
+        ("0 3 */2 * FRI", "01-02T03:00 01-03T03:00", true),
+        ("0 3 1-7 * +*/7", "01-04T03:00 02-01T03:00", false),
+    ] {
+        let mut spec = ServiceSpec::default();
+        spec.annotations.labels = [(SCHEDULE.into(), expression.into())].into();
+        assert!(warning(&spec, now).unwrap().contains("only a job"));
+        spec.mode = ServiceMode::GlobalJob;
+        let settings = Settings::of(&spec.annotations.labels).unwrap().unwrap();
+        let (warning, mut at) = (warning(&spec, now), now);
+        assert_eq!(warning.is_some(), is_ambiguous, "{expression}");
+        for run in expected.split(' ') {
+            at = settings.schedule.after(at).unwrap();
+            assert_eq!(show(at), format!("2026-{run}:00Z"), "{expression}");
+            assert_eq!(settings.schedule.latest(at), Some(at));
+            assert!(warning.iter().all(|text| text.contains(run)));
+        }
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
@@ -124,8 +165,8 @@ proptest! {
         text in r"((\*|\*/[0-9]|[1-7]|[1-3]-[3-7]|[-0-9*,/#LW?+é]{1,4}) ){5,6}",
         now: u64,
     ) {
-        if let Ok(expression) = schedule::expression(&text) {
-            let (schedule, now) = (Schedule { expression, zone: TimeZone::UTC }, Timestamp(now));
+        if let Ok(expression::Expression { times, .. }) = expression::parse(&text) {
+            let (schedule, now) = (Schedule { times, zone: TimeZone::UTC }, Timestamp(now));
             if let Some(next) = schedule.after(now) {
                 prop_assert_eq!(schedule.latest(next), Some(next));
             }

@@ -135,11 +135,8 @@ impl Parsed {
 
 fn list(label: &str, text: &str, stack: &str, is_egress: bool) -> Result<Vec<Rule>, InvalidPolicy> {
     let mut rules = Vec::new();
-    for item in text
-        .split(',')
-        .map(str::trim)
-        .filter(|_| text.trim() != "none")
-    {
+    let is_none = swarm_go::value::list(text).eq(["none"]);
+    for item in swarm_go::value::required_list(text).filter(|_| !is_none) {
         let invalid = |reason| InvalidPolicy::Rule {
             label: label.into(),
             rule: item.into(),

@@ -17,7 +17,7 @@ use swarm_api::{
 use swarm_model::{
     error::Code,
     feature_level::{VOLUME_PLUGINS, not_yet},
-    labels::review,
+    labels::{cron, review},
     requests::port_warnings,
     types,
     volumes::service_warnings,
@@ -30,8 +30,8 @@ use crate::{
         error::ApiError,
         log_stream::stream,
         request::{
-            HandlerResult, Query, created, empty, json_request, object_version, ok, parse_filters,
-            registry_auth,
+            HandlerResult, Query, created, empty, json_request, now, object_version, ok,
+            parse_filters, registry_auth,
         },
     },
     routes::{
@@ -159,6 +159,7 @@ async fn warnings(
 ) -> Result<Option<Vec<String>>, ApiError> {
     let services = labels::selectable(api, &spec.annotations.labels).await?;
     warnings.extend(review::service_warnings(spec, &services));
+    warnings.extend(cron::warning(spec, now()));
     let has_ports = spec.endpoint.iter().any(|spec| !spec.ports.is_empty());
     let is_volume = |mount: &types::Mount| matches!(mount.kind, types::MountKind::Volume(_));
     let has_volumes = spec.task.container.mounts.iter().any(is_volume);

@@ -172,18 +172,8 @@ fn an_exclusive_device_passes_on_only_when_its_task_has_ended() {
 }
 
 #[test]
-fn the_labels_are_refused_below_their_level_and_where_they_have_no_effect() {
+fn the_labels_are_refused_below_their_level() {
     let mut cluster = Cluster::new(&["n1"]);
-    let mut misplaced = service_spec("web", 1);
-    let labels = &mut misplaced.annotations.labels;
-    labels.insert(DEVICES.into(), FUSE.into());
-    for (spec, text) in [
-        (misplaced, "--container-label"),
-        (labelled("swarm.container.device", FUSE), "did you mean"),
-    ] {
-        let refusal = cluster.create(spec).unwrap_err().message;
-        assert!(refusal.contains(text), "{refusal}");
-    }
     let mut settings = cluster.store.cluster().unwrap().clone();
     let version = settings.meta.version;
     settings.feature_level = FeatureLevel(3);

@@ -69,7 +69,7 @@ fn jobs(midnight: u64) -> [Job; 6] {
         deadline: Duration::from_secs(deadline),
     };
     [
-        frequent(QUICK, "*/5 * * * * *", 5, 4),
+        frequent(QUICK, "0/5 * * * * *", 5, 4),
         frequent(SLOW, "*/6 * * * * *", 6, 60),
         daily("c-before", "55 59 1 * * *", SPRING + HOUR - 5, AUTUMN - 5),
         daily("c-early", "5 0 2 * * *", SPRING + HOUR, AUTUMN + 5),

@@ -179,11 +179,12 @@ fn a_schedule_needs_a_job_and_feature_level_4() {
     let (mut cluster, id) = scheduled(&[]);
     let mut other = cron_job(ServiceMode::Global, &[]);
     other.annotations.name = "other".into();
-    let refusal = cluster.create(other.clone()).unwrap_err();
-    assert!(format!("{refusal}").contains("only a job has a schedule"));
+    let plain = cluster.create(other.clone()).unwrap();
+    assert_eq!(cluster.service(&plain).cron, None);
+    other.annotations.name = "third".into();
     for (label, expected) in [
         ("schedule=0 0 31 4 *", "never fires"),
-        ("timzone=UTC", "did you mean swarm.cron.timezone?"),
+        ("timezone=Mars", "is not a time zone"),
     ] {
         let (version, spec) = (cluster.service(&id).meta.version, cron_job(ONCE, &[label]));
         let made = control::update_service(
@@ -209,6 +210,22 @@ fn a_schedule_needs_a_job_and_feature_level_4() {
     other.mode = ONCE;
     let refusal = cluster.create(other).unwrap_err();
     assert!(format!("{refusal}").contains("label swarm.cron.schedule cannot be used yet"));
+}
+
+#[test]
+fn a_spelling_that_the_previous_release_cannot_read_waits_for_its_upgrade() {
+    let (mut cluster, _) = scheduled(&[]);
+    let mut older = cluster.store.cluster().unwrap().clone();
+    older.feature_level = FeatureLevel(4);
+    let version = older.meta.version;
+    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(older), version));
+    let [new, old] = ["suspend=yes", "suspend=true"].map(|label| {
+        let mut spec = cron_job(ONCE, &[label]);
+        spec.annotations.name = "other".into();
+        cluster.create(spec)
+    });
+    assert!(format!("{}", new.unwrap_err()).contains("needs version 0.5.0"));
+    old.unwrap();
 }
 
 #[test]

@@ -145,7 +145,7 @@ pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
     let (mut migrate, mut backup) = (slow_job(MIGRATE), slow_job(BACKUP));
     migrate.task.container.command.clear();
     label(&mut migrate, start::RELEASE, "1");
-    label(&mut backup, cron::SCHEDULE, "*/20 * * * * *");
+    label(&mut backup, cron::SCHEDULE, "@every 20s");
     backup.task.container.mounts.push(mount(PLAIN, true));
     let mut app = ServiceSpec::replicated(APP, "shop:1", 1);
     label(&mut app, start::AFTER, &format!("{MIGRATE}:completed"));
