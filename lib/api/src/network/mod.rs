@@ -126,9 +126,7 @@ impl NetworkCreate {
             .map(IpamConfig::into_ipv4)
             .collect::<Result<_, _>>()?;
         let [with_ipv4, with_ipv6] = local_networks::families(&self.options);
-        // A stack file of Docker's client cannot enable IPv6 in another way than by a subnet.
-        let default = self.is_local().then_some(false);
-        let [ipv6, disabled_ipv6] = ipam::ipv6(self.enable_ipv6.or(with_ipv6).or(default), ipv6)?;
+        let [ipv6, disabled_ipv6] = ipam::ipv6(self.enable_ipv6.or(with_ipv6), ipv6)?;
         Ok(types::NetworkSpec {
             driver: self.driver(),
             config_from: self.config_name().to_owned(),

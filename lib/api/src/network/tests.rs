@@ -210,7 +210,7 @@ fn settings_without_an_effect_are_kept_and_named() {
     let idle = "subnet fd00:5::/64 has no effect: IPv6 is not enabled";
     for (fields, has_ipv6, expected) in [
         (format!(r#""EnableIPv6":false,{subnet}"#), false, idle),
-        (subnet.to_owned(), false, idle),
+        (subnet.to_owned(), true, ""),
         (format!(r#""EnableIPv6":true,{subnet}"#), true, ""),
         (format!(r#""Driver":"overlay",{subnet}"#), true, ""),
         (
