@@ -36,17 +36,20 @@ use std::{
     process::{self, ExitCode},
 };
 
-use clap::Parser;
+use clap::{ArgMatches, FromArgMatches as _};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use tracing::error;
+use tracing::{error, warn};
 
 use crate::{
     cli::{Cli, Command, output::BrokenPipe},
+    config::{Options, read},
     serve::Ended,
 };
 
 /// How a shell reports a process that SIGPIPE ended: 128 and the signal's number.
 const ENDED_BY_SIGPIPE: u8 = 141;
+/// The exit code for an invalid option, as in clap.
+const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     if let Some(code) = swarm_agent_executor::log_shim_main() {
@@ -55,26 +58,39 @@ fn main() -> ExitCode {
     if let Some(code) = swarm_agent_build::cni_plugin_main() {
         return code;
     }
-    let cli = Cli::parse();
-    logging::start(&cli.options.log);
-    match run(cli) {
+    let flags = cli::with_options().get_matches();
+    let Cli { command } = Cli::from_arg_matches(&flags).unwrap_or_else(|error| error.exit());
+    let reading = read::read(&flags, &read::environment()).unwrap_or_else(|error| error.exit());
+    logging::start(&reading.options.log);
+    if command.is_none() {
+        for warning in &reading.warnings {
+            warn!("{warning}");
+        }
+    }
+    // `check` has them in its table.
+    if !reading.errors.is_empty() && !matches!(command, Some(Command::Check)) {
+        error!(target: logging::FATAL_TARGET, "{}", reading.errors.join("; "));
+        return ExitCode::from(USAGE);
+    }
+    match run(command, reading.options.clone(), &flags) {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) if problem.is::<BrokenPipe>() => ExitCode::from(ENDED_BY_SIGPIPE),
         Err(problem) => {
-            error!("{problem:#}");
+            let message = reading.as_written(&format!("{problem:#}"));
+            error!(target: logging::FATAL_TARGET, "{message}");
             ExitCode::FAILURE
         }
     }
 }
 
-fn run(cli: Cli) -> anyhow::Result<()> {
-    match cli.command {
-        Some(Command::Datapath(command)) => cli::datapath::run(command, &cli.options),
-        Some(Command::Check) => cli::check::run(&cli.options),
-        Some(Command::Shutdown) => cli::admin::request(&cli.options, engine::admin::SHUT_DOWN),
-        Some(Command::KeepSocket) => api_socket::keep(&cli.options),
-        Some(Command::FromContainer) => cli::from_container::run(&cli.options),
-        Some(Command::DnsStandby) => network::dns_standby::run(&cli.options),
+fn run(command: Option<Command>, options: Options, flags: &ArgMatches) -> anyhow::Result<()> {
+    match command {
+        Some(Command::Datapath(command)) => cli::datapath::run(command, &options),
+        Some(Command::Check) => cli::check::run(flags),
+        Some(Command::Shutdown) => cli::admin::request(&options, engine::admin::SHUT_DOWN),
+        Some(Command::KeepSocket) => api_socket::keep(&options),
+        Some(Command::FromContainer) => cli::from_container::run(&options),
+        Some(Command::DnsStandby) => network::dns_standby::run(&options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
             raise_nofile_limit()?;
@@ -82,7 +98,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .enable_all()
                 .build()?;
-            match runtime.block_on(serve::serve(cli.options))? {
+            match runtime.block_on(serve::serve(options))? {
                 Ended::Signal => Ok(()),
                 // The socket's descriptor would not survive an exec. systemd starts the next agent.
                 Ended::AddressChanged if api_socket::is_activated() => Ok(()),

@@ -3,7 +3,6 @@
 
 use std::{path::Path, pin::Pin, sync::Arc, time::Duration};
 
-use clap::Parser as _;
 use futures::{Stream, StreamExt as _, stream};
 use nix::{
     mount::{MsFlags, mount},
@@ -39,7 +38,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, transport::Server};
 
 use crate::{
-    cli::Cli,
     cluster::{context::Parts, node_key::NodeKey},
     config::Options,
     host::facts::HostFacts,
@@ -54,7 +52,6 @@ pub(crate) fn options(dir: &Path, more: &[&str]) -> Options {
     let path = |part: &str| dir.join(part).display().to_string();
     let (state, run, bpf) = (path("state"), path("run"), path("bpf"));
     let words = [
-        "swarm-agent",
         "--state-dir",
         &state,
         "--run-dir",
@@ -66,7 +63,7 @@ pub(crate) fn options(dir: &Path, more: &[&str]) -> Options {
         "--manager-binary",
         "/nonexistent/swarm-manager",
     ];
-    Cli::parse_from(words.iter().chain(more)).options
+    crate::config::read::of_words(&[&words, more].concat()).unwrap()
 }
 
 /// Puts the test's thread, and those it starts, into a network and a mount namespace that end with

@@ -102,3 +102,40 @@ fn without_containerd() {
         ],
     );
 }
+
+#[test]
+fn no_log_filter_hides_the_fatal_error_which_names_the_variable() {
+    for filter in ["warning", "verbose", "off"] {
+        let filter = format!("SWARM_LOG={filter}");
+        let wrapper = ["env", &filter, "SWARM_CONTAINERD=/nonexistent"];
+        assert_refuses(&wrapper, &[], &["is named with SWARM_CONTAINERD"]);
+    }
+}
+
+#[test]
+fn check_validates_the_units_file_and_a_subcommands_help_is_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    let script =
+        r#"mount -t tmpfs none /etc/default && echo "$0" >/etc/default/swarm-agent && "$@""#;
+    let file = "export SWARM_LOG=debug\nSWARM_TLS_ADR=1\nSWARM_METRICS_ADDR='9323'\nSWARM_CONTAINERD=/none";
+    let output = agent(
+        &["unshare", "-mn", "sh", "-c", script, file],
+        dir.path(),
+        &["check"],
+    );
+    let table = String::from_utf8(output.stdout).unwrap();
+    for (verdict, text) in [
+        ("warn", "line 1 is ignored"),
+        ("warn", "did you mean SWARM_TLS_ADDR?"),
+        ("FAIL", "\"9323\" for SWARM_METRICS_ADDR"),
+    ] {
+        let is_it = |row: &str| row.contains(verdict) && row.contains(text);
+        assert!(table.lines().any(is_it), "{table}");
+    }
+    let help = agent(&["env"], dir.path(), &["datapath", "drops", "--help"]);
+    let help = String::from_utf8(help.stdout).unwrap();
+    assert!(
+        help.contains("--format") && !help.contains("SWARM_"),
+        "{help}"
+    );
+}

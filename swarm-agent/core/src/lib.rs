@@ -12,6 +12,7 @@ extern crate alloc;
 extern crate std;
 
 pub mod datapath;
+pub mod environment_file;
 pub mod findings;
 #[cfg(test)]
 #[path = "../../../lib/model/src/fixtures.rs"]

@@ -8,10 +8,10 @@ pub(crate) mod output;
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{CommandFactory as _, Parser, Subcommand, ValueEnum};
 use swarm_abi::verdict::Program;
 
-use crate::config::Options;
+use crate::config::read;
 
 /// The agent of a host: runs its containers, programs its data plane, serves the Docker Engine API.
 #[derive(Debug, Parser)]
@@ -20,8 +20,14 @@ pub(crate) struct Cli {
     /// What to do; without one, run the agent.
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
-    #[command(flatten)]
-    pub(crate) options: Options,
+}
+
+/// The command line with the agent's options. Subcommands take these too, but do not list them.
+pub(crate) fn with_options() -> clap::Command {
+    let flags = read::flags();
+    let hidden = flags.iter().map(|flag| flag.clone().hide(true));
+    let line = Cli::command().mut_subcommands(|command| command.args(hidden.clone()));
+    line.args(flags)
 }
 
 /// Everything but running the agent.
@@ -30,7 +36,7 @@ pub(crate) enum Command {
     /// Inspect the pinned eBPF data plane of this host
     #[command(subcommand)]
     Datapath(DatapathCommand),
-    /// Check whether this host meets the requirements of a node, and print how to fix what does not
+    /// Check /etc/default/swarm-agent and whether this host can be a node, and print what to fix
     Check,
     /// Stop this node's tasks and its manager in order, as before a reboot; the next agent starts
     /// the node again

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use anyhow::anyhow;
-use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
+use clap::{Args, ValueEnum};
 use swarm_agent_executor::{
     ContainerdConfig, ContainerdExecutor, Error, ImageRetention, LogRotation,
 };
@@ -31,8 +31,7 @@ pub(crate) struct ContainerOptions {
         global = true,
         env = "SWARM_DEFAULT_RUNTIME",
         default_value = "runc",
-        value_name = "BINARY|SHIM",
-        value_parser = NonEmptyStringValueParser::new()
+        value_name = "BINARY|SHIM"
     )]
     pub(crate) default_runtime: String,
     /// Name for an OCI runtime's binary or shim, for `docker run --runtime NAME` (repeatable, or
@@ -174,14 +173,11 @@ fn explain(error: &Error, options: &Options) -> anyhow::Error {
 mod tests {
     use std::{io, sync::Arc};
 
-    use clap::Parser as _;
-
     use super::*;
-    use crate::cli::Cli;
+    use crate::config::read;
 
-    fn options(words: &str) -> Result<Options, clap::Error> {
-        let words = ["swarm-agent"].into_iter().chain(words.split_whitespace());
-        Cli::try_parse_from(words).map(|cli| cli.options)
+    fn options(words: &str) -> Result<Options, String> {
+        read::of_words(&words.split_whitespace().collect::<Vec<_>>())
     }
 
     #[test]
@@ -198,13 +194,13 @@ mod tests {
         assert_eq!(config.runtimes["gpu"], "/bin/gpu");
         for wrong in ["gpu", "gpu=", "=a", "runc=a", "io.containerd.runc.v2=a"] {
             let refused = options(&format!("--add-runtime {wrong}")).unwrap_err();
-            assert!(refused.to_string().contains("--add-runtime"), "{wrong}");
+            assert!(refused.contains("--add-runtime"), "{wrong}");
         }
         assert_eq!(config.cdi_spec_dirs, ["/a", "/b"].map(PathBuf::from));
         assert!(executor_config(&options("").unwrap()).apparmor);
         for wrong in ["files=1", "nofile=2:1", "nofile"] {
             let refused = options(&format!("--default-ulimit {wrong}")).unwrap_err();
-            assert!(refused.to_string().contains("--default-ulimit"), "{wrong}");
+            assert!(refused.contains("--default-ulimit"), "{wrong}");
         }
     }
 

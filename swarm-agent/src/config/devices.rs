@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use clap::Args;
+use clap::{ArgAction, Args};
 use swarm_model::{
     devices,
     types::{DeviceOffer, GenericResource},
@@ -24,7 +24,18 @@ pub(crate) struct DeviceOptions {
     allowed_devices: Vec<String>,
     /// Run tasks with the container label swarm.container.privileged, which are as good as root on
     /// this host
-    #[arg(long, global = true, env = "SWARM_ALLOW_PRIVILEGED")]
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_ALLOW_PRIVILEGED",
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        require_equals = true,
+        default_value = "false",
+        default_missing_value = "true",
+        value_name = "BOOLEAN",
+        value_parser = |text: &str| swarm_go::value::boolean(text).ok_or("neither true nor false")
+    )]
     allow_privileged: bool,
 }
 

@@ -27,7 +27,6 @@ pub(crate) struct LogDriverOptions {
         global = true,
         env = "SWARM_LOG_OPTS",
         hide_env_values = true,
-        value_delimiter = ',',
         value_name = "NAME=VALUE"
     )]
     #[debug(skip)]
@@ -40,8 +39,13 @@ impl LogDriverOptions {
         let is_name =
             |name: &str| (name.chars()).all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
         let mut options: Vec<(String, String)> = Vec::new();
-        for piece in self.log_opts.iter().filter(|piece| !piece.is_empty()) {
-            let option = piece.split_once('=').filter(|(name, _)| is_name(name));
+        // Not a plain list: the values have commas, and keep the spaces after them.
+        let pieces = self.log_opts.iter().flat_map(|list| list.split(','));
+        for piece in pieces.filter(|piece| !piece.is_empty()) {
+            let option = piece
+                .trim_start()
+                .split_once('=')
+                .filter(|(name, _)| is_name(name));
             match (option, options.last_mut()) {
                 // `\,` keeps a comma in a value, as in `loki-external-labels=a=1\,b=2`.
                 (_, Some((_, value))) if value.ends_with('\\') => {
@@ -51,7 +55,7 @@ impl LogDriverOptions {
                 (Some((name, value)), _) => options.push((name.to_owned(), value.to_owned())),
                 // The comma was part of a value, as in `labels=a,b`.
                 (None, Some((_, value))) => value.extend([",", piece]),
-                (None, None) => options.push((piece.clone(), String::new())),
+                (None, None) => options.push((piece.to_owned(), String::new())),
             }
         }
         (self.log_driver != DEFAULT_DRIVER || !options.is_empty()).then(|| LogDriver {

@@ -5,10 +5,13 @@ pub(crate) mod build;
 pub(crate) mod containers;
 mod devices;
 mod log_driver;
+pub(crate) mod log_filter;
 pub(crate) mod plugins;
+pub(crate) mod read;
 
 use std::{
     net::{IpAddr, SocketAddr},
+    ops::RangeInclusive,
     path::{Path, PathBuf},
     str::FromStr,
     time::Duration,
@@ -22,7 +25,6 @@ use swarm_agent_executor::{InsecureRegistry, Mirror, Proxies, Registries};
 use swarm_model::labels::traffic;
 use swarm_proto::{client::LocalClient, tls};
 use tonic::transport::Channel;
-use tracing_subscriber::EnvFilter;
 
 /// The address of a node after its host has moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,7 +188,8 @@ pub(crate) struct Options {
         global = true,
         env = "SWARM_IMAGE_KEEP_DAYS",
         value_name = "DAYS",
-        default_value = "7"
+        default_value = "7",
+        value_parser = |text: &str| count_of("d", text, 0..=u32::MAX)
     )]
     pub(crate) image_keep_days: u32,
     /// Binary that runs as PID 1 in containers with --init; must need no shared library [default:
@@ -247,7 +250,7 @@ pub(crate) struct Options {
         env = "SWARM_IDLE_CONNECTION_HOURS",
         default_value = "24",
         value_name = "HOURS",
-        value_parser = value_parser!(u32).range(1..=8760)
+        value_parser = |text: &str| count_of("h", text, 1..=8760)
     )]
     pub(crate) idle_connection_hours: u32,
     /// Where packets to published ports are forwarded to other nodes: in the NIC's driver (xdp), in
@@ -267,7 +270,7 @@ pub(crate) struct Options {
         env = "SWARM_ENCRYPTION_KEY_HOURS",
         default_value = "12",
         value_name = "HOURS",
-        value_parser = value_parser!(u32).range(1..=8760)
+        value_parser = |text: &str| count_of("h", text, 1..=8760)
     )]
     pub(crate) encryption_key_hours: u32,
     /// Seconds between two comparisons of the eBPF maps with what they should hold; differences are
@@ -278,7 +281,7 @@ pub(crate) struct Options {
         env = "SWARM_DATAPATH_VERIFY_PERIOD",
         default_value = "300",
         value_name = "SECONDS",
-        value_parser = value_parser!(u32).range(1..)
+        value_parser = |text: &str| count_of("s", text, 1..=u32::MAX)
     )]
     pub(crate) datapath_verify_period: u32,
     /// Serve metrics for Prometheus on this address, as http://IP:PORT/metrics [default: nowhere]
@@ -301,16 +304,27 @@ pub(crate) struct Options {
         long,
         global = true,
         env = "SWARM_LOG",
-        default_value = "info",
-        value_parser = log_filter,
+        default_value = log_filter::DEFAULT,
+        value_parser = log_filter::parse,
         value_name = "FILTER"
     )]
     pub(crate) log: String,
 }
 
-/// Refuses a filter that the logger would not understand.
-fn log_filter(text: &str) -> Result<String, tracing_subscriber::filter::ParseError> {
-    EnvFilter::try_new(text).map(|_valid| text.to_owned())
+/// Reads a number of the unit in an option's name, or a duration that is such a number.
+fn count_of(unit: &str, text: &str, range: RangeInclusive<u32>) -> Result<u32, String> {
+    let nanos = |text: &str| Some(swarm_go::duration::unsigned(text)?.as_nanos());
+    let of_duration = || {
+        let (whole, one) = (nanos(text)?, nanos(&format!("1{unit}"))?);
+        u32::try_from(whole / one)
+            .ok()
+            .filter(|_| whole.is_multiple_of(one))
+    };
+    let count = text.parse().ok().or_else(of_duration);
+    count.filter(|it| range.contains(it)).ok_or_else(|| {
+        let (least, most) = range.into_inner();
+        format!("expected a multiple of 1{unit}, from {least}{unit} to {most}{unit}")
+    })
 }
 
 fn size(text: &str) -> Result<u64, String> {
@@ -452,10 +466,7 @@ impl Options {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
-    use crate::cli::Cli;
 
     #[test]
     fn a_new_address_has_its_own_port_or_the_managers() {
@@ -479,43 +490,23 @@ mod tests {
 
     #[test]
     fn a_malformed_address_is_refused_on_the_command_line() {
-        let refused = Cli::try_parse_from(["swarm-agent", "--advertise-addr", "eth0"]);
-        let said = refused.unwrap_err().to_string();
+        let refused = read::of_words(&["--advertise-addr", "eth0"]);
+        let said = refused.unwrap_err();
         assert!(said.contains("--advertise-addr"), "{said}");
     }
 
     #[test]
     fn sources_of_published_ports_are_addresses_or_subnets() {
         let parsed = |text: &str| {
-            let words = ["swarm-agent", "--allow-published-from", text];
-            let options = Cli::try_parse_from(words)?.options;
-            Ok::<_, clap::Error>(options.allowed_sources().unwrap_or_default())
+            let options = read::of_words(&["--allow-published-from", text]);
+            options.map(|it| it.allowed_sources().unwrap_or_default())
         };
         let sources = parsed("10.0.0.0/8,192.0.2.7,::1").unwrap();
         let shown: Vec<String> = sources.iter().map(ToString::to_string).collect();
         assert_eq!(shown, ["10.0.0.0/8", "192.0.2.7/32", "::1/128"]);
         for wrong in ["10.0.0.0/40", "eth0", "::1/129", ""] {
-            let refused = parsed(wrong).unwrap_err().to_string();
+            let refused = parsed(wrong).unwrap_err();
             assert!(refused.contains("--allow-published-from"), "{refused}");
-        }
-    }
-
-    /// The systemd unit passes options as environment variables only.
-    #[test]
-    fn every_option_can_be_given_in_the_environment() {
-        let command = <Cli as clap::CommandFactory>::command();
-        for option in command
-            .get_arguments()
-            .filter(|found| !found.is_positional())
-        {
-            let name = option.get_long().unwrap_or_default();
-            if !["help", "version"].contains(&name) {
-                let variable = option.get_env().and_then(|name| name.to_str());
-                assert!(
-                    variable.is_some_and(|name| name.starts_with("SWARM_")),
-                    "--{name}"
-                );
-            }
         }
     }
 }

@@ -20,7 +20,7 @@ use crate::{config::Options, state::StateDir};
 
 /// The hint for an error when the pinned maps cannot be opened.
 pub(crate) const NO_MAPS: &str =
-    "is this host a member of a swarm, or has it a standalone container?";
+    "are you root, and is this host a member of a swarm, or has it a standalone container?";
 
 /// The pinned maps of this host, and names for what is in them.
 pub(crate) struct Inspector {

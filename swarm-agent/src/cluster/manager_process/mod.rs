@@ -38,7 +38,7 @@ use tracing::{debug, info, warn};
 
 use self::user::ManagerUser;
 use crate::{
-    config::Options,
+    config::{Options, log_filter},
     state::{StateDir, StateError, make_dir, write_atomic},
 };
 
@@ -83,6 +83,8 @@ pub(crate) struct ManagerCommand {
     binary: PathBuf,
     /// Its arguments.
     arguments: Vec<String>,
+    /// The agent's log filter, unless that is the default.
+    log_filter: Option<String>,
     /// The unprivileged user.
     user: ManagerUser,
     /// Directories that this user must own.
@@ -119,6 +121,7 @@ impl ManagerCommand {
         Ok(Self {
             binary: options.manager_binary_path(),
             arguments,
+            log_filter: Some(options.log.clone()).filter(|it| it != log_filter::DEFAULT),
             user,
             directories: vec![options.manager_state_dir(), options.manager_run_dir()],
             pid_file: options.state_dir.join("manager.pid"),
@@ -193,6 +196,8 @@ impl ManagerCommand {
         command
             .args(&self.arguments)
             .args(self.address()?)
+            .env_remove("SWARM_LOG")
+            .envs(self.log_filter.iter().map(|it| ("SWARM_LOG", it)))
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(failed)?)
