@@ -56,6 +56,9 @@ fn main() -> ExitCode {
     if swarm_manager_cli::is_called_as_docker() {
         return swarm_manager_cli::run(rest);
     }
+    if rest == ["help", "recover"] {
+        return recover::main(vec!["recover".to_owned(), "--help".to_owned()]);
+    }
     if rest.first().is_some_and(|first| first == "recover") {
         return recover::main(rest);
     }

@@ -30,7 +30,7 @@ pub(super) const AGENT: Page = Page {
 pub(super) const MANAGER: Page = Page {
     name: "swarm-manager",
     section: 1,
-    unlisted: &["daemon", "recover"],
+    unlisted: &["daemon"],
     end: ".SH SEE ALSO\n.BR swarm\\-agent (8),\n/usr/share/doc/swarm/README.md\n",
 };
 

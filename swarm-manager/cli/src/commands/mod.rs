@@ -34,7 +34,7 @@ use self::common::{exec, files, health, labels, logs, prompt, prune, resolve, st
 use crate::app::App;
 use crate::client::Query;
 use crate::command::{Arguments, Command, Leaf, Node, Section};
-use crate::error::{Outcome, join};
+use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
 
 /// Names a command's function as a handler.
@@ -263,6 +263,19 @@ const TOP_LEVEL: &[Command] = &[
     ),
     swarm::BACKUP.section(Section::Swarm),
     swarm::RESTORE.section(Section::Swarm),
+    // The binary's `main` runs it if it is the first word.
+    leaf(
+        "recover",
+        "Inspect and repair the state of a stopped manager",
+        "[OPTIONS]",
+        Arguments::Exactly(0),
+        (no_flags, |_, _| {
+            let text = "recover reads this host's files: run \"swarm-manager recover\" without global options";
+            Box::pin(ready(Err(CliError::refused(text))))
+        }),
+    )
+    .without_engine()
+    .section(Section::Swarm),
     leaf(
         "completion",
         "Generate the autocompletion script for the specified shell",

@@ -1,6 +1,7 @@
 //! The fields that name paths of this host: bind mounts, the files of secrets and configs, and env
 //! files.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::{Loader, Scope, dotenv};
@@ -78,10 +79,14 @@ impl Loader {
             }
             let is_raw = file.field("format") == "raw";
             // What Docker's stacks can read has the meaning that it has there.
+            let mut note = None;
             let entries = self.env_file(file, &path, |text| match env_file::parse(text) {
-                Err(_) if !is_raw => dotenv::parse(text, &scope.variables),
+                Err(Invalid(line, _)) if !is_raw => dotenv::parse(text, &scope.variables)
+                    .inspect(|entries| note = dialect_note(text, line, entries)),
                 entries => entries,
             });
+            let note = note.map(|note| format!("{}:{note}", self.shown(&path)));
+            self.shaper.notes.extend(note);
             for Entry { name, value } in entries.map_err(|it| it.within(index))? {
                 if let Some(value) = value.or_else(|| scope.variables.get(&name).cloned()) {
                     all.insert(name, file.scalar(value));
@@ -109,4 +114,36 @@ impl Loader {
         counted.map_err(|text| user.problem(text))?;
         Ok(entries)
     }
+}
+
+/// Names the variables that differ from their text because `line` is in Compose's dialect. Their
+/// values may be secret.
+fn dialect_note(text: &str, line: usize, entries: &[Entry]) -> Option<String> {
+    let read: BTreeMap<_, _> = entries
+        .iter()
+        .map(|it| (&*it.name, it.value.as_deref()))
+        .collect();
+    let mut is_changed = BTreeMap::new();
+    for (before, written) in text
+        .lines()
+        .filter_map(|it| it.trim_start().split_once('='))
+    {
+        let name = before.trim_start_matches("export ").trim();
+        // In a line of Compose's dialect, quotes and spaces are meant as syntax.
+        let meant = if name == before {
+            written
+        } else {
+            written.trim().trim_matches(['"', '\''])
+        };
+        if let Some(value) = read.get(name) {
+            is_changed.insert(name, *value != Some(meant));
+        }
+    }
+    is_changed.retain(|_, is_changed| *is_changed);
+    let names = is_changed.into_keys().collect::<Vec<_>>().join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "{line}: this line is not NAME=VALUE, so the whole file is read as by Compose, with variables, quotes and comments. That changes the value of {names}"
+        )
+    })
 }

@@ -160,6 +160,21 @@ fn an_env_file_is_read_as_by_docker_or_else_as_by_compose() {
 }
 
 #[test]
+fn a_line_that_changes_other_variables_of_an_env_file_is_named_with_them() {
+    let notes = |text| {
+        load(1, &[("a.yml", &web("env_file: e")), ("e", text)])
+            .unwrap()
+            .notes
+            .concat()
+    };
+    assert_eq!(notes("PASS=pa$word\n"), "");
+    assert_eq!(notes("A=1\nexport B='$x'\n"), "");
+    let note = notes("PASS=pa$word\nA=1\nB = 1\nHASH=x #y\nexport C=a$b\n");
+    assert!(note.contains("/e:3: this line"), "{note}");
+    assert!(note.ends_with("the value of C, HASH, PASS"), "{note}");
+}
+
+#[test]
 fn a_port_in_the_long_form_can_be_a_range() {
     let web = requested("ports: [{published: 8000-8001, target: 80, protocol: udp}]");
     let port = |published: u16| json!({"Protocol": "udp", "TargetPort": 80, "PublishedPort": published, "PublishMode": "ingress"});
