@@ -17,6 +17,8 @@ use crate::{HttpError, json::rfc3339};
 pub const PATH: &str = "/swarm.v1/bans";
 /// The path of an addition.
 pub const ADD_PATH: &str = "/swarm.v1/bans/add";
+/// The parameter with which an addition skips the ranges that cover a node, in place of failing.
+pub const SKIP_NODES: &str = "skipNodes";
 /// The path of a removal.
 pub const REMOVE_PATH: &str = "/swarm.v1/bans/remove";
 

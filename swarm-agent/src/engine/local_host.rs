@@ -8,11 +8,20 @@ use swarm_model::{
     assignments::Assignment,
     types::{Network, Task},
 };
+use tokio::sync::{Mutex, Notify};
 
 use crate::{
     cluster::{context::Parts, membership::Member},
     standalone::{containers::Containers, networks::Networks},
 };
+
+/// Coordinates requests with the task that hands pending bans to the swarm.
+#[derive(Default)]
+pub(super) struct PendingBans {
+    /// Held during a handover, which would otherwise undo a removal or drop an addition.
+    pub(super) lock: Mutex<()>,
+    pub(super) added: Notify,
+}
 
 /// This host.
 #[derive(Clone)]
@@ -20,6 +29,7 @@ pub(crate) struct LocalHost {
     pub(crate) member: Arc<Member>,
     pub(super) containers: Arc<Containers>,
     pub(super) networks: Arc<Networks>,
+    pub(super) pending_bans: Arc<PendingBans>,
 }
 
 impl LocalHost {
@@ -38,6 +48,7 @@ impl LocalHost {
             member,
             containers,
             networks,
+            pending_bans: Arc::default(),
         })
     }
 

@@ -1,5 +1,5 @@
-//! The bans that this host enforces: its own and its swarm's. Both are saved, and reach the data
-//! plane as one plan, before the programs serve any port.
+//! The bans that this host enforces: its own, its swarm's, and those that wait for a quorum. All
+//! are saved, and reach the data plane as one plan, before the programs serve any port.
 
 use std::sync::{Arc, Mutex};
 
@@ -13,11 +13,22 @@ use tracing::error;
 use super::{DataPlane, lock};
 use crate::state::{BanList, BanScope, StateDir, StateError};
 
-/// The two lists.
+/// The list of each [`BanScope`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BanLists {
     pub(crate) host: BanList,
     pub(crate) swarm: BanList,
+    pub(crate) pending: BanList,
+}
+
+impl BanLists {
+    const fn of(&mut self, scope: BanScope) -> &mut BanList {
+        match scope {
+            BanScope::Host => &mut self.host,
+            BanScope::Swarm => &mut self.swarm,
+            BanScope::Pending => &mut self.pending,
+        }
+    }
 }
 
 /// Keeps the lists, their files and the data plane equal. Cheap to clone.
@@ -35,6 +46,7 @@ impl Bans {
         let lists = BanLists {
             host: state.bans(BanScope::Host)?,
             swarm: state.bans(BanScope::Swarm)?,
+            pending: state.bans(BanScope::Pending)?,
         };
         plane.set_bans(plan(&lists));
         Ok(Self {
@@ -44,20 +56,25 @@ impl Bans {
         })
     }
 
-    /// A copy of both lists.
+    /// A copy of all lists.
     pub(crate) async fn lists(&self) -> Result<BanLists, ControlError> {
         self.locked(|_, lists| Ok(lists.clone())).await
     }
 
-    /// Changes the host's own list, and returns when that is saved and enforced.
-    pub(crate) async fn change(&self, change: BanChange) -> Result<BanOutcome, ControlError> {
+    /// Changes a list of this host, and returns when that is saved and enforced.
+    pub(crate) async fn change(
+        &self,
+        scope: BanScope,
+        change: BanChange,
+    ) -> Result<BanOutcome, ControlError> {
         let changed = self.locked(move |this, lists| {
-            let stored: Vec<_> = lists.host.values().collect();
+            let stored: Vec<_> = lists.of(scope).values().collect();
             let (shards, outcome) = bans::change(&stored, &change, swarm_proto::now())?;
             if !shards.is_empty() {
-                this.save_own(&lists.host, &shards).map_err(failed)?;
+                this.save_own(scope, lists.of(scope), &shards)
+                    .map_err(failed)?;
                 lists
-                    .host
+                    .of(scope)
                     .extend(shards.into_iter().map(|it| (it.number, it)));
                 this.plane.set_bans(plan(lists));
             }
@@ -69,8 +86,13 @@ impl Bans {
     }
 
     /// Saves all shards. If that fails, as on a full disk, the earlier ones are put back.
-    fn save_own(&self, old: &BanList, shards: &[BanShard]) -> Result<(), StateError> {
-        let save = |shard: &BanShard| self.state.save_bans(BanScope::Host, shard);
+    fn save_own(
+        &self,
+        scope: BanScope,
+        old: &BanList,
+        shards: &[BanShard],
+    ) -> Result<(), StateError> {
+        let save = |shard: &BanShard| self.state.save_bans(scope, shard);
         for (saved, shard) in shards.iter().enumerate() {
             let Err(problem) = save(shard) else {
                 continue;
@@ -120,11 +142,17 @@ impl Bans {
 
     /// Ends the swarm's bans on this host.
     pub(super) async fn leave(&self) -> Result<(), ControlError> {
-        let forgotten = self.locked(|this, lists| {
-            if !std::mem::take(&mut lists.swarm).is_empty() {
+        let pending = self.forget(BanScope::Pending).await;
+        self.forget(BanScope::Swarm).await.and(pending)
+    }
+
+    /// Empties a list.
+    pub(crate) async fn forget(&self, scope: BanScope) -> Result<(), ControlError> {
+        let forgotten = self.locked(move |this, lists| {
+            if !std::mem::take(lists.of(scope)).is_empty() {
                 this.plane.set_bans(plan(lists));
             }
-            this.state.forget_swarm_bans().map_err(failed)
+            this.state.forget_bans(scope).map_err(failed)
         });
         let forgotten = forgotten.await;
         self.plane.enforce_bans().await.map_err(failed)?;
@@ -145,6 +173,7 @@ impl Bans {
 /// Bans that seem to have ended stay in the plan, because the clock may be wrong after a boot.
 fn plan(lists: &BanLists) -> BanPlan {
     let shards = lists.host.values().chain(lists.swarm.values());
+    let shards = shards.chain(lists.pending.values());
     BanPlan::new(shards.flat_map(|shard| &shard.bans))
 }
 

@@ -16,6 +16,8 @@ pub(crate) enum BanScope {
     Host,
     /// A copy of the swarm's, for a start without managers.
     Swarm,
+    /// Bans for the swarm that were added without a quorum.
+    Pending,
 }
 
 impl BanScope {
@@ -23,6 +25,7 @@ impl BanScope {
         match self {
             Self::Host => "bans",
             Self::Swarm => "swarm-bans",
+            Self::Pending => "pending-bans",
         }
     }
 }
@@ -31,7 +34,9 @@ impl StateDir {
     /// The saved bans. A damaged shard is set aside.
     pub(crate) fn bans(&self, scope: BanScope) -> Result<BanList, StateError> {
         let consequence = match scope {
-            BanScope::Host => "its bans are not enforced until they are added again",
+            BanScope::Host | BanScope::Pending => {
+                "its bans are not enforced until they are added again"
+            }
             BanScope::Swarm => "its bans are not enforced until a manager has sent them again",
         };
         let mut list = BanList::new();
@@ -50,9 +55,9 @@ impl StateDir {
         write_json(&directory.join(format!("{}.json", shard.number)), shard)
     }
 
-    /// Removes the copy of the swarm's bans.
-    pub(crate) fn forget_swarm_bans(&self) -> Result<(), StateError> {
-        let directory = self.root.join(BanScope::Swarm.directory());
+    /// Removes the files of a list.
+    pub(crate) fn forget_bans(&self, scope: BanScope) -> Result<(), StateError> {
+        let directory = self.root.join(scope.directory());
         remove(&directory, |path| fs::remove_dir_all(path))
     }
 }

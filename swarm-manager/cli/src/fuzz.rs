@@ -76,6 +76,8 @@ pub fn flag_values(bytes: &[u8]) {
         container::device_operations(text),
     ));
     drop(swarm_api::dockerignore::Ignore::parse(text));
+    drop(crate::values::block_list::parse("list", text));
+    drop(swarm_go::regexp::compile(text));
     drop(Address::parse(text));
     drop(swarm_go::byte_size::parse(text));
     drop(since::parse(text, Timestamp::UNIX_EPOCH, &TimeZone::UTC));

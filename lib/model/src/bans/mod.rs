@@ -14,7 +14,7 @@ use alloc::{
 };
 use core::net::IpAddr;
 
-pub use nodes::{is_too_old, name, unenforced_bans};
+pub use nodes::{is_too_old, owned_addresses, unenforced_bans};
 pub use plan::BanPlan;
 use swarm_abi::Addr;
 
@@ -51,16 +51,51 @@ pub fn check_addresses(
     ranges: &[AddressRange],
     owned: impl IntoIterator<Item = (IpAddr, String)>,
 ) -> Result<(), ControlError> {
+    let first = split_covering(&mut ranges.to_vec(), owned)
+        .into_iter()
+        .next();
+    first.map_or(Ok(()), |text| {
+        Err(ControlError::new(
+            Code::InvalidArgument,
+            format!("cannot ban {text}"),
+        ))
+    })
+}
+
+/// Removes the ranges that cover one of these addresses. Returns each of them with the reason.
+pub fn split_covering(
+    ranges: &mut Vec<AddressRange>,
+    owned: impl IntoIterator<Item = (IpAddr, String)>,
+) -> Vec<String> {
     let owned = owned.into_iter();
     let owned: BTreeMap<AddressRange, String> = owned.map(|(ip, it)| (ip.into(), it)).collect();
-    for range in ranges.iter().map(|range| range.canonical()) {
+    let mut removed = Vec::new();
+    ranges.retain(|range| {
+        let range = range.canonical();
         let next = owned.range(range..).next();
-        if let Some((address, owner)) = next.filter(|(address, _)| range.covers(**address)) {
-            let text = format!("cannot ban {range}: it covers {address}, an address of {owner}");
-            return Err(ControlError::new(Code::InvalidArgument, text));
-        }
+        let covered = next.filter(|(address, _)| range.covers(**address));
+        removed.extend(covered.map(|(address, owner)| {
+            format!("{range}: it covers {address}, an address of {owner}")
+        }));
+        covered.is_none()
+    });
+    removed
+}
+
+/// The additions that give another list these bans, each for the time that it has left.
+pub fn as_additions<'a>(
+    list: impl IntoIterator<Item = &'a BanShard>,
+    now: Timestamp,
+) -> Vec<BanChange> {
+    let mut by_end: BTreeMap<Timestamp, Vec<AddressRange>> = BTreeMap::new();
+    for ban in in_force(list, now) {
+        by_end.entry(ban.until).or_default().push(ban.range);
     }
-    Ok(())
+    let additions = by_end.into_iter().map(|(until, ranges)| BanChange::Add {
+        ranges,
+        duration: (until != Ban::FOREVER).then(|| until.since(now)),
+    });
+    additions.collect()
 }
 
 /// Refuses the gateway of the ingress network, which tasks log in place of a client whose address

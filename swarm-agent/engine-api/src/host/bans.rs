@@ -13,5 +13,10 @@ pub trait Bans: Send + Sync + 'static {
     async fn bans(&self) -> Result<BanList, HostError>;
 
     /// Changes the swarm's bans on a manager, and the host's own elsewhere. Returns warnings.
-    async fn change_bans(&self, change: BanChange) -> Result<Vec<String>, HostError>;
+    /// With `skips_nodes`, a range that covers a node is a warning and not an error.
+    async fn change_bans(
+        &self,
+        change: BanChange,
+        skips_nodes: bool,
+    ) -> Result<Vec<String>, HostError>;
 }

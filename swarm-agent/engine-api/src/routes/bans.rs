@@ -5,7 +5,8 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use swarm_api::{
     HttpError,
-    bans::{ADD_PATH, BanRequest, BansChanged, PATH, REMOVE_PATH},
+    bans::{ADD_PATH, BanRequest, BansChanged, PATH, REMOVE_PATH, SKIP_NODES},
+    logs::flag,
 };
 
 use crate::{
@@ -17,7 +18,7 @@ use crate::{
     },
     http::{
         error::ApiError,
-        request::{HandlerResult, json_request, ok},
+        request::{HandlerResult, Query, json_request, ok},
     },
 };
 
@@ -33,13 +34,16 @@ async fn list(State(bans): State<Arc<dyn Bans>>) -> HandlerResult {
     ok(&bans.bans().await?)
 }
 
-async fn add(State(bans): State<Arc<dyn Bans>>, request: Request) -> HandlerResult {
-    let warnings = bans.change_bans(body(request).await?.addition()?).await?;
+async fn add(State(bans): State<Arc<dyn Bans>>, query: Query, request: Request) -> HandlerResult {
+    let change = body(request).await?.addition()?;
+    let warnings = bans.change_bans(change, flag(&query, SKIP_NODES)).await?;
     ok(&BansChanged { warnings })
 }
 
 async fn remove(State(bans): State<Arc<dyn Bans>>, request: Request) -> HandlerResult {
-    let warnings = bans.change_bans(body(request).await?.removal()?).await?;
+    let warnings = bans
+        .change_bans(body(request).await?.removal()?, false)
+        .await?;
     ok(&BansChanged { warnings })
 }
 

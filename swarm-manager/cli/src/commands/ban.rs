@@ -1,6 +1,8 @@
 //! `ban`: the clients that reach no published port. Docker has no such commands.
 
-use swarm_api::bans::{ADD_PATH, BanInfo, BanList, BanRequest, BansChanged, PATH, REMOVE_PATH};
+use swarm_api::bans::{
+    ADD_PATH, BanInfo, BanList, BanRequest, BansChanged, PATH, REMOVE_PATH, SKIP_NODES,
+};
 use swarm_model::limits::MAX_BANS;
 use swarm_model::types::AddressRange;
 
@@ -10,6 +12,7 @@ use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::table::{Columns, Row, render};
 use crate::format::{human, time};
+use crate::values::block_list::{self, BlockList};
 use crate::values::input::{self, MIB};
 
 /// The largest list, with its comments.
@@ -61,7 +64,7 @@ const FILE: Flag = flag(
 );
 
 fn add_flags() -> Vec<Flag> {
-    let help = "End the bans after this time (ns|us|ms|s|m|h)";
+    let help = "End the bans after this time (ns|us|ms|s|m|h|d)";
     vec![FILE, flag("for", Kind::PositiveDuration, help)]
 }
 
@@ -91,27 +94,31 @@ async fn change(app: &mut App, matches: &Matches, path: &str, duration: Option<u
     if named.is_empty() && listed.is_none() {
         return Err(CliError::refused("name an address, or a file with --file"));
     }
-    let all = named.iter().chain(listed.iter().flatten());
-    let addresses: Vec<String> = all.map(ToString::to_string).collect();
-    if addresses.len() > MAX_BANS {
+    if named.len() + listed.as_ref().map_or(0, |it| it.ranges.len()) > MAX_BANS {
         return Err(CliError::refused(format!(
             "too many addresses: the limit is {MAX_BANS}"
         )));
     }
-    let request = BanRequest {
-        addresses,
+    let request = |ranges: &[AddressRange]| BanRequest {
+        addresses: ranges.iter().map(ToString::to_string).collect(),
         duration,
     };
-    let changed: BansChanged = app.client.post(path, &[], &request).await?;
-    named.iter().try_for_each(|range| app.say(range))?;
-    if let Some(listed) = listed {
-        app.say(format_args!(
-            "{} from {}",
-            listed.len(),
-            matches.text("file")
-        ))?;
+    if !named.is_empty() {
+        let changed: BansChanged = app.client.post(path, &[], &request(&named)).await?;
+        named.iter().try_for_each(|range| app.say(range))?;
+        warn(app, &changed.warnings)?;
     }
-    warn(app, &changed.warnings)
+    let Some(BlockList { ranges, warnings }) = listed else {
+        return Ok(());
+    };
+    let query = Vec::from_iter((path == ADD_PATH).then_some((SKIP_NODES, "true")));
+    let changed: BansChanged = app.client.post(path, &query, &request(&ranges)).await?;
+    app.say(format_args!(
+        "{} from {}",
+        ranges.len(),
+        matches.text("file")
+    ))?;
+    warn(app, &[warnings, changed.warnings].concat())
 }
 
 fn warn(app: &mut App, warnings: &[String]) -> Outcome {
@@ -125,7 +132,7 @@ fn arguments(matches: &Matches) -> Result<Vec<AddressRange>, CliError> {
     ranges.map_err(|error| CliError::refused(error.to_string()))
 }
 
-fn read(app: &mut App, name: &str) -> Result<Vec<AddressRange>, String> {
+fn read(app: &mut App, name: &str) -> Result<BlockList, String> {
     let (name, bytes) = if name == "-" {
         (
             "STDIN",
@@ -134,23 +141,7 @@ fn read(app: &mut App, name: &str) -> Result<Vec<AddressRange>, String> {
     } else {
         (name, input::bytes(name.as_ref(), MAX_FILE)?)
     };
-    parse_list(name, &input::decode(name, &bytes)?)
-}
-
-/// Published block lists begin their comments with `#` or `;`.
-fn parse_list(name: &str, text: &str) -> Result<Vec<AddressRange>, String> {
-    let mut ranges = Vec::new();
-    for (number, line) in (1_u64..).zip(text.lines()) {
-        let entry = line.split(['#', ';']).next().unwrap_or_default().trim();
-        if !entry.is_empty() {
-            ranges.push(
-                entry
-                    .parse()
-                    .map_err(|error| format!("{name}:{number}: {error}"))?,
-            );
-        }
-    }
-    Ok(ranges)
+    block_list::parse(name, &input::decode(name, &bytes)?)
 }
 
 async fn ls(app: &mut App, matches: &Matches) -> Outcome {
@@ -184,21 +175,4 @@ fn row(app: &App, ban: &BanInfo) -> Row {
     fields
         .map(|(key, value)| (key.to_owned(), value.into()))
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_list_of_bans_has_comments_and_a_faulty_line_is_named() {
-        let text = "# a list\n\n 192.0.2.0/24 ; SBL1\n2001:db8::1 # one\n";
-        let expected = ["192.0.2.0/24", "2001:db8::1"].map(|it| it.parse().unwrap());
-        assert_eq!(parse_list("list", text), Ok(expected.to_vec()));
-        let error = parse_list("list", "192.0.2.1\n192.0.2.2 192.0.2.3").unwrap_err();
-        assert!(
-            error.starts_with("list:2: \"192.0.2.2 192.0.2.3\" is not"),
-            "{error}"
-        );
-    }
 }

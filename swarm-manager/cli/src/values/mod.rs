@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) mod attachment;
+pub(crate) mod block_list;
 pub(crate) mod check;
 pub(crate) mod container;
 pub(crate) mod cpus;

@@ -1,10 +1,9 @@
 //! `ban add` and `ban rm` for the whole swarm, and the nodes that do not enforce them.
 
-use alloc::{format, vec::Vec};
-use core::net::IpAddr;
+use alloc::vec::Vec;
 
 use swarm_model::{
-    bans::{self, name, unenforced_bans},
+    bans::{self, unenforced_bans},
     error::ControlError,
     feature_level,
     store::{Object, Store, Transaction},
@@ -24,10 +23,7 @@ pub fn change_bans(
         if feature_level::of(store) < feature_level::BANS {
             return Err(feature_level::not_yet("a ban", feature_level::BANS));
         }
-        let owned = store.nodes().flat_map(|node| {
-            addresses(node).map(move |address| (address, format!("node {}", name(node))))
-        });
-        bans::check_addresses(ranges, owned)?;
+        bans::check_addresses(ranges, store.nodes().flat_map(bans::owned_addresses))?;
         bans::check_gateway(ranges, store.ingress_network())?;
         warning = unenforced_bans(store.nodes());
     }
@@ -38,14 +34,6 @@ pub fn change_bans(
         transaction = transaction.put(Object::Bans(shard), version);
     }
     Ok((BanOutcome { warning, ..outcome }, transaction))
-}
-
-/// The addresses of a node that no ban may cover.
-fn addresses(node: &Node) -> impl Iterator<Item = IpAddr> {
-    let manager = node.manager.as_ref().map(|manager| manager.addr.ip());
-    let all = [node.status.addr, node.status.data_path_addr, manager];
-    let reported = node.description.iter().flat_map(|found| &found.addresses);
-    all.into_iter().flatten().chain(reported.copied())
 }
 
 /// The node with a warning in the text of its status, if there are bans that it does not enforce.

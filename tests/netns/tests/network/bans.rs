@@ -10,6 +10,10 @@ use std::{
 };
 
 use anyhow::ensure;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use swarm_testkit::{
     lab::{Host, Lab, Plan, find_binary, ipv6_of},
     wait,
@@ -73,7 +77,7 @@ fn until_banned(lab: &Lab, number: usize, address: impl Into<IpAddr>, port: u16)
 
 /// Bans many addresses from a file, and `also` at its end.
 fn ban_many(lab: &Lab, also: &str) {
-    let mut text = String::from("# a block list\n");
+    let mut text = String::from("# a block list with a bogon\n127.0.0.0/8\n");
     for number in 0..5_000_u32 {
         writeln!(text, "{}", Ipv4Addr::from(0xc612_0000 + 3 * number)).unwrap();
     }
@@ -175,8 +179,13 @@ impl Fail2ban {
         let server = format!(
             "[Definition]\nloglevel = INFO\nlogtarget = STDERR\nsyslogsocket = auto\nsocket = {own}/socket\npidfile = {own}/pid\ndbfile = None\n"
         );
+        // Ubuntu's default backend, and that of the manual's jail.
+        let mut manual = include_str!("../../../../docs/bans.md").lines();
+        let backend = manual
+            .find(|it| it.starts_with("backend"))
+            .unwrap_or_default();
         let jail = format!(
-            "[web]\nenabled = true\nbackend = polling\nlogpath = {}\nfilter = web\nmaxretry = 2\nfindtime = 1h\nbantime = 1h\nignoreself = false\nusedns = no\naction = swarm[command=\"{command}\"]\n",
+            "[DEFAULT]\nbackend = systemd\n[web]\nenabled = true\n{backend}\nlogpath = {}\nfilter = web\nmaxretry = 2\nfindtime = 1h\nbantime = 30m\nignoreself = false\nusedns = no\naction = swarm[command=\"{command}\"]\n",
             log.display()
         );
         for (name, text) in [
@@ -266,4 +275,35 @@ fn an_older_node_is_named_and_enforces_the_bans_after_its_upgrade() {
     old.spawn_agent().unwrap();
     until_banned(&swarm.lab, 2, swarm.lab.host(2).ip(), PUBLISHED);
     assert!(!run(swarm.manager(), "ban ls").contains("WARNING"));
+}
+
+#[test]
+fn a_ban_without_a_quorum_applies_here_at_once_and_everywhere_afterwards() {
+    let mut swarm = Swarm::up_with(2, 2).unwrap();
+    let lab = &mut swarm.lab;
+    start_standalone(lab, 1);
+    let (client, withdrawn) = (lab.client_ip(), Ipv4Addr::new(203, 0, 113, 1));
+    let other = Pid::from_raw(lab.host(2).manager_pid().unwrap());
+    lab.host_mut(2).kill_agent().unwrap();
+    kill(other, Signal::SIGKILL).unwrap();
+    let has_no_quorum = || lab.host(1).swarm(&["node", "ls"]).is_err();
+    wait::until_true("the quorum's end", CONVERGE_TIMEOUT, has_no_quorum).unwrap();
+
+    let said = run(
+        lab.host(1),
+        &format!("ban add --for 7d {client} {withdrawn}"),
+    );
+    assert!(said.contains("until the swarm has a quorum"), "{said}");
+    run(lab.host(1), &format!("ban rm {withdrawn}"));
+    until_banned(lab, 1, lab.host(1).ip(), STANDALONE);
+    lab.host_mut(1).kill_agent().unwrap();
+    for host in lab.hosts_mut() {
+        host.spawn_agent().unwrap();
+    }
+    for host in lab.hosts() {
+        let is_shared = || listed(host, client) == "swarm\n";
+        wait::until_true("the swarm's ban", CONVERGE_TIMEOUT, is_shared).unwrap();
+        assert_eq!(listed(host, withdrawn), "");
+        assert!(run(host, "ban ls").contains(" days"));
+    }
 }

@@ -13,7 +13,7 @@ impl Bans for FakeHost {
         Ok(BanList::default())
     }
 
-    async fn change_bans(&self, change: BanChange) -> Result<Vec<String>> {
+    async fn change_bans(&self, change: BanChange, _skips_nodes: bool) -> Result<Vec<String>> {
         self.record(format!("{change:?}"));
         Ok(Vec::new())
     }
