@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     daemon::{Daemon, config::DaemonConfig},
     exporter,
-    grpc::{Channel, control, decode, messages::SolveResponse},
+    grpc::{Channel, control, decode, encode, messages::SolveResponse},
     node::{Node, failed},
 };
 
@@ -21,6 +21,9 @@ use crate::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Events of built images that the Engine API may be behind.
 const BACKLOG: usize = 64;
+/// The keys of an exporter's response.
+const DIGEST: &str = "containerimage.digest";
+const CONFIG_DIGEST: &str = "containerimage.config.digest";
 
 /// Where BuildKit comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,12 +93,29 @@ impl Backend {
             let kept = self.node.keep_image(&name).await;
             kept.map_err(|error| refusal(&error))?;
         }
-        let response = channel.unary(&control("Solve"), request).await?;
+        let mut response = channel.unary(&control("Solve"), request).await?;
         let mut exported = decode::<SolveResponse>(response.get_ref().clone())?.exported;
-        let image = match (exported.remove("containerimage.digest"), rewritten.tags) {
-            (Some(digest), Some(tags)) => Some(self.announce(&digest, &tags).await?),
-            (digest, _) => digest,
+        let (digest, tags) = match (exported.remove(DIGEST), rewritten.tags) {
+            (Some(digest), Some(tags)) => (digest, tags),
+            (image, _) => return Ok(Solved { response, image }),
         };
+        for tag in &rewritten.pushed {
+            let marked = self.node.mark_pushed(tag, &digest).await;
+            marked.map_err(|error| refusal(&error))?;
+        }
+        let id = self.announce(&digest, &tags).await?;
+        // As with Docker's classic store, the digest is the ID unless a registry has the image.
+        // Compose compares it with the ID from `inspect`.
+        let digest = if rewritten.pushed.is_empty() {
+            &id
+        } else {
+            &digest
+        };
+        let changes = [(DIGEST, digest), (CONFIG_DIGEST, &id)];
+        let exported = changes.map(|(key, it)| (key.to_owned(), it.clone())).into();
+        let changes = encode(&SolveResponse { exported });
+        *response.get_mut() = [response.get_ref().clone(), changes].concat().into();
+        let image = Some(id);
         Ok(Solved { response, image })
     }
 

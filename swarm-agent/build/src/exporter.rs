@@ -10,6 +10,7 @@ use prost::{
     encoding::{DecodeContext, decode_key, skip_field},
 };
 use swarm_api::build::request::parse_tag;
+use swarm_go::value::{boolean, list};
 use swarm_model::image_reference::ImageReference;
 use tonic::Status;
 
@@ -29,49 +30,67 @@ pub(crate) struct Rewritten {
     pub(crate) request: Bytes,
     /// The names of the local image, if the request makes one.
     pub(crate) tags: Option<Vec<ImageReference>>,
+    /// The names that are pushed to a registry.
+    pub(crate) pushed: Vec<ImageReference>,
 }
 
 pub(crate) fn rewrite(request: Bytes) -> Result<Rewritten, Status> {
     let known: SolveRequest = decode(request.clone())?;
-    let mut tags = None;
+    let mut rewritten = Rewritten {
+        request,
+        tags: None,
+        pushed: Vec::new(),
+    };
+    let mut is_changed = known.exporter == MOBY;
     let mut changes = SolveRequest::default();
     for raw in known.exporters {
         let exporter: Exporter = decode(raw.clone())?;
         changes.exporters.push(if exporter.kind == MOBY {
-            let image = image(&exporter.attributes, tags.get_or_insert_default())?;
+            is_changed = true;
+            let image = image(&exporter.attributes, &mut rewritten)?;
             [raw, encode(&image)].concat().into()
         } else {
             raw
         });
     }
     if known.exporter == MOBY {
-        let image = image(&known.exporter_attributes, tags.get_or_insert_default())?;
+        let image = image(&known.exporter_attributes, &mut rewritten)?;
         (changes.exporter, changes.exporter_attributes) = (image.kind, image.attributes);
     }
-    if tags.is_none() {
-        return Ok(Rewritten { request, tags });
+    if is_changed {
+        let kept = without_field(&rewritten.request, EXPORTERS);
+        let kept = kept.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        rewritten.request = [kept, changes.encode_to_vec()].concat().into();
     }
-    let kept = without_field(&request, EXPORTERS);
-    let kept = kept.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    let request = [kept, changes.encode_to_vec()].concat().into();
-    Ok(Rewritten { request, tags })
+    Ok(rewritten)
 }
 
-/// What replaces the exporter `moby` with these attributes. Adds its names to `all`.
-fn image(attributes: &Attributes, all: &mut Vec<ImageReference>) -> Result<Exporter, Status> {
-    let given = attributes.get("name").map_or("", String::as_str).split(',');
-    let mut names = Vec::new();
-    for name in given.filter(|name| !name.is_empty()) {
-        let tag = parse_tag(name).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        names.push(tag.to_string());
-        if !all.contains(&tag) {
-            all.push(tag);
+/// The replacement of the exporter `moby` with these attributes. Adds its names to `rewritten`.
+fn image(attributes: &Attributes, rewritten: &mut Rewritten) -> Result<Exporter, Status> {
+    // To BuildKit, an attribute without a value is true.
+    let is_on = |name: &str| attributes.get(name).map(|it| boolean(it) != Some(false));
+    let given = list(attributes.get("name").map_or("", String::as_str));
+    let tags: Result<Vec<_>, _> = given.map(parse_tag).collect();
+    let tags = tags.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if is_on("store") != Some(false) {
+        let all = rewritten.tags.get_or_insert_default();
+        for tag in &tags {
+            all.extend((!all.contains(tag)).then(|| tag.clone()));
         }
     }
-    let names = names.join(",");
+    let names = tags
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(",");
+    if is_on("push") == Some(true) {
+        rewritten.pushed.extend(tags);
+    }
+    // BuildKit cannot unpack rewritten layers. The first container's creation does.
+    let can_unpack = (is_on("rewrite-timestamp") != Some(true)).to_string();
     let attributes = [
         ("name", names.as_str()),
-        ("unpack", "true"),
+        ("unpack", attributes.get("unpack").unwrap_or(&can_unpack)),
         // Without any name, containerd would collect the image as garbage.
         ("dangling-name-prefix", "moby-dangling"),
         ("danging-name-empty-only", "true"), // BuildKit's spelling
@@ -147,6 +166,7 @@ mod tests {
         let unchanged = Rewritten {
             request: other.clone(),
             tags: None,
+            pushed: Vec::new(),
         };
         assert_eq!(rewrite(other).unwrap(), unchanged);
         rewrite(request(&[exporter(MOBY, "Big")])).unwrap_err();

@@ -4,6 +4,7 @@ use std::{fmt::Display, path::Path};
 
 use async_trait::async_trait;
 use swarm_agent_engine_api::HostError;
+use swarm_model::image_reference::ImageReference;
 
 /// The node's image store and networks.
 #[async_trait]
@@ -13,6 +14,9 @@ pub trait Node: Send + Sync + 'static {
 
     /// The ID of the image whose index or manifest has this digest.
     async fn image_id(&self, digest: &str) -> Result<Option<String>, HostError>;
+
+    /// Records that the registry has the image with this name and digest.
+    async fn mark_pushed(&self, name: &ImageReference, digest: &str) -> Result<(), HostError>;
 
     /// The AppArmor profile of containers, if the host has AppArmor.
     async fn apparmor_profile(&self) -> Result<Option<String>, HostError>;

@@ -40,6 +40,8 @@ pub trait ImageOperations: Send + Sync {
         platform: &str,
         progress: &mpsc::Sender<(String, PushStep)>,
     ) -> Result<BlobInfo, Error>;
+    /// Records a push by BuildKit, unless the name has another image by now.
+    async fn mark_pushed(&self, name: &ImageReference, digest: &str) -> Result<(), Error>;
     /// A tar archive that is both an OCI image layout and in Docker's older format. Images that are
     /// referred to by a tag have that name in it.
     async fn save(&self, references: &[String], platform: &str) -> Result<ByteStream, Error>;

@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use async_trait::async_trait;
 use swarm_agent_build::{BuildKit, Node};
 use swarm_agent_engine_api::{Builder, HostError};
-use swarm_agent_executor::{APPARMOR_PROFILE, ContainerId, Error};
+use swarm_agent_executor::{APPARMOR_PROFILE, ContainerId, Error, ImageReference};
 use swarm_model::{
     labels::traffic::Rules,
     local_networks::BRIDGE_NETWORK,
@@ -39,6 +39,11 @@ impl Node for LocalHost {
             Err(Error::NoSuchImage { .. }) => Ok(None),
             Err(error) => Err(failed("cannot read the built image", &error)),
         }
+    }
+
+    async fn mark_pushed(&self, name: &ImageReference, digest: &str) -> Result<(), HostError> {
+        let marked = self.operations()?.mark_pushed(name, digest).await;
+        marked.map_err(|error| failed("cannot record the push", &error))
     }
 
     async fn apparmor_profile(&self) -> Result<Option<String>, HostError> {

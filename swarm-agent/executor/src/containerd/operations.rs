@@ -28,6 +28,10 @@ impl ImageOperations for Operations {
         self.0.push(request, platform, progress).await
     }
 
+    async fn mark_pushed(&self, name: &ImageReference, digest: &str) -> Result<(), Error> {
+        self.0.mark_pushed(&name.to_string(), digest, digest).await
+    }
+
     async fn save(&self, references: &[String], platform: &str) -> Result<ByteStream, Error> {
         self.0.save(references, platform).await
     }

@@ -43,7 +43,7 @@ pub(super) use operations::push_step;
 const BACKLOG: usize = 64;
 
 impl LocalHost {
-    fn operations(&self) -> Result<Arc<dyn ImageOperations>, HostError> {
+    pub(super) fn operations(&self) -> Result<Arc<dyn ImageOperations>, HostError> {
         let unsupported = || HttpError::unsupported("changing the images of this executor").into();
         self.executor().operations().ok_or_else(unsupported)
     }

@@ -4,7 +4,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use swarm_agent_images::registry::{Content, Repository, Uploaded, version};
 use tokio::sync::mpsc;
 
-use super::tree::{Export, Tree};
+use super::tree::Tree;
 use crate::containerd::Engine;
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::records::{INDEX_LABEL, ORIGIN_LABEL, PUSHED, target};
@@ -53,18 +53,25 @@ impl Engine {
             progress,
         };
         push.run(&export.tree).await.map_err(refusal)?;
-        self.mark_pushed(&export).await?;
+        let stored = &export.local.stored;
+        self.mark_pushed(&stored.name, target(stored), &export.top.digest)
+            .await?;
         Ok(export.top)
     }
 
-    async fn mark_pushed(&self, export: &Export) -> Result<(), Error> {
-        let (pushed, digest) = (&export.local.stored, export.top.digest.as_str());
-        let _naming = self.images.lock(&pushed.name).await;
-        let current = self.stored_image(&pushed.name).await?;
-        let Some(stored) = current.filter(|current| target(current) == target(pushed)) else {
+    /// Records that the registry has the image with the digest `local` as `digest`.
+    pub(crate) async fn mark_pushed(
+        &self,
+        name: &str,
+        local: &str,
+        digest: &str,
+    ) -> Result<(), Error> {
+        let _naming = self.images.lock(name).await;
+        let current = self.stored_image(name).await?;
+        let Some(stored) = current.filter(|current| target(current) == local) else {
             return Ok(());
         };
-        let other = if digest == target(pushed) { "" } else { digest };
+        let other = if digest == local { "" } else { digest };
         let labels = [(ORIGIN_LABEL, PUSHED), (INDEX_LABEL, other)];
         self.label_record(stored, &labels).await
     }
