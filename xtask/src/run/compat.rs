@@ -27,7 +27,13 @@ pub(crate) struct Options {
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     setup::machine::check(build::SIZE_GIB)?;
-    setup::run(&[Need::Lab, Need::Test, Need::NewClient, Need::ThirdParty])?;
+    setup::run(&[
+        Need::Lab,
+        Need::Test,
+        Need::NewClient,
+        Need::ThirdParty,
+        Need::Buildkitd,
+    ])?;
     let directory = options.directory.canonicalize()?;
     let binaries = build::build(Compiler::Plain, &[demo::PACKAGE])?;
     let mut tests = process::command(workspace::target().join("debug").join("swarm-demo"));

@@ -2,6 +2,7 @@
 //! suites through a package source that only one command uses.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::{self, Command},
@@ -74,7 +75,7 @@ pub(crate) fn ensure_qemu() -> anyhow::Result<()> {
     }
     let release = codename()?;
     let backports = format!("{release}-backports");
-    let source = PrivateSource::open_all(&[&release, &backports])?;
+    let source = PrivateSource::open_all(&[("deb", &release), ("deb", &backports)])?;
     output(apt_get(&source.options(), &install).args(["--target-release", &backports])).map(drop)
 }
 
@@ -135,10 +136,16 @@ pub(crate) struct PrivateSource {
 impl PrivateSource {
     /// A source for one suite on the mirror this machine already uses.
     pub(crate) fn open(suite: &str) -> anyhow::Result<Self> {
-        Self::open_all(&[suite])
+        Self::open_all(&[("deb", suite)])
     }
 
-    fn open_all(suites: &[&str]) -> anyhow::Result<Self> {
+    /// The same with the suite's source packages.
+    pub(super) fn with_source_packages(suite: &str) -> anyhow::Result<Self> {
+        Self::open_all(&[("deb", suite), ("deb-src", suite)])
+    }
+
+    fn open_all(entries: &[(&str, &str)]) -> anyhow::Result<Self> {
+        let suites: Vec<_> = entries.iter().map(|entry| entry.1).collect();
         let name = format!("swarm-setup-{}-{}", process::id(), suites.join("+"));
         let directory = std::env::temp_dir().join(name);
         for part in ["lists/partial", "cache/archives/partial"] {
@@ -146,8 +153,10 @@ impl PrivateSource {
         }
         let source = Self { directory };
         let (keys, mirror) = ("/usr/share/keyrings/debian-archive-keyring.gpg", mirror()?);
-        let line = |suite| format!("deb [signed-by={keys}] {mirror} {suite} main\n");
-        let lines: String = suites.iter().map(line).collect();
+        let line = |(kind, suite): &(&str, &str)| {
+            format!("{kind} [signed-by={keys}] {mirror} {suite} main\n")
+        };
+        let lines: String = entries.iter().map(line).collect();
         fs::write(source.directory.join("sources.list"), lines)?;
         output(&mut apt_get(&source.options(), &["update"]))?;
         Ok(source)
@@ -178,9 +187,23 @@ impl PrivateSource {
 
     /// Unpacks one package into a directory and installs nothing.
     pub(crate) fn unpack(&self, package: &str, version: &str, to: &Path) -> anyhow::Result<()> {
-        let wanted = format!("{package}={version}");
-        let mut download = apt_get(&self.options(), &["download", &wanted]);
-        output(download.current_dir(&self.directory))?;
+        self.unpack_all([format!("{package}={version}")].into(), to)
+    }
+
+    /// The packages that a command of apt-get would install on an empty machine.
+    pub(super) fn needed_for(&self, words: &[&str]) -> anyhow::Result<BTreeSet<String>> {
+        let mut plan = apt_get(&self.options(), &["--simulate", "--no-install-recommends"]);
+        let text = output(
+            plan.args(["-o", "Dir::State::status=/dev/null"])
+                .args(words),
+        )?;
+        let names = (text.lines()).filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    pub(super) fn unpack_all(&self, packages: BTreeSet<String>, to: &Path) -> anyhow::Result<()> {
+        let mut download = apt_get(&self.options(), &["download"]);
+        output(download.args(packages).current_dir(&self.directory))?;
         unpack_debs(&self.directory, to)
     }
 

@@ -4,6 +4,7 @@
 pub(crate) mod apt;
 mod bpf_linker;
 mod bpftool;
+mod buildkitd;
 mod conda;
 pub(crate) mod machine;
 mod nextest;
@@ -39,6 +40,8 @@ pub(crate) enum Need {
     NewClient,
     /// The tests with third-party programs, beside those of `test`
     ThirdParty,
+    /// The tests of builds
+    Buildkitd,
     /// The test of the web page in a browser
     Browser,
     /// `cargo xtask verify`
@@ -102,6 +105,7 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
                 python::ensure()?;
                 npm::ensure()?;
             }
+            Need::Buildkitd => buildkitd::ensure()?,
             Need::Arm64 => rust_src::ensure_arm64()?,
             Need::Dist
             | Need::Nextest

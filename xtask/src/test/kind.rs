@@ -20,6 +20,18 @@ const HOSTS: &str = "swarm-tests-netns";
 const TESTKIT: &str = "swarm-testkit";
 const BPF: &str = "swarm-tests-bpf";
 const SIM: &str = "swarm-tests-sim";
+/// The needs of the tests on whole hosts. Those of the packages do without the first.
+const EVERYTHING: &[Need] = &[
+    Need::Buildkitd,
+    Need::Nextest,
+    Need::Lab,
+    Need::Test,
+    Need::NewClient,
+    Need::ThirdParty,
+    Need::Dist,
+    Need::Page,
+    Need::Browser,
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Kind {
@@ -137,16 +149,8 @@ impl Kind {
             Self::FullSim | Self::FullProperties | Self::Bpf | Self::Kernels | Self::Containerd => {
                 &[Need::Nextest, Need::Lab, Need::Test]
             }
-            Self::FullHosts | Self::FullPackages | Self::Netns | Self::Machines => &[
-                Need::Nextest,
-                Need::Lab,
-                Need::Test,
-                Need::NewClient,
-                Need::ThirdParty,
-                Need::Dist,
-                Need::Page,
-                Need::Browser,
-            ],
+            Self::FullHosts | Self::Netns => EVERYTHING,
+            Self::FullPackages | Self::Machines => EVERYTHING.split_at(1).1,
         }
     }
 

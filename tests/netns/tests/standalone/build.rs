@@ -1,9 +1,8 @@
-//! Builds with a real BuildKit, the one inside dockerd. No test has a `buildkitd`: a script stands
-//! in for it where its start matters.
+//! Builds with the `buildkitd` that the agent starts.
 
 use std::{
     fs,
-    path::{Path, PathBuf},
+    os::unix::fs::symlink,
     process::{Child, Command, Stdio},
     time::UNIX_EPOCH,
 };
@@ -15,17 +14,15 @@ use nix::{
 };
 use serde_json::Value;
 use swarm_testkit::{
-    lab::{Host, Lab, Plan, write_script},
+    lab::{Host, Lab, Plan, find_binary, write_script},
     netns::run,
     processes, wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
-/// A lab of one host, and the socket of its builder. The agent does not run yet.
-fn lab_with_builder() -> (Lab, PathBuf) {
-    let mut lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
-    let socket = lab.host_mut(1).start_builder().unwrap();
-    (lab, socket)
+/// A lab of one host. The agent does not run yet.
+fn lab() -> Lab {
+    Lab::start(&Plan::from_environment(1).unwrap()).unwrap()
 }
 
 /// Writes files to a directory of the lab, and returns its path.
@@ -102,7 +99,7 @@ fn sleeps(seconds: &str) -> bool {
 
 #[test]
 fn docker_build_uses_local_images_and_secrets_and_a_service_runs_the_result() {
-    let swarm = Swarm::on(lab_with_builder().0).unwrap();
+    let swarm = Swarm::on(lab()).unwrap();
     let (lab, host) = (&swarm.lab, swarm.manager());
     let base = format!("FROM {}\nRUN echo base > /base\n", lab.web_image());
     let base = context(lab, "base", &[("Dockerfile", &base)]);
@@ -116,7 +113,7 @@ fn docker_build_uses_local_images_and_secrets_and_a_service_runs_the_result() {
     let build = format!("build -q -t app --secret id=key,src={app}/key {app} --build-arg WORD=");
     let printed = output(docker(host, &format!("{build}old")));
     let old = id_of(host, "app");
-    assert_eq!(id_of(host, &printed), old);
+    assert_eq!(printed, old);
     output(docker(host, &format!("{build}new")));
     let untagged = output(docker(host, "images -q --no-trunc -f dangling=true"));
     assert_eq!(untagged, old);
@@ -139,7 +136,7 @@ fn docker_build_uses_local_images_and_secrets_and_a_service_runs_the_result() {
 
 #[test]
 fn the_build_cache_outlives_the_agent_until_it_is_pruned() {
-    let (mut lab, _) = lab_with_builder();
+    let mut lab = lab();
     lab.host_mut(1).spawn_agent().unwrap();
     let build = |lab: &Lab, command: &str| {
         let step = format!("RUN --mount=type=cache,target=/cache {command}");
@@ -172,7 +169,7 @@ fn the_build_cache_outlives_the_agent_until_it_is_pruned() {
 
 #[test]
 fn post_build_serves_clients_of_both_versions_and_ends_with_them() {
-    let (mut lab, _) = lab_with_builder();
+    let mut lab = lab();
     lab.host_mut(1).spawn_agent().unwrap();
     let host = lab.host(1);
     let from = format!("FROM {}", lab.web_image());
@@ -221,19 +218,6 @@ fn post_build_serves_clients_of_both_versions_and_ends_with_them() {
     ended().unwrap();
 }
 
-/// Stands in for `buildkitd --config FILE`: the socket that the file names leads to dockerd.
-fn install_stand_in(directory: &Path, dockerd: &Path) {
-    let (here, dockerd) = (directory.display(), dockerd.display());
-    let script = format!(
-        r#"#!/bin/sh
-ln -s {dockerd} "$(sed -n 's|.*"unix://\(.*\)".*|\1|p' "$2")"
-[ -p {here}/never ] || mkfifo {here}/never
-read -r _ < {here}/never
-"#
-    );
-    write_script(directory, "buildkitd", &script).unwrap();
-}
-
 fn daemons(lab: &Lab) -> Vec<i32> {
     let found = processes::of_binary("buildkitd", lab.directory()).unwrap();
     found.iter().map(|row| row.pid).collect()
@@ -241,10 +225,9 @@ fn daemons(lab: &Lab) -> Vec<i32> {
 
 #[test]
 fn the_agent_says_how_to_get_buildkitd_and_starts_it_when_a_build_needs_it() {
-    let (mut lab, dockerd) = lab_with_builder();
+    let mut lab = lab();
     let directory = lab.directory().join("bin");
     let host = lab.host_mut(1);
-    host.remove_option("--buildkit-addr");
     host.add_option(&format!(
         "--buildkitd-path={}/buildkitd",
         directory.display()
@@ -263,12 +246,16 @@ fn the_agent_says_how_to_get_buildkitd_and_starts_it_when_a_build_needs_it() {
     write_script(&directory, "buildkitd", broken).unwrap();
     assert_fails_with(docker(host, &build), &["no such snapshotter"]);
 
-    install_stand_in(&directory, &dockerd);
+    fs::remove_file(directory.join("buildkitd")).unwrap();
+    symlink(
+        find_binary("buildkitd").unwrap(),
+        directory.join("buildkitd"),
+    )
+    .unwrap();
     output(docker(host, &build));
     let first = daemons(&lab);
     output(classic(host, &build));
     assert_eq!((first.len(), &daemons(&lab)), (1, &first));
-    a_step_is_connected_to_the_network_bridge(&lab);
 
     let none_runs = |lab: &Lab| {
         let is_gone = || daemons(lab).is_empty();
@@ -286,23 +273,92 @@ fn the_agent_says_how_to_get_buildkitd_and_starts_it_when_a_build_needs_it() {
     none_runs(&lab);
 }
 
-/// Runs the CNI plugin as `buildkitd` does.
-fn a_step_is_connected_to_the_network_bridge(lab: &Lab) {
-    let (_, step) = lab.namespace("step").unwrap();
-    let directory = lab.host(1).socket().with_file_name("buildkit/cni");
-    let plugin = |command: &str| {
-        let mut plugin = Command::new(directory.join("swarm-bridge"));
-        plugin.envs([("CNI_COMMAND", command), ("CNI_CONTAINERID", "step1")]);
-        plugin.env("CNI_NETNS", step.path());
-        plugin.stdin(fs::File::open(directory.join("bridge.conf")).unwrap());
-        let ended = plugin.output().unwrap();
-        assert!(ended.status.success(), "{ended:?}");
+#[test]
+fn steps_use_the_network_and_compose_keeps_the_container_of_an_unchanged_build() {
+    let mut lab = lab();
+    lab.host_mut(1).spawn_agent().unwrap();
+    let (host, image, registry) = (lab.host(1), lab.web_image(), lab.registry());
+    let text = format!(
+        "FROM {image}\nRUN busybox wget -O /reply http://{registry}/v2/ && busybox ip address >/own\n"
+    );
+    let compose = "services: {web: {build: ., stop_grace_period: 0s}}";
+    let app = context(
+        &lab,
+        "app",
+        &[("Dockerfile", &text), ("compose.yml", compose)],
+    );
+    let compose = |words| {
+        output(docker(
+            host,
+            &format!("compose -f {app}/compose.yml {words}"),
+        ))
     };
-    plugin("ADD");
-    let registry = lab.registry().parse().unwrap();
-    let reached = step.run(|| swarm_testkit::http::get(registry, "/v2/"));
-    reached.unwrap();
-    plugin("DEL");
-    let is_gone = || run(step.command("ip").args(["link", "show", "eth0"])).is_err();
-    wait::until_true("the step's interface to go", CONVERGE_TIMEOUT, is_gone).unwrap();
+    let containers = ["up -d", "up -d", "up -d --build", "build", "up -d"].map(|words| {
+        compose(words);
+        compose("ps -q")
+    });
+    assert!(
+        containers.iter().all(|it| *it == containers[0]),
+        "{containers:?}"
+    );
+    let seen = compose("exec web cat /reply /own");
+    assert!(
+        seen.starts_with("{}") && seen.contains("inet 172.17."),
+        "{seen}"
+    );
+
+    output(docker(
+        host,
+        &format!("buildx build --network host -t on-host {app}"),
+    ));
+    let seen = output(docker(host, "run --rm --entrypoint cat on-host /own"));
+    assert!(seen.contains(&format!("inet {}/", host.ip())), "{seen}");
+    let isolated = docker(host, &format!("buildx build --network none {app}"));
+    assert_fails_with(isolated, &["Network is unreachable"]);
+}
+
+#[test]
+fn the_exporters_attributes_decide_what_is_pushed_stored_and_unpacked() {
+    let mut lab = lab();
+    lab.host_mut(1).spawn_agent().unwrap();
+    let (host, registry) = (lab.host(1), lab.registry());
+    let text = format!("FROM {}\nARG N\nRUN echo $N >/name\n", lab.web_image());
+    let app = context(&lab, "app", &[("Dockerfile", &text)]);
+    let build = |name: &str, flags: &str| {
+        let image = format!("{registry}/{name}");
+        output(docker(
+            host,
+            &format!("buildx build -t {image} --build-arg N={name} {flags} {app}"),
+        ));
+        image
+    };
+    let name_in = |image: &str| {
+        output(docker(
+            host,
+            &format!("run --rm --entrypoint cat {image} /name"),
+        ))
+    };
+
+    let image = build(
+        "pushed",
+        &format!("--push --metadata-file {app}.json --iidfile {app}.id"),
+    );
+    let written = |suffix| fs::read_to_string(format!("{app}.{suffix}")).unwrap();
+    assert_eq!(written("id"), id_of(host, &image));
+    let metadata: Value = serde_json::from_str(&written("json")).unwrap();
+    let pinned = format!(
+        "{image}@{}",
+        metadata["containerimage.digest"].as_str().unwrap()
+    );
+    let digests = docker(host, &format!("inspect -f {{{{.RepoDigests}}}} {image}"));
+    assert_eq!(output(digests), format!("[{pinned}]"));
+    output(docker(host, &format!("rmi {image}")));
+    assert_eq!(name_in(&pinned), "pushed");
+
+    let image = build("remote", "--output type=image,push=true,store=false");
+    assert_eq!(output(docker(host, &format!("images -q {image}"))), "");
+    assert_eq!(name_in(&image), "remote");
+    let fixed = "--build-arg SOURCE_DATE_EPOCH=1 --output type=image,rewrite-timestamp=true";
+    assert_eq!(name_in(&build("a", fixed)), "a");
+    assert_eq!(name_in(&build("b", &format!("{fixed},unpack=false"))), "b");
 }

@@ -1,5 +1,5 @@
-//! The builder of a host: the BuildKit inside dockerd, because Debian has no package of
-//! `buildkitd`. Also Docker's client with its plugins. `cargo xtask setup` provides the binaries.
+//! A builder for `--buildkit-addr`: the BuildKit inside dockerd. Also Docker's client with its
+//! plugins. `cargo xtask setup` provides the binaries.
 
 use std::{
     fs::{self, File},

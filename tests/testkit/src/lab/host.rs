@@ -27,6 +27,17 @@ use crate::{
 
 const SOCKET_TIMEOUT: Duration = Duration::from_mins(1);
 
+/// The prefixes of the variables that configure tests.
+const RUNNER_VARIABLES: [&str; 7] = [
+    "SWARM_AGENT",
+    "SWARM_MANAGER",
+    "SWARM_OLDEST",
+    "SWARM_PACKAGES",
+    "SWARM_PREVIOUS",
+    "SWARM_PROPERTY",
+    "SWARM_TEST",
+];
+
 /// What all hosts of a lab share.
 #[derive(Debug, Clone)]
 pub(super) struct Shared {
@@ -245,6 +256,11 @@ impl Host {
         let path = |part: &str| self.directory.join(part);
         let mut agent = self.netns.command(&self.shared.agent);
         agent.args(subcommand);
+        // The agent would warn of the test runner's variables.
+        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        for name in names.filter(|name| RUNNER_VARIABLES.iter().any(|it| name.starts_with(it))) {
+            agent.env_remove(name);
+        }
         agent
             .arg("--state-dir")
             .arg(path("state"))
@@ -352,9 +368,8 @@ impl Host {
         Ok(self.client(builder::CLIENT, &configuration))
     }
 
-    /// Starts a BuildKit for this host, and returns its socket. The next agent that is started
-    /// builds with it.
-    pub fn start_builder(&mut self) -> anyhow::Result<PathBuf> {
+    /// Starts a BuildKit for this host. The next agent that is started builds with it.
+    pub fn start_builder(&mut self) -> anyhow::Result<()> {
         let socket = builder::start(&builder::Setup {
             netns: &self.netns,
             directory: &self.directory.join("builder"),
@@ -363,7 +378,7 @@ impl Host {
             registry: &self.shared.registry,
         })?;
         self.add_option(&format!("--buildkit-addr=unix://{}", socket.display()));
-        Ok(socket)
+        Ok(())
     }
 
     fn client(&self, program: &str, configuration: &Path) -> Command {

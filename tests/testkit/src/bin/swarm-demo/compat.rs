@@ -72,7 +72,6 @@ pub(crate) fn run(
     let dockerd = dockerd.transpose()?;
     let host = lab.host_mut(1);
     if dockerd.is_none() {
-        host.start_builder()?;
         host.spawn_agent()?;
     }
     let (program, arguments) = command.split_first().context("no command to run")?;
