@@ -14,6 +14,7 @@ use crate::stream::CONNECT_TIMEOUT;
 
 /// The rest of a longer body is not read.
 const MAX_REPLY_BYTES: usize = 64 * 1024;
+const MAX_REDIRECTS: usize = 10;
 
 pub(super) struct Http {
     client: Client,
@@ -33,8 +34,7 @@ impl Http {
         let client = Client::builder()
             .tls_backend_preconfigured(tls)
             .proxy(Proxy::custom(move |url| chosen.for_url(url).ok()?))
-            // Credentials go only to the server that was named.
-            .redirect(redirect::Policy::none())
+            .redirect(redirect::Policy::custom(redirection))
             // A middlebox may forget a connection that is idle for longer.
             .pool_idle_timeout(Duration::from_secs(30))
             .connect_timeout(CONNECT_TIMEOUT)
@@ -75,6 +75,18 @@ impl Http {
             })
         };
         self.runtime.block_on(exchange).map_err(failed)
+    }
+}
+
+/// Follows a redirect that keeps the body. Credentials go only to the server that was named.
+fn redirection(attempt: redirect::Attempt<'_>) -> redirect::Action {
+    let (earlier, origin) = (attempt.previous(), attempt.url().origin());
+    let keeps_body = matches!(attempt.status().as_u16(), 307 | 308);
+    if keeps_body && earlier.len() < MAX_REDIRECTS && earlier.iter().all(|it| it.origin() == origin)
+    {
+        attempt.follow()
+    } else {
+        attempt.stop()
     }
 }
 

@@ -49,6 +49,9 @@ pub(super) enum Failure {
     /// Sending the same lines again is of no use.
     #[error("{0}")]
     Final(String),
+    /// The batch is too large or has an invalid line, so a part of it may pass.
+    #[error("{0}")]
+    Batch(String),
 }
 
 impl From<io::Error> for Failure {

@@ -135,9 +135,12 @@ impl Client {
         let reply = self.http.send(request)?;
         let text = excerpt(&reply.body, Some(&self.options.token));
         let reason = format!("{}: {text}", reply.status);
-        match reply.status {
-            StatusCode::OK => Ok(()),
-            StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Err(Failure::Final(reason)),
+        let body: serde_json::Value = serde_json::from_str(&reply.body).unwrap_or_default();
+        match (reply.status, body["code"].as_u64()) {
+            (StatusCode::OK, _) => Ok(()),
+            // These codes blame an event. The others blame a setting, such as the index.
+            (StatusCode::BAD_REQUEST, Some(6 | 12 | 13 | 15))
+            | (StatusCode::PAYLOAD_TOO_LARGE, _) => Err(Failure::Batch(reason)),
             _ => Err(Failure::Temporary(reason)),
         }
     }

@@ -188,3 +188,22 @@ fn awslogs_sends_signed_events_with_keys_from_each_source() {
         moto.until(lab, name, &["{}"]);
     }
 }
+
+#[test]
+fn awslogs_trusts_aws_ca_bundle_and_keeps_its_keys_when_a_refresh_fails() {
+    let mut lab = lab();
+    let bundle = write_certificate(&lab).display().to_string();
+    let keys = json!({"AccessKeyId": "a", "SecretAccessKey": "b", "Token": "session"});
+    let collectors = Collectors::start(&lab, &keys.to_string());
+    let url = format!("https://{}:8443", lab.client_ip());
+    let host = lab.host_mut(1);
+    host.set_variable("AWS_CA_BUNDLE", &bundle);
+    host.set_variable("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{url}/keys"));
+    host.spawn_agent().unwrap();
+    let log = format!(
+        "awslogs awslogs-endpoint={url} awslogs-region={REGION} awslogs-group=g \
+         awslogs-force-flush-interval-seconds=1 awslogs-multiline-pattern=^{{"
+    );
+    run(&lab, "json", &log, r"printf '{\n}\n{}\n'").unwrap();
+    assert_eq!(collectors.until("awslogs", "", 2), ["{\n}\n", "{}\n"]);
+}

@@ -42,7 +42,7 @@ impl Source {
         if let Some(path) = &options.credentials_path {
             return Ok(of_ecs(path));
         }
-        if let Some(keys) = fixed(|name| environment.get(&name.to_ascii_uppercase())) {
+        if let Some(keys) = fixed(|name| variable(environment, &name.to_ascii_uppercase())) {
             return Ok(keys);
         }
         let profile = profile(environment)?;
@@ -62,6 +62,24 @@ impl Source {
     }
 }
 
+/// Reads a variable under its name, or under the older one that the SDKs still take.
+fn variable<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
+    let older = match name {
+        "AWS_ACCESS_KEY_ID" => "AWS_ACCESS_KEY",
+        "AWS_SECRET_ACCESS_KEY" => "AWS_SECRET_KEY",
+        "AWS_PROFILE" => "AWS_DEFAULT_PROFILE",
+        _ => name,
+    };
+    environment.get(name).or_else(|| environment.get(older))
+}
+
+/// Reads a variable, or else the profile's setting of the same name without `AWS_`.
+pub(super) fn setting(environment: &Environment, name: &str) -> Option<String> {
+    let key = name.trim_start_matches("AWS_").to_ascii_lowercase();
+    let given = environment.get(name).map(str::to_owned);
+    given.or_else(|| profile(environment).ok()?.remove(&key))
+}
+
 /// `get` takes the names that a profile has.
 fn fixed<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Option<Source> {
     let (id, secret) = (get("aws_access_key_id")?, get("aws_secret_access_key")?);
@@ -72,7 +90,7 @@ fn fixed<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Option<Source> {
 
 /// The settings of the chosen profile in AWS's shared files.
 fn profile(environment: &Environment) -> io::Result<BTreeMap<String, String>> {
-    let chosen = environment.get("AWS_PROFILE");
+    let chosen = variable(environment, "AWS_PROFILE");
     let mut settings = BTreeMap::new();
     for (variable, usual) in [
         ("AWS_CONFIG_FILE", ".aws/config"),
@@ -132,6 +150,8 @@ mod tests {
             ("", "A s None"),
             ("AWS_ACCESS_KEY_ID=B AWS_SECRET_ACCESS_KEY=t", "B t None"),
             ("awslogs-credentials-endpoint=/v2/x", "/v2/x"),
+            ("AWS_ACCESS_KEY=C AWS_SECRET_KEY=u", "C u None"),
+            ("AWS_DEFAULT_PROFILE=empty", "instance"),
             ("AWS_PROFILE=empty", "instance"),
             ("AWS_PROFILE=other", "there is no AWS profile other"),
             ("AWS_PROFILE=role", "from role_arn are not supported"),

@@ -1,6 +1,7 @@
 //! Amazon CloudWatch Logs, with the streams and events of Docker's driver `awslogs`.
 
 mod credentials;
+mod endpoint;
 mod events;
 mod metadata;
 
@@ -13,9 +14,11 @@ use aws_sigv4::sign::v4;
 use reqwest::{Method, RequestBuilder, Url};
 use serde_json::{Value, json};
 use swarm_executor_base::Timestamp;
+use swarm_executor_base::tls::{Verifier, pem};
 use swarm_model::logs::driver::CloudWatch;
 
 use self::credentials::Source;
+use self::endpoint::Variant;
 use self::events::Joiner;
 use self::metadata::Metadata;
 use super::environment::Environment;
@@ -26,6 +29,8 @@ use crate::stream::STALL_TIMEOUT;
 
 /// AWS offers a role's new keys at least five minutes before the old ones expire.
 const KEY_REFRESH: Duration = Duration::from_mins(4);
+/// The pause after a failed refresh, during which the earlier keys are used.
+const KEY_RETRY: Duration = Duration::from_secs(30);
 const ALREADY_EXISTS: &str = "ResourceAlreadyExistsException";
 const NOT_FOUND: &str = "ResourceNotFoundException";
 
@@ -38,7 +43,9 @@ pub(super) struct Client {
     metadata: Metadata,
     /// `None` until the instance metadata service has named it.
     region: Option<String>,
-    keys: Option<(Credentials, Instant)>,
+    variant: Variant,
+    keys: Option<Credentials>,
+    refresh_at: Instant,
     is_created: bool,
 }
 
@@ -68,7 +75,11 @@ impl Client {
         origin: &Origin,
         environment: &Environment,
     ) -> Result<Self, Failure> {
-        let tls = environment.tls()?;
+        let mut trusted = environment.certificates()?;
+        if let Some(bundle) = credentials::setting(environment, "AWS_CA_BUNDLE") {
+            trusted.extend(pem::certificates(&bundle)?);
+        }
+        let tls = Verifier::trusting(trusted).client().with_no_client_auth();
         let region = options.region.as_deref();
         let region = region.or_else(|| environment.get("AWS_REGION"));
         Ok(Self {
@@ -79,7 +90,9 @@ impl Client {
             metadata: Metadata::new(tls.clone(), environment)?,
             http: Http::new(tls, environment.proxies(), STALL_TIMEOUT)?,
             region: region.map(str::to_owned),
+            variant: Variant::of(environment)?,
             keys: None,
+            refresh_at: Instant::now(),
             is_created: !options.create_stream,
         })
     }
@@ -96,24 +109,29 @@ impl Client {
     }
 
     fn keys(&mut self) -> Result<Credentials, Failure> {
-        if let Some((keys, fetched)) = &self.keys
-            && fetched.elapsed() < KEY_REFRESH
+        if let Some(keys) = self
+            .keys
+            .as_ref()
+            .filter(|_| Instant::now() < self.refresh_at)
         {
             return Ok(keys.clone());
         }
-        let keys = match Source::of(&self.options, &self.environment)? {
-            Source::Fixed(keys) => keys,
-            Source::Container(url) => self.metadata.container_keys(&url)?,
-            Source::Instance => self.metadata.instance_keys()?,
-        };
-        self.keys = Some((keys.clone(), Instant::now()));
-        Ok(keys)
+        let source = Source::of(&self.options, &self.environment);
+        let fetched = source.and_then(|source| match source {
+            Source::Fixed(keys) => Ok(keys),
+            Source::Container(url) => self.metadata.container_keys(&url),
+            Source::Instance => self.metadata.instance_keys(),
+        });
+        self.refresh_at = Instant::now() + fetched.as_ref().map_or(KEY_RETRY, |_| KEY_REFRESH);
+        let keys = fetched.or_else(|failure| self.keys.clone().ok_or(failure))?;
+        Ok(self.keys.insert(keys).clone())
     }
 
     fn signed(&mut self, action: &str, body: String) -> Result<RequestBuilder, Failure> {
         let region = self.region()?;
         let url = self.options.endpoint.clone();
-        let url = Url::parse(&url.unwrap_or_else(|| regional_url(&region))).map_err(temporary)?;
+        let url =
+            Url::parse(&url.unwrap_or_else(|| self.variant.url(&region))).map_err(temporary)?;
         let target = format!("Logs_20140328.{action}");
         let mut headers = vec![
             ("content-type", "application/x-amz-json-1.1"),
@@ -154,15 +172,12 @@ impl Client {
         let message = output["message"]
             .as_str()
             .or_else(|| output["Message"].as_str());
-        let token = self
-            .keys
-            .as_ref()
-            .and_then(|(keys, _)| keys.session_token());
+        let token = self.keys.as_ref().and_then(Credentials::session_token);
         let message = excerpt(message.unwrap_or_default(), token);
         let reason = format!("{action}: {code}: {message}");
         if code != ALREADY_EXISTS && code != NOT_FOUND {
             // They may have been replaced.
-            self.keys = None;
+            self.refresh_at = Instant::now();
         }
         Ok(Err(Refusal { code, reason }))
     }
@@ -183,11 +198,6 @@ impl Client {
             created => Ok(created?),
         }
     }
-}
-
-fn regional_url(region: &str) -> String {
-    let country = if region.starts_with("cn-") { ".cn" } else { "" };
-    format!("https://logs.{region}.amazonaws.com{country}")
 }
 
 impl Protocol for Client {

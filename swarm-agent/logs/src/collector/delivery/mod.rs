@@ -394,9 +394,14 @@ impl Worker {
         let (mut pause, longest) = self.policy.pauses;
         let mut retries = self.policy.max_retries;
         while let Err(failure) = self.protocol.send(batch) {
+            if matches!(failure, Failure::Batch(_)) && batch.len() > 1 {
+                let (first, second) = batch.split_at(batch.len() / 2);
+                self.deliver(first);
+                return self.deliver(second);
+            }
             let reason = failure.to_string();
             self.shared.warn_seldom(&mut self.warned, &reason);
-            if matches!(failure, Failure::Final(_)) || retries == Some(0) {
+            if !matches!(failure, Failure::Temporary(_)) || retries == Some(0) {
                 return self.shared.losses.add(batch.len() as u64);
             }
             let (failed_at, full) = (Instant::now(), pause.max(SHORTEST_PAUSE));

@@ -207,3 +207,22 @@ fn batches_keep_to_the_limits_of_cloudwatch() {
         assert_eq!(batch_length(&lines.into(), 3), expected);
     }
 }
+
+#[test]
+fn a_rejected_batch_is_halved_until_only_the_invalid_line_is_lost() {
+    let mut bench = Bench::new(Policy {
+        linger: DEADLINE,
+        batch_lines: 4,
+        ..Policy::default()
+    });
+    for line in ["a\n", "b\n", "c\n", "d\n"] {
+        bench.push(line);
+    }
+    for expected in ["abcd", "ab", "a", "b", "cd"] {
+        assert_eq!(bench.next(), expected);
+        let failure = expected.contains('b').then(|| Failure::Batch("400".into()));
+        bench.verdicts.send(failure.map_or(Ok(()), Err)).unwrap();
+    }
+    bench.delivery.close();
+    assert_eq!(bench.losses(), (1, 0));
+}

@@ -33,7 +33,8 @@ function gelfOverTcp(socket) {
 async function splunk(request, reply) {
   const { method, url, headers } = request;
   const sent = await buffer(request);
-  if (url !== "/services/collector/event/1.0") return reply.writeHead(404).end();
+  if (url === "/services/collector/event/1.0") return reply.writeHead(307, { location: "/moved" }).end();
+  if (url !== "/moved") return reply.writeHead(404).end();
   if (method === "OPTIONS") return reply.end();
   if (headers.authorization !== "Splunk hec-token") return reply.writeHead(403).end(`no ${headers.authorization}`);
   const gzip = headers["content-encoding"] === "gzip";
@@ -54,6 +55,16 @@ function metadata({ method, url, headers }, reply) {
   return text && headers["x-aws-ec2-metadata-token"] === "session" ? reply.end(text) : reply.writeHead(401).end();
 }
 
+// CloudWatch and a source of keys that fails from its second request on. The first batch is throttled.
+const requests = { keys: 0, batches: 0 };
+async function cloudWatch(request, reply) {
+  if (request.url === "/keys") return requests.keys++ ? reply.writeHead(500).end() : reply.end(KEYS);
+  const { logEvents } = JSON.parse(await buffer(request));
+  if (logEvents && !requests.batches++) return reply.writeHead(400).end('{"__type":"ThrottlingException"}');
+  for (const { message } of logEvents ?? []) print("awslogs", message);
+  return reply.end("{}");
+}
+
 const gelf = gelfServer().listen(12201, host);
 gelf.on("message", (message) => print("gelf", message));
 const stalled = [];
@@ -66,5 +77,6 @@ Promise.all([
   listen(http.createServer(splunk), 8088),
   listen(https.createServer(identity, splunk), 8089),
   listen(http.createServer(metadata), 8169),
+  listen(https.createServer(identity, cloudWatch), 8443),
   listen(neverReads, 9999),
 ]).then(() => print("ready", true));
