@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use swarm_agent_executor::missing_devices;
+use swarm_agent_executor::{Error, missing_devices};
 use swarm_model::{devices::exclusive, types::NodeDescription};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tracing::{info, warn};
@@ -40,7 +40,14 @@ async fn poll(
     let Ok(found) = spawn_blocking(move || missing_devices(&directories, &names)).await else {
         return;
     };
-    let missing: Vec<String> = found.iter().map(|(name, _)| name.clone()).collect();
+    let mut missing: Vec<String> = found.iter().map(|(name, _)| name.clone()).collect();
+    // The files that a stale CDI file names show the operator the cause.
+    for (_, error) in &found {
+        if let Error::File { path, .. } = error {
+            missing.push(path.display().to_string());
+        }
+    }
+    missing.dedup();
     if *reported.borrow() == missing {
         return;
     }

@@ -86,10 +86,22 @@ pub fn missing(cdi_spec_dirs: &[PathBuf], names: &[String]) -> Vec<(String, Erro
         }
         let edits = cdi::edits_in(&files, std::slice::from_ref(name))?;
         let mut nodes = edits.iter().flat_map(|edits| &edits.device_nodes);
-        nodes.try_for_each(|node| node.resolve((0, 0)).map(drop))
+        nodes.try_for_each(|node| node.resolve((0, 0)).map(drop))?;
+        edits.iter().try_for_each(check_files)
     };
     let failed = |name: &String| Some((name.clone(), find(name).err()?));
     names.iter().filter_map(failed).collect()
+}
+
+/// A driver's upgrade removes the libraries that an older CDI file mounts.
+fn check_files(edits: &cdi::Edits) -> Result<(), Error> {
+    let sources = edits.mounts.iter().map(|mount| &mount.host_path);
+    let paths = sources.chain(edits.hooks.iter().map(|hook| &hook.path));
+    // The source of a file system such as tmpfs is only a name.
+    for path in paths.filter(|path| path.is_absolute()) {
+        fs::metadata(path).map_err(Error::file("stale CDI file: cannot find", path))?;
+    }
+    Ok(())
 }
 
 /// Every device of the host, for `--privileged`.
@@ -114,5 +126,32 @@ fn collect(directory: &Path, target: &str, skipped: &[&str], nodes: &mut Vec<Dev
             collect(&entry.path(), &target, &[], nodes);
         }
         nodes.extend(DeviceNode::of(&metadata, &target));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_device_is_missing_while_its_cdi_file_names_a_missing_library_or_hook() {
+        let directory = tempfile::tempdir().unwrap();
+        let [library, hook] = ["lib.so.1", "hook"].map(|name| directory.path().join(name));
+        let file = serde_json::json!({
+            "cdiVersion": "0.5.0",
+            "kind": "example.com/gpu",
+            "devices": [{"name": "0", "containerEdits": {"deviceNodes": [{"path": "/dev/null"}]}}],
+            "containerEdits": {
+                "mounts": [{"hostPath": library, "containerPath": "/l", "options": ["rbind"]}],
+                "hooks": [{"hookName": "createContainer", "path": hook}],
+            },
+        });
+        fs::write(directory.path().join("gpu.json"), file.to_string()).unwrap();
+        let found = || missing(&[directory.path().into()], &["example.com/gpu=0".into()]);
+        for absent in [library, hook] {
+            assert!(matches!(&found()[..], [(_, Error::File { path, .. })] if *path == absent));
+            fs::write(absent, "").unwrap();
+        }
+        assert!(found().is_empty());
     }
 }
