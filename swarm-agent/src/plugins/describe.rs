@@ -30,7 +30,7 @@ impl Stored {
             id: self.id.to_string(),
             kinds: types.filter_map(|it| Kind::of_interface(it)).collect(),
             enabled: self.record.enabled,
-            socket: socket_directory.join(&interface.socket),
+            socket: socket_directory.join(interface.socket.trim_start_matches('/')),
             timeout: (seconds > 0).then(|| Duration::from_secs(seconds)),
             paths: PathMap {
                 rootfs: self.package().rootfs(),
@@ -60,7 +60,8 @@ impl Stored {
             value.ok_or_else(|| refused(format!("the {what} {name:?} is not set")))
         };
         let mut mounts = Vec::new();
-        for mount in settings.mounts {
+        for mut mount in settings.mounts {
+            fill_empty_source(&mut mount);
             mounts.push(PluginMount {
                 source: given(mount.source, "source of the mount", &mount.name)?.into(),
                 target: mount.destination,
@@ -91,16 +92,28 @@ impl Stored {
     fn check_interface(&self) -> Result<(), String> {
         let interface = &self.config.interface;
         let mut types = interface.types.iter();
-        if let Some(other) = types.find(|it| Kind::of_interface(it).is_none()) {
+        // A further type is never called, as in a dockerd that is not configured to use it.
+        let is_useless = types.clone().all(|it| Kind::of_interface(it).is_none());
+        if let Some(other) = types.next().filter(|_| is_useless) {
             return Err(format!("plugins of the type {other} are not supported"));
         }
         let (scheme, socket) = (&interface.protocol_scheme, &interface.socket);
         if !["", HTTP_SCHEME].contains(&scheme.as_str()) {
             return Err(format!("the protocol {scheme} is not supported"));
         }
-        if socket.is_empty() || socket.contains('/') {
+        if socket.is_empty() || socket.split('/').any(|part| part == "..") {
             return Err(format!("its socket {socket:?} is not the name of a file"));
         }
         Ok(())
+    }
+}
+
+/// An optional mount, such as the keys of sshfs, is an empty directory until it is set.
+fn fill_empty_source(mount: &mut swarm_api::plugin::PluginMount) {
+    if mount.source.as_deref() == Some("") {
+        if mount.kind == "bind" || mount.options.iter().any(|it| it.ends_with("bind")) {
+            (mount.kind, mount.options) = ("tmpfs".into(), vec!["mode=755".into()]);
+        }
+        mount.source = Some(mount.kind.clone());
     }
 }

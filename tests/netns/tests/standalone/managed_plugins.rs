@@ -122,7 +122,11 @@ fn install_rclone() -> Lab {
         ],
         "interface": {"socket": "rclone.sock", "types": ["docker.volumedriver/1.0"]},
         "linux": {"capabilities": ["CAP_SYS_ADMIN"], "devices": [{"path": "/dev/fuse"}]},
+        // The first is optional, as the keys of sshfs are.
         "mounts": [{
+            "name": "sshkey", "source": "", "settable": ["source"], "destination": "/root/.ssh",
+            "type": "bind", "options": ["rbind"],
+        }, {
             "name": "data", "settable": ["source"], "source": "/nowhere", "destination": "/data",
             "type": "bind", "options": ["rbind"],
         }],
