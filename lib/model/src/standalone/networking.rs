@@ -18,9 +18,32 @@ pub struct Networking {
     pub endpoints: Vec<EndpointConfig>,
     /// Its published ports.
     pub ports: Vec<PortBinding>,
+    /// Its links on `bridge` while it is disconnected. In Docker they belong to the container.
+    pub inactive_links: Vec<Link>,
 }
 
+/// The network of legacy links.
+const BRIDGE: &str = "bridge";
+
 impl Networking {
+    /// Adds an endpoint.
+    pub fn connect(&mut self, mut endpoint: EndpointConfig) {
+        if endpoint.network == BRIDGE {
+            let given = &mut endpoint.links;
+            (self.inactive_links).retain(|old| given.iter().all(|new| new.alias != old.alias));
+            given.append(&mut self.inactive_links);
+        }
+        self.endpoints.push(endpoint);
+    }
+
+    /// Removes the endpoint at a position.
+    pub fn disconnect(&mut self, position: usize) {
+        let endpoint = self.endpoints.remove(position);
+        if endpoint.network == BRIDGE {
+            self.inactive_links = endpoint.links;
+        }
+    }
+
     /// Puts the network `primary` first and the others by name. The order decides the default route,
     /// which must not depend on how a tool has connected the container before its start.
     pub fn sort(&mut self, primary: &str) {

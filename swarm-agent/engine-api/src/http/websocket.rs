@@ -1,14 +1,17 @@
 //! WebSockets (RFC 6455): the handshake, and the reply of any `GET` as messages. A browser has only
 //! six HTTP connections for an origin, but WebSockets do not count against them.
 
+use std::time::Duration;
+
 use axum::{
+    body::Bytes,
     extract::Request,
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     middleware::Next,
     response::{IntoResponse as _, Response},
 };
 use futures::{
-    Sink, SinkExt as _, StreamExt as _, TryStreamExt as _,
+    Sink, SinkExt as _, Stream, StreamExt as _, TryStreamExt as _,
     future::ready,
     stream::{self, SplitStream},
 };
@@ -28,6 +31,8 @@ use tokio_tungstenite::{
 use crate::http::hijack;
 
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
+/// nginx and many load balancers close a tunnel after a minute of silence.
+const PING_INTERVAL: Duration = Duration::from_secs(20);
 const STREAM_PROTOCOL: &str = "swarm.stream.v1";
 
 pub(crate) type Socket = WebSocketStream<TokioIo<Upgraded>>;
@@ -91,6 +96,17 @@ impl Handshake {
     }
 }
 
+/// Adds pings to the pauses between messages.
+pub(crate) fn with_pings<E>(
+    messages: impl Stream<Item = Result<Message, E>> + Unpin,
+) -> impl Stream<Item = Result<Message, E>> + Unpin {
+    Box::pin(stream::unfold(messages, |mut messages| async move {
+        let next = tokio::time::timeout(PING_INTERVAL, messages.next()).await;
+        let next = next.unwrap_or(Some(Ok(Message::Ping(Bytes::new()))))?;
+        Some((next, messages))
+    }))
+}
+
 /// Ends a WebSocket with the code 1000. The client may have left.
 pub(crate) async fn close(mut sink: impl Sink<Message> + Unpin) {
     let frame = CloseFrame {
@@ -127,7 +143,7 @@ async fn send_reply(handshake: Handshake, reply: Response) {
     let kind = kind.and_then(|it| it.to_str().ok()).unwrap_or_default();
     let head = json!({"Status": parts.status.as_u16(), "ContentType": kind});
     let head = stream::iter([Ok(Message::text(head.to_string()))]);
-    let mut reply = head.chain(body.into_data_stream().map_ok(Message::Binary));
+    let mut reply = with_pings(head.chain(body.into_data_stream().map_ok(Message::Binary)));
     let (mut sink, messages) = socket.split();
     let sending = async {
         // After a failure the client gets no close frame, which tells it that something is missing.

@@ -98,7 +98,7 @@ impl Page for Switch {
         let mut port = self.port(api).await?;
         let listen = match (request.listen.as_str(), port.as_ref()) {
             ("", Some(open)) => open.bound,
-            ("", None) => parse_listen(DEFAULT_LISTEN)?,
+            ("", None) => default_listen(&request)?,
             (given, _) => parse_listen(given)?,
         };
         let has_tls = port.as_ref().is_some_and(|it| it.site.tls.is_some())
@@ -171,6 +171,16 @@ impl Page for Switch {
         drop(port);
         cleared.map_err(|error| storage_error("remove", &error))
     }
+}
+
+/// A manager beside Docker's often has the default port, and the page then takes a free one. It
+/// does not if a proxy or a tunnel, which the request's address names, expects the default.
+fn default_listen(request: &PageLinkRequest) -> Result<SocketAddr, HttpError> {
+    let mut listen = parse_listen(DEFAULT_LISTEN)?;
+    if request.address.is_empty() && std::net::TcpListener::bind(listen).is_err() {
+        listen.set_port(0);
+    }
+    Ok(listen)
 }
 
 fn parse_listen(text: &str) -> Result<SocketAddr, HttpError> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use swarm_api::{
     HttpError,
+    network::local,
     swarm::{
         extensions::volume_home::hostname,
         service_spec::{ResolvedNetworks, ServiceSpec},
@@ -92,7 +93,14 @@ pub(crate) async fn service_networks(
             }
             Err(error) if error.code == Code::NotFound => {
                 let local = api.networks.local_networks().await?;
-                return Err(match find_local(&local, target) {
+                let found = find_local(&local, target);
+                // `network ls` has the node's own ID of `host`, which Ansible sends.
+                let of_node = found.as_ref().ok().and_then(|it| local::find(it.name()));
+                if let Some(id) = of_node.and_then(|it| local::id(it).parse().ok()) {
+                    resolved.insert(target.to_owned(), id);
+                    continue;
+                }
+                return Err(match found {
                     Ok(network) => HttpError::new(
                         403,
                         format!(

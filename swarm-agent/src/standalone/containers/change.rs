@@ -76,9 +76,10 @@ impl Containers {
                 let text = format!("endpoint with name {name} already exists in network {network}");
                 return Err(HttpError::new(403, text).into());
             }
-            Some(position) => record.networking.endpoints[position] = endpoint,
-            None => record.networking.endpoints.push(endpoint),
+            Some(position) => record.networking.disconnect(position),
+            None => {}
         }
+        record.networking.connect(endpoint);
         if !entry.is_running() {
             self.sort_networks(&mut record);
         }
@@ -110,7 +111,7 @@ impl Containers {
             return Err(HttpError::new(403, text).into());
         }
         let mut record = entry.record();
-        record.networking.endpoints.remove(position);
+        record.networking.disconnect(position);
         self.reconnect(entry, record).await
     }
 
@@ -155,6 +156,7 @@ impl Containers {
         for endpoint in &mut record.networking.endpoints {
             endpoint.links.retain(|link| link.alias != alias);
         }
+        (record.networking.inactive_links).retain(|link| link.alias != alias);
         if record == entry.record() {
             let text = format!("No such container: {}/{alias}", record.name);
             return Err(HttpError::new(404, text).into());

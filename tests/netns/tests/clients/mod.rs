@@ -1,6 +1,8 @@
 //! Other people's clients of the Engine API. The scripts take the engine from `DOCKER_HOST`, so they
 //! also run against dockerd.
 
+mod host_tools;
+
 use std::process::Stdio;
 
 use swarm_tests_netns::Swarm;

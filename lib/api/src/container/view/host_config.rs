@@ -83,7 +83,8 @@ fn of_standalone(container: &Container, standalone: &Standalone) -> HostConfig {
     let endpoints = standalone.networking.endpoints.iter();
     let links = endpoints
         .filter(|it| it.network == "bridge")
-        .flat_map(|it| &it.links);
+        .flat_map(|it| &it.links)
+        .chain(&standalone.networking.inactive_links);
     let links = links.map(|link| format!("/{}:/{}/{}", link.container, container.name, link.alias));
     host.links = links.collect();
     host

@@ -62,7 +62,7 @@ async fn exchange_messages(run: Run, handshake: Handshake) {
             return finish(sink, Some(exit_code_of(&error)), Some(error.to_string())).await;
         }
     };
-    let mut output = run.encode(session.output).map(Message::Binary).map(Ok);
+    let mut output = websocket::with_pings(run.encode(session.output).map(Message::Binary).map(Ok));
     let interruption = tokio::select! {
         reason = feed(messages, session.input, session.resize) => Some(reason),
         sent = sink.send_all(&mut output) => sent.err().map(|error| error.to_string()),
