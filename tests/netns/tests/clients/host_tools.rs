@@ -92,10 +92,10 @@ fn quiet_websockets_outlast_the_read_timeout_of_nginx() {
     const PING: u8 = 0x89;
     let swarm = Swarm::up(1).unwrap();
     swarm
-        .run(&format!("run -d --name c {}", swarm.lab.web_image()))
+        .run(&format!("run -d --name one {}", swarm.lab.web_image()))
         .unwrap();
     let command = json!({"Cmd": ["sleep", "999"], "AttachStdout": true, "Tty": true});
-    let exec = post(&swarm, "/containers/c/exec", &command);
+    let exec = post(&swarm, "/containers/one/exec", &command);
     let (here, agent) = (swarm.lab.directory().display(), swarm.manager().socket());
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let paths = paths

@@ -307,12 +307,18 @@ fn steps_use_the_network_and_compose_keeps_the_container_of_an_unchanged_build()
         "{seen}"
     );
 
+    // The lab's containerd runs in the machine's own namespace, so this step must send nothing.
+    let own = fs::read_link("/proc/self/ns/net").unwrap();
+    let step = format!(
+        "test $(busybox readlink /proc/self/ns/net) = {}",
+        own.display()
+    );
+    let text = format!("FROM {image}\nRUN {step}\n");
+    let on_host = context(&lab, "on-host", &[("Dockerfile", &text)]);
     output(docker(
         host,
-        &format!("buildx build --network host -t on-host {app}"),
+        &format!("buildx build --network host {on_host}"),
     ));
-    let seen = output(docker(host, "run --rm --entrypoint cat on-host /own"));
-    assert!(seen.contains(&format!("inet {}/", host.ip())), "{seen}");
     let isolated = docker(host, &format!("buildx build --network none {app}"));
     assert_fails_with(isolated, &["Network is unreachable"]);
 }

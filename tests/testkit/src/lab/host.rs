@@ -27,16 +27,20 @@ use crate::{
 
 const SOCKET_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// The prefixes of the variables that configure tests.
-const RUNNER_VARIABLES: [&str; 7] = [
-    "SWARM_AGENT",
-    "SWARM_MANAGER",
-    "SWARM_OLDEST",
-    "SWARM_PACKAGES",
-    "SWARM_PREVIOUS",
-    "SWARM_PROPERTY",
-    "SWARM_TEST",
-];
+/// A command without the variables that configure tests, of which an agent would warn.
+fn without_runner_variables(program: &str) -> Command {
+    let words = "AGENT MANAGER OLDEST PACKAGES PREVIOUS PROPERTY TEST".split(' ');
+    let mut command = Command::new(program);
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if words
+            .clone()
+            .any(|it| name.starts_with(&format!("SWARM_{it}")))
+        {
+            command.env_remove(name);
+        }
+    }
+    command
+}
 
 /// What all hosts of a lab share.
 #[derive(Debug, Clone)]
@@ -212,7 +216,7 @@ impl Host {
         // In a session of its own the agent gets a share of the CPUs, as a systemd service does,
         // however many threads of the test are busy. And Ctrl-C reaches only the owner of the lab,
         // which takes it down.
-        let mut child = Command::new("setsid")
+        let mut child = without_runner_variables("setsid")
             .arg(agent.get_program())
             .args(agent.get_args())
             .envs(
@@ -256,11 +260,6 @@ impl Host {
         let path = |part: &str| self.directory.join(part);
         let mut agent = self.netns.command(&self.shared.agent);
         agent.args(subcommand);
-        // The agent would warn of the test runner's variables.
-        let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        for name in names.filter(|name| RUNNER_VARIABLES.iter().any(|it| name.starts_with(it))) {
-            agent.env_remove(name);
-        }
         agent
             .arg("--state-dir")
             .arg(path("state"))
