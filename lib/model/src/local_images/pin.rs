@@ -1,7 +1,7 @@
 //! Keeps [`TaskSpec::local_image`] right when a service is created or updated. Clients neither see
 //! nor send that field. Most of them ask for the digest first and add it to the image's name.
 
-use alloc::{format, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 
 use super::claims::{RegistryReply, beats_registry, rank};
 use crate::{
@@ -102,4 +102,11 @@ pub fn pinned_by(services: &[Service], name: &ImageReference) -> Vec<LocalImage>
         (reference.with_digest(None) == *name).then(|| image.clone())
     });
     pinned.collect()
+}
+
+/// The digests of the local images that a service needs now, after its rollout or for a rollback.
+pub fn needed_by(service: &Service) -> impl Iterator<Item = &String> {
+    let specs = [&service.spec].into_iter().chain(&service.previous_spec);
+    let specs = specs.chain(&service.waiting_specs);
+    specs.filter_map(|spec| Some(&spec.task.local_image.as_ref()?.digest))
 }

@@ -151,3 +151,24 @@ fn a_workers_image_is_verified_and_outlives_that_worker() {
     );
     until_version(&swarm, &[1, 2, 3], "one");
 }
+
+#[test]
+fn a_prune_spares_the_images_of_a_service_without_tasks_and_of_its_rollback() {
+    let swarm = Swarm::up(1).unwrap();
+    let manager = swarm.manager();
+    let left_by_prune = || {
+        ours(manager, "image prune --all --force");
+        ours(manager, "images --all --quiet").lines().count()
+    };
+    build(&swarm, 1, "app", "one");
+    ours(
+        manager,
+        "service create --detach --name app --replicas 0 app sh",
+    );
+    build(&swarm, 1, "app", "two");
+    ours(manager, "service update --detach --image app app");
+    build(&swarm, 1, "app", "three");
+    assert_eq!(left_by_prune(), 2);
+    ours(manager, "service rm app");
+    assert_eq!(left_by_prune(), 0);
+}

@@ -265,10 +265,12 @@ async fn prune(State(api): State<Api>, parameters: Parameters) -> HandlerResult 
         .is_some_and(|mut values| values.any(|value| matches!(value, "false" | "0")));
     let images = api.images.images().await?;
     let containers = api.containers.containers().await?;
+    let needed = local_images::needed(&api, &images).await;
     let mut pruned = ImagesPruned::default();
     let mut kept: Vec<&Image> = images.iter().collect();
     for image in &images {
         let wanted = is_prunable(image, &containers, all)
+            && !needed.contains(&image.id)
             && filters::prunable(&filters, &image.labels, image.created_at, now())?;
         if !wanted {
             continue;

@@ -1,10 +1,13 @@
 //! Finds out whether the name of a service's image means one that only nodes have. It asks the
 //! nodes and the registry; `swarm_manager_core::local_images` decides.
 
-use std::{pin::pin, time::Duration};
+use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use swarm_api::image::ImageDigest;
+use swarm_api::{
+    image::{Image, ImageDigest},
+    system::facts::MembershipState,
+};
 use swarm_model::{
     agent_call::{AgentRequest, CallFailure, ReplyItem},
     error::ControlError,
@@ -54,6 +57,24 @@ pub(crate) async fn digest(api: &Api, name: &str, auth: &str) -> Result<ImageDig
         size: image.size,
         platforms: vec![image.platform],
     })
+}
+
+/// The IDs of the images that a prune spares, because a service may have no other copy. Only a
+/// manager knows the services. Without a leader it spares all that no registry is known to have.
+pub(crate) async fn needed<'a>(api: &Api, images: &'a [Image]) -> BTreeSet<&'a String> {
+    let membership = api.swarm.membership().await;
+    if !membership.manager && membership.state != MembershipState::Locked {
+        return BTreeSet::new();
+    }
+    let services = api.control.services().await;
+    let pinned: BTreeSet<_> = (services.iter().flatten())
+        .flat_map(local_images::needed_by)
+        .collect();
+    let needed = images.iter().filter(|image| {
+        let is_in_doubt = services.is_err() && image.digests.is_empty();
+        is_in_doubt || image.manifests.iter().any(|it| pinned.contains(it))
+    });
+    needed.map(|image| &image.id).collect()
 }
 
 /// Sets the local image of a new specification, or of the next one of `service`.
