@@ -132,9 +132,10 @@ impl LocalHost {
         let alone = self.pending_bans.lock.lock().await;
         let pending = own.change(BanScope::Pending, change.clone()).await?;
         drop(alone);
+        let was_only_pending = pending.missing.is_empty() && copy.covering.is_none();
         let swarm = if self.member.membership().manager {
             match self.member.control().change_bans(&change).await {
-                Err(error) if is_outage(&error) && pending.missing.is_empty() => copy,
+                Err(error) if is_outage(&error) && was_only_pending => copy,
                 stored => stored?,
             }
         } else {

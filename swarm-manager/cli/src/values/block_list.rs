@@ -88,6 +88,7 @@ fn entry(line: &str) -> Result<Vec<AddressRange>, String> {
         [] => Ok(Vec::new()),
         [first, "-" | "–" | "to", last] if is_address(last) => between(first, last),
         [first, second, ..] if is_address(second) || is_prefix_length(second) => {
+            single(first)?;
             let ranges = between(first, second).ok().filter(|it| is_aligned(it));
             ranges.ok_or_else(|| format!("the second column is ambiguous: {AMBIGUOUS}"))
         }
