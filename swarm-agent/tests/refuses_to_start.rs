@@ -117,7 +117,7 @@ fn check_validates_the_units_file_and_a_subcommands_help_is_its_own() {
     let dir = tempfile::tempdir().unwrap();
     let script =
         r#"mount -t tmpfs none /etc/default && echo "$0" >/etc/default/swarm-agent && "$@""#;
-    let file = "export SWARM_LOG=debug\nSWARM_TLS_ADR=1\nSWARM_METRICS_ADDR='9323'\nSWARM_CONTAINERD=/none";
+    let file = "export SWARM_LOG=debug\nSWARM_TLS_ADR=1\nSWARM_METRICS_ADDR='9323'\nSWARM_CONTAINERD=/none\nSWARM_API_GROUP=nope\nSWARM_MANAGER_USER=nope\nSWARM_LOG_DRIVER=fluent";
     let output = agent(
         &["unshare", "-mn", "sh", "-c", script, file],
         dir.path(),
@@ -125,6 +125,9 @@ fn check_validates_the_units_file_and_a_subcommands_help_is_its_own() {
     );
     let table = String::from_utf8(output.stdout).unwrap();
     for (verdict, text) in [
+        ("FAIL", "SWARM_API_GROUP"),
+        ("FAIL", "SWARM_MANAGER_USER"),
+        ("warn", "SWARM_LOG_DRIVER: fluent is not built in"),
         ("warn", "line 1 is ignored"),
         ("warn", "did you mean SWARM_TLS_ADDR?"),
         ("FAIL", "\"9323\" for SWARM_METRICS_ADDR"),

@@ -53,7 +53,11 @@ pub fn parse(bytes: &[u8]) -> Result<EnvironmentFile, NotUtf8> {
             return Err(NotUtf8(line_at(offset)));
         }
         match checked_name(name) {
-            Ok(name) => drop(file.variables.insert(name.into(), value)),
+            Ok(name) => {
+                if file.variables.insert(name.into(), value).is_some() {
+                    warn("replaces an earlier value of its variable");
+                }
+            }
             Err(why) => warn(why),
         }
     }
@@ -120,7 +124,7 @@ mod tests {
     fn an_environment_file_is_read_as_by_systemd() {
         for (text, value, warning) in [
             ("# A=1\n; B\n A = a b \r\n", Some("a b"), ""),
-            ("A=1\nA=2 # two", Some("2 # two"), ""),
+            ("A=1\nA=2 # two", Some("2 # two"), "line 2 replaces"),
             ("A=\"a \\\"\\n\" '$b\\'", Some("a \"\\n$b\\"), ""),
             ("A=a\\\n b\\,'c'", Some("a b,'c'"), ""),
             ("\u{feff}# note\nA=", Some(""), ""),

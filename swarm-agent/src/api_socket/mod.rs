@@ -115,7 +115,7 @@ fn for_tokio(listener: UnixListener) -> io::Result<tokio::net::UnixListener> {
     tokio::net::UnixListener::from_std(listener)
 }
 
-fn group_id(name: &str) -> Option<u32> {
+pub(crate) fn group_id(name: &str) -> Option<u32> {
     let found = Group::from_name(name).ok().flatten();
     found
         .map(|group| group.gid.as_raw())

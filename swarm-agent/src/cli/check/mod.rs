@@ -1,6 +1,8 @@
 //! `swarm-agent check`: gathers facts about the host and prints what
 //! [`swarm_agent_core::host_check`] finds. It works with or without a running agent.
 
+mod options;
+
 use std::{
     fs,
     io::{self, Write as _},
@@ -12,10 +14,7 @@ use std::{
 use anyhow::ensure;
 use clap::ArgMatches;
 use containerd_client::services::v1::version_client::VersionClient;
-use swarm_agent_core::{
-    environment_file::{self, EnvironmentFile},
-    host_check::{Finding, Host, Interface, Verdict, findings},
-};
+use swarm_agent_core::host_check::{Finding, Host, Interface, Verdict, findings};
 use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, xdp_nics};
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_model::{
@@ -27,13 +26,11 @@ use tokio::time::timeout;
 
 use crate::{
     cli::output::put,
-    config::{Options, read},
+    config::Options,
     host::{firewall, interfaces, rules},
     state::{NodeState, StateDir},
 };
 
-/// The `EnvironmentFile` of the systemd unit.
-const OPTIONS_FILE: &str = "/etc/default/swarm-agent";
 /// Where managers listen unless `--listen-addr` says otherwise.
 const MANAGER_PORT: u16 = 2377;
 /// How long containerd may take to report its version.
@@ -44,7 +41,7 @@ pub(crate) fn run(flags: &ArgMatches) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let (options, of_options) = read_options(flags)?;
+    let (options, of_options) = options::of_unit(flags)?;
     let mut findings = findings(&runtime.block_on(gather(&options))?);
     findings.push(runtime.block_on(firewall::read()).finding());
     findings.extend(of_options);
@@ -55,47 +52,6 @@ pub(crate) fn run(flags: &ArgMatches) -> anyhow::Result<()> {
         "this host cannot be a node yet: see the rows with FAIL"
     );
     Ok(())
-}
-
-/// The options that the unit's next agent would have, with `flags`, and the findings about them.
-fn read_options(flags: &ArgMatches) -> anyhow::Result<(Options, Vec<Finding>)> {
-    let row = |verdict, found| Finding {
-        subject: "options",
-        verdict,
-        found,
-        advice: String::new(),
-    };
-    let of_file = |verdict, text: String| row(verdict, format!("{OPTIONS_FILE}: {text}"));
-    let file = match fs::read(OPTIONS_FILE) {
-        Ok(bytes) => environment_file::parse(&bytes).map_err(|error| error.to_string()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EnvironmentFile::default()),
-        Err(error) => Err(error.to_string()),
-    };
-    let (mut rows, mut variables) = (Vec::new(), read::environment());
-    match file {
-        Ok(file) => {
-            rows.extend(
-                file.warnings
-                    .into_iter()
-                    .map(|it| of_file(Verdict::Warning, it)),
-            );
-            variables.extend(file.variables);
-        }
-        Err(error) => rows.push(of_file(Verdict::Failure, error)),
-    }
-    let reading = read::read(flags, &variables)?;
-    let errors = reading.conflicts().into_iter().chain(reading.errors);
-    rows.extend(errors.map(|it| row(Verdict::Failure, it)));
-    rows.extend(
-        reading
-            .warnings
-            .into_iter()
-            .map(|it| row(Verdict::Warning, it)),
-    );
-    if rows.is_empty() {
-        rows.push(row(Verdict::Ok, "valid".to_owned()));
-    }
-    Ok((reading.options, rows))
 }
 
 fn table(findings: &[Finding]) -> anyhow::Result<String> {
