@@ -52,5 +52,6 @@ fn for_agents(all: &Labels) -> Labels {
     ours.retain(|name, value| !traffic::says_per_packet((name, value)));
     let policies = all.iter().filter(|(name, _)| policy::is_label(name));
     ours.extend(policies.map(|(name, value)| (name.clone(), value.clone())));
+    spellings::respell_for_agents(&mut ours);
     ours
 }

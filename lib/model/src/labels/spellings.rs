@@ -1,14 +1,29 @@
 //! The spellings of values that 0.4.0 cannot read. Its managers would ignore such a label, and its
 //! agents would close the service's ports.
 
-use alloc::string::String;
+use alloc::{format, string::String, vec::Vec};
 
-use super::{cron, node_wait, policy, start, table, volume};
+use swarm_go::value::list;
+
+use super::{cron, node_wait, policy, start, table, traffic, volume};
 use crate::{devices, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
+
+const DRAIN_TIMEOUT: &str = "swarm.traffic.drain-timeout";
 
 /// The first label with such a spelling, and its value.
 pub(crate) fn first_new(labels: &Labels) -> Option<(&String, &String)> {
     labels.iter().find(|(name, value)| is_new(name, value))
+}
+
+/// Respells the labels of traffic and policy, because an agent of 0.4.0 can still join.
+pub(super) fn respell_for_agents(labels: &mut Labels) {
+    let drain_timeout = traffic::drain_timeout(Some(labels)).as_secs();
+    for (name, value) in labels.iter_mut().filter(|it| is_new(it.0, it.1)) {
+        *value = match name.as_str() {
+            DRAIN_TIMEOUT => format!("{drain_timeout}s"),
+            _ => list(value).collect::<Vec<_>>().join(","),
+        };
+    }
 }
 
 fn is_new(name: &str, value: &str) -> bool {
@@ -17,7 +32,7 @@ fn is_new(name: &str, value: &str) -> bool {
         cron::SUSPEND | devices::PRIVILEGED | ENCRYPTED_BY_DEFAULT => {
             value.parse::<bool>().is_err()
         }
-        node_wait::WAIT | volume::MAX_DOWNTIME | "swarm.traffic.drain-timeout" => {
+        node_wait::WAIT | volume::MAX_DOWNTIME | DRAIN_TIMEOUT => {
             let number = value.strip_suffix(['s', 'm', 'h']);
             value != node_wait::ALWAYS && number.is_none_or(|it| it.parse::<u32>().is_err())
         }
@@ -35,8 +50,6 @@ fn is_new(name: &str, value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use alloc::format;
-
     use super::*;
     use crate::labels::review;
 
@@ -64,6 +77,7 @@ mod tests {
                 let labels = Labels::from([(name.clone(), value.into())]);
                 let kind = table::find(&name).unwrap().of[0];
                 assert_eq!(review::check(kind, &labels), Ok(()));
+                assert_eq!(first_new(&crate::labels::for_agents(&labels)), None);
                 assert_eq!(first_new(&labels).is_some(), value == new, "{name}={value}");
             }
         }
