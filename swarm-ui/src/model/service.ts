@@ -74,6 +74,7 @@ const WARNINGS: Record<string, string> = {
   "rebalance-failed": "Move failed",
   "no-devices": "No devices",
   "retired-version": "Retired version",
+  "ignored-label": "Ignored label",
   "policy-denied": "Denied by policy",
   "log-lines-dropped": "Dropping logs",
   "run-overdue": "Run overdue",

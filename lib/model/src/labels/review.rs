@@ -59,6 +59,21 @@ pub fn service_warnings(spec: &ServiceSpec, existing: &[Annotations]) -> Vec<Str
     found
 }
 
+/// The warning about a label of a service that was meant as one of ours, and has no effect. Docker's
+/// client does not print the warnings of a stack's new services.
+pub fn ignored_label(spec: &ServiceSpec) -> Option<String> {
+    let is_meant =
+        |name: &&String| name.starts_with("swarm.") && near_miss::nearest(name).is_some();
+    let first = |kind, labels: &Labels| {
+        labels
+            .keys()
+            .filter(is_meant)
+            .find_map(|it| mistake(kind, it))
+    };
+    first(Kind::Service, &spec.annotations.labels)
+        .or_else(|| first(Kind::Task, &spec.task.container.labels))
+}
+
 /// The warnings about a network.
 pub fn network_warnings(network: &Annotations, existing: &[Annotations]) -> Vec<String> {
     let services = if network.stack().is_empty() {
@@ -128,7 +143,8 @@ fn mistake(kind: Kind, name: &str) -> Option<String> {
         );
         return (!all.is_empty()).then_some(others);
     }
-    Some(format!("{unknown}: {place} takes {}", own.join(", ")))
+    let verb = if kind == Kind::Task { "take" } else { "takes" };
+    Some(format!("{unknown}: {place} {verb} {}", own.join(", ")))
 }
 
 /// The name of a label with its optional suffix.

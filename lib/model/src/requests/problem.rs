@@ -57,6 +57,7 @@ kinds! {
     UpdatePaused "update-paused" "swarm-manager service rollback {}   # or update it again"
     RolledBack "rolled-back" "swarm-manager service update {}   # with a fix, or as it is to accept the rollback"
     RetiredVersion "retired-version" "swarm-manager secret update NAME FILE   # or `config update`"
+    IgnoredLabel "ignored-label" "swarm-manager service inspect --pretty {}   # then correct the label"
     RolloutBlocked "rollout-blocked" "swarm-manager service ps --no-trunc {}"
     RebalanceFailed "rebalance-failed" "swarm-manager service ps --no-trunc {}"
     NoDevices "no-devices" "swarm-manager service ps --no-trunc {}"

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use swarm_model::{
     constraint::Constraint,
+    labels::review::ignored_label,
     requests::{Problem, ProblemKind, port_conflicts::name, public_error},
     store::Store,
     time::Timestamp,
@@ -63,6 +64,7 @@ pub(super) fn problems(
         review.dropped_lines(),
         review.paused_update(),
         review.retired_version(),
+        review.ignored_label(),
         review.of_running(ProblemKind::Ejected, "without new connections", |it| {
             ejections.of(it)
         }),
@@ -374,6 +376,16 @@ impl Review<'_> {
                 file.name
             ),
             ..problem.because("it was rolled back, or has not been deployed since")
+        })
+    }
+
+    fn ignored_label(&self) -> Option<Problem> {
+        Some(Problem {
+            cause: ignored_label(&self.service.spec)?,
+            ..self.problem(
+                ProblemKind::IgnoredLabel,
+                "a label is misspelt or misplaced",
+            )
         })
     }
 

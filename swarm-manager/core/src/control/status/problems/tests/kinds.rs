@@ -5,10 +5,11 @@ use core::time::Duration;
 
 use swarm_model::{
     requests::ProblemKind::{
-        self, CertificateExpires, CrashLoop, CutOff, DiskFull, Ejected, JobFailed, LogLinesDropped,
-        MapFull, MissingReplicas, NoDevices, NodeDown, NodeWarning, Path, PolicyDenied, PortClosed,
-        Quorum, RebalanceFailed, RetiredVersion, RolledBack, RolloutBlocked, RunMissed, RunOverdue,
-        Split, Unhealthy, UpdatePaused, UserExpires, VolumeCopies, WithoutData,
+        self, CertificateExpires, CrashLoop, CutOff, DiskFull, Ejected, IgnoredLabel, JobFailed,
+        LogLinesDropped, MapFull, MissingReplicas, NoDevices, NodeDown, NodeWarning, Path,
+        PolicyDenied, PortClosed, Quorum, RebalanceFailed, RetiredVersion, RolledBack,
+        RolloutBlocked, RunMissed, RunOverdue, Split, Unhealthy, UpdatePaused, UserExpires,
+        VolumeCopies, WithoutData,
     },
     types::{
         Attachment, ContainerStatus, Denial, Endpoint, FileKind, FileReference, FullDisk,
@@ -336,6 +337,9 @@ const OF_SERVICES: &[Row] = &[
         |it| it.fail(Controller::Rebalance), |it| it.settle(Controller::Rebalance)),
     (NoDevices, "web: no node offers what it needs: the reason",
         |it| it.fail(Controller::Devices), |it| it.settle(Controller::Devices)),
+    (IgnoredLabel, "job: a label is misspelt or misplaced: label swarm.cron.schedules is not known, and has no effect: did you mean swarm.cron.schedule?",
+        |it| it.job.spec.annotations.labels = [("swarm.cron.schedules".into(), "@daily".into())].into(),
+        |it| it.job.spec.annotations.labels = [("swarm.cron.enable".into(), "true".into())].into()),
     (JobFailed, "job: the last run has failed",
         |it| it.end_run(RunState::Failed), |it| it.end_run(RunState::Succeeded)),
     (RunMissed, "job: a run was missed",
