@@ -97,7 +97,10 @@ fn fields(value: &Value) -> Facts {
         } else {
             key
         };
-        Vec::from_iter(fields(value).iter().map(|rest| format!(".{key}{rest}")))
+        fields(value)
+            .iter()
+            .map(|rest| format!(".{key}{rest}"))
+            .collect::<Vec<_>>()
     };
     match value {
         Value::Null => Facts::new(),
@@ -159,7 +162,10 @@ fn replay(file: &PathBuf) -> Vec<String> {
         let step = columns.next()?;
         let problem = match shell.facts(step) {
             Err(error) => format!("{error:#}"),
-            Ok(facts) => Vec::from_iter(columns.filter(|it| !facts.contains(*it))).join(" "),
+            Ok(facts) => columns
+                .filter(|it| !facts.contains(*it))
+                .collect::<Vec<_>>()
+                .join(" "),
         };
         (!problem.is_empty()).then(|| format!("{}: {step}\n    {problem}\n", file.display()))
     });
@@ -178,12 +184,18 @@ fn the_recorded_programs_of_every_release_still_work() {
         },
         |version| vec![releases.join(version)],
     );
-    let mut files = Vec::from_iter(directories.iter().map(|it| it.join("programs.txt")));
+    let mut files = directories
+        .iter()
+        .map(|it| it.join("programs.txt"))
+        .collect::<Vec<_>>();
     if env::var_os(RECORD).is_some() {
         record(&files[0]);
     }
     files.sort();
-    let files = Vec::from_iter(files.iter().skip_while(|file| !file.exists()));
+    let files = files
+        .iter()
+        .skip_while(|file| !file.exists())
+        .collect::<Vec<_>>();
     assert!(!files.is_empty());
     let broken: String = files.into_iter().flat_map(replay).collect();
     assert!(broken.is_empty(), "{broken}");
