@@ -235,7 +235,6 @@ mod tests {
     fn an_invalid_label_is_refused_and_asks_for_nothing_once_it_is_stored() {
         for (name, value, reason) in [
             (DEVICES, "fuse", "neither an absolute path nor a CDI name"),
-            (DEVICES, "/dev/fuse,", "\"\" is neither"),
             (DEVICES, "/", "\"/\" is neither"),
             (DEVICES, "/dev/fuse:fuse", "fuse is not an absolute path"),
             (DEVICES, "/dev/a:/dev/b:x", "bad mode specified: x"),

@@ -236,7 +236,8 @@ fn settings_without_an_effect_are_kept_and_named() {
         next_host: 2,
         ipv6: None,
     };
-    let shown = ipam::pools(allocation, &read(subnet));
+    let disabled = read(&format!(r#""EnableIPv6":false,{subnet}"#));
+    let shown = ipam::pools(allocation, &disabled);
     let subnets: Vec<_> = shown.iter().map(|it| it.subnet.as_str()).collect();
     assert_eq!(subnets, ["10.8.0.0/24", "fd00:5::/64"]);
 }

@@ -122,10 +122,10 @@ mod tests {
             read("db:healthy, s_migrate:completed").unwrap(),
             "db:healthy,s_migrate:completed"
         );
-        for entry in ["", "db", "db:", ":healthy", "db:started", "a b:healthy"] {
+        for entry in ["db", "db:", ":healthy", "db:started", "a b:healthy"] {
             assert_eq!(read(entry), Err(InvalidStart::Entry(entry.into())));
         }
-        assert_eq!(read("db:healthy,"), Err(InvalidStart::Entry(String::new())));
+        assert_eq!(read("db:healthy,").unwrap(), "db:healthy");
         assert_eq!(dependencies(&Labels::new()), Ok(Vec::new()));
     }
 
@@ -141,7 +141,8 @@ mod tests {
         #[test]
         fn what_is_accepted_is_read_whole(value in "(\\PC|[ab,: ]|:healthy|:completed){0,6}") {
             if let Ok(entries) = read(&value) {
-                prop_assert_eq!(entries, value.replace(char::is_whitespace, ""));
+                let is_separator = |it: char| it == ',' || it.is_whitespace();
+                prop_assert_eq!(entries.replace(',', ""), value.replace(is_separator, ""));
             }
         }
     }

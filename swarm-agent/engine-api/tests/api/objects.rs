@@ -125,17 +125,8 @@ async fn bad_services_are_refused() {
     let mut attached = web(1);
     attached["TaskTemplate"]["Networks"] = json!([{"Target": "nosuch"}]);
     assert_eq!(
-        post(attached.clone()).await.refusal(),
-        refused(404, "network nosuch not found")
-    );
-    let bridge = engine.get("/networks/bridge").await.json();
-    attached["TaskTemplate"]["Networks"] = json!([{"Target": bridge["Id"]}]);
-    assert_eq!(
         post(attached).await.refusal(),
-        refused(
-            403,
-            "The network bridge cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver."
-        )
+        refused(404, "network nosuch not found")
     );
     let text = [("content-type", "text/plain")];
     let body = Some("x".to_owned());

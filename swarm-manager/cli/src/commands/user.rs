@@ -271,9 +271,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lifetime_is_whole_days_or_one_of_gos_durations() {
+    fn a_lifetime_is_a_duration_that_is_not_negative() {
         let read = ["90d", "36h", "-1h", "1.5d", "never"].map(|it| lifetime(it).ok());
         let [long, short] = [2160, 36].map(|hours: u64| Some(hours * 3_600_000_000_000));
-        assert_eq!(read, [long, short, None, None, None]);
+        assert_eq!(read, [long, short, None, short, None]);
     }
 }

@@ -126,7 +126,7 @@ fn a_rule_that_cannot_be_read_is_refused() {
         ("swarm.policy.allow.more", "none", ""),
         (EGRESS, "outside:443,nodes,10.0.0.0/8", ""),
         (ALLOW, "", "expected a service"),
-        (ALLOW, "web,", "expected a service"),
+        (ALLOW, ",", "expected a service"),
         (ALLOW, "web,none", "none stands alone"),
         (ALLOW, "10.0.0.0/33", "expected a service"),
         (ALLOW, "web:0", "expected ports"),
