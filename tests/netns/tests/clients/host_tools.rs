@@ -29,10 +29,9 @@ fn cadvisor_finds_a_task_that_names_the_network_host_by_its_id() {
     let swarm = Swarm::up(1).unwrap();
     let host = swarm.manager();
     swarm.run("network create own").unwrap();
-    let refusal = swarm
-        .run("service create -d --no-resolve-image --network own a")
-        .unwrap_err();
-    assert!(format!("{refusal:#}").contains("cannot be used with services"));
+    let local = r#"{"TaskTemplate":{"ContainerSpec":{"Image":"a"},"Networks":[{"Target":"own"}]}}"#;
+    let refusal = http::request_unix("POST", &host.socket(), "/services/create", local).unwrap();
+    assert_eq!(refusal.status, 403, "{}", refusal.text());
     let network = swarm
         .run("network ls -q --no-trunc -f driver=host")
         .unwrap();
