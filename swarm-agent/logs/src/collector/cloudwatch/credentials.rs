@@ -74,10 +74,16 @@ fn variable<'a>(environment: &'a Environment, name: &str) -> Option<&'a str> {
 }
 
 /// Reads a variable, or else the profile's setting of the same name without `AWS_`.
-pub(super) fn setting(environment: &Environment, name: &str) -> Option<String> {
+pub(super) fn setting(environment: &Environment, name: &str) -> io::Result<Option<String>> {
+    if let Some(value) = environment.get(name) {
+        return Ok(Some(value.to_owned()));
+    }
     let key = name.trim_start_matches("AWS_").to_ascii_lowercase();
-    let given = environment.get(name).map(str::to_owned);
-    given.or_else(|| profile(environment).ok()?.remove(&key))
+    match profile(environment) {
+        // Keys in variables need no profile.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        settings => Ok(settings?.remove(&key)),
+    }
 }
 
 /// `get` takes the names that a profile has.
@@ -107,9 +113,10 @@ fn profile(environment: &Environment) -> io::Result<BTreeMap<String, String>> {
         }
     }
     match chosen {
-        Some(name) if settings.is_empty() => {
-            Err(io::Error::other(format!("there is no AWS profile {name}")))
-        }
+        Some(name) if settings.is_empty() => Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!("there is no AWS profile {name}"),
+        )),
         Some(_) | None => Ok(settings),
     }
 }

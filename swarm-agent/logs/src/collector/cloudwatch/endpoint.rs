@@ -26,7 +26,7 @@ pub(super) struct Variant {
 impl Variant {
     pub(super) fn of(environment: &Environment) -> Result<Self, Failure> {
         let is_on = |name: &str| {
-            let read = setting(environment, name).map_or(Some(false), |it| boolean(&it));
+            let read = setting(environment, name)?.map_or(Some(false), |it| boolean(&it));
             read.ok_or_else(|| Failure::Temporary(format!("{name} is neither true nor false")))
         };
         Ok(Self {
@@ -85,5 +85,7 @@ mod tests {
             assert_eq!(url(region, words).unwrap(), format!("https://{expected}"));
         }
         url("us-east-1", "USE_FIPS_ENDPOINT=maybe").unwrap_err();
+        url("us-east-1", "SHARED_CREDENTIALS_FILE=/").unwrap_err();
+        url("us-east-1", "PROFILE=missing").unwrap();
     }
 }

@@ -76,7 +76,7 @@ impl Client {
         environment: &Environment,
     ) -> Result<Self, Failure> {
         let mut trusted = environment.certificates()?;
-        if let Some(bundle) = credentials::setting(environment, "AWS_CA_BUNDLE") {
+        if let Some(bundle) = credentials::setting(environment, "AWS_CA_BUNDLE")? {
             trusted.extend(pem::certificates(&bundle)?);
         }
         let tls = Verifier::trusting(trusted).client().with_no_client_auth();
