@@ -38,9 +38,11 @@ fn a_terminal_shows_colours_unless_no_color_forbids_them() {
             .stderr(terminal.slave);
         assert!(!agent.status().unwrap().success());
         drop(agent); // the last handle of the terminal's other end
-        let mut said = [0; 4096];
-        let count = File::from(terminal.master).read(&mut said).unwrap();
-        let said = String::from_utf8_lossy(&said[..count]);
+        let mut said = Vec::new();
+        // A terminal ends with EIO. One read may return only the first of several lines.
+        let end = File::from(terminal.master).read_to_end(&mut said);
+        assert_eq!(end.unwrap_err().raw_os_error(), Some(nix::libc::EIO));
+        let said = String::from_utf8_lossy(&said);
         assert!(said.contains("must be run as root"), "{said}");
         assert_eq!(said.contains('\x1b'), coloured, "{said:?}");
     }
