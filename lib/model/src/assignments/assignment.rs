@@ -24,7 +24,7 @@ pub enum AssignmentKey {
     /// A live task or standalone container anywhere on one of those networks.
     Endpoint(NetworkId, Ipv4Addr),
     /// A service on one of those networks, one with ports in the mesh or with a policy for its
-    /// `mode=host` ports, or one with a task on this node.
+    /// `mode=host` ports, one with a local image, or one with a task on this node.
     Service(ServiceId),
     /// Another node of the data path.
     Peer(NodeId),
@@ -225,6 +225,9 @@ pub struct ServiceInfo {
     pub stack: String,
     /// The networks on which the service has no virtual IP, with its aliases.
     pub dnsrr_networks: Vec<NetworkAttachmentConfig>,
+    /// The digests of the local images that it needs. Prunes spare them on every node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub local_images: Vec<String>,
     /// Whether it was removed, while its last tasks still serve the connections that they have.
     /// Managers do not send that: the agent notes it.
     pub removed: bool,

@@ -7,4 +7,4 @@ mod pin;
 pub use claims::{
     RegistryReply, Replies, beats_registry, choose, is_well_formed, nodes_to_ask, rank,
 };
-pub use pin::{Lookup, needed_by, pinned_by, prepare, settle};
+pub use pin::{Lookup, is_spared, needed_by, needed_in, pinned_by, prepare, settle};

@@ -1,10 +1,11 @@
 //! Keeps [`TaskSpec::local_image`] right when a service is created or updated. Clients neither see
 //! nor send that field. Most of them ask for the digest first and add it to the image's name.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 use super::claims::{RegistryReply, beats_registry, rank};
 use crate::{
+    assignments::{Assignment, Assignments},
     image_reference::ImageReference,
     types::{LocalImage, Service, TaskSpec},
 };
@@ -109,4 +110,18 @@ pub fn needed_by(service: &Service) -> impl Iterator<Item = &String> {
     let specs = [&service.spec].into_iter().chain(&service.previous_spec);
     let specs = specs.chain(&service.waiting_specs);
     specs.filter_map(|spec| Some(&spec.task.local_image.as_ref()?.digest))
+}
+
+/// The digests that any service needs, as a node's assignments have them.
+pub fn needed_in(assignments: &Assignments) -> BTreeSet<String> {
+    let services = assignments.values().filter_map(Assignment::service);
+    services.flat_map(|it| &it.local_images).cloned().collect()
+}
+
+/// Whether a prune spares an image with these manifests. If it is unknown what the services need,
+/// it spares all that no registry is known to have.
+pub fn is_spared(needed: Option<&BTreeSet<String>>, manifests: &[String], is_pulled: bool) -> bool {
+    needed.map_or(!is_pulled, |all| {
+        manifests.iter().any(|it| all.contains(it))
+    })
 }

@@ -1,5 +1,7 @@
 //! This node's images, and the registries that they come from.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use serde_json::Value;
@@ -61,6 +63,8 @@ pub trait Images: Send + Sync + 'static {
     /// Images on this node, one entry for each.
     async fn images(&self) -> Result<Vec<Image>, HostError>;
 
+    /// The local images that services need, as last assigned. `None` without assignments.
+    fn assigned_digests(&self) -> Option<BTreeSet<String>>;
     /// Pulls an image. Dropping the stream cancels the pull.
     fn pull_image(
         &self,

@@ -3,7 +3,7 @@
 
 mod operations;
 
-use std::{io, pin::pin, sync::Arc};
+use std::{collections::BTreeSet, io, pin::pin, sync::Arc};
 
 use async_trait::async_trait;
 use futures::{
@@ -28,6 +28,7 @@ use swarm_api::{
     json::parse_rfc3339,
 };
 use swarm_model::{
+    local_images,
     time::Timestamp,
     types::{Labels, Platform},
 };
@@ -62,6 +63,11 @@ impl Images for LocalHost {
         let found = self.executor().images().await;
         let found = found.map_err(|error| failed("listing images", &error))?;
         Ok(image::merge(found.into_iter().map(image)))
+    }
+
+    fn assigned_digests(&self) -> Option<BTreeSet<String>> {
+        let assignments = self.member.parts().state.assignments().ok()??;
+        Some(local_images::needed_in(&assignments))
     }
 
     fn pull_image(

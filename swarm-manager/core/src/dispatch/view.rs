@@ -11,6 +11,7 @@ use swarm_model::{
     feature_level::SECRET_DRIVERS,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
     labels::{in_force, in_force_for_agents, policy, traffic},
+    local_images,
     spec_templates::Context,
     store::{ObjectId, Store},
     types::{
@@ -256,6 +257,7 @@ pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -
         per_packet: traffic::is_per_packet(&service.spec.annotations.labels),
         stack: service.spec.annotations.stack().into(),
         dnsrr_networks,
+        local_images: local_images::needed_by(service).cloned().collect(),
         removed: false,
         former: Vec::new(),
     }
@@ -266,10 +268,12 @@ fn publishes(service: &Service, mode: PublishMode) -> bool {
     ports.any(|port| port.publish_mode == mode)
 }
 
-/// Whether every node needs the service, because it publishes ports through the mesh, or because
-/// nodes judge what they send to its ports.
+/// Whether every node needs the service: it publishes ports through the mesh, nodes judge what they
+/// send to its ports, or any node may have the last copy of its image.
 pub(super) fn is_published(service: &Service) -> bool {
-    publishes(service, PublishMode::Ingress) || has_protected_ports(service)
+    publishes(service, PublishMode::Ingress)
+        || has_protected_ports(service)
+        || local_images::needed_by(service).next().is_some()
 }
 
 /// Whether the service has `mode=host` ports and a policy for them.

@@ -172,3 +172,32 @@ fn a_prune_spares_the_images_of_a_service_without_tasks_and_of_its_rollback() {
     ours(manager, "service rm app");
     assert_eq!(left_by_prune(), 0);
 }
+
+#[test]
+fn a_prune_on_a_worker_spares_the_image_of_a_service_without_tasks() {
+    let swarm = Swarm::up(2).unwrap();
+    let (manager, worker) = (swarm.manager(), swarm.lab.host(2));
+    let left_by_prune = || {
+        ours(worker, "image prune --all --force");
+        ours(worker, "images --all --quiet").lines().count()
+    };
+    build(&swarm, 2, "app", "one");
+    ours(
+        manager,
+        "service create --detach --name app --replicas 0 app sh",
+    );
+    build(&swarm, 2, "app", "two");
+    wait::until("the worker knows the service", CONVERGE_TIMEOUT, || {
+        let assigned = fs::read_to_string(worker.state_dir().join("assignments.json"))?;
+        ensure!(assigned.contains("local_images"));
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(left_by_prune(), 1);
+    ours(manager, "service rm app");
+    wait::until("the image is pruned", CONVERGE_TIMEOUT, || {
+        ensure!(left_by_prune() == 0);
+        Ok(())
+    })
+    .unwrap();
+}

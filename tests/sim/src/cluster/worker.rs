@@ -29,7 +29,7 @@ const SLOW_STEP: u64 = 70;
 /// What survives a restart of the agent.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    assignments: Assignments,
+    pub(crate) assignments: Assignments,
     local: BTreeMap<TaskId, TaskStatus>,
     /// Not reported to a manager yet.
     outbox: BTreeMap<TaskId, TaskStatus>,

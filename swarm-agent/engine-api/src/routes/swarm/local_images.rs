@@ -59,20 +59,28 @@ pub(crate) async fn digest(api: &Api, name: &str, auth: &str) -> Result<ImageDig
     })
 }
 
-/// The IDs of the images that a prune spares, because a service may have no other copy. Only a
-/// manager knows the services. Without a leader it spares all that no registry is known to have.
+/// The IDs of the images that a prune spares, because a service may have no other copy.
 pub(crate) async fn needed<'a>(api: &Api, images: &'a [Image]) -> BTreeSet<&'a String> {
     let membership = api.swarm.membership().await;
-    if !membership.manager && membership.state != MembershipState::Locked {
-        return BTreeSet::new();
-    }
-    let services = api.control.services().await;
-    let pinned: BTreeSet<_> = (services.iter().flatten())
-        .flat_map(local_images::needed_by)
-        .collect();
+    let digests = if membership.manager || membership.state == MembershipState::Locked {
+        let services = api.control.services().await.ok();
+        services.map(|all| {
+            all.iter()
+                .flat_map(local_images::needed_by)
+                .cloned()
+                .collect()
+        })
+    } else if membership.state == MembershipState::Inactive {
+        Some(BTreeSet::new())
+    } else {
+        api.images.assigned_digests()
+    };
     let needed = images.iter().filter(|image| {
-        let is_in_doubt = services.is_err() && image.digests.is_empty();
-        is_in_doubt || image.manifests.iter().any(|it| pinned.contains(it))
+        local_images::is_spared(
+            digests.as_ref(),
+            &image.manifests,
+            !image.digests.is_empty(),
+        )
     });
     needed.map(|image| &image.id).collect()
 }

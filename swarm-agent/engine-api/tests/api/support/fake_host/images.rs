@@ -33,6 +33,10 @@ impl Images for FakeHost {
         }])
     }
 
+    fn assigned_digests(&self) -> Option<std::collections::BTreeSet<String>> {
+        Some([].into())
+    }
+
     fn pull_image(&self, reference: &str, _auth: &str, _: &str) -> BoxStream<'static, PullEvent> {
         self.record(format!("pull {reference}"));
         if reference.contains("nosuch") {

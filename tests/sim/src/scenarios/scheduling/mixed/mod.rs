@@ -13,6 +13,7 @@ use std::{
 
 use swarm_model::{
     id::NodeId,
+    local_images::{is_spared, needed_in},
     requests::VolumeChange,
     types::{Task, VolumeData},
 };
@@ -47,6 +48,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     let operator = vec![start(commands::run(Arc::clone(cluster)))];
     let lasts = cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
     chaos::endure(cluster, lasts, faults, operator).await?;
+    check_prunes(cluster)?;
     let now = || cluster.host(0).now();
     eventually(cluster, "without faults", |it| {
         named::check(&it.store, now())
@@ -56,6 +58,17 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     spawn(choose_copies(Arc::clone(cluster)));
     stack::repair(cluster).await?;
     recovered(cluster).await
+}
+
+/// No host's prune takes the image of the cron job, wherever that has run.
+fn check_prunes(cluster: &Cluster) -> Result<(), String> {
+    for host in &cluster.hosts {
+        let needed = needed_in(&lock(&host.worker).assignments);
+        if !is_spared(Some(&needed), &[stack::BACKUP_IMAGE.to_owned()], false) {
+            return Err(format!("a prune on host {} takes a job's image", host.id));
+        }
+    }
+    Ok(())
 }
 
 fn check_disks(

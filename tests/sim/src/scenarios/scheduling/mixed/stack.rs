@@ -5,8 +5,8 @@ use std::sync::Arc;
 use swarm_model::{
     labels::{cron, start, volume::POLICY},
     types::{
-        FailureAction, FileKind, FileReference, FileSpec, Mount, MountKind, RestartCondition,
-        RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount,
+        FailureAction, FileKind, FileReference, FileSpec, LocalImage, Mount, MountKind,
+        RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount,
     },
 };
 
@@ -22,6 +22,9 @@ use crate::{
 
 pub(super) const MIGRATE: &str = "m-migrate";
 pub(super) const BACKUP: &str = "m-backup";
+/// The digest of the image of [`BACKUP`], which no registry has.
+pub(super) const BACKUP_IMAGE: &str =
+    "sha256:00000000000000000000000000000000000000000000000000000000000000ba";
 pub(super) const SECRET: &str = "key";
 /// The author of releases.
 pub(super) const PIPELINE: &str = "ci";
@@ -147,6 +150,10 @@ pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
     label(&mut migrate, start::RELEASE, "1");
     label(&mut backup, cron::SCHEDULE, "@every 20s");
     backup.task.container.mounts.push(mount(PLAIN, true));
+    backup.task.local_image = Some(LocalImage {
+        digest: BACKUP_IMAGE.to_owned(),
+        ..LocalImage::default()
+    });
     let mut app = ServiceSpec::replicated(APP, "shop:1", 1);
     label(&mut app, start::AFTER, &format!("{MIGRATE}:completed"));
     label(&mut app, start::RELEASE, "1");
