@@ -1,5 +1,5 @@
 # Traefik serves a site over HTTPS, with a certificate from Let's Encrypt. It finds the site through
-# the read-only socket. DOMAIN must lead to a node, whose ports 80 and 443 are open to the internet.
+# the read-only socket. DOMAIN must lead to the ingress address or a node, with ports 80 and 443 open.
 #
 #   DOMAIN=shop.example swarm-manager stack deploy --compose-file https.yml edge
 
@@ -26,6 +26,10 @@ services:
       - acme:/acme
     networks: [edge]
     deploy:
+      labels:
+        # When its node is lost, Traefik starts on another manager at once. There it uses the
+        # certificates that it has left earlier, or gets new ones.
+        swarm.volume.policy: cache
       placement:
         constraints: [node.role == manager]
 

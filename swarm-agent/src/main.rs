@@ -87,9 +87,11 @@ fn run(command: Option<Command>, options: Options, flags: &ArgMatches) -> anyhow
     match command {
         Some(Command::Datapath(command)) => cli::datapath::run(command, &options),
         Some(Command::Check) => cli::check::run(flags),
+        Some(Command::CheckMesh) => cli::admin::request(&options, engine::admin::CHECK_MESH),
         Some(Command::Shutdown) => cli::admin::request(&options, engine::admin::SHUT_DOWN),
         Some(Command::KeepSocket) => api_socket::keep(&options),
         Some(Command::FromContainer) => cli::from_container::run(&options),
+        Some(Command::Freeze) => host::freezer::run(&options.run_dir),
         Some(Command::DnsStandby) => network::dns_standby::run(&options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {

@@ -49,6 +49,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     swarm_agent_datapath::probe(&options.bpffs).require()?;
     // Before anything is taken from an agent that runs here.
     let claim = Claim::take(&options)?;
+    crate::host::freezer::thaw(&options.run_dir)
+        .context("thawing the containers of a standby copy")?;
     let plugins = options.plugins.registry();
     // Before anything is written: without containerd the agent ends and leaves the host as it was.
     let executor = connect_containerd(&options, plugins.clone()).await?;

@@ -147,6 +147,10 @@ pub const PIPELINE_USERS: FeatureLevel = FeatureLevel(5);
 
 /// The level from which an agent sends background probes, and replies to them.
 pub const PATH_PROBES: FeatureLevel = FeatureLevel(5);
+/// From this level on, a swarm can have ingress addresses.
+pub const INGRESS_ADDRESS: FeatureLevel = FeatureLevel(5);
+/// From this level on, volumes can have standby copies.
+pub const STANDBY: FeatureLevel = FeatureLevel(5);
 
 /// The first level whose labels take every spelling of a boolean, a list and a duration.
 const SPELLINGS: FeatureLevel = FeatureLevel(5);
@@ -270,10 +274,15 @@ pub fn check_spellings(store: &Store, labels: &Labels) -> Result<(), ControlErro
         return Ok(());
     };
     let what = format!("the spelling {value:?} in label {name}");
-    if of(store) < SPELLINGS {
-        return Err(not_yet(&what, SPELLINGS));
+    check_all(store, &what, SPELLINGS)
+}
+
+/// Refuses what needs a level on every manager, and on every node that is up.
+pub fn check_all(store: &Store, what: &str, needed: FeatureLevel) -> Result<(), ControlError> {
+    if of(store) < needed {
+        return Err(not_yet(what, needed));
     }
-    check_nodes(store, &what, SPELLINGS)
+    check_nodes(store, what, needed)
 }
 
 /// The level that the agent of a node needs to run a task. Agents ignore the assignments and fields

@@ -77,6 +77,8 @@ pub(crate) enum Frame<'a> {
         name: &'a [u8],
         target: &'a [u8],
     },
+    /// Only in a snapshot's spool: the content of the open file is in the next clone.
+    Cloned,
     End(Summary),
     /// The sender has failed, with this message.
     Error(&'a [u8]),
@@ -111,6 +113,7 @@ impl<'a> Frame<'a> {
             Self::Link { name, target } => put(12, &[], &[name, target]),
             Self::End(it) => put(13, &[it.id, it.files, it.total_bytes, it.sent_bytes], &[]),
             Self::Error(message) => put(14, &[], &[message]),
+            Self::Cloned => put(15, &[], &[]),
         }
     }
 
@@ -167,6 +170,7 @@ impl<'a> Frame<'a> {
                 sent_bytes: input.number()?,
             }),
             14 => Self::Error(input.string()?),
+            15 => Self::Cloned,
             _ => return Err(invalid("unknown frame")),
         })
     }

@@ -32,5 +32,5 @@ pub use fingerprint::{Fingerprint, fingerprint};
 pub use frame::Summary;
 pub use local::copy;
 pub use receiver::receive;
-pub use sender::{Pass, send};
+pub use sender::{Pass, Snapshot, has_reflinks, send};
 pub use walk::{allocated_bytes, uncompressed_bytes};

@@ -119,6 +119,7 @@ impl Receiver {
             | Frame::Data { .. }
             | Frame::Zeros { .. }
             | Frame::Close { .. }
+            | Frame::Cloned
             | Frame::End(_)
             | Frame::Error(_) => Err(invalid("unexpected frame")),
         }

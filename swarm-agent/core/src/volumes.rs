@@ -10,6 +10,8 @@ use swarm_model::{
     volumes::VolumeFact,
 };
 
+use crate::standby::{self, Slots};
+
 /// The file beside a volume's data that says which data it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -49,6 +51,8 @@ pub struct OnDisk {
     pub incoming: Option<Incoming>,
     /// The identifier of the data that `volume rm` has removed last.
     pub removed: Option<VolumeId>,
+    /// Its standby copies.
+    pub standby: Slots,
 }
 
 /// A volume on a node.
@@ -96,6 +100,10 @@ pub enum NodeStep {
     Create(Stamp),
     /// Give the staging directory the volume's name, with this stamp.
     Install(Stamp),
+    /// Give this slot of the standby the volume's name, with this stamp.
+    Promote(u8, Stamp),
+    /// Take the step [`Self::SetAside`] once no container runs with the copy.
+    SetAsideUnused,
     /// Give the copy another name.
     SetAside,
     /// Delete the copy.
@@ -141,7 +149,7 @@ pub fn node_step(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
         return NodeStep::Rest;
     }
     if volume.node == *node {
-        return at_home(volume, disk);
+        return promotion(volume, disk).unwrap_or_else(|| at_home(volume, disk));
     }
     let other = volume
         .other_copy(node)
@@ -232,6 +240,17 @@ fn install(volume: &Volume, disk: &OnDisk) -> NodeStep {
         Some(old) if old.id == volume.id && old.sealed != 0 => NodeStep::Delete,
         Some(_) | None => NodeStep::SetAside,
     }
+}
+
+fn promotion(volume: &Volume, disk: &OnDisk) -> Option<NodeStep> {
+    let cycle = volume
+        .promoted
+        .filter(|_| volume.data == VolumeData::Arriving && current(volume, disk).is_none())?;
+    let slot = standby::of_cycle(&disk.standby, cycle)?;
+    Some(match disk.copy {
+        Some(_) => NodeStep::SetAside,
+        None => NodeStep::Promote(slot, new_stamp(volume)),
+    })
 }
 
 /// Under a strict policy, any copy may be the one that the operator chooses.
@@ -358,16 +377,15 @@ fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
         let before = stamp(disk).cloned().unwrap_or_default();
         let marked = Stamp {
             id: VolumeId::default(),
-            is_kept: before.is_kept && volume.policy().is_strict(),
+            is_kept: due.is_newer || (before.is_kept && volume.policy().is_strict()),
             is_replaced: true,
             is_abandoned: false,
             ..before
         };
-        let is_done = disk.copy.is_none() || stamp(disk) == Some(&marked);
-        return if is_done {
-            NodeStep::Report(VolumeFact::Deleted)
-        } else {
-            NodeStep::Write(marked)
+        return match &disk.copy {
+            Some(_) if stamp(disk) != Some(&marked) => NodeStep::Write(marked),
+            Some(copy) if due.is_newer && !copy.has_options => NodeStep::SetAsideUnused,
+            Some(_) | None => NodeStep::Report(VolumeFact::Deleted),
         };
     }
     match stamp(disk) {
@@ -381,6 +399,12 @@ fn clean_up(volume: &Volume, node: &NodeId, disk: &OnDisk) -> NodeStep {
 pub fn admit(volume: &Volume, node: &NodeId, disk: &OnDisk) -> Result<NodeStep, String> {
     let name = &volume.name;
     let is_home = volume.node == *node;
+    let has_name = volume
+        .nodes_with_name()
+        .any(|id| id == node || id.is_empty());
+    if !has_name && volume.nodes().any(|id| id == node) {
+        return Ok(NodeStep::Rest); // as on a node without the record
+    }
     if volume.is_unconfirmed() {
         return Err(format!(
             "the nodes are asked for a later copy of volume {name}"

@@ -301,6 +301,8 @@ impl DataPath {
         if !desired.ipsec.is_empty() {
             fib_lookup::forward_from_loopback();
         }
+        let mut addresses = desired.local_addresses.values();
+        (self.maps).note_ingress_address(addresses.any(|it| it.is_ingress != 0))?;
         let report = self.reconciler.update(&mut self.maps, desired, touched)?;
         if !self.active {
             self.activate()?;

@@ -8,7 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axum::{Router, extract::State, http::header, response::IntoResponse, routing::get};
+use axum::{
+    Router,
+    extract::State,
+    http::{StatusCode, header},
+    response::IntoResponse,
+    routing::get,
+};
 use futures::future::OptionFuture;
 use swarm_api::{
     container::{Container, ContainerState},
@@ -21,10 +27,11 @@ use swarm_api::{
 use swarm_model::{
     requests::{Problem, ProblemKind},
     time::Timestamp,
-    types::{FileKind, Service, ServiceMode},
+    types::{FileKind, Service, ServiceMode, Volume},
 };
 use tokio::{net::TcpListener, sync::Mutex};
 
+use crate::http::request::now;
 use crate::{Api, HostError, TaskScope, http::error::ApiError, routes::current_problems};
 
 /// The label by which Docker's containers name their service.
@@ -37,12 +44,20 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 /// The last metrics, and when they were collected.
 type Last = Arc<Mutex<Option<(Instant, String)>>>;
 
-/// Serves `/metrics` until dropped.
+/// Serves `/metrics`, and `/mesh` for load balancers, until dropped.
 pub async fn serve_metrics(listener: TcpListener, api: Api) -> io::Result<()> {
     let router = Router::new()
         .route("/metrics", get(scrape))
+        .route("/mesh", get(mesh))
         .with_state((api, Last::default()));
     axum::serve(listener, router).await
+}
+
+async fn mesh(State((api, _)): State<(Api, Last)>) -> impl IntoResponse {
+    match api.swarm.check_mesh() {
+        Ok(()) => (StatusCode::OK, "OK\n".to_owned()),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
+    }
 }
 
 async fn scrape(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
@@ -135,6 +150,15 @@ fn add_problems(problems: &[Problem], metrics: &mut Metrics) {
             (labels.map(|(name, value)| (name, value.to_owned())), count)
         }),
     );
+}
+
+fn add_standbys(volumes: &[Volume], metrics: &mut Metrics) {
+    let ages = volumes.iter().filter_map(|volume| {
+        let age = now().since(volume.standby.as_ref()?.copy.as_ref()?.frozen_at);
+        Some(([("volume", volume.name.clone())], age.as_secs()))
+    });
+    let help = "Time since the freeze of a volume's standby copy";
+    metrics.add(Kind::Gauge, "swarm_volume_standby_age_seconds", help, ages);
 }
 
 fn add_node(membership: &Membership, swarm_id: String, metrics: &mut Metrics) {
@@ -237,6 +261,7 @@ async fn cluster(
         u32::from(leads),
     );
     metrics.add_states(&nodes, &api.control.tasks(TaskScope::All).await?);
+    add_standbys(&api.control.volumes().await?, metrics);
     let services = api.control.services().await?;
     for (name, help, count) in [
         ("services", "services", services.len()),

@@ -91,6 +91,10 @@ pub trait Executor: ImageStore + fmt::Debug {
     /// The health of a started container and every change of it; `None` if it is not checked. The
     /// sender is gone when the container has ended.
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>>;
+    /// Takes note of the freezes that do not go through [`Executor`].
+    fn freezes(&self) -> crate::Freezes {
+        crate::Freezes::default()
+    }
     /// The health probes of all containers since this executor was started.
     fn probe_counts(&self) -> ProbeCounts {
         ProbeCounts::default()

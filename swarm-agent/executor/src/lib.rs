@@ -25,6 +25,7 @@ mod archive;
 mod container_dir;
 mod containerd;
 mod executor;
+mod freezes;
 mod host;
 mod name_files;
 mod oci;
@@ -58,6 +59,7 @@ pub use executor::{
     Attachment, Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream,
     ExecOutput, ExecStream, Executor, Exit, Isolation, ProbeCounts, Runtime, Status,
 };
+pub use freezes::Freezes;
 pub use host::devices::missing as missing_devices;
 pub use host::{Limit, apparmor::PROFILE as APPARMOR_PROFILE, cgroup_tree::cgroup_processes};
 pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};

@@ -12,6 +12,7 @@ mod error;
 pub mod host_pair;
 mod ifname;
 pub mod multicast;
+pub mod neighbours;
 pub mod netlink;
 pub mod netns;
 pub mod probe_namespace;

@@ -38,6 +38,8 @@ pub(crate) enum Command {
     Datapath(DatapathCommand),
     /// Check /etc/default/swarm-agent and whether this host can be a node, and print what to fix
     Check,
+    /// Exit with 0 if this node can serve the routing mesh, for keepalived and load balancers
+    CheckMesh,
     /// Stop this node's tasks and its manager in order, as before a reboot; the next agent starts
     /// the node again
     Shutdown,
@@ -47,6 +49,9 @@ pub(crate) enum Command {
     /// Replies to the tasks' DNS queries while no agent runs, started by the agent
     #[command(hide = true, alias = "stand-in")]
     DnsStandby,
+    /// Freezes containers for a standby copy, started by the agent
+    #[command(hide = true)]
+    Freeze,
     /// Runs the agent on the host of this container: the entry point of the agent's image
     #[command(hide = true)]
     FromContainer,

@@ -3,6 +3,7 @@
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
+use swarm_agent_engine_api::Swarm as _;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{UnixListener, UnixStream},
@@ -25,6 +26,8 @@ pub(crate) const RENEW_KEYS: &str = "renew-keys";
 pub(crate) const ENABLE_LOG: &str = "enable-log";
 /// Stop the containers, the plugins and the manager, because the host goes down.
 pub(crate) const SHUT_DOWN: &str = "shutdown";
+/// Say whether this node can serve the routing mesh.
+pub(crate) const CHECK_MESH: &str = "check-mesh";
 /// Longest request.
 const MAX_REQUEST_BYTES: u64 = 64;
 /// How long a client may take to send its word.
@@ -90,6 +93,10 @@ async fn execute(
     Ok(match request {
         VERIFY => verify(&member.plane().await?).await?.to_string(),
         VERIFY_JSON => serde_json::to_string(&verify(&member.plane().await?).await?)? + "\n",
+        CHECK_MESH => host
+            .check_mesh()
+            .map(|()| "OK\n".to_owned())
+            .map_err(anyhow::Error::msg)?,
         RENEW_KEYS => member.renew_keys().await?,
         SHUT_DOWN => member
             .shut_down(async {

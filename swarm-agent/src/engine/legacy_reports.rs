@@ -24,6 +24,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::Import(_)
         | AgentRequest::Volumes { .. }
         | AgentRequest::ReadVolume(_)
+        | AgentRequest::ProbeAddress(_)
         | AgentRequest::FindImage { .. }
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)

@@ -86,6 +86,7 @@ impl LocalHost {
                 | Assignment::File(_)
                 | Assignment::Container(_)
                 | Assignment::Volume(_)
+                | Assignment::Holder(_)
                 | Assignment::Bans(_) => {}
             }
         }

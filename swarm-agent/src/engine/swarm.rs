@@ -133,6 +133,16 @@ impl Swarm for LocalHost {
         agents.test_network().await.map_err(test_failed)
     }
 
+    fn check_mesh(&self) -> Result<(), String> {
+        if self.member.is_shutting_down() {
+            return Err("this node shuts down".to_owned());
+        }
+        let network = &self.member.parts().network;
+        let is_cut_off = network.plane().findings().subscribe().borrow().is_cut_off;
+        let assignments = network.assignments().borrow().clone();
+        swarm_agent_core::ingress::check_mesh(&assignments, is_cut_off)
+    }
+
     async fn test_node(&self) -> Result<NetworkTestReport, HostError> {
         let leader = self.member.phase.leader().ok_or(HostError::NotMember)?;
         leader.connect()?.test_node().await.map_err(test_failed)

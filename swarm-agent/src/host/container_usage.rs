@@ -19,6 +19,16 @@ const ROOT: &str = "/sys/fs/cgroup";
 const TICK: u64 = 10_000_000;
 const MICROSECOND: u64 = 1_000;
 
+/// The cgroup that freezes a running container.
+pub(crate) fn freezer(id: &str, pid: u32) -> Option<PathBuf> {
+    let directory = Cgroups::of(id, pid)?.directory("freezer")?;
+    // The process identifier may be another process's by now.
+    directory
+        .to_string_lossy()
+        .contains(id)
+        .then_some(directory)
+}
+
 /// The control groups of a container.
 struct Cgroups<'a> {
     root: &'a Path,

@@ -158,7 +158,7 @@ pub(crate) async fn is_foreign(netlink: &Netlink, address: IpAddr) -> Result<boo
 
 /// Whether an interface has the name of a bridge for containers or virtual machines behind a NAT.
 /// Many hosts have the same private address on it.
-pub(super) fn is_nat_bridge(name: &str) -> bool {
+pub(crate) fn is_nat_bridge(name: &str) -> bool {
     const PREFIXES: [&str; 7] = [
         "docker", "virbr", "lxcbr", "lxdbr", "incusbr", "cni", "podman",
     ];

@@ -77,6 +77,7 @@ impl Names {
                 | Assignment::File(_)
                 | Assignment::Container(_)
                 | Assignment::Volume(_)
+                | Assignment::Holder(_)
                 | Assignment::Bans(_) => {}
             }
         }
@@ -280,6 +281,7 @@ fn networks(assigned: &Assignments) -> Networks<'_> {
         | Assignment::File(_)
         | Assignment::Container(_)
         | Assignment::Volume(_)
+        | Assignment::Holder(_)
         | Assignment::Bans(_) => None,
     });
     let numbered = networks.filter_map(|network| {

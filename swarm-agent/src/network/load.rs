@@ -127,6 +127,7 @@ impl Network {
             interfaces: Vec::new(),
             secure: BTreeMap::new(),
             floating: BTreeMap::new(),
+            held: BTreeMap::new(),
             sub_interfaces: Vec::new(),
             allowed_sources: self.options.allowed_sources(),
         }

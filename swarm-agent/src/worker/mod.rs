@@ -6,6 +6,7 @@
 mod acknowledge;
 mod admission;
 mod adoption;
+mod ingress_address;
 mod leader_link;
 mod names;
 mod notifications;
@@ -47,11 +48,12 @@ use crate::{
     state::{LocalTask, LocalTasks, StateDir, StateError},
 };
 pub(crate) use adoption::restore_leases;
+pub(crate) use ingress_address::IngressAddresses;
 pub(crate) use leader_link::LeaderLink;
 use persist::Persister;
 use shutdown::Shutdown;
 pub(crate) use sweep::{remove_containers, stop_containers};
-pub(crate) use volumes::{VolumeRecords, Volumes};
+pub(crate) use volumes::{VolumeRecords, Volumes, send_to_standby};
 
 /// Time between two sweeps for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);
@@ -74,6 +76,8 @@ pub(crate) struct WorkerContext {
     pub(crate) resolv_conf: PathBuf,
     /// Keeps tasks from mounting a volume without its data.
     pub(crate) volumes: Volumes,
+    /// Holds the ingress addresses.
+    pub(crate) ingress: IngressAddresses,
     /// Held for each exclusive device of a task while that starts.
     pub(crate) starting_devices: KeyedLock,
 }
@@ -155,11 +159,8 @@ impl Worker {
         let (reports, outcomes) = mpsc::unbounded_channel();
         let (received, notifications) = mpsc::channel(MAX_COMMANDS);
         let own_notification = watch::Sender::default();
-        let exchange = notifications::run(
-            Arc::clone(&host.network),
-            own_notification.subscribe(),
-            received,
-        );
+        let exchange =
+            notifications::run(Arc::clone(&host), own_notification.subscribe(), received);
         let assignments = readable(state.assignments(), "the last assignments").flatten();
         let mut worker = Self {
             assigned: assignments.is_some(),
@@ -199,6 +200,9 @@ impl Worker {
         mut notifications: mpsc::Receiver<notifications::Received>,
     ) {
         let _keepers = self.host.volumes.guard();
+        let host = Arc::clone(&self.host);
+        let ingress = async move { host.ingress.run(&host.network).await };
+        let _ingress = AbortOnDropHandle::new(tokio::spawn(ingress));
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut commands, mut batch) = (Vec::new(), Vec::new());
@@ -253,6 +257,7 @@ impl Worker {
             Command::Assignments(delta) => self.assign(vec![delta]).await,
             Command::ShutDown(done) => {
                 self.shutdown = Some(Shutdown::begin(done));
+                self.host.ingress.shut_down();
                 if self.assigned {
                     self.follow().await;
                 }
@@ -302,6 +307,7 @@ impl Worker {
         } else {
             self.adopt_tasks().await
         };
+        self.host.ingress.assigned_by(self.session.clone());
         if programmed && let Some(session) = self.session.clone() {
             let plane = self.host.network.plane().clone();
             self.acknowledgement = acknowledge::send(plane, session, index).await;

@@ -1,6 +1,7 @@
 //! Sends and receives the notifications by which nodes without a manager report ended tasks to each
 //! other. One is a datagram with identifiers of tasks, separated by spaces. The data path lets only
-//! those of other nodes' agents in. The background probes of the overlay share their socket.
+//! those of other nodes' agents in. The background probes of the overlay and the claims to ingress
+//! addresses share their socket.
 
 use std::{
     io,
@@ -11,7 +12,7 @@ use std::{
 
 use futures::future::OptionFuture;
 use swarm_abi::notifications::PORT;
-use swarm_agent_core::{findings::Probe, notifications::Notification};
+use swarm_agent_core::{findings::Probe, ingress::ClaimMessage, notifications::Notification};
 use swarm_agent_net::host_pair;
 use swarm_model::id::{ID_LEN, TaskId};
 use tokio::{
@@ -21,8 +22,7 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use super::path_probes::PathProbes;
-use crate::network::Network;
+use super::{WorkerContext, path_probes::PathProbes};
 
 /// Managers that work have updated all nodes within this time, and no notification is sent.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -38,17 +38,17 @@ pub(super) type Received = (Ipv4Addr, Vec<TaskId>);
 
 /// Exchanges notifications at the host's address on the ingress network, whichever that is.
 pub(super) async fn run(
-    network: Arc<Network>,
+    host: Arc<WorkerContext>,
     own: watch::Receiver<Notification>,
     received: mpsc::Sender<Received>,
 ) {
-    let mut address = network.host_address();
+    let mut address = host.network.host_address();
     loop {
         let present = *address.borrow_and_update();
-        let (network, own, received) = (&*network, &own, &received);
+        let (host, own, received) = (&*host, &own, &received);
         let serve = |address| async move {
             loop {
-                exchange(network, address, own.clone(), received).await;
+                exchange(host, address, own.clone(), received).await;
                 sleep(REBIND_DELAY).await;
             }
         };
@@ -60,20 +60,21 @@ pub(super) async fn run(
 }
 
 async fn exchange(
-    network: &Network,
+    host: &WorkerContext,
     address: Ipv4Addr,
     own: watch::Receiver<Notification>,
     received: &mpsc::Sender<Received>,
 ) {
     let served = async {
-        let socket = UdpSocket::bind((address, PORT)).await?;
+        let socket = Arc::new(UdpSocket::bind((address, PORT)).await?);
         // A neighbour could reach the address through another interface, where no program checks
         // the sender.
         socket.bind_device(Some(host_pair::HOST_NAME.as_bytes()))?;
-        let probes = PathProbes::new(network, &socket);
+        host.ingress.send_through(&socket);
+        let probes = PathProbes::new(&host.network, &socket);
         tokio::select! {
             () = send(&socket, own) => Ok(()),
-            failed = receive(&socket, &probes, received) => failed,
+            failed = receive(host, &socket, &probes, received) => failed,
             never = probes.run(address) => match never {},
         }
     };
@@ -105,6 +106,7 @@ async fn send(socket: &UdpSocket, mut own: watch::Receiver<Notification>) {
 }
 
 async fn receive(
+    host: &WorkerContext,
     socket: &UdpSocket,
     probes: &PathProbes<'_>,
     received: &mpsc::Sender<Received>,
@@ -119,6 +121,10 @@ async fn receive(
             continue;
         }
         let text = String::from_utf8_lossy(&datagram[..length]);
+        if let Some(message) = ClaimMessage::parse(&text).filter(|_| sender.port() == PORT) {
+            host.ingress.receive(*sender.ip(), message);
+            continue;
+        }
         let tasks = text.split(' ').filter_map(|id| id.parse().ok()).collect();
         if sender.port() == PORT && received.send((*sender.ip(), tasks)).await.is_err() {
             return Ok(());

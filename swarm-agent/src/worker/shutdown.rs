@@ -74,7 +74,9 @@ impl Worker {
                 left.push((task, step));
             }
         }
-        if left.iter().any(|(_, step)| *step != ShutdownStep::GiveUp) {
+        if left.iter().any(|(_, step)| *step != ShutdownStep::GiveUp)
+            || self.host.ingress.delays_shutdown(elapsed)
+        {
             return;
         }
         for (task, _) in left {

@@ -72,6 +72,11 @@ impl Bench {
             network: Arc::new(Network::without_kernel(self.dir.path())),
             leader: LeaderLink::default(),
             resolv_conf: self.dir.path().join("resolv.conf"),
+            ingress: IngressAddresses::new(
+                swarm_model::id::NodeId::default(),
+                None,
+                self.dir.path().to_owned(),
+            ),
             volumes: Volumes::new(
                 swarm_model::id::NodeId::default(),
                 swarm_agent_executor::VolumeDisk::new(self.dir.path()),

@@ -119,7 +119,7 @@ layout! { LAYOUT:
     } = 16;
     IpsecValue { selectors: [IpsecSelector; IPSEC_SELECTORS] = 0 } = 128;
     LocalAddressKey { addr: Addr = 0 } = 16;
-    LocalAddressValue { ifindex: u32 = 0 } = 4;
+    LocalAddressValue { ifindex: u32 = 0, token: u32 = 4, mac: [u8; 6] = 8, is_ingress: u16 = 14 } = 16;
     NicKey { ifindex: u32 = 0 } = 4;
     NicValue { addr: Addr = 0, mtu: u32 = 16, flags: u32 = 20, addr6: Addr = 24 } = 40;
     Traffic { policy: u32 = 0, peer: u32 = 4, pad: u8 = 8, proto: u8 = 9, port_be: u16 = 10 } = 12;
@@ -146,7 +146,8 @@ layout! { LAYOUT:
     Hints {
         marked_ms: u32 = 0, mtu_changes: u32 = 4, bound_listeners: [u32; Hints::NAMESPACES] = 8,
         skipped_ports: [u32; Hints::SOCKETS] = 16392, next_port: u32 = 32776,
-    } = 32780;
+        yielded_tokens: [u32; 2] = 32780, yields_until_s: [u32; 2] = 32788,
+    } = 32796;
     HostFlowKey { cookie: u64 = 0, addr: Addr = 8, port_be: u16 = 24, proto: u8 = 26, pad: [u8; 5] = 27 } = 32;
     HostFlowValue { addr: Addr = 0, port_be: u16 = 16, pad: u16 = 18 } = 20;
     ServiceStatsKey { service: u32 = 0, backend_be: u32 = 4 } = 8;

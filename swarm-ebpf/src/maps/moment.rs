@@ -91,6 +91,12 @@ impl Context {
         self.moment().flags & Meta::CONVERTING != 0
     }
 
+    /// See [`Meta::INGRESS_ADDRESS`].
+    #[inline(always)]
+    pub fn has_ingress_address(self) -> bool {
+        self.moment().flags & Meta::INGRESS_ADDRESS != 0
+    }
+
     /// Whether tracing is on.
     #[inline(always)]
     pub fn is_traced(self) -> bool {

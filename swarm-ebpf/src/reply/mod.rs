@@ -2,5 +2,6 @@
 //! gateway, and rejections.
 
 pub mod echo;
+pub mod ingress_address;
 pub mod neighbour;
 pub mod reject;

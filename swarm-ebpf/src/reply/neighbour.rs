@@ -13,6 +13,9 @@ use crate::packet::{Bytes, L3, Packet};
 use crate::rate_limit;
 use crate::scratch::Context;
 
+/// The offset of the target address in a solicitation or an advertisement.
+pub(super) const TARGET: usize = V6::L4 + icmp::LEN;
+
 /// Replies to a request, but not for the sender's own address (that would break duplicate address
 /// detection).
 #[global(reply_to_arp)]
@@ -29,7 +32,12 @@ pub fn arp(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     if !is_neighbour(cx, packet, interface, &target, request.sender == [0; 4]) {
         return Err(DropReason::NoEndpoint);
     }
-    let mac = mac::of(request.target);
+    send_arp_reply(packet, &request, mac::of(request.target))
+}
+
+/// Turns a request into its reply and sends it back.
+#[inline(always)]
+pub(super) fn send_arp_reply(packet: Packet, request: &ArpHdr, mac: [u8; 6]) -> Outcome {
     packet.store(
         0,
         &EthHdr {
@@ -86,15 +94,9 @@ pub fn discovery(cx: Context, packet: Packet, interface: &InterfaceValue) -> Out
     }
 }
 
-/// Turns a solicitation into its advertisement.
+/// Replies to a solicitation.
 #[inline(always)]
 fn advertise(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
-    const TARGET: usize = V6::L4 + icmp::LEN;
-    const LEN: u16 = icmpv6::NEIGHBOUR_LEN as u16;
-    const ROUTER: u8 = 0x80;
-    const SOLICITED_AND_OVERRIDE: u8 = 0x60;
-    /// Type and length of the option "target link-layer address".
-    const OPTION: [u8; 2] = [2, 1];
     if cx.fragment {
         return Err(DropReason::Fragment);
     }
@@ -106,19 +108,36 @@ fn advertise(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome
     // A task that is a router is known by the MAC address of its IPv4 address.
     let named =
         maps::endpoint(cx, interface.vni, target).map_or(&*target, |found| found.addr(false));
-    let mac = mac::of_addr(named);
+    send_advertisement(
+        cx,
+        packet,
+        target,
+        mac::of_addr(named),
+        *target == interface.gateway,
+    )
+}
+
+/// Turns a solicitation into its advertisement and sends it back.
+#[inline(always)]
+pub(super) fn send_advertisement(
+    cx: Context,
+    packet: Packet,
+    target: &Addr,
+    mac: [u8; 6],
+    is_router: bool,
+) -> Outcome {
+    const LEN: u16 = icmpv6::NEIGHBOUR_LEN as u16;
+    const ROUTER: u8 = 0x80;
+    const SOLICITED_AND_OVERRIDE: u8 = 0x60;
+    /// Type and length of the option "target link-layer address".
+    const OPTION: [u8; 2] = [2, 1];
     packet.resize((V6::L4 + icmpv6::NEIGHBOUR_LEN) as u32)?;
     packet.make_linear(V6::L4 + icmpv6::NEIGHBOUR_LEN);
     packet.store(0, &packet.load::<[u8; 6]>(6)?)?;
     packet.store(6, &mac)?;
-    let ends = [&*target, &cx.tuple.src];
+    let ends = [target, &cx.tuple.src];
     ip::write_header(packet, ends, ipproto::ICMPV6, LEN, icmpv6::NEIGHBOUR_HOPS)?;
-    let flags = SOLICITED_AND_OVERRIDE
-        | if *target == interface.gateway {
-            ROUTER
-        } else {
-            0
-        };
+    let flags = SOLICITED_AND_OVERRIDE | if is_router { ROUTER } else { 0 };
     let [first, second, rest @ ..] = mac;
     let header =
         [[icmpv6::NEIGHBOUR_ADVERTISEMENT, 0, 0, 0], [flags, 0, 0, 0]].map(u32::from_ne_bytes);

@@ -71,6 +71,8 @@ fn words(line: &str) -> Vec<String> {
 const OURS: &[&str] = &[
     "--dry-run",
     "--encrypted-networks",
+    "--ingress-address",
+    "--ingress-constraint",
     "--memory-swap",
     "--memory-swappiness",
     "--translate",

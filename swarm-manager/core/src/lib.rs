@@ -14,7 +14,7 @@
 //! |---|---|
 //! | leader's loop and calls | `leader`, `local_images`, `network_plugins`, `network_test`, `secret_drivers` |
 //! | requests and sessions | `control`, `dispatch` |
-//! | controllers | `orchestrator`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
+//! | controllers | `orchestrator`, `ingress_address`, `standby`, `volume_moves`, `scheduler`, `volumes`, `allocator`, `ca`, `log_compaction` |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -29,6 +29,7 @@ pub mod dispatch;
 #[cfg(test)]
 #[path = "../../../lib/model/src/fixtures.rs"]
 mod fixtures;
+mod ingress_address;
 pub mod leader;
 pub mod local_images;
 pub mod log_compaction;
@@ -37,6 +38,7 @@ pub mod network_test;
 pub mod orchestrator;
 pub mod scheduler;
 pub mod secret_drivers;
+mod standby;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

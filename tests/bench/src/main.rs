@@ -30,7 +30,7 @@ use crate::{
         objects::Object,
         overlay, probes, programs,
     },
-    services::{conntrack, convergence, import, no_loss, plan, volume_move},
+    services::{conntrack, convergence, import, lost_host, no_loss, plan, volume_move},
 };
 
 #[derive(Debug, Parser)]
@@ -121,6 +121,8 @@ enum Name {
     Import,
     /// The time without service of a move of a volume, and its memory
     Volume,
+    /// The move of an ingress address, and the freeze and promotion of a standby copy
+    LostHost,
     /// One endpoint's change on an agent with 10,000 services, beside one with 10
     Plan,
     /// The agents' CPU time for a change after a flood of flows, beside none
@@ -213,6 +215,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             "import",
             &import::measure(agent, manager, dockerd?, rounds)?,
         ),
+        Name::LostHost => report("lost-host", &lost_host::measure(agent, manager, rounds)?),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
         Name::Conntrack => report("conntrack", &conntrack::measure(agent, manager, rounds)?),

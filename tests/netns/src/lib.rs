@@ -252,6 +252,31 @@ impl Swarm {
             .push_to_hub_mirror(program, &lab::Layer::of(&root)?, &start)
     }
 
+    /// Waits until the client reaches an ingress address at a host other than `former`, and returns
+    /// that host's number.
+    pub fn holder(
+        &self,
+        address: impl Into<std::net::IpAddr>,
+        former: usize,
+    ) -> anyhow::Result<usize> {
+        let (address, client) = (address.into().to_string(), self.lab.client());
+        wait::until("a holder of the address", CONVERGE_TIMEOUT, || {
+            run(client
+                .command("busybox")
+                .args(["ping", "-c1", "-W1", &address]))?;
+            let entry = run(client
+                .command("ip")
+                .args(["neigh", "show", &address, "dev", "eth0"]))?;
+            let mac = entry.split(' ').nth(2).context("no neighbour")?;
+            let has_mac = |it: &Host| {
+                it.exec("ip", &["link", "show", "eth0"])
+                    .is_ok_and(|it| it.contains(mac))
+            };
+            let found = self.lab.hosts().iter().position(has_mac).map(|it| it + 1);
+            found.filter(|it| *it != former).context(entry)
+        })
+    }
+
     /// Waits for exactly this many running tasks in the swarm.
     pub fn until_tasks(&self, count: usize) -> anyhow::Result<Vec<Task>> {
         wait::until(&format!("{count} running tasks"), CONVERGE_TIMEOUT, || {

@@ -164,7 +164,7 @@ impl DualStack {
         maps.put(
             names::LOCAL_ADDRESSES,
             LocalAddressKey { addr: addr6 },
-            LocalAddressValue { ifindex },
+            LocalAddressValue::on(ifindex),
         )
     }
 

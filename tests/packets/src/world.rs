@@ -171,7 +171,7 @@ pub fn add_address(maps: &mut impl Maps, addr: [u8; 4], ifindex: u32) -> Result<
     let key = LocalAddressKey {
         addr: Addr::v4(addr),
     };
-    maps.put(names::LOCAL_ADDRESSES, key, LocalAddressValue { ifindex })
+    maps.put(names::LOCAL_ADDRESSES, key, LocalAddressValue::on(ifindex))
 }
 
 /// Key of an endpoint.

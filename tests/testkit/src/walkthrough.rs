@@ -93,7 +93,7 @@ pub fn copy_postgres(root: &Path, programs: &[&str]) -> anyhow::Result<PathBuf> 
         let version = installed
             .file_name()
             .context("a directory for each version")?;
-        let modules = ["plpgsql.so", "dict_snowball.so"];
+        let modules = ["plpgsql.so", "amcheck.so", "dict_snowball.so"];
         files.extend(modules.map(|name| installed.join("lib").join(name)));
         files.push(Path::new("/usr/share/postgresql").join(version));
         let data = root.join("var/lib/postgresql");

@@ -35,7 +35,7 @@ const MEASURING: [&str; 9] = [
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
-    /// netkit, bans, encrypted, loading, probes, failover, raft, control, no-loss, import, volume, conntrack,
+    /// netkit, bans, encrypted, loading, probes, failover, raft, control, no-loss, import, volume, lost-host, conntrack,
     /// scale, cron, page; or chart, which draws docs/performance.svg
     name: String,
     /// The files of earlier runs with --json (chart)

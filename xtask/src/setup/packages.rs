@@ -58,6 +58,7 @@ const TOOLS: &[Tool] = &[
     (Need::Test, "docker", Unpack("docker-cli docker.io"), "Docker's own client"),
     (Need::Test, "nginx", Unpack("nginx nginx-core"), "a web server"),
     (Need::Test, "restic", Unpack("restic"), "an example's backups"),
+    (Need::ThirdParty, "sqlite3", Install("sqlite3"), "a writer under standby copies"),
     (Need::ThirdParty, "pebble", Unpack("pebble"), "an ACME server"),
     (Need::ThirdParty, "etcd", Unpack("etcd-server"), "peer discovery"),
     (Need::ThirdParty, "prometheus", Unpack("prometheus"), "scraping metrics"),

@@ -242,19 +242,31 @@ fn of_swarm(old: &Cluster, new: &Cluster, at: Timestamp) -> Option<Event> {
         || before.manager_secret != after.manager_secret;
     let has_new_root =
         before.cert_pem != after.cert_pem || before.rotation.is_some() != after.rotation.is_some();
+    let holders = |cluster: &Cluster| {
+        let held = cluster.holders.iter().filter(|it| !it.node.is_empty());
+        let held = held.map(|it| format!("{} on {}", it.address, it.hostname));
+        held.collect::<Vec<_>>().join(",")
+    };
+    let has_moved = holders(old) != holders(new);
     let parts = [
         ("settings", old.spec != new.spec),
         ("join-tokens", has_new_token),
         ("root-ca", has_new_root),
         ("unlock-key", old.lock.version != new.lock.version),
         ("data-path-port", old.data_path_port != new.data_path_port),
+        ("ingress-address", has_moved),
     ];
     let changed: Vec<&str> = parts.iter().filter(|it| it.1).map(|it| it.0).collect();
     let event = Event {
         swarm: true,
         ..Event::of_host("swarm", "update", new.id.as_str(), at)
     };
-    let event = event.with("name", &new.spec.annotations.name);
+    let mut event = event.with("name", &new.spec.annotations.name);
+    if has_moved {
+        event = event
+            .with("holder.old", holders(old))
+            .with("holder.new", holders(new));
+    }
     (!changed.is_empty()).then(|| event.with("changed", changed.join(",")))
 }
 

@@ -85,6 +85,8 @@ pub enum AgentRequest {
     },
     /// One pass of a move: the copier's stream as [`ReplyItem::Data`].
     ReadVolume(VolumePass),
+    /// Probe whether an ingress address is free: one [`ReplyItem::Address`].
+    ProbeAddress(core::net::IpAddr),
     /// A part in a network test: [`ReplyItem::ProbeStep`] when the node is prepared, another one
     /// when it has sent its probes after [`CallInput::StartProbes`], and [`ReplyItem::Probes`]
     /// after [`CallInput::EndProbes`].
@@ -145,6 +147,9 @@ pub enum ReplyItem {
     Data(Vec<u8>),
     Import(ImportReply),
     Volume(VolumeCopy),
+    /// The node's standby copy of the volume that was named.
+    Standby(crate::types::Generation),
+    Address(crate::types::AddressReport),
     /// The node waits for the next step of a network test.
     ProbeStep,
     Probes(ProbeObservations),

@@ -4,9 +4,9 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::VolumeId;
+use crate::{id::VolumeId, types::Volume};
 
-/// A pass of a move, as its target asks for it.
+/// A pass of a move or of a standby's cycle, as its target asks for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumePass {
     pub name: String,
@@ -15,8 +15,24 @@ pub struct VolumePass {
     pub epoch: u64,
     /// The copier's number of the last pass that the target has whole, or 0.
     pub base: u64,
-    /// Whether the source must be sealed.
+    /// Whether the source must be sealed, or in a cycle frozen.
     pub is_last: bool,
+    /// The cycle, or 0 in a move.
+    pub cycle: u64,
+    /// Which of its two generations the target of a cycle writes.
+    pub slot: u8,
+}
+
+impl VolumePass {
+    /// The first pass of a move.
+    pub fn of(volume: &Volume) -> Self {
+        Self {
+            name: volume.name.clone(),
+            id: volume.id.clone(),
+            epoch: volume.epoch,
+            ..Self::default()
+        }
+    }
 }
 
 /// A named volume of a node.

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     types::{
-        Announcements, AttachedContainer, Attachment, BanShard, EndpointMode, FeatureLevel,
-        FileData, Labels, Network, NetworkAttachmentConfig, PortConfig, Task, TunnelKey, Volume,
+        AddressHolder, Announcements, AttachedContainer, Attachment, BanShard, EndpointMode,
+        FeatureLevel, FileData, Labels, Network, NetworkAttachmentConfig, PortConfig, Task,
+        TunnelKey, Volume,
     },
 };
 
@@ -40,6 +41,8 @@ pub enum AssignmentKey {
     ThisNode,
     /// A shard of the swarm's bans. The agent keeps these apart, see [`Delta::take_bans`].
     Bans(u8),
+    /// An ingress address of the swarm, and the nodes that hold it.
+    Holder(IpAddr),
 }
 
 /// An item of an assignment set.
@@ -71,6 +74,8 @@ pub enum Assignment {
     ThisNode(Peer),
     /// See [`AssignmentKey::Bans`].
     Bans(BanShard),
+    /// See [`AssignmentKey::Holder`].
+    Holder(AddressHolder),
 }
 
 impl Assignment {
@@ -103,7 +108,7 @@ impl Assignment {
 pub struct VolumeInfo {
     /// The record, without what only the managers need.
     pub volume: Volume,
-    /// For the target of a move: the tasks that mount it, whose images the node pulls meanwhile.
+    /// For the target of a move or a cycle: the tasks that mount it, whose images the node pulls.
     pub tasks: Vec<Task>,
 }
 

@@ -24,6 +24,7 @@ pub fn key_of(item: &Assignment) -> AssignmentKey {
         Assignment::Container(container) => AssignmentKey::Container(container.id.clone()),
         Assignment::Volume(info) => AssignmentKey::Volume(info.volume.name.clone()),
         Assignment::Bans(shard) => AssignmentKey::Bans(shard.number),
+        Assignment::Holder(holder) => AssignmentKey::Holder(holder.address),
     }
 }
 

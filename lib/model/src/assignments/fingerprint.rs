@@ -56,6 +56,7 @@ impl Fingerprint {
             | Assignment::Endpoint(_)
             | Assignment::Service(_)
             | Assignment::Peer(_)
+            | Assignment::Holder(_)
             | Assignment::Bans(_) => None,
         }
     }

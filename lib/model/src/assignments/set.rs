@@ -5,6 +5,7 @@
 use alloc::{string::String, vec::Vec};
 use core::{
     fmt,
+    net::Ipv4Addr,
     ops::{Bound, Index, RangeBounds},
 };
 
@@ -15,7 +16,7 @@ use super::{
 use crate::{
     hash,
     id::{NetworkId, NodeId, ServiceId, TaskId},
-    types::{Network, Task},
+    types::{AddressHolder, Network, Task},
 };
 
 /// The assignment set of one node, in the order of its keys. A copy takes constant time.
@@ -107,6 +108,17 @@ impl Assignments {
                 return None;
             };
             Some(network)
+        })
+    }
+
+    /// The ingress addresses.
+    pub fn holders(&self) -> impl Iterator<Item = &AddressHolder> {
+        let from = self.range(AssignmentKey::Holder(Ipv4Addr::UNSPECIFIED.into())..);
+        from.map_while(|(_, item)| {
+            let Assignment::Holder(holder) = item else {
+                return None;
+            };
+            Some(holder)
         })
     }
 

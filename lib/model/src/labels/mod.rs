@@ -9,6 +9,7 @@
 //! | `traffic`, `policy`, `volume`, `node_wait`, `cron`, `rebalance`, `start` | what the values mean |
 
 pub mod cron;
+pub mod ingress_address;
 mod near_miss;
 pub mod node_wait;
 pub mod policy;

@@ -9,7 +9,7 @@ use alloc::{
 use swarm_go::value::{boolean, given};
 
 use self::Kind::{Container, Engine, Network, Node, Secret, Service, Swarm, Task, Volume};
-use super::{cron, node_wait, policy, rebalance, start, traffic, volume};
+use super::{cron, ingress_address, node_wait, policy, rebalance, start, traffic, volume};
 use crate::{devices, network_options::ENCRYPTED_BY_DEFAULT, types::Labels};
 
 /// The engine label that says where packets to published ports are forwarded.
@@ -333,6 +333,44 @@ pub const LABELS: &[Label] = &[
         value: Some(("a duration; default `60s`", |it| text(volume::check(it)))),
         effect: "How long the last pass of a [move](volumes.md#move-a-volume) may take. The \
             swarm's label is the default.",
+        ..PLAIN
+    },
+    Label {
+        name: volume::STANDBY,
+        of: &[Service],
+        value: Some(("a schedule, at most once a minute", |it| {
+            text(volume::check(it))
+        })),
+        effect: "When its volumes are copied to a [standby](standby.md) on another node.",
+        ..PLAIN
+    },
+    Label {
+        name: volume::MAX_FREEZE,
+        of: &[Service, Swarm],
+        value: Some(("a duration; default `5s`", |it| text(volume::check(it)))),
+        effect: "How long such a copy may [freeze](standby.md#the-freeze) the containers. The \
+            swarm's label is the default.",
+        ..PLAIN
+    },
+    Label {
+        name: ingress_address::ADDRESS,
+        of: &[Swarm],
+        value: Some(("an address of each family", |it| {
+            ingress_address::addresses(it).map(drop)
+        })),
+        effect: "The [ingress addresses](ingress-address.md), as `swarm update \
+            --ingress-address` sets them.",
+        instead: "use swarm update --ingress-address",
+        ..PLAIN
+    },
+    Label {
+        name: ingress_address::CONSTRAINT,
+        of: &[Swarm],
+        value: Some(("constraints", |it| {
+            ingress_address::constraints(it).map(drop)
+        })),
+        effect: "The nodes that may hold them.",
+        instead: "use swarm update --ingress-constraint",
         ..PLAIN
     },
     Label {

@@ -9,14 +9,19 @@
 //! | `swarm.volume.policy=none` | as without a label and without a default |
 //! | `swarm.volume.writers=many` | the service's tasks may write beside other writers; it has no default |
 //! | `swarm.volume.max-downtime=2m` | a move that keeps the tasks stopped for longer is aborted |
+//! | `swarm.volume.standby=@hourly` | another node keeps a copy; it has no default |
+//! | `swarm.volume.max-freeze=2s` | a copy that would freeze the tasks for longer is skipped |
 
 use alloc::string::String;
 use core::time::Duration;
 
 use swarm_go::value::given;
 
-use super::node_wait::duration;
-use crate::types::{Cluster, Labels, VolumePolicy};
+use super::{cron::Schedule, node_wait::duration};
+use crate::{
+    time::Timestamp,
+    types::{Cluster, Labels, VolumePolicy},
+};
 
 /// The label with a [`VolumePolicy`].
 pub const POLICY: &str = "swarm.volume.policy";
@@ -26,6 +31,12 @@ pub const MAX_DOWNTIME: &str = "swarm.volume.max-downtime";
 pub const WRITERS: &str = "swarm.volume.writers";
 /// The limit without [`MAX_DOWNTIME`].
 pub const DEFAULT_MAX_DOWNTIME: Duration = Duration::from_mins(1);
+/// The label with the schedule of a standby copy.
+pub const STANDBY: &str = "swarm.volume.standby";
+/// The label that limits the freeze for such a copy.
+pub const MAX_FREEZE: &str = "swarm.volume.max-freeze";
+/// The limit without [`MAX_FREEZE`].
+pub const DEFAULT_MAX_FREEZE: Duration = Duration::from_secs(5);
 
 /// The value of a label cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,6 +50,12 @@ pub enum InvalidLabel {
     /// Of [`MAX_DOWNTIME`].
     #[error("label {MAX_DOWNTIME}: {0:?} is not a duration like 90s, 10m or 24h")]
     MaxDowntime(String),
+    /// Of [`STANDBY`], with the reason.
+    #[error("label {STANDBY}: {0:?} is not a schedule like \"*/5 * * * *\" or @hourly: {1}")]
+    Standby(String, String),
+    /// Of [`MAX_FREEZE`].
+    #[error("label {MAX_FREEZE}: {0:?} is not a duration above zero like 500ms or 5s")]
+    MaxFreeze(String),
 }
 
 fn parse_policy(value: &str) -> Option<VolumePolicy> {
@@ -57,6 +74,11 @@ pub fn check(labels: &Labels) -> Result<(), InvalidLabel> {
         .filter(|_| has_many_writers(labels).is_none())
     {
         return Err(InvalidLabel::Writers(value.clone()));
+    }
+    standby(labels)?;
+    let limit = labels.get(MAX_FREEZE).and_then(|it| given(it));
+    if let Some(value) = limit.filter(|it| duration(it).is_none_or(|it| it.is_zero())) {
+        return Err(InvalidLabel::MaxFreeze(value.into()));
     }
     match labels
         .get(MAX_DOWNTIME)
@@ -92,4 +114,29 @@ pub fn has_many_writers(labels: &Labels) -> Option<bool> {
 pub fn max_downtime(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
     let limit = value(MAX_DOWNTIME, labels, swarm).and_then(duration);
     limit.unwrap_or(DEFAULT_MAX_DOWNTIME)
+}
+
+/// When a service's volumes are copied to their standby.
+pub fn standby(labels: &Labels) -> Result<Option<Schedule>, InvalidLabel> {
+    /// Any instant will do.
+    const SAMPLE: Timestamp = Timestamp(1_800_000_000_000_000_000);
+    let Some(text) = labels.get(STANDBY).and_then(|it| given(it)) else {
+        return Ok(None);
+    };
+    let invalid = |reason| InvalidLabel::Standby(text.into(), reason);
+    let schedule = Schedule::parse(text).map_err(invalid)?;
+    let first = schedule.after(SAMPLE);
+    match first.zip(first.and_then(|it| schedule.after(it))) {
+        Some((first, second)) if second.since(first) >= Duration::from_mins(1) => {
+            Ok(Some(schedule))
+        }
+        Some(_) => Err(invalid("a copy is made at most once a minute".into())),
+        None => Err(invalid("that day never comes".into())),
+    }
+}
+
+/// How long a standby copy may freeze the tasks of a service.
+pub fn max_freeze(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
+    let limit = value(MAX_FREEZE, labels, swarm).and_then(duration);
+    limit.unwrap_or(DEFAULT_MAX_FREEZE)
 }

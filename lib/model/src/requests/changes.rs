@@ -36,6 +36,18 @@ pub enum VolumeChange {
     },
     /// Take that pin back.
     Unpin,
+    /// Renew the standby copy now.
+    Sync {
+        /// Also if the source looks wiped.
+        is_forced: bool,
+    },
+    /// Make a node's standby copy the data, with the rest of its group.
+    Promote {
+        /// The node.
+        node: String,
+        /// What it has said that it has.
+        copy: crate::types::Generation,
+    },
 }
 
 /// An allocation to return to its plugin.

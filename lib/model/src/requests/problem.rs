@@ -5,7 +5,7 @@ use alloc::{borrow::ToOwned as _, string::String, vec::Vec};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{id::TaskId, time::Timestamp};
+use crate::{id::TaskId, time::Timestamp, types::AddressHolder};
 
 /// Makes [`ProblemKind`] from rows of a variant, its name and its usual remedy. In a remedy, `{}`
 /// stands for the name of the problem's object.
@@ -47,6 +47,7 @@ kinds! {
     UserExpires "user-expires" "swarm-manager user renew {}   # or `user rm {}`"
     Path "path" "swarm-manager network test"
     CutOff "cut-off" "swarm-manager network test"
+    IngressAddress "ingress-address" "swarm-manager node ls"
     MissingReplicas "missing-replicas" "swarm-manager service ps --no-trunc {}"
     CrashLoop "crash-loop" "swarm-manager service logs --tail 20 {}"
     Unhealthy "unhealthy" "swarm-manager service logs --tail 20 {}"
@@ -67,6 +68,7 @@ kinds! {
     WithoutData "without-data" "swarm-manager service ps --no-trunc {}"
     Volume "volume" "swarm-manager volume ls --all-nodes"
     VolumeCopies "volume-copies" "swarm-manager volume adopt {} NODE"
+    Standby "standby" "swarm-manager volume sync {}"
 }
 
 /// The state of the swarm in a few numbers, and its problems.
@@ -81,6 +83,8 @@ pub struct Findings {
     pub problems: Vec<Problem>,
     /// The reason for which the list is incomplete, or empty.
     pub warning: String,
+    /// The ingress addresses. Empty without a quorum.
+    pub holders: Vec<AddressHolder>,
 }
 
 /// A manager, as the leader sees it or, without one, the node that asks.

@@ -70,6 +70,9 @@ pub struct Cluster {
     pub next_dynamic_port: u16,
     /// The newest stored format that every manager can read.
     pub feature_level: FeatureLevel,
+    /// The holder of each ingress address that the labels name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub holders: Vec<super::AddressHolder>,
 }
 
 /// The newest stored format that managers may write. Each release that adds to the format raises
@@ -104,6 +107,7 @@ impl Default for Cluster {
             next_vni: FIRST_VNI,
             next_dynamic_port: FIRST_DYNAMIC_PORT,
             feature_level: FeatureLevel::default(),
+            holders: Vec::new(),
         }
     }
 }

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Labels, Meta};
+use super::{Labels, Meta, Standby};
 use crate::{
     id::{NodeId, VolumeId},
     time::Timestamp,
@@ -57,6 +57,12 @@ pub struct Volume {
     /// Present after a restore, until every node has said whether it has a later copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recheck: Option<Recheck>,
+    /// Present while the volume has a standby copy, or should have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
+    /// The cycle whose standby copy the operator has made the data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promoted: Option<u64>,
     /// What the operator should know: why a move was aborted, or who started without the data.
     pub message: String,
 }
@@ -71,7 +77,7 @@ pub enum VolumeData {
     Chosen,
     /// The operator has chosen to begin with an empty volume.
     Empty,
-    /// A move was committed, and the home has yet to give the copy its name.
+    /// A move or a promotion was committed, and the home has yet to give the copy its name.
     Arriving,
     /// The home has the data.
     Present,
@@ -293,6 +299,9 @@ pub struct OldCopy {
     pub is_due: bool,
     /// Whether `volume adopt` has chosen another copy instead. The node only marks this one.
     pub is_replaced: bool,
+    /// Whether that other copy was a standby. The node then also sets this one aside.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_newer: bool,
 }
 
 impl OldCopy {
@@ -363,6 +372,20 @@ impl Volume {
 
     /// The nodes that have a part in it. An empty identifier stands for all, during a search.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeId> {
+        self.nodes_with_name()
+            .chain(self.standby.iter().flat_map(Standby::nodes))
+    }
+
+    /// The standby's cycle that is under way, if `target` is its target.
+    pub fn cycle_to(&self, target: &NodeId) -> Option<u64> {
+        let standby = self.standby.as_ref().filter(|it| it.node == *target)?;
+        standby
+            .running()
+            .filter(|_| self.moving.is_none() && !self.is_unconfirmed())
+    }
+
+    /// Those of [`Self::nodes`] whose own volume of this name matters. A standby has no name.
+    pub fn nodes_with_name(&self) -> impl Iterator<Item = &NodeId> {
         let target = self.moving.iter().map(|it| &it.target);
         let old = self.old_copies.iter().map(|it| &it.node);
         let others = self.other_copies.iter().map(|it| &it.node);

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::Volume;
+use crate::types::{Generation, Volume};
 use crate::{id::VolumeId, types::Labels};
 
 /// A node's report about a volume.
@@ -65,6 +65,15 @@ pub enum VolumeFact {
     Failed(String),
     /// A former home has deleted its sealed copy, or marked its replaced one.
     Deleted,
+    /// The standby copy that it has complete for the whole group.
+    Standby(Generation),
+    /// The target of a standby's cycle has ended it.
+    CycleEnded {
+        /// The cycle.
+        cycle: u64,
+        /// Why it has failed, or empty.
+        error: String,
+    },
     /// The reply to a [`crate::types::Recheck`].
     Rechecked {
         /// The epoch in which the node has last become the home, or 0.
@@ -74,4 +83,11 @@ pub enum VolumeFact {
         /// Whether a failover has left its copy behind.
         is_abandoned: bool,
     },
+}
+
+impl VolumeFact {
+    /// Whether it says nothing about the node's own volume of the name.
+    pub const fn is_of_standby(&self) -> bool {
+        matches!(self, Self::Standby(_) | Self::CycleEnded { .. })
+    }
 }

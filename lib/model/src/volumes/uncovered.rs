@@ -1,9 +1,14 @@
 //! The data of a service that no move takes along. Under `keep` and `move` it holds the task on its
 //! node.
 
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
 
-use crate::types::{ContainerSpec, MountKind, Task, VolumeMount};
+use super::mounts::{mounted, prototype};
+use crate::{
+    constraint::Constraint,
+    labels::volume::{STANDBY, standby},
+    types::{ContainerSpec, MountKind, Node, Service, ServiceSpec, Task, VolumeMount},
+};
 
 /// Directories whose content belongs to the running host, such as its sockets and devices.
 const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/tmp", "/var/run"];
@@ -52,4 +57,31 @@ pub fn image_volume(task: &Task) -> Option<String> {
         "" => String::from("a VOLUME of the image"),
         path => format!("the image's VOLUME {path}"),
     })
+}
+
+/// The warnings of a deployment about what its standby label does not copy.
+pub(super) fn by_standby(spec: &ServiceSpec, nodes: &[Node]) -> Vec<String> {
+    if !matches!(standby(&spec.annotations.labels), Ok(Some(_))) {
+        return Vec::new();
+    }
+    let data = local_data(&spec.task.container);
+    let mut warnings: Vec<String> = data
+        .map(|it| format!("{STANDBY} does not copy {it}"))
+        .collect();
+    let service = Service {
+        spec: spec.clone(),
+        ..Service::default()
+    };
+    let constraints = Constraint::parse_all(&spec.task.placement.constraints);
+    let fitting = nodes
+        .iter()
+        .filter(|node| constraints.iter().all(|it| it.matches(node)));
+    if spec.mode.is_per_node() || mounted(&prototype(&service, 1)).is_empty() {
+        warnings.push(format!("{STANDBY} has no effect: it copies the named local volumes of a service that is not global"));
+    } else if fitting.count() < 2 {
+        warnings.push(format!(
+            "{STANDBY} needs a second node that can run the service: there is no copy until then"
+        ));
+    }
+    warnings
 }

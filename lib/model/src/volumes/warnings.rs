@@ -140,6 +140,7 @@ pub fn service_warnings(
 ) -> Vec<String> {
     let own = labels::volume::policy(&spec.annotations.labels, Some(swarm));
     let mut warnings = not_covered(spec, own);
+    warnings.extend(super::uncovered::by_standby(spec, nodes));
     let service = Service {
         spec: spec.clone(),
         ..Service::default()

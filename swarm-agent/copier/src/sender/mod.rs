@@ -1,16 +1,20 @@
 //! Sends a directory, or what has changed in it since the last pass.
 
+mod clones;
 mod index;
 mod links;
 mod output;
 mod scan;
 pub(crate) mod settling;
+mod snapshot;
 
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use crate::frame::Summary;
+pub use clones::has_reflinks;
+pub use snapshot::Snapshot;
 
 /// File systems round their times down by less than this.
 const GRANULARITY: Duration = Duration::from_secs(2);
@@ -45,6 +49,13 @@ pub(crate) fn send_at(
     out: &mut dyn Write,
 ) -> io::Result<Summary> {
     output::relay(out, |output| {
-        scan::run(source, index_dir, pass, now - GRANULARITY, output)
+        scan::run(
+            source,
+            index_dir,
+            pass,
+            now - GRANULARITY,
+            &mut clones::Clones::default(),
+            output,
+        )
     })
 }

@@ -12,13 +12,14 @@ use std::time::SystemTime;
 use rustix::fs::ResolveFlags;
 
 use super::Pass;
+use super::clones::{CLONED, Clones};
 use super::index::{FileRecord, Reader, Record, Writer};
 use super::links::{FirstName, Links};
 use super::output::Output;
 use super::settling::{Settling, stamp};
 use crate::attributes;
 use crate::blocks::{BLOCK, Blocks, is_zero};
-use crate::frame::{Frame, Summary};
+use crate::frame::{Fields, Frame, Summary, invalid, read_batch};
 use crate::walk::{Walk, has_vanished, open_to_read};
 
 pub(super) fn run(
@@ -26,6 +27,7 @@ pub(super) fn run(
     index_dir: &Path,
     pass: Pass,
     settled_before: SystemTime,
+    clones: &mut Clones,
     output: &mut Output<'_>,
 ) -> io::Result<Summary> {
     let id = getrandom::u64().map_err(|it| io::Error::other(it.to_string()))?;
@@ -34,20 +36,9 @@ pub(super) fn run(
     let old = pass.base.and_then(|base| Reader::open(index_dir, base));
     let is_full = old.is_none();
     output.put(Frame::Begin { is_full })?;
-    let mut scan = Scan {
-        is_last: pass.is_last,
-        // The last pass does not wait for the sync that settling takes.
-        settling: Settling::new(&root, (!pass.is_last).then_some(settled_before))?,
-        walk: Walk::new(root, index_dir, ResolveFlags::empty()),
-        known_depth: usize::from(!is_full),
-        unannounced: Vec::new(),
-        old: old.unwrap_or_default(),
-        new: Writer::create(index_dir, id)?,
-        links: Links::new(index_dir),
-        block: Vec::new(),
-        summary: Summary::default(),
-        output,
-    };
+    // The last pass does not wait for the sync that settling takes.
+    let settled_before = (!pass.is_last).then_some(settled_before);
+    let mut scan = Scan::new(root, (index_dir, id), old, settled_before, clones, output)?;
     scan.walk.list()?;
     while scan.walk.depth() > 0 {
         let name = scan.walk.next_name()?;
@@ -62,6 +53,42 @@ pub(super) fn run(
     Ok(Summary { id, ..scan.summary })
 }
 
+/// Repeats the spooled frames and the index of the pass `id`, with the content of its clones.
+pub(super) fn replay(
+    mut spool: &File,
+    index_dir: &Path,
+    id: u64,
+    clones: Clones,
+    output: &mut Output<'_>,
+) -> io::Result<Summary> {
+    let old =
+        Reader::open(index_dir, id).ok_or_else(|| invalid("the snapshot has lost its index"))?;
+    let (root, none) = (File::open(index_dir)?, &mut Clones::default());
+    let mut scan = Scan::new(root, (index_dir, id), Some(old), None, none, output)?;
+    let (mut batch, mut clones) = (Vec::new(), clones.files.into_iter());
+    loop {
+        read_batch(&mut spool, &mut batch)?;
+        let mut frames = Fields(&batch);
+        while !frames.0.is_empty() {
+            let frame = Frame::decode(&mut frames)?;
+            if let Frame::End(mut summary) = frame {
+                scan.keep_until_clone()?;
+                summary.sent_bytes += scan.summary.sent_bytes;
+                return scan.new.commit().map(|()| summary);
+            }
+            if frame == Frame::Cloned {
+                let (file, is_patch) =
+                    clones.next().ok_or_else(|| invalid("a clone is missing"))?;
+                scan.keep_until_clone()?;
+                scan.content(&file, &file.metadata()?, is_patch, &mut None)?;
+                while scan.old.pop_block(u64::MAX)?.is_some() {}
+            } else {
+                scan.put(frame)?;
+            }
+        }
+    }
+}
+
 struct Scan<'a, 'b> {
     is_last: bool,
     settling: Settling,
@@ -73,6 +100,7 @@ struct Scan<'a, 'b> {
     old: Reader,
     new: Writer,
     links: Links,
+    clones: &'a mut Clones,
     block: Vec<u8>,
     summary: Summary,
     output: &'a mut Output<'b>,
@@ -91,7 +119,52 @@ enum Found {
     },
 }
 
-impl Scan<'_, '_> {
+impl<'a, 'b> Scan<'a, 'b> {
+    /// Without `settled_before` it is the last pass.
+    fn new(
+        root: File,
+        (index_dir, id): (&Path, u64),
+        old: Option<Reader>,
+        settled_before: Option<SystemTime>,
+        clones: &'a mut Clones,
+        output: &'a mut Output<'b>,
+    ) -> io::Result<Self> {
+        Ok(Self {
+            is_last: settled_before.is_none(),
+            settling: Settling::new(&root, settled_before)?,
+            walk: Walk::new(root, index_dir, ResolveFlags::empty()),
+            known_depth: usize::from(old.is_some()),
+            unannounced: Vec::new(),
+            old: old.unwrap_or_default(),
+            new: Writer::create(index_dir, id)?,
+            links: Links::new(index_dir),
+            clones,
+            block: Vec::new(),
+            summary: Summary::default(),
+            output,
+        })
+    }
+
+    /// Copies the old index up to the blocks of the next cloned file, or to its end.
+    fn keep_until_clone(&mut self) -> io::Result<()> {
+        while self.old.peek().is_some() {
+            let (name, record) = self.old.pop()?;
+            if let Record::File(file) = record
+                && file.stamp == Some(CLONED)
+            {
+                return self.new.put(
+                    &name,
+                    Record::File(FileRecord {
+                        stamp: None,
+                        ..file
+                    }),
+                );
+            }
+            self.new.put(&name, record)?;
+        }
+        Ok(())
+    }
+
     fn put(&mut self, frame: Frame<'_>) -> io::Result<()> {
         for name in self.unannounced.drain(..) {
             let (name, is_full) = (&name[..], false);
@@ -246,12 +319,11 @@ impl Scan<'_, '_> {
         old: Option<Record>,
     ) -> io::Result<bool> {
         let (length, digest) = (metadata.len(), attributes::digest(attributes, b""));
-        let record = FileRecord {
+        let mut record = FileRecord {
             length,
             attributes: digest,
             stamp: self.settling.settle(file, metadata)?,
         };
-        self.new.put(name, Record::File(record))?;
         let (mut opening, mut is_changed) = (Some(Frame::File { name, length }), true);
         if let Some(Record::File(old)) = old {
             is_changed = (old.length, old.attributes) != (length, digest);
@@ -262,7 +334,14 @@ impl Scan<'_, '_> {
             });
         }
         let is_patch = matches!(opening, Some(Frame::Patch { .. }));
-        self.content(file, metadata, is_patch, &mut opening)?;
+        if self.clones.add(file, metadata, is_patch) {
+            record.stamp = Some(CLONED);
+            self.keep(name, record)?;
+            self.put_in_file(&mut opening, Frame::Cloned)?;
+        } else {
+            self.new.put(name, Record::File(record))?;
+            self.content(file, metadata, is_patch, &mut opening)?;
+        }
         if self.is_last && stamp(&file.metadata()?) != stamp(metadata) {
             return Err(io::Error::other("it has changed during the last pass"));
         }

@@ -5,7 +5,7 @@ use std::process::Command;
 use rustix::fs::{FallocateFlags, XattrFlags, fallocate, lsetxattr};
 
 use super::*;
-use crate::{allocated_bytes, copy, uncompressed_bytes};
+use crate::{Snapshot, allocated_bytes, copy, has_reflinks, uncompressed_bytes};
 
 /// A file system in a file, which is unmounted when this is dropped.
 struct Mounted(PathBuf);
@@ -121,4 +121,46 @@ fn an_attribute_that_the_destination_refuses_ends_the_pass_with_its_name() {
         error.contains("cannot store the extended attribute system.posix_acl_access"),
         "{error}"
     );
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_snapshot_sends_what_the_source_had_when_it_was_taken_with_and_without_reflinks() {
+    let top = tempdir().unwrap();
+    for (kind, clones) in [("ext4", false), ("xfs", true), ("btrfs", true)] {
+        let disk = Mounted::new(top.path(), kind);
+        let pair = Pair {
+            top: tempfile::tempdir_in(&disk.0).unwrap(),
+            base: None,
+        };
+        let (source, index, mut base) = (pair.from(""), pair.path("index"), None);
+        fs::create_dir(&index).unwrap();
+        assert_eq!(has_reflinks(&source, &index), clones, "{kind}");
+        // Each byte stands for 128 KiB. Files grow, shrink, and get zeros.
+        let write = |name, blocks: &[u8]| {
+            let content: Vec<_> = blocks.iter().map(|it| vec![*it; 128 << 10]).collect();
+            fs::write(pair.from(name), content.concat()).unwrap();
+        };
+        let rounds: [([&[u8]; 3], u64); 3] = [
+            ([&[1, 2, 3], &[4], &[5, 6, 7, 8]], 8),
+            ([&[1, 9, 3, 4], &[4, 5], &[0, 6]], 3),
+            ([&[1, 9, 3, 4], &[6], &[0, 6, 0, 8]], 2),
+        ];
+        for (files, changed) in rounds {
+            for (name, blocks) in ["a", "b", "c"].into_iter().zip(files) {
+                write(name, blocks);
+            }
+            let (expected, mut stream) = (listing(&source), Vec::new());
+            let snapshot = Snapshot::take(&source, &index, base, &|| Ok(())).unwrap();
+            write("a", &[42; 3]);
+            snapshot.send(&mut stream).unwrap();
+            let summary = pair.receive(&stream).unwrap();
+            assert_eq!(
+                (listing(&pair.to("")), summary.sent_bytes),
+                (expected, changed << 17),
+                "{kind}"
+            );
+            base = Some(summary.id);
+        }
+    }
 }

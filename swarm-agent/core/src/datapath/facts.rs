@@ -32,6 +32,18 @@ pub struct LocalFacts {
     pub floating: BTreeMap<u32, Vec<FloatingAddress>>,
     /// The addresses that containers have on macvlan and ipvlan interfaces.
     pub sub_interfaces: Vec<IpAddr>,
+    /// The ingress addresses that this node holds.
+    pub held: BTreeMap<IpAddr, Held>,
+}
+
+/// Where and how the programs reply for an ingress address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Held {
+    /// The NIC in its subnet.
+    pub ifindex: u32,
+    pub mac: [u8; 6],
+    /// See [`crate::ingress::Election::token`].
+    pub token: u32,
 }
 
 /// The host's network outside the overlay.

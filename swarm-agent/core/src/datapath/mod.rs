@@ -31,7 +31,7 @@ pub use ejections::ejected_tasks;
 pub use endpoint::{
     EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface, link_local,
 };
-pub use facts::{HostNetwork, LocalFacts, LocalInterface, Nic, Owner, StandaloneSettings};
+pub use facts::{Held, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, StandaloneSettings};
 pub use grant::{GATEWAY_PREFIX, Grant, PluginLink, StaticRoute};
 pub use maglev::{Weighting, maglev};
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};

@@ -146,6 +146,7 @@ impl Planner {
         peers(view, maps);
         plan_nodes(view, maps);
         host_network(&view.facts.network, maps);
+        ingress_addresses(view, maps);
         sub_interfaces(view.facts, maps);
         plan_ipsec(&view.facts.network.ipsec, maps);
 
@@ -261,6 +262,7 @@ fn endpoint_changes<'a>(
             Assignment::Network(_)
             | Assignment::Service(_)
             | Assignment::Peer(_)
+            | Assignment::Holder(_)
             | Assignment::ThisNode(_) => return None,
             Assignment::Task(_)
             | Assignment::IngressAddress(_)
@@ -300,13 +302,32 @@ fn sub_interfaces(facts: &LocalFacts, maps: &mut DesiredMaps) {
     }
 }
 
+/// Every node serves them, so a packet for a former holder still arrives. An address that the
+/// operator has also put on an interface stays the host's own.
+fn ingress_addresses(view: &View<'_>, maps: &mut DesiredMaps) {
+    for address in view.assignments.holders().map(|it| it.address) {
+        let held = view.facts.held.get(&address).copied().unwrap_or_default();
+        let key = LocalAddressKey {
+            addr: address.into(),
+        };
+        maps.local_addresses
+            .entry(key)
+            .or_insert(LocalAddressValue {
+                ifindex: held.ifindex,
+                token: held.token,
+                mac: held.mac,
+                is_ingress: 1,
+            });
+    }
+}
+
 fn host_network(network: &HostNetwork, maps: &mut DesiredMaps) {
     for (address, ifindex) in &network.addresses {
         maps.local_addresses.insert(
             LocalAddressKey {
                 addr: Addr::from(*address),
             },
-            LocalAddressValue { ifindex: *ifindex },
+            LocalAddressValue::on(*ifindex),
         );
     }
     for nic in &network.nics {

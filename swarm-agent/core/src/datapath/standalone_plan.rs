@@ -96,7 +96,7 @@ pub(super) fn plan_interfaces(view: &View<'_>, maps: &mut DesiredMaps) {
         let ifindex = own.ifindex;
         host_ifindex = ifindex;
         for addr in own.addresses().map(Addr::from) {
-            (maps.local_addresses).insert(LocalAddressKey { addr }, LocalAddressValue { ifindex });
+            (maps.local_addresses).insert(LocalAddressKey { addr }, LocalAddressValue::on(ifindex));
         }
         routed.extend(own.subnets());
     }

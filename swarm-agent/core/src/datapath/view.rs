@@ -19,7 +19,7 @@ use super::{
 
 /// The assignments sorted by kind, without the endpoints.
 pub(super) struct View<'a> {
-    assignments: &'a Assignments,
+    pub(super) assignments: &'a Assignments,
     pub(super) facts: &'a LocalFacts,
     pub(super) vnis: BTreeMap<&'a NetworkId, u32>,
     pub(super) allocations: BTreeMap<&'a NetworkId, NetworkAllocation>,
@@ -87,6 +87,7 @@ impl<'a> View<'a> {
                 | Assignment::File(_)
                 | Assignment::Container(_)
                 | Assignment::Volume(_)
+                | Assignment::Holder(_)
                 | Assignment::Bans(_),
             ) => {}
         }

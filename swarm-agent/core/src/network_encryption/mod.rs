@@ -65,6 +65,7 @@ impl Needs {
                 | Assignment::File(_)
                 | Assignment::Container(_)
                 | Assignment::Volume(_)
+                | Assignment::Holder(_)
                 | Assignment::Bans(_) => {}
             }
         }

@@ -228,7 +228,7 @@ impl Fixture {
             table.or_insert_with(|| vec![number; MAGLEV_SIZE]);
             let addr = Role::Frontend.address(partner.number).into();
             let local = maps.local_addresses.entry(LocalAddressKey { addr });
-            local.or_insert(LocalAddressValue { ifindex });
+            local.or_insert_with(|| LocalAddressValue::on(ifindex));
             let key = ServiceKey {
                 addr,
                 port_be,

@@ -272,7 +272,12 @@ impl Dump<'_> {
         }
         writeln!(f, "local addresses ({})", self.0.local_addresses.len())?;
         for (key, value) in &self.0.local_addresses {
-            writeln!(f, "  {:<16} interface {}", key.addr, value.ifindex)?;
+            let place = match (value.is_ingress, value.ifindex) {
+                (0, ifindex) => format!("interface {ifindex}"),
+                (_, 0) => "ingress address".to_owned(),
+                (_, ifindex) => format!("ingress address, held on interface {ifindex}"),
+            };
+            writeln!(f, "  {:<16} {place}", key.addr)?;
         }
         writeln!(f, "interfaces outside the overlay ({})", self.0.nics.len())?;
         for (key, value) in &self.0.nics {

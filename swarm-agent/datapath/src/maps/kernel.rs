@@ -54,6 +54,14 @@ impl KernelMaps {
         self.tables.set_flag(Meta::CONVERTING, is_converting)
     }
 
+    /// Makes [`Meta::INGRESS_ADDRESS`] follow a plan.
+    pub(crate) fn note_ingress_address(&mut self, is_planned: bool) -> Result<(), StoreError> {
+        if (self.meta()?.flags & Meta::INGRESS_ADDRESS != 0) == is_planned {
+            return Ok(());
+        }
+        self.tables.set_flag(Meta::INGRESS_ADDRESS, is_planned)
+    }
+
     /// Waits until every program has returned that runs now.
     pub(crate) fn wait_for_programs(&self) -> Result<(), StoreError> {
         let waited = syscall::wait_for_programs(self.hash_data(names::QUOTAS)?.fd().as_fd());

@@ -82,7 +82,7 @@ fn a_full_map_does_not_hold_up_the_next_plan() {
             let addresses = (0_u16..).take(capacity::LOCAL_ADDRESSES).map(|number| {
                 let [third, fourth] = number.to_be_bytes();
                 let addr = Addr::v4([10, second, third, fourth]);
-                (LocalAddressKey { addr }, LocalAddressValue { ifindex: 2 })
+                (LocalAddressKey { addr }, LocalAddressValue::on(2))
             });
             wanted.local_addresses = addresses.collect();
             let report = datapath.apply(&wanted).unwrap();

@@ -75,7 +75,7 @@ fn full_plan() -> DesiredMaps {
         LocalAddressKey {
             addr: Addr::v4([192, 0, 2, 1]),
         },
-        LocalAddressValue { ifindex: 2 },
+        LocalAddressValue::on(2),
     );
     maps
 }

@@ -16,7 +16,7 @@ use swarm_api::{
             rebalance::{PlannedMove, RebalancePlan, RebalanceRequest, StayingService},
             stats::{NodeUsage, ServiceUsage, TaskUsage},
             user::{UserCreated, UserInfo, UserRenewal, UserRequest},
-            volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove},
+            volume_home::{VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, VolumeStandby},
         },
         secret_config::{FileContent, FileRotation, RotatedService},
         service::{PlacedTasks, RefusedNodes, ServicePreview},
@@ -107,7 +107,7 @@ fn every_schema_has_the_members_of_its_type() {
         BanInfo BanList BanRequest BansChanged Connection DropReport Failure MapDifference
         NetworkProblem NetworkTestReport PlacedTasks PolicyTraffic ProbeResult RefusedNodes
         ServicePreview ServiceTraffic UntestedNode UserCreated UserInfo UserRequest Verification
-        UserRenewal VolumeCopy VolumeHome VolumeHomes VolumeMove
+        UserRenewal VolumeCopy VolumeHome VolumeHomes VolumeMove VolumeStandby
     );
     assert_eq!(schemas.keys().next(), None);
 }

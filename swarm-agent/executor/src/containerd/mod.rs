@@ -181,6 +181,7 @@ struct Engine {
     claims: Claims,
     monitors: Monitors,
     probes: ProbeCounters,
+    freezes: crate::Freezes,
     attachments: Attachments,
     events: broadcast::Sender<Event>,
     pulling: broadcast::Sender<PullProgress>,
@@ -309,6 +310,10 @@ impl Executor for ContainerdExecutor {
         self.engine.monitors.health(id)
     }
 
+    fn freezes(&self) -> crate::Freezes {
+        self.engine.freezes.clone()
+    }
+
     fn probe_counts(&self) -> ProbeCounts {
         self.engine.probes.counts()
     }
@@ -430,6 +435,7 @@ impl Engine {
             claims: Claims::default(),
             monitors: Monitors::default(),
             probes: ProbeCounters::default(),
+            freezes: crate::Freezes::default(),
             attachments: Attachments::default(),
             events: broadcast::Sender::new(EVENT_BACKLOG),
             pulling: broadcast::Sender::new(EVENT_BACKLOG),

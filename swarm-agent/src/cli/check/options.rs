@@ -62,6 +62,15 @@ fn failures(options: &Options) -> Vec<String> {
         .collect();
     let manager = ManagerCommand::new(options, &StateDir::at(&options.state_dir));
     found.extend(manager.err().map(|error| error.to_string()));
+    if let Some(hook) = &options.ingress_address_hook
+        && let Err(errno) = nix::unistd::access(hook, nix::unistd::AccessFlags::X_OK)
+    {
+        found.push(format!(
+            "--ingress-address-hook: cannot run {}: {}",
+            hook.display(),
+            errno.desc()
+        ));
+    }
     for (flag, address) in [
         ("--metrics-addr", options.metrics_addr),
         ("--tls-addr", options.tls_addr),

@@ -10,6 +10,7 @@ mod probes;
 mod usage;
 mod volumes;
 
+use std::io::Write;
 use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
@@ -34,7 +35,7 @@ use crate::{
     inspect::{self, Inspector},
     network::datapath::DataPlane,
     state::{KnownManager, StateDir},
-    worker::LeaderLink,
+    worker::{LeaderLink, WorkerContext, send_to_standby},
 };
 
 /// Number of reports that are read at the same time. Each may copy the conntrack tables.
@@ -51,6 +52,7 @@ pub(crate) struct CallHandler {
     plugins: Plugins,
     state: StateDir,
     leader: LeaderLink,
+    host: Arc<WorkerContext>,
     reads: Arc<Semaphore>,
     importer: Arc<Importer>,
     tester: Arc<Tester>,
@@ -59,7 +61,7 @@ pub(crate) struct CallHandler {
 }
 
 impl CallHandler {
-    pub(crate) fn new(parts: &Parts, plane: DataPlane, leader: LeaderLink) -> Self {
+    pub(crate) fn new(parts: &Parts, plane: DataPlane, host: Arc<WorkerContext>) -> Self {
         let options = Arc::new(parts.options.clone());
         let importer = Importer::new(Arc::clone(&options), Arc::clone(&parts.executor));
         let tester = Tester::new(Arc::clone(&options), Arc::clone(&parts.network));
@@ -73,7 +75,8 @@ impl CallHandler {
             executor: Arc::clone(&parts.executor),
             plugins: parts.plugins.clone(),
             state: parts.state.clone(),
-            leader,
+            leader: host.leader.clone(),
+            host,
             reads: Arc::new(Semaphore::new(CONCURRENT_READS)),
         }
     }
@@ -181,9 +184,23 @@ impl CallHandler {
             AgentRequest::Volumes { name } => {
                 volumes::list(&*self.executor, self.options.volume_disk(), name).await?
             }
+            AgentRequest::ProbeAddress(address) => {
+                vec![ReplyItem::Address(self.host.ingress.probe(address).await?)]
+            }
+            AgentRequest::ReadVolume(pass) if pass.cycle != 0 => {
+                let (host, options) = (Arc::clone(&self.host), Arc::clone(&self.options));
+                let send =
+                    move |out: &mut dyn Write| send_to_standby(&host, &options.run_dir, &pass, out);
+                return volumes::relay(send, true, &reply).await;
+            }
             AgentRequest::ReadVolume(pass) => {
-                let source = Arc::clone(&self.source);
-                return source.send(self.options.volume_disk(), pass, &reply).await;
+                let (source, disk, is_limited) = (
+                    Arc::clone(&self.source),
+                    self.options.volume_disk(),
+                    !pass.is_last,
+                );
+                let send = move |out: &mut dyn Write| source.send(&disk, &pass, out);
+                return volumes::relay(send, is_limited, &reply).await;
             }
         };
         Ok(reply.send(&items).await?)

@@ -20,10 +20,10 @@ use tokio::{
 
 /// Most bytes in one message. The leader holds a few messages of each transfer.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Every byte crosses the leader, which has other work. The last pass is not limited.
+/// Every byte crosses the leader, which has other work. A move's last pass is not limited.
 const MAX_BYTES_PER_SECOND: u64 = 128 << 20;
 
-/// The named volumes, or only one of them without its size.
+/// The named volumes, or only one of them without its size, and then its standby copy.
 pub(super) async fn list(
     executor: &dyn Executor,
     disk: VolumeDisk,
@@ -37,6 +37,10 @@ pub(super) async fn list(
     if let Some(name) = name.as_ref().filter(|_| volumes.is_empty()) {
         volumes.extend(executor.plugin_volumes().and_then(|it| it.recorded(name)));
     }
+    let valid = name
+        .as_deref()
+        .filter(|it| swarm_model::volumes::is_name(it));
+    let standby = valid.map(|it| disk.good_copy(it)).transpose()?.flatten();
     let items = volumes.into_iter().map(move |volume| {
         let has_options = !volume.driver.makes_directory(&volume.options);
         let is_measured = name.is_none() && !has_options;
@@ -48,7 +52,12 @@ pub(super) async fn list(
             has_options,
         }))
     });
-    spawn_blocking(|| items.collect()).await?
+    spawn_blocking(|| {
+        items
+            .chain(standby.map(ReplyItem::Standby).map(Ok))
+            .collect()
+    })
+    .await?
 }
 
 /// Sends the passes of volumes.
@@ -61,31 +70,36 @@ pub(super) struct Source {
     sent: Mutex<BTreeMap<String, u64>>,
 }
 
-impl Source {
-    pub(super) async fn send(
-        self: Arc<Self>,
-        disk: VolumeDisk,
-        pass: VolumePass,
-        reply: &ReplySender,
-    ) -> anyhow::Result<()> {
-        let (chunks, mut queue) = mpsc::channel(2);
-        let is_limited = !pass.is_last;
-        let sender = spawn_blocking(move || self.run(&disk, &pass, Chunks(chunks)));
-        let mut due = Instant::now();
-        while let Some(chunk) = queue.recv().await {
-            let nanos = chunk.len() as u64 * 1_000_000_000 / MAX_BYTES_PER_SECOND;
-            // Timers tick in milliseconds, so a short burst is allowed.
-            let earliest = Instant::now() - Duration::from_millis(50);
-            due = due.max(earliest) + Duration::from_nanos(nanos);
-            if is_limited && due > Instant::now() {
-                sleep_until(due).await;
-            }
-            reply.send(&[ReplyItem::Data(chunk)]).await?;
+/// Replies with what `send` writes in a thread of its own.
+pub(super) async fn relay(
+    send: impl FnOnce(&mut dyn Write) -> anyhow::Result<()> + Send + 'static,
+    is_limited: bool,
+    reply: &ReplySender,
+) -> anyhow::Result<()> {
+    let (chunks, mut queue) = mpsc::channel(2);
+    let mut out = BufWriter::with_capacity(CHUNK_BYTES, Chunks(chunks));
+    let sender = spawn_blocking(move || send(&mut out).and_then(|()| Ok(out.flush()?)));
+    let mut due = Instant::now();
+    while let Some(chunk) = queue.recv().await {
+        let nanos = chunk.len() as u64 * 1_000_000_000 / MAX_BYTES_PER_SECOND;
+        // Timers tick in milliseconds, so a short burst is allowed.
+        let earliest = Instant::now() - Duration::from_millis(50);
+        due = due.max(earliest) + Duration::from_nanos(nanos);
+        if is_limited && due > Instant::now() {
+            sleep_until(due).await;
         }
-        sender.await?
+        reply.send(&[ReplyItem::Data(chunk)]).await?;
     }
+    sender.await?
+}
 
-    fn run(&self, disk: &VolumeDisk, pass: &VolumePass, out: Chunks) -> anyhow::Result<()> {
+impl Source {
+    pub(super) fn send(
+        &self,
+        disk: &VolumeDisk,
+        pass: &VolumePass,
+        out: &mut dyn Write,
+    ) -> anyhow::Result<()> {
         let name = &pass.name;
         let turn = self.turn(name);
         let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
@@ -99,15 +113,14 @@ impl Source {
         let sent = || self.sent.lock().unwrap_or_else(PoisonError::into_inner);
         let base = sent().remove(name).filter(|id| *id == pass.base);
         let (is_last, index) = (pass.is_last, disk.index(name)?);
-        let mut out = BufWriter::with_capacity(CHUNK_BYTES, out);
         let summary = copier::send(
             &volume.mountpoint,
             &index,
             copier::Pass { base, is_last },
-            &mut out,
+            out,
         )?;
         sent().extend((!is_last).then(|| (name.clone(), summary.id)));
-        Ok(out.flush()?)
+        Ok(())
     }
 
     fn turn(&self, name: &str) -> Arc<Mutex<()>> {

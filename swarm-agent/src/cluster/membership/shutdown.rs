@@ -64,6 +64,10 @@ impl Member {
         Ok(())
     }
 
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.shutting_down.is_cancelled()
+    }
+
     /// The only manager has to notify the other nodes before it ends, or they would go on sending
     /// to this one, and would not start the replacements of its tasks.
     async fn until_down(&self, id: &NodeId) {

@@ -124,22 +124,26 @@ impl Node {
         let supervisor = supervise(parts, role, manager).await?;
         let underlay = interfaces::underlay(&parts.netlink, state.announced()).await?;
         parts.network.join(&state, &underlay).await?;
-        let leader = LeaderLink::default();
         let host = Arc::new(WorkerContext {
             description: parts.facts.description(NodeTls::default()),
             executor: Arc::clone(&parts.executor),
             network: Arc::clone(&parts.network),
-            leader: leader.clone(),
+            leader: LeaderLink::default(),
             resolv_conf: parts.options.resolv_conf.clone(),
             volumes: Volumes::new(state.node_id.clone(), parts.options.volume_disk()),
+            ingress: worker::IngressAddresses::new(
+                state.node_id.clone(),
+                parts.options.ingress_address_hook.clone(),
+                parts.options.run_dir.clone(),
+            ),
             starting_devices: swarm_agent_executor::KeyedLock::default(),
         });
         let mut encryption = encryption(parts, &state, underlay.mtu);
         encryption.resume(&parts.state).await;
         let volumes = host.volumes.records();
-        let worker = Worker::start(parts.state.clone(), host).await;
+        let worker = Worker::start(parts.state.clone(), Arc::clone(&host)).await;
         parts.network.standby().dismiss_earlier().await;
-        let mut node = Self::connect(parts, state, role, (worker, leader), roles, encryption);
+        let mut node = Self::connect(parts, state, role, (worker, host), roles, encryption);
         node.volumes = volumes;
         node.watch_address(parts);
         node.watch_port(parts);
@@ -152,7 +156,7 @@ impl Node {
         parts: &Parts,
         state: NodeState,
         role: Role,
-        (worker, leader): (mpsc::UnboundedSender<worker::Command>, LeaderLink),
+        (worker, host): (mpsc::UnboundedSender<worker::Command>, Arc<WorkerContext>),
         roles: mpsc::UnboundedSender<DesiredRole>,
         encryption: Encryption,
     ) -> Self {
@@ -166,6 +170,7 @@ impl Node {
         let (plane, live_peers) = (encryption.plane.clone(), encryption.live_peers.subscribe());
         let (tunnel_keys, renew) = (encryption.public_keys.subscribe(), encryption.renew.clone());
         tokio::spawn(until(stop.subscribe(), encryption.run()));
+        let leader = host.leader.clone();
         let connection = Connection {
             key: Arc::clone(&parts.key),
             options: parts.options.clone(),
@@ -175,7 +180,7 @@ impl Node {
             ejections: plane.ejections(),
             findings: plane.findings().clone(),
             addresses: plane.addresses(),
-            calls: CallHandler::new(parts, plane.clone(), leader.clone()),
+            calls: CallHandler::new(parts, plane.clone(), host),
             tunnel_keys,
             announcements: parts.network.announcements(),
             plugins: parts.plugins.available(),

@@ -17,7 +17,7 @@ use std::{
 };
 
 use swarm_agent_core::{
-    datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
+    datapath::{Held, HostNetwork, LocalFacts, LocalInterface, Owner},
     network_encryption::Needs,
     network_test::Fixture,
 };
@@ -82,6 +82,8 @@ enum Change {
     Secure(BTreeMap<NodeId, u32>),
     /// See [`LocalFacts::floating`].
     Floating(BTreeMap<u32, Vec<FloatingAddress>>),
+    /// See [`LocalFacts::held`].
+    Hold(IpAddr, Option<Held>),
     BeginTest(Fixture),
     /// By the node's number in that test.
     EndTest(u16),
@@ -206,6 +208,15 @@ impl DataPlane {
         addresses: BTreeMap<u32, Vec<FloatingAddress>>,
     ) -> Result<(), DataPlaneError> {
         self.change(Change::Floating(addresses)).await
+    }
+
+    /// Makes the programs reply for an ingress address, or with `None` stop that.
+    pub(crate) async fn hold(
+        &self,
+        address: IpAddr,
+        held: Option<Held>,
+    ) -> Result<(), DataPlaneError> {
+        self.change(Change::Hold(address, held)).await
     }
 
     /// Sets the bans for programs that are loaded from now on, and for [`Self::enforce_bans`].

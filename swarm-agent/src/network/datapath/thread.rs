@@ -262,6 +262,8 @@ impl Plane {
             Change::Sweep => drop(self.datapath.sweep()?),
             Change::Log => self.datapath.enable_log()?,
             Change::Floating(addresses) => self.facts.floating = addresses,
+            Change::Hold(address, Some(held)) => drop(self.facts.held.insert(address, held)),
+            Change::Hold(address, None) => drop(self.facts.held.remove(&address)),
             Change::Secure(devices) => self.facts.secure = devices,
             Change::Network(network) => {
                 self.facts.network = network;

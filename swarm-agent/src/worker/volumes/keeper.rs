@@ -16,7 +16,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::{Assigned, lock, transfer::Transfer};
+use super::{Assigned, lock, standby::StandbyKeeper, transfer::Transfer};
 use crate::worker::{WorkerContext, spec::TASK_LABEL};
 
 /// How often the disk is read while the record does not change. The operator may remove a volume,
@@ -40,9 +40,11 @@ pub(super) async fn run(host: Arc<WorkerContext>, assigned: Arc<Assigned>) {
         reported: None,
         transfer: None,
     };
+    let mut standby = StandbyKeeper::default();
     loop {
         let volume = changes.borrow_and_update().clone().map(|info| info.volume);
-        let pause = match keeper.step().await {
+        Box::pin(standby.step(&keeper.host, &keeper.assigned)).await;
+        let pause = match keeper.step(volume.is_some()).await {
             Ok(Some(pause)) => pause,
             Ok(None) => return,
             Err(error) => {
@@ -52,13 +54,15 @@ pub(super) async fn run(host: Arc<WorkerContext>, assigned: Arc<Assigned>) {
         };
         if timeout(pause, changes.changed()).await.is_ok() {
             keeper.reported = None;
+            standby.forget_reports();
         }
     }
 }
 
 impl Keeper {
-    /// Returns the pause before the next step, or `None` at the end.
-    async fn step(&mut self) -> anyhow::Result<Option<Duration>> {
+    /// Returns the pause before the next step, or `None` at the end. If the volume `was_assigned`
+    /// at the standby's step, that has yet to clean up.
+    async fn step(&mut self, was_assigned: bool) -> anyhow::Result<Option<Duration>> {
         let (host, assigned) = (Arc::clone(&self.host), Arc::clone(&self.assigned));
         let (volumes, name) = (&host.volumes, &assigned.name);
         let guard = assigned.disk.lock().await;
@@ -71,7 +75,7 @@ impl Keeper {
         let Some(info) = info else {
             block_in_place(|| volumes.disk.forget_removal(name))?;
             let mut entries = lock(&volumes.entries);
-            let is_back = assigned.info.borrow().is_some();
+            let is_back = assigned.info.borrow().is_some() || was_assigned;
             entries.retain(|known, _| is_back || known != name);
             return Ok(is_back.then_some(Duration::ZERO));
         };
@@ -82,6 +86,10 @@ impl Keeper {
             }
             self.report(&info.volume, fact);
             return Ok(Some(POLL));
+        }
+        if step == NodeStep::SetAsideUnused && !is_in_use(&host, name).await? {
+            block_in_place(|| volumes.disk.apply(name, &NodeStep::SetAside))?;
+            return Ok(Some(Duration::ZERO));
         }
         drop(guard);
         self.work(&info, &step).await.map(Some)
@@ -140,6 +148,11 @@ async fn measure(host: &WorkerContext, name: &str) -> anyhow::Result<VolumeFact>
     let bytes = spawn_blocking(move || copier::uncompressed_bytes(&volume.mountpoint)).await?;
     let labels = volume.labels;
     Ok(VolumeFact::Measured { bytes, labels })
+}
+
+async fn is_in_use(host: &WorkerContext, name: &str) -> anyhow::Result<bool> {
+    let mut all = host.executor.list().await?.into_iter();
+    Ok(all.any(|it| matches!(it.status, Status::Running { .. }) && uses_volume(&it.spec, name)))
 }
 
 /// Refuses a standalone container with the volume, which the managers can neither stop nor move,

@@ -1,7 +1,10 @@
 //! The node's part in the homes and moves of volumes. Each assigned volume has a keeper, which makes
-//! the disk follow the record and reports what it finds. `transfer` is the target's side of a move.
+//! the disk follow the record and reports what it finds. `transfer` is the target's side of a move,
+//! `standby` has both sides of a standby copy, and `pass` is what they share.
 
 mod keeper;
+mod pass;
+mod standby;
 mod transfer;
 
 use std::{
@@ -29,6 +32,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 
 use super::{WorkerContext, spec::TASK_LABEL};
+pub(crate) use standby::send_to_standby;
 
 /// The volumes that this node has a part in.
 #[derive(Debug)]
@@ -43,6 +47,7 @@ pub(crate) struct Volumes {
     closed: CancellationToken,
     /// By volume. Held from the check for another writer until a container runs.
     pub(super) starting: KeyedLock,
+    standbys: standby::Standbys,
 }
 
 type Entries = Arc<Mutex<BTreeMap<String, Arc<Assigned>>>>;
@@ -78,6 +83,18 @@ struct Assigned {
     disk: tokio::sync::Mutex<()>,
 }
 
+impl Assigned {
+    /// Resolves when the volume is no longer assigned, or no longer meets a condition.
+    async fn until_not(&self, condition: impl Fn(&Volume) -> bool) {
+        let mut changes = self.info.subscribe();
+        drop(
+            changes
+                .wait_for(|info| !info.as_ref().is_some_and(|it| condition(&it.volume)))
+                .await,
+        );
+    }
+}
+
 impl Volumes {
     pub(crate) fn new(node: NodeId, disk: VolumeDisk) -> Self {
         Self {
@@ -88,6 +105,7 @@ impl Volumes {
             session: Mutex::default(),
             closed: CancellationToken::new(),
             starting: KeyedLock::default(),
+            standbys: standby::Standbys::default(),
         }
     }
 
@@ -153,6 +171,14 @@ impl Volumes {
         for (assigned, _) in self.of_task(task) {
             assigned.info.send_modify(|_| {});
         }
+    }
+
+    fn assigned(&self, name: &str) -> Option<Arc<Assigned>> {
+        lock(&self.entries).get(name).cloned()
+    }
+
+    fn info(&self, name: &str) -> Option<VolumeInfo> {
+        self.assigned(name)?.info.borrow().clone()
     }
 
     /// The task's assigned volumes, and whether it writes to each.

@@ -1,30 +1,30 @@
 //! The target of a move: pulls pass after pass through the leader into the staging directory.
 
 use std::{
-    io::{self, Read},
+    io::Read,
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail, ensure};
-use futures::TryStreamExt as _;
 use swarm_agent_core::volumes::Incoming;
 use swarm_agent_executor::copier;
 use swarm_model::{
-    agent_call::{CallFailure, ReplyItem, VolumePass},
+    agent_call::{CallFailure, VolumePass},
     assignments::VolumeInfo,
     backoff::Backoff,
     types::Volume,
     volumes::VolumeFact,
 };
-use tokio::{
-    sync::mpsc,
-    task::{block_in_place, spawn_blocking},
-};
+use tokio::task::block_in_place;
 use tracing::{info, warn};
 
-use super::{Assigned, keeper::check_users};
+use super::{
+    Assigned,
+    keeper::check_users,
+    pass::{has_converged, pull},
+};
 use crate::worker::{WorkerContext, runner::pull_image};
 
 /// What the target's disk keeps free besides the volume.
@@ -36,8 +36,6 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_s
 const IDLE: Duration = Duration::from_secs(10);
 /// Each report of progress is a write to the Raft log.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// Chunks between the connection and the disk.
-const QUEUE: usize = 8;
 
 /// One epoch of a move to this node.
 pub(super) struct Transfer {
@@ -53,15 +51,6 @@ pub(super) struct Transfer {
     converged: Option<Instant>,
     failures: u32,
     pauses: Backoff,
-}
-
-/// Whether a further pass would not shorten the last one.
-fn has_converged(passes: &[Duration]) -> bool {
-    const MAX_PASSES: usize = 5;
-    let [.., before, last] = *passes else {
-        return false;
-    };
-    last <= Duration::from_secs(1) || last >= before.mul_f32(0.8) || passes.len() >= MAX_PASSES
 }
 
 impl Transfer {
@@ -179,120 +168,30 @@ impl Transfer {
         volume: &Volume,
         is_last: bool,
     ) -> anyhow::Result<Result<(), CallFailure>> {
-        let pass = VolumePass {
-            name: volume.name.clone(),
-            id: volume.id.clone(),
-            epoch: volume.epoch,
+        let mut pass = VolumePass {
             base: self.base,
             is_last,
+            ..VolumePass::of(volume)
         };
-        let (chunks, queue) = mpsc::channel(QUEUE);
         let (host, record) = (Arc::clone(&self.host), volume.clone());
         let (directory, began) = (self.directory.clone(), Instant::now());
-        let receiver = spawn_blocking(move || {
+        let receive = move |input: &mut dyn Read| {
             let mut reported = began;
-            let mut progress = |bytes| {
+            copier::receive(&directory, input, &mut |bytes| {
                 if reported.elapsed() >= PROGRESS_INTERVAL && !is_last {
                     reported = Instant::now();
                     host.volumes.report(&record, VolumeFact::Progress(bytes));
                 }
                 Ok(())
-            };
-            let mut input = Chunks::new(queue);
-            let received = copier::receive(&directory, &mut input, &mut progress);
-            (received, input.has_begun)
-        });
-        let mut changes = self.assigned.info.subscribe();
-        let has_ended =
-            changes.wait_for(|info| info.as_ref().is_none_or(|it| !self.is_of(&it.volume)));
-        let fetched = tokio::select! {
-            fetched = self.fetch(&pass, chunks) => fetched,
-            () = async { drop(has_ended.await) } => Err(CallFailure::Error("the move has ended".to_owned())),
+            })
         };
-        let (received, has_begun) = receiver.await?;
-        if has_begun {
-            self.base = 0;
-        }
-        let summary = match (received, fetched) {
-            (Ok(summary), _) => summary,
-            (Err(_), Err(failure)) => return Ok(Err(failure)),
-            (Err(error), Ok(())) => return Err(error).context("cannot write the copy"),
-        };
-        let (sent, took) = (summary.sent_bytes, began.elapsed());
-        info!(volume = pass.name, is_last, sent, ?took, "pass of a move");
-        self.base = summary.id;
-        Ok(Ok(()))
-    }
-
-    /// Ends without a failure if the receiver has given up.
-    async fn fetch(
-        &self,
-        pass: &VolumePass,
-        chunks: mpsc::Sender<Vec<u8>>,
-    ) -> Result<(), CallFailure> {
-        let leader = self.host.leader.connect();
-        let leader = leader.map_err(|error| CallFailure::Error(error.message))?;
-        let mut items = leader.fetch_volume(pass).await?;
-        while let Some(item) = items.try_next().await? {
-            if let ReplyItem::Data(chunk) = item
-                && chunks.send(chunk).await.is_err()
-            {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The bytes of a pass, for a thread that blocks.
-struct Chunks {
-    queue: mpsc::Receiver<Vec<u8>>,
-    current: io::Cursor<Vec<u8>>,
-    has_begun: bool,
-}
-
-impl Chunks {
-    fn new(queue: mpsc::Receiver<Vec<u8>>) -> Self {
-        Self {
-            queue,
-            current: io::Cursor::default(),
-            has_begun: false,
-        }
-    }
-}
-
-impl Read for Chunks {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let read = self.current.read(buffer)?;
-            if read > 0 || buffer.is_empty() {
-                return Ok(read);
-            }
-            let Some(chunk) = self.queue.blocking_recv() else {
-                return Ok(0);
-            };
-            (self.current, self.has_begun) = (io::Cursor::new(chunk), true);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn passes_go_on_while_they_get_shorter_and_at_most_five_times() {
-        let cases: [(&[u64], bool); 6] = [
-            (&[0], false),
-            (&[60, 1], true),
-            (&[60, 9], false),
-            (&[60, 9, 8], true),
-            (&[90, 60, 30, 9], false),
-            (&[90, 60, 30, 9, 4], true),
-        ];
-        for (seconds, expected) in cases {
-            let passes: Vec<_> = seconds.iter().copied().map(Duration::from_secs).collect();
-            assert_eq!(has_converged(&passes), expected, "{seconds:?}");
-        }
+        let has_ended = self.assigned.until_not(|it| self.is_of(it));
+        let pulled = pull(&self.host, &mut pass, has_ended, receive).await;
+        self.base = pass.base;
+        Ok(pulled?.map(|summary| {
+            let (sent, took) = (summary.sent_bytes, began.elapsed());
+            info!(volume = pass.name, is_last, sent, ?took, "pass of a move");
+            self.base = summary.id;
+        }))
     }
 }

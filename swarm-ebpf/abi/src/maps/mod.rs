@@ -86,7 +86,7 @@ pub struct Meta {
     /// Rises by two with each plan, one step at a time. Its lowest bit says which copy of the
     /// [tables](names::TABLES) the programs read, and a change invalidates their caches.
     pub flips: u32,
-    /// [`Self::NO_IPSEC`], [`Self::CONVERTING`].
+    /// [`Self::NO_IPSEC`], [`Self::CONVERTING`], [`Self::INGRESS_ADDRESS`].
     pub flags: u32,
     /// Zero.
     pub pad: u32,
@@ -98,6 +98,8 @@ impl Meta {
     /// [`Self::flags`]: the flows of an earlier release are being copied into the table. A segment
     /// without a flow must not end its connection meanwhile.
     pub const CONVERTING: u32 = 2;
+    /// [`Self::flags`]: `local_addresses` has an ingress address.
+    pub const INGRESS_ADDRESS: u32 = 4;
 
     /// Whether the programs read the alternate copy of the tables.
     pub const fn is_alternate(&self) -> bool {
@@ -123,6 +125,11 @@ pub struct Hints {
     /// The counter from which the next SNAT port is computed. It lies far from the fields that every
     /// packet reads.
     pub next_port: u32,
+    /// For IPv4 and IPv6, the [`LocalAddressValue::token`] under which another machine has last
+    /// announced the ingress address.
+    pub yielded_tokens: [u32; 2],
+    /// Until when the programs do not reply under that token.
+    pub yields_until_s: [u32; 2],
 }
 
 impl Hints {

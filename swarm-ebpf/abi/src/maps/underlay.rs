@@ -45,8 +45,26 @@ pub struct LocalAddressKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LocalAddressValue {
-    /// Interface that carries it.
+    /// The interface that has it, or on which this node holds it as an ingress address; else 0.
     pub ifindex: u32,
+    /// The agent changes it to end the programs' yielding ([`super::Hints::yielded_tokens`]).
+    pub token: u32,
+    /// The MAC address in the replies for an ingress address.
+    pub mac: [u8; 6],
+    /// 1 for an ingress address, which the host's stack does not know.
+    pub is_ingress: u16,
+}
+
+impl LocalAddressValue {
+    /// An address that an interface has.
+    pub const fn on(ifindex: u32) -> Self {
+        Self {
+            ifindex,
+            token: 0,
+            mac: [0; 6],
+            is_ingress: 0,
+        }
+    }
 }
 
 /// `nics` key: an interface of the node outside of the overlay.

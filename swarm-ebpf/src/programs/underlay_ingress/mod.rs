@@ -8,6 +8,7 @@
 //!   (`coalesced`);
 //! - to one of this node's addresses: packets for backends on other nodes (`mesh::relay`), replies
 //!   in masqueraded flows, then published ports that no process of the node has;
+//! - ARP and neighbour solicitations for an ingress address that this node holds get a reply;
 //! - everything else is not ours and passes, unless the host would forward it into the overlay
 //!   (`transit`) or to a port whose policy forbids it.
 //!
@@ -20,7 +21,7 @@ use aya_ebpf::bindings::tcx_action_base::TCX_NEXT;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_abi::allow_list::SUB_INTERFACES;
-use swarm_abi::hdr::ipproto;
+use swarm_abi::hdr::{eth, ipproto};
 use swarm_abi::maps::{INGRESS_FORWARD_VNI, MASQUERADE_VNI, PublishedValue};
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
@@ -32,7 +33,7 @@ use crate::lb::Search;
 use crate::nat::{masquerade, mesh, related_dispatch};
 use crate::observe::{counters, ends, trace};
 use crate::packet::{L3, Packet};
-use crate::reply::reject;
+use crate::reply::{ingress_address, neighbour, reject};
 use crate::scratch::Context;
 use crate::{flow_cache, ip, maps, policy, route};
 
@@ -86,8 +87,10 @@ fn is_vxlan(cx: Context, packet: Packet) -> bool {
 #[inline(always)]
 fn from_outside(cx: Context, packet: Packet) -> Outcome {
     if let Err(reason) = ip::parse(packet, cx.parsed()) {
-        policy::check_unparsed(cx, reason)?;
-        return policy::check_transit(cx, packet, true);
+        return unparsed(cx, packet, reason);
+    }
+    if let Some(outcome) = at_link_layer(cx, packet) {
+        return outcome;
     }
     if let Some(outcome) = flow_cache::forward(cx, packet, false) {
         return outcome;
@@ -110,7 +113,7 @@ fn from_outside(cx: Context, packet: Packet) -> Outcome {
         if cx.is_related() {
             return related_dispatch::from_outside(cx, packet);
         }
-        masquerade::reply(cx, packet, MASQUERADE_VNI).unwrap_or_else(|| to_host(cx, packet))
+        masquerade::reply(cx, packet, MASQUERADE_VNI).unwrap_or_else(|| to_closed_port(cx, packet))
     } else if let Some(published) = at_new_address(cx, packet) {
         conntrack::locate(cx, Kind::Port, INGRESS_FORWARD_VNI);
         mesh::from_client(cx, packet, published)
@@ -124,6 +127,37 @@ fn from_outside(cx: Context, packet: Packet) -> Outcome {
         fragments::forget(cx);
     }
     outcome
+}
+
+#[inline(always)]
+fn unparsed(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
+    if cx.has_ingress_address() && packet.protocol_be() == eth::ARP_BE {
+        return ingress_address::arp(cx, packet);
+    }
+    policy::check_unparsed(cx, reason)?;
+    policy::check_transit(cx, packet, true)
+}
+
+/// Neighbour discovery for an ingress address, and its frames that a switch floods to all nodes.
+#[inline(always)]
+fn at_link_layer(cx: Context, packet: Packet) -> Option<Outcome> {
+    if !cx.has_ingress_address() {
+        return None;
+    }
+    if neighbour::is_discovery(cx) {
+        return ingress_address::discovery(cx, packet);
+    }
+    (!packet.is_for_host() && ingress_address::is_destination(cx)).then_some(Ok(Verdict::Pass))
+}
+
+/// Handles a packet to one of the node's addresses that is for no published port and no flow.
+#[inline(always)]
+fn to_closed_port(cx: Context, packet: Packet) -> Outcome {
+    if cx.has_ingress_address() && ingress_address::is_destination(cx) {
+        policy::check_bans(cx)?;
+        return ingress_address::unpublished(cx, packet);
+    }
+    to_host(cx, packet)
 }
 
 /// Handles a packet for a published port, whose flow [`mesh::relay_packet`] has looked for. A task may

@@ -1,13 +1,17 @@
 //! Cluster settings and join tokens.
 
+use alloc::format;
+
 use swarm_model::{
     ca::new_secret,
     error::{Code, ControlError},
+    feature_level,
     id::Random,
+    labels::ingress_address::addresses,
     requests::TokenRotation,
     store::{Object, Store, Transaction},
     time::Timestamp,
-    types::{ClusterSpec, RootRotation, Version},
+    types::{ClusterSpec, Labels, RootRotation, Version},
 };
 
 use super::{
@@ -53,8 +57,9 @@ pub fn update_cluster(
     sizes::cluster(&update.spec, Some(&cluster.spec))?;
     validate::cluster_spec(&update.spec)?;
     let before = &cluster.spec.annotations.labels;
-    swarm_model::feature_level::check_spellings(store, &update.spec.annotations.labels)?;
+    feature_level::check_spellings(store, &update.spec.annotations.labels)?;
     super::volume::check_volume_policy(store, &update.spec.annotations.labels, Some(before))?;
+    check_ingress_addresses(store, &update.spec.annotations.labels, before)?;
     let mut cluster = cluster.clone();
     let autolock = update.spec.auto_lock_managers;
     if cluster.spec.node_cert_expiry != update.spec.node_cert_expiry {
@@ -77,4 +82,25 @@ pub fn update_cluster(
     cluster.meta.note_new_spec();
     let version = cluster.meta.version;
     Ok(Transaction::new(now).put(Object::Cluster(cluster), version))
+}
+
+/// Refuses a new ingress address that an older release would ignore, or that a node has.
+fn check_ingress_addresses(
+    store: &Store,
+    labels: &Labels,
+    before: &Labels,
+) -> Result<(), ControlError> {
+    let [wanted, known] = [labels, before].map(|it| addresses(it).unwrap_or_default());
+    for address in wanted.iter().filter(|it| !known.contains(it)) {
+        feature_level::check_all(store, "an ingress address", feature_level::INGRESS_ADDRESS)?;
+        let mut described = store.nodes().filter_map(|node| node.description.as_ref());
+        if let Some(owner) = described.find(|it| it.addresses.contains(address)) {
+            let text = format!(
+                "the ingress address {address} is in use: {} has it",
+                owner.hostname
+            );
+            return Err(ControlError::new(Code::InvalidArgument, text));
+        }
+    }
+    Ok(())
 }

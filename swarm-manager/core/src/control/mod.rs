@@ -45,7 +45,7 @@ pub use user::{
     USER_CERTIFICATE_LIFETIME, authenticate, check_user, create_user, remove_user, renew_user,
     server_names, user_root,
 };
-pub use volume::{change_volume, other_home, volume_source};
+pub use volume::{change_volume, other_home, standby_source, volume_source};
 
 /// Refuses a request that was made from an older specification than the current one.
 fn check_version(seen: Version, current: Meta) -> Result<(), ControlError> {

@@ -1,24 +1,28 @@
-//! `volume move` and `volume adopt`, and the right of a node to read another one's volume.
+//! `volume move`, `adopt` and `sync`, and the right of a node to read another one's volume.
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 
 use swarm_model::{
+    agent_call::VolumePass,
     error::{Code, ControlError},
     feature_level,
     id::{NodeId, Random, TaskId},
     labels::{
         self,
-        volume::{POLICY, WRITERS},
+        volume::{POLICY, STANDBY, WRITERS},
     },
     requests::{VolumeChange, find_node},
     store::{Draft, Store, Transaction},
     time::Timestamp,
-    types::{ContainerSpec, Labels, MovePhase, Node, NodeState, OldCopy, Volume, VolumeData},
+    types::{
+        ContainerSpec, Generation, Labels, MovePhase, Node, NodeState, OldCopy, Volume, VolumeData,
+    },
     volumes::{is_name, live_tasks, mounted},
 };
 
 use crate::{
     scheduler::Placements,
+    standby,
     volume_moves::{Abort, Group, abort, moving_from, slots},
     volumes::{begin_recheck, hostname, knows_homes, with_new_home},
 };
@@ -98,12 +102,77 @@ pub fn change_volume(
                 });
             }
         }
+        VolumeChange::Sync { is_forced } => {
+            request_cycle(&mut draft, find(store, name)?, *is_forced)?;
+        }
+        VolumeChange::Promote { node, copy } => {
+            promote(&mut draft, find_node(store, node)?, copy, rng)?;
+        }
         VolumeChange::Unpin => draft.put_volume(Volume {
             is_pinned: false,
             ..find(store, name)?.clone()
         }),
     }
     Ok(draft.into_transaction())
+}
+
+fn request_cycle(
+    draft: &mut Draft<'_>,
+    volume: &Volume,
+    is_forced: bool,
+) -> Result<(), ControlError> {
+    let name = &volume.name;
+    if volume.standby.is_none() && standby::schedule(draft, volume).is_none() {
+        return Err(refused(format!(
+            "volume {name} has no standby: give its service the label {STANDBY}"
+        )));
+    }
+    let group = volume.standby.iter().flat_map(|it| &it.group);
+    for name in group.chain([name]) {
+        standby::edit(draft, name, |it| {
+            it.is_forced |= is_forced;
+            it.is_requested = true;
+        });
+    }
+    Ok(())
+}
+
+/// Makes a node's standby copies of a group the data. The home has newer data, and sets it aside.
+fn promote(
+    draft: &mut Draft<'_>,
+    node: &Node,
+    copy: &Generation,
+    rng: &mut dyn Random,
+) -> Result<(), ControlError> {
+    for name in &copy.group {
+        let before = draft.volume(name).cloned().unwrap_or_default();
+        if before.node == node.id && before.promoted == Some(copy.cycle) {
+            continue;
+        }
+        if before.node == node.id && before.data != VolumeData::Missing {
+            return Err(refused(format!(
+                "{} is the home of volume {name} already",
+                before.hostname
+            )));
+        }
+        let own = before.standby.as_ref().filter(|it| it.copy_node == node.id);
+        if own
+            .and_then(|it| it.copy.as_ref())
+            .is_some_and(|it| it.cycle > copy.cycle)
+        {
+            return Err(refused(format!(
+                "volume {name} has just got a newer copy: try again"
+            )));
+        }
+        adopt(draft, name, node, false, rng)?;
+        let mut volume = draft.volume(name).cloned().unwrap_or_default();
+        (volume.data, volume.promoted) = (VolumeData::Arriving, Some(copy.cycle));
+        for old in &mut volume.old_copies {
+            old.is_newer |= old.node == before.node;
+        }
+        draft.put_volume(volume);
+    }
+    Ok(())
 }
 
 fn begin_move(
@@ -296,6 +365,20 @@ pub fn volume_source(
     })
 }
 
+/// The same for the target of a standby's cycle.
+pub fn standby_source(
+    store: &Store,
+    caller: &NodeId,
+    pass: &VolumePass,
+) -> Result<NodeId, ControlError> {
+    let is_of_pass = |it: &&Volume| it.id == pass.id && it.cycle_to(caller) == Some(pass.cycle);
+    let volume = store.volume(&pass.name).filter(is_of_pass);
+    volume.map(|volume| volume.node.clone()).ok_or_else(|| {
+        let text = format!("volume {} is not being copied to node {caller}", pass.name);
+        ControlError::new(Code::PermissionDenied, text)
+    })
+}
+
 /// The hostname of the node that has the data of a volume which the swarm keeps or uses, unless that is
 /// `caller`.
 pub fn other_home<'s>(store: &'s Store, caller: &NodeId, name: &str) -> Option<&'s str> {
@@ -315,6 +398,16 @@ pub(super) fn check_volume_policy(
     if labels.contains_key(WRITERS) && before.is_none_or(|it| !it.contains_key(WRITERS)) {
         let what = format!("label {WRITERS}");
         feature_level::check_nodes(store, &what, feature_level::VOLUME_WRITERS)?;
+    }
+    let has_standby = |it: &Labels| matches!(labels::volume::standby(it), Ok(Some(_)));
+    if has_standby(labels) && !before.is_some_and(has_standby) {
+        feature_level::check_all(store, &format!("label {STANDBY}"), feature_level::STANDBY)?;
+        if !labels::volume::policy(labels, store.cluster()).is_strict() {
+            let text = format!(
+                "label {STANDBY} needs the label {POLICY}=keep or move: without it, a task starts empty when its node is lost"
+            );
+            return Err(ControlError::new(Code::InvalidArgument, text));
+        }
     }
     let is_new = before.is_none_or(|before| before.get(POLICY) != labels.get(POLICY));
     if !is_new || !labels::volume::policy(labels, None).is_strict() {

@@ -51,6 +51,7 @@ fn lines(set: &Assignments) -> Vec<String> {
         Assignment::File(file) => Some(alloc::format!("file of {:?}", file.data)),
         Assignment::Container(own) => Some(alloc::format!("container {}", own.names[0])),
         Assignment::Volume(info) => Some(alloc::format!("volume {}", info.volume.name)),
+        Assignment::Holder(holder) => Some(alloc::format!("holder of {}", holder.address)),
         Assignment::Bans(shard) => Some(alloc::format!("bans {}", shard.number)),
     };
     let mut lines: Vec<String> = set.values().filter_map(line).collect();
@@ -287,6 +288,7 @@ fn aliases_stand_for_tasks_where_there_is_no_vip() {
         | Assignment::File(_)
         | Assignment::Container(_)
         | Assignment::Volume(_)
+        | Assignment::Holder(_)
         | Assignment::Bans(_) => None,
     });
     let task = cluster.store.tasks().next().unwrap();

@@ -77,15 +77,16 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
                 recheck.later.clear();
             }
             let mut tasks = Vec::new();
+            let mut is_target = volume.cycle_to(node).is_some();
             if let Some(moving) = &mut volume.moving {
                 moving.done_bytes = 0;
-                if moving.target == *node && moving.phase == MovePhase::Copying {
-                    let mounts =
-                        |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
-                    let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
-                    let running = live.filter(|task| task.status.state == TaskState::Running);
-                    tasks.extend(running.filter(mounts).cloned());
-                }
+                is_target = moving.target == *node && moving.phase == MovePhase::Copying;
+            }
+            if is_target {
+                let mounts = |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
+                let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
+                let running = live.filter(|task| task.status.state == TaskState::Running);
+                tasks.extend(running.filter(mounts).cloned());
             }
             VolumeInfo { volume, tasks }
         })

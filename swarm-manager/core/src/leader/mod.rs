@@ -177,10 +177,9 @@ impl Leader {
         if let Some(next) = draft.cluster().and_then(|found| forget_ended(found, now)) {
             draft.put_cluster(next);
         }
+        crate::ingress_address::drive(&mut draft);
         let task_move = self.supervise_task_move(&mut draft, uptime);
-        let moves = volume_moves::drive(&mut draft, &self.placements);
-        volumes::conclude_rechecks(&mut draft, rng);
-        volumes::conclude_searches(&mut draft);
+        let moves = self.drive_volumes(&mut draft, rng);
         self.reconcile(&mut draft, uptime, rng);
         self.proposed = Proposed::of(&draft);
         let transaction = self.with_removals(store, draft.into_transaction(), uptime);
@@ -212,6 +211,15 @@ impl Leader {
             .chain(self.cron.rest(now, uptime))
             .min(),
         }
+    }
+
+    /// Returns when a move or a standby copy is due.
+    fn drive_volumes(&self, draft: &mut Draft<'_>, rng: &mut dyn Random) -> Option<Timestamp> {
+        let moves = volume_moves::drive(draft, &self.placements);
+        volumes::conclude_rechecks(draft, rng);
+        volumes::conclude_searches(draft);
+        let cycles = crate::standby::drive(draft, &self.placements);
+        moves.into_iter().chain(cycles).min()
     }
 
     /// Adds the removals of retired secrets and configs. `None` if there is nothing to write.

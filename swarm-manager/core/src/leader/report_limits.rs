@@ -72,6 +72,11 @@ fn findings(found: &mut HostFindings) {
     found.silent_tunnels.truncate(HostFindings::MAX);
     found.denials.truncate(HostFindings::MAX);
     found.disks.truncate(HostFindings::MAX);
+    found.ingress.truncate(HostFindings::MAX);
+    for report in &mut found.ingress {
+        shorten(&mut report.rival);
+        shorten(&mut report.hook_error);
+    }
     for denial in &mut found.denials {
         shorten(&mut denial.source);
         shorten(&mut denial.destination);

@@ -25,14 +25,21 @@ pub struct Transfer<'a> {
 }
 
 impl<'a> Transfer<'a> {
-    /// Refuses unless the task is assigned to the caller or moves there, and has not ended.
+    /// Refuses unless the task is assigned to the caller or its data goes there, and has not ended.
     pub fn of(store: &'a Store, caller: &NodeId, task: &TaskId) -> Result<Self, ControlError> {
         let is_live = |task: &Task| task.is_wanted() && !task.status.state.is_terminal();
         let found = store.task(task);
         let moves_here = |task: &Task| {
             let volumes = mounted(task).into_iter();
-            let mut moves = volumes.filter_map(|it| store.volume(&it.name)?.moving.as_ref());
-            moves.any(|moving| moving.target == *caller)
+            volumes
+                .filter_map(|it| store.volume(&it.name))
+                .any(|volume| {
+                    volume
+                        .moving
+                        .as_ref()
+                        .is_some_and(|it| it.target == *caller)
+                        || volume.cycle_to(caller).is_some()
+                })
         };
         let is_callers = |task: &Task| task.node == *caller || moves_here(task);
         let Some(task) = found.filter(|task| is_callers(task) && is_live(task)) else {

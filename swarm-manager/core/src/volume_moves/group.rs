@@ -10,16 +10,20 @@ use core::time::Duration;
 
 use swarm_model::{
     constraint::Constraint,
+    feature_level,
     id::NodeId,
     labels,
     store::Draft,
-    types::{Availability, Node, NodeState, Service, Task, Volume, VolumeData, VolumeMove},
+    types::{
+        Availability, FeatureLevel, Labels, Node, NodeState, Service, Task, Volume, VolumeData,
+        VolumeMove,
+    },
     volumes::{followed, mounted, prototype},
 };
 
 use crate::{
     scheduler::{Placements, room_for},
-    volumes::{hostname, immovable_data, knows_homes, raise_epoch},
+    volumes::{hostname, immovable_data, raise_epoch},
 };
 
 /// What moves together.
@@ -27,9 +31,11 @@ use crate::{
 pub(crate) struct Group {
     home: NodeId,
     /// Ordered by name.
-    pub(super) volumes: Vec<Volume>,
+    pub(crate) volumes: Vec<Volume>,
     /// The tasks that the target will get.
     tasks: Vec<Task>,
+    /// What the agents at both ends need.
+    level: FeatureLevel,
 }
 
 /// The next task of each slot of a service. A service without tasks has one, because its volumes
@@ -69,8 +75,18 @@ pub(super) fn must_leave(draft: &Draft<'_>, volume: &Volume) -> bool {
 impl Group {
     /// The group of a volume, or why it cannot move.
     pub(crate) fn of(draft: &Draft<'_>, first: &Volume) -> Result<Self, String> {
+        Self::gather(draft, first, true)
+    }
+
+    /// The group of a volume for a standby copy, which data that cannot move does not prevent.
+    pub(crate) fn of_standby(draft: &Draft<'_>, first: &Volume) -> Result<Self, String> {
+        Self::gather(draft, first, false)
+    }
+
+    fn gather(draft: &Draft<'_>, first: &Volume, is_move: bool) -> Result<Self, String> {
         let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
         let services = draft.services().filter(has_mounts);
+        let services = services.filter(|it| is_move || !it.spec.mode.is_per_node());
         let mut others: Vec<Task> = services.flat_map(|it| slots(draft, it)).collect();
         let (mut volumes, mut tasks) = (BTreeMap::new(), Vec::new());
         let mut open = Vec::from([first]);
@@ -80,7 +96,9 @@ impl Group {
             }
             check_volume(volume)?;
             for task in others.extract_if(.., |task| mounts(task, &volume.name)) {
-                check_user(draft, &task, volume)?;
+                if is_move {
+                    check_user(draft, &task, volume)?;
+                }
                 let beside = followed(draft, &task).into_iter();
                 let beside = beside.filter_map(|(mount, _)| draft.volume(&mount.name));
                 open.extend(beside.filter(|it| it.node == first.node));
@@ -91,6 +109,11 @@ impl Group {
             home: first.node.clone(),
             volumes: volumes.into_values().cloned().collect(),
             tasks,
+            level: if is_move {
+                feature_level::VOLUMES
+            } else {
+                feature_level::STANDBY
+            },
         })
     }
 
@@ -99,6 +122,16 @@ impl Group {
         let labels = self.tasks.iter().map(|it| &it.service_annotations.labels);
         let limits = labels.map(|it| labels::volume::max_downtime(it, draft.cluster()));
         limits.min().unwrap_or(labels::volume::DEFAULT_MAX_DOWNTIME)
+    }
+
+    /// The lowest limit among its services that have one of their own, or else the swarm's.
+    pub(crate) fn max_freeze(&self, draft: &Draft<'_>) -> Duration {
+        let limit = |labels: &Labels| labels::volume::max_freeze(labels, draft.cluster());
+        let labels = self.tasks.iter().map(|it| &it.service_annotations.labels);
+        let own = labels.filter(|it| it.contains_key(labels::volume::MAX_FREEZE));
+        own.map(limit)
+            .min()
+            .unwrap_or_else(|| limit(&Labels::new()))
     }
 
     /// Why the group cannot go to a node.
@@ -111,7 +144,8 @@ impl Group {
         let home = draft.node(&self.home);
         let architecture = |node: &Node| Some(node.description.as_ref()?.platform.clone());
         let mut ends = [target].into_iter().chain(home);
-        if let Some(old) = ends.find(|node| !knows_homes(node)) {
+        let level = |node: &Node| Some(node.description.as_ref()?.feature_level);
+        if let Some(old) = ends.find(|node| level(node) < Some(self.level)) {
             let name = hostname(draft, &old.id);
             return Err(format!("the agent of {name} is too old: upgrade it"));
         }
@@ -129,7 +163,7 @@ impl Group {
     }
 
     /// The node with the fewest tasks that can take the group.
-    pub(super) fn best_target(
+    pub(crate) fn best_target(
         &self,
         draft: &Draft<'_>,
         placements: &Placements,

@@ -73,7 +73,7 @@ pub(crate) fn raise_epoch(volume: &mut Volume, now: Timestamp) {
     volume.epoch = volume.epoch.saturating_add(1).max(epoch_at(now));
 }
 
-fn epoch_at(time: Timestamp) -> u64 {
+pub(crate) fn epoch_at(time: Timestamp) -> u64 {
     time.0 / 1_000_000
 }
 
@@ -98,6 +98,8 @@ pub(crate) fn with_new_home(
         adopted_at: 0,
         search: Vec::new(),
         moving: None,
+        standby: None,
+        promoted: None,
         retry: MoveRetry::default(),
         old_copies,
         other_copies,

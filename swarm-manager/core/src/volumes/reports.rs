@@ -93,6 +93,8 @@ fn of_home(draft: &Draft<'_>, volume: &mut Volume, fact: &VolumeFact) -> bool {
         | VolumeFact::Synced
         | VolumeFact::Failed(_)
         | VolumeFact::Rechecked { .. }
+        | VolumeFact::Standby(_)
+        | VolumeFact::CycleEnded { .. }
         | VolumeFact::Deleted => return true,
     };
     if message.is_some() || volume.data == VolumeData::Missing {
@@ -164,6 +166,8 @@ fn of_move(moving: &mut VolumeMove, is_source: bool, node: &NodeId, fact: &Volum
         | VolumeFact::Copied(_)
         | VolumeFact::Failed(_)
         | VolumeFact::Rechecked { .. }
+        | VolumeFact::Standby(_)
+        | VolumeFact::CycleEnded { .. }
         | VolumeFact::Deleted => {}
     }
 }

@@ -5,6 +5,7 @@ pub(crate) mod convergence;
 mod downtime;
 mod floor;
 pub(crate) mod import;
+pub(crate) mod lost_host;
 pub(crate) mod no_loss;
 pub(crate) mod plan;
 pub(crate) mod volume_move;

@@ -74,7 +74,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     ])
 }
 
-fn row(name: &'static str, unit: &'static str, samples: &[f64], target: f64) -> Row {
+pub(super) fn row(name: &'static str, unit: &'static str, samples: &[f64], target: f64) -> Row {
     let target = Peer {
         name: "target",
         value: Median::fixed(target),
@@ -100,12 +100,12 @@ fn create(swarm: &Swarm, name: &str, flags: &str) -> anyhow::Result<()> {
         .map(drop)
 }
 
-fn data(swarm: &Swarm, name: &str, host: usize) -> PathBuf {
+pub(super) fn data(swarm: &Swarm, name: &str, host: usize) -> PathBuf {
     let state = swarm.lab.host(host).state_dir();
     state.join(format!("containers/volumes/{name}/_data"))
 }
 
-fn write_file(path: &Path, mebibytes: usize) -> anyhow::Result<()> {
+pub(super) fn write_file(path: &Path, mebibytes: usize) -> anyhow::Result<()> {
     let (mut file, block) = (File::create(path)?, vec![1; MIB]);
     (0..mebibytes).try_for_each(|_| file.write_all(&block))?;
     Ok(file.sync_all()?)
@@ -182,7 +182,10 @@ fn growth_of(
 }
 
 /// The most that the leader or one of the agents has grown during `work`, in MiB.
-fn growth<T>(swarm: &Swarm, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<(T, f64)> {
+pub(super) fn growth<T>(
+    swarm: &Swarm,
+    work: impl FnOnce() -> anyhow::Result<T>,
+) -> anyhow::Result<(T, f64)> {
     let agents = swarm
         .lab
         .hosts()

@@ -6,6 +6,7 @@ pub(crate) mod encryption;
 pub(crate) mod failover;
 mod gateways;
 pub(crate) mod host;
+mod ingress_address;
 pub(crate) mod ipv6;
 pub(crate) mod isolation;
 pub(crate) mod many_connections;

@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeSet,
     fs,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     thread,
@@ -23,14 +24,16 @@ use crate::examples::{EXAMPLES, push_nginx};
 const DOMAIN: &str = "shop.example";
 
 /// Let's Encrypt's server for tests, beside the lab's client. It is killed with this value.
-struct Pebble {
+pub(super) struct Pebble {
+    /// The address of [`DOMAIN`].
+    site: Ipv4Addr,
     directory: PathBuf,
     process: Child,
 }
 
 impl Pebble {
     /// It finds the domain at the worker, and so validates it through the routing mesh.
-    fn start(lab: &Lab) -> anyhow::Result<Self> {
+    pub(super) fn start(lab: &Lab, site: Ipv4Addr) -> anyhow::Result<Self> {
         let (directory, own) = (lab.directory().join("pebble"), lab.client_ip());
         fs::create_dir_all(&directory)?;
         let words = format!(
@@ -46,10 +49,7 @@ impl Pebble {
             "certificate": "cert.pem", "privateKey": "key.pem", "httpPort": 80, "tlsPort": 443,
         }});
         fs::write(directory.join("pebble.json"), settings.to_string())?;
-        fs::write(
-            directory.join("hosts"),
-            format!("{} {DOMAIN}\n", lab.host(2).ip()),
-        )?;
+        fs::write(directory.join("hosts"), format!("{site} {DOMAIN}\n"))?;
         let script = r#"mount --bind hosts /etc/hosts && exec "$0" -config pebble.json >log 2>&1"#;
         let mut pebble = lab.client().command("unshare");
         pebble
@@ -58,7 +58,26 @@ impl Pebble {
             .current_dir(&directory)
             .envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let process = pebble.stdin(Stdio::null()).spawn()?;
-        Ok(Self { directory, process })
+        Ok(Self {
+            site,
+            directory,
+            process,
+        })
+    }
+
+    /// Waits until the site serves with a certificate that Pebble has issued.
+    pub(super) fn until_site(&self, lab: &Lab) {
+        let roots = format!("https://{}:15000/roots/0", lab.client_ip());
+        wait::until("the site, by way of HTTP", 3 * CONVERGE_TIMEOUT, || {
+            fs::write(
+                self.directory.join("root.pem"),
+                curl(lab, self, "cert.pem", &roots)?,
+            )?;
+            let page = curl(lab, self, "root.pem", &format!("http://{DOMAIN}/"))?;
+            ensure!(page.starts_with("Hello "), "{page}");
+            Ok(())
+        })
+        .unwrap();
     }
 }
 
@@ -70,7 +89,7 @@ impl Drop for Pebble {
 }
 
 /// Runs curl as a client outside the swarm that trusts only this root.
-fn curl(lab: &Lab, root: &Path, url: &str) -> anyhow::Result<String> {
+fn curl(lab: &Lab, pebble: &Pebble, root: &str, url: &str) -> anyhow::Result<String> {
     let mut curl = lab.client().command("curl");
     curl.args([
         "-sSL",
@@ -83,12 +102,15 @@ fn curl(lab: &Lab, root: &Path, url: &str) -> anyhow::Result<String> {
     ]);
     for port in [80, 443] {
         curl.arg("--resolve")
-            .arg(format!("{DOMAIN}:{port}:{}", lab.host(2).ip()));
+            .arg(format!("{DOMAIN}:{port}:{}", pebble.site));
     }
-    run(curl.arg("--cacert").arg(root).arg(url))
+    run(curl
+        .arg("--cacert")
+        .arg(pebble.directory.join(root))
+        .arg(url))
 }
 
-fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
+pub(super) fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
     let lab = &swarm.lab;
     let root = lab.directory().join("image-traefik");
     lab::busybox(&root)?;
@@ -99,6 +121,7 @@ fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
     };
     lab.push_to_hub_mirror("traefik:v3.7", &Layer::of(&root)?, &start)?;
     push_nginx(lab)?;
+    let socket = swarm.manager().read_only_socket();
     let mut client = swarm.manager().swarm_command();
     client
         .current_dir(EXAMPLES)
@@ -109,7 +132,12 @@ fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
         )
         .env("TRAEFIK", find_binary("traefik")?)
         .env("PEBBLE", &pebble.directory)
-        .env("SOCKET", swarm.manager().read_only_socket())
+        .env(
+            "SOCKET",
+            socket
+                .to_string_lossy()
+                .replace("host1", "{{.Node.Hostname}}"),
+        )
         .args(["stack", "deploy", "--detach=false", "-c", "https.yml", "-c"])
         .arg(Path::new(super::FILES).join("traefik.yml"));
     run(client.arg("edge")).map(drop)
@@ -119,23 +147,9 @@ fn deploy(swarm: &Swarm, pebble: &Pebble) -> anyhow::Result<()> {
 fn traefik_serves_https_and_loses_no_request_in_a_rolling_update() {
     let swarm = Swarm::up(2).unwrap();
     let lab = &swarm.lab;
-    let pebble = Pebble::start(lab).unwrap();
-    let (own, root) = (
-        pebble.directory.join("cert.pem"),
-        pebble.directory.join("root.pem"),
-    );
-    let roots = format!("https://{}:15000/roots/0", lab.client_ip());
-    let issuer = wait::until("Pebble's root", CONVERGE_TIMEOUT, || {
-        curl(lab, &own, &roots)
-    });
-    fs::write(&root, issuer.unwrap()).unwrap();
+    let pebble = Pebble::start(lab, lab.host(2).ip()).unwrap();
     deploy(&swarm, &pebble).unwrap();
-    wait::until("the site, by way of HTTP", 2 * CONVERGE_TIMEOUT, || {
-        let page = curl(lab, &root, &format!("http://{DOMAIN}/"))?;
-        ensure!(page.starts_with("Hello "), "{page}");
-        Ok(())
-    })
-    .unwrap();
+    pebble.until_site(lab);
 
     let requests = format!("https://{DOMAIN}/[1-50]");
     let mut tasks = BTreeSet::new();
@@ -145,7 +159,7 @@ fn traefik_serves_https_and_loses_no_request_in_a_rolling_update() {
         let mut is_over = false;
         while !is_over {
             is_over = update.is_finished();
-            let pages = curl(lab, &root, &requests).unwrap();
+            let pages = curl(lab, &pebble, "root.pem", &requests).unwrap();
             let served = pages
                 .lines()
                 .map(|page| page.rsplit(' ').next().unwrap().to_owned());

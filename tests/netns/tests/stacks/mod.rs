@@ -3,6 +3,7 @@
 //! labels, and Prometheus, which finds what to scrape.
 
 mod https;
+mod lost_host;
 mod refusals;
 mod start_order;
 mod versions;

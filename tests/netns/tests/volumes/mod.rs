@@ -5,8 +5,10 @@ mod homes;
 pub(crate) mod mock_plugin;
 mod moves;
 mod plugins;
-mod postgres;
+pub(crate) mod postgres;
 mod rclone;
+mod standby;
+mod standby_writers;
 
 use std::{fs, path::PathBuf};
 

@@ -50,7 +50,7 @@ fn sql(client: &Netns, server: Ipv4Addr, statement: &str) -> anyhow::Result<Stri
 }
 
 /// Inserts one row after another, and remembers those that were committed.
-struct Writer {
+pub(crate) struct Writer {
     committed: Arc<Mutex<BTreeSet<u64>>>,
     is_over: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
@@ -59,8 +59,8 @@ struct Writer {
 }
 
 impl Writer {
-    fn start(swarm: &Swarm) -> Self {
-        let (client, server) = (swarm.lab.client(), swarm.manager().ip());
+    pub(crate) fn start(swarm: &Swarm, server: Ipv4Addr) -> Self {
+        let client = swarm.lab.client();
         let create = || {
             sql(
                 &client,
@@ -94,7 +94,7 @@ impl Writer {
     }
 
     /// Waits for a further commit, and finds every one so far in the table.
-    fn check(&self, after: &str) {
+    pub(crate) fn check(&self, after: &str) {
         let committed = || self.committed.lock().unwrap().clone();
         let before = committed().len();
         let writes = || committed().len() > before + 1;
@@ -105,6 +105,13 @@ impl Writer {
         let rows: BTreeSet<u64> = rows.lines().map(|id| id.parse().unwrap()).collect();
         let lost: Vec<_> = expected.difference(&rows).collect();
         assert!(lost.is_empty(), "lost after {after}: {lost:?}");
+    }
+
+    /// The rows that are committed during `failover` need not outlast it.
+    pub(crate) fn losing_rows_of(&self, failover: impl FnOnce()) {
+        let before = self.committed.lock().unwrap().clone();
+        failover();
+        *self.committed.lock().unwrap() = before;
     }
 }
 
@@ -135,7 +142,7 @@ fn shop_of(hosts: usize, managers: usize, stack: fn(&Swarm) -> String) -> (Swarm
     fs::write(data.join("ballast"), vec![1; BALLAST_BYTES]).unwrap();
     std::os::unix::fs::chown(data, Some(70), Some(70)).unwrap();
     deploy(&swarm, &stack(&swarm));
-    let writer = Writer::start(&swarm);
+    let writer = Writer::start(&swarm, swarm.manager().ip());
     until_home(&swarm, VOLUME, hosts, "ready");
     (swarm, writer)
 }
@@ -253,7 +260,7 @@ fn crash(swarm: &mut Swarm, number: usize) {
     host.spawn_agent().unwrap();
 }
 
-fn leader(swarm: &Swarm) -> usize {
+pub(super) fn leader(swarm: &Swarm) -> usize {
     wait::until("a leader", CONVERGE_TIMEOUT, || {
         let nodes = swarm.run("node ls --format={{.ManagerStatus}}:{{.Hostname}}")?;
         let leader = nodes.lines().find_map(|it| it.strip_prefix("Leader:host"));

@@ -1,7 +1,8 @@
 //! A simulated cluster: its hosts, and what runs on them. `manager`, `state_machine`, `transport`
-//! and `requests` are the manager's side; `session`, `worker`, `volumes` and `supervisor` are the
-//! agent's.
+//! and `requests` are the manager's side; `session`, `worker`, `volumes`, `ingress` and
+//! `supervisor` are the agent's.
 
+pub(crate) mod ingress;
 pub(crate) mod manager;
 pub(crate) mod operator_requests;
 pub(crate) mod reachability;

@@ -51,6 +51,7 @@ struct Report {
     has_heartbeat: bool,
     statuses: Vec<(TaskId, TaskStatus)>,
     volumes: Vec<VolumeReport>,
+    description: Option<Box<NodeDescription>>,
     programmed: Option<u64>,
 }
 
@@ -123,6 +124,13 @@ impl Process {
         let node = &host.node_id;
         if report.has_heartbeat {
             self.heartbeat(node, id);
+        }
+        if let Some(description) = report.description {
+            let node = node.clone();
+            self.drive
+                .send(Event::Description { node, description })
+                .await
+                .ok()?;
         }
         for report in report.volumes {
             let (node, report) = (node.clone(), self.sabotaged(report));
@@ -224,6 +232,16 @@ fn describe(host: &Host) -> NodeDescription {
         feature_level: swarm_model::feature_level::CURRENT,
         ..NodeDescription::default()
     }
+}
+
+/// The description, if the report about the ingress address has changed.
+fn new_description(host: &Host) -> Option<Box<NodeDescription>> {
+    let own = &mut lock(&host.worker).ingress;
+    (std::mem::replace(&mut own.reported, own.report.clone()) != own.report).then(|| {
+        let mut description = describe(host);
+        description.findings.ingress.extend(own.report.clone());
+        Box::new(description)
+    })
 }
 
 /// The agent's side of a host: supervises its tasks.
@@ -351,6 +369,7 @@ async fn serve(route: Route, held: &mut Held) -> Option<()> {
         {
             sleep(TICK).await;
         }
+        lock(&this.worker).ingress.has_session = false;
         env.trace(format_args!("session of host {host} ends"));
     }
     spawn(close_session(route, manager, id));
@@ -374,6 +393,7 @@ async fn exchange(
     let report = Report {
         has_heartbeat,
         statuses,
+        description: new_description(this),
         volumes: lock(&this.worker).volumes.take_reports(),
         programmed,
     };

@@ -11,7 +11,11 @@ use swarm_model::{
     types::{Task, TaskState, TaskStatus},
 };
 
-use crate::{cluster::volumes::Volumes, env::Env, invariants::promises::changes::MISSING};
+use crate::{
+    cluster::{ingress::Ingress, volumes::Volumes},
+    env::Env,
+    invariants::promises::changes::MISSING,
+};
 
 /// Chance per tick, in thousandths, that a slow action of a task has ended.
 const DONE: u64 = 400;
@@ -36,6 +40,7 @@ pub(crate) struct Worker {
     /// Index of the assignments that the data path has and no manager knows of.
     programmed: Option<u64>,
     pub(crate) volumes: Volumes,
+    pub(crate) ingress: Ingress,
 }
 
 impl Worker {
@@ -46,6 +51,7 @@ impl Worker {
             outbox: BTreeMap::new(),
             programmed: None,
             volumes,
+            ingress: Ingress::default(),
         }
     }
 
@@ -54,6 +60,7 @@ impl Worker {
         self.outbox = self.local.clone();
         self.programmed = None;
         self.volumes.connected();
+        self.ingress.reported = None;
     }
 
     /// New assignments.
@@ -61,6 +68,7 @@ impl Worker {
         self.programmed = Some(delta.index);
         apply(&mut self.assignments, delta);
         self.volumes.follow(&self.assignments);
+        self.ingress.has_session = true;
     }
 
     /// The report for the managers.
@@ -89,6 +97,7 @@ impl Worker {
     /// Ends every container, as a power loss does.
     pub(crate) fn power_loss(&mut self, now: Timestamp) {
         self.volumes.power_loss();
+        self.ingress = Ingress::default();
         let mut found = Vec::new();
         for (id, status) in &self.local {
             let next = adopt(status.state, None);
@@ -122,6 +131,7 @@ impl Worker {
                 | Assignment::File(_)
                 | Assignment::Container(_)
                 | Assignment::Volume(_)
+                | Assignment::Holder(_)
                 | Assignment::Bans(_) => None,
             })
             .collect();

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use swarm_agent_core::standby::{Cleanup, Slot, Slots};
 use swarm_agent_core::volumes::{Incoming, LocalCopy, NodeStep, OnDisk, Stamp};
 use swarm_model::id::{TaskId, VolumeId};
 
@@ -82,6 +83,10 @@ pub(crate) struct VolumeDisk {
     pub(crate) copies: BTreeMap<String, Directory>,
     pub(crate) staging: BTreeMap<String, Staging>,
     pub(crate) mounts: Vec<Mount>,
+    /// The slots of standby copies. Their marks are synced at once.
+    pub(crate) standby: BTreeMap<(String, u8), (Slot, Content)>,
+    /// The slots that have become volumes, as they were then.
+    pub(crate) promoted: Vec<(String, Writes)>,
     /// The copies that were set aside, with their former names.
     aside: Vec<(String, Content)>,
     removed: BTreeMap<String, VolumeId>,
@@ -98,6 +103,19 @@ impl VolumeDisk {
             copy,
             incoming: self.staging.get(name).map(|it| it.incoming.clone()),
             removed: self.removed.get(name).cloned(),
+            standby: self.slots(name),
+        }
+    }
+
+    pub(crate) fn slots(&self, name: &str) -> Slots {
+        [0, 1].map(|slot| Some(self.standby.get(&(name.to_owned(), slot))?.0.clone()))
+    }
+
+    pub(crate) fn clean_up(&mut self, name: &str, step: Cleanup) {
+        let (Cleanup::SetAside(slot) | Cleanup::Delete(slot)) = step;
+        let removed = self.standby.remove(&(name.to_owned(), slot));
+        if step == Cleanup::SetAside(slot) {
+            self.aside.extend(removed.map(|it| (name.to_owned(), it.1)));
         }
     }
 
@@ -115,7 +133,19 @@ impl VolumeDisk {
                 let copy = Directory::new(content.unwrap_or_default(), stamp);
                 self.copies.insert(name.to_owned(), copy);
             }
-            NodeStep::SetAside => {
+            NodeStep::Promote(slot, stamp) => {
+                self.removed.remove(name);
+                let (_, content) = self
+                    .standby
+                    .remove(&(name.to_owned(), *slot))
+                    .unwrap_or_default();
+                self.promoted
+                    .push((name.to_owned(), content.visible.clone()));
+                self.copies
+                    .insert(name.to_owned(), Directory::new(content, stamp));
+            }
+            NodeStep::SetAsideUnused if self.is_mounted(name) => return false,
+            NodeStep::SetAside | NodeStep::SetAsideUnused => {
                 let copy = self.copies.remove(name);
                 self.aside
                     .extend(copy.map(|it| (name.to_owned(), it.content)));
@@ -180,6 +210,9 @@ impl VolumeDisk {
         for copy in self.copies.values_mut() {
             copy.content.visible.clone_from(&copy.content.synced);
             copy.stamp.clone_from(&copy.synced_stamp);
+        }
+        for (_, content) in self.standby.values_mut() {
+            content.visible.clone_from(&content.synced);
         }
         for Staging { content, .. } in self.staging.values_mut() {
             content.visible.clone_from(&content.synced);

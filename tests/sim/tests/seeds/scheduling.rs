@@ -89,6 +89,8 @@ fn an_operator_who_uses_all_features_under_outages_loses_no_write_and_no_change(
         "automatic rollbacks",
         "failed jobs",
         "restores",
+        "standby copies",
+        "promoted copies",
     ] {
         assert!(exercised.contains_key(case), "{case}: {exercised:?}");
     }

@@ -56,6 +56,28 @@ impl Lab {
         self.start_containerd()
     }
 
+    /// Takes a host off the switch, or puts it back. It keeps its carrier.
+    pub fn set_connected(&self, host: usize, is_connected: bool) -> anyhow::Result<()> {
+        self.set_port(
+            host,
+            if is_connected {
+                "master switch"
+            } else {
+                "nomaster"
+            },
+        )
+    }
+
+    /// Pulls a host's cable, or plugs it in.
+    pub fn set_carrier(&self, host: usize, has_carrier: bool) -> anyhow::Result<()> {
+        self.set_port(host, if has_carrier { "up" } else { "down" })
+    }
+
+    fn set_port(&self, host: usize, setting: &str) -> anyhow::Result<()> {
+        let words = format!("link set port{} {setting}", host - 1);
+        run(self.switch().command("ip").args(words.split(' '))).map(drop)
+    }
+
     fn nft(&self, rules: &str) -> anyhow::Result<()> {
         let mut nft: Command = self.switch().command("nft");
         run(nft.arg(rules)).map(drop)

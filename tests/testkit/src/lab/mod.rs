@@ -181,6 +181,11 @@ impl Lab {
         self.claim.slot.ip(network::CLIENT)
     }
 
+    /// An address in the hosts' subnet that nothing has.
+    pub fn free_ip(&self) -> Ipv4Addr {
+        self.claim.slot.ip(network::CLIENT - 1)
+    }
+
     /// Gives the hosts and the client the [IPv6 addresses](ipv6_of) for theirs.
     pub fn add_ipv6(&self) -> anyhow::Result<()> {
         let hosts = self

@@ -1,5 +1,7 @@
 //! Our own routes for what is wrong in the swarm.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use swarm_model::requests;
 
@@ -19,6 +21,8 @@ pub struct Status {
     pub managers: Vec<ManagerSummary>,
     /// Missing without a quorum, and under a leader of 0.4.0.
     pub counts: Option<StatusCounts>,
+    /// The hostname of the holder of each ingress address. Empty while it has none.
+    pub ingress_addresses: BTreeMap<String, String>,
     /// Errors first.
     pub problems: Vec<Problem>,
     /// The reason for which the list is incomplete.
@@ -75,6 +79,9 @@ impl Status {
                 desired_tasks: it.desired_tasks,
                 jobs: it.jobs,
             }),
+            ingress_addresses: (found.holders.into_iter())
+                .map(|it| (it.address.to_string(), it.hostname))
+                .collect(),
             problems: found.problems.into_iter().map(problem).collect(),
             warning: Some(found.warning).filter(|it| !it.is_empty()),
         }

@@ -6,13 +6,17 @@
 //! | `GET /swarm.v1/volumes/NAME` | [`VolumeHome`], as the others return it too |
 //! | `POST /swarm.v1/volumes/NAME/move?node=NODE` | begins a move; `DELETE` cancels it |
 //! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE[&empty=1][&pin=1]` | chooses the home; `DELETE` takes the pin back |
+//! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE&force=1` | promotes that node's standby copy |
+//! | `POST /swarm.v1/volumes/NAME/sync[?force=1]` | requests a cycle of the standby copy |
 
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     agent_call,
     id::NodeId,
-    types::{Node, NodeState, Volume, VolumeData},
+    types::{Node, NodeState, Standby, Volume, VolumeData},
 };
+
+use crate::json::rfc3339;
 
 /// The path of the list.
 pub const PATH: &str = "/swarm.v1/volumes";
@@ -24,6 +28,8 @@ pub const NODE: &str = "node";
 pub const EMPTY: &str = "empty";
 /// The parameter of an adoption that keeps the volume although no service has a policy.
 pub const PIN: &str = "pin";
+/// The parameter that promotes a standby copy, or lets a cycle copy a source that looks wiped.
+pub const FORCE: &str = "force";
 
 /// The path of one volume, or of an action on it.
 pub fn path(rest: &str) -> String {
@@ -61,6 +67,48 @@ pub struct VolumeHome {
     pub r#move: Option<VolumeMove>,
     /// What the nodes have under this name.
     pub copies: Vec<VolumeCopy>,
+    /// Present if it has a standby copy, or should have one.
+    pub standby: Option<VolumeStandby>,
+}
+
+/// A standby copy and its cycles, whose numbers rise.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct VolumeStandby {
+    /// The hostname of the node with the copy. Empty while there is none.
+    pub node: String,
+    /// The instant whose state the copy has.
+    pub frozen_at: Option<String>,
+    /// How long the containers were frozen for it, in nanoseconds.
+    pub freeze: u64,
+    /// The cycle that has made the copy.
+    pub copied_cycle: u64,
+    /// The last cycle that has begun.
+    pub begun_cycle: u64,
+    /// The last cycle that has ended.
+    pub ended_cycle: u64,
+    /// Whether a further one is requested.
+    pub requested: bool,
+    /// What keeps the copy from being renewed.
+    pub message: String,
+}
+
+impl VolumeStandby {
+    fn from_core(standby: &Standby, holder: Option<&Node>) -> Self {
+        let copy = standby.copy.as_ref();
+        Self {
+            node: holder.map(hostname).unwrap_or_default(),
+            frozen_at: copy.map(|it| rfc3339(it.frozen_at)),
+            freeze: copy
+                .and_then(|it| it.freeze.as_nanos().try_into().ok())
+                .unwrap_or_default(),
+            copied_cycle: copy.map_or(0, |it| it.cycle),
+            begun_cycle: standby.cycle,
+            ended_cycle: standby.ended,
+            requested: standby.is_requested,
+            message: standby.message().to_owned(),
+        }
+    }
 }
 
 /// A move.
@@ -130,6 +178,8 @@ impl VolumeHome {
                 total_bytes: moving.total_bytes,
             }),
             copies: Vec::new(),
+            standby: (volume.standby.as_ref())
+                .map(|it| VolumeStandby::from_core(it, find(&it.copy_node))),
         }
     }
 }

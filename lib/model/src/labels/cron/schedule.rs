@@ -28,6 +28,15 @@ pub struct Schedule {
 }
 
 impl Schedule {
+    /// An expression by itself: in UTC, unless it names a time zone.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let found = super::expression::parse(text)?;
+        Ok(Self {
+            times: found.times,
+            zone: found.zone.unwrap_or(TimeZone::UTC),
+        })
+    }
+
     /// The first instant that is later than `at`.
     pub fn after(&self, at: Timestamp) -> Option<Timestamp> {
         let (search, start) = match &self.times {

@@ -111,6 +111,7 @@ fn named(item: &Assignment, all: &Assignments, own: &NodeId) -> Option<(u32, Par
         | Assignment::File(_)
         | Assignment::Container(_)
         | Assignment::Volume(_)
+        | Assignment::Holder(_)
         | Assignment::Bans(_) => None,
     }
 }

@@ -27,6 +27,7 @@ fn facts() -> LocalFacts {
         secure: BTreeMap::new(),
         allowed_sources: None,
         floating: BTreeMap::new(),
+        held: BTreeMap::new(),
         sub_interfaces: Vec::new(),
     }
 }

@@ -231,6 +231,7 @@ fn planned_for(allowed: &Rules, ports: &[BoundPort], foreign: &[Subnet]) -> Desi
         secure: BTreeMap::new(),
         allowed_sources: None,
         floating: BTreeMap::new(),
+        held: BTreeMap::new(),
         sub_interfaces: Vec::new(),
     };
     plan(&Assignments::new(), &facts)

@@ -148,6 +148,7 @@ pub(crate) async fn update(
     };
     let root = spec.signing_root();
     let spec = spec.into_core(&view.cluster.spec)?;
+    super::ingress_address::probe_new(&api, &view.cluster.spec, &spec).await?;
     let before = ClusterInfo::from_core(&view).spec;
     view.cluster.spec.clone_from(&spec);
     let mut fields = json::changed_members(&before, &ClusterInfo::from_core(&view).spec);

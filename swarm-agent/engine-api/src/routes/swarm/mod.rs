@@ -6,6 +6,7 @@ mod backup;
 mod cluster;
 mod containers;
 mod import;
+mod ingress_address;
 pub(super) mod local_images;
 mod matrix;
 mod network_test;
@@ -112,6 +113,7 @@ fn object_routes() -> Routes {
             Admin, Changes(Subject::Volume), volumes::begin_move,
         )
         .delete(&volume_home::path("{name}/move"), Admin, Changes(Subject::Volume), volumes::cancel)
+        .post(&volume_home::path("{name}/sync"), Admin, Changes(Subject::Volume), volumes::sync)
         .post(&volume_home::path("{name}/adopt"), Admin, Changes(Subject::Volume), volumes::adopt)
         .delete(&volume_home::path("{name}/adopt"), Admin, Changes(Subject::Volume), volumes::unpin)
 }

@@ -1,4 +1,4 @@
-//! The homes of volumes: their list with the copies on all nodes, moves and adoptions.
+//! The homes of volumes: their list with the copies on all nodes, moves, adoptions and standbys.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,7 +11,7 @@ use swarm_api::{
     HttpError,
     logs::flag,
     swarm::extensions::volume_home::{
-        COPIES, EMPTY, NODE, PIN, VolumeCopy, VolumeHome, VolumeHomes, hostname,
+        COPIES, EMPTY, FORCE, NODE, PIN, VolumeCopy, VolumeHome, VolumeHomes, hostname,
     },
     traffic::{Failure, OfNode},
 };
@@ -25,7 +25,7 @@ use super::all_nodes;
 use crate::{
     Api, Role,
     access::{Caller, audit},
-    http::request::{HandlerResult, Query, ok},
+    http::request::{HandlerResult, Query, now, ok},
     routes::lookup,
 };
 
@@ -120,13 +120,23 @@ pub(crate) async fn unpin(State(api): State<Api>, Path(name): Path<String>) -> H
     change(&api, &name, VolumeChange::Unpin).await
 }
 
+pub(crate) async fn sync(
+    State(api): State<Api>,
+    Path(name): Path<String>,
+    query: Query,
+) -> HandlerResult {
+    lookup::manager(&api).await?;
+    let is_forced = flag(&query, FORCE);
+    change(&api, &name, VolumeChange::Sync { is_forced }).await
+}
+
 /// The node is asked first: a wrong name must not make the swarm forget the present home.
 pub(crate) async fn adopt(
     State(api): State<Api>,
     Path(name): Path<String>,
     query: Query,
 ) -> HandlerResult {
-    let (node, is_empty) = (named_node(&api, &query).await?, flag(&query, EMPTY));
+    let node = named_node(&api, &query).await?;
     let request = AgentRequest::Volumes {
         name: Some(name.clone()),
     };
@@ -137,22 +147,50 @@ pub(crate) async fn adopt(
     let found = reply.map_err(|failure| {
         HttpError::new(503, format!("cannot ask {host} for its volumes: {failure}"))
     })?;
-    let refusal = match found.first() {
-        Some(ReplyItem::Volume(copy)) if copy.has_options => Some(format!(
+    let adoption = adoption(&name, &node, &found, &query);
+    change(
+        &api,
+        &name,
+        adoption.map_err(|refusal| HttpError::new(409, refusal))?,
+    )
+    .await
+}
+
+/// `found` has the node's volume of the name, and then its standby copy.
+fn adoption(
+    name: &str,
+    node: &Node,
+    found: &[ReplyItem],
+    query: &Query,
+) -> Result<VolumeChange, String> {
+    let (host, node) = (hostname(node), node.id.to_string());
+    let [is_empty, is_forced, is_pinned] = [EMPTY, FORCE, PIN].map(|it| flag(query, it));
+    let is_mountable = matches!(found, [ReplyItem::Volume(copy), ..] if !copy.is_sealed);
+    match found {
+        [ReplyItem::Volume(copy), ..] if copy.has_options => Err(format!(
             "volume {name} has driver options or a plugin on {host}, and needs no home"
         )),
-        None if !is_empty => Some(format!(
+        _ if is_forced && is_empty => {
+            Err("--force promotes a standby copy, and cannot be combined with --empty".to_owned())
+        }
+        [.., ReplyItem::Standby(copy)] if is_forced => Ok(VolumeChange::Promote {
+            node,
+            copy: copy.clone(),
+        }),
+        _ if is_forced => Err(format!(
+            "{host} has no standby copy of volume {name}: `volume ls --all-nodes` shows where one is"
+        )),
+        [.., ReplyItem::Standby(copy)] if !is_empty && !is_mountable => Err(format!(
+            "{host} has a standby copy of volume {name} that is {} old, and lacks all later writes. If the home still works, use `volume move {name} {host}`. Otherwise switch it off, and add --force",
+            copy.age(now())
+        )),
+        [] if !is_empty => Err(format!(
             "{host} has no volume {name}: `volume move` copies it there, and --empty begins without the data"
         )),
-        Some(_) | None => None,
-    };
-    if let Some(refusal) = refusal {
-        return Err(HttpError::new(409, refusal).into());
+        _ => Ok(VolumeChange::Adopt {
+            node,
+            is_empty,
+            is_pinned,
+        }),
     }
-    let adoption = VolumeChange::Adopt {
-        node: node.id.to_string(),
-        is_empty,
-        is_pinned: flag(&query, PIN),
-    };
-    change(&api, &name, adoption).await
 }

@@ -52,6 +52,7 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
         AgentRequest::Exec(_)
         | AgentRequest::Diagnostics { .. }
         | AgentRequest::ReadVolume(_)
+        | AgentRequest::ProbeAddress(_)
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)
         | AgentRequest::Import(_)

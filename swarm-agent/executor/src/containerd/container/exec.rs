@@ -50,6 +50,25 @@ impl Engine {
         id: &ContainerId,
         spec: &ExecSpec,
     ) -> Result<ExecStream, Error> {
+        loop {
+            engine.freezes.thawed(id).await;
+            let began = std::time::Instant::now();
+            let started = Self::try_exec(engine, id, spec).await;
+            // The runtime refuses a container whose freeze has begun meanwhile.
+            let is_refused = started
+                .as_ref()
+                .is_err_and(|it| it.to_string().contains("paused"));
+            if !is_refused || !engine.freezes.was_frozen_since(id, began) {
+                return started;
+            }
+        }
+    }
+
+    async fn try_exec(
+        engine: &Arc<Self>,
+        id: &ContainerId,
+        spec: &ExecSpec,
+    ) -> Result<ExecStream, Error> {
         if spec.command.is_empty() {
             return Err(Error::NoCommand);
         }

@@ -147,8 +147,10 @@ impl Check {
                 .borrow()
                 .pause(&self.plan, self.started_at, time::now());
             tokio::time::sleep(pause).await;
-            let start = time::now();
+            self.engine.freezes.thawed(&self.id).await;
+            let (start, began) = (time::now(), std::time::Instant::now());
             let (exit_code, output) = match self.probe().await {
+                _ if self.engine.freezes.was_frozen_since(&self.id, began) => continue,
                 Ok(found) => found,
                 Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => return,
                 // This says nothing about the container, which runs on without containerd.

@@ -15,6 +15,10 @@ pub(super) fn text(status: &Status) -> String {
         let value = known.as_ref().map_or("unknown", |all| &all[at]);
         lines.push(format!("{title:<12}{value}"));
     }
+    for (address, holder) in &status.ingress_addresses {
+        let holder = if holder.is_empty() { "no node" } else { holder };
+        lines.push(format!("Ingress:    {address} is on {holder}"));
+    }
     let problems = by_cause(&status.problems);
     for same in problems.iter().take(LISTED) {
         lines.push(String::new());
@@ -145,6 +149,7 @@ mod tests {
             ..ManagerSummary::default()
         };
         let mut status = Status {
+            ingress_addresses: [].into(),
             has_quorum: true,
             managers: vec![manager("a", true), manager("b", false)],
             counts: Some(StatusCounts {

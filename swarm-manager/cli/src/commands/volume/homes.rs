@@ -1,9 +1,10 @@
-//! `volume ls --all-nodes`, `volume move` and `volume adopt`.
+//! `volume ls --all-nodes`, `volume move`, `volume adopt` and `volume sync`.
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use swarm_api::swarm::extensions::volume_home::{
-    COPIES, EMPTY, NODE, PATH, VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, path,
+    COPIES, EMPTY, FORCE, NODE, PATH, VolumeCopy, VolumeHome, VolumeHomes, VolumeMove, path,
 };
 use swarm_api::swarm::node::Node;
 
@@ -11,7 +12,7 @@ use crate::app::App;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::table::{Columns, Row, render};
-use crate::format::{human, natural};
+use crate::format::{human, natural, time};
 
 const POLL: Duration = Duration::from_millis(200);
 /// How many polls in a row may fail, as they do while the managers elect a leader.
@@ -40,7 +41,11 @@ pub(super) async fn ls(app: &mut App, matches: &Matches) -> Outcome {
     }
     let mut found: VolumeHomes = app.client.get(PATH, &[(COPIES, "1")]).await?;
     (found.volumes).sort_by(|a, b| natural::compare(&a.name, &b.name));
-    let rows: Vec<Row> = found.volumes.iter().map(row).collect();
+    let rows: Vec<Row> = found
+        .volumes
+        .iter()
+        .map(|it| row(it, Timestamp::now()))
+        .collect();
     let (format, quiet) = (matches.text("format"), matches.on("quiet"));
     app.put(&render(&COLUMNS, format, quiet, &rows)?)?;
     found.warnings.iter().try_for_each(|text| app.warn(text))
@@ -50,7 +55,7 @@ fn size(bytes: u64) -> String {
     human::decimal_bytes(i64::try_from(bytes).unwrap_or(i64::MAX))
 }
 
-fn row(volume: &VolumeHome) -> Row {
+fn row(volume: &VolumeHome, now: Timestamp) -> Row {
     let is_home = |copy: &&VolumeCopy| copy.node == volume.home && !volume.node_id.is_empty();
     let (own, others): (Vec<_>, Vec<_>) = volume.copies.iter().partition(is_home);
     let other = |copy: &&VolumeCopy| match (copy.bytes.map(size), copy.sealed) {
@@ -60,14 +65,27 @@ fn row(volume: &VolumeHome) -> Row {
     };
     let own = own.first().and_then(|copy| copy.bytes);
     let state = volume.r#move.as_ref().map(progress);
+    let standby = volume.standby.clone().unwrap_or_default();
+    let age = standby
+        .frozen_at
+        .map(|it| time::age(&it, now).to_lowercase());
+    let copy = age.map(|age| format!("{} (standby, {age} old)", standby.node));
+    let mut messages = Vec::from([volume.message.clone()]);
+    messages.retain(|it| !it.is_empty());
+    messages.extend((!standby.message.is_empty()).then(|| format!("standby: {}", standby.message)));
     let fields = [
         (
             "Copies",
-            others.iter().map(other).collect::<Vec<_>>().join(", "),
+            others
+                .iter()
+                .map(other)
+                .chain(copy)
+                .collect::<Vec<_>>()
+                .join(", "),
         ),
         ("Home", volume.home.clone()),
         ("ID", volume.name.clone()),
-        ("Message", volume.message.clone()),
+        ("Message", messages.join("; ")),
         ("Name", volume.name.clone()),
         ("Policy", volume.policy.clone()),
         ("Size", own.map(size).unwrap_or_default()),
@@ -133,23 +151,73 @@ pub(super) async fn run_move(app: &mut App, matches: &Matches) -> Outcome {
 
 /// Shows a move, and waits until the home has the data.
 async fn settled(app: &mut App, mut volume: VolumeHome) -> Result<VolumeHome, CliError> {
-    let (route, mut shown, mut failures) = (path(&volume.name), None, 0);
+    let mut shown = None;
     while matches!(volume.state.as_str(), "moving" | "arriving") {
         let line = volume.r#move.as_ref().map(progress);
         if let Some(line) = line.filter(|line| shown.as_ref() != Some(line)) {
             app.say(format_args!("{}: {line}", volume.name))?;
             shown = Some(line);
         }
+        volume = poll(app, &volume.name).await?;
+    }
+    Ok(volume)
+}
+
+/// The volume after a short pause.
+async fn poll(app: &App, name: &str) -> Result<VolumeHome, CliError> {
+    let mut failures = 0;
+    loop {
         tokio::time::sleep(POLL).await;
-        match app.client.get(&route, &[]).await {
-            Ok(now) => (volume, failures) = (now, 0),
+        match app.client.get(&path(name), &[]).await {
             Err(CliError::Daemon { status: 500.., .. }) if failures < MAX_FAILED_POLLS => {
                 failures += 1;
             }
-            Err(error) => return Err(error),
+            result => return result,
         }
     }
-    Ok(volume)
+}
+
+pub(super) fn sync_flags() -> Vec<Flag> {
+    let help = "Copy a volume that was replaced, or has lost more than half of its data";
+    vec![flag("force", Kind::Bool, help).short('f')]
+}
+
+/// Waits for a cycle that begins after the request, so the copy has every earlier write.
+pub(super) async fn sync(app: &mut App, matches: &Matches) -> Outcome {
+    let name = &matches.args[0];
+    let before: VolumeHome = app.client.get(&path(name), &[]).await?;
+    let last = before.standby.map_or(0, |it| it.begun_cycle);
+    let (route, query) = (
+        path(&format!("{name}/sync")),
+        [(FORCE, matches.one("force"))],
+    );
+    let mut volume: VolumeHome = app.client.post(&route, &query, &()).await?;
+    loop {
+        let Some(standby) = volume.standby else {
+            return Err(CliError::refused(format!(
+                "volume {name} has no standby any more"
+            )));
+        };
+        if standby.copied_cycle > last && standby.ended_cycle >= standby.copied_cycle {
+            if !standby.message.is_empty() {
+                app.warn(&standby.message)?;
+            }
+            let (node, seconds) = (
+                standby.node,
+                Duration::from_nanos(standby.freeze).as_secs_f64(),
+            );
+            return app.say(format_args!(
+                "Volume {name} is copied to {node}. The freeze took {seconds:.2}s."
+            ));
+        }
+        if !standby.requested && standby.ended_cycle == standby.begun_cycle {
+            return Err(CliError::refused(format!(
+                "cannot copy volume {name}: {}",
+                standby.message
+            )));
+        }
+        volume = poll(app, name).await?;
+    }
 }
 
 fn arrived(app: &mut App, volume: &VolumeHome) -> Outcome {
@@ -168,13 +236,21 @@ fn arrived(app: &mut App, volume: &VolumeHome) -> Outcome {
 
 pub(super) fn adopt_flags() -> Vec<Flag> {
     let help = "Begin with an empty volume on the node, and accept the loss of the data";
-    vec![flag("empty", Kind::Bool, help)]
+    let force = "Promote the node's standby copy, and accept the loss of all later writes";
+    vec![
+        flag("empty", Kind::Bool, help),
+        flag("force", Kind::Bool, force).short('f'),
+    ]
 }
 
 pub(super) async fn adopt(app: &mut App, matches: &Matches) -> Outcome {
     let route = path(&format!("{}/adopt", matches.args[0]));
     let empty = if matches.on("empty") { "1" } else { "0" };
-    let query = [(NODE, matches.args[1].as_str()), (EMPTY, empty)];
+    let query = [
+        (NODE, matches.args[1].as_str()),
+        (EMPTY, empty),
+        (FORCE, matches.one("force")),
+    ];
     let volume = app.client.post(&route, &query, &()).await?;
     let volume = settled(app, volume).await?;
     arrived(app, &volume)

@@ -74,6 +74,13 @@ pub(super) const COMMANDS: &[Command] = &[
         (rm_flags, handler!(rm)),
     )
     .alias(&["remove"]),
+    leaf(
+        "sync",
+        "Renew the standby copy of a volume now",
+        "[OPTIONS] VOLUME",
+        Arguments::Exactly(1),
+        (homes::sync_flags, handler!(homes::sync)),
+    ),
 ];
 
 const COLUMNS: Columns = Columns {

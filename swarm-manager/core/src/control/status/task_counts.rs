@@ -81,7 +81,7 @@ pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
     if task.is_wanted() && !task.status.state.is_terminal() && is_lost(store, &task, now) {
         task.desired_state = TaskState::Shutdown;
     }
-    with_start_order(store, super::volumes::with_volumes(store, task))
+    with_start_order(store, super::volumes::with_volumes(store, task, now))
 }
 
 /// Docker's client shows only tasks, so those that an update is to replace say why it waits.

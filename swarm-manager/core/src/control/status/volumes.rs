@@ -1,11 +1,12 @@
-//! The moves of volumes in the status of their nodes and tasks.
+//! The moves and standby copies of volumes in the status of their nodes and tasks.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     store::Store,
-    types::{Node, Task},
-    volumes::{node_warnings, task_warnings},
+    time::Timestamp,
+    types::{Node, NodeState, Task, Volume, VolumeData},
+    volumes::{mounted, node_warnings, task_warnings},
 };
 
 /// The node with the moves of its volumes in the text of its status.
@@ -15,10 +16,42 @@ pub fn with_volume_moves(store: &Store, mut node: Node) -> Node {
 }
 
 /// The task with what it runs without, or waits for, in its error.
-pub(super) fn with_volumes(store: &Store, mut task: Task) -> Task {
-    let warnings = task_warnings(store, &task);
+pub(super) fn with_volumes(store: &Store, mut task: Task, now: Timestamp) -> Task {
+    let mut warnings = task_warnings(store, &task);
+    if task.node.is_empty() && task.is_wanted() {
+        let mut mounts = mounted(&task).into_iter();
+        let found = mounts.find_map(|it| promotion(store, store.volume(&it.name)?, now));
+        warnings.extend(
+            found.map(|(copy, command)| {
+                format!("{copy}: if the newer data is gone, use `{command}`")
+            }),
+        );
+    }
     append(&mut task.status.err, warnings);
     task
+}
+
+/// For a volume whose home does not serve: its standby copy, and the command that promotes that.
+pub(super) fn promotion(
+    store: &Store,
+    volume: &Volume,
+    now: Timestamp,
+) -> Option<(String, String)> {
+    let is_away = store
+        .node(&volume.node)
+        .is_none_or(|it| it.status.state == NodeState::Down);
+    let standby = volume
+        .standby
+        .as_ref()
+        .filter(|_| is_away || volume.data == VolumeData::Missing)?;
+    let host = &store
+        .node(&standby.copy_node)?
+        .description
+        .as_ref()?
+        .hostname;
+    let age = standby.copy.as_ref()?.age(now);
+    let command = format!("volume adopt --force {} {host}", volume.name);
+    Some((format!("its standby copy on {host} is {age} old"), command))
 }
 
 pub(super) fn append(text: &mut String, parts: Vec<String>) {

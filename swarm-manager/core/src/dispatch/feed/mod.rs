@@ -19,7 +19,7 @@ use alloc::{
     string::String,
     vec::Vec,
 };
-use core::net::{Ipv4Addr, SocketAddr};
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use swarm_model::{
     assignments::{
@@ -55,6 +55,7 @@ pub struct Feed<T> {
     /// The epoch of each volume, and the nodes that have a part in it.
     volumes: BTreeMap<String, (u64, Vec<NodeId>)>,
     managers: BTreeMap<NodeId, SocketAddr>,
+    ingress_addresses: Vec<IpAddr>,
     times: Option<HeartbeatTimes>,
     /// When the cluster object, a manager's address or the heartbeat times last changed.
     cluster_changed: u64,
@@ -141,6 +142,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             all_touched: 0,
             volumes: BTreeMap::new(),
             managers: BTreeMap::new(),
+            ingress_addresses: Vec::new(),
             times: None,
             cluster_changed: 0,
         }

@@ -53,6 +53,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             all_touched: index,
             ..Self::new(self.encode)
         };
+        self.note_cluster(store);
         for network in store.networks() {
             self.note_network(store, &network.id);
         }
@@ -76,7 +77,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     fn note(&mut self, store: &Store, touched: &Touched) {
         let index = store.index();
         match &touched.id {
-            ObjectId::Cluster(_) => self.cluster_changed = index,
+            ObjectId::Cluster(_) => self.note_cluster(store),
             ObjectId::Node(id) => self.note_node(store, id),
             ObjectId::Service(id) => self.note_service(store, id),
             ObjectId::Network(id) => self.note_network(store, id),
@@ -98,6 +99,20 @@ impl<T: Clone + PartialEq> Feed<T> {
             ObjectId::File(..) | ObjectId::User(_) => {}
             ObjectId::Volume(name) => self.note_volume(store, name),
             ObjectId::Bans(number) => self.note_bans(store, *number),
+        }
+    }
+
+    /// Every node gets the ingress addresses, as it gets its peers.
+    fn note_cluster(&mut self, store: &Store) {
+        self.cluster_changed = store.index();
+        let holders = store.cluster().map_or(&[][..], |it| &it.holders);
+        let now = || holders.iter().map(|it| it.address);
+        let before = core::mem::replace(&mut self.ingress_addresses, now().collect());
+        for address in before.into_iter().chain(now()) {
+            let holder = holders.iter().find(|it| it.address == address);
+            let item = holder.map(|it| (self.encode)(&Assignment::Holder(it.clone())));
+            let key = AssignmentKey::Holder(address);
+            self.peers.set(store.index(), key, item, self.hasher());
         }
     }
 

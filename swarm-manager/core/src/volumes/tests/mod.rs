@@ -221,11 +221,13 @@ impl World {
                     disk.copy.get_or_insert_default().stamp = Some(stamp);
                     disk.removed = None;
                 }
-                NodeStep::Install(stamp) => {
+                NodeStep::Install(stamp) | NodeStep::Promote(_, stamp) => {
                     disk.copy.get_or_insert_default().stamp = Some(stamp);
                     disk.incoming = None;
                 }
-                NodeStep::SetAside | NodeStep::Delete => disk.copy = None,
+                NodeStep::SetAside | NodeStep::SetAsideUnused | NodeStep::Delete => {
+                    disk.copy = None;
+                }
                 NodeStep::SetAsideIncoming | NodeStep::DeleteIncoming => disk.incoming = None,
             }
         }

@@ -101,6 +101,7 @@ impl Board {
             | Assignment::File(_)
             | Assignment::Container(_)
             | Assignment::Volume(_)
+            | Assignment::Holder(_)
             | Assignment::Bans(_) => false,
         })
     }

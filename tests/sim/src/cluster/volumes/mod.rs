@@ -1,10 +1,11 @@
 //! A host's part in the homes and moves of volumes, as in the agent's `worker/volumes/`. `keeper`
 //! makes the disk follow the records, `containers` admits tasks and lets them write, `transfer` is
-//! the target of a move, and `source` what it reads from.
+//! the target of a move, and `source` what it reads from. `standby` has the cycles of standby copies.
 
 mod containers;
 mod keeper;
 mod source;
+pub(crate) mod standby;
 mod transfer;
 
 use std::{

@@ -89,8 +89,8 @@ impl Volumes {
             name,
             id,
             epoch,
-            base: 0,
             is_last,
+            ..VolumePass::default()
         };
         self.fetches.push(Fetch { pass, began });
         Duration::ZERO

@@ -19,6 +19,8 @@ use crate::storage::volumes::{Mount, VolumeDisk, Writes};
 pub(crate) struct Ledger {
     /// By volume, since its last adoption.
     owed: BTreeMap<String, Writes>,
+    /// What was owed at the promotions of standby copies. It stays on some disk for good.
+    set_aside: Vec<(String, Writes)>,
     /// The node that the last adoption of a volume has chosen, until a task writes there.
     chosen: BTreeMap<String, NodeId>,
     /// The tasks whose copies an adoption has given up.
@@ -52,7 +54,11 @@ impl Ledger {
                 && new.adopted_at != old.adopted_at
             {
                 count("adoptions");
-                self.owed.remove(&new.name);
+                let owed = self.owed.remove_entry(&new.name);
+                if new.promoted.is_some() && new.id != old.id {
+                    count("promoted copies");
+                    self.set_aside.extend(owed);
+                }
                 self.chosen.insert(new.name.clone(), new.node.clone());
                 let elsewhere = store.tasks().filter(|task| task.node != new.node);
                 let placed = elsewhere.filter(|task| !task.node.is_empty());
@@ -80,7 +86,8 @@ impl Ledger {
             self.forfeited.extend(mounts.map(|it| it.task.clone()));
             self.owed.remove(&name);
         }
-        for (name, owed) in &self.owed {
+        let set_aside = self.set_aside.iter().map(|it| (&it.0, &it.1));
+        for (name, owed) in self.owed.iter().chain(set_aside) {
             let copies: Vec<&Writes> = disks.values().flat_map(|it| it.contents(name)).collect();
             let is_kept = |write| copies.iter().any(|copy| copy.contains(write));
             if !copies.iter().any(|copy| owed.is_subset(copy)) && !owed.iter().all(is_kept) {

@@ -4,6 +4,7 @@
 //! | module | promise |
 //! |---|---|
 //! | `data` | An acknowledged write is never lost, and no task starts without its data in silence. |
+//! | `standby` | A promoted copy is a state that the volume has had, and no last copy is deleted. |
 //! | `writers` | No volume has two writers without consent. |
 //! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. None is paused while it can complete. |
 //! | `changes` | No accepted change is undone, except by a rollback of that change. |
@@ -13,6 +14,7 @@ pub(crate) mod changes;
 pub(crate) mod data;
 pub(crate) mod jobs;
 pub(crate) mod named;
+pub(crate) mod standby;
 pub(crate) mod writers;
 
 use swarm_model::store::{Event, Store};
@@ -28,6 +30,7 @@ pub(crate) const RESTORE: &str = "restore";
 pub(crate) struct Promises {
     pub(crate) data: data::Ledger,
     pub(crate) jobs: jobs::Runs,
+    pub(crate) standby: standby::Copies,
 }
 
 impl Promises {

@@ -169,7 +169,7 @@ pub(super) async fn recovered(cluster: &Arc<Cluster>) -> Result<(), String> {
     poll(cluster, "no recovery", || chaos::at_rest(cluster)).await
 }
 
-async fn poll(
+pub(super) async fn poll(
     cluster: &Cluster,
     failure: &str,
     check: impl Fn() -> Result<(), String>,

@@ -41,6 +41,7 @@ pub(crate) fn run(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Resul
     serve(&lab)?;
     trace(&lab)?;
     update(&lab)?;
+    move_address(&lab)?;
     act("Who talks to whom: the eBPF programs have counted these connections");
     typed(lab.host(1), "map")?;
     show_published(lab.host(1))?;
@@ -158,6 +159,34 @@ fn update(lab: &Lab) -> anyhow::Result<()> {
         tasks.len()
     ));
     replies.into_iter().try_for_each(|reply| reply.map(drop))
+}
+
+fn move_address(lab: &Lab) -> anyhow::Result<()> {
+    act("One address for the swarm: it moves when its host loses the cable");
+    let (manager, address) = (lab.host(1), lab.free_ip());
+    let flags = format!("--ingress-address {address} --ingress-constraint node.role==worker");
+    typed(manager, &format!("swarm update {flags}"))?;
+    let holder_but = |lost| {
+        let holder = wait::until("a holder", CONVERGE_TIMEOUT, || {
+            let status = String::from_utf8(manager.swarm_command().arg("status").output()?.stdout)?;
+            let holds =
+                |it: &usize| *it != lost && status.contains(&format!("{address} is on host{it}"));
+            (1..=HOSTS).find(holds).context("none yet")
+        })?;
+        typed(manager, "status | grep Ingress:")?;
+        let curl = format!("curl -sSm 10 http://{address}:{PORT}/");
+        show(
+            "client",
+            &curl,
+            lab.client().command("sh").env("no_proxy", "*"),
+        )
+        .map(|()| holder)
+    };
+    let first = holder_but(0)?;
+    say(&format!("The cable of host{first} is pulled."));
+    lab.set_carrier(first, false)?;
+    holder_but(first)?;
+    lab.set_carrier(first, true)
 }
 
 fn show_published(host: &Host) -> anyhow::Result<()> {

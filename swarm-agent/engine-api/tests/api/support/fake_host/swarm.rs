@@ -91,6 +91,10 @@ impl Swarm for FakeHost {
         Ok(NetworkTestReport::default())
     }
 
+    fn check_mesh(&self) -> std::result::Result<(), String> {
+        Ok(())
+    }
+
     async fn test_node(&self) -> Result<NetworkTestReport> {
         Ok(NetworkTestReport::default())
     }

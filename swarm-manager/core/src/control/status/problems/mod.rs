@@ -3,6 +3,7 @@
 
 mod decisions;
 mod expiries;
+mod ingress_address;
 mod nodes;
 mod paths;
 mod services;
@@ -49,8 +50,13 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     all.extend(paths.problems(store));
     all.extend(paths::of_network_test(store, &seen.network_test, now));
     all.extend(nodes::denials(store, &seen.nodes));
+    all.extend(ingress_address::problems(store));
     all.extend(expiries::problems(store, seen.root_expires, now));
-    all.extend(store.volumes().filter_map(|it| volumes::problem(store, it)));
+    all.extend(
+        store
+            .volumes()
+            .flat_map(|it| volumes::problems(store, it, now)),
+    );
     for service in store.services() {
         all.extend(services::problems(store, service, &ejections, now));
         all.extend(decisions::problems(store, service, now));
@@ -63,6 +69,10 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
         managers,
         counts: Some(counts(store, &seen.nodes, &paths, now)),
         problems: all,
+        holders: store
+            .cluster()
+            .map(|it| it.holders.clone())
+            .unwrap_or_default(),
         ..Findings::default()
     }
 }

@@ -1,16 +1,85 @@
 //! The problems of a volume with a home.
 
-use alloc::format;
+use alloc::{format, vec::Vec};
 
 use swarm_model::{
+    labels::volume::standby,
     requests::{Problem, ProblemKind},
     store::Store,
+    time::Timestamp,
     types::{NodeState, Volume, VolumeData, VolumePolicy},
-    volumes::copies_warning,
+    volumes::{copies_warning, image_volume},
 };
 
+use super::{super::volumes::promotion, GRACE};
+
+pub(super) fn problems(store: &Store, volume: &Volume, now: Timestamp) -> Vec<Problem> {
+    let found = of_home(store, volume).into_iter();
+    let Some((copy, command)) = promotion(store, volume, now) else {
+        return found.chain(of_standby(store, volume, now)).collect();
+    };
+    let remedy = format!(
+        "swarm-manager {command}   # if the newer data on {} is gone",
+        volume.hostname
+    );
+    found.map(|it| it.because(&copy).then(&remedy)).collect()
+}
+
+/// A copy that is missing, that has missed two cycles, or whose last cycle has failed.
+fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem> {
+    let record = volume
+        .standby
+        .as_ref()
+        .filter(|_| volume.data != VolumeData::Expected)?;
+    let service = store.service_by_name(&record.service)?;
+    let schedule = standby(&service.spec.annotations.labels).ok()??;
+    let new = |summary: &str| {
+        Problem::new(
+            ProblemKind::Standby,
+            ["volume", &volume.name, &volume.name],
+            summary,
+        )
+    };
+    let holder = store.node(&record.copy_node);
+    let Some((copy, holder)) = record.copy.as_ref().zip(holder) else {
+        return match record.message() {
+            "" if now < record.started + GRACE => None,
+            "" => Some(new("it has no standby copy").because("the first one is being made")),
+            cause => Some(new("it has no standby copy").because(cause)),
+        };
+    };
+    let (host, age) = (super::name(holder), copy.age(now));
+    let old = new(&format!("its standby copy on {host} is {age} old"));
+    let second = schedule
+        .after(copy.frozen_at)
+        .and_then(|it| schedule.after(it));
+    if !record.message().is_empty() {
+        Some(old.because(record.message()))
+    } else if holder.status.state == NodeState::Down {
+        Some(old.because(format!("{host} is down")))
+    } else if second.is_some_and(|it| it + GRACE < now) {
+        Some(old.because(
+            "two cycles were missed: the copies of its nodes take longer than the schedule allows",
+        ))
+    } else {
+        let data = store
+            .tasks_of_service(&service.id)
+            .filter(|it| it.is_wanted())
+            .find_map(image_volume)?;
+        let remedy = format!(
+            "swarm-manager service update --mount-add src=NAME,dst=PATH {}",
+            record.service
+        );
+        Some(
+            new("its standby copy lacks data")
+                .because(format!("{data} is not copied"))
+                .then(remedy),
+        )
+    }
+}
+
 /// A volume's record outlives its services, and is no problem then.
-pub(super) fn problem(store: &Store, volume: &Volume) -> Option<Problem> {
+fn of_home(store: &Store, volume: &Volume) -> Option<Problem> {
     let mut users = volume.users.iter();
     let is_used = users.any(|user| store.service_by_name(&user.service).is_some());
     if !is_used || volume.policy() == VolumePolicy::Cache || volume.data == VolumeData::Shared {

@@ -42,6 +42,8 @@ enum Command {
     /// `volume rm` of the copies that moves have sealed.
     RemoveSealed,
     Adopt,
+    SyncStandby,
+    PromoteStandby,
     RotateSecret,
     Release,
     ChangeEnvironment,
@@ -50,7 +52,7 @@ enum Command {
     Restore,
 }
 
-const COMMANDS: [Command; 16] = [
+const COMMANDS: [Command; 18] = [
     Command::Deploy,
     Command::DeployBadImage,
     Command::RollBack,
@@ -61,6 +63,8 @@ const COMMANDS: [Command; 16] = [
     Command::Move,
     Command::RemoveSealed,
     Command::Adopt,
+    Command::SyncStandby,
+    Command::PromoteStandby,
     Command::RotateSecret,
     Command::Release,
     Command::ChangeEnvironment,
@@ -165,7 +169,7 @@ impl Operator {
                 return Vec::new();
             }
             Command::Drain => self.drain_or_activate(host),
-            Command::Move | Command::Adopt => {
+            Command::Move | Command::Adopt | Command::SyncStandby | Command::PromoteStandby => {
                 return Vec::from_iter(self.change_volume(command, host));
             }
             Command::RotateSecret => {
@@ -237,6 +241,18 @@ impl Operator {
         let node = host.node_id.to_string();
         let change = if command == Command::Move {
             VolumeChange::Move(node)
+        } else if command == Command::SyncStandby {
+            VolumeChange::Sync { is_forced: false }
+        } else if command == Command::PromoteStandby {
+            self.cluster
+                .hosts
+                .iter()
+                .filter(|it| it.has_agent())
+                .find_map(|host| {
+                    let copy = lock(&host.worker).volumes.good_copy(&name)?;
+                    let node = host.node_id.to_string();
+                    Some(VolumeChange::Promote { node, copy })
+                })?
         } else {
             lock(&host.worker).volumes.disk.copies.get(&name)?;
             VolumeChange::Adopt {

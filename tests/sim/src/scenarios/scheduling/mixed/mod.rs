@@ -18,9 +18,9 @@ use swarm_model::{
     types::{Task, VolumeData},
 };
 
-use super::operator::{eventually, recovered, send};
+use super::operator::{eventually, poll, recovered, send};
 use crate::{
-    cluster::{Cluster, requests::Request, volumes},
+    cluster::{Cluster, ingress, requests::Request, volumes},
     env::{lock, sleep, spawn, start},
     invariants::{
         history::History,
@@ -38,6 +38,11 @@ const TICK: Duration = Duration::from_millis(100);
 pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     spawn(volumes::run(Arc::clone(cluster), check_disks));
     spawn(watch_jobs(Arc::clone(cluster)));
+    spawn(ingress::run(Arc::clone(cluster)));
+    for host in &cluster.hosts {
+        spawn(volumes::standby::run(Arc::clone(cluster), host.id));
+    }
+    stack::set_ingress_address(cluster).await?;
     Box::pin(stack::deploy(cluster)).await?;
     recovered(cluster).await?;
     if cluster.managers().len() == 1 {
@@ -57,7 +62,28 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     nemesis::activate_everything(cluster).await;
     spawn(choose_copies(Arc::clone(cluster)));
     stack::repair(cluster).await?;
-    recovered(cluster).await
+    recovered(cluster).await?;
+    poll(cluster, "without faults", || check_holder(cluster)).await
+}
+
+/// One host replies for the ingress address: the recorded one, which has also announced it last.
+fn check_holder(cluster: &Cluster) -> Result<(), String> {
+    let record =
+        (lock(&cluster.history.inner).store.cluster()).and_then(|it| it.holders.first().cloned());
+    let holder = record
+        .and_then(|it| cluster.host_of(&it.node))
+        .ok_or("no holder")?;
+    let announced = lock(&holder.worker).ingress.announced;
+    for host in &cluster.hosts {
+        let own = &lock(&host.worker).ingress;
+        if own.replies() != (host.id == holder.id) || own.announced > announced {
+            return Err(format!(
+                "host {} holds the ingress address, and host {} has {own:?}",
+                holder.id, host.id
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// No host's prune takes the image of the cron job, wherever that has run.
@@ -82,6 +108,9 @@ fn check_disks(
     } = &mut history.scheduling;
     let mut count = |case| *exercised.entry(case).or_default() += 1;
     writers::check(disks)?;
+    promises
+        .standby
+        .check(&history.volume_writes, disks, &mut count)?;
     promises.data.check(&history.store, disks, &mut count)
 }
 

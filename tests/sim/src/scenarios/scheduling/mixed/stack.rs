@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use swarm_model::{
-    labels::{cron, start, volume::POLICY},
+    labels::{
+        cron, ingress_address, start,
+        volume::{POLICY, STANDBY},
+    },
     types::{
         FailureAction, FileKind, FileReference, FileSpec, LocalImage, Mount, MountKind,
         RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount,
@@ -100,6 +103,7 @@ impl Database {
         let mut spec = ServiceSpec::replicated(name, &image, 1);
         if let Some(policy) = self.policy {
             label(&mut spec, POLICY, policy);
+            label(&mut spec, STANDBY, "@every 1m");
         }
         spec.task.container.mounts.push(mount(self.volume, false));
         let action = if env.chance(500) {
@@ -171,6 +175,19 @@ pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
         insist(cluster, spec.into()).await?;
     }
     Ok(())
+}
+
+pub(super) async fn set_ingress_address(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let stored = lock(&cluster.history.inner)
+        .store
+        .cluster()
+        .map(|it| it.spec.clone());
+    let mut spec = stored.ok_or("no cluster")?;
+    spec.annotations.labels.insert(
+        ingress_address::ADDRESS.to_owned(),
+        "192.0.2.100".to_owned(),
+    );
+    insist(cluster, Request::SetSettings(spec.into())).await
 }
 
 /// The requests of a pipeline that releases an image: the migration, then the application.

@@ -12,8 +12,8 @@ use swarm_model::{
         VolumeCopies, WithoutData,
     },
     types::{
-        Attachment, ContainerStatus, Denial, Endpoint, FileKind, FileReference, FullDisk,
-        HostFindings, NO_LISTENER, OtherCopy, PathFault, RestartCondition, RestartPolicy,
+        AddressHolder, Attachment, ContainerStatus, Denial, Endpoint, FileKind, FileReference,
+        FullDisk, HostFindings, NO_LISTENER, OtherCopy, PathFault, RestartCondition, RestartPolicy,
         StoredFile, User, UserSpec,
     },
 };
@@ -36,6 +36,7 @@ struct World {
     volume: Volume,
     secret: StoredFile,
     user: User,
+    holders: Vec<AddressHolder>,
 }
 
 impl World {
@@ -70,6 +71,7 @@ impl World {
             web,
             tasks: vec![started(5)],
             job,
+            holders: Vec::new(),
             volume: Volume {
                 name: "data".into(),
                 node: id("n1"),
@@ -119,6 +121,10 @@ impl World {
             Object::Volume(self.volume),
             Object::File(self.secret),
             Object::User(self.user),
+            Object::Cluster(swarm_model::types::Cluster {
+                holders: self.holders,
+                ..Default::default()
+            }),
         ];
         let mut store = Store::new();
         for object in nodes.chain(others).chain(services).chain(tasks) {
@@ -129,6 +135,14 @@ impl World {
 
     fn reported(&mut self, node: usize) -> &mut HostFindings {
         &mut self.seen.nodes[node].description.as_mut().unwrap().findings
+    }
+
+    fn copy_at(&mut self, second: u64) {
+        let labels = &mut self.web.spec.annotations.labels;
+        labels.insert("swarm.volume.standby".into(), "@every 5m".into());
+        let standby = self.volume.standby.get_or_insert_default();
+        (standby.service, standby.copy_node) = ("web".into(), id("n2"));
+        standby.copy.get_or_insert_default().frozen_at = at(second);
     }
 
     fn lose_paths(&mut self, peers: &[&str], is_broken: bool) {
@@ -282,6 +296,10 @@ const OF_NODES: &[Row] = &[
     (VolumeCopies, "volume data has other data on n2 than on n1",
         |it| it.volume.other_copies = vec![OtherCopy { node: id("n2"), has_data: true, aborted: 0 }],
         |it| it.volume.other_copies.clear()),
+    (ProblemKind::Standby, "data: its standby copy on n2 is 16m40s old: two cycles were missed",
+        |it| it.copy_at(0), |it| it.copy_at(NOW - 500)),
+    (ProblemKind::IngressAddress, "the ingress address 0.0.0.0 has no suitable holder",
+        |it| it.holders.push(AddressHolder::default()), |it| it.holders.clear()),
 ];
 
 #[rustfmt::skip]

@@ -7,7 +7,11 @@
 //! .outgoing/NAME/           the copier's index at the source of a move
 //! .reserve                  one block, so that a stamp can change on a full disk
 //! .removed/NAME             the identifier of the data that `volume rm` has removed
+//! .standby/NAME/0, 1        the slots of a standby copy, each with slot.json
+//! .standby-index/NAME/0, 1  the copier's index for each, at the home
 //! ```
+
+mod standby;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
@@ -90,6 +94,7 @@ impl VolumeDisk {
             copy,
             incoming: incoming.or_else(|| staging.exists().then(Incoming::default)),
             removed: read(&self.path(REMOVED, name)?)?,
+            standby: self.slots(name)?,
         })
     }
 
@@ -112,12 +117,9 @@ impl VolumeDisk {
                 let add_stamp = |data: &Path| write(&data.with_file_name(STAMP), stamp);
                 self.0.ensure(name, &none, &none, time::now(), add_stamp)?;
             }
-            NodeStep::Install(stamp) => {
-                self.clear_name(name)?;
-                write(&staging.join(STAMP), stamp)?;
-                rename(&staging, &own)?;
-                remove(&own.join(PROGRESS))?;
-                self.forget_removal(name)?;
+            NodeStep::Install(stamp) => self.install(name, &staging, stamp)?,
+            NodeStep::Promote(slot, stamp) => {
+                self.install(name, &self.slot(name, *slot)?, stamp)?;
             }
             NodeStep::SetAside => self.set_aside(name, &own)?,
             NodeStep::SetAsideIncoming => self.set_aside(name, &staging)?,
@@ -135,11 +137,25 @@ impl VolumeDisk {
                 });
             }
             NodeStep::DeleteIncoming => discard(&self.hide(&staging)?)?,
-            NodeStep::Rest | NodeStep::Report(_) | NodeStep::Measure | NodeStep::Copy { .. } => {
+            NodeStep::Rest
+            | NodeStep::SetAsideUnused
+            | NodeStep::Report(_)
+            | NodeStep::Measure
+            | NodeStep::Copy { .. } => {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    fn install(&self, name: &str, from: &Path, stamp: &Stamp) -> Result<(), Error> {
+        let own = self.path("", name)?;
+        self.clear_name(name)?;
+        write(&from.join(STAMP), stamp)?;
+        rename(from, &own)?;
+        remove(&own.join(PROGRESS))?;
+        remove(&own.join(standby::MARK))?;
+        self.forget_removal(name)
     }
 
     /// Replaces a stamp without a new block: the reserve takes it, and the old stamp becomes the
@@ -273,7 +289,14 @@ impl VolumeDisk {
 
     /// The volumes of which something is kept outside their own directory.
     pub fn leftovers(&self) -> BTreeSet<String> {
-        let lists = [INCOMING, OUTGOING, REMOVED].map(|it| fs::read_dir(self.0.root.join(it)));
+        let lists = [
+            INCOMING,
+            OUTGOING,
+            REMOVED,
+            standby::SLOTS,
+            standby::INDEXES,
+        ]
+        .map(|it| fs::read_dir(self.0.root.join(it)));
         let entries = lists.into_iter().flatten().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         names.filter(|name| check_name(name).is_ok()).collect()

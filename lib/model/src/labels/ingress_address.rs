@@ -1,0 +1,118 @@
+//! The swarm's labels that name its ingress addresses, and the nodes that may hold them.
+
+use alloc::{format, string::String, vec::Vec};
+use core::net::IpAddr;
+
+use swarm_go::value::list;
+
+use crate::{
+    constraint::Constraint,
+    types::{AddressReport, Labels, Node},
+};
+
+/// The label with at most one address of each family.
+pub const ADDRESS: &str = "swarm.ingress-address";
+/// The label with the constraints that a holder meets.
+pub const CONSTRAINT: &str = "swarm.ingress-constraint";
+
+fn entries<'l>(labels: &'l Labels, name: &str) -> impl Iterator<Item = &'l str> {
+    list(labels.get(name).map_or("", String::as_str))
+}
+
+/// Reads one address.
+pub fn parse(text: &str) -> Result<IpAddr, String> {
+    let address: IpAddr = text.trim().parse().map_err(|_| {
+        format!("the ingress address {text:?} is not an address like 192.0.2.10, without a prefix")
+    })?;
+    let address = address.to_canonical();
+    let is_special = match address {
+        IpAddr::V4(it) => it.is_broadcast() || it.is_link_local(),
+        IpAddr::V6(it) => it.is_unicast_link_local(),
+    };
+    if is_special || address.is_unspecified() || address.is_loopback() || address.is_multicast() {
+        return Err(format!(
+            "the ingress address {address} is not a routable unicast address"
+        ));
+    }
+    Ok(address)
+}
+
+/// The addresses of a swarm with these labels.
+pub fn addresses(labels: &Labels) -> Result<Vec<IpAddr>, String> {
+    let mut all: Vec<IpAddr> = Vec::new();
+    for address in entries(labels, ADDRESS).map(parse) {
+        let address = address?;
+        if let Some(other) = all.iter().find(|it| it.is_ipv4() == address.is_ipv4()) {
+            return Err(format!(
+                "a swarm has one ingress address of each family, not {other} and {address}"
+            ));
+        }
+        all.push(address);
+    }
+    Ok(all)
+}
+
+/// The constraints of a swarm with these labels.
+pub fn constraints(labels: &Labels) -> Result<Vec<Constraint>, String> {
+    let parse = |text: &str| {
+        (text.parse()).map_err(|error| format!("the ingress constraint {text:?}: {error}"))
+    };
+    entries(labels, CONSTRAINT).map(parse).collect()
+}
+
+/// Judges a new address by the reports of the nodes that have probed for it.
+pub fn check_free(
+    address: IpAddr,
+    constraints: &[Constraint],
+    reports: &[(&Node, &AddressReport)],
+) -> Result<(), String> {
+    let fits = |node: &Node| constraints.iter().all(|it| it.matches(node));
+    let fitting = || reports.iter().filter(|it| fits(it.0)).map(|it| it.1);
+    // A cloud's network replies for every address.
+    if fitting().any(|it| it.has_hook) {
+        return Ok(());
+    }
+    if let Some((_, found)) = reports.iter().find(|it| !it.1.rival.is_empty()) {
+        let mac = &found.rival;
+        return Err(format!(
+            "the ingress address {address} is in use: {mac} replies for it"
+        ));
+    }
+    if fitting().any(|it| it.is_on_link) {
+        return Ok(());
+    }
+    Err(
+        if reports.iter().any(|it| it.1.is_on_link || it.1.has_hook) {
+            format!(
+                "no node that can hold the ingress address {address} meets the ingress constraint"
+            )
+        } else {
+            format!(
+                "the ingress address {address} is no host address in any node's subnet: choose one that is, or give the agents --ingress-address-hook"
+            )
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_swarm_has_one_unicast_address_of_each_family() {
+        for (text, expected) in [
+            ("", Ok(0)),
+            ("192.0.2.10, 2001:db8::a", Ok(2)),
+            ("192.0.2.10,::ffff:192.0.2.11", Err("of each family")),
+            ("192.0.2.10/24", Err("without a prefix")),
+            ("224.0.0.18", Err("unicast")),
+            ("fe80::1", Err("unicast")),
+        ] {
+            let found = addresses(&[(ADDRESS.into(), text.into())].into());
+            match expected {
+                Ok(count) => assert_eq!(found.unwrap().len(), count),
+                Err(part) => assert!(found.unwrap_err().contains(part), "{text}"),
+            }
+        }
+    }
+}

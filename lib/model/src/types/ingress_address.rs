@@ -1,0 +1,80 @@
+//! The address at which clients reach the routing mesh, whichever node is lost.
+
+use alloc::{string::String, vec::Vec};
+use core::net::{IpAddr, Ipv4Addr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::NodeId;
+
+/// The leader's record of who holds an ingress address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AddressHolder {
+    pub address: IpAddr,
+    /// The holder. Empty until a node can hold the address.
+    pub node: NodeId,
+    /// The holder's hostname.
+    pub hostname: String,
+    /// Rises with each move.
+    pub epoch: u64,
+    /// The nodes that take the address without a leader, in this order.
+    pub successors: Vec<NodeId>,
+    /// Whether the operator's hook moves the address. Only the leader chooses its holder then.
+    pub has_hook: bool,
+}
+
+impl Default for AddressHolder {
+    fn default() -> Self {
+        Self {
+            address: Ipv4Addr::UNSPECIFIED.into(),
+            node: NodeId::default(),
+            hostname: String::new(),
+            epoch: 0,
+            successors: Vec::new(),
+            has_hook: false,
+        }
+    }
+}
+
+impl AddressHolder {
+    /// The holder, then its successors.
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeId> {
+        [&self.node].into_iter().chain(&self.successors)
+    }
+
+    /// A node's position among [`Self::nodes`].
+    pub fn rank(&self, node: &NodeId) -> Option<u32> {
+        u32::try_from(self.nodes().position(|it| it == node)?).ok()
+    }
+}
+
+/// A node's report about an ingress address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AddressReport {
+    pub address: IpAddr,
+    /// Whether the node has a NIC with carrier in the address's subnet.
+    pub is_on_link: bool,
+    /// Whether its agent has a hook.
+    pub has_hook: bool,
+    /// The epoch in which it holds the address, or 0.
+    pub epoch: u64,
+    /// The MAC address of another machine that uses the address, or empty.
+    pub rival: String,
+    /// Why the hook's last run has failed, or empty.
+    pub hook_error: String,
+}
+
+impl Default for AddressReport {
+    fn default() -> Self {
+        Self {
+            address: Ipv4Addr::UNSPECIFIED.into(),
+            is_on_link: false,
+            has_hook: false,
+            epoch: 0,
+            rival: String::new(),
+            hook_error: String::new(),
+        }
+    }
+}

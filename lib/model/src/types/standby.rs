@@ -1,0 +1,102 @@
+//! The record of a volume's standby copy.
+
+use alloc::{string::String, vec::Vec};
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    id::{NodeId, VolumeId},
+    time::Timestamp,
+};
+
+/// The standby copy of a volume, and the cycles that renew it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Standby {
+    /// The service whose label asks for it. Empty if the volume is only mounted beside such a one.
+    pub service: String,
+    /// The target of the cycles. Empty until a node fits.
+    pub node: NodeId,
+    /// The volumes of the last cycle, ordered by name.
+    pub group: Vec<String>,
+    /// The last cycle that has begun. The numbers follow the leader's clock, as epochs do.
+    pub cycle: u64,
+    /// When it began.
+    pub started: Timestamp,
+    /// How long it may freeze the containers.
+    pub max_freeze: Duration,
+    /// The last cycle that has ended, with or without a copy.
+    pub ended: u64,
+    /// Why that one has made no copy, or what it lacks.
+    pub error: String,
+    /// Cycles that have failed in a row.
+    pub failures: u32,
+    /// When the last of them ended.
+    pub failed_at: Timestamp,
+    /// Why no cycle can begin.
+    pub obstacle: String,
+    /// Whether `volume sync` waits for a cycle to begin.
+    pub is_requested: bool,
+    /// Whether that cycle may copy a source that looks wiped.
+    pub is_forced: bool,
+    /// The newest complete copy.
+    pub copy: Option<Generation>,
+    /// The node that has it.
+    pub copy_node: NodeId,
+    /// Earlier targets, until they have deleted what a newer copy replaces.
+    pub former: Vec<NodeId>,
+}
+
+impl Standby {
+    /// The cycle that is under way.
+    pub fn running(&self) -> Option<u64> {
+        Some(self.cycle).filter(|cycle| *cycle > self.ended)
+    }
+
+    /// The nodes that have a copy, or get one.
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeId> {
+        let all = [&self.node, &self.copy_node]
+            .into_iter()
+            .chain(&self.former);
+        all.filter(|id| !id.is_empty())
+    }
+
+    /// What keeps the copy from being renewed, or empty.
+    pub fn message(&self) -> &str {
+        if self.obstacle.is_empty() {
+            &self.error
+        } else {
+            &self.obstacle
+        }
+    }
+}
+
+/// A volume's state at one freeze.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Generation {
+    /// See [`super::Volume::id`].
+    pub id: VolumeId,
+    /// The cycle that has made it. 0 in the report of a node that has none.
+    pub cycle: u64,
+    /// The volumes that were frozen with it, and itself.
+    pub group: Vec<String>,
+    pub frozen_at: Timestamp,
+    /// How long the containers were frozen.
+    pub freeze: Duration,
+    pub bytes: u64,
+    pub files: u64,
+    /// Identifies the source's directory, for as long as `arrived` stays the same.
+    pub directory: u64,
+    /// See [`super::Volume::arrived`].
+    pub arrived: u64,
+}
+
+impl Generation {
+    /// Its age as messages show it: `4m12s`.
+    pub fn age(&self, now: Timestamp) -> String {
+        let seconds = now.since(self.frozen_at).as_secs().cast_signed();
+        swarm_go::duration::format(seconds.saturating_mul(1_000_000_000))
+    }
+}

@@ -1,0 +1,146 @@
+use alloc::{string::ToString as _, vec::Vec};
+
+use swarm_model::{id::NodeId, types::AddressHolder};
+
+use super::*;
+
+/// Three nodes on one link, of which the first is the recorded holder.
+struct Lan {
+    record: AddressHolder,
+    nodes: [NodeId; 3],
+    elections: [Election; 3],
+    has_session: bool,
+    cut_off: Option<usize>,
+    shuts_down: Option<usize>,
+    /// The node to which a client on the link sends.
+    announced: Option<usize>,
+}
+
+impl Lan {
+    fn without_quorum(has_hook: bool) -> Self {
+        let nodes: [NodeId; 3] = ["a", "b", "c"].map(|it| it.repeat(25).parse().unwrap());
+        let mut lan = Self {
+            record: AddressHolder {
+                node: nodes[0].clone(),
+                epoch: 7,
+                successors: nodes[1..].to_vec(),
+                has_hook,
+                ..AddressHolder::default()
+            },
+            nodes,
+            elections: Default::default(),
+            has_session: true,
+            cut_off: None,
+            shuts_down: None,
+            announced: None,
+        };
+        assert_eq!(lan.holders_after(5), [0]);
+        lan.has_session = false;
+        lan
+    }
+
+    fn step(&mut self, own: usize, event: &Event) {
+        let at = Situation {
+            record: &self.record,
+            node: &self.nodes[own],
+            is_on_link: true,
+            has_session: self.has_session,
+            is_shutting_down: self.shuts_down == Some(own),
+        };
+        let (actions, cut_off) = (self.elections[own].step(at, event), self.cut_off);
+        let message = Event::Peer(self.nodes[own].clone(), self.elections[own].claim());
+        if actions.announce && cut_off != Some(own) {
+            self.announced = Some(own);
+        }
+        for other in (0..3).filter(|it| *it != own && ![Some(own), Some(*it)].contains(&cut_off)) {
+            if actions.notify.contains(&self.nodes[other]) {
+                self.step(other, &message);
+            }
+            if actions.announce {
+                self.step(other, &Event::Rival);
+            }
+            if actions.probe && self.elections[other].token().is_some() {
+                self.step(own, &Event::Rival);
+            }
+        }
+    }
+
+    fn holders_after(&mut self, ticks: usize) -> Vec<usize> {
+        for turn in 0..3 * ticks {
+            self.step(turn % 3, &Event::Tick);
+        }
+        (0..3)
+            .filter(|it| self.elections[*it].claim().is_some())
+            .collect()
+    }
+}
+
+#[test]
+fn the_first_successor_takes_a_silent_address_and_keeps_it_when_the_holder_returns() {
+    let mut lan = Lan::without_quorum(false);
+    assert_eq!(lan.holders_after(100), [0]);
+    lan.cut_off = Some(0);
+    assert_eq!(lan.holders_after(3), [0]);
+    assert_eq!(lan.holders_after(1), [0, 1]);
+    assert_eq!(lan.holders_after(50), [0, 1]);
+    lan.cut_off = None;
+    assert_eq!(lan.holders_after(1), [1]);
+    // The first host reboots with its saved record.
+    lan.elections[0] = Election::default();
+    assert_eq!(
+        (lan.holders_after(50), lan.announced),
+        ([1].into(), Some(1))
+    );
+}
+
+#[test]
+fn a_successor_that_was_cut_off_itself_moves_nothing() {
+    let mut lan = Lan::without_quorum(false);
+    lan.cut_off = Some(1);
+    assert_eq!(lan.holders_after(50), [0, 1]);
+    lan.cut_off = None;
+    assert_eq!((lan.holders_after(1), lan.announced), ([0].into(), Some(0)));
+}
+
+#[test]
+fn a_holder_that_shuts_down_has_clients_until_its_successor_has_announced() {
+    let mut lan = Lan::without_quorum(false);
+    lan.shuts_down = Some(0);
+    assert_eq!(lan.holders_after(4), [1]);
+    assert!(lan.elections[0].has_clients());
+    lan.holders_after(4);
+    assert!(!lan.elections[0].has_clients());
+}
+
+#[test]
+fn only_the_leader_moves_an_address_with_a_hook() {
+    let mut lan = Lan::without_quorum(true);
+    lan.elections[0] = Election::default();
+    assert!(lan.holders_after(50).is_empty());
+    lan.has_session = true;
+    assert_eq!(lan.holders_after(1), [0]);
+}
+
+#[test]
+fn a_machine_that_does_not_give_way_is_a_conflict_and_causes_few_plans() {
+    let mut lan = Lan::without_quorum(false);
+    lan.has_session = true;
+    for _ in 0..100 {
+        lan.step(0, &Event::Rival);
+        assert_eq!(lan.holders_after(1), [0]);
+    }
+    assert!(lan.elections[0].has_conflict() && lan.elections[0].token() < Some(10));
+    lan.holders_after(10);
+    assert!(!lan.elections[0].has_conflict());
+}
+
+#[test]
+fn a_claim_is_told_from_other_notifications() {
+    for text in ["@192.0.2.10 7 1", "@2001:db8::a 0 0"] {
+        assert_eq!(ClaimMessage::parse(text).unwrap().to_string(), text);
+    }
+    assert_eq!(
+        ["?", "@192.0.2.10 7", "abc"].map(ClaimMessage::parse),
+        [None; 3]
+    );
+}

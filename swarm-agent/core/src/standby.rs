@@ -1,0 +1,249 @@
+//! What a node does with its standby copies of a volume. It has two slots: one keeps the last
+//! complete generation, and a cycle writes the other. A cycle marks its slots as incomplete, fills
+//! them, marks all of its group as complete, and only then marks the older ones as superseded. So a
+//! crash at any point leaves one generation that the whole group has.
+
+use alloc::{format, string::String};
+use core::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use swarm_model::{
+    id::NodeId,
+    labels::volume::MAX_FREEZE,
+    types::{Generation, Volume, VolumeData},
+};
+
+/// What a cycle leaves free on the disks at both ends.
+pub const RESERVE_BYTES: u64 = 128 << 20;
+
+/// The file beside the data of a slot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Slot {
+    pub state: SlotState,
+    pub generation: Generation,
+    /// The copier's number of the last pass, if the data is as that has left it.
+    pub base: u64,
+}
+
+/// In the order of their worth.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum SlotState {
+    /// The data is no state that the volume ever had.
+    #[default]
+    Incomplete,
+    /// It is complete, and so is a newer one of the whole group.
+    Superseded,
+    Complete,
+}
+
+pub type Slots = [Option<Slot>; 2];
+
+/// The slots that exist, with their numbers.
+pub fn numbered(slots: &Slots) -> impl Iterator<Item = (u8, &Slot)> {
+    (0..)
+        .zip(slots)
+        .filter_map(|(number, slot)| Some((number, slot.as_ref()?)))
+}
+
+/// The slot that has all of a cycle's data.
+pub fn of_cycle(slots: &Slots, cycle: u64) -> Option<u8> {
+    let mut whole = numbered(slots).filter(|(_, it)| it.state != SlotState::Incomplete);
+    whole
+        .find(|(_, it)| it.generation.cycle == cycle)
+        .map(|it| it.0)
+}
+
+/// The newest generation that is complete for its whole group. `read` returns a volume's slots.
+pub fn good_copy(name: &str, mut read: impl FnMut(&str) -> Slots) -> Option<Generation> {
+    let slots = read(name).into_iter().flatten();
+    let whole = slots.filter(
+        |Slot {
+             state, generation, ..
+         }| {
+            let mut group = generation.group.iter();
+            *state != SlotState::Incomplete
+                && group.all(|it| of_cycle(&read(it), generation.cycle).is_some())
+        },
+    );
+    whole
+        .max_by_key(|it| (it.state, it.generation.cycle))
+        .map(|it| it.generation)
+}
+
+/// The slot that the next cycle writes: never that of the good copy.
+pub fn spare_slot(slots: &Slots, good: Option<&Generation>) -> u8 {
+    let worth = |slot: &Option<Slot>| match slot {
+        // The rest of a broken first cycle is used again.
+        Some(it) if it.state == SlotState::Incomplete => None,
+        Some(it) => Some((Some(&it.generation) == good, it.state, it.generation.cycle)),
+        None => Some((false, SlotState::Incomplete, 0)),
+    };
+    u8::from(worth(&slots[1]) < worth(&slots[0]))
+}
+
+/// The end of a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cleanup {
+    /// Make it a volume of another name: it may have writes that exist nowhere else.
+    SetAside(u8),
+    Delete(u8),
+}
+
+/// The next slot that `node` gives up. `volume` is `None` if the volume is not assigned.
+pub fn cleanup(volume: Option<&Volume>, node: &NodeId, slots: &Slots) -> Option<Cleanup> {
+    // Until the home has the data, the operator may promote any copy.
+    if volume.is_some_and(|it| {
+        it.data != VolumeData::Present || it.is_unconfirmed() || it.node.is_empty()
+    }) {
+        return None;
+    }
+    numbered(slots).find_map(|(number, slot)| {
+        let own = volume.filter(|it| it.id == slot.generation.id);
+        let standby = own.and_then(|it| it.standby.as_ref());
+        let standby = standby.filter(|it| it.nodes().any(|id| id == node));
+        let newest = standby.and_then(|it| it.copy.as_ref()).map(|it| it.cycle);
+        match standby {
+            Some(it) if [&it.node, &it.copy_node].contains(&node) => None,
+            _ if slot.state != SlotState::Complete || newest > Some(slot.generation.cycle) => {
+                Some(Cleanup::Delete(number))
+            }
+            Some(_) => None,
+            None => Some(Cleanup::SetAside(number)),
+        }
+    })
+}
+
+/// What `node` tells the leader of its good copy, outside a cycle.
+pub fn report(volume: &Volume, node: &NodeId, good: Option<Generation>) -> Option<Generation> {
+    let has_part = volume.standby.as_ref()?.nodes().any(|id| id == node);
+    let own = good.filter(|it| it.id == volume.id).unwrap_or_default();
+    (has_part && volume.cycle_to(node).is_none()).then_some(own)
+}
+
+/// Refuses a new generation whose source looks wiped. `good` is the target's own copy.
+pub fn check_not_wiped(
+    volume: &Volume,
+    good: Option<&Generation>,
+    new: &Generation,
+) -> Result<(), String> {
+    let Some(standby) = volume.standby.as_ref().filter(|it| !it.is_forced) else {
+        return Ok(());
+    };
+    let Some(old) = good
+        .into_iter()
+        .chain(&standby.copy)
+        .max_by_key(|it| it.cycle)
+    else {
+        return Ok(());
+    };
+    let change = if old.arrived == new.arrived && old.directory != new.directory {
+        String::from("has another directory")
+    } else if new.files.saturating_mul(2) < old.files {
+        format!("has shrunk from {} to {} files", old.files, new.files)
+    } else if new.bytes.saturating_mul(2) < old.bytes {
+        format!("has shrunk from {} to {} bytes", old.bytes, new.bytes)
+    } else {
+        return Ok(());
+    };
+    let name = &volume.name;
+    Err(format!(
+        "volume {name} {change}, so the last copy is kept: if that is intended, use `volume sync --force {name}`"
+    ))
+}
+
+/// Refuses a target that has no room for two generations of `bytes`, of which it has `present`.
+pub fn check_room(bytes: u64, present: u64, free: u64) -> Result<(), String> {
+    let needed = bytes
+        .saturating_mul(2)
+        .saturating_sub(present)
+        .saturating_add(RESERVE_BYTES);
+    if needed <= free {
+        return Ok(());
+    }
+    let (needed, free) = (needed >> 20, free >> 20);
+    Err(format!(
+        "not enough disk space: {needed} MiB are needed, and {free} MiB are free"
+    ))
+}
+
+/// Refuses a freeze that the last live passes predict to be too long.
+pub fn check_freeze(estimate: Duration, limit: Duration) -> Result<(), String> {
+    if estimate <= limit {
+        return Ok(());
+    }
+    Err(format!(
+        "the freeze would take {estimate:.1?}, and {MAX_FREEZE} allows {limit:?}: raise it, or use XFS or btrfs"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SlotState::*, *};
+
+    fn slots(pair: [(SlotState, u64); 2]) -> Slots {
+        pair.map(|(state, cycle)| {
+            let group = ["db".into(), "wal".into()].into();
+            let generation = Generation {
+                cycle,
+                group,
+                ..Generation::default()
+            };
+            Some(Slot {
+                state,
+                generation,
+                base: 0,
+            })
+        })
+    }
+
+    #[test]
+    fn a_crash_at_any_mark_leaves_a_copy_of_the_whole_group_that_no_cycle_writes() {
+        let (writing, both, done) = (
+            [(Complete, 1), (Incomplete, 2)],
+            [(Complete, 1), (Complete, 2)],
+            [(Superseded, 1), (Complete, 2)],
+        );
+        for (db, wal, cycle, spare) in [
+            (writing, writing, 1, 1),
+            (both, writing, 1, 1),
+            (both, both, 2, 0),
+            (done, both, 2, 0),
+            (done, done, 2, 0),
+        ] {
+            let read = |name: &str| slots(if name == "db" { db } else { wal });
+            for name in ["db", "wal"] {
+                let good = good_copy(name, read).unwrap();
+                assert_eq!(
+                    (good.cycle, spare_slot(&read(name), Some(&good))),
+                    (cycle, spare)
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_source_that_looks_wiped_is_copied_only_by_force() {
+        let state = |(bytes, files, directory, arrived)| Generation {
+            bytes,
+            files,
+            directory,
+            arrived,
+            ..Generation::default()
+        };
+        for (new, is_wiped) in [
+            ((50, 5, 1, 0), false),
+            ((49, 10, 1, 0), true),
+            ((100, 4, 1, 0), true),
+            ((100, 10, 2, 0), true),
+            ((100, 10, 2, 9), false),
+        ] {
+            for is_forced in [false, true] {
+                let mut volume = Volume::default();
+                volume.standby.get_or_insert_default().is_forced = is_forced;
+                let checked = check_not_wiped(&volume, Some(&state((100, 10, 1, 0))), &state(new));
+                assert_eq!(checked.is_err(), is_wiped && !is_forced, "{new:?}");
+            }
+        }
+    }
+}

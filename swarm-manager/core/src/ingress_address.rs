@@ -1,0 +1,219 @@
+//! The leader's choice of the nodes that hold the ingress addresses. It is no lease: two holders
+//! are nearly harmless, and none is an outage. So a holder stays until a better one is known, and
+//! the leader accepts a successor that has taken the address by itself.
+
+use alloc::vec::Vec;
+
+use swarm_model::{
+    constraint::Constraint,
+    feature_level,
+    id::NodeId,
+    labels::ingress_address::{addresses, constraints},
+    store::Draft,
+    types::{AddressHolder, AddressReport, Availability, Cluster, Node, NodeState},
+};
+
+use crate::volumes::{epoch_at, hostname};
+
+/// Each successor probes twice a second.
+const SUCCESSORS: usize = 3;
+
+/// Makes the cluster's records follow its labels and its nodes.
+pub(crate) fn drive(draft: &mut Draft<'_>) {
+    let is_enabled = |it: &&Cluster| it.feature_level >= feature_level::INGRESS_ADDRESS;
+    let Some(cluster) = draft.cluster().filter(is_enabled) else {
+        return;
+    };
+    let labels = &cluster.spec.annotations.labels;
+    let constraints = constraints(labels).unwrap_or_default();
+    let follow = |address| {
+        let stored = cluster.holders.iter().find(|it| it.address == address);
+        let record = AddressHolder {
+            address,
+            ..stored.cloned().unwrap_or_default()
+        };
+        next(draft, record, &constraints)
+    };
+    let holders: Vec<_> = addresses(labels)
+        .into_iter()
+        .flatten()
+        .map(follow)
+        .collect();
+    if holders != cluster.holders {
+        let cluster = cluster.clone();
+        draft.put_cluster(Cluster { holders, ..cluster });
+    }
+}
+
+/// What a node has last reported about the address.
+pub(crate) fn report<'n>(node: &'n Node, record: &AddressHolder) -> Option<&'n AddressReport> {
+    let reports = &node.description.as_ref()?.findings.ingress;
+    reports.iter().find(|it| it.address == record.address)
+}
+
+/// Why a node must not hold the address. An agent that restarts has no report for a moment, which
+/// is no reason.
+pub(crate) fn misfit(
+    node: &Node,
+    record: &AddressHolder,
+    constraints: &[Constraint],
+) -> Option<&'static str> {
+    let (described, report) = (node.description.as_ref(), report(node, record));
+    let reasons = [
+        (node.status.state == NodeState::Down, "is down"),
+        (node.is_shutting_down(), "shuts down"),
+        (node.spec.availability == Availability::Drain, "is drained"),
+        (
+            described.is_some_and(|it| it.findings.is_cut_off),
+            "reaches no other node",
+        ),
+        (
+            described.is_none_or(|it| it.feature_level < feature_level::INGRESS_ADDRESS),
+            "has too old an agent",
+        ),
+        (
+            !constraints.iter().all(|it| it.matches(node)),
+            "does not meet the ingress constraint",
+        ),
+        (
+            record.has_hook && report.is_some_and(|it| !it.has_hook),
+            "has no hook",
+        ),
+        (
+            !record.has_hook && report.is_some_and(|it| !it.is_on_link),
+            "has no NIC with carrier in its subnet",
+        ),
+    ];
+    reasons.into_iter().find(|it| it.0).map(|it| it.1)
+}
+
+fn next(draft: &Draft<'_>, mut record: AddressHolder, constraints: &[Constraint]) -> AddressHolder {
+    let matching = draft
+        .nodes()
+        .filter(|node| constraints.iter().all(|it| it.matches(node)));
+    let hooks = matching.filter_map(|node| Some(report(node, &record)?.has_hook));
+    record.has_hook = hooks.max().unwrap_or(record.has_hook);
+    let fits = |node: &Node| misfit(node, &record, constraints).is_none();
+    let is_able = |node: &&Node| {
+        fits(node) && node.status.state == NodeState::Ready && report(node, &record).is_some()
+    };
+    let claim = |node: &Node| report(node, &record).map_or(0, |it| it.epoch);
+    let listed = record.nodes().filter_map(|id| draft.node(id));
+    let others = draft.nodes().filter(|it| record.rank(&it.id).is_none());
+    let order: Vec<&Node> = listed
+        .filter(|it| fits(it))
+        .chain(others.filter(is_able))
+        .collect();
+    let up = draft
+        .nodes()
+        .filter(|it| it.status.state != NodeState::Down);
+    let highest = up.map(claim).max().unwrap_or_default().max(record.epoch);
+    let raised = highest.saturating_add(1).max(epoch_at(draft.now()));
+    // The last of equal claims wins, so this is the first in the order.
+    let best = order
+        .iter()
+        .copied()
+        .filter(is_able)
+        .rev()
+        .max_by_key(|it| claim(it));
+    let stays = order.first().is_some_and(|it| it.id == record.node);
+    let (node, epoch) = match best {
+        Some(best) if claim(best) == highest && highest > record.epoch && !record.has_hook => {
+            (best.id.clone(), highest)
+        }
+        _ if stays && highest > record.epoch => (record.node.clone(), raised),
+        Some(best) if !stays => (best.id.clone(), raised),
+        Some(_) | None => (record.node.clone(), record.epoch),
+    };
+    let rest = order.iter().map(|it| &it.id).filter(|id| **id != node);
+    let successors: Vec<NodeId> = rest.take(SUCCESSORS).cloned().collect();
+    if draft.node(&node).is_some() {
+        record.hostname = hostname(draft, &node);
+    }
+    AddressHolder {
+        node,
+        epoch,
+        successors,
+        ..record
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_model::{
+        labels::ingress_address::{ADDRESS, CONSTRAINT},
+        store::{Object, Store},
+        time::Timestamp,
+        types::NodeDescription,
+    };
+
+    use super::*;
+    use crate::fixtures::{id, node};
+
+    fn described(node: &mut Node) -> &mut NodeDescription {
+        node.description.as_mut().unwrap()
+    }
+
+    fn own(node: &mut Node) -> &mut AddressReport {
+        &mut described(node).findings.ingress[0]
+    }
+
+    type Change = fn(&mut [Node; 3]);
+
+    /// n1 has held the address in epoch 7.
+    fn after(change: Change) -> AddressHolder {
+        let (address, mut cluster) = ([192, 0, 2, 10].into(), Cluster::default());
+        let mut nodes = ["n1", "n2", "n3"].map(node);
+        for node in nodes.iter_mut().map(described) {
+            node.feature_level = feature_level::CURRENT;
+            node.findings.ingress.push(AddressReport {
+                address,
+                is_on_link: true,
+                ..AddressReport::default()
+            });
+        }
+        change(&mut nodes);
+        let labels = [(ADDRESS, "192.0.2.10"), (CONSTRAINT, "node.hostname!=db")];
+        cluster.spec.annotations.labels = labels.map(|it| (it.0.into(), it.1.into())).into();
+        cluster.feature_level = feature_level::CURRENT;
+        cluster.holders.push(AddressHolder {
+            address,
+            node: id("n1"),
+            epoch: 7,
+            ..AddressHolder::default()
+        });
+        let mut store = Store::new();
+        for object in nodes
+            .map(Object::Node)
+            .into_iter()
+            .chain([Object::Cluster(cluster)])
+        {
+            store.restore(object);
+        }
+        let mut draft = Draft::new(&store, Timestamp::default());
+        drive(&mut draft);
+        draft.cluster().unwrap().holders[0].clone()
+    }
+
+    #[test]
+    fn the_address_moves_only_from_a_holder_that_is_known_to_be_unfit() {
+        #[rustfmt::skip]
+        let cases: [(Change, &str, u64); 11] = [
+            (|_| {}, "n1", 7),
+            (|it| it[0].status.state = NodeState::Unknown, "n1", 7),
+            (|it| described(&mut it[0]).findings.ingress.clear(), "n1", 7),
+            (|it| for node in it { node.spec.availability = Availability::Drain; }, "n1", 7),
+            (|it| it[0].status.state = NodeState::Down, "n2", 8),
+            (|it| it[0].spec.availability = Availability::Drain, "n2", 8),
+            (|it| described(&mut it[0]).shutting_down = true, "n2", 8),
+            (|it| described(&mut it[0]).hostname = "db".into(), "n2", 8),
+            (|it| own(&mut it[0]).is_on_link = false, "n2", 8),
+            (|it| own(&mut it[2]).epoch = 9, "n3", 9),
+            (|it| own(&mut it[2]).has_hook = true, "n3", 8),
+        ];
+        for (case, (change, holder, epoch)) in cases.into_iter().enumerate() {
+            let record = after(change);
+            assert_eq!((record.node, record.epoch), (id(holder), epoch), "{case}");
+        }
+    }
+}

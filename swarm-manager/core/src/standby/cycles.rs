@@ -1,0 +1,184 @@
+//! When a standby's cycle begins, to which node, and when the leader gives it up.
+
+use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
+use core::time::Duration;
+
+use swarm_model::{
+    id::NodeId,
+    labels::{cron::Schedule, node_wait, volume::POLICY},
+    store::Draft,
+    time::Timestamp,
+    types::{Node, NodeState, Standby, Volume, VolumeData},
+};
+
+use super::{edit, reports::end_cycle};
+use crate::{
+    scheduler::Placements,
+    volume_moves::Group,
+    volumes::{epoch_at, hostname},
+};
+
+/// The pauses after the first failures in a row. Further attempts also wait for the schedule,
+/// because each one may freeze the containers.
+const PAUSES: [Duration; 3] = [
+    Duration::from_secs(5),
+    Duration::from_secs(30),
+    Duration::from_mins(3),
+];
+
+fn is_up(draft: &Draft<'_>, id: &NodeId) -> bool {
+    draft
+        .node(id)
+        .is_some_and(|it| it.status.state != NodeState::Down)
+}
+
+/// Ends a cycle that cannot complete.
+pub(super) fn supervise(draft: &mut Draft<'_>, name: &str) {
+    let volume = draft.volume(name);
+    let Some((volume, standby)) = volume.zip(volume.and_then(|it| it.standby.as_ref())) else {
+        return;
+    };
+    let Some(cycle) = standby.running() else {
+        return;
+    };
+    let goes_on = |name: &String| {
+        let member = draft
+            .volume(name)
+            .filter(|it| it.data == VolumeData::Present);
+        member.and_then(|it| it.cycle_to(&standby.node)) == Some(cycle)
+    };
+    let error = match [&volume.node, &standby.node]
+        .into_iter()
+        .find(|id| !is_up(draft, id))
+    {
+        Some(id) => format!("{} went down during the copy", hostname(draft, id)),
+        None if standby.group.iter().all(goes_on) => return,
+        None => "the copy was cancelled by a move, or another change of the home".into(),
+    };
+    end_cycle(draft, &standby.group.clone(), cycle, &error);
+}
+
+fn due(
+    volume: &Volume,
+    standby: &Standby,
+    schedule: &Schedule,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    // The clock of an earlier leader may have been ahead.
+    let started = Some(standby.started).filter(|it| *it < now + Duration::from_mins(1));
+    let next = schedule.after(started.unwrap_or_default());
+    let is_exposed = standby.copy.is_none() || standby.copy_node == volume.node;
+    match usize::try_from(standby.failures).ok()?.checked_sub(1) {
+        _ if standby.is_requested || started.is_none() => Some(now),
+        Some(earlier) if earlier < PAUSES.len() => Some(standby.failed_at + PAUSES[earlier]),
+        Some(_) => next.max(PAUSES.last().map(|pause| standby.failed_at + *pause)),
+        None if is_exposed => Some(now),
+        None => next,
+    }
+}
+
+/// Returns when to call it again.
+pub(super) fn begin_if_due(
+    draft: &mut Draft<'_>,
+    placements: &Placements,
+    name: &str,
+    schedule: &Schedule,
+    busy: &mut BTreeSet<NodeId>,
+) -> Option<Timestamp> {
+    let (volume, now) = (draft.volume(name)?, draft.now());
+    let standby = volume
+        .standby
+        .as_ref()
+        .filter(|it| it.running().is_none())?;
+    let due = due(volume, standby, schedule, now)?;
+    if due > now && standby.obstacle.is_empty() {
+        return Some(due);
+    }
+    let home = volume.node.clone();
+    match plan(draft, placements, volume, standby) {
+        Ok((group, target)) if due <= now && !busy.contains(&home) && !busy.contains(&target) => {
+            begin(draft, &group, &target);
+            busy.extend([home, target]);
+            None
+        }
+        Ok(_) => {
+            edit(draft, name, |it| it.obstacle.clear());
+            Some(due).filter(|due| *due > now)
+        }
+        Err(obstacle) => {
+            edit(draft, name, |it| {
+                (it.obstacle, it.is_requested, it.is_forced) = (obstacle, false, false);
+            });
+            Some(now + Duration::from_mins(1))
+        }
+    }
+}
+
+/// The group and its target, or why there can be no cycle.
+fn plan(
+    draft: &Draft<'_>,
+    placements: &Placements,
+    volume: &Volume,
+    standby: &Standby,
+) -> Result<(Group, NodeId), String> {
+    if !volume.policy().is_strict() {
+        return Err(format!("it needs the label {POLICY}=keep or move"));
+    }
+    let group = Group::of_standby(draft, volume)?;
+    if !group.is_reachable(draft) {
+        return Err(format!("{} is down", volume.hostname));
+    }
+    if group.volumes.iter().any(|it| it.moving.is_some()) {
+        return Err("the volume is moving".into());
+    }
+    // A volume that is new in its group goes where the others are.
+    let mut known = group
+        .volumes
+        .iter()
+        .filter_map(|it| draft.node(&it.standby.as_ref()?.node));
+    let present = known.find(|it| it.id != volume.node);
+    let may_reboot = |node: &Node| {
+        standby.copy.is_some()
+            && !standby.is_requested
+            && draft.now().since(node.status.since) < node_wait::AT_HOME
+    };
+    let best = || group.best_target(draft, placements);
+    let target = match present {
+        Some(node) if is_up(draft, &node.id) => {
+            let fits = node.status.state != NodeState::Ready
+                || group.check_target(draft, placements, node).is_ok();
+            // A copy on a node without room for the tasks is better than none.
+            (!fits)
+                .then(best)
+                .and_then(Result::ok)
+                .unwrap_or_else(|| node.id.clone())
+        }
+        Some(node) if may_reboot(node) => {
+            return Err(format!("{} is down", hostname(draft, &node.id)));
+        }
+        Some(_) | None => best()?,
+    };
+    Ok((group, target))
+}
+
+fn begin(draft: &mut Draft<'_>, group: &Group, target: &NodeId) {
+    let (now, max_freeze) = (draft.now(), group.max_freeze(draft));
+    let names: Vec<String> = group.volumes.iter().map(|it| it.name.clone()).collect();
+    let known = || group.volumes.iter().filter_map(|it| it.standby.as_ref());
+    let last = known()
+        .map(|it| it.cycle.max(it.copy.as_ref().map_or(0, |copy| copy.cycle)))
+        .max();
+    let cycle = last
+        .unwrap_or_default()
+        .saturating_add(1)
+        .max(epoch_at(now));
+    let is_forced = known().any(|it| it.is_forced && it.is_requested);
+    for name in &names {
+        edit(draft, name, |it| {
+            (it.node, it.group) = (target.clone(), names.clone());
+            (it.cycle, it.started, it.max_freeze) = (cycle, now, max_freeze);
+            (it.is_requested, it.is_forced) = (false, is_forced);
+            it.obstacle.clear();
+        });
+    }
+}

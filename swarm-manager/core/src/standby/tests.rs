@@ -1,0 +1,165 @@
+use alloc::string::{String, ToString as _};
+
+use swarm_agent_core::standby::{Slot, SlotState};
+use swarm_model::{
+    id::ServiceId,
+    labels::volume::STANDBY,
+    requests::VolumeChange,
+    types::{Availability, Generation, ServiceSpec, Standby},
+    volumes::{VolumeFact, VolumeReport},
+};
+
+use crate::{
+    leader::Report,
+    volumes::tests::{World, constrain, database},
+};
+
+fn labelled(policy: &str, schedule: &str) -> ServiceSpec {
+    let mut spec = database("db", policy);
+    spec.annotations
+        .labels
+        .insert(STANDBY.into(), schedule.into());
+    spec
+}
+
+impl World {
+    /// The home is n2, and n1 has a copy.
+    fn with_standby() -> (Self, ServiceId) {
+        let (mut world, db) = Self::with(labelled("keep", "@yearly"));
+        assert_eq!(world.end_cycle(""), "n1");
+        (world, db)
+    }
+
+    fn standby(&self) -> Standby {
+        self.volume().standby.clone().unwrap()
+    }
+
+    /// Returns the target.
+    fn end_cycle(&mut self, error: &str) -> String {
+        let (volume, standby) = (self.volume().clone(), self.standby());
+        let (cycle, target) = (
+            standby.running().unwrap(),
+            standby.node.as_str()[..2].to_string(),
+        );
+        let generation = Generation {
+            id: volume.id.clone(),
+            cycle,
+            group: standby.group,
+            frozen_at: self.cluster.now,
+            ..Generation::default()
+        };
+        let copy = error
+            .is_empty()
+            .then(|| VolumeFact::Standby(generation.clone()));
+        self.disk(&target).standby[0] = Some(Slot {
+            state: SlotState::Complete,
+            generation,
+            base: 0,
+        });
+        for fact in copy.into_iter().chain([VolumeFact::CycleEnded {
+            cycle,
+            error: error.into(),
+        }]) {
+            self.cluster.send_report(
+                &standby.node,
+                &Report::Volume(VolumeReport::of(&volume, fact)),
+            );
+        }
+        self.run();
+        target
+    }
+
+    fn sync(&mut self) {
+        self.change(&VolumeChange::Sync { is_forced: false })
+            .unwrap();
+    }
+}
+
+#[test]
+fn a_label_that_cannot_work_is_refused_or_says_why() {
+    for (policy, schedule, reason) in [
+        ("", "@hourly", "needs the label swarm.volume.policy"),
+        ("keep", "true", "is not a schedule"),
+        ("keep", "@every 10s", "at most once a minute"),
+        ("keep", "0 0 30 2 *", "never"),
+    ] {
+        let refusal = World::new()
+            .cluster
+            .create(labelled(policy, schedule))
+            .unwrap_err();
+        assert!(refusal.message.contains(reason), "{refusal}");
+    }
+    let (mut world, mut spec) = (World::new(), labelled("keep", "@hourly"));
+    constrain(&mut spec, "n2");
+    let db = world.create(spec);
+    assert_eq!(world.places(&db), ["n2"]);
+    assert!(world.standby().obstacle.starts_with("no suitable node"));
+}
+
+#[test]
+fn cycles_follow_the_schedule_and_back_off_after_failures() {
+    let (mut world, db) = World::with_standby();
+    world.wait(60);
+    assert_eq!(world.standby().running(), None);
+    world.update(&db, |it| {
+        drop(
+            it.annotations
+                .labels
+                .insert(STANDBY.into(), "* * * * *".into()),
+        );
+    });
+    for pause in [5, 30] {
+        world.end_cycle("the disk is full");
+        world.wait(pause - 1);
+        assert_eq!(world.standby().running(), None);
+        world.wait(1);
+    }
+    assert_eq!(world.end_cycle(""), "n1");
+    assert_eq!(world.standby().message(), "");
+}
+
+#[test]
+fn a_task_waits_for_its_lost_home_until_the_operator_promotes_the_copy() {
+    let (mut world, db) = World::with_standby();
+    world.sync();
+    world.lose("n2");
+    assert_eq!(world.standby().running(), None);
+    let said = world.errors(&db).concat();
+    assert!(
+        said.contains("copy on n1 is 30s old") && said.contains("`volume adopt --force data n1`"),
+        "{said}"
+    );
+    let (node, copy) = ("n1".into(), world.standby().copy.unwrap());
+    world.change(&VolumeChange::Promote { node, copy }).unwrap();
+    assert_eq!(world.places(&db), ["n1"]);
+    assert_eq!(world.end_cycle(""), "n3");
+    world.cluster.silent.clear();
+    world.cluster.register("n2");
+    world.run();
+    assert_eq!(world.disk("n2").copy, None, "it is set aside");
+}
+
+#[test]
+fn a_copy_stays_until_a_new_target_has_one_and_outlives_its_service() {
+    let (mut world, db) = World::with_standby();
+    let first = world.standby().copy_node;
+    world.set("n1", Availability::Drain);
+    world.sync();
+    assert_eq!(world.standby().copy_node, first);
+    assert_eq!(world.end_cycle(""), "n3");
+    assert_eq!(world.standby().former, [first]);
+    world.remove(&db);
+    assert!(world.standby().copy.is_some());
+    world.create(database("db", "keep"));
+    assert_eq!(world.volume().standby, None);
+}
+
+#[test]
+fn a_move_cancels_a_cycle_and_a_move_to_the_standby_gets_another() {
+    let (mut world, _) = World::with_standby();
+    world.sync();
+    world.change(&VolumeChange::Move("n1".into())).unwrap();
+    world.wait(5);
+    assert_eq!(world.volume().hostname, "n1");
+    assert_eq!(world.end_cycle(""), "n3");
+}

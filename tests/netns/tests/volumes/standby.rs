@@ -1,0 +1,152 @@
+//! Standby copies: their promotion, what holds a cycle back, and the end of a freeze.
+
+use std::process::Command;
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+
+use super::*;
+
+pub(super) const STANDBY: &str =
+    "--label=swarm.volume.policy=keep --label=swarm.volume.standby=@yearly";
+
+/// The file `rows` of each volume that the host has set aside, once there is one.
+fn rows_aside(swarm: &Swarm, host: usize) -> Vec<String> {
+    until_prints(swarm.lab.host(host), "volume ls", "data.aside-");
+    run(swarm.lab.host(host), "volume prune --all --force").unwrap();
+    let names = run(
+        swarm.lab.host(host),
+        "volume ls --quiet --filter=name=aside",
+    )
+    .unwrap();
+    let rows = |name| fs::read_to_string(volumes_dir(swarm, host).join(name).join("_data/rows"));
+    names.lines().map(|name| rows(name).unwrap()).collect()
+}
+
+#[test]
+fn a_promoted_copy_has_the_last_cycle_and_the_newer_data_is_set_aside() {
+    let swarm = with_database(STANDBY);
+    let (manager, rows) = (swarm.manager(), data_dir(&swarm, 2).join("rows"));
+    for text in ["12", "123"] {
+        fs::write(&rows, text).unwrap();
+        assert!(
+            swarm
+                .run("volume sync data")
+                .unwrap()
+                .contains("is copied to host1")
+        );
+    }
+    until_prints(manager, "volume ls --all-nodes", "host1 (standby, ");
+    assert_eq!(swarm.run("volume ls --quiet").unwrap(), "");
+    swarm.run("volume prune --all --force").unwrap();
+    fs::write(&rows, "4").unwrap();
+    let held = refusal(manager, "volume sync data");
+    assert!(held.contains("has shrunk from 3 to 1 bytes"), "{held}");
+    let refused = refusal(manager, "volume adopt data host1");
+    assert!(
+        refused.contains("s old") && refused.contains("add --force"),
+        "{refused}"
+    );
+    swarm.run("volume adopt --force data host1").unwrap();
+    assert_eq!(rows_on(&swarm, 1), "123");
+    assert_eq!(rows_aside(&swarm, 2), ["4"]);
+    swarm.run("volume sync data").unwrap();
+    fs::write(data_dir(&swarm, 1).join("rows"), "5").unwrap();
+    swarm.run("volume sync --force data").unwrap();
+    swarm.run("volume move data host2").unwrap();
+    swarm.run("volume sync data").unwrap();
+    swarm
+        .run("service update --detach --label-rm=swarm.volume.standby db")
+        .unwrap();
+    assert_eq!(rows_aside(&swarm, 1), ["5"]);
+}
+
+#[test]
+fn a_cycle_without_time_or_room_is_skipped_with_its_reason_and_the_service_runs_on() {
+    let swarm = with_database(STANDBY);
+    let task = swarm.until_tasks(1).unwrap()[0].pid;
+    swarm.run("volume sync data").unwrap();
+    let assert_skipped = |reason: &str| {
+        let refused = refusal(swarm.manager(), "volume sync data");
+        let problems = api::get(swarm.manager(), "/swarm.v1/problems")
+            .unwrap()
+            .to_string();
+        assert!(
+            refused.contains(reason) && problems.contains(reason),
+            "{refused} {problems}"
+        );
+    };
+    swarm
+        .run("service update --detach --label-add=swarm.volume.max-freeze=1us db")
+        .unwrap();
+    assert_skipped("swarm.volume.max-freeze allows");
+    swarm.run("service rollback --detach db").unwrap();
+    let on_target = |words: &[&str]| {
+        let mut command = Command::new(words[0]);
+        swarm_testkit::netns::run(command.args(&words[1..]).arg(volumes_dir(&swarm, 1))).unwrap();
+    };
+    on_target(&["mount", "-t", "tmpfs", "-o", "size=8m", "small"]);
+    assert_skipped("not enough disk space");
+    on_target(&["umount", "--lazy"]);
+    swarm.run("volume sync data").unwrap();
+    assert_eq!(swarm.until_tasks(1).unwrap()[0].pid, task);
+}
+
+#[test]
+fn a_freeze_ends_at_its_limit_and_with_its_agent_and_with_the_next_one() {
+    use std::{io::Read as _, process::Stdio};
+    let mut swarm = with_database("");
+    let task = swarm.until_tasks(1).unwrap()[0].pid;
+    let cgroups = fs::read_to_string(format!("/proc/{task}/cgroup")).unwrap();
+    let path = |key| cgroups.lines().find_map(|it| Some(it.split_once(key)?.1));
+    let (cgroup, file) = path(":freezer:").map_or_else(
+        || {
+            (
+                format!("/sys/fs/cgroup{}", path("0::").unwrap()),
+                "cgroup.freeze",
+            )
+        },
+        |path| {
+            (
+                format!("/sys/fs/cgroup/freezer{path}"),
+                "freezer.self_freezing",
+            )
+        },
+    );
+    let is_frozen = || fs::read_to_string(format!("{cgroup}/{file}")).unwrap() == "1\n";
+    let host = swarm.lab.host_mut(2);
+    // The test stands in for an agent that hangs, that dies, and that dies with its helper.
+    for (seconds, fault) in [(5, "hangs"), (600, "dies"), (600, "both die")] {
+        let order = serde_json::json!([{"secs": seconds, "nanos": 0}, [cgroup]]);
+        fs::write(
+            host.socket().with_file_name("freeze.json"),
+            order.to_string(),
+        )
+        .unwrap();
+        let mut command = host.agent_command(&["freeze"]);
+        let mut helper = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        helper
+            .stdout
+            .as_mut()
+            .unwrap()
+            .read_exact(&mut [0])
+            .unwrap();
+        assert!(is_frozen());
+        kill(Pid::from_raw(helper.id().cast_signed()), Signal::SIGTERM).unwrap();
+        if fault == "dies" {
+            helper.stdin = None;
+        } else if fault == "both die" {
+            helper.kill().unwrap();
+            host.kill_agent().unwrap();
+            host.spawn_agent().unwrap();
+        }
+        wait::until_true(fault, CONVERGE_TIMEOUT, || !is_frozen()).unwrap();
+        helper.wait().unwrap();
+    }
+}
