@@ -97,6 +97,20 @@ pub fn withdraw<'t>(set: &Assignments, ended: impl Iterator<Item = &'t TaskId>) 
     in_service
 }
 
+/// Makes the tasks of a node that seems lost count as draining: they get new connections only if
+/// their service has no others, and probes for a connection reach their node last.
+pub fn avoid(set: &mut Assignments, node: &NodeId) {
+    let before = set.clone();
+    let endpoints = before.values().filter_map(Assignment::endpoint);
+    for endpoint in endpoints.filter(|it| it.node == *node && it.service.is_some()) {
+        let avoided = Assignment::Endpoint(EndpointInfo {
+            draining: true,
+            ..endpoint.clone()
+        });
+        set.insert(key_of(&avoided), avoided);
+    }
+}
+
 fn nodes(set: &Assignments) -> impl Iterator<Item = &EndpointInfo> {
     set.endpoints_of_task(None)
 }

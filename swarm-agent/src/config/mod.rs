@@ -236,7 +236,12 @@ pub(crate) struct Options {
     pub(crate) allow_published_from: Vec<IpNet>,
     /// Program that routes an ingress address to this node where ARP cannot, as in a cloud. Its
     /// arguments are the address and the epoch
-    #[arg(long, env = "SWARM_INGRESS_ADDRESS_HOOK", value_name = "PATH")]
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_INGRESS_ADDRESS_HOOK",
+        value_name = "PATH"
+    )]
     pub(crate) ingress_address_hook: Option<PathBuf>,
     /// SNAT source ports of the tasks' outbound connections, for a firewall that admits replies
     /// only to some [default: 61000-65535, then 10000-32767]

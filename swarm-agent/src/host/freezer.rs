@@ -51,6 +51,10 @@ fn read_order(run_dir: &Path) -> io::Result<(Duration, Vec<PathBuf>)> {
 /// Ends the freeze, if there is one.
 pub(crate) fn thaw(run_dir: &Path) -> io::Result<()> {
     let (_, cgroups) = read_order(run_dir).unwrap_or_default();
+    release(run_dir, &cgroups)
+}
+
+fn release(run_dir: &Path, cgroups: &[PathBuf]) -> io::Result<()> {
     let all: Vec<_> = cgroups.iter().map(|it| set(it, false)).collect();
     all.into_iter().collect::<io::Result<()>>()?;
     match fs::remove_file(run_dir.join(ORDER)) {
@@ -104,7 +108,7 @@ pub(crate) fn run(run_dir: &Path) -> anyhow::Result<()> {
     let (limit, cgroups) = read_order(run_dir)?;
     let began = Instant::now();
     let held = hold(&cgroups, began + limit);
-    thaw(run_dir)?;
+    release(run_dir, &cgroups)?;
     if held? {
         serde_json::to_writer(io::stdout(), &began.elapsed())?;
     }

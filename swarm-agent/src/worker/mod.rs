@@ -25,7 +25,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use swarm_agent_core::{
     datapath::Owner,
-    notifications::{Notification, PeerNotifications},
+    notifications::{Notification, PeerNotifications, avoid, withdraw},
 };
 use swarm_agent_executor::{Container, Executor, KeyedLock};
 use swarm_agent_net::dns::SharedNames;
@@ -203,6 +203,7 @@ impl Worker {
         let host = Arc::clone(&self.host);
         let ingress = async move { host.ingress.run(&host.network).await };
         let _ingress = AbortOnDropHandle::new(tokio::spawn(ingress));
+        let mut lost = self.host.ingress.lost.subscribe();
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut commands, mut batch) = (Vec::new(), Vec::new());
@@ -221,6 +222,7 @@ impl Worker {
                         self.follow().await;
                     }
                 }
+                Ok(()) = lost.changed(), if !self.assignments.is_empty() => drop(self.follow().await),
                 () = Shutdown::next_poll(self.shutdown.as_mut()) => self.poll_shutdown().await,
                 () = self.persister.written() => {}
             }
@@ -421,7 +423,11 @@ impl Worker {
         self.own_notification
             .send_replace(Notification::of(&self.assignments, own.clone()));
         let ended = own.chain(self.peer_notifications.ended());
-        swarm_agent_core::notifications::withdraw(&self.assignments, ended)
+        let mut set = withdraw(&self.assignments, ended);
+        for node in self.host.ingress.lost.borrow().iter().flatten() {
+            avoid(&mut set, node);
+        }
+        set
     }
 
     /// Passes the desired state on to the task's runner. A task without a runner gets one.

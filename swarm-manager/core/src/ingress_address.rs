@@ -116,7 +116,10 @@ fn next(draft: &Draft<'_>, mut record: AddressHolder, constraints: &[Constraint]
         .filter(is_able)
         .rev()
         .max_by_key(|it| claim(it));
-    let stays = order.first().is_some_and(|it| it.id == record.node);
+    // A successor without a further peer takes the address in the holder's own epoch.
+    let is_taken = best.is_some_and(|it| it.id != record.node && claim(it) == record.epoch);
+    let stays =
+        (order.first()).is_some_and(|it| it.id == record.node && (is_able(it) || !is_taken));
     let (node, epoch) = match best {
         Some(best) if claim(best) == highest && highest > record.epoch && !record.has_hook => {
             (best.id.clone(), highest)
@@ -198,7 +201,7 @@ mod tests {
     #[test]
     fn the_address_moves_only_from_a_holder_that_is_known_to_be_unfit() {
         #[rustfmt::skip]
-        let cases: [(Change, &str, u64); 11] = [
+        let cases: [(Change, &str, u64); 12] = [
             (|_| {}, "n1", 7),
             (|it| it[0].status.state = NodeState::Unknown, "n1", 7),
             (|it| described(&mut it[0]).findings.ingress.clear(), "n1", 7),
@@ -208,6 +211,7 @@ mod tests {
             (|it| described(&mut it[0]).shutting_down = true, "n2", 8),
             (|it| described(&mut it[0]).hostname = "db".into(), "n2", 8),
             (|it| own(&mut it[0]).is_on_link = false, "n2", 8),
+            (|it| (it[0].status.state, own(&mut it[2]).epoch) = (NodeState::Disconnected, 7), "n3", 8),
             (|it| own(&mut it[2]).epoch = 9, "n3", 9),
             (|it| own(&mut it[2]).has_hook = true, "n3", 8),
         ];

@@ -60,6 +60,13 @@ pub fn constraints(labels: &Labels) -> Result<Vec<Constraint>, String> {
     entries(labels, CONSTRAINT).map(parse).collect()
 }
 
+/// Checks the labels of the swarm.
+pub(super) fn check(labels: &Labels) -> Result<(), String> {
+    addresses(labels).map_err(|error| format!("label {ADDRESS}: {error}"))?;
+    constraints(labels).map_err(|error| format!("label {CONSTRAINT}: {error}"))?;
+    Ok(())
+}
+
 /// Judges a new address by the reports of the nodes that have probed for it.
 pub fn check_free(
     address: IpAddr,

@@ -355,9 +355,7 @@ pub const LABELS: &[Label] = &[
     Label {
         name: ingress_address::ADDRESS,
         of: &[Swarm],
-        value: Some(("an address of each family", |it| {
-            ingress_address::addresses(it).map(drop)
-        })),
+        value: Some(("an address of each family", ingress_address::check)),
         effect: "The [ingress addresses](ingress-address.md), as `swarm update \
             --ingress-address` sets them.",
         instead: "use swarm update --ingress-address",
@@ -366,9 +364,7 @@ pub const LABELS: &[Label] = &[
     Label {
         name: ingress_address::CONSTRAINT,
         of: &[Swarm],
-        value: Some(("constraints", |it| {
-            ingress_address::constraints(it).map(drop)
-        })),
+        value: Some(("constraints", ingress_address::check)),
         effect: "The nodes that may hold them.",
         instead: "use swarm update --ingress-constraint",
         ..PLAIN

@@ -134,7 +134,10 @@ fn a_snapshot_sends_what_the_source_had_when_it_was_taken_with_and_without_refli
             base: None,
         };
         let (source, index, mut base) = (pair.from(""), pair.path("index"), None);
-        fs::create_dir(&index).unwrap();
+        [&source, &index]
+            .into_iter()
+            .try_for_each(fs::create_dir)
+            .unwrap();
         assert_eq!(has_reflinks(&source, &index), clones, "{kind}");
         // Each byte stands for 128 KiB. Files grow, shrink, and get zeros.
         let write = |name, blocks: &[u8]| {

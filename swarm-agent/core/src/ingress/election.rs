@@ -84,6 +84,10 @@ pub struct Election {
     highest: u64,
     /// Ticks since another holder was heard.
     silence: u32,
+    /// The last other node that has claimed the address.
+    predecessor: Option<NodeId>,
+    /// That node, from when its silence has made this one the holder until it is heard again.
+    lost: Option<NodeId>,
     /// Counts down from [`CONTACT_TICKS`].
     contact: u32,
     /// Counts down from [`LINGER_TICKS`].
@@ -119,6 +123,11 @@ impl Election {
     /// Whether a machine uses the address that does not give way.
     pub fn has_conflict(&self) -> bool {
         (self.tenure.as_ref()).is_some_and(|it| it.defences > DEFENCES)
+    }
+
+    /// A former holder that seems lost, long before the managers say so. See [`crate::notifications::avoid`].
+    pub const fn lost(&self) -> Option<&NodeId> {
+        self.lost.as_ref()
     }
 
     /// Whether clients may still send to this node.
@@ -158,6 +167,7 @@ impl Election {
     fn follow(&mut self, at: Situation<'_>) {
         let (record, is_named) = (at.record, at.record.node == *at.node);
         self.highest = self.highest.max(record.epoch);
+        self.lost.take_if(|it| record.rank(it).is_none());
         let is_unlisted = at.has_session && record.rank(at.node).is_none();
         let is_replaced = |it: Claim| !is_named && (it.epoch < record.epoch || is_unlisted);
         let is_latest = record.has_hook || record.epoch == self.highest;
@@ -186,7 +196,7 @@ impl Election {
 
     fn release(&mut self) {
         if self.tenure.take().is_some() {
-            self.silence = 1;
+            (self.silence, self.lost) = (1, None);
         }
     }
 
@@ -200,25 +210,7 @@ impl Election {
         };
         self.contact = self.contact.saturating_sub(1);
         let Some(tenure) = &mut self.tenure else {
-            self.linger = self.linger.saturating_sub(u32::from(silence == 0));
-            match at
-                .record
-                .rank(at.node)
-                .filter(|_| can_hold(at) && !at.record.has_hook)
-            {
-                Some(rank) if silence >= (LOST_PROBES * rank).max(LOST_PROBES - 1) => {
-                    self.take(
-                        Claim {
-                            epoch: self.highest,
-                            rank,
-                        },
-                        REPEATS,
-                    );
-                }
-                Some(_) => {}
-                // A node that does not probe knows of no silence.
-                None => self.silence = 1,
-            }
+            self.await_silence(at, silence);
             return false;
         };
         tenure.age = tenure.age.wrapping_add(1);
@@ -237,6 +229,21 @@ impl Election {
             tenure.defences = 0;
         }
         is_due
+    }
+
+    fn await_silence(&mut self, at: Situation<'_>, silence: u32) {
+        self.linger = self.linger.saturating_sub(u32::from(silence == 0));
+        let rank = at.record.rank(at.node);
+        match rank.filter(|_| can_hold(at) && !at.record.has_hook) {
+            Some(rank) if silence >= (LOST_PROBES * rank).max(LOST_PROBES - 1) => {
+                let epoch = self.highest;
+                self.take(Claim { epoch, rank }, REPEATS);
+                self.lost = self.predecessor.take();
+            }
+            Some(_) => {}
+            // A node that does not probe knows of no silence.
+            None => self.silence = 1,
+        }
     }
 
     fn meet_rival(&mut self, at: Situation<'_>) {
@@ -263,11 +270,13 @@ impl Election {
 
     fn meet_peer(&mut self, at: Situation<'_>, peer: &NodeId, claim: Option<Claim>) {
         self.contact = CONTACT_TICKS;
+        self.lost.take_if(|it| it == peer);
         // The leader's list counts, if this node has it.
         let is_candidate = !at.has_session || at.record.rank(peer).is_some();
         let Some(claim) = claim.filter(|_| is_candidate) else {
             return;
         };
+        self.predecessor = Some(peer.clone());
         let is_weaker = |own: &Tenure| own.claim.strength(at.node) < claim.strength(peer);
         if self.tenure.as_ref().is_some_and(is_weaker) {
             self.release();

@@ -83,8 +83,10 @@ fn the_first_successor_takes_a_silent_address_and_keeps_it_when_the_holder_retur
     assert_eq!(lan.holders_after(3), [0]);
     assert_eq!(lan.holders_after(1), [0, 1]);
     assert_eq!(lan.holders_after(50), [0, 1]);
+    assert_eq!(lan.elections[1].lost(), Some(&lan.nodes[0]));
     lan.cut_off = None;
     assert_eq!(lan.holders_after(1), [1]);
+    assert_eq!(lan.elections[1].lost(), None);
     // The first host reboots with its saved record.
     lan.elections[0] = Election::default();
     assert_eq!(

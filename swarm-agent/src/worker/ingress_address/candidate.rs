@@ -246,6 +246,12 @@ impl<'a> Candidate<'a> {
     }
 
     fn report(&self, report: Option<AddressReport>) {
+        let (family, lost) = (
+            usize::from(self.address.is_ipv6()),
+            self.election.lost().cloned(),
+        );
+        (self.shared.lost)
+            .send_if_modified(|all| std::mem::replace(&mut all[family], lost) != all[family]);
         self.network.plane().findings().update(|found| {
             found.ingress.retain(|it| it.address != self.address);
             found.ingress.extend(report);

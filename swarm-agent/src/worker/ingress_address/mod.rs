@@ -64,6 +64,8 @@ pub(crate) struct IngressAddresses {
     inbox: broadcast::Sender<(Ipv4Addr, ClaimMessage)>,
     /// How long a shutdown may wait for each address to move.
     handovers: Mutex<BTreeMap<IpAddr, Duration>>,
+    /// The former holder of each family's address, while it seems lost.
+    pub(super) lost: watch::Sender<[Option<NodeId>; 2]>,
 }
 
 impl IngressAddresses {
@@ -76,6 +78,7 @@ impl IngressAddresses {
             socket: Mutex::default(),
             inbox: broadcast::Sender::new(16),
             handovers: Mutex::default(),
+            lost: watch::Sender::default(),
         }
     }
 

@@ -50,6 +50,12 @@ fn until_one_reply(swarm: &Swarm, address: IpAddr) {
     .unwrap();
 }
 
+fn assert_serves(mut open: TcpStream) {
+    open.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
+    open.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
+    open.read_exact(&mut [0; 9]).unwrap();
+}
+
 fn check_mesh(host: &Host) -> bool {
     run(&mut host.agent_command(&["check-mesh"])).is_ok()
 }
@@ -71,12 +77,10 @@ fn both_addresses_leave_a_host_without_carrier_and_open_connections_go_on() {
             .unwrap_err();
         assert!(format!("{closed:#}").contains("refused"), "{closed:#}");
         until_status(&swarm, "No problems");
-        let mut open = client.run(|| Ok(TcpStream::connect(server)?)).unwrap();
+        let open = client.run(|| Ok(TcpStream::connect(server)?)).unwrap();
         lab.set_carrier(first, false).unwrap();
         let second = swarm.holder(address, first).unwrap();
-        open.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
-        open.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
-        assert!(open.read(&mut [0; 9]).unwrap() > 0);
+        assert_serves(open);
         until_status(&swarm, &format!("{address} is on host{second}"));
         lab.set_carrier(first, true).unwrap();
         until_page(&client, (lab.host(first).ip(), PUBLISHED)).unwrap();
@@ -113,6 +117,34 @@ fn the_address_moves_without_a_quorum_and_two_holders_agree_after_a_partition() 
     swarm.lab.set_connected(first, true).unwrap();
     until_one_reply(&swarm, server.ip());
     until_page(&swarm.lab.client(), server).unwrap();
+}
+
+#[test]
+fn a_connection_whose_hash_names_the_lost_holder_finds_its_task() {
+    let swarm = Swarm::up(3).unwrap();
+    swarm
+        .start("web", 1, &format!("--publish={PUBLISHED}:80"))
+        .unwrap();
+    let server = set_address(&swarm, swarm.lab.free_ip(), WORKERS);
+    let first = swarm.holder(server.ip(), 0).unwrap();
+    let connect = |_| {
+        swarm
+            .lab
+            .client()
+            .run(|| Ok(TcpStream::connect(server)?))
+            .unwrap()
+    };
+    let open: Vec<_> = (0..20).map(connect).collect();
+    swarm
+        .run("service update --quiet --constraint-rm=node.hostname==host1 --replicas=3 web")
+        .unwrap();
+    // No manager takes the lost node's task out of service.
+    for host in [2, 3] {
+        swarm.lab.drop_matching(host, 1, "tcp dport 2377").unwrap();
+    }
+    swarm.lab.set_connected(first, false).unwrap();
+    swarm.holder(server.ip(), first).unwrap();
+    open.into_iter().for_each(assert_serves);
 }
 
 #[test]

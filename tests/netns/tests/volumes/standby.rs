@@ -65,9 +65,19 @@ fn a_promoted_copy_has_the_last_cycle_and_the_newer_data_is_set_aside() {
 
 #[test]
 fn a_cycle_without_time_or_room_is_skipped_with_its_reason_and_the_service_runs_on() {
-    let swarm = with_database(STANDBY);
-    let task = swarm.until_tasks(1).unwrap()[0].pid;
-    swarm.run("volume sync data").unwrap();
+    let mut swarm = with_database(STANDBY);
+    let (task, metrics) = (swarm.until_tasks(1).unwrap()[0].pid, "127.0.0.1:9323");
+    let host = swarm.lab.host_mut(1);
+    host.end_agent().unwrap();
+    host.set_variable("SWARM_METRICS_ADDR", metrics);
+    host.spawn_agent().unwrap();
+    wait::until("a cycle", CONVERGE_TIMEOUT, || {
+        swarm.run("volume sync data")
+    })
+    .unwrap();
+    let scrape = || swarm_testkit::http::get(metrics.parse()?, "/metrics");
+    let scraped = swarm.manager().netns().run(scrape).unwrap();
+    assert!(scraped.contains("swarm_volume_standby_age_seconds{volume=\"data\"}"));
     let assert_skipped = |reason: &str| {
         let refused = refusal(swarm.manager(), "volume sync data");
         let problems = api::get(swarm.manager(), "/swarm.v1/problems")

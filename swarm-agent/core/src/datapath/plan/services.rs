@@ -152,6 +152,15 @@ pub(super) fn peers<'a>(
     own: &NodeId,
 ) -> Vec<&'a Peer> {
     let nodes: BTreeSet<&NodeId> = endpoints.iter().map(|it| &it.node).collect();
-    let others = nodes.into_iter().filter(|node| *node != own);
+    // A probe ends at a lost node, whose tasks count as draining.
+    let first: BTreeSet<&NodeId> = endpoints
+        .iter()
+        .filter(|it| !it.draining)
+        .map(|it| &it.node)
+        .collect();
+    let others = first
+        .iter()
+        .chain(nodes.difference(&first))
+        .filter(|node| **node != own);
     others.filter_map(|node| assignments.peer(node)).collect()
 }

@@ -16,10 +16,11 @@ use swarm_api::{
     traffic::{Failure, OfNode},
 };
 use swarm_model::{
-    agent_call::{AgentRequest, ReplyItem},
+    agent_call::{AgentRequest, CallFailure, ReplyItem},
     requests::VolumeChange,
     types::{Node, NodeState},
 };
+use tokio::time::{Instant, sleep};
 
 use super::all_nodes;
 use crate::{
@@ -31,6 +32,8 @@ use crate::{
 
 /// How old the copies may be for a role below `admin`. Each node walks its volumes to measure them.
 const COPIES_MAX_AGE: Duration = Duration::from_secs(30);
+/// How long an agent may take to find a new leader.
+const RECONNECT_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) async fn list(
     State(api): State<Api>,
@@ -137,16 +140,7 @@ pub(crate) async fn adopt(
     query: Query,
 ) -> HandlerResult {
     let node = named_node(&api, &query).await?;
-    let request = AgentRequest::Volumes {
-        name: Some(name.clone()),
-    };
-    let (reply, host) = (
-        api.control.call_agent(&node.id, &request).await,
-        hostname(&node),
-    );
-    let found = reply.map_err(|failure| {
-        HttpError::new(503, format!("cannot ask {host} for its volumes: {failure}"))
-    })?;
+    let found = ask_for(&api, &node, &name).await?;
     let adoption = adoption(&name, &node, &found, &query);
     change(
         &api,
@@ -154,6 +148,24 @@ pub(crate) async fn adopt(
         adoption.map_err(|refusal| HttpError::new(409, refusal))?,
     )
     .await
+}
+
+/// The lost home may have been the leader, and then the node is about to reconnect.
+async fn ask_for(api: &Api, node: &Node, name: &str) -> Result<Vec<ReplyItem>, HttpError> {
+    let (name, began) = (Some(name.to_owned()), Instant::now());
+    let request = AgentRequest::Volumes { name };
+    loop {
+        let may_reconnect =
+            node.status.state != NodeState::Down && began.elapsed() < RECONNECT_TIME;
+        match api.control.call_agent(&node.id, &request).await {
+            Ok(found) => return Ok(found),
+            Err(CallFailure::NotConnected) if may_reconnect => sleep(RECONNECT_TIME / 40).await,
+            Err(failure) => {
+                let text = format!("cannot ask {} for its volumes: {failure}", hostname(node));
+                return Err(HttpError::new(503, text));
+            }
+        }
+    }
 }
 
 /// `found` has the node's volume of the name, and then its standby copy.
