@@ -54,18 +54,19 @@ pub fn of_cycle(slots: &Slots, cycle: u64) -> Option<u8> {
         .map(|it| it.0)
 }
 
-/// The newest generation that is complete for its whole group. `read` returns a volume's slots.
+/// The newest generation that is complete for its whole group. `read` returns a volume's slots. A
+/// volume that has none any more was set aside, and does not take the others' copies with it.
 pub fn good_copy(name: &str, mut read: impl FnMut(&str) -> Slots) -> Option<Generation> {
     let slots = read(name).into_iter().flatten();
-    let whole = slots.filter(
-        |Slot {
-             state, generation, ..
-         }| {
-            let mut group = generation.group.iter();
-            *state != SlotState::Incomplete
-                && group.all(|it| of_cycle(&read(it), generation.cycle).is_some())
-        },
-    );
+    let complete = slots.filter(|it| it.state != SlotState::Incomplete);
+    let whole = complete.filter_map(|mut slot| {
+        let Generation { group, cycle, .. } = &mut slot.generation;
+        group.retain(|it| read(it) != Slots::default());
+        group
+            .iter()
+            .all(|it| of_cycle(&read(it), *cycle).is_some())
+            .then_some(slot)
+    });
     whole
         .max_by_key(|it| (it.state, it.generation.cycle))
         .map(|it| it.generation)
@@ -76,7 +77,11 @@ pub fn spare_slot(slots: &Slots, good: Option<&Generation>) -> u8 {
     let worth = |slot: &Option<Slot>| match slot {
         // The rest of a broken first cycle is used again.
         Some(it) if it.state == SlotState::Incomplete => None,
-        Some(it) => Some((Some(&it.generation) == good, it.state, it.generation.cycle)),
+        Some(it) => Some((
+            good.is_some_and(|good| good.cycle == it.generation.cycle),
+            it.state,
+            it.generation.cycle,
+        )),
         None => Some((false, SlotState::Incomplete, 0)),
     };
     u8::from(worth(&slots[1]) < worth(&slots[0]))
@@ -220,6 +225,15 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_copy_stays_good_when_another_of_its_group_is_set_aside() {
+        let read = |name: &str| {
+            slots([(Superseded, 1), (Complete, 2)]).map(|it| it.filter(|_| name == "db"))
+        };
+        let good = good_copy("db", read).unwrap();
+        assert_eq!((good.cycle, good.group), (2, ["db".into()].into()));
     }
 
     #[test]

@@ -56,8 +56,13 @@ pub(crate) fn drive(draft: &mut Draft<'_>, placements: &Placements) -> Option<Ti
             break;
         }
         cycles::supervise(draft, &name);
-        if let Some((service, schedule)) = label {
-            edit(draft, &name, |it| it.service = service);
+        let (service, schedule) = label.unzip();
+        edit(draft, &name, |it| {
+            if let Some(service) = service {
+                it.service = service;
+            }
+        });
+        if let Some(schedule) = schedule {
             wakes.extend(cycles::begin_if_due(
                 draft, placements, &name, &schedule, &mut busy,
             ));

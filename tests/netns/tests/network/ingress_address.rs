@@ -229,6 +229,10 @@ fn an_address_that_cannot_work_is_refused_and_rules_hold_at_one_that_can() {
         .start("web", 1, &format!("--publish={PUBLISHED}:80"))
         .unwrap();
     let server = set_address(&swarm, lab.free_ip(), WORKERS);
+    until_status(&swarm, "is on host2");
+    swarm
+        .run(&format!("policy check outside {server}"))
+        .unwrap();
     let ban = |verb| format!("ban {verb} {}", lab.client_ip());
     let update = |flag| format!("service update --detach --label-{flag} web");
     for (close, open) in [

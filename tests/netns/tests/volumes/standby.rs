@@ -44,11 +44,13 @@ fn a_promoted_copy_has_the_last_cycle_and_the_newer_data_is_set_aside() {
     fs::write(&rows, "4").unwrap();
     let held = refusal(manager, "volume sync data");
     assert!(held.contains("has shrunk from 3 to 1 bytes"), "{held}");
+    swarm.run("volume create data").unwrap();
     let refused = refusal(manager, "volume adopt data host1");
     assert!(
         refused.contains("s old") && refused.contains("add --force"),
         "{refused}"
     );
+    swarm.run("volume rm data").unwrap();
     swarm.run("volume adopt --force data host1").unwrap();
     assert_eq!(rows_on(&swarm, 1), "123");
     assert_eq!(rows_aside(&swarm, 2), ["4"]);

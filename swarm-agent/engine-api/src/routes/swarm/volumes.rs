@@ -141,7 +141,14 @@ pub(crate) async fn adopt(
 ) -> HandlerResult {
     let node = named_node(&api, &query).await?;
     let found = ask_for(&api, &node, &name).await?;
-    let adoption = adoption(&name, &node, &found, &query);
+    let record = api
+        .control
+        .volumes()
+        .await?
+        .into_iter()
+        .find(|it| it.name == name);
+    let is_known = record.is_some_and(|it| it.node == node.id || it.other_copy(&node.id).is_some());
+    let adoption = adoption(&name, &node, &found, is_known, &query);
     change(
         &api,
         &name,
@@ -168,16 +175,18 @@ async fn ask_for(api: &Api, node: &Node, name: &str) -> Result<Vec<ReplyItem>, H
     }
 }
 
-/// `found` has the node's volume of the name, and then its standby copy.
+/// `found` has the node's volume of the name, and then its standby copy. Beside a standby, that
+/// volume counts only if it `is_known` to have a service's data: `docker run` makes an empty one.
 fn adoption(
     name: &str,
     node: &Node,
     found: &[ReplyItem],
+    is_known: bool,
     query: &Query,
 ) -> Result<VolumeChange, String> {
     let (host, node) = (hostname(node), node.id.to_string());
     let [is_empty, is_forced, is_pinned] = [EMPTY, FORCE, PIN].map(|it| flag(query, it));
-    let is_mountable = matches!(found, [ReplyItem::Volume(copy), ..] if !copy.is_sealed);
+    let has_data = is_known && matches!(found, [ReplyItem::Volume(_), ..]);
     match found {
         [ReplyItem::Volume(copy), ..] if copy.has_options => Err(format!(
             "volume {name} has driver options or a plugin on {host}, and needs no home"
@@ -192,7 +201,7 @@ fn adoption(
         _ if is_forced => Err(format!(
             "{host} has no standby copy of volume {name}: `volume ls --all-nodes` shows where one is"
         )),
-        [.., ReplyItem::Standby(copy)] if !is_empty && !is_mountable => Err(format!(
+        [.., ReplyItem::Standby(copy)] if !is_empty && !has_data => Err(format!(
             "{host} has a standby copy of volume {name} that is {} old, and lacks all later writes. If the home still works, use `volume move {name} {host}`. Otherwise switch it off, and add --force",
             copy.age(now())
         )),

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use swarm_api::bans::{self, BanList};
 use swarm_api::network::{NetworkResource, local};
+use swarm_api::swarm::extensions::problem::{STATUS_PATH, Status};
 use swarm_api::swarm::{node::Node, service::Service, task::Task};
 use swarm_model::{
     labels::{
@@ -35,10 +36,9 @@ pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {
     }
     let networks: Vec<NetworkResource> = app.client.get("/networks", &[]).await?;
     let services: Vec<Service> = app.client.get("/services", &[]).await?;
-    let nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
     let objects = Objects {
         swarm: Swarm {
-            hosts: nodes.iter().map(host).collect(),
+            hosts: hosts(app).await?,
             services: services.iter().map(|it| member(it, &networks)).collect(),
             bans: bans(app).await?,
         },
@@ -59,6 +59,24 @@ pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {
     Err(CliError::refused(format!(
         "{source} does not reach {given}: {reason}"
     )))
+}
+
+/// An ingress address counts as one of its holder's. An agent of 0.4.0 knows none.
+async fn hosts(app: &App) -> Result<Vec<Host>, CliError> {
+    let mut nodes: Vec<Node> = app.client.get("/nodes", &[]).await?;
+    let status: Status = match app.client.get(STATUS_PATH, &[]).await {
+        Err(error) if error.is_not_found() => Status::default(),
+        other => other?,
+    };
+    for (address, holder) in status.ingress_addresses {
+        if let Some(node) = nodes
+            .iter_mut()
+            .find(|it| it.description.hostname == holder)
+        {
+            node.description.addresses.push(address);
+        }
+    }
+    Ok(nodes.iter().map(host).collect())
 }
 
 /// The bans of the whole swarm. An agent of 0.3.0 has none.
