@@ -153,7 +153,7 @@ pub fn check_not_wiped(
     };
     let name = &volume.name;
     Err(format!(
-        "volume {name} {change}, so the last copy is kept: if that is intended, use `volume sync --force {name}`"
+        "volume {name} {change}, so the last copy is kept: return to it with `volume adopt --force {name} NODE`, or replace it with `volume sync --force {name}`"
     ))
 }
 

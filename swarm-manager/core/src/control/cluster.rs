@@ -1,6 +1,7 @@
 //! Cluster settings and join tokens.
 
 use alloc::format;
+use core::net::IpAddr;
 
 use swarm_model::{
     ca::new_secret,
@@ -93,6 +94,14 @@ fn check_ingress_addresses(
     let [wanted, known] = [labels, before].map(|it| addresses(it).unwrap_or_default());
     for address in wanted.iter().filter(|it| !known.contains(it)) {
         feature_level::check_all(store, "an ingress address", feature_level::INGRESS_ADDRESS)?;
+        let ingress = store.ingress_network().and_then(|it| it.allocation);
+        if matches!(address, IpAddr::V4(it) if ingress.is_some_and(|net| net.subnet.contains(*it)))
+        {
+            let text = format!(
+                "the ingress address {address} is in use: it belongs to the ingress network"
+            );
+            return Err(ControlError::new(Code::InvalidArgument, text));
+        }
         let mut described = store.nodes().filter_map(|node| node.description.as_ref());
         if let Some(owner) = described.find(|it| it.addresses.contains(address)) {
             let text = format!(

@@ -399,8 +399,9 @@ pub(super) fn check_volume_policy(
         let what = format!("label {WRITERS}");
         feature_level::check_nodes(store, &what, feature_level::VOLUME_WRITERS)?;
     }
+    let is_new = before.is_none_or(|before| before.get(POLICY) != labels.get(POLICY));
     let has_standby = |it: &Labels| matches!(labels::volume::standby(it), Ok(Some(_)));
-    if has_standby(labels) && !before.is_some_and(has_standby) {
+    if has_standby(labels) && (is_new || !before.is_some_and(has_standby)) {
         feature_level::check_all(store, &format!("label {STANDBY}"), feature_level::STANDBY)?;
         if !labels::volume::policy(labels, store.cluster()).is_strict() {
             let text = format!(
@@ -409,7 +410,6 @@ pub(super) fn check_volume_policy(
             return Err(ControlError::new(Code::InvalidArgument, text));
         }
     }
-    let is_new = before.is_none_or(|before| before.get(POLICY) != labels.get(POLICY));
     if !is_new || !labels::volume::policy(labels, None).is_strict() {
         return Ok(());
     }

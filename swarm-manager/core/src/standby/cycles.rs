@@ -91,7 +91,7 @@ pub(super) fn begin_if_due(
         .as_ref()
         .filter(|it| it.running().is_none())?;
     let due = due(volume, standby, schedule, now)?;
-    if due > now && standby.obstacle.is_empty() {
+    if due > now && standby.obstacle.is_empty() && volume.policy().is_strict() {
         return Some(due);
     }
     let home = volume.node.clone();

@@ -255,8 +255,41 @@ fn an_address_that_cannot_work_is_refused_and_rules_hold_at_one_that_can() {
         .args(["addr", "add", &server.ip().to_string(), "dev", "eth0"]))
     .unwrap();
     until_status(&swarm, "is in use elsewhere");
-    swarm.run("swarm update --ingress-address=none").unwrap();
+    swarm
+        .run("swarm update --ingress-address=none --ingress-constraint=none")
+        .unwrap();
     until_status(&swarm, "No problems");
+}
+
+#[test]
+fn a_policy_holds_at_the_address_for_the_tasks_of_a_node_of_the_previous_release() {
+    let mut swarm = Swarm::up(2).unwrap();
+    swarm
+        .start("web", 1, &format!("--publish={PUBLISHED}:80"))
+        .unwrap();
+    let tasks = [1, 2].map(|host| swarm.start(&format!("client{host}"), host, "").unwrap());
+    let server = set_address(
+        &swarm,
+        swarm.lab.free_ip(),
+        "--ingress-constraint=node.role==manager",
+    );
+    let worker = swarm.lab.host_mut(2);
+    worker.end_agent().unwrap();
+    worker.install(&Plan::of_previous_release(2).unwrap());
+    worker.spawn_agent().unwrap();
+    // The first plan of that agent, which replaces the programs.
+    swarm.start("later", 2, "").unwrap();
+    for task in &tasks {
+        until_page(&task.netns(), server).unwrap();
+    }
+    swarm
+        .run("service update --detach --label-add=swarm.policy.allow=outside web")
+        .unwrap();
+    for task in &tasks {
+        let is_denied = || task.netns().run(|| page(server)).is_err();
+        wait::until_true("the policy", CONVERGE_TIMEOUT, is_denied).unwrap();
+    }
+    until_page(&swarm.lab.client(), server).unwrap();
 }
 
 #[test]

@@ -43,6 +43,13 @@ pub(super) fn plan_nodes(view: &View<'_>, maps: &mut DesiredMaps) {
 fn add_node(view: &View<'_>, node: &Peer, is_protected: bool, maps: &mut DesiredMaps) {
     let mut addresses: Vec<Addr> = node.addresses.iter().map(|it| (*it).into()).collect();
     addresses.push(node.data_path_addr.into());
+    // The sender cannot know whose ports an ingress address leads to, so no node trusts its verdict.
+    addresses.retain(|it| {
+        !view
+            .assignments
+            .holders()
+            .any(|held| Addr::from(held.address) == *it)
+    });
     // An earlier release reports no addresses, and an earlier leader passes none on.
     let flags = flag(!node.addresses.is_empty(), NODE_JUDGES) | flag(is_protected, NODE_PROTECTED);
     for addr in addresses.into_iter().filter(|it| !it.is_none()) {

@@ -46,7 +46,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     Ok(())
 }
 
-/// An address replaces that of its family, and constraints replace all earlier ones.
+/// An address replaces that of its family, and constraints replace all earlier ones. `none` leaves
+/// an empty label, because an update without any label keeps the swarm's.
 fn merge_ingress(labels: &mut Labels, matches: &Matches) -> Result<(), String> {
     let (mut kept, mut new) = (
         ingress_address::addresses(labels).unwrap_or_default(),
@@ -72,7 +73,5 @@ fn merge_ingress(labels: &mut Labels, matches: &Matches) -> Result<(), String> {
         given.retain(|it| it != "none");
         labels.insert(CONSTRAINT.to_owned(), given.join(","));
     }
-    labels
-        .retain(|name, value| !value.is_empty() || ![ADDRESS, CONSTRAINT].contains(&name.as_str()));
     Ok(())
 }

@@ -19,7 +19,7 @@ use alloc::{
     string::String,
     vec::Vec,
 };
-use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use core::net::{Ipv4Addr, SocketAddr};
 
 use swarm_model::{
     assignments::{
@@ -27,6 +27,7 @@ use swarm_model::{
     },
     id::{NetworkId, NodeId, ServiceId},
     store::{ObjectId, Store},
+    types::AddressHolder,
 };
 
 use super::{HeartbeatTimes, feed::topic::Topic, view};
@@ -55,7 +56,7 @@ pub struct Feed<T> {
     /// The epoch of each volume, and the nodes that have a part in it.
     volumes: BTreeMap<String, (u64, Vec<NodeId>)>,
     managers: BTreeMap<NodeId, SocketAddr>,
-    ingress_addresses: Vec<IpAddr>,
+    holders: Vec<AddressHolder>,
     times: Option<HeartbeatTimes>,
     /// When the cluster object, a manager's address or the heartbeat times last changed.
     cluster_changed: u64,
@@ -142,7 +143,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             all_touched: 0,
             volumes: BTreeMap::new(),
             managers: BTreeMap::new(),
-            ingress_addresses: Vec::new(),
+            holders: Vec::new(),
             times: None,
             cluster_changed: 0,
         }

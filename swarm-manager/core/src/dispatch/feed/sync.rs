@@ -106,13 +106,15 @@ impl<T: Clone + PartialEq> Feed<T> {
     fn note_cluster(&mut self, store: &Store) {
         self.cluster_changed = store.index();
         let holders = store.cluster().map_or(&[][..], |it| &it.holders);
-        let now = || holders.iter().map(|it| it.address);
-        let before = core::mem::replace(&mut self.ingress_addresses, now().collect());
-        for address in before.into_iter().chain(now()) {
-            let holder = holders.iter().find(|it| it.address == address);
-            let item = holder.map(|it| (self.encode)(&Assignment::Holder(it.clone())));
-            let key = AssignmentKey::Holder(address);
+        let before = core::mem::replace(&mut self.holders, holders.to_vec());
+        for record in before.iter().chain(holders) {
+            let now = holders.iter().find(|it| it.address == record.address);
+            let item = now.map(|it| (self.encode)(&Assignment::Holder(it.clone())));
+            let key = AssignmentKey::Holder(record.address);
             self.peers.set(store.index(), key, item, self.hasher());
+            for node in record.nodes() {
+                self.note_peer(store, node);
+            }
         }
     }
 
@@ -186,7 +188,13 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     fn note_peer(&mut self, store: &Store, id: &NodeId) {
-        let peer = store.node(id).and_then(|node| view::peer(store, node));
+        let mut peer = store.node(id).and_then(|node| view::peer(store, node));
+        // An agent of 0.4.0 would take an ingress address for an outside one, and let its tasks
+        // past the policies of the ports there.
+        if let Some(peer) = &mut peer {
+            let held = self.holders.iter().filter(|it| it.rank(id).is_some());
+            peer.addresses.extend(held.map(|it| it.address));
+        }
         let peer = peer.map(|peer| (self.encode)(&Assignment::Peer(peer)));
         let key = AssignmentKey::Peer(id.clone());
         self.peers.set(store.index(), key, peer, self.hasher());

@@ -45,7 +45,9 @@ fn problem(store: &Store, record: &AddressHolder, constraints: &[Constraint]) ->
         let failed = new(&format!("has not moved to {host}")).because("its hook fails");
         // The hook's output may have the provider's token.
         let cause = format!("its hook fails: {}", report.hook_error);
-        let remedy = format!("journalctl -u swarm-agent -g hook   # on {host}");
+        let remedy = format!(
+            "journalctl -u swarm-agent -g hook   # on {host}\nswarm-manager swarm update --ingress-constraint node.hostname!={host}"
+        );
         return Some(Problem { cause, ..failed }.then(remedy).severe());
     }
     if !report.rival.is_empty() {
