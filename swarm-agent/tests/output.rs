@@ -41,7 +41,7 @@ fn a_terminal_shows_colours_unless_no_color_forbids_them() {
         let mut said = Vec::new();
         // A terminal ends with EIO. One read may return only the first of several lines.
         let end = File::from(terminal.master).read_to_end(&mut said);
-        assert_eq!(end.unwrap_err().raw_os_error(), Some(nix::libc::EIO));
+        assert_eq!(end.unwrap_err().raw_os_error(), Some(libc::EIO));
         let said = String::from_utf8_lossy(&said);
         assert!(said.contains("must be run as root"), "{said}");
         assert_eq!(said.contains('\x1b'), coloured, "{said:?}");
