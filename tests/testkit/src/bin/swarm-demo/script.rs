@@ -186,7 +186,12 @@ fn move_address(lab: &Lab) -> anyhow::Result<()> {
     say(&format!("The cable of host{first} is pulled."));
     lab.set_carrier(first, false)?;
     holder_but(first)?;
-    lab.set_carrier(first, true)
+    lab.set_carrier(first, true)?;
+    wait::until("the host's return", CONVERGE_TIMEOUT, || {
+        let said = String::from_utf8(manager.swarm_command().arg("map").output()?.stderr)?;
+        ensure!(!said.contains("no report"), "{said}");
+        Ok(())
+    })
 }
 
 fn show_published(host: &Host) -> anyhow::Result<()> {
