@@ -45,7 +45,7 @@ pub enum VolumeChange {
     Promote {
         /// The node.
         node: String,
-        /// What it has said that it has.
+        /// The standby copy that the node has reported.
         copy: crate::types::Generation,
     },
 }

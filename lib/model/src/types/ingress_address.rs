@@ -62,7 +62,7 @@ pub struct AddressReport {
     pub epoch: u64,
     /// The MAC address of another machine that uses the address, or empty.
     pub rival: String,
-    /// Why the hook's last run has failed, or empty.
+    /// The error of the hook's last run, or empty.
     pub hook_error: String,
 }
 

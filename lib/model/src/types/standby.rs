@@ -28,13 +28,13 @@ pub struct Standby {
     pub max_freeze: Duration,
     /// The last cycle that has ended, with or without a copy.
     pub ended: u64,
-    /// Why that one has made no copy, or what it lacks.
+    /// The error of the last cycle that has ended, or empty.
     pub error: String,
     /// Cycles that have failed in a row.
     pub failures: u32,
     /// When the last of them ended.
     pub failed_at: Timestamp,
-    /// Why no cycle can begin.
+    /// The obstacle to the next cycle, or empty.
     pub obstacle: String,
     /// Whether `volume sync` waits for a cycle to begin.
     pub is_requested: bool,
@@ -62,7 +62,7 @@ impl Standby {
         all.filter(|id| !id.is_empty())
     }
 
-    /// What keeps the copy from being renewed, or empty.
+    /// The reason why the standby copy is not renewed, or empty.
     pub fn message(&self) -> &str {
         if self.obstacle.is_empty() {
             &self.error

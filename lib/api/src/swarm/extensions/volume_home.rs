@@ -89,7 +89,7 @@ pub struct VolumeStandby {
     pub ended_cycle: u64,
     /// Whether a further one is requested.
     pub requested: bool,
-    /// What keeps the copy from being renewed.
+    /// The reason why the standby copy is not renewed.
     pub message: String,
 }
 
