@@ -64,6 +64,9 @@ impl Filters {
             .map(|it| &it.spec.annotations.labels);
         let label = labels.and_then(feature_level::label_for_all_nodes);
         let levels = levels.chain(label.map(|_| feature_level::POLICY));
+        // An older agent would let the task past the policies at an ingress address.
+        let holder = draft.cluster().and_then(|it| it.holders.first());
+        let levels = levels.chain(holder.map(|_| feature_level::PEER_ADDRESSES));
         let files = task.spec.container.files();
         let files = files.filter_map(|(kind, reference)| draft.file(kind, &reference.file));
         let levels = levels.chain(files.map(|file| feature_level::needed_for_file(&file.spec)));

@@ -92,6 +92,29 @@ fn a_task_with_a_secret_waits_for_a_node_that_knows_secrets() {
 }
 
 #[test]
+fn a_node_that_would_ignore_policies_at_the_ingress_address_gets_no_task() {
+    use swarm_model::{
+        labels::ingress_address::ADDRESS,
+        store::{Object, Transaction},
+        types::FeatureLevel,
+    };
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    let mut settings = cluster.store.cluster().unwrap().clone();
+    let labels = &mut settings.spec.annotations.labels;
+    labels.insert(ADDRESS.into(), "192.0.2.10".into());
+    let version = settings.meta.version;
+    cluster.commit(Transaction::new(cluster.now).put(Object::Cluster(settings), version));
+    for (name, level) in [("n1", 3), ("n2", 4)] {
+        cluster.edit_node(name, |node| {
+            node.description.as_mut().unwrap().feature_level = FeatureLevel(level);
+        });
+    }
+    cluster.settle();
+    let id = cluster.create(spec(2, |_| {})).unwrap();
+    assert_eq!(counts(&cluster, &id, &["n1", "n2"]), [0, 2]);
+}
+
+#[test]
 fn a_task_waits_for_a_node_with_all_its_plugins() {
     let mount = |driver: &str| Mount {
         target: alloc::format!("/{driver}"),
