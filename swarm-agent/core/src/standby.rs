@@ -1,4 +1,4 @@
-//! What a node does with its standby copies of a volume. It has two slots: one keeps the last
+//! The standby copies of a volume on one node. The node has two slots: one keeps the last
 //! complete generation, and a cycle writes the other. A cycle marks its slots as incomplete, fills
 //! them, marks all of its group as complete, and only then marks the older ones as superseded. So a
 //! crash at any point leaves one generation that the whole group has.
@@ -13,7 +13,7 @@ use swarm_model::{
     types::{Generation, Volume, VolumeData},
 };
 
-/// What a cycle leaves free on the disks at both ends.
+/// The space that a cycle leaves free on the disks at both ends.
 pub const RESERVE_BYTES: u64 = 128 << 20;
 
 /// The file beside the data of a slot.
@@ -32,7 +32,7 @@ pub enum SlotState {
     /// The data is no state that the volume ever had.
     #[default]
     Incomplete,
-    /// It is complete, and so is a newer one of the whole group.
+    /// The generation is complete, and so is a newer one of the whole group.
     Superseded,
     Complete,
 }
@@ -119,7 +119,7 @@ pub fn cleanup(volume: Option<&Volume>, node: &NodeId, slots: &Slots) -> Option<
     })
 }
 
-/// What `node` tells the leader of its good copy, outside a cycle.
+/// The report of `node` about its good copy, outside a cycle.
 pub fn report(volume: &Volume, node: &NodeId, good: Option<Generation>) -> Option<Generation> {
     let has_part = volume.standby.as_ref()?.nodes().any(|id| id == node);
     let own = good.filter(|it| it.id == volume.id).unwrap_or_default();

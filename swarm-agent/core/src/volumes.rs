@@ -51,7 +51,7 @@ pub struct OnDisk {
     pub incoming: Option<Incoming>,
     /// The identifier of the data that `volume rm` has removed last.
     pub removed: Option<VolumeId>,
-    /// Its standby copies.
+    /// The volume's standby copies.
     pub standby: Slots,
 }
 

@@ -11,7 +11,7 @@ use crate::spec::ContainerId;
 /// Longer than any health probe.
 const REMEMBERED: Duration = Duration::from_hours(1);
 
-/// When each container was last thawed, or `None` while it is frozen. Cheap to clone.
+/// The last thaw of each container, or `None` while it is frozen. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Freezes(watch::Sender<BTreeMap<ContainerId, Option<Instant>>>);
 

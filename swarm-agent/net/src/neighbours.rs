@@ -92,7 +92,7 @@ pub struct NeighbourSocket {
 }
 
 impl NeighbourSocket {
-    /// For IPv6 it joins the solicited-node group, so that NIC and switches pass solicitations.
+    /// An IPv6 socket joins the solicited-node group, so that NIC and switches pass solicitations.
     pub fn open(nic: OnLink, address: IpAddr) -> io::Result<Self> {
         let kind = Type::RAW.nonblocking();
         let socket = if let IpAddr::V6(address) = address {

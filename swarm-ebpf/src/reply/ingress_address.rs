@@ -1,4 +1,4 @@
-//! What a host's stack would do for an ingress address, which is on no interface. The holder
+//! The replies of a host's stack for an ingress address, which is on no interface. The holder
 //! replies to ARP and neighbour solicitations, also without an agent. Its peers cut such a node off
 //! after a while, so it yields whenever another machine announces the address.
 

@@ -45,13 +45,13 @@ pub(crate) fn drive(draft: &mut Draft<'_>) {
     }
 }
 
-/// What a node has last reported about the address.
+/// A node's last report about the address.
 pub(crate) fn report<'n>(node: &'n Node, record: &AddressHolder) -> Option<&'n AddressReport> {
     let reports = &node.description.as_ref()?.findings.ingress;
     reports.iter().find(|it| it.address == record.address)
 }
 
-/// Why a node must not hold the address. An agent that restarts has no report for a moment, which
+/// The reason against a node as holder. An agent that restarts has no report for a moment, which
 /// is no reason.
 pub(crate) fn misfit(
     node: &Node,

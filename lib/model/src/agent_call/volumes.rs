@@ -19,7 +19,7 @@ pub struct VolumePass {
     pub is_last: bool,
     /// The cycle, or 0 in a move.
     pub cycle: u64,
-    /// Which of its two generations the target of a cycle writes.
+    /// The slot that the target of a cycle writes.
     pub slot: u8,
 }
 

@@ -108,7 +108,7 @@ impl Assignment {
 pub struct VolumeInfo {
     /// The record, without what only the managers need.
     pub volume: Volume,
-    /// For the target of a move or a cycle: the tasks that mount it, whose images the node pulls.
+    /// The tasks that mount the volume. The target of a move or a cycle pulls their images.
     pub tasks: Vec<Task>,
 }
 

@@ -1,7 +1,7 @@
 //! The swarm's labels that name its ingress addresses, and the nodes that may hold them.
 
 use alloc::{format, string::String, vec::Vec};
-use core::net::IpAddr;
+use core::{net::IpAddr, str::FromStr};
 
 use swarm_go::value::list;
 
@@ -15,37 +15,47 @@ pub const ADDRESS: &str = "swarm.ingress-address";
 /// The label with the constraints that a holder meets.
 pub const CONSTRAINT: &str = "swarm.ingress-constraint";
 
+/// A bad value of [`ADDRESS`] or [`CONSTRAINT`].
+#[derive(Debug, thiserror::Error)]
+pub enum Invalid {
+    #[error("the ingress address {0:?} is not an address like 192.0.2.10, without a prefix")]
+    Syntax(String),
+    #[error("the ingress address {0} is not a routable unicast address")]
+    NotUnicast(IpAddr),
+    #[error("a swarm has one ingress address of each family, not {0} and {1}")]
+    SameFamily(IpAddr, IpAddr),
+    #[error("the ingress constraint {0:?}: {1}")]
+    Constraint(String, <Constraint as FromStr>::Err),
+}
+
 fn entries<'l>(labels: &'l Labels, name: &str) -> impl Iterator<Item = &'l str> {
     list(labels.get(name).map_or("", String::as_str))
 }
 
 /// Reads one address.
-pub fn parse(text: &str) -> Result<IpAddr, String> {
-    let address: IpAddr = text.trim().parse().map_err(|_| {
-        format!("the ingress address {text:?} is not an address like 192.0.2.10, without a prefix")
-    })?;
+pub fn parse(text: &str) -> Result<IpAddr, Invalid> {
+    let address: IpAddr = text
+        .trim()
+        .parse()
+        .map_err(|_| Invalid::Syntax(text.into()))?;
     let address = address.to_canonical();
     let is_special = match address {
         IpAddr::V4(it) => it.is_broadcast() || it.is_link_local(),
         IpAddr::V6(it) => it.is_unicast_link_local(),
     };
     if is_special || address.is_unspecified() || address.is_loopback() || address.is_multicast() {
-        return Err(format!(
-            "the ingress address {address} is not a routable unicast address"
-        ));
+        return Err(Invalid::NotUnicast(address));
     }
     Ok(address)
 }
 
 /// The addresses of a swarm with these labels.
-pub fn addresses(labels: &Labels) -> Result<Vec<IpAddr>, String> {
+pub fn addresses(labels: &Labels) -> Result<Vec<IpAddr>, Invalid> {
     let mut all: Vec<IpAddr> = Vec::new();
     for address in entries(labels, ADDRESS).map(parse) {
         let address = address?;
         if let Some(other) = all.iter().find(|it| it.is_ipv4() == address.is_ipv4()) {
-            return Err(format!(
-                "a swarm has one ingress address of each family, not {other} and {address}"
-            ));
+            return Err(Invalid::SameFamily(*other, address));
         }
         all.push(address);
     }
@@ -53,10 +63,9 @@ pub fn addresses(labels: &Labels) -> Result<Vec<IpAddr>, String> {
 }
 
 /// The constraints of a swarm with these labels.
-pub fn constraints(labels: &Labels) -> Result<Vec<Constraint>, String> {
-    let parse = |text: &str| {
-        (text.parse()).map_err(|error| format!("the ingress constraint {text:?}: {error}"))
-    };
+pub fn constraints(labels: &Labels) -> Result<Vec<Constraint>, Invalid> {
+    let parse =
+        |text: &str| (text.parse()).map_err(|error| Invalid::Constraint(text.into(), error));
     entries(labels, CONSTRAINT).map(parse).collect()
 }
 
@@ -118,7 +127,7 @@ mod tests {
             let found = addresses(&[(ADDRESS.into(), text.into())].into());
             match expected {
                 Ok(count) => assert_eq!(found.unwrap().len(), count),
-                Err(part) => assert!(found.unwrap_err().contains(part), "{text}"),
+                Err(part) => assert!(format!("{}", found.unwrap_err()).contains(part), "{text}"),
             }
         }
     }

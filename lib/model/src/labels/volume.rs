@@ -50,10 +50,10 @@ pub enum InvalidLabel {
     /// Of [`MAX_DOWNTIME`].
     #[error("label {MAX_DOWNTIME}: {0:?} is not a duration like 90s, 10m or 24h")]
     MaxDowntime(String),
-    /// Of [`STANDBY`], with the reason.
+    /// A bad value of [`STANDBY`], with the reason.
     #[error("label {STANDBY}: {0:?} is not a schedule like \"*/5 * * * *\" or @hourly: {1}")]
     Standby(String, String),
-    /// Of [`MAX_FREEZE`].
+    /// A bad value of [`MAX_FREEZE`].
     #[error("label {MAX_FREEZE}: {0:?} is not a duration above zero like 500ms or 5s")]
     MaxFreeze(String),
 }
@@ -116,7 +116,7 @@ pub fn max_downtime(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
     limit.unwrap_or(DEFAULT_MAX_DOWNTIME)
 }
 
-/// When a service's volumes are copied to their standby.
+/// The schedule of a service's standby copies.
 pub fn standby(labels: &Labels) -> Result<Option<Schedule>, InvalidLabel> {
     /// Any instant will do.
     const SAMPLE: Timestamp = Timestamp(1_800_000_000_000_000_000);
@@ -135,7 +135,7 @@ pub fn standby(labels: &Labels) -> Result<Option<Schedule>, InvalidLabel> {
     }
 }
 
-/// How long a standby copy may freeze the tasks of a service.
+/// The longest freeze of a service's tasks for a standby copy.
 pub fn max_freeze(labels: &Labels, swarm: Option<&Cluster>) -> Duration {
     let limit = value(MAX_FREEZE, labels, swarm).and_then(duration);
     limit.unwrap_or(DEFAULT_MAX_FREEZE)

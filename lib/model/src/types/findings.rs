@@ -23,7 +23,7 @@ pub struct HostFindings {
     pub certificate_expires: Option<Timestamp>,
     /// The peers whose WireGuard tunnel completes no handshake.
     pub silent_tunnels: Vec<NodeId>,
-    /// Its part in each ingress address.
+    /// The node's part in each ingress address.
     pub ingress: Vec<super::AddressReport>,
 }
 

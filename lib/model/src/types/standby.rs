@@ -22,9 +22,9 @@ pub struct Standby {
     pub group: Vec<String>,
     /// The last cycle that has begun. The numbers follow the leader's clock, as epochs do.
     pub cycle: u64,
-    /// When it began.
+    /// The start of that cycle.
     pub started: Timestamp,
-    /// How long it may freeze the containers.
+    /// The limit of that cycle's freeze.
     pub max_freeze: Duration,
     /// The last cycle that has ended, with or without a copy.
     pub ended: u64,
@@ -32,7 +32,7 @@ pub struct Standby {
     pub error: String,
     /// Cycles that have failed in a row.
     pub failures: u32,
-    /// When the last of them ended.
+    /// The end of the last failed cycle.
     pub failed_at: Timestamp,
     /// The obstacle to the next cycle, or empty.
     pub obstacle: String,
@@ -83,7 +83,7 @@ pub struct Generation {
     /// The volumes that were frozen with it, and itself.
     pub group: Vec<String>,
     pub frozen_at: Timestamp,
-    /// How long the containers were frozen.
+    /// The length of the freeze.
     pub freeze: Duration,
     pub bytes: u64,
     pub files: u64,
@@ -94,7 +94,7 @@ pub struct Generation {
 }
 
 impl Generation {
-    /// Its age as messages show it: `4m12s`.
+    /// The copy's age as messages show it: `4m12s`.
     pub fn age(&self, now: Timestamp) -> String {
         let seconds = now.since(self.frozen_at).as_secs().cast_signed();
         swarm_go::duration::format(seconds.saturating_mul(1_000_000_000))

@@ -384,7 +384,7 @@ impl Volume {
             .filter(|_| self.moving.is_none() && !self.is_unconfirmed())
     }
 
-    /// Those of [`Self::nodes`] whose own volume of this name matters. A standby has no name.
+    /// The [`Self::nodes`] whose own volume of this name matters. A standby has no name.
     pub fn nodes_with_name(&self) -> impl Iterator<Item = &NodeId> {
         let target = self.moving.iter().map(|it| &it.target);
         let old = self.old_copies.iter().map(|it| &it.node);

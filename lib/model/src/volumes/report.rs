@@ -71,7 +71,7 @@ pub enum VolumeFact {
     CycleEnded {
         /// The cycle.
         cycle: u64,
-        /// Why it has failed, or empty.
+        /// The cycle's error, or empty.
         error: String,
     },
     /// The reply to a [`crate::types::Recheck`].

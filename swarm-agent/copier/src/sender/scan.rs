@@ -120,7 +120,7 @@ enum Found {
 }
 
 impl<'a, 'b> Scan<'a, 'b> {
-    /// Without `settled_before` it is the last pass.
+    /// The last pass has no `settled_before`.
     fn new(
         root: File,
         (index_dir, id): (&Path, u64),

@@ -36,7 +36,7 @@ pub struct LocalFacts {
     pub held: BTreeMap<IpAddr, Held>,
 }
 
-/// Where and how the programs reply for an ingress address.
+/// The NIC and the token with which the programs reply for an ingress address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Held {
     /// The NIC in its subnet.

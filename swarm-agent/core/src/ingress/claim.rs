@@ -1,4 +1,4 @@
-//! What the holder of an ingress address and its successors tell each other.
+//! The messages between the holder of an ingress address and its successors.
 
 use core::{cmp::Reverse, fmt, net::IpAddr};
 

@@ -17,14 +17,14 @@ const LOST_PROBES: u32 = 3;
 const ANNOUNCEMENT_TICKS: u32 = 20;
 /// A first announcement is repeated in so many ticks.
 const REPEATS: u32 = 2;
-/// How often a holder overrides a rival at once.
+/// The number of times that a holder overrides a rival at once.
 const DEFENCES: u32 = 3;
 /// Ticks for which a peer's message shows that this node is not cut off.
 const CONTACT_TICKS: u32 = 4;
 /// Ticks for which a former holder still gets packets after its successor is heard.
 const LINGER_TICKS: u32 = 3;
 
-/// What the node knows now.
+/// The inputs of a step.
 #[derive(Clone, Copy, Debug)]
 pub struct Situation<'a> {
     pub record: &'a AddressHolder,
@@ -48,7 +48,7 @@ pub enum Event {
     Peer(NodeId, Option<Claim>),
 }
 
-/// What to send, once the programs have [`Election::token`].
+/// The messages to send, once the programs have [`Election::token`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Actions {
     /// The nodes that get this one's claim.
@@ -86,7 +86,7 @@ pub struct Election {
     silence: u32,
     /// The last other node that has claimed the address.
     predecessor: Option<NodeId>,
-    /// That node, from when its silence has made this one the holder until it is heard again.
+    /// The predecessor whose silence has made this node the holder, until it is heard again.
     lost: Option<NodeId>,
     /// Counts down from [`CONTACT_TICKS`].
     contact: u32,
@@ -97,7 +97,7 @@ pub struct Election {
 impl Election {
     /// `held` is the claim of the last agent since the host's start. `token` differs from its tokens.
     pub fn new(held: Option<Claim>, token: u32) -> Self {
-        // It announces nothing before its probes show that the address has not moved.
+        // The node announces nothing before its probes show that the address has not moved.
         let tenure = held.map(|claim| Tenure {
             claim,
             age: REPEATS,

@@ -119,7 +119,7 @@ pub trait Swarm: Send + Sync + 'static {
     /// Sends probes between this node and a few others.
     async fn test_node(&self) -> Result<NetworkTestReport, HostError>;
 
-    /// Why this node cannot serve the routing mesh. It asks no manager.
+    /// Fails if this node cannot serve the routing mesh. Asks no manager.
     fn check_mesh(&self) -> Result<(), String>;
     /// On a manager: runs a command in a task on any node.
     async fn exec_in_task(

@@ -28,7 +28,7 @@ use crate::network::{Network, lock};
 
 /// Time enough for the last successor to take an address by its silence.
 const HANDOVER: Duration = Duration::from_secs(8);
-/// How often the interfaces are read without a netlink event.
+/// The period in which the interfaces are read without a netlink event.
 const REREAD: Duration = Duration::from_secs(30);
 
 struct Candidate<'a> {
@@ -38,7 +38,7 @@ struct Candidate<'a> {
     election: Election,
     /// `None` without a NIC with carrier in the subnet.
     socket: Option<NeighbourSocket>,
-    /// What the programs have.
+    /// The state in the programs' map.
     held: Option<Held>,
     hook: Option<Hook>,
     last_rival: Option<Mac>,

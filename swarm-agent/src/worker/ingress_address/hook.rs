@@ -53,7 +53,7 @@ impl Hook {
         self.task.is_finished()
     }
 
-    /// Why the last run has failed, or empty.
+    /// The error of the last run, or empty.
     pub(super) fn error(&self) -> String {
         self.error.borrow().clone()
     }

@@ -34,10 +34,10 @@ use crate::{
     network::{Network, lock},
 };
 
-/// How often, and for how long each time, a new address is probed for.
+/// The number of probes for a new address, and the timeout of each.
 const PROBES: (u32, Duration) = (3, Duration::from_millis(300));
 
-/// What the loops need to know of the worker.
+/// The worker's state, as far as the loops need it.
 #[derive(Clone, Debug, Default)]
 struct WorkerState {
     /// The session from which the last assignments have come.
@@ -51,7 +51,7 @@ impl WorkerState {
     }
 }
 
-/// What the loops of both families share with the worker.
+/// The state that the loops of both families share with the worker.
 #[derive(Debug)]
 pub(crate) struct IngressAddresses {
     node: NodeId,
@@ -62,7 +62,7 @@ pub(crate) struct IngressAddresses {
     /// The socket of notifications, and the claims that arrive there.
     socket: Mutex<Weak<UdpSocket>>,
     inbox: broadcast::Sender<(Ipv4Addr, ClaimMessage)>,
-    /// How long a shutdown may wait for each address to move.
+    /// The time that a shutdown may wait for each address to move.
     handovers: Mutex<BTreeMap<IpAddr, Duration>>,
     /// The former holder of each family's address, while it seems lost.
     pub(super) lost: watch::Sender<[Option<NodeId>; 2]>,

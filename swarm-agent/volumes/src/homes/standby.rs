@@ -100,7 +100,7 @@ impl VolumeDisk {
         Ok(())
     }
 
-    /// Where the copier keeps what it has sent to a slot, and spools the frozen pass.
+    /// The directory with the copier's index of a slot, and the spool of the frozen pass.
     pub fn standby_index(&self, name: &str, number: u8) -> Result<PathBuf, Error> {
         let index = self.path(INDEXES, name)?.join((number % 2).to_string());
         make_private(&index).map(|()| index)

@@ -1,4 +1,4 @@
-//! When a standby's cycle begins, to which node, and when the leader gives it up.
+//! The start of a standby's cycle, the choice of its target, and its cancellation.
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::time::Duration;

@@ -1,4 +1,4 @@
-//! What the nodes with a standby copy report.
+//! The reports of the nodes with a standby copy.
 
 use alloc::string::String;
 

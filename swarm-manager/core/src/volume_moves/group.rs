@@ -34,7 +34,7 @@ pub(crate) struct Group {
     pub(crate) volumes: Vec<Volume>,
     /// The tasks that the target will get.
     tasks: Vec<Task>,
-    /// What the agents at both ends need.
+    /// The feature level that the agents at both ends need.
     level: FeatureLevel,
 }
 

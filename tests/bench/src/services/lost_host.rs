@@ -1,4 +1,4 @@
-//! What the loss of a host costs: the time until its ingress address serves again, and for a
+//! The cost of a lost host: the time until its ingress address serves again, and for a
 //! standby copy the freeze, the memory and the promotion.
 
 use std::{

@@ -66,6 +66,22 @@ fn a_promoted_copy_has_the_last_cycle_and_the_newer_data_is_set_aside() {
 }
 
 #[test]
+fn a_copy_that_was_set_aside_becomes_the_data_again() {
+    let swarm = with_database(STANDBY);
+    swarm.run("volume sync data").unwrap();
+    swarm
+        .run("service update --detach --label-rm=swarm.volume.standby db")
+        .unwrap();
+    assert_eq!(rows_aside(&swarm, 1), ["1"]);
+    let aside = swarm.run("volume ls --quiet --filter=name=aside").unwrap();
+    let (aside, image) = (aside.trim(), swarm.lab.web_image());
+    let copy = format!("run --rm -v {aside}:/from -v data:/to {image} busybox cp -a /from/. /to");
+    swarm.run(&copy).unwrap();
+    swarm.run("volume adopt data host1").unwrap();
+    assert_eq!(rows_on(&swarm, 1), "1");
+}
+
+#[test]
 fn a_cycle_without_time_or_room_is_skipped_with_its_reason_and_the_service_runs_on() {
     let mut swarm = with_database(STANDBY);
     let (task, metrics) = (swarm.until_tasks(1).unwrap()[0].pid, "127.0.0.1:9323");

@@ -23,9 +23,9 @@ pub(crate) struct Ingress {
     token: Option<u32>,
     yielded: (Option<u32>, Duration),
     pub(super) report: Option<AddressReport>,
-    /// What the leader has of it in this session.
+    /// The last report to the leader in this session.
     pub(super) reported: Option<AddressReport>,
-    /// When it has last announced the address.
+    /// The node's last announcement of the address.
     pub(crate) announced: Duration,
 }
 

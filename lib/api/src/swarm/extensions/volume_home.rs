@@ -79,7 +79,7 @@ pub struct VolumeStandby {
     pub node: String,
     /// The instant whose state the copy has.
     pub frozen_at: Option<String>,
-    /// How long the containers were frozen for it, in nanoseconds.
+    /// The length of its freeze, in nanoseconds.
     pub freeze: u64,
     /// The cycle that has made the copy.
     pub copied_cycle: u64,

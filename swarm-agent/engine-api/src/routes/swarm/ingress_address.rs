@@ -24,7 +24,8 @@ pub(super) async fn probe_new(
     let [known, wanted] =
         [&before.annotations.labels, labels].map(|it| addresses(it).unwrap_or_default());
     for address in wanted.into_iter().filter(|it| !known.contains(it)) {
-        let constraints = constraints(labels).map_err(HttpError::invalid)?;
+        let constraints =
+            constraints(labels).map_err(|error| HttpError::invalid(error.to_string()))?;
         let (nodes, request) = (
             api.control.nodes().await?,
             AgentRequest::ProbeAddress(address),

@@ -32,7 +32,7 @@ use crate::{
 
 /// How old the copies may be for a role below `admin`. Each node walks its volumes to measure them.
 const COPIES_MAX_AGE: Duration = Duration::from_secs(30);
-/// How long an agent may take to find a new leader.
+/// The time that an agent may take to find a new leader.
 const RECONNECT_TIME: Duration = Duration::from_secs(10);
 
 pub(crate) async fn list(

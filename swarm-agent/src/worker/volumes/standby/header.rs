@@ -1,4 +1,4 @@
-//! What the home tells the target before each pass of a cycle: a length, then JSON.
+//! The header that the home sends before each pass of a cycle: a length, then JSON.
 
 use std::io::{self, Read, Write};
 

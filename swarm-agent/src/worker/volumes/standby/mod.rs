@@ -17,7 +17,7 @@ use super::Assigned;
 use crate::worker::WorkerContext;
 pub(crate) use source::send_to_standby;
 
-/// What the keepers of all volumes share.
+/// The state that the keepers of all volumes share.
 #[derive(Debug, Default)]
 pub(super) struct Standbys {
     /// By volume. Held while its slots are written.

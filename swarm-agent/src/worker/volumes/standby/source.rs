@@ -38,13 +38,30 @@ const INDEX_LIFETIME: Duration = Duration::from_hours(7 * 24);
 /// The target's assignments may arrive before the home's.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the home remembers between passes, by volume.
+/// The home's state between passes, by volume.
 #[derive(Debug, Default)]
 pub(super) struct Source {
-    /// When each index last had a full pass.
-    indexes: BTreeMap<String, BTreeMap<PathBuf, Instant>>,
+    indexes: BTreeMap<String, Indexes>,
     live: BTreeMap<String, LivePass>,
     frozen: BTreeMap<String, (u64, Header, Snapshot)>,
+}
+
+/// The last full pass of each index of a volume.
+#[derive(Debug, Default)]
+struct Indexes(BTreeMap<PathBuf, Instant>);
+
+impl Indexes {
+    fn is_trusted(&self, index: &Path, now: Instant) -> bool {
+        self.0
+            .get(index)
+            .is_some_and(|since| now < *since + INDEX_LIFETIME)
+    }
+
+    fn note_pass(&mut self, index: &Path, began: Instant) {
+        if !self.is_trusted(index, began) {
+            self.0.insert(index.to_owned(), began);
+        }
+    }
 }
 
 /// The last live pass of a volume.
@@ -55,7 +72,7 @@ struct LivePass {
     data: PathBuf,
     index: PathBuf,
     labels: Labels,
-    /// Without the time that it has waited for the network.
+    /// The length of the pass, less its waits for the network.
     took: Duration,
 }
 
@@ -139,8 +156,6 @@ impl Source {
         check_room(disk, 0, 0)?;
         let (data, index) = (volume.mountpoint, disk.standby_index(name, pass.slot)?);
         let indexes = self.indexes.entry(name.clone()).or_default();
-        indexes.retain(|_, since| since.elapsed() < INDEX_LIFETIME);
-        let base = indexes.get(&index).map(|_| pass.base);
         let bytes = copier::uncompressed_bytes(&data);
         Header {
             bytes,
@@ -148,6 +163,7 @@ impl Source {
         }
         .write(out)?;
         let (mut out, began) = (Timed(out, Duration::ZERO), Instant::now());
+        let base = indexes.is_trusted(&index, began).then_some(pass.base);
         let sent = copier::send(
             &data,
             &index,
@@ -157,7 +173,7 @@ impl Source {
             },
             &mut out,
         )?;
-        indexes.entry(index.clone()).or_insert(began);
+        indexes.note_pass(&index, began);
         let took = began.elapsed().saturating_sub(out.1);
         let live = LivePass {
             cycle: pass.cycle,
@@ -297,5 +313,22 @@ impl Write for Timed<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn daily_passes_read_everything_at_first_and_then_once_a_week() {
+        let (mut indexes, index, start) = (Indexes::default(), Path::new("0"), Instant::now());
+        let is_full = |day: &u64| {
+            let now = start + Duration::from_hours(24 * day);
+            let is_trusted = indexes.is_trusted(index, now);
+            indexes.note_pass(index, now);
+            !is_trusted
+        };
+        assert_eq!((0..16).filter(is_full).collect::<Vec<_>>(), [0, 7, 14]);
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     merge_spec(&mut swarm.info.spec, matches);
     if matches.any_changed(&["ingress-address", "ingress-constraint"]) {
         let labels = swarm.info.spec.labels.get_or_insert_default();
-        merge_ingress(labels, matches).map_err(CliError::refused)?;
+        merge_ingress(labels, matches).map_err(|error| CliError::refused(error.to_string()))?;
     }
     token::update(app, &swarm, [false; 3]).await?;
     app.say("Swarm updated.")?;
@@ -48,7 +48,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
 
 /// An address replaces that of its family, and constraints replace all earlier ones. `none` leaves
 /// an empty label, because an update without any label keeps the swarm's.
-fn merge_ingress(labels: &mut Labels, matches: &Matches) -> Result<(), String> {
+fn merge_ingress(labels: &mut Labels, matches: &Matches) -> Result<(), ingress_address::Invalid> {
     let (mut kept, mut new) = (
         ingress_address::addresses(labels).unwrap_or_default(),
         Vec::new(),

@@ -31,7 +31,7 @@ pub(super) fn with_volumes(store: &Store, mut task: Task, now: Timestamp) -> Tas
     task
 }
 
-/// For a volume whose home does not serve: its standby copy, and the command that promotes that.
+/// The standby copy of a volume whose home does not serve, and the command that promotes it.
 pub(super) fn promotion(
     store: &Store,
     volume: &Volume,

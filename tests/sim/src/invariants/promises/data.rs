@@ -19,7 +19,7 @@ use crate::storage::volumes::{Mount, VolumeDisk, Writes};
 pub(crate) struct Ledger {
     /// By volume, since its last adoption.
     owed: BTreeMap<String, Writes>,
-    /// What was owed at the promotions of standby copies. It stays on some disk for good.
+    /// The writes that were owed at the promotions of standby copies. They stay on some disk for good.
     set_aside: Vec<(String, Writes)>,
     /// The node that the last adoption of a volume has chosen, until a task writes there.
     chosen: BTreeMap<String, NodeId>,
