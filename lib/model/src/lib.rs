@@ -36,6 +36,7 @@ pub mod feature_level;
 mod fixtures;
 pub mod hash;
 pub mod health_check;
+pub mod host_routes;
 pub mod id;
 pub mod image_reference;
 pub mod import;

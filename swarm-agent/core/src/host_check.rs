@@ -6,7 +6,10 @@ use alloc::{
     vec::Vec,
 };
 
-use swarm_model::types::{HeldPort, MIN_UNDERLAY_MTU, Protocol, Subnet};
+use swarm_model::{
+    host_routes::is_aggregate,
+    types::{HeldPort, MIN_UNDERLAY_MTU, Protocol, Subnet},
+};
 
 use crate::datapath::HostRules;
 
@@ -68,7 +71,7 @@ pub struct Host {
     pub interfaces: Vec<Interface>,
     /// Where the host's routes lead, with their interfaces.
     pub routes: Vec<(Subnet, String)>,
-    /// The subnets that the swarm's networks have, or will be allocated from.
+    /// The subnets that the swarm's networks have, or that its ingress network will have.
     pub subnets: Vec<Subnet>,
     /// Whether the kernel's clock is disciplined, as by NTP.
     pub clock_synchronised: bool,
@@ -233,12 +236,10 @@ fn large_receive_offload(host: &Host) -> Outcome {
 }
 
 fn subnets(host: &Host) -> Outcome {
-    /// Shorter prefixes are default routes, or the two halves with which VPNs replace one.
-    const SPECIFIC: u8 = 8;
     let routes = host.routes.iter();
     let overlaps = routes.filter_map(|(route, interface)| {
         let ours = host.subnets.iter().find(|ours| ours.overlaps(*route))?;
-        (route.prefix_len >= SPECIFIC).then(|| format!("{route} on {interface} overlaps {ours}"))
+        (!is_aggregate(*route)).then(|| format!("{route} on {interface} overlaps {ours}"))
     });
     let overlaps = list(overlaps);
     if overlaps.is_empty() {

@@ -1,8 +1,48 @@
-//! The source address that the host's routes select.
+//! The host's routes, and the source addresses that they select.
 
-use std::net::{IpAddr, ToSocketAddrs as _};
+use std::{
+    fs::File,
+    io::{BufRead as _, BufReader},
+    net::{IpAddr, ToSocketAddrs as _},
+};
 
-use swarm_agent_net::host_pair::source_for;
+use swarm_agent_net::{
+    NetError, Netlink, host_pair::source_for, netlink::link::Link, sandbox::is_overlay_interface,
+};
+use swarm_model::types::Subnet;
+
+/// A host with more routes has a BGP feed, which is too large to dump twice a minute.
+const MAX_ROUTES: usize = 8192;
+
+/// The IPv4 routes of the host's owner, each with the name of its interface.
+pub(crate) async fn outside(
+    netlink: &Netlink,
+    links: &[Link],
+) -> Result<Vec<(Subnet, String)>, NetError> {
+    let main_table = File::open("/proc/thread-self/net/route");
+    if main_table.is_ok_and(|it| BufReader::new(it).lines().nth(MAX_ROUTES).is_some()) {
+        return Ok(Vec::new());
+    }
+    let routes = netlink
+        .destinations()
+        .await?
+        .into_iter()
+        .filter_map(|route| {
+            let link = links.iter().find(|it| Some(it.index) == route.ifindex);
+            // A link that is newer than the list may be one of ours.
+            let name = if route.ifindex.is_some() {
+                &link?.name
+            } else {
+                "several interfaces"
+            };
+            let subnet = Subnet {
+                address: route.address,
+                prefix_len: route.prefix_len,
+            };
+            (route.is_unicast && !is_overlay_interface(name)).then(|| (subnet, name.to_owned()))
+        });
+    Ok(routes.collect())
+}
 
 /// This host's address on the route to `remote`. Nothing is sent there.
 pub(crate) fn source_towards(remote: &str) -> Option<IpAddr> {

@@ -11,13 +11,19 @@ use swarm_agent_net::{
     sandbox::is_overlay_interface,
     sysctl,
 };
+use swarm_model::host_routes;
 
-use super::interfaces::{self, is_nat_bridge};
+use super::{
+    interfaces::{self, is_nat_bridge},
+    route,
+};
 
 /// What the host has now; `own` is its address for packets between nodes.
 pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
     let links = netlink.links().await?;
     let mut network = interfaces::classify(&links, &netlink.addresses().await?, own);
+    let routes = route::outside(netlink, &links).await?.into_iter();
+    network.routes = host_routes::summarise(routes.map(|it| it.0).collect());
     network.ipsec = xfrm::policies().await?;
     let nics = network.nics.iter().filter(|nic| !nic.is_wireguard);
     let nics = nics.filter_map(|nic| Some((nic, links.iter().find(|it| it.index == nic.ifindex)?)));

@@ -40,8 +40,8 @@ impl Network {
         }
         // A VPN replaces the default route by its two halves.
         let routes = self.netlink.destinations().await?.into_iter();
-        let routes = routes.filter(|(_, prefix_len)| *prefix_len > 1);
-        let routed = routes.map(|(address, prefix_len)| gateway::subnet(address, prefix_len));
+        let routes = routes.filter(|it| it.prefix_len > 1);
+        let routed = routes.map(|it| gateway::subnet(it.address, it.prefix_len));
         Ok(HostSubnets {
             attached,
             routed: routed.collect(),

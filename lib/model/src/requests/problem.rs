@@ -48,6 +48,7 @@ kinds! {
     Path "path" "swarm-manager network test"
     CutOff "cut-off" "swarm-manager network test"
     IngressAddress "ingress-address" "swarm-manager node ls"
+    SubnetOverlap "subnet-overlap" "swarm-manager network ls"
     MissingReplicas "missing-replicas" "swarm-manager service ps --no-trunc {}"
     CrashLoop "crash-loop" "swarm-manager service logs --tail 20 {}"
     Unhealthy "unhealthy" "swarm-manager service logs --tail 20 {}"

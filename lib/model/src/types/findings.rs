@@ -25,10 +25,12 @@ pub struct HostFindings {
     pub silent_tunnels: Vec<NodeId>,
     /// The node's part in each ingress address.
     pub ingress: Vec<super::AddressReport>,
+    /// The host's routes, as [`crate::host_routes::summarise`] leaves them.
+    pub routes: Vec<super::Subnet>,
 }
 
 impl HostFindings {
-    /// Most entries of each list.
+    /// Most entries of each list of faults.
     pub const MAX: usize = 16;
 
     /// Whether nothing was found.

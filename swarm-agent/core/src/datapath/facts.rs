@@ -55,6 +55,8 @@ pub struct HostNetwork {
     pub nics: Vec<Nic>,
     /// Those of its addresses that other nodes take for this one's.
     pub reported: Vec<IpAddr>,
+    /// The routes that the managers learn.
+    pub routes: Vec<Subnet>,
     /// Its IPsec policies.
     pub ipsec: Vec<IpsecPolicy>,
     /// Its rules that the programs may bypass.

@@ -265,6 +265,7 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let services = labels::selectable(&api, &spec.annotations.labels).await?;
     let mut warnings = review::network_warnings(&spec.annotations, &services);
     warnings.extend(network::warnings(&spec));
+    warnings.extend(overlap_warning(&api, &spec).await);
     let created_id = api.control.create_network(spec).await;
     let id = created_id.map_err(|error| {
         match (error.code, error.reason) {
@@ -309,6 +310,12 @@ async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
     let id = api.networks.create_network(spec).await?;
     publish(api, "create", &id, &name, driver.name());
     reply_created(id, &name, &warnings)
+}
+
+/// Without the nodes there is no warning, and the creation reports the error.
+async fn overlap_warning(api: &Api, spec: &swarm_model::types::NetworkSpec) -> Option<String> {
+    let subnet = spec.ipam.first()?.subnet;
+    swarm_model::host_routes::overlap(spec, subnet, &api.control.nodes().await.ok()?)
 }
 
 fn reply_created(id: String, name: &str, warnings: &[String]) -> HandlerResult {

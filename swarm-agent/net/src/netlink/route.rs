@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteScope,
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteScope, RouteType,
 };
 use rtnetlink::RouteMessageBuilder;
 
@@ -21,6 +21,36 @@ pub struct DefaultRoute {
     pub gateway: Option<Ipv4Addr>,
     /// The route with the smallest metric is used.
     pub metric: u32,
+}
+
+/// The destination of an IPv4 route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Destination {
+    pub address: Ipv4Addr,
+    pub prefix_len: u8,
+    /// `None` with several next hops, or with none.
+    pub ifindex: Option<u32>,
+    /// Whether the route leads to other machines.
+    pub is_unicast: bool,
+}
+
+impl Destination {
+    fn read(message: &RouteMessage) -> Option<Self> {
+        let (mut address, mut ifindex) = (None, None);
+        for attribute in &message.attributes {
+            if let RouteAttribute::Destination(RouteAddress::Inet(it)) = attribute {
+                address = Some(*it);
+            } else if let RouteAttribute::Oif(index) = attribute {
+                ifindex = Some(*index);
+            }
+        }
+        Some(Self {
+            address: address?,
+            prefix_len: message.header.destination_prefix_length,
+            ifindex,
+            is_unicast: message.header.kind == RouteType::Unicast,
+        })
+    }
 }
 
 impl Netlink {
@@ -126,18 +156,14 @@ impl Netlink {
         routes.await.map_err(failed("list", "routes"))
     }
 
-    /// The destinations of the IPv4 routes in all tables, each with its prefix length. Default
-    /// routes have none.
-    pub async fn destinations(&self) -> Result<Vec<(Ipv4Addr, u8)>, NetError> {
-        let mut found = Vec::new();
-        for route in self.routes().await? {
-            for attribute in &route.attributes {
-                if let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute {
-                    found.push((*address, route.header.destination_prefix_length));
-                }
-            }
-        }
-        Ok(found)
+    /// The destinations of the IPv4 routes in all tables. Default routes have none.
+    pub async fn destinations(&self) -> Result<Vec<Destination>, NetError> {
+        Ok(self
+            .routes()
+            .await?
+            .iter()
+            .filter_map(Destination::read)
+            .collect())
     }
 
     /// The IPv4 default route with the smallest metric.

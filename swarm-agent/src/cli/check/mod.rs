@@ -19,7 +19,7 @@ use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, xdp_ni
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_model::{
     assignments::Assignment,
-    types::{DEFAULT_ADDRESS_POOL, DEFAULT_DATA_PATH_PORT, HeldPort, Protocol, Subnet},
+    types::{DEFAULT_DATA_PATH_PORT, HeldPort, INGRESS_SUBNET, Protocol, Subnet},
 };
 use tabwriter::TabWriter;
 use tokio::time::timeout;
@@ -27,7 +27,7 @@ use tokio::time::timeout;
 use crate::{
     cli::output::put,
     config::Options,
-    host::{firewall, interfaces, rules},
+    host::{firewall, interfaces, route, rules},
     state::{NodeState, StateDir},
 };
 
@@ -96,7 +96,7 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
             .find(|link| Some(link.index) == underlay)
             .map(interface),
         interfaces: own.map(interface).collect(),
-        routes: routes(&fs::read_to_string("/proc/thread-self/net/route")?),
+        routes: route::outside(&netlink, &links).await?,
         subnets: subnets(&state),
         clock_synchronised: is_clock_synchronised(),
         dockerd: is_running("dockerd"),
@@ -206,25 +206,11 @@ fn probe_ports(
     ]
 }
 
-/// The host's own routes in the text of /proc/net/route.
-fn routes(table: &str) -> Vec<(Subnet, String)> {
-    // Addresses are printed as numbers in the host's byte order.
-    let number = |hex| u32::from_str_radix(hex, 16).ok();
-    let route = |line| {
-        let words: Vec<&str> = str::split_whitespace(line).collect();
-        let subnet = Subnet {
-            address: number(*words.get(1)?)?.to_ne_bytes().into(),
-            prefix_len: number(*words.get(7)?)?.count_ones().try_into().ok()?,
-        };
-        (!is_overlay_interface(words[0])).then(|| (subnet, words[0].to_owned()))
-    };
-    table.lines().filter_map(route).collect()
-}
-
-/// The subnets of the networks that this node carries; outside a swarm, the default pool.
+/// The subnets of the networks that this node carries; outside a swarm, that of the ingress
+/// network, which is allocated before any node has reported its routes.
 fn subnets(state: &StateDir) -> Vec<Subnet> {
     let Ok(Some(assignments)) = state.assignments() else {
-        return vec![DEFAULT_ADDRESS_POOL];
+        return vec![INGRESS_SUBNET];
     };
     let of_network = |item: &Assignment| {
         let Assignment::Network(network) = item else {
@@ -248,18 +234,4 @@ fn is_clock_synchronised() -> bool {
 fn is_running(name: &str) -> bool {
     let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     processes.any(|it| fs::read_to_string(it.path().join("comm")).is_ok_and(|it| it.trim() == name))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_routes_of_the_host_are_read_without_our_own() {
-        let table = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
-            eth0 0000010A 00000000 0001 0 0 0 00FFFFFF 0 0 0
-            swhost0 0000FF0A 00000000 0001 0 0 0 0000FFFF 0 0 0";
-        let expected = ("10.1.0.0/24".parse().unwrap(), String::from("eth0"));
-        assert_eq!(routes(table), [expected]);
-    }
 }

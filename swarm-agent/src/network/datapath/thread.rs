@@ -314,6 +314,7 @@ impl Plane {
     }
 
     fn apply(&mut self, waiting: Vec<Reply>) {
+        (self.outputs.findings).update(|it| it.routes.clone_from(&self.facts.network.routes));
         let reported = &self.facts.network.reported;
         (self.outputs.addresses)
             .send_if_modified(|known| std::mem::replace(known, reported.clone()) != *reported);

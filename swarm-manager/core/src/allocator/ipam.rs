@@ -6,7 +6,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::{Ipv4Addr, Ipv6Addr};
 
 use swarm_model::{
-    feature_level,
+    feature_level, host_routes,
     id::NetworkId,
     local_networks::{first_free, seed},
     store::{Draft, Store, may_share, subnets},
@@ -124,19 +124,24 @@ fn choose_subnet(draft: &Draft<'_>, network: &Network) -> Result<Subnet, Allocat
         };
     }
     let taken: Vec<Subnet> = others.flat_map(subnets).collect();
-    let is_default = |cluster: &Cluster| {
-        cluster.default_address_pools.is_empty() && cluster.subnet_size == DEFAULT_SUBNET_SIZE
-    };
-    if network.spec.ingress
-        && draft.cluster().is_some_and(is_default)
-        && !taken.iter().any(|other| other.overlaps(INGRESS_SUBNET))
-    {
-        return Ok(INGRESS_SUBNET);
+    // A pool that the hosts' routes cover is the operator's choice, and is still used.
+    let routes: BTreeSet<Subnet> = draft.nodes().flat_map(host_routes::all).collect();
+    let addresses = draft.nodes().flat_map(host_routes::addresses).collect();
+    let mut attempts = [routes, addresses, BTreeSet::new()].into_iter();
+    let chosen = attempts.find_map(|avoided| {
+        let taken: Vec<Subnet> = taken.iter().copied().chain(avoided).collect();
+        from_pools(draft.cluster()?, &network.spec, &taken)
+    });
+    chosen.ok_or(AllocationError::NoSubnet)
+}
+
+fn from_pools(cluster: &Cluster, spec: &NetworkSpec, taken: &[Subnet]) -> Option<Subnet> {
+    let is_default =
+        cluster.default_address_pools.is_empty() && cluster.subnet_size == DEFAULT_SUBNET_SIZE;
+    if spec.ingress && is_default && !taken.iter().any(|other| other.overlaps(INGRESS_SUBNET)) {
+        return Some(INGRESS_SUBNET);
     }
-    draft
-        .cluster()
-        .and_then(|cluster| free_subnet(cluster, &taken))
-        .ok_or(AllocationError::NoSubnet)
+    free_subnet(cluster, taken)
 }
 
 /// The next free place on a network, and the network with its cursor moved behind it. The caller

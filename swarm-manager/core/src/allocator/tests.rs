@@ -57,6 +57,27 @@ fn ingress_comes_first_and_user_networks_follow() {
 }
 
 #[test]
+fn a_subnet_avoids_the_routes_of_all_nodes_or_at_least_their_addresses() {
+    for (routes, expected) in [
+        ("", "10.0.1.0/24"),
+        ("10.0.0.0/16 10.1.0.128/25", "10.1.1.0/24"),
+        ("10.0.0.0/9 10.128.0.0/9", "10.0.1.0/24"),
+    ] {
+        let mut cluster = Cluster::new(&["n1", "n2"]);
+        cluster.edit_node("n2", |node| {
+            let host = node.description.as_mut().unwrap();
+            host.addresses.push([10, 0, 0, 11].into());
+            host.findings.routes = routes
+                .split_whitespace()
+                .map(|it| it.parse().unwrap())
+                .collect();
+        });
+        let network = cluster.create_network("one");
+        assert_eq!(allocation(&cluster, &network).1, expected, "{routes}");
+    }
+}
+
+#[test]
 fn an_ingress_network_that_replaces_another_has_the_number_that_the_data_path_knows() {
     let mut cluster = Cluster::new(&["n1"]);
     let user = cluster.create_network("one");

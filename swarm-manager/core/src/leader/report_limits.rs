@@ -73,6 +73,8 @@ fn findings(found: &mut HostFindings) {
     found.denials.truncate(HostFindings::MAX);
     found.disks.truncate(HostFindings::MAX);
     found.ingress.truncate(HostFindings::MAX);
+    found.routes.retain(|it| it.is_valid());
+    found.routes.truncate(swarm_model::host_routes::MAX);
     for report in &mut found.ingress {
         shorten(&mut report.rival);
         shorten(&mut report.hook_error);

@@ -230,6 +230,11 @@ fn describe(host: &Host) -> NodeDescription {
             memory_bytes: 8 << 30,
         },
         feature_level: swarm_model::feature_level::CURRENT,
+        findings: swarm_model::types::HostFindings {
+            // The first two subnets of the default pool.
+            routes: "10.0.0.0/23".parse().into_iter().collect(),
+            ..Default::default()
+        },
         ..NodeDescription::default()
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_model::{
+    host_routes,
     store::Store,
     types::{Attachment, PublishMode},
 };
@@ -12,6 +13,7 @@ use swarm_model::{
 pub(crate) fn check(store: &Store) -> Result<(), String> {
     addresses(store)?;
     networks(store)?;
+    routes(store)?;
     ports(store)
 }
 
@@ -79,6 +81,17 @@ fn networks(store: &Store) -> Result<(), String> {
         ranges.insert((first, last));
     }
     Ok(())
+}
+
+/// No network overlaps a route that was known at its creation.
+fn routes(store: &Store) -> Result<(), String> {
+    let overlap = store.networks().find_map(|network| {
+        let known = store
+            .nodes()
+            .filter(|it| it.meta.updated_at < network.meta.created_at);
+        host_routes::overlap(&network.spec, network.allocation?.subnet, known)
+    });
+    overlap.map_or(Ok(()), Err)
 }
 
 fn ports(store: &Store) -> Result<(), String> {

@@ -4,6 +4,7 @@
 mod decisions;
 mod expiries;
 mod ingress_address;
+mod networks;
 mod nodes;
 mod paths;
 mod services;
@@ -51,6 +52,7 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     all.extend(paths::of_network_test(store, &seen.network_test, now));
     all.extend(nodes::denials(store, &seen.nodes));
     all.extend(ingress_address::problems(store));
+    all.extend(networks::problems(store));
     all.extend(expiries::problems(store, seen.root_expires, now));
     all.extend(
         store

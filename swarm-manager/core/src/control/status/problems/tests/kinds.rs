@@ -39,6 +39,15 @@ struct World {
     holders: Vec<AddressHolder>,
 }
 
+fn network() -> swarm_model::types::Network {
+    let mut network = swarm_model::types::Network {
+        spec: crate::fixtures::network_spec("back"),
+        ..Default::default()
+    };
+    network.allocation.get_or_insert_default().subnet = "10.8.1.0/24".parse().unwrap();
+    network
+}
+
 impl World {
     fn new() -> Self {
         let nodes = ["n1", "n2", "n3"].map(|name| Node {
@@ -121,6 +130,7 @@ impl World {
             Object::Volume(self.volume),
             Object::File(self.secret),
             Object::User(self.user),
+            Object::Network(network()),
             Object::Cluster(swarm_model::types::Cluster {
                 holders: self.holders,
                 ..Default::default()
@@ -298,6 +308,9 @@ const OF_NODES: &[Row] = &[
         |it| it.volume.other_copies.clear()),
     (ProblemKind::Standby, "data: its standby copy on n2 is 16m40s old: two cycles were missed",
         |it| it.copy_at(0), |it| it.copy_at(NOW - 500)),
+    (ProblemKind::SubnetOverlap, "the network back overlaps a network of the hosts: the subnet 10.8.1.0/24 overlaps 10.8.0.0/16 of n2",
+        |it| it.reported(1).routes = vec!["10.8.0.0/16".parse().unwrap()],
+        |it| it.reported(1).routes[0].prefix_len = 24),
     (ProblemKind::IngressAddress, "the ingress address 0.0.0.0 has no suitable holder",
         |it| it.holders.push(AddressHolder::default()), |it| it.holders.clear()),
 ];
