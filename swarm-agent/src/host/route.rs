@@ -54,3 +54,18 @@ pub(crate) fn source_towards(remote: &str) -> Option<IpAddr> {
 pub(crate) fn default_source() -> Option<IpAddr> {
     source_towards("192.0.2.1:9") // an address for documentation (RFC 5737) has no other route
 }
+
+/// The source address that the kernel selects for the internet through one interface, in the family
+/// of `like`: the preferred source of its default route, or else its primary address. Nothing is
+/// sent.
+pub(super) async fn source_through(interface: &str, like: IpAddr) -> Option<IpAddr> {
+    let (any, remote) = if like.is_ipv4() {
+        ("0.0.0.0:0", "192.0.2.1:9")
+    } else {
+        ("[::]:0", "[2001:db8::1]:9")
+    };
+    let socket = tokio::net::UdpSocket::bind(any).await.ok()?;
+    socket.bind_device(Some(interface.as_bytes())).ok()?;
+    socket.connect(remote).await.ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}

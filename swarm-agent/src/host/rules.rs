@@ -22,6 +22,7 @@ use super::{
 pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
     let links = netlink.links().await?;
     let mut network = interfaces::classify(&links, &netlink.addresses().await?, own);
+    select_sources(&mut network, &links).await;
     let routes = route::outside(netlink, &links).await?.into_iter();
     network.routes = host_routes::summarise(routes.map(|it| it.0).collect());
     network.ipsec = xfrm::policies().await?;
@@ -44,6 +45,26 @@ pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, 
         cannot_forward_ipv6: network.ipsec.iter().any(sends_ipv6) && !can_forward_ipv6(),
     };
     Ok(network)
+}
+
+/// Gives each NIC the addresses that SNAT uses before Linux 6.7, whose FIB lookup names no source.
+async fn select_sources(network: &mut HostNetwork, links: &[Link]) {
+    for nic in &mut network.nics {
+        let Some(link) = links.iter().find(|it| it.index == nic.ifindex) else {
+            continue;
+        };
+        for like in [nic.address.map(IpAddr::V4), nic.ipv6.map(IpAddr::V6)]
+            .into_iter()
+            .flatten()
+        {
+            let selected = route::source_through(&link.name, like).await;
+            match selected.filter(|ip| network.addresses.iter().any(|it| it.0 == *ip)) {
+                Some(IpAddr::V4(ip)) => nic.address = Some(ip),
+                Some(IpAddr::V6(ip)) => nic.ipv6 = Some(ip),
+                None => {}
+            }
+        }
+    }
 }
 
 fn routing_rule(rule: &Rule) -> RoutingRule {

@@ -68,9 +68,9 @@ pub struct HostNetwork {
 pub struct Nic {
     /// Its index.
     pub ifindex: u32,
-    /// Its first IPv4 address.
+    /// The IPv4 source address of its default route, or else its primary one.
     pub address: Option<Ipv4Addr>,
-    /// Its first IPv6 address that is not link-local.
+    /// The same for IPv6, and never a link-local address.
     pub ipv6: Option<Ipv6Addr>,
     /// Its MTU.
     pub mtu: u32,
