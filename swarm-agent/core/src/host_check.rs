@@ -230,9 +230,9 @@ fn large_receive_offload(host: &Host) -> Outcome {
         return ok("off");
     }
     let names = list(on().map(|it| it.name.clone()));
-    let found = format!("on for {names}: uploads that this node forwards may stall");
-    let advice = list(on().map(|it| format!("ethtool -K {} lro off", it.name)));
-    outcome(Verdict::Warning, found, advice)
+    let advice =
+        "the agent turns it off while its programs are attached, which may restart the NIC";
+    outcome(Verdict::Ok, format!("on for {names}"), advice)
 }
 
 fn subnets(host: &Host) -> Outcome {
@@ -345,7 +345,7 @@ mod tests {
             (|h| h.ports[1].1 = true, "ports", Warning, "another --listen-addr"),
             (|h| h.underlay = None, "MTU", Warning, "--advertise-addr"),
             (|h| h.underlay.as_mut().unwrap().mtu = 600, "MTU", Failure, "682"),
-            (|h| h.interfaces[0].large_receive_offload = true, "LRO", Warning, "-K eth0 lro off"),
+            (|h| h.interfaces[0].large_receive_offload = true, "LRO", Ok, "turns it off"),
             (|h| h.routes[1].0 = "10.1.0.0/16".parse().unwrap(), "subnets", Warning, "addr-pool"),
             (|h| h.rules.cannot_forward_ipv6 = true, "host rules", Warning, "forwarding=1"),
             (|h| h.clock_synchronised = false, "clock", Warning, "chrony"),

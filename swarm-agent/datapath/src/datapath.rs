@@ -29,7 +29,7 @@ use crate::{
     host::{
         ethtool,
         feature_probe::probe,
-        fib_lookup, neighbours,
+        fib_lookup, lro, neighbours,
         snat_ports::{self, Reserved, SnatRange},
         xdp::IngressHook,
     },
@@ -72,6 +72,8 @@ pub struct DataPathConfig {
     pub snat_ports: Option<SnatRange>,
     /// The file that lists the ports which the agent has reserved. It must not survive a reboot.
     pub reserved_ports: PathBuf,
+    /// The same for the interfaces whose LRO the agent has turned off.
+    pub lro_record: PathBuf,
 }
 
 impl DataPathConfig {
@@ -96,6 +98,8 @@ pub struct DataPath {
     reserved: Reserved,
     /// For each interface whose driver has refused the XDP program, a warning for the operator.
     xdp_warnings: BTreeMap<u32, String>,
+    /// A warning for each interface that keeps LRO.
+    lro_warnings: Vec<String>,
 }
 
 impl DataPath {
@@ -139,6 +143,7 @@ impl DataPath {
             has_vip_clients,
             reserved,
             xdp_warnings: BTreeMap::new(),
+            lro_warnings: Vec::new(),
         };
         datapath.links.sweep()?;
         if filled || datapath.links.is_empty()? {
@@ -209,6 +214,7 @@ impl DataPath {
     /// the one that had it.
     fn attach_nics(&mut self) -> Result<(), DataPathError> {
         fib_lookup::enable_fib_lookup();
+        self.keep_lro_off();
         self.xdp_warnings.clear();
         for nic in self.config.nics.clone() {
             // A plugin's veth is on the host only until its container takes it.
@@ -227,6 +233,17 @@ impl DataPath {
             }
         }
         Ok(())
+    }
+
+    fn keep_lro_off(&mut self) {
+        let failure = |nic: &Nic| {
+            let name = links::interface_name(nic.ifindex).ok()?;
+            let error = lro::turn_off(&name, &self.config.lro_record).err()?;
+            Some(format!(
+                "cannot turn LRO off for {name}, so uploads through this node may stall: {error}"
+            ))
+        };
+        self.lro_warnings = self.config.nics.iter().filter_map(failure).collect();
     }
 
     fn attach_nic(&mut self, nic: Nic) -> Result<(), DataPathError> {
@@ -384,6 +401,7 @@ impl DataPath {
         let swept = self.reconciler.sweep_flows(&mut self.maps, expiry)?;
         send_keepalives(&self.reconciler.take_keepalives());
         self.sweep_sockets()?;
+        self.keep_lro_off(); // a network manager may turn it on again
         Ok(swept)
     }
 
@@ -393,9 +411,9 @@ impl DataPath {
         self.reconciler.pressure()
     }
 
-    /// The interfaces that should have the XDP program and do not, a warning each.
-    pub fn xdp_warnings(&self) -> impl Iterator<Item = &String> {
-        self.xdp_warnings.values()
+    /// The interfaces that should have the XDP program and do not, or keep LRO, a warning each.
+    pub fn nic_warnings(&self) -> impl Iterator<Item = &String> {
+        self.xdp_warnings.values().chain(&self.lro_warnings)
     }
 
     /// Switches off the tracing that a killed trace or capture has left on.

@@ -18,6 +18,9 @@ use crate::{
     state::NodeState,
 };
 
+/// The name of [`DataPathConfig::lro_record`] in the run directory.
+const LRO_RECORD: &str = "lro";
+
 /// What exists while the programs are loaded.
 #[derive(Debug)]
 pub(super) struct Loaded {
@@ -117,6 +120,7 @@ impl Network {
             idle_connections: options.idle_connections(),
             snat_ports: options.snat_port_range.clone(),
             reserved_ports: options.run_dir.join("reserved-ports"),
+            lro_record: options.run_dir.join(LRO_RECORD),
         }
     }
 
@@ -158,6 +162,7 @@ impl Network {
         if let Err(error) = DataPath::remove(&self.options.bpffs) {
             problems.push(format!("data path: {error}"));
         }
+        swarm_agent_datapath::restore_large_receive_offload(&self.options.run_dir.join(LRO_RECORD));
         if let Some(error) = host_pair::remove(&self.netlink).await.err().or(gateway) {
             problems.push(format!("the host's veth pair: {error}"));
         }

@@ -1,8 +1,8 @@
-//! Queries to the driver of a NIC, through the ioctl of ethtool(8).
+//! Commands to the driver of a NIC, through the ioctl of ethtool(8).
 
 use std::io;
-use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsRawFd as _;
+use std::os::unix::net::UnixDatagram;
 
 use nix::errno::Errno;
 use nix::libc;
@@ -24,13 +24,23 @@ pub(crate) fn driver_of(interface: &str) -> io::Result<String> {
 
 /// Sends a command of ethtool to an interface's driver. `BYTES` must be the size of the command's
 /// struct.
-#[expect(unsafe_code, reason = "no crate here wraps this call")]
 pub(super) fn query<const BYTES: usize>(interface: &str, command: u32) -> io::Result<[u8; BYTES]> {
+    call(interface, command, 0)
+}
+
+/// Sends a command whose struct is `ethtool_value`.
+pub(super) fn set(interface: &str, command: u32, value: u32) -> io::Result<()> {
+    call::<8>(interface, command, value).map(drop)
+}
+
+#[expect(unsafe_code, reason = "no crate here wraps this call")]
+fn call<const BYTES: usize>(interface: &str, command: u32, value: u32) -> io::Result<[u8; BYTES]> {
     /// `SIOCETHTOOL` (linux/sockios.h).
     const ETHTOOL: libc::c_ulong = 0x8946;
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let socket = UnixDatagram::unbound()?;
     let mut buffer = [0_u8; BYTES];
     buffer[..4].copy_from_slice(&command.to_ne_bytes());
+    buffer[4..8].copy_from_slice(&value.to_ne_bytes());
     // SAFETY: integers and pointers, for which zero is valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {

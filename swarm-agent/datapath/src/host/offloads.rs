@@ -1,5 +1,4 @@
-//! The offloads of a NIC that matter here: TSO decides whether tasks use BIG TCP, and LRO breaks
-//! forwarding.
+//! TSO, which decides whether tasks use BIG TCP.
 
 use crate::host::ethtool;
 use crate::host::kernel_version::{is_at_least, release};
@@ -24,13 +23,4 @@ pub fn gso_max_size(interface: &str) -> u32 {
     } else {
         GSO_LEGACY_MAX_SIZE
     }
-}
-
-/// Whether the NIC coalesces received segments itself (LRO). The result may be longer than the MTU
-/// and, unlike that of GRO, cannot always be segmented again.
-pub fn has_large_receive_offload(interface: &str) -> bool {
-    /// `ETHTOOL_GFLAGS` and `ETH_FLAG_LRO` (linux/ethtool.h).
-    const FLAGS: (u32, u32) = (0x25, 1 << 15);
-    ethtool::query::<8>(interface, FLAGS.0)
-        .is_ok_and(|[.., a, b, c, d]| u32::from_ne_bytes([a, b, c, d]) & FLAGS.1 != 0)
 }

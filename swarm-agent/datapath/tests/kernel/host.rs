@@ -96,6 +96,7 @@ impl Host {
             idle_connections: Duration::from_hours(24),
             snat_ports: None,
             reserved_ports: directory.join("reserved-ports"),
+            lro_record: directory.join("lro"),
         };
         Self {
             config,

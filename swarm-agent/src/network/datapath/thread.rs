@@ -375,7 +375,7 @@ impl Plane {
             .chain(self.datapath.conntrack_pressure());
         let refusals = self
             .datapath
-            .xdp_warnings()
+            .nic_warnings()
             .chain(&self.ban_failure)
             .cloned();
         let mut warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
