@@ -37,6 +37,17 @@ pub(crate) enum Ended {
     AddressChanged,
 }
 
+/// A tested kernel gets no trial load, which would delay every start.
+fn check_kernel(options: &Options) -> anyhow::Result<()> {
+    let probe = swarm_agent_datapath::probe(&options.bpffs);
+    probe.require_capabilities()?;
+    if let Some(warning) = probe.untested() {
+        swarm_agent_datapath::try_programs(&probe)?;
+        tracing::warn!("{warning}");
+    }
+    Ok(())
+}
+
 /// Serves until SIGTERM or SIGINT, or until the host has another address.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     if !Uid::effective().is_root() {
@@ -46,7 +57,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     }
     // Fails only if a provider is installed already, which is as good.
     drop(rustls::crypto::ring::default_provider().install_default());
-    swarm_agent_datapath::probe(&options.bpffs).require()?;
+    check_kernel(&options)?;
     // Before anything is taken from an agent that runs here.
     let claim = Claim::take(&options)?;
     crate::host::freezer::thaw(&options.run_dir)

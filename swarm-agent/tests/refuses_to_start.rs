@@ -83,11 +83,13 @@ fn with_root_but_without_its_capabilities() {
 }
 
 #[test]
-fn on_a_kernel_that_is_too_old() {
+fn on_an_old_kernel_only_if_its_trial_fails() {
+    let (old, options) = (["setarch", "--uname-2.6"], ["--containerd", "/nonexistent"]);
+    assert_refuses(&old, &options, &["is untested", "is containerd running?"]);
     assert_refuses(
-        &["setarch", "--uname-2.6"],
-        &[],
-        &["kernel 2.6", "is too old: the data path needs 6.1 or later"],
+        &[old, ["unshare", "-Urn"]].concat(),
+        &options,
+        &["in a user namespace"],
     );
 }
 

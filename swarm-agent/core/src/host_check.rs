@@ -13,6 +13,20 @@ use swarm_model::{
 
 use crate::datapath::HostRules;
 
+/// The advice for a kernel without BTF.
+pub const KERNEL_WITH_BTF: &str = "boot a kernel with CONFIG_DEBUG_INFO_BTF=y: Raspberry Pi OS has none, so on a Pi install Ubuntu, or Debian with linux-image-arm64";
+
+/// The result of a trial load of the programs.
+#[derive(Clone, Debug)]
+pub enum Kernel {
+    /// The release of a kernel that takes them.
+    Tested(String),
+    /// The warning about an older one that takes them.
+    Untested(String),
+    /// The error, which has its advice after the last semicolon.
+    Refused(String),
+}
+
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
@@ -53,8 +67,7 @@ pub struct Interface {
 /// What the agent has found out about its host.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// The kernel's release; the error says why it does not do.
-    pub kernel: Result<String, String>,
+    pub kernel: Kernel,
     /// Whether the kernel describes its own types.
     pub btf: bool,
     /// Whether cgroup v2 is mounted, alone or beside v1.
@@ -129,12 +142,16 @@ fn list(items: impl Iterator<Item = String>) -> String {
 
 fn kernel(host: &Host) -> Outcome {
     match &host.kernel {
-        Ok(release) => ok(release),
-        Err(problem) => outcome(
-            Verdict::Failure,
-            problem,
-            "run as root, on Linux 6.1 or later",
-        ),
+        Kernel::Tested(release) => ok(format!("{release} loads the eBPF programs")),
+        Kernel::Untested(warning) => {
+            let advice =
+                "it loads the eBPF programs; run `swarm-manager network test` after the join";
+            outcome(Verdict::Warning, warning, advice)
+        }
+        Kernel::Refused(error) => {
+            let (found, advice) = error.rsplit_once("; ").unwrap_or((error, ""));
+            outcome(Verdict::Failure, found, advice)
+        }
     }
 }
 
@@ -142,8 +159,7 @@ fn btf(host: &Host) -> Outcome {
     if host.btf {
         return ok("/sys/kernel/btf/vmlinux");
     }
-    let advice = "boot a kernel with CONFIG_DEBUG_INFO_BTF=y, as distributions build them";
-    outcome(Verdict::Failure, "the kernel has no BTF", advice)
+    outcome(Verdict::Failure, "the kernel has no BTF", KERNEL_WITH_BTF)
 }
 
 fn cgroups(host: &Host) -> Outcome {
@@ -306,7 +322,7 @@ mod tests {
         };
         let route = |text: &str| (text.parse().unwrap(), "eth0".into());
         Host {
-            kernel: Result::Ok("6.12.0".into()),
+            kernel: Kernel::Tested("6.12.0".into()),
             btf: true,
             cgroup2: true,
             controllers: vec!["cpu".into(), "memory".into(), "pids".into()],
@@ -334,8 +350,9 @@ mod tests {
     fn each_fault_is_one_finding_that_says_what_to_do() {
         type Case = (fn(&mut Host), &'static str, Verdict, &'static str);
         #[rustfmt::skip]
-        let cases: [Case; 16] = [
-            (|h| h.kernel = Err("5.10".into()), "kernel", Failure, "6.1"),
+        let cases: [Case; 17] = [
+            (|h| h.kernel = Kernel::Refused("5.10; install 6.1".into()), "kernel", Failure, "6.1"),
+            (|h| h.kernel = Kernel::Untested("5.14".into()), "kernel", Warning, "network test"),
             (|h| h.btf = false, "BTF", Failure, "CONFIG_DEBUG_INFO_BTF"),
             (|h| h.cgroup2 = false, "cgroups", Warning, "unified_cgroup"),
             (|h| drop(h.controllers.remove(1)), "cgroups", Warning, "cgroup_enable=memory"),

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
+use swarm_abi::config::Config;
 use swarm_abi::conntrack::timeout::Expiry;
 use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, Meta, SocketLbRecord, names};
 use swarm_agent_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
@@ -107,12 +107,7 @@ impl DataPath {
     /// the cgroup and every task interface a former agent had attached.
     pub fn open(mut config: DataPathConfig) -> Result<Self, DataPathError> {
         let probe = probe(&config.bpffs);
-        probe.require()?;
-        if probe.route_source {
-            config.programs.route_flags = ROUTE_WITH_SOURCE;
-        }
-        config.programs.has_xfrm = fib_lookup::has_xfrm().into();
-        config.programs.skb = crate::btf::skb_layout().map_err(DataPathError::NoKernelTypes)?;
+        config.programs = probe.configure(config.programs)?;
         let tcx = match config.attach {
             AttachMode::Auto => probe.tcx,
             AttachMode::Tcx => true,

@@ -8,18 +8,31 @@ use aya::maps::MapError;
 use aya::programs::ProgramError;
 use aya_obj::ParseError;
 use nix::libc;
+use swarm_agent_core::host_check::KERNEL_WITH_BTF;
+
+const NEWER_KERNEL: &str = "install Linux 6.1 or later, on Ubuntu 22.04 the HWE kernel: apt install linux-generic-hwe-22.04";
 
 /// The data path could not be opened, changed or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum DataPathError {
-    /// The running kernel cannot carry the data path.
-    #[error("kernel {running} is too old: the data path needs {needed} or later")]
-    KernelTooOld {
+    /// The running kernel lacks features of eBPF.
+    #[error("kernel {running} lacks {}; {NEWER_KERNEL}", missing.join(", "))]
+    MissingFeatures {
         running: String,
-        needed: &'static str,
+        missing: Vec<&'static str>,
     },
+    /// A trial load has failed.
+    #[error("kernel {running} refuses the eBPF programs ({reason}); {NEWER_KERNEL}")]
+    ProgramsRefused { running: String, reason: String },
+    /// Capabilities count for eBPF only in the initial user namespace.
+    #[error(
+        "no eBPF program can be loaded in a user namespace, as in an unprivileged LXC container; use a virtual machine or the host itself"
+    )]
+    UserNamespace,
     /// The programs need the offset of the checksum fields in the kernel's `sk_buff`.
-    #[error("the kernel's type information (CONFIG_DEBUG_INFO_BTF) is needed: {0}")]
+    #[error(
+        "the kernel's type information (CONFIG_DEBUG_INFO_BTF) is needed: {0}; {KERNEL_WITH_BTF}"
+    )]
     NoKernelTypes(io::Error),
     /// The process may not load programs.
     #[error("missing capabilities: {}; run the agent as root", missing.join(", "))]

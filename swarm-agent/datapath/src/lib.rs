@@ -15,7 +15,7 @@
 //!
 //! | layer | subject |
 //! |---|---|
-//! | `datapath` | [`DataPath`]: open, apply a plan, sweep, destroy |
+//! | `datapath`, `trial` | [`DataPath`]: open, apply a plan, sweep, destroy; a trial load |
 //! | `inspect` | connections, map dumps, drops and traces, for the `datapath` commands |
 //! | `reconcile` | applies a plan to the maps and verifies them |
 //! | `conntrack` | expiry and quotas of flows, and their takeover at an upgrade |
@@ -33,6 +33,7 @@ pub mod inspect;
 pub mod maps;
 mod programs;
 pub mod reconcile;
+mod trial;
 
 pub use swarm_agent_core::datapath::DesiredMaps;
 
@@ -58,3 +59,4 @@ pub use programs::loader::OBJECT;
 pub use programs::tables::link_tables;
 pub use reconcile::Reconciler;
 pub use reconcile::report::{ApplyReport, Difference, DifferenceKind, VerifyReport};
+pub use trial::try_programs;

@@ -152,7 +152,7 @@ fn refusal() -> anyhow::Result<()> {
         .display()
         .to_string();
     let is_reason = |line: &str| {
-        ["ERROR", "5.10", "needs 6.1"]
+        ["ERROR", "5.10", "bpf_ktime_get_coarse_ns", "HWE"]
             .iter()
             .all(|word| line.contains(word))
     };

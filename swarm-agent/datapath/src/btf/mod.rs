@@ -1,4 +1,4 @@
-//! Reads where members of a struct of the running kernel are, from the kernel's type information
+//! Reads the running kernel's constants and the offsets in its structs, from its type information
 //! (BTF, Documentation/bpf/btf.rst).
 
 mod reader;
@@ -7,7 +7,7 @@ use std::io::{Error, Result};
 
 use swarm_abi::config::SkbLayout;
 
-use self::reader::{Btf, STRUCT, UNION};
+use self::reader::{Btf, ENUM, STRUCT, UNION};
 
 /// The type information of the running kernel.
 const FILE: &str = "/sys/kernel/btf/vmlinux";
@@ -16,6 +16,17 @@ const FILE: &str = "/sys/kernel/btf/vmlinux";
 pub fn skb_layout() -> Result<SkbLayout> {
     let missing = || Error::other(format!("{FILE} does not describe struct sk_buff"));
     skb(&std::fs::read(FILE)?).ok_or_else(missing)
+}
+
+/// Whether an enum of the running kernel has this constant. `None` without type information.
+pub(crate) fn has_constant(name: &str) -> Option<bool> {
+    let file = std::fs::read(FILE).ok()?;
+    let btf = Btf::parse(&file, 0)?;
+    Some(btf.types.iter().any(|&at| {
+        let is_named = |index| btf.name(at + 12 + 8 * index) == Some(name.as_bytes());
+        btf.kind(at)
+            .is_some_and(|(kind, count)| kind == ENUM && (0..count).any(is_named))
+    }))
 }
 
 fn skb(file: &[u8]) -> Option<SkbLayout> {
@@ -72,5 +83,11 @@ mod tests {
         for length in [0, 7, 24, 4_000, whole.len() / 2] {
             assert_eq!(skb(&whole[..length]), None, "{length}");
         }
+    }
+
+    #[test]
+    fn a_constant_is_found_by_its_whole_name() {
+        assert_eq!(has_constant("BPF_FIB_LOOKUP_DIRECT"), Some(true));
+        assert_eq!(has_constant("BPF_FIB_LOOKUP_DIR"), Some(false));
     }
 }

@@ -3,19 +3,23 @@
 
 use std::fmt;
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use aya::programs::{SchedClassifier, TcAttachType};
+use swarm_abi::config::{Config, ROUTE_WITH_SOURCE};
 
 use crate::bpf::bpffs;
+use crate::btf;
 use crate::error::DataPathError;
+use crate::host::fib_lookup;
 use crate::host::kernel_version::{is_at_least, release};
 use crate::host::xdp::{IngressHook, xdp_nic_labels};
 
 /// The oldest kernel under which the programs are tested.
 const OLDEST: (u32, u32) = (6, 1);
-const OLDEST_TEXT: &str = "6.1";
-/// The first kernel whose FIB lookup gives programs the source address of a route.
+/// The first kernel whose FIB lookup gives programs the source address of a route. Older ones
+/// may have a backport.
 const ROUTE_SOURCE: (u32, u32) = (6, 7);
 
 /// Capabilities by number (linux/capability.h).
@@ -52,7 +56,8 @@ pub fn probe(bpffs: &Path) -> Probe {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     Probe {
-        route_source: is_at_least(&kernel, ROUTE_SOURCE),
+        route_source: is_at_least(&kernel, ROUTE_SOURCE)
+            || btf::has_constant("BPF_FIB_LOOKUP_SRC") == Some(true),
         kernel,
         missing_capabilities: missing_capabilities(&status),
         tcx: SchedClassifier::query_tcx("lo", TcAttachType::Ingress).is_ok(),
@@ -72,15 +77,31 @@ impl Probe {
         self
     }
 
-    /// Fails with what is needed if the data path cannot work here.
-    pub fn require(&self) -> Result<(), DataPathError> {
-        if !is_at_least(&self.kernel, OLDEST) {
-            let running = self.kernel.clone();
-            return Err(DataPathError::KernelTooOld {
-                running,
-                needed: OLDEST_TEXT,
-            });
+    /// The warning about a kernel that is older than all tested ones.
+    pub fn untested(&self) -> Option<String> {
+        let (kernel, (major, minor)) = (&self.kernel, OLDEST);
+        (!is_at_least(kernel, OLDEST))
+            .then(|| format!("kernel {kernel} is untested: the tests begin with {major}.{minor}"))
+    }
+
+    /// Adds what the programs must know about this kernel. Fails if this process can load none.
+    pub(crate) fn configure(&self, mut config: Config) -> Result<Config, DataPathError> {
+        /// `PROC_USER_INIT_INO` (linux/proc_ns.h).
+        const INITIAL_USER_NAMESPACE: u64 = 0xefff_fffd;
+        if fs::metadata("/proc/self/ns/user").is_ok_and(|it| it.ino() != INITIAL_USER_NAMESPACE) {
+            return Err(DataPathError::UserNamespace);
         }
+        self.require_capabilities()?;
+        if self.route_source {
+            config.route_flags = ROUTE_WITH_SOURCE;
+        }
+        config.has_xfrm = fib_lookup::has_xfrm().into();
+        config.skb = btf::skb_layout().map_err(DataPathError::NoKernelTypes)?;
+        Ok(config)
+    }
+
+    /// Fails with the capabilities that this process lacks.
+    pub fn require_capabilities(&self) -> Result<(), DataPathError> {
         if !self.missing_capabilities.is_empty() {
             let missing = self.missing_capabilities.clone();
             return Err(DataPathError::MissingCapabilities { missing });
@@ -100,13 +121,13 @@ impl Probe {
         let usable = either(
             is_at_least(&self.kernel, OLDEST),
             "supported",
-            "too old: 6.1 needed",
+            "untested: `swarm-agent check` tries it",
         );
         let attach = either(self.tcx, "tcx links", "clsact filters (tcx needs 6.6)");
         let source = either(
             self.route_source,
             "from the FIB lookup",
-            "the interface's first address (routes need 6.7)",
+            "the interface's primary address (routes need 6.7)",
         );
         let types = either(
             self.btf,
@@ -213,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_kernel_is_refused_with_what_is_needed() {
+    fn an_old_kernel_is_untested_and_has_fallbacks() {
         let old = Probe {
             kernel: "5.4.0".to_owned(),
             missing_capabilities: Vec::new(),
@@ -224,10 +245,9 @@ mod tests {
             cgroup2: None,
             xdp_nic_labels: Vec::new(),
         };
-        let error = old.require().unwrap_err().to_string();
         assert_eq!(
-            error,
-            "kernel 5.4.0 is too old: the data path needs 6.1 or later"
+            old.untested().unwrap(),
+            "kernel 5.4.0 is untested: the tests begin with 6.1"
         );
         assert!(old.to_string().contains("clsact filters (tcx needs 6.6)"));
     }

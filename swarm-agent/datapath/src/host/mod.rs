@@ -8,5 +8,6 @@ mod kernel_version;
 pub(crate) mod lro;
 pub(crate) mod neighbours;
 pub(crate) mod offloads;
+pub(crate) mod requirements;
 pub(crate) mod snat_ports;
 pub(crate) mod xdp;

@@ -115,14 +115,7 @@ impl Programs {
 
     /// Has the verifier check each program, and pins them in place of any others.
     fn replace(&self, ebpf: &mut Ebpf, has_xdp: bool) -> Result<(), DataPathError> {
-        let mut names = vec![TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS];
-        names.extend(
-            CGROUP
-                .map(|(name, _)| name)
-                .into_iter()
-                .chain([TRACK_SOCKETS]),
-        );
-        names.iter().try_for_each(|name| verify(ebpf, name))?;
+        let mut names = verify_required(ebpf)?;
         // Without it, tc forwards the packets.
         match has_xdp.then(|| verify(ebpf, XDP_INGRESS)) {
             Some(Ok(())) => names.insert(0, XDP_INGRESS),
@@ -164,6 +157,22 @@ impl Programs {
     }
 }
 
+/// Loads all programs but the one for drivers, and returns their names.
+fn verify_required(ebpf: &mut Ebpf) -> Result<Vec<&'static str>, DataPathError> {
+    let mut names = vec![TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS];
+    names.extend(CGROUP.map(|(name, _)| name));
+    names.push(TRACK_SOCKETS);
+    names.iter().try_for_each(|name| verify(ebpf, name))?;
+    Ok(names)
+}
+
+/// Loads the programs with maps of their own, and unloads both.
+pub(crate) fn try_load(config: &Config) -> Result<(), DataPathError> {
+    let sizes = Sizes::smallest();
+    let config = sizes.configure(config, new_layout(sizes.flow_sets())?);
+    verify_required(&mut load_object(sizes, &config, &[])?).map(drop)
+}
+
 fn new_layout(sets: u32) -> Result<FlowLayout, StoreError> {
     let mut layout = FlowLayout {
         sets,
@@ -176,8 +185,12 @@ fn new_layout(sets: u32) -> Result<FlowLayout, StoreError> {
     Ok(layout)
 }
 
-/// Creates and pins the maps that are not pinned yet.
-fn create_maps(bpffs: &Path, sizes: Sizes, config: &Config) -> Result<Ebpf, DataPathError> {
+/// Creates the maps. `pins` has the paths and names of those that are pinned.
+fn load_object(
+    sizes: Sizes,
+    config: &Config,
+    pins: &[(PathBuf, String)],
+) -> Result<Ebpf, DataPathError> {
     let mut loader = EbpfLoader::new();
     loader.override_global(CONFIG_GLOBAL, config, true);
     let sized = sizes.maps(config.flows.sets);
@@ -186,12 +199,17 @@ fn create_maps(bpffs: &Path, sizes: Sizes, config: &Config) -> Result<Ebpf, Data
     for (name, entries) in &sized {
         loader.map_max_entries(name, *entries);
     }
-    let pinned = names::ALL.into_iter().flat_map(copies);
-    let pins: Vec<_> = (pinned.map(|name| (bpffs::pin_of(bpffs, &name), name))).collect();
-    for (pin, name) in &pins {
+    for (pin, name) in pins {
         loader.map_pin_path(name, pin.as_path());
     }
-    let ebpf = loader.load(OBJECT)?;
+    Ok(loader.load(OBJECT)?)
+}
+
+/// Creates and pins the maps that are not pinned yet.
+fn create_maps(bpffs: &Path, sizes: Sizes, config: &Config) -> Result<Ebpf, DataPathError> {
+    let pinned = names::ALL.into_iter().flat_map(copies);
+    let pins: Vec<_> = (pinned.map(|name| (bpffs::pin_of(bpffs, &name), name))).collect();
+    let ebpf = load_object(sizes, config, &pins)?;
     link_tables(&ebpf)?;
     let layout = syscall::open_pinned(&bpffs::pin_of(bpffs, names::FLOW_LAYOUT));
     let written = layout.and_then(|map| syscall::update(map.as_fd(), &0_u32, &config.flows));

@@ -55,6 +55,10 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
+    pub(super) fn smallest() -> Self {
+        Self::of("MemTotal: 0 kB", 1)
+    }
+
     pub(super) fn of_host() -> Self {
         let cpus = aya::util::nr_cpus()
             .ok()

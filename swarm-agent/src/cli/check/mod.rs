@@ -14,8 +14,8 @@ use std::{
 use anyhow::ensure;
 use clap::ArgMatches;
 use containerd_client::services::v1::version_client::VersionClient;
-use swarm_agent_core::host_check::{Finding, Host, Interface, Verdict, findings};
-use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, xdp_nics};
+use swarm_agent_core::host_check::{Finding, Host, Interface, Kernel, Verdict, findings};
+use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, try_programs, xdp_nics};
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_model::{
     assignments::Assignment,
@@ -82,9 +82,11 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
         .filter(|link| !is_overlay_interface(&link.name));
     let kernel = probe(&options.bpffs);
     Ok(Host {
-        kernel: match kernel.require() {
-            Ok(()) => Ok(kernel.kernel.clone()),
-            Err(problem) => Err(problem.to_string()),
+        kernel: match try_programs(&kernel) {
+            Ok(()) => kernel
+                .untested()
+                .map_or_else(|| Kernel::Tested(kernel.kernel.clone()), Kernel::Untested),
+            Err(problem) => Kernel::Refused(problem.to_string()),
         },
         btf: kernel.btf,
         cgroup2: kernel.cgroup2.is_some(),

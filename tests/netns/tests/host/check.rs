@@ -87,3 +87,37 @@ fn check_and_the_nodes_status_name_the_firewalls_that_published_ports_bypass() {
     let deadline = swarm_tests_netns::CONVERGE_TIMEOUT;
     swarm_testkit::wait::until_true("the warning", deadline, is_shown).unwrap();
 }
+
+#[test]
+fn a_kernel_is_judged_by_a_trial_load_and_not_by_its_number() {
+    let lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    let (host, agent) = (lab.host(1), std::env::var("SWARM_AGENT").unwrap());
+    let without_btf = "mount -t tmpfs none /sys/kernel/btf; exec $0 $@";
+    for (wrapper, expected) in [
+        (&["env"][..], ["ok", "loads the eBPF programs"]),
+        (&["setarch", "--uname-2.6"], ["warn", "is untested"]),
+        (&["unshare", "-Urn"], ["FAIL", "unprivileged LXC"]),
+        (
+            &["unshare", "-m", "sh", "-c", without_btf],
+            ["FAIL", "Raspberry Pi"],
+        ),
+    ] {
+        let (mut command, plain) = (
+            host.netns().command(wrapper[0]),
+            host.agent_command(&["check"]),
+        );
+        let words = plain.get_args().skip_while(|it| *it != "check");
+        let output = command
+            .args(&wrapper[1..])
+            .arg(&agent)
+            .args(words)
+            .output()
+            .unwrap();
+        let table = String::from_utf8_lossy(&output.stdout);
+        let row = table.split("\nBTF").next().unwrap();
+        assert!(expected.iter().all(|it| row.contains(it)), "{output:?}");
+        assert_eq!(output.status.success(), expected[0] != "FAIL", "{table}");
+    }
+    let pins = std::fs::read_dir(host.bpffs()).unwrap().flatten();
+    assert_eq!(pins.filter(|it| it.path().is_dir()).count(), 0);
+}
