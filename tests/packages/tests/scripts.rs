@@ -101,6 +101,24 @@ fn in_a_chroot_the_units_are_enabled_and_nothing_is_started() {
     assert_eq!(root.calls(), [DISABLE]);
 }
 
+/// rpm itself only warns of a script that fails, but rpm-ostree gives up.
+#[test]
+fn the_script_of_the_rpm_passes_with_a_read_only_var() {
+    let root = Root::new(Format::Rpm);
+    root.install();
+    root.calls();
+    let script =
+        "mount -t tmpfs -o ro none $0/var && chroot $0 /usr/libexec/swarm/host-setup installed";
+    let mut unshare = std::process::Command::new("unshare");
+    let output = unshare
+        .args(["-m", "sh", "-c", script])
+        .arg(root.path(""))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(root.calls(), [USERS, ENABLE]);
+}
+
 #[test]
 fn nothing_is_started_where_the_policy_forbids_it() {
     let root = Root::with_systemd(Format::Deb);
