@@ -147,6 +147,12 @@ pub fn host_netns_cookie() -> u64 {
     read!(host_netns_cookie)
 }
 
+/// Whether the CPU may reorder two loads.
+#[inline(always)]
+pub fn reorders_loads() -> bool {
+    read!(reorders_loads) != 0
+}
+
 /// Whether the kernel has IPsec.
 #[inline(always)]
 pub fn has_xfrm() -> bool {

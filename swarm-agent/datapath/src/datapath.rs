@@ -335,6 +335,9 @@ impl DataPath {
         let changed = self.bans.apply(plan);
         // Generation 0 means that the maps have had no plan, and then nothing is cached.
         if !matches!(changed, Ok(false)) && self.maps.meta()?.generation > 0 {
+            // The programs read the bans without a dependency on the stamp. Without this grace period,
+            // arm64 could cache the verdict of the old bans under the new stamp.
+            self.maps.wait_for_programs()?;
             self.maps.publish()?;
         }
         Ok(changed.map(drop)?)

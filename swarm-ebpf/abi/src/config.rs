@@ -86,7 +86,9 @@ pub struct Config {
     pub remote_flows_per_second: u32,
     /// Whether the kernel has IPsec. Without it, the verifier refuses the helper that reads its
     /// state.
-    pub has_xfrm: u32,
+    pub has_xfrm: u16,
+    /// Whether the CPU may reorder two loads, as arm64 does. With 0 the verifier removes the barriers.
+    pub reorders_loads: u16,
     /// The size and the secret of the flow table.
     pub flows: FlowLayout,
 }
@@ -139,6 +141,7 @@ impl Config {
         prefers_high_ports: 0,
         remote_flows_per_second: REMOTE_FLOWS_PER_SECOND,
         has_xfrm: 0,
+        reorders_loads: cfg!(not(target_arch = "x86_64")) as u16,
         flows: FlowLayout::seeded(capacity::FORWARD_SETS, 0),
     };
 }

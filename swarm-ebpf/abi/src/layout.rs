@@ -191,7 +191,7 @@ layout! { LAYOUT:
         masquerade_port_min: u16 = 30, masquerade_port_max: u16 = 32, packet_id: u16 = 34, skb: SkbLayout = 36, tunnel_ifindex: u32 = 44,
         flows_per_client: u32 = 48,
         announced_addr: Addr = 52, random_ports: u16 = 68, logs: u16 = 70,
-        kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76, remote_flows_per_second: u32 = 80, has_xfrm: u32 = 84,
+        kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76, remote_flows_per_second: u32 = 80, has_xfrm: u16 = 84, reorders_loads: u16 = 86,
         flows: FlowLayout = 88,
     } = 192;
 }

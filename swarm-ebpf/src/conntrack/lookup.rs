@@ -90,8 +90,6 @@ fn read(cx: Context) -> bool {
         return false;
     };
     flow.write_value(scratch.this.key.direction, &mut scratch.this.value);
-    // The compiler must not move the copy behind the check.
-    core::hint::black_box(());
     scratch.found.is_current()
 }
 

@@ -10,7 +10,7 @@ use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLY, Flow, FlowKey};
 
 use crate::config;
 use crate::global::global;
-use crate::maps::{EVICTIONS, FLOW_SETS, FLOWS};
+use crate::maps::{EVICTIONS, FLOW_SETS, FLOWS, compare_and_swap, read_barrier};
 use crate::scratch::Context;
 
 /// The place of a flow, as it was when the flow was looked up or created.
@@ -34,6 +34,7 @@ impl Found {
     /// Whether the slot still has this flow. A copy of the record is valid if so afterwards.
     #[inline(always)]
     pub fn is_current(&self) -> bool {
+        read_barrier();
         way(self.slot).is_some_and(|way| read(way).tag() == self.way.tag())
     }
 
@@ -74,22 +75,19 @@ fn read(way: *mut u64) -> Way {
     Way(unsafe { ptr::read_volatile(way) })
 }
 
+/// Reads the way of a slot before its record, whose address does not depend on this word.
+#[inline(always)]
+fn acquire(slot: u32) -> Option<Way> {
+    let found = read(way(slot)?);
+    read_barrier();
+    Some(found)
+}
+
 /// Compare-and-swap, which is a full barrier.
 #[inline(always)]
 fn swap(way: *mut u64, from: Way, to: Way) -> bool {
-    #[cfg(target_arch = "bpf")]
-    {
-        use core::intrinsics::{AtomicOrdering::SeqCst, atomic_cxchg};
-        // SAFETY: an aligned word of the map.
-        unsafe { atomic_cxchg::<u64, { SeqCst }, { SeqCst }>(way, from.0, to.0) }.1
-    }
-    #[cfg(not(target_arch = "bpf"))]
-    {
-        use core::sync::atomic::{AtomicU64, Ordering::SeqCst};
-        // SAFETY: as above.
-        let way = unsafe { AtomicU64::from_ptr(way) };
-        way.compare_exchange(from.0, to.0, SeqCst, SeqCst).is_ok()
-    }
+    // SAFETY: an aligned word of the map.
+    unsafe { compare_and_swap(way, from.0, to.0) }
 }
 
 /// The keyed hash of a key.
@@ -138,7 +136,7 @@ fn tagged(set: u32, hash: Hash, own: Way) -> Way {
 #[inline(always)]
 fn open(key: &FlowKey, tagged: Way, slot: u32, found: &mut Found) -> Option<()> {
     let (flow, is_forward) = (flow(slot)?, key.direction == FLOW_FORWARD);
-    let own = if is_forward { tagged } else { read(way(slot)?) };
+    let own = if is_forward { tagged } else { acquire(slot)? };
     let is_same = if is_forward {
         flow.has_key(key)
     } else {
@@ -151,7 +149,7 @@ fn open(key: &FlowKey, tagged: Way, slot: u32, found: &mut Found) -> Option<()> 
 /// Describes the flow in a slot, if that has the serial number in `found`.
 #[inline(always)]
 pub fn reopen(found: &mut Found) -> Option<()> {
-    found.way = read(way(found.slot)?);
+    found.way = acquire(found.slot)?;
     (found.flow()?.serial == found.serial).then_some(())
 }
 

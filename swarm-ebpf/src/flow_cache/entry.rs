@@ -103,6 +103,7 @@ impl Entry {
     }
 }
 
+/// No other CPU reads an entry, so it needs no barrier.
 #[btf_map(name = "flow_cache")]
 static FLOW_CACHE: PerCpuArray<Entry, CAPACITY> = PerCpuArray::new();
 

@@ -19,6 +19,7 @@ pub fn read<P: Copy + PartialEq, V>(
     let mut element = find()?;
     for _ in 0..ELEMENTS {
         let value = copy(element);
+        super::barrier::read_barrier();
         let present = find()?;
         if present == element {
             return Some((element, value));

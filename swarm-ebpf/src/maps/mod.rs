@@ -2,6 +2,7 @@
 //! `tables`, and those that the programs write are here.
 
 mod addresses;
+mod barrier;
 mod endpoints;
 mod hash;
 mod lookup;
@@ -17,6 +18,7 @@ pub(crate) use self::addresses::{
     host_interface, is_host_address, is_local_address, is_node, is_on_ingress_network, is_on_link,
     is_own_node,
 };
+pub(crate) use self::barrier::{compare_and_swap, read_barrier};
 pub(crate) use self::endpoints::{
     Endpoint, endpoint, endpoint_interface, endpoint_named, has_endpoint, interface, last_endpoint,
     last_sender, sender,
@@ -94,6 +96,8 @@ pub static EVICTIONS: PerCpuArray<Evictions, 3> = PerCpuArray::new();
 pub static HINTS: Array<Hints, 1> = Array::new();
 
 /// The hints, to change them. A CPU's change may undo that of another one to the same field.
+/// They need no barrier: each field stands alone, and a stale `mtu_changes` keeps a cached MTU for
+/// one more stamp.
 #[inline(always)]
 pub(crate) fn hints() -> Option<&'static mut Hints> {
     // SAFETY: plain data that lives as long as the map.

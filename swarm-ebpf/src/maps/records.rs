@@ -3,6 +3,7 @@
 //! the FIB, and a stamp says how long it holds.
 //!
 //! The agent cannot write these: it does not know the next hops' MAC addresses.
+//! No other CPU reads a record, so it needs no barrier.
 
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;

@@ -26,7 +26,8 @@ use crate::global::Argument;
 #[btf_map(name = "meta")]
 pub static META: Array<Meta, 1> = Array::new();
 
-/// Reads [`Meta::flips`] exactly once.
+/// Reads [`Meta::flips`] exactly once. The address of every table depends on the result, which
+/// orders the lookups after this load on arm64.
 #[inline(always)]
 pub(super) fn read_flips(meta: &Meta) -> u32 {
     // SAFETY: a reference.

@@ -32,7 +32,8 @@ pub fn note_moved_socket(ifindex: u32) {
     });
 }
 
-/// Two CPUs may lose one of their changes. The word then still says that a lookup is needed.
+/// Two CPUs may lose one of their changes. The word then still says that a lookup is needed. The
+/// store precedes the packet, which reaches another CPU only through a lock or a NIC's doorbell.
 #[inline(always)]
 fn change(ifindex: u32, new: impl FnOnce(u32) -> u32) {
     if let Some(client) = VIP_CLIENTS.get_ptr_mut(vip_client(ifindex)) {

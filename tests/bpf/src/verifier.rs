@@ -70,6 +70,7 @@ pub fn full_config() -> Result<Config> {
         kept_ports_end: 32_768,
         prefers_high_ports: 1,
         has_xfrm: 1,
+        reorders_loads: 1,
         flows_per_client: 1_000,
         skb: btf::skb_layout()?,
         ..Config::UNSET

@@ -16,6 +16,7 @@ use std::fmt;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{Ordering::SeqCst, fence};
 use std::thread::{self, JoinHandle};
 
 use aya::maps::MapError;
@@ -184,6 +185,8 @@ impl Maps {
             flips: before.flips.wrapping_add(flips),
             ..before
         };
+        // A system call is no barrier: on arm64 this store could overtake those to the tables.
+        fence(SeqCst);
         let written = syscall::update(self.meta.as_fd(), &0_u32, &meta);
         written.map_err(io_failed(names::META, "write"))?;
         Ok(meta.generation)

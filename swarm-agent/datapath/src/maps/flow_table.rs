@@ -4,7 +4,7 @@
 use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst, fence};
 
 use swarm_abi::conntrack::table::{
     self, FlowLayout, FlowSet, Kind, MAX_ESTABLISHED, Offer, SETS_PER_FORWARD_SET, WAYS, Way,
@@ -76,10 +76,12 @@ impl OpenTable<'_> {
     }
 
     fn swap(&self, position: u32, from: Way, to: Way) -> bool {
-        (self
+        let swapped = self
             .word(position)
-            .compare_exchange(from.0, to.0, SeqCst, SeqCst))
-        .is_ok()
+            .compare_exchange(from.0, to.0, SeqCst, SeqCst);
+        // Without LSE, arm64 may show a later store to the record before that of the claim.
+        fence(SeqCst);
+        swapped.is_ok()
     }
 
     /// The ways of a set with their positions.
@@ -137,6 +139,8 @@ impl OpenTable<'_> {
                 ));
             }
             let flow = window.as_ref().and_then(|(_, it)| it.read(slot - first));
+            // The load below keeps only later ones back, and the copy must be complete before it.
+            fence(SeqCst);
             if let Some(flow) = flow
                 && Way(self.ways.words()[slot].load(SeqCst)).tag() == way.tag()
             {

@@ -1,0 +1,41 @@
+//! The memory barriers of the programs. `docs/internals/datapath/ordering.md` lists their uses.
+
+use core::hint::black_box;
+
+use crate::config;
+
+/// Compare-and-swap. One that succeeds is a full barrier: the arm64 JIT emits `casal`, or a loop
+/// that ends with `dmb ish`.
+///
+/// # Safety
+///
+/// The word must be valid and aligned.
+#[inline(always)]
+pub unsafe fn compare_and_swap(word: *mut u64, from: u64, to: u64) -> bool {
+    #[cfg(target_arch = "bpf")]
+    {
+        use core::intrinsics::{AtomicOrdering::SeqCst, atomic_cxchg};
+        // SAFETY: the caller's.
+        unsafe { atomic_cxchg::<u64, { SeqCst }, { SeqCst }>(word, from, to) }.1
+    }
+    #[cfg(not(target_arch = "bpf"))]
+    {
+        use core::sync::atomic::{AtomicU64, Ordering::SeqCst};
+        // SAFETY: the caller's.
+        let word = unsafe { AtomicU64::from_ptr(word) };
+        word.compare_exchange(from, to, SeqCst, SeqCst).is_ok()
+    }
+}
+
+/// Keeps earlier loads before later ones, as the kernel's `smp_rmb`. BPF has no fence, so this swaps
+/// a word of the stack.
+#[inline(always)]
+pub fn read_barrier() {
+    black_box(()); // for the compiler
+    if config::reorders_loads() {
+        let mut word = 0;
+        black_box(&mut word); // or the swap is optimised away
+        // SAFETY: a local variable.
+        unsafe { compare_and_swap(&raw mut word, 0, 0) };
+    }
+}
