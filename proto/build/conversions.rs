@@ -15,7 +15,7 @@ use prost_types::{
 const ELSEWHERE: [(&str, &str); 14] = [
     (
         "swarm_model::agent_call",
-        "ProbePath ProbeRequest ProbePartner ProbeObservations ProbeLink NetworkTestReport ProbeResult NetworkProblem UntestedNode",
+        "ProbePath ProbeRequest ProbePartner ProbeObservations ProbeLink LostBurst NetworkTestReport ProbeResult NetworkProblem UntestedNode",
     ),
     (
         "swarm_model::types",

@@ -147,6 +147,8 @@ pub const PIPELINE_USERS: FeatureLevel = FeatureLevel(5);
 
 /// The level from which an agent sends background probes, and replies to them.
 pub const PATH_PROBES: FeatureLevel = FeatureLevel(5);
+/// From this level on, a network test sends bursts of TCP.
+pub const TCP_BURSTS: FeatureLevel = FeatureLevel(5);
 /// From this level on, an agent applies policies at every address of its peers.
 pub const PEER_ADDRESSES: FeatureLevel = FeatureLevel(4);
 /// From this level on, a swarm can have ingress addresses.

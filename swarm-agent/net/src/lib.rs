@@ -15,6 +15,7 @@ pub mod multicast;
 pub mod neighbours;
 pub mod netlink;
 pub mod netns;
+pub mod probe_bursts;
 pub mod probe_namespace;
 pub mod sandbox;
 pub mod sysctl;

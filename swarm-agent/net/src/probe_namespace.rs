@@ -102,6 +102,22 @@ impl ProbeNamespace {
         })
     }
 
+    /// A socket for [`crate::probe_bursts`] at an address of the namespace.
+    pub async fn bind_tcp(
+        &self,
+        address: Ipv4Addr,
+        port: u16,
+    ) -> Result<tokio::net::TcpSocket, NetError> {
+        let bind = move || crate::probe_bursts::socket((address, port).into());
+        self.namespace
+            .run_in_async(bind)
+            .await?
+            .map_err(|source| NetError::System {
+                action: "open a socket for bursts",
+                source,
+            })
+    }
+
     /// Removes the veths now. After a drop the kernel does that in the background.
     pub async fn remove(self) -> Result<(), NetError> {
         for ifindex in self.veths {

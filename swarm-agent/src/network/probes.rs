@@ -9,13 +9,21 @@ use std::{
     task::{Context, Poll},
 };
 
+use futures::future::join_all;
 use swarm_agent_core::network_test::{Datagram, Fixture, PREFIX_LEN, Role};
-use swarm_agent_net::probe_namespace::{ProbeInterface, ProbeNamespace};
-use swarm_model::agent_call::{PROBE_PORT, ProbeRequest};
+use swarm_agent_net::{
+    probe_bursts::{self, Lost},
+    probe_namespace::{ProbeInterface, ProbeNamespace},
+};
+use swarm_model::agent_call::{LostBurst, PROBE_PORT, ProbeRequest};
 use tokio::{io::ReadBuf, net::UdpSocket};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
 use super::{Network, NetworkError, datapath::DataPlaneError};
+
+/// The bursts in a row that must be lost. The first one may only discover the path MTU.
+const BURSTS: usize = 3;
 
 /// The interfaces and sockets of one test. [`Network::close_probes`] removes them.
 #[derive(Debug)]
@@ -26,6 +34,44 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
+    /// Replies to the partners' bursts until the result is dropped.
+    pub(crate) async fn serve_bursts(&self) -> anyhow::Result<Option<AbortOnDropHandle<()>>> {
+        let request = &self.fixture.request;
+        if request.mesh_port.is_none() {
+            return Ok(None);
+        }
+        let socket = self
+            .namespace
+            .bind_tcp(Role::Backend.address(request.number), PROBE_PORT)
+            .await?;
+        let server = tokio::spawn(probe_bursts::serve(socket.listen(128)?));
+        Ok(Some(AbortOnDropHandle::new(server)))
+    }
+
+    /// Sends bursts through the mesh to all partners that are not `absent`.
+    pub(crate) async fn send_bursts(&self, absent: Vec<u16>) -> Vec<LostBurst> {
+        let partners = self.fixture.request.partners.iter();
+        let partners = partners.filter(|it| it.takes_bursts && !absent.contains(&it.number));
+        let bursts: Vec<_> = partners.map(|it| self.lost_burst(it.number)).collect();
+        join_all(bursts).await.into_iter().flatten().collect()
+    }
+
+    async fn lost_burst(&self, partner: u16) -> Option<LostBurst> {
+        let (request, mut is_reply) = (&self.fixture.request, false);
+        let server = (Role::Frontend.address(partner), request.mesh_port?).into();
+        for _ in 0..BURSTS {
+            let socket = self
+                .namespace
+                .bind_tcp(Role::Client.address(request.number), 0)
+                .await;
+            let socket = socket
+                .inspect_err(|error| warn!(%error, "cannot test the NIC's offloads"))
+                .ok()?;
+            is_reply = probe_bursts::exchange(socket, server).await? == Lost::Reply;
+        }
+        Some(LostBurst { partner, is_reply })
+    }
+
     /// Sends a probe. One that the kernel refuses counts as lost.
     pub(crate) async fn send(&self, datagram: Datagram) {
         let socket = self.sockets.iter().find(|(role, _)| *role == datagram.from);
@@ -52,6 +98,12 @@ impl Probes {
 }
 
 impl Network {
+    /// The name of the interface to the other nodes.
+    pub(crate) async fn underlay_name(&self) -> Option<String> {
+        let address = self.loaded.lock().await.as_ref()?.address;
+        Some(self.netlink.underlay(address).await.ok()?.name)
+    }
+
     /// Prepares this node for a test. Must not be cancelled. A failure leaves nothing behind.
     pub(crate) async fn open_probes(&self, request: ProbeRequest) -> Result<Probes, NetworkError> {
         let mtu = self.loaded.lock().await.as_ref().map(|loaded| loaded.mtu);

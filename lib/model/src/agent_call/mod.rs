@@ -28,8 +28,8 @@ pub use plugin::{
 };
 pub use policy_traffic::PolicyTraffic;
 pub use probes::{
-    NetworkProblem, NetworkTestReport, PROBE_PORT, ProbeLink, ProbeObservations, ProbePartner,
-    ProbePath, ProbeRequest, ProbeResult, UntestedNode,
+    LostBurst, NetworkProblem, NetworkTestReport, PROBE_PORT, ProbeLink, ProbeObservations,
+    ProbePartner, ProbePath, ProbeRequest, ProbeResult, UntestedNode,
 };
 pub use reports::{
     Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,

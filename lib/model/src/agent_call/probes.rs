@@ -28,7 +28,7 @@ pub struct ProbeRequest {
     pub number: u16,
     /// Whether the node takes part in [`ProbePath::Encrypted`].
     pub encrypts: bool,
-    /// The published UDP port of [`ProbePath::Mesh`]; `None` leaves that path out.
+    /// The published port of [`ProbePath::Mesh`]; `None` leaves that path out.
     pub mesh_port: Option<u16>,
     /// The nodes that it probes. They probe it, too.
     pub partners: Vec<ProbePartner>,
@@ -42,6 +42,8 @@ pub struct ProbePartner {
     /// Its data path address.
     pub address: IpAddr,
     pub encrypts: bool,
+    /// Whether the partner takes bursts of TCP at the port of the mesh.
+    pub takes_bursts: bool,
 }
 
 /// What a node has seen during a test.
@@ -50,6 +52,19 @@ pub struct ProbeObservations {
     pub links: Vec<ProbeLink>,
     /// The source of the last VXLAN packet that it has dropped meanwhile as from an unknown node.
     pub unknown_sender: Option<IpAddr>,
+    /// The node's interface to the other nodes. Agents of 0.4.0 leave it empty.
+    pub interface: String,
+    /// The partners through which every burst of TCP was lost.
+    pub lost_bursts: Vec<LostBurst>,
+}
+
+/// The loss of TCP segments that were sent as one GSO packet through the mesh.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostBurst {
+    /// The partner's number.
+    pub partner: u16,
+    /// Whether the partner has sent them.
+    pub is_reply: bool,
 }
 
 /// What a node has seen of one partner on one path. Lengths are those of IP packets, in bytes.
@@ -123,5 +138,5 @@ pub struct UntestedNode {
     pub reason: String,
 }
 
-/// The UDP port of every socket of a test.
+/// The port of every socket of a test.
 pub const PROBE_PORT: u16 = swarm_abi::notifications::PORT;

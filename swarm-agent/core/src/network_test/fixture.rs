@@ -156,7 +156,9 @@ impl Fixture {
         for (&role, &ifindex) in &self.interfaces {
             match role.vni() {
                 Some(vni) => self.plan_endpoints(role, vni, ifindex, maps),
-                None => self.plan_mesh(ifindex, maps),
+                None => self
+                    .protocols()
+                    .for_each(|proto| self.plan_mesh(ifindex, proto, maps)),
             }
         }
     }
@@ -197,12 +199,21 @@ impl Fixture {
         });
     }
 
+    /// A leader of 0.4.0 asks for no bursts, and may name a port that a service publishes for TCP.
+    fn protocols(&self) -> impl Iterator<Item = u8> {
+        let has_bursts = self.request.partners.iter().any(|it| it.takes_bursts);
+        has_bursts
+            .then_some(ipproto::TCP)
+            .into_iter()
+            .chain([ipproto::UDP])
+    }
+
     /// Publishes the port at one address for each partner, with that partner as the only backend.
-    fn plan_mesh(&self, ifindex: u32, maps: &mut DesiredMaps) {
+    fn plan_mesh(&self, ifindex: u32, proto: u8, maps: &mut DesiredMaps) {
         let Some(port) = self.request.mesh_port else {
             return;
         };
-        let (port_be, proto, pad) = (port.to_be(), ipproto::UDP, 0);
+        let (port_be, pad) = (port.to_be(), 0);
         // Without a service, the port is closed at the node's own addresses.
         let closed = PublishedValue {
             target_port_be: PROBE_PORT.to_be(),

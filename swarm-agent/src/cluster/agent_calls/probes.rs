@@ -7,10 +7,13 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use swarm_abi::{maps::DropCount, verdict::DropReason};
 use swarm_agent_core::network_test::{Fixture, Prober, ROUND};
 use swarm_agent_datapath::DataPath;
-use swarm_model::agent_call::{CallInput, ProbeLink, ProbeObservations, ProbeRequest, ReplyItem};
+use swarm_model::agent_call::{
+    CallInput, LostBurst, ProbeLink, ProbeObservations, ProbeRequest, ReplyItem,
+};
 use swarm_proto::client::ReplySender;
 use tokio::{
     sync::{Semaphore, mpsc},
@@ -69,11 +72,13 @@ impl Tester {
         let probes = self.network.open_probes(request).await?;
         let links = timeout(TEST_TIMEOUT, self.exchange(&probes, &reply, &mut input)).await;
         self.network.close_probes(probes).await;
-        let links = links.context("the leader has not ended the test")??;
+        let (links, lost_bursts) = links.context("the leader has not ended the test")??;
         let after = self.unknown_senders().await?;
         let is_new = after.packets > before.packets;
         let seen = ProbeObservations {
             links,
+            lost_bursts,
+            interface: self.network.underlay_name().await.unwrap_or_default(),
             unknown_sender: is_new.then(|| IpAddr::from(after.last.flow.src)),
         };
         Ok(reply.send(&[ReplyItem::Probes(seen)]).await?)
@@ -86,23 +91,27 @@ impl Tester {
         probes: &Probes,
         reply: &ReplySender,
         input: &mut mpsc::Receiver<CallInput>,
-    ) -> anyhow::Result<Vec<ProbeLink>> {
+    ) -> anyhow::Result<(Vec<ProbeLink>, Vec<LostBurst>)> {
         let (mut prober, tunnels) = (Prober::new(&probes.fixture), self.network.plane().tunnels());
         let (start, mut rounds) = (Instant::now(), interval(ROUND));
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut buffer, mut is_sending) = (vec![0; MAX_PROBE_BYTES], false);
+        let (mut bursts, mut lost) = (Box::pin(Fuse::terminated()), Vec::new());
+        let _server = probes.serve_bursts().await?;
         reply.send(&[ReplyItem::ProbeStep]).await?;
         loop {
             let datagrams = tokio::select! {
                 step = input.recv() => match step {
                     Some(CallInput::StartProbes { absent }) => {
                         prober.skip(&absent);
+                        bursts.set(probes.send_bursts(absent).fuse());
                         is_sending = true;
                         Vec::new()
                     }
-                    Some(CallInput::EndProbes) => return Ok(prober.into_links()),
+                    Some(CallInput::EndProbes) => return Ok((prober.into_links(), lost)),
                     Some(_) | None => bail!("the test was cancelled"),
                 },
+                found = &mut bursts => { lost = found; Vec::new() }
                 _ = rounds.tick(), if is_sending => prober.round(start.elapsed(), &tunnels.borrow()),
                 received = probes.receive(&mut buffer) => {
                     let (at, SocketAddr::V4(source), length) = received? else { continue };
@@ -112,7 +121,7 @@ impl Tester {
             for datagram in datagrams {
                 probes.send(datagram).await;
             }
-            if is_sending && prober.is_finished() {
+            if is_sending && prober.is_finished() && bursts.is_terminated() {
                 is_sending = false;
                 reply.send(&[ReplyItem::ProbeStep]).await?;
             }

@@ -50,6 +50,7 @@ enum Cause<'a> {
     NoTunnel,
     WireGuardBlocked,
     MeshFailed,
+    Offload,
     PacketLoss,
 }
 
@@ -84,6 +85,17 @@ struct Witness<'a> {
 impl<'a> Witness<'a> {
     fn name(self) -> &'a str {
         &self.member.name
+    }
+
+    /// The fault of a path that has passed a full-size probe.
+    fn partial_loss(self, to: Self, link: &ProbeLink) -> Option<(Cause<'a>, Direction<'a>)> {
+        let (there, back) = ((self.name(), to.name()), (to.name(), self.name()));
+        if link.loss_percent >= FAILING_LOSS_PERCENT {
+            return Some((Cause::PacketLoss, there.min(back)));
+        }
+        let mut lost = self.seen.lost_bursts.iter();
+        let lost = lost.find(|it| (it.partner, ProbePath::Mesh) == (link.partner, link.path))?;
+        Some((Cause::Offload, if lost.is_reply { back } else { there }))
     }
 
     fn link(self, partner: Self, path: ProbePath) -> Option<&'a ProbeLink> {
@@ -125,9 +137,7 @@ impl<'a> Evidence<'a> {
         link: &ProbeLink,
     ) -> Option<(Cause<'a>, Direction<'a>)> {
         if link.longest_reply >= link.full_size {
-            let pair = (from.name(), to.name()).min((to.name(), from.name()));
-            return (link.loss_percent >= FAILING_LOSS_PERCENT)
-                .then_some((Cause::PacketLoss, pair));
+            return from.partial_loss(to, link);
         }
         let overlay =
             (from.link(to, ProbePath::Overlay)).filter(|_| link.path != ProbePath::Overlay);
@@ -166,6 +176,34 @@ impl<'a> Evidence<'a> {
         })
     }
 
+    /// The commands that turn off the senders' offloads, if those may be the cause.
+    fn ethtool_advice(
+        &self,
+        cause: Cause<'_>,
+        directions: &BTreeSet<Direction<'_>>,
+    ) -> Option<String> {
+        let settings = [
+            (Cause::MeshFailed, "tx off"),
+            (
+                Cause::Offload,
+                "tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off",
+            ),
+        ];
+        let (_, setting) = settings.into_iter().find(|it| it.0 == cause)?;
+        let nics = self
+            .0
+            .values()
+            .map(|it| (it.name(), it.seen.interface.as_str()));
+        let sends = |node| directions.iter().any(|it| it.0 == node);
+        let nics: BTreeSet<_> = nics
+            .filter(|(node, nic)| sends(*node) && !nic.is_empty())
+            .collect();
+        let commands = list(&nics, |(node, nic)| {
+            format!("`ethtool -K {nic} {setting}` on {node}")
+        });
+        (!nics.is_empty()).then(|| format!(" Try {commands}."))
+    }
+
     /// Why a node has not got the VXLAN packets of another.
     fn of_lost_vxlan(&self, receiver: Witness<'a>) -> Cause<'a> {
         let is_explained = |source: &IpAddr| {
@@ -198,6 +236,7 @@ impl Cause<'_> {
             Self::NoTunnel => "no-tunnel",
             Self::WireGuardBlocked => "wireguard-blocked",
             Self::MeshFailed => "mesh-failed",
+            Self::Offload => "offload",
             Self::PacketLoss => PACKET_LOSS,
         }
     }
@@ -242,7 +281,11 @@ impl Cause<'_> {
             ),
             Self::MeshFailed => format!(
                 "The routing mesh fails {ways}, although the overlay works. See `swarm-manager \
-                 drops`, and the first node's `ip rule`."
+                 drops`, and the first node's `ip rule`. A NIC's checksum offload can cause it too."
+            ),
+            Self::Offload => format!(
+                "Bursts of TCP through the routing mesh are lost {ways}, although single packets \
+                 pass. The sender's NIC probably segments VXLAN wrongly."
             ),
             Self::PacketLoss => format!(
                 "Packets are lost {pairs}. Look for errors and drops in `ip -s link` of the nodes, \
@@ -279,9 +322,10 @@ pub fn report(test: &NetworkTest, outcomes: &[Outcome]) -> NetworkTestReport {
         }
     }
     for (cause, directions) in add_results(&evidence, &mut report.results) {
+        let advice = evidence.ethtool_advice(cause, &directions);
         report.problems.push(NetworkProblem {
             cause: cause.name().into(),
-            message: cause.message(&directions, test.data_path_port),
+            message: cause.message(&directions, test.data_path_port) + &advice.unwrap_or_default(),
         });
     }
     report.nodes.sort();

@@ -13,7 +13,7 @@ use swarm_model::{
     feature_level,
     id::{NodeId, Random},
     store::Store,
-    types::{Node, NodeState, Protocol},
+    types::{Node, NodeState},
 };
 
 /// Up to so many nodes, all pairs are tested. In a larger swarm no more than these get a WireGuard
@@ -35,6 +35,7 @@ pub struct Member {
     pub(super) address: IpAddr,
     /// The address from which its agent reaches the managers.
     pub(super) session_address: Option<IpAddr>,
+    takes_bursts: bool,
     pub request: ProbeRequest,
 }
 
@@ -120,6 +121,7 @@ impl NetworkTest {
                 number: *cursor,
                 address: member.address,
                 encrypts: member.request.encrypts,
+                takes_bursts: member.takes_bursts,
             });
         }
         for (own, member) in self.members.iter_mut().enumerate() {
@@ -157,6 +159,7 @@ fn candidate(node: &Node, name: &str) -> Result<Member, String> {
         name: name.into(),
         address,
         session_address: status.addr,
+        takes_bursts: agent.feature_level >= feature_level::TCP_BURSTS,
         request: ProbeRequest {
             encrypts: !agent.tunnel_keys.is_empty(),
             ..ProbeRequest::default()
@@ -164,12 +167,11 @@ fn candidate(node: &Node, name: &str) -> Result<Member, String> {
     })
 }
 
-/// A UDP port that no service publishes.
+/// A port that no service publishes.
 fn free_port(store: &Store) -> Option<u16> {
     let endpoints = store.services().filter_map(|it| it.endpoint.as_ref());
     let ports = endpoints.flat_map(|it| &it.ports);
-    let udp = ports.filter(|it| it.protocol == Protocol::Udp);
-    let taken: BTreeSet<u16> = udp.map(|it| it.published_port).collect();
+    let taken: BTreeSet<u16> = ports.map(|it| it.published_port).collect();
     let mut candidates = (PROBE_PORT..=u16::MAX).chain(1..PROBE_PORT);
     candidates.find(|port| !taken.contains(port))
 }

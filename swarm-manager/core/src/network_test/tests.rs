@@ -90,7 +90,7 @@ fn probe(test: &NetworkTest, has_tunnels: bool, wire: Wire) -> Vec<Outcome> {
     let outcome = |prober: Prober| {
         Ok(ProbeObservations {
             links: prober.into_links(),
-            unknown_sender: None,
+            ..ProbeObservations::default()
         })
     };
     probers.into_iter().map(outcome).collect()

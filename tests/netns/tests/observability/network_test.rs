@@ -145,6 +145,27 @@ fn a_network_test_names_a_blocked_port_blocked_wireguard_and_an_mtu_black_hole()
     check_problems(&finish(start(swarm.manager()), 1), &expected, 4 + 6 + 2);
 }
 
+/// A veth passes a GSO packet whole, so the switch can drop what a NIC would have to segment.
+#[test]
+fn a_network_test_names_a_nic_that_cannot_segment_vxlan_and_its_advice_helps() {
+    let swarm = Swarm::up(2).unwrap();
+    swarm
+        .lab
+        .drop_matching(2, 1, &format!("{VXLAN} meta length > 1600"))
+        .unwrap();
+    let report = finish(start(swarm.manager()), 1);
+    check_problems(
+        &report,
+        &["Bursts of TCP through the routing mesh are lost from host2 to host1, although"],
+        2,
+    );
+    let message = report["Problems"][0]["Message"].as_str().unwrap();
+    assert!(message.ends_with("` on host2."), "{message}");
+    let command = message.split('`').nth(1).unwrap();
+    swarm.lab.host(2).exec("sh", &["-c", command]).unwrap();
+    finish(start(swarm.manager()), 0);
+}
+
 #[test]
 fn a_wrong_advertised_address_is_named_by_the_join_and_by_a_network_test() {
     let mut lab = Lab::start(&Plan::from_environment(3).unwrap()).unwrap();

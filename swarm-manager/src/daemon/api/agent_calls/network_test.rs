@@ -28,7 +28,7 @@ use crate::{
 
 /// How long a node may take to prepare, and to clean up.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long it may take to send its probes. By itself it gives up after 21 s.
+/// How long it may take to send its probes. By itself it gives up after 27 s.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long an agent is waited for that does not listen yet, as after a join or an election.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(2);
