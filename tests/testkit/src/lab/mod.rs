@@ -20,6 +20,7 @@ mod faults;
 mod host;
 mod image;
 mod network;
+mod provider;
 mod registry;
 mod teardown;
 
@@ -36,6 +37,7 @@ pub use self::{
     host::Host,
     image::{Layer, Start, busybox, copy_with_libraries, find_binary, write_script},
     network::ipv6_of,
+    provider::Shape,
 };
 use crate::netns::{self, Netns};
 

@@ -3,3 +3,4 @@
 pub(crate) mod clients;
 pub(crate) mod coexistence;
 pub(crate) mod interfaces;
+mod providers;
