@@ -6,8 +6,11 @@
 #
 #     tests=$PWD/target/debug/deps/programs-0123456789abcdef
 #     HELPERS=$tests COMMAND="$tests load::" tests/bpf/vm.sh target/kernels/bookworm
+#
+# With ARCH=aarch64 the directory is a whole root of that architecture. FILES is a further tree for the machine, and further arguments are QEMU's.
 set -euo pipefail
 kernel=$1
+shift
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 mkdir -p "$root"/{bin,usr/bin,dev,proc,sys,tmp,run,etc,lib/modules}
@@ -20,7 +23,6 @@ add() {
         cp -Ln "$library" "$root/$library"
     done
 }
-for tool in busybox ethtool ip modprobe nsenter; do add "$(command -v $tool)" bin/$tool; done
 # The binaries that the command runs, at the paths that they have here.
 for helper in ${HELPERS:-}; do
     mkdir -p "$root/${helper%/*}"
@@ -32,12 +34,28 @@ cp /etc/protocols "$root/etc/"
 
 release=$(ls "$kernel/lib/modules")
 depmod -b "$kernel" "$release"
-(cd "$kernel" && cp -r --parents "lib/modules/$release"/modules.* "lib/modules/$release"/kernel/{net,drivers/net,crypto,lib,arch/x86/crypto} "$root")
+if [ "${ARCH:-}" = aarch64 ]; then
+    tar -C "$kernel" --exclude=./{boot,usr/share,lib/modules/*/kernel,usr/lib/linux-image-*} -c . | tar -C "$root" -x
+    modprobe -d "$kernel" -S "$release" --show-depends -a veth bridge sch_ingress cls_bpf tun wireguard vxlan overlay \
+        virtio_pci virtio_net vmxnet3 tcp_diag udp_diag xfrm_user | while read -r verb file _; do
+        [ "$verb" != insmod ] || install -D "$file" "$root/lib/modules/${file##*/lib/modules/}"
+    done
+    # The core of Graviton 2 and Ampere Altra.
+    qemu=(qemu-system-aarch64 -machine virt -cpu neoverse-n1)
+    console=ttyAMA0
+else
+    for tool in busybox ethtool ip modprobe nsenter; do add "$(command -v $tool)" bin/$tool; done
+    (cd "$kernel" && cp -r --parents "lib/modules/$release"/modules.* "lib/modules/$release"/kernel/{net,drivers/net,crypto,lib,arch/x86/crypto} "$root")
+    # Without cx16, because QEMU's emulation of that instruction breaks newer kernels.
+    qemu=(qemu-system-x86_64 -cpu 'max,-cx16')
+    console=ttyS0
+fi
+[ -z "${FILES:-}" ] || cp -a "$FILES/." "$root"
 
 cat > "$root/init" << 'INIT'
 #!/bin/busybox sh
 /bin/busybox --install -s /usr/bin
-export PATH=/bin:/usr/bin RUST_BACKTRACE=0
+export PATH=/bin:/sbin:/usr/sbin:/usr/bin RUST_BACKTRACE=0
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
@@ -57,6 +75,5 @@ INIT
 chmod +x "$root/init"
 (cd "$root" && find . | cpio --quiet -o -H newc) > "$root.cpio"
 trap 'rm -rf "$root" "$root.cpio"' EXIT
-# Without cx16, because QEMU's emulation of that instruction breaks newer kernels.
-qemu-system-x86_64 -m 3000 -smp 2 -cpu max,-cx16 -nographic -no-reboot \
-    -kernel "$(find "$kernel" -type f -name "vmlinuz*")" -initrd "$root.cpio" -append "console=ttyS0 quiet panic=-1" < /dev/null
+"${qemu[@]}" -m 3000 -smp 2 -nographic -no-reboot -nic none "$@" \
+    -kernel "$(find "$kernel" -type f -name "vmlinuz*")" -initrd "$root.cpio" -append "console=$console quiet cryptomgr.notests panic=-1" < /dev/null

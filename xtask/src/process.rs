@@ -35,6 +35,20 @@ pub(crate) fn cargo() -> Command {
     cargo
 }
 
+/// A command of cargo that cross-compiles for the lints and tests.
+pub(crate) fn cargo_for_arm64(verb: &str) -> Command {
+    let mut cargo = cargo();
+    cargo
+        .args([verb, "--target", workspace::ARM64_TARGET])
+        .env(
+            "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER",
+            "aarch64-linux-gnu-gcc",
+        )
+        // ring's inner loops are assembly.
+        .env("CFLAGS_aarch64_unknown_linux_gnu", "-O0");
+    cargo
+}
+
 /// Whether a variable is one by which `cargo run` tells xtask about its own package. The build
 /// script of `ring` runs again when these change: TLS and gRPC would be rebuilt whenever `cargo
 /// xtask` and plain `cargo` take turns.

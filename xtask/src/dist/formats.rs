@@ -12,6 +12,10 @@ use super::{Compression, Stage, VERSION, copy, debian_arch, normalise_modes, tar
 use crate::{process, workspace};
 
 pub(super) fn deb(stage: &Stage) -> anyhow::Result<PathBuf> {
+    deb_for(stage, debian_arch()?)
+}
+
+pub(super) fn deb_for(stage: &Stage, architecture: &str) -> anyhow::Result<PathBuf> {
     let root = stage.copy_tree("deb")?;
     let metadata = root.join("DEBIAN");
     let mut du = process::command("du");
@@ -27,14 +31,14 @@ pub(super) fn deb(stage: &Stage) -> anyhow::Result<PathBuf> {
     copy(&workspace::root().join("packaging/deb/."), &metadata)?;
     let control = fs::read_to_string(metadata.join("control"))?
         .replace("@VERSION@", VERSION)
-        .replace("@ARCH@", debian_arch()?)
+        .replace("@ARCH@", architecture)
         .replace("@SIZE@", size.split('\t').next().unwrap_or_default())
         .replace("@GLIBC@", &needed_glibc(&stage.tree)?);
     write(&metadata.join("control"), &control)?;
     normalise_modes(&metadata)?;
     let package = stage
         .out
-        .join(format!("swarm_{VERSION}_{}.deb", debian_arch()?));
+        .join(format!("swarm_{VERSION}_{architecture}.deb"));
     let mut dpkg = process::command("dpkg-deb");
     dpkg.args(match stage.compression {
         Compression::Fast => ["-Zzstd", "-z1"],

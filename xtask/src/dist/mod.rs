@@ -82,6 +82,27 @@ pub(crate) fn deb(binaries: &Binaries) -> anyhow::Result<PathBuf> {
     formats::deb(&Stage::new(binaries, of_tests(), Compression::Fast)?)
 }
 
+/// The same with cross-compiled binaries. The native ones write the man pages and completions.
+pub(crate) fn arm64_deb(native: &Binaries, arm64: &Binaries) -> anyhow::Result<PathBuf> {
+    let stage = Stage::new(
+        native,
+        workspace::target().join("dist/arm64"),
+        Compression::Fast,
+    )?;
+    for (from, to) in [&arm64.agent, &arm64.manager]
+        .into_iter()
+        .zip(tree::binaries_in(&stage.tree))
+    {
+        process::run(
+            process::command("aarch64-linux-gnu-strip")
+                .arg(from)
+                .arg("-o")
+                .arg(to),
+        )?;
+    }
+    formats::deb_for(&stage, "arm64")
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Compression {
     Fast,

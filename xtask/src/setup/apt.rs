@@ -64,18 +64,28 @@ pub(crate) fn ensure(package: &str, program: &str) -> anyhow::Result<PathBuf> {
 /// Installs QEMU if it is missing. The release's own conflicts with a `qemu-utils` from the
 /// backports, so where apt would remove a package, QEMU comes from the backports too.
 pub(crate) fn ensure_qemu() -> anyhow::Result<()> {
-    if find("qemu-system-x86_64").is_some() {
+    ensure_emulator("qemu-system-x86", "qemu-system-x86_64")
+}
+
+/// The same for any of QEMU's packages.
+pub(crate) fn ensure_emulator(package: &str, program: &str) -> anyhow::Result<()> {
+    if find(program).is_some() {
         return Ok(());
     }
     update();
-    let install = "install --yes --no-install-recommends --no-remove qemu-system-x86";
-    let install: Vec<_> = install.split(' ').collect();
+    let install = [
+        "install",
+        "--yes",
+        "--no-install-recommends",
+        "--no-remove",
+        package,
+    ];
     if output(&mut apt_get(&[], &install)).is_ok() {
         return Ok(());
     }
     let release = codename()?;
     let backports = format!("{release}-backports");
-    let source = PrivateSource::open_all(&[("deb", &release), ("deb", &backports)])?;
+    let source = PrivateSource::open_all(&[("deb", &release), ("deb", &backports)], None)?;
     output(apt_get(&source.options(), &install).args(["--target-release", &backports])).map(drop)
 }
 
@@ -131,27 +141,39 @@ impl Drop for NoServices {
 #[derive(Debug)]
 pub(crate) struct PrivateSource {
     directory: PathBuf,
+    architecture: Option<&'static str>,
 }
 
 impl PrivateSource {
     /// A source for one suite on the mirror this machine already uses.
     pub(crate) fn open(suite: &str) -> anyhow::Result<Self> {
-        Self::open_all(&[("deb", suite)])
+        Self::open_all(&[("deb", suite)], None)
     }
 
     /// The same with the suite's source packages.
     pub(super) fn with_source_packages(suite: &str) -> anyhow::Result<Self> {
-        Self::open_all(&[("deb", suite), ("deb-src", suite)])
+        Self::open_all(&[("deb", suite), ("deb-src", suite)], None)
     }
 
-    fn open_all(entries: &[(&str, &str)]) -> anyhow::Result<Self> {
+    /// The same with the packages of another architecture.
+    pub(crate) fn of_architecture(suite: &str, architecture: &'static str) -> anyhow::Result<Self> {
+        Self::open_all(&[("deb", suite)], Some(architecture))
+    }
+
+    fn open_all(
+        entries: &[(&str, &str)],
+        architecture: Option<&'static str>,
+    ) -> anyhow::Result<Self> {
         let suites: Vec<_> = entries.iter().map(|entry| entry.1).collect();
         let name = format!("swarm-setup-{}-{}", process::id(), suites.join("+"));
         let directory = std::env::temp_dir().join(name);
         for part in ["lists/partial", "cache/archives/partial"] {
             fs::create_dir_all(directory.join(part))?;
         }
-        let source = Self { directory };
+        let source = Self {
+            directory,
+            architecture,
+        };
         let (keys, mirror) = ("/usr/share/keyrings/debian-archive-keyring.gpg", mirror()?);
         let line = |(kind, suite): &(&str, &str)| {
             format!("{kind} [signed-by={keys}] {mirror} {suite} main\n")
@@ -191,7 +213,7 @@ impl PrivateSource {
     }
 
     /// The packages that a command of apt-get would install on an empty machine.
-    pub(super) fn needed_for(&self, words: &[&str]) -> anyhow::Result<BTreeSet<String>> {
+    pub(crate) fn needed_for(&self, words: &[&str]) -> anyhow::Result<BTreeSet<String>> {
         let mut plan = apt_get(&self.options(), &["--simulate", "--no-install-recommends"]);
         let text = output(
             plan.args(["-o", "Dir::State::status=/dev/null"])
@@ -201,7 +223,7 @@ impl PrivateSource {
         Ok(names.map(str::to_owned).collect())
     }
 
-    pub(super) fn unpack_all(&self, packages: BTreeSet<String>, to: &Path) -> anyhow::Result<()> {
+    pub(crate) fn unpack_all(&self, packages: BTreeSet<String>, to: &Path) -> anyhow::Result<()> {
         let mut download = apt_get(&self.options(), &["download"]);
         output(download.args(packages).current_dir(&self.directory))?;
         unpack_debs(&self.directory, to)
@@ -217,6 +239,13 @@ impl PrivateSource {
             "APT::Sandbox::User=root".to_owned(),
         ]
         .into_iter()
+        .chain(self.architecture.iter().flat_map(|it| {
+            [
+                format!("APT::Architecture={it}"),
+                format!("APT::Architectures={it}"),
+                "Dir::State::status=/dev/null".to_owned(),
+            ]
+        }))
         .flat_map(|option| ["-o".to_owned(), option])
         .collect()
     }

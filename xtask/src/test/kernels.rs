@@ -21,7 +21,7 @@ const NEWEST: &str = "linux-image-cloud-amd64";
 /// Newer suites have the kernel and its modules in packages of their own.
 const PARTS: [&str; 3] = ["linux-base-", "linux-binary-", "linux-modules-"];
 /// (package, its binary)
-const TOOLS: [(&str, &str); 3] = [
+pub(super) const TOOLS: [(&str, &str); 3] = [
     ("busybox-static", "busybox"),
     ("cpio", "cpio"),
     ("kmod", "modprobe"),
@@ -39,9 +39,9 @@ const MODULES: [&str; 8] = [
 ];
 /// Seconds after which a virtual machine is ended. Each test loads the eBPF programs that it uses,
 /// which takes the emulated verifier up to a minute.
-const TIMEOUT_S: &str = "7200";
+pub(super) const TIMEOUT_S: &str = "7200";
 /// What a machine prints if no test has failed.
-const PASSED: &str = "every test has passed";
+pub(super) const PASSED: &str = "every test has passed";
 
 /// The kernels of Debian's suites.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -111,11 +111,15 @@ fn selected(binaries: &[(String, String); 2], filters: &[String]) -> anyhow::Res
         .collect())
 }
 
-/// Runs one test on each of the machine's two CPUs, and shows the output of those that fail.
-fn script(tests: &[String]) -> String {
+/// Runs the tests, each a binary and a name, that a command prints. One runs on each of the machine's
+/// two CPUs, and the output of those that fail is shown.
+pub(super) fn run_listed(list: &str) -> String {
     let one = r#"said=$("$0" --exact "$1" 2>&1) && echo "ok $1" || { echo "$said"; exit 1; }"#;
-    let tests = tests.join(" ");
-    format!("echo {tests} | xargs -P 2 -n 2 sh -c '{one}' && echo {PASSED}")
+    format!("{list} | xargs -P 2 -n 2 sh -c '{one}' && echo {PASSED}")
+}
+
+fn script(tests: &[String]) -> String {
+    run_listed(&format!("echo {}", tests.join(" ")))
 }
 
 pub(super) fn run(tests: &Tests, kernels: &[Kernel], filters: &[String]) -> anyhow::Result<()> {

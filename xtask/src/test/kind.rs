@@ -65,6 +65,8 @@ pub(super) enum Kind {
     Kernels,
     /// The package on emulated Debian machines, through reboots and power cuts; nightly
     Machines,
+    /// Packets and a node on arm64, emulated; only when named
+    Arm64,
     /// The executor with the containerd of Debian's other suites; nightly
     Containerd,
 }
@@ -105,7 +107,7 @@ impl Kind {
             Self::Sim => name == SIM,
             Self::Kernels => [BPF, "swarm-agent-encryption"].contains(&name),
             Self::Containerd => name == "swarm-agent-executor",
-            Self::Full | Self::FullLint | Self::Lint | Self::Machines => false,
+            Self::Full | Self::FullLint | Self::Arm64 | Self::Lint | Self::Machines => false,
         }
     }
 
@@ -122,6 +124,7 @@ impl Kind {
             Self::Full
             | Self::FullPackages
             | Self::FullLint
+            | Self::Arm64
             | Self::Unit
             | Self::Netns
             | Self::Bpf
@@ -138,6 +141,7 @@ impl Kind {
             Self::Sim => &[Need::Nextest],
             Self::Lint => &[Need::Lint, Need::Page],
             Self::FullLint => &[Need::Arm64],
+            Self::Arm64 => &[Need::Arm64, Need::Lab, Need::Dist, Need::Page],
             Self::Gate => &[
                 Need::Nextest,
                 Need::Lab,

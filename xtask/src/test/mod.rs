@@ -1,6 +1,7 @@
 //! `cargo xtask test`: checks the machine, installs and builds what the chosen kinds of tests need,
 //! and runs them. A kind that cannot run is a failure, not a skip.
 
+mod arm64;
 mod containerd;
 mod gate;
 pub(crate) mod kernels;
@@ -75,10 +76,15 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 fn check_options(kinds: &[Kind], options: &Options) -> anyhow::Result<()> {
-    let is_own = |kind: &Kind| matches!(kind, Kind::Lint | Kind::FullLint | Kind::Machines);
+    let is_own = |kind: &Kind| {
+        matches!(
+            kind,
+            Kind::Lint | Kind::FullLint | Kind::Arm64 | Kind::Machines
+        )
+    };
     ensure!(
         options.arguments.is_empty() || !kinds.iter().any(is_own),
-        "lint, full-lint and machines take no arguments for nextest"
+        "lint, full-lint, arm64 and machines take no arguments for nextest"
     );
     ensure!(
         options.kernel.is_empty() || kinds.contains(&Kind::Kernels),
@@ -113,6 +119,8 @@ fn run_kind(kind: Kind, options: &Options, booted: &[Kernel]) -> anyhow::Result<
         verify::run()
     } else if kind == Kind::FullLint {
         verify::arm64()
+    } else if kind == Kind::Arm64 {
+        arm64::run()
     } else if kind == Kind::Machines {
         machines::run()
     } else if kind == Kind::Kernels {

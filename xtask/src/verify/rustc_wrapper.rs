@@ -14,20 +14,14 @@ use std::{
 
 use anyhow::Context as _;
 
-use crate::{process, workspace};
+use crate::process;
 
 fn cargo_check() -> anyhow::Result<Command> {
     let this = env::current_exe().context("xtask does not find its own binary")?;
-    let mut cargo = process::cargo();
+    let mut cargo = process::cargo_for_arm64("check");
     cargo
-        .args(["check", "--workspace", "--target", workspace::ARM64_TARGET])
-        .env("RUSTC_WORKSPACE_WRAPPER", this)
-        .env(
-            "CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER",
-            "aarch64-linux-gnu-gcc",
-        )
-        // Nothing runs this code.
-        .env("CFLAGS_aarch64_unknown_linux_gnu", "-O0");
+        .arg("--workspace")
+        .env("RUSTC_WORKSPACE_WRAPPER", this);
     Ok(cargo)
 }
 

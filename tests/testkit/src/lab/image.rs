@@ -15,6 +15,7 @@ use sha2::{Digest as _, Sha256};
 use crate::netns::run;
 
 pub(super) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+pub(super) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
 /// Commands of busybox that tasks and tests use.
 const COMMANDS: &[&str] = &[
@@ -96,8 +97,21 @@ pub(super) struct Image<'a> {
 }
 
 impl<'a> Image<'a> {
-    pub(super) fn new(Layer(layer): &'a Layer, start: &Start<'_>) -> Self {
-        let configuration = Blob::new(configuration(layer, start).into_bytes());
+    pub(super) fn new(layer: &'a Layer, start: &Start<'_>) -> Self {
+        let architecture = match env::consts::ARCH {
+            "x86_64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        };
+        Self::for_architecture(architecture, layer, start)
+    }
+
+    pub(super) fn for_architecture(
+        architecture: &str,
+        Layer(layer): &'a Layer,
+        start: &Start<'_>,
+    ) -> Self {
+        let configuration = Blob::new(configuration(architecture, layer, start).into_bytes());
         Self::of(layer, configuration, IMAGE_CONFIGURATION)
     }
 
@@ -190,12 +204,21 @@ fn static_busybox() -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-fn configuration(layer: &Blob, start: &Start<'_>) -> String {
-    let architecture = match env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
+/// The index of a multi-platform image, from its images by architecture.
+pub(super) fn index(images: &[(&str, Image<'_>)]) -> String {
+    let entries = images.iter().map(|(architecture, image)| {
+        serde_json::json!({
+            "mediaType": MANIFEST,
+            "digest": digest(image.manifest.as_bytes()),
+            "size": image.manifest.len(),
+            "platform": {"architecture": architecture, "os": "linux"},
+        })
+    });
+    let entries: Vec<_> = entries.collect();
+    serde_json::json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries}).to_string()
+}
+
+fn configuration(architecture: &str, layer: &Blob, start: &Start<'_>) -> String {
     let Start {
         command,
         environment,

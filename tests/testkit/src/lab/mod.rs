@@ -235,6 +235,20 @@ impl Lab {
             .push(repository, tag, &Image::new(layer, start))
     }
 
+    /// Makes an image `REPOSITORY:ARCHITECTURE` of each layer, and `REPOSITORY:latest` of them all.
+    pub fn push_platforms(
+        &self,
+        repository: &str,
+        layers: &[(&str, Layer)],
+        start: &Start<'_>,
+    ) -> anyhow::Result<()> {
+        let images = layers
+            .iter()
+            .map(|(it, layer)| (*it, Image::for_architecture(it, layer, start)));
+        self.registry
+            .push_index(repository, &images.collect::<Vec<_>>())
+    }
+
     /// Makes a managed plugin `REPOSITORY:latest` in the lab's registry, from its `config.json`.
     pub fn push_plugin(
         &self,

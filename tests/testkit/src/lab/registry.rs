@@ -87,6 +87,18 @@ impl Registry {
             .with_context(|| format!("pushing {name}:{tag}"))
     }
 
+    pub(super) fn push_index(
+        &self,
+        name: &str,
+        images: &[(&str, Image<'_>)],
+    ) -> anyhow::Result<()> {
+        for (architecture, image) in images {
+            self.push(name, architecture, image)?;
+        }
+        let index = image::index(images);
+        (self.netns).run(|| push_manifest(self.socket, name, "latest", image::INDEX, &index))
+    }
+
     pub(super) fn detach(mut self) {
         self.process = None;
     }
@@ -96,9 +108,24 @@ fn push(registry: SocketAddr, name: &str, tag: &str, image: &Image<'_>) -> anyho
     for blob in [image.layer, &image.configuration] {
         push_blob(registry, name, blob)?;
     }
+    push_manifest(registry, name, tag, image::MANIFEST, &image.manifest)
+}
+
+fn push_manifest(
+    registry: SocketAddr,
+    name: &str,
+    tag: &str,
+    kind: &str,
+    manifest: &str,
+) -> anyhow::Result<()> {
     let path = format!("/v2/{name}/manifests/{tag}");
-    let kind = [("Content-Type", image::MANIFEST)];
-    let response = http::request("PUT", registry, &path, &kind, image.manifest.as_bytes())?;
+    let response = http::request(
+        "PUT",
+        registry,
+        &path,
+        &[("Content-Type", kind)],
+        manifest.as_bytes(),
+    )?;
     if response.status != 201 {
         bail!(
             "the manifest got status {}: {}",

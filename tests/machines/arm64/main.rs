@@ -1,0 +1,201 @@
+//! Part of `cargo xtask test arm64`: an emulated arm64 worker in the swarm of this machine's
+//! manager. Its kernel is 6.1 and it has a NIC with LRO, which no host of a lab can show.
+
+#![expect(clippy::print_stdout, reason = "the report of a test run")]
+
+mod guest;
+
+use std::{
+    fs::{self, File},
+    net::Ipv4Addr,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Instant,
+};
+
+use anyhow::{Context as _, ensure};
+use clap::Parser;
+use swarm_testkit::{
+    http,
+    lab::{Lab, Layer, Start, busybox, write_script},
+    supervise, wait,
+};
+use swarm_tests_netns::Swarm;
+
+use crate::guest::{Guest, TIMEOUT};
+
+const PAGE: &str = "#!/bin/sh\necho\necho $(busybox uname -m) $REMOTE_ADDR\n";
+const START_AGENT: &str = "setsid swarm-agent >/dev/console 2>&1 & echo $! >/agent.pid";
+/// The node, the architecture and the published port of each service, which has its node's name.
+const SERVICES: [(&str, &str, u16); 2] = [("host1", "x86_64", 8001), ("arm", "aarch64", 8002)];
+
+type Step = fn(&Swarm, &Guest) -> anyhow::Result<()>;
+
+const STEPS: [(&str, Step); 6] = [
+    ("the machine boots, and passes its check", check),
+    ("it joins an x86-64 manager", join),
+    (
+        "one image serves on both, through the overlay and the mesh",
+        serve,
+    ),
+    ("SNAT takes the primary address", snat),
+    (
+        "an image for one platform stays off the other node",
+        platforms,
+    ),
+    ("LRO is off until a later agent leaves", lro),
+];
+
+#[derive(Debug, Parser)]
+struct Options {
+    /// The unpacked packages of Debian for arm64
+    root: PathBuf,
+    /// The package under test
+    deb: PathBuf,
+    /// Run the steps in this process
+    #[arg(long, hide = true)]
+    supervised: bool,
+}
+
+fn main() -> anyhow::Result<ExitCode> {
+    let options = Options::parse();
+    if !options.supervised {
+        return supervise::run_self();
+    }
+    let (swarm, console) = (Swarm::up(1)?, options.root.with_extension("log"));
+    let guest = Guest::boot(
+        &swarm.lab,
+        &options.root,
+        &options.deb,
+        File::create(&console)?,
+    )?;
+    push_image(&swarm.lab, &options.root)?;
+    for (name, step) in STEPS {
+        let began = Instant::now();
+        step(&swarm, &guest)
+            .with_context(|| format!("{name}; the console is in {}", console.display()))?;
+        println!("{:>4} s  ok  {name}", began.elapsed().as_secs());
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn push_image(lab: &Lab, arm64: &Path) -> anyhow::Result<()> {
+    let root = lab.directory().join("both");
+    busybox(&root)?;
+    write_script(&root, "www/cgi-bin/index.cgi", PAGE)?;
+    let native = Layer::of(&root)?;
+    fs::copy(arm64.join("bin/busybox"), root.join("bin/busybox"))?;
+    let start = Start {
+        command: &["/bin/httpd", "-f", "-p", "0.0.0.0:80", "-h", "/www"],
+        ..Start::default()
+    };
+    lab.push_platforms(
+        "library/both",
+        &[("amd64", native), ("arm64", Layer::of(&root)?)],
+        &start,
+    )
+}
+
+fn until_prints(
+    expected: &str,
+    mut command: impl FnMut() -> anyhow::Result<String>,
+) -> anyhow::Result<()> {
+    wait::until(expected, TIMEOUT, || {
+        let text = command()?;
+        ensure!(text.contains(expected), "{text}");
+        Ok(())
+    })
+}
+
+fn check(_: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    until_prints("Server", || guest.sh("ctr version"))?;
+    let table = guest.sh("swarm-agent check")?;
+    ensure!(
+        table.contains("arm64 loads the eBPF programs") && table.contains("on for eth1"),
+        "{table}"
+    );
+    guest.sh(START_AGENT)?;
+    until_prints("aarch64", || guest.sh("swarm-manager info"))
+}
+
+fn join(swarm: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    let (token, manager) = (swarm.worker_token()?, swarm.manager_address());
+    if let Err(error) = guest.sh(&format!(
+        "swarm-manager swarm join --token {token} {manager}"
+    )) {
+        // Under emulation the command's 20 s may pass first.
+        ensure!(
+            error.to_string().contains("continue in the background"),
+            error
+        );
+    }
+    let inspect =
+        "node inspect --format={{.Status.State}}/{{.Description.Platform.Architecture}} arm";
+    until_prints("ready/aarch64", || swarm.run(inspect))
+}
+
+fn serve(swarm: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    swarm.run("network create --driver=overlay app")?;
+    for (node, _, port) in SERVICES {
+        let flags = format!("--name={node} --constraint=node.hostname=={node} --publish={port}:80");
+        swarm.run(&format!(
+            "service create --detach --init --network=app {flags} both"
+        ))?;
+    }
+    for (service, architecture, port) in SERVICES {
+        let page = |node: Ipv4Addr| {
+            swarm
+                .lab
+                .client()
+                .run(|| http::get((node, port).into(), "/"))
+        };
+        for node in [swarm.manager().ip(), guest.address] {
+            until_prints(&format!("{architecture} {}", swarm.lab.client_ip()), || {
+                page(node)
+            })?;
+        }
+        for (client, ..) in SERVICES {
+            until_prints(&format!("{architecture} 10.0.0."), || {
+                swarm.run(&format!("service exec {client} wget -qO- {service}"))
+            })?;
+        }
+    }
+    swarm.run("network test").map(drop)
+}
+
+fn snat(swarm: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    let page = swarm.run(&format!(
+        "service exec arm wget -qO- {}:8001",
+        swarm.manager().ip()
+    ))?;
+    ensure!(page.trim() == format!("x86_64 {}", guest.address), "{page}");
+    swarm
+        .run(&format!(
+            "service exec arm wget -qO- {}/v2/",
+            swarm.lab.registry()
+        ))
+        .map(drop)
+}
+
+fn platforms(swarm: &Swarm, _: &Guest) -> anyhow::Result<()> {
+    for (tag, other) in [("amd64", "arm"), ("arm64", "host1")] {
+        swarm.run(&format!(
+            "service create --detach --name={tag} --constraint=node.hostname=={other} both:{tag}"
+        ))?;
+        until_prints("unsupported platform on 1 node", || {
+            swarm.run(&format!("service ps --no-trunc {tag}"))
+        })?;
+    }
+    Ok(())
+}
+
+fn lro(_: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    let offloads = || guest.sh("ethtool -k eth1");
+    until_prints("large-receive-offload: off", offloads)?;
+    guest.sh("kill -9 $(cat /agent.pid)")?;
+    until_prints("", || guest.sh("test ! -e /proc/$(cat /agent.pid)"))?;
+    guest.sh(START_AGENT)?;
+    until_prints("Swarm: active", || guest.sh("swarm-manager info"))?;
+    guest.sh("swarm-manager swarm leave")?;
+    until_prints("large-receive-offload: on", offloads)
+}
