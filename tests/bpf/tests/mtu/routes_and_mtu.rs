@@ -368,10 +368,10 @@ fn long_datagrams_arrive_over_a_narrow_path() {
         client.connect(SocketAddr::from(to)).unwrap();
         // The first ones in each direction teach the nodes and the tasks the path MTU, and are
         // lost.
-        let replied = (0..8).any(|_| {
+        let replied = swarm_testkit::wait::until_true(name, 2 * DEADLINE, || {
             // The kernel reports a new limit as the error of a send.
             client.send(&[1; LONG]).is_ok() && matches!(client.recv(&mut [0; LONG + 1]), Ok(LONG))
         });
-        assert!(replied, "{name}");
+        replied.unwrap();
     }
 }
