@@ -389,7 +389,7 @@ impl DataPath {
     }
 
     /// Removes flows that have been idle for too long or whose endpoint was removed. Must be called
-    /// periodically. Returns the number of removed flows.
+    /// periodically, and also keeps LRO off. Returns the number of removed flows.
     pub fn sweep_flows(&mut self) -> Result<usize, DataPathError> {
         let idle = self.config.idle_connections.as_secs();
         let expiry = Expiry {

@@ -96,7 +96,7 @@ pub static EVICTIONS: PerCpuArray<Evictions, 3> = PerCpuArray::new();
 pub static HINTS: Array<Hints, 1> = Array::new();
 
 /// The hints, to change them. A CPU's change may undo that of another one to the same field.
-/// They need no barrier: each field stands alone, and a stale `mtu_changes` keeps a cached MTU for
+/// The hints need no barrier: each stands alone, and a stale `mtu_changes` keeps a cached MTU for
 /// one more stamp.
 #[inline(always)]
 pub(crate) fn hints() -> Option<&'static mut Hints> {

@@ -366,7 +366,7 @@ impl Plane {
         self.warn();
     }
 
-    /// Warns operators which maps are almost full, which drivers have refused the XDP program, and
+    /// Warns operators which maps are almost full, which NICs refuse XDP or keep LRO, and
     /// which rules of the host are bypassed.
     fn warn(&self) {
         let crowded = self
