@@ -3,7 +3,7 @@
 //!
 //! TCP repairs the loss of such a packet with single segments, so each end counts its
 //! retransmissions. The client sends a burst and gets one back. Then it sends a byte, and the reply
-//! says whether the server had to repeat its burst.
+//! is the server's count.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,23 +18,13 @@ use tokio::{task::JoinSet, time::timeout};
 
 /// Six segments or more, and within the initial window at a usual MTU.
 const BURST_BYTES: usize = 8000;
-/// The retransmissions from which a burst counts as lost. A tail loss probe is one.
-const LOST_SEGMENTS: u32 = 3;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The burst that was lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lost {
-    Request,
-    Reply,
-}
-
-/// Makes one exchange. A connection that is not established has lost no burst.
-pub async fn exchange(socket: TcpSocket, server: SocketAddr) -> Option<Lost> {
-    let mut stream = timeout(TIMEOUT / 2, socket.connect(server))
-        .await
-        .ok()?
-        .ok()?;
+/// Makes one exchange. Returns the client's retransmissions, and the server's if they arrive in
+/// time. Fails if no connection is established.
+pub async fn exchange(socket: TcpSocket, server: SocketAddr) -> io::Result<(u8, Option<u8>)> {
+    let mut stream = timeout(CONNECT_TIMEOUT, socket.connect(server)).await??;
     let talk = async {
         let mut burst = vec![0; BURST_BYTES];
         stream.write_all(&burst).await?;
@@ -42,14 +32,8 @@ pub async fn exchange(socket: TcpSocket, server: SocketAddr) -> Option<Lost> {
         stream.write_u8(0).await?;
         stream.read_u8().await
     };
-    let is_reply_lost = match timeout(TIMEOUT, talk).await {
-        Ok(verdict) => verdict.ok()? != 0,
-        Err(_elapsed) => true,
-    };
-    if has_lost_burst(&stream).ok()? {
-        return Some(Lost::Request);
-    }
-    is_reply_lost.then_some(Lost::Reply)
+    let reported = timeout(TIMEOUT, talk).await.ok().and_then(Result::ok);
+    Ok((retransmissions(&stream)?, reported))
 }
 
 /// Replies to clients until it is dropped.
@@ -65,7 +49,7 @@ async fn reply(mut stream: TcpStream) -> io::Result<()> {
     stream.read_exact(&mut burst).await?;
     stream.write_all(&burst).await?;
     stream.read_u8().await?;
-    stream.write_u8(has_lost_burst(&stream)?.into()).await?;
+    stream.write_u8(retransmissions(&stream)?).await?;
     stream.read_u8().await.map(drop) // the client closes first
 }
 
@@ -79,7 +63,7 @@ pub(crate) fn socket(address: SocketAddr) -> io::Result<TcpSocket> {
 }
 
 #[expect(unsafe_code, reason = "no crate here wraps TCP_INFO")]
-fn has_lost_burst(stream: &TcpStream) -> io::Result<bool> {
+fn retransmissions(stream: &TcpStream) -> io::Result<u8> {
     // SAFETY: the struct has only integers, for which zero is valid.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut length = libc::socklen_t::try_from(size_of_val(&info)).map_err(io::Error::other)?;
@@ -94,5 +78,5 @@ fn has_lost_burst(stream: &TcpStream) -> io::Result<bool> {
             &raw mut length,
         )
     })?;
-    Ok(info.tcpi_total_retrans >= LOST_SEGMENTS)
+    Ok(u8::try_from(info.tcpi_total_retrans).unwrap_or(u8::MAX))
 }

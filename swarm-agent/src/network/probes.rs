@@ -6,13 +6,16 @@ use std::{
     future::poll_fn,
     io,
     net::SocketAddr,
+    ops::ControlFlow,
     task::{Context, Poll},
 };
 
 use futures::future::join_all;
-use swarm_agent_core::network_test::{Datagram, Fixture, PREFIX_LEN, Role};
+use swarm_agent_core::network_test::{
+    Datagram, Fixture, PREFIX_LEN, Retransmissions, Role, judge_bursts,
+};
 use swarm_agent_net::{
-    probe_bursts::{self, Lost},
+    probe_bursts,
     probe_namespace::{ProbeInterface, ProbeNamespace},
 };
 use swarm_model::agent_call::{LostBurst, PROBE_PORT, ProbeRequest};
@@ -21,9 +24,6 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
 use super::{Network, NetworkError, datapath::DataPlaneError};
-
-/// The bursts in a row that must be lost. The first one may only discover the path MTU.
-const BURSTS: usize = 3;
 
 /// The interfaces and sockets of one test. [`Network::close_probes`] removes them.
 #[derive(Debug)]
@@ -57,9 +57,9 @@ impl Probes {
     }
 
     async fn lost_burst(&self, partner: u16) -> Option<LostBurst> {
-        let (request, mut is_reply) = (&self.fixture.request, false);
+        let (request, mut exchanges) = (&self.fixture.request, Vec::new());
         let server = (Role::Frontend.address(partner), request.mesh_port?).into();
-        for _ in 0..BURSTS {
+        loop {
             let socket = self
                 .namespace
                 .bind_tcp(Role::Client.address(request.number), 0)
@@ -67,9 +67,12 @@ impl Probes {
             let socket = socket
                 .inspect_err(|error| warn!(%error, "cannot test the NIC's offloads"))
                 .ok()?;
-            is_reply = probe_bursts::exchange(socket, server).await? == Lost::Reply;
+            let counts = probe_bursts::exchange(socket, server).await.ok();
+            exchanges.push(counts.map(|(client, server)| Retransmissions { client, server }));
+            if let ControlFlow::Break(verdict) = judge_bursts(partner, &exchanges) {
+                return verdict;
+            }
         }
-        Some(LostBurst { partner, is_reply })
     }
 
     /// Sends a probe. One that the kernel refuses counts as lost.
