@@ -23,8 +23,15 @@ pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, 
     let links = netlink.links().await?;
     let mut network = interfaces::classify(&links, &netlink.addresses().await?, own);
     select_sources(&mut network, &links).await;
-    let routes = route::outside(netlink, &links).await?.into_iter();
-    network.routes = host_routes::summarise(routes.map(|it| it.0).collect());
+    // Routes only guide the subnet allocator, so the data path does not wait for them.
+    match route::outside(netlink, &links).await {
+        Ok(routes) => {
+            network.routes = host_routes::summarise(routes.into_iter().map(|it| it.0).collect())
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot read the host's routes; new networks may overlap them")
+        }
+    }
     network.ipsec = xfrm::policies().await?;
     let nics = network.nics.iter().filter(|nic| !nic.is_wireguard);
     let nics = nics.filter_map(|nic| Some((nic, links.iter().find(|it| it.index == nic.ifindex)?)));
