@@ -23,8 +23,11 @@ pub enum Kernel {
     Tested(String),
     /// The warning about an older one that takes them.
     Untested(String),
-    /// The error, which has its advice after the last semicolon.
-    Refused(String),
+    /// A kernel that does not take them.
+    Refused {
+        reason: String,
+        advice: &'static str,
+    },
 }
 
 /// How much a finding matters.
@@ -148,10 +151,7 @@ fn kernel(host: &Host) -> Outcome {
                 "it loads the eBPF programs; run `swarm-manager network test` after the join";
             outcome(Verdict::Warning, warning, advice)
         }
-        Kernel::Refused(error) => {
-            let (found, advice) = error.rsplit_once("; ").unwrap_or((error, ""));
-            outcome(Verdict::Failure, found, advice)
-        }
+        Kernel::Refused { reason, advice } => outcome(Verdict::Failure, reason, *advice),
     }
 }
 
@@ -351,7 +351,7 @@ mod tests {
         type Case = (fn(&mut Host), &'static str, Verdict, &'static str);
         #[rustfmt::skip]
         let cases: [Case; 17] = [
-            (|h| h.kernel = Kernel::Refused("5.10; install 6.1".into()), "kernel", Failure, "6.1"),
+            (|h| h.kernel = Kernel::Refused { reason: "5.10".into(), advice: "6.1" }, "kernel", Failure, "6.1"),
             (|h| h.kernel = Kernel::Untested("5.14".into()), "kernel", Warning, "network test"),
             (|h| h.btf = false, "BTF", Failure, "CONFIG_DEBUG_INFO_BTF"),
             (|h| h.cgroup2 = false, "cgroups", Warning, "unified_cgroup"),

@@ -11,6 +11,8 @@ use nix::libc;
 use swarm_agent_core::host_check::KERNEL_WITH_BTF;
 
 const NEWER_KERNEL: &str = "install Linux 6.1 or later, on Ubuntu 22.04 the HWE kernel: apt install linux-generic-hwe-22.04";
+const OWN_KERNEL: &str = "use a virtual machine or the host itself";
+const AS_ROOT: &str = "run the agent as root";
 
 /// The data path could not be opened, changed or removed.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +28,7 @@ pub enum DataPathError {
     ProgramsRefused { running: String, reason: String },
     /// Capabilities count for eBPF only in the initial user namespace.
     #[error(
-        "no eBPF program can be loaded in a user namespace, as in an unprivileged LXC container; use a virtual machine or the host itself"
+        "no eBPF program can be loaded in a user namespace, as in an unprivileged LXC container; {OWN_KERNEL}"
     )]
     UserNamespace,
     /// The programs need the offset of the checksum fields in the kernel's `sk_buff`.
@@ -35,7 +37,7 @@ pub enum DataPathError {
     )]
     NoKernelTypes(io::Error),
     /// The process may not load programs.
-    #[error("missing capabilities: {}; run the agent as root", missing.join(", "))]
+    #[error("missing capabilities: {}; {AS_ROOT}", missing.join(", "))]
     MissingCapabilities { missing: Vec<&'static str> },
     /// The BPF file system is not there and could not be mounted.
     #[error("{action} {}: {source}", path.display())]
@@ -93,6 +95,30 @@ pub enum DataPathError {
     /// A map could not be read or written.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl DataPathError {
+    /// The operator's remedy with which the message ends. Empty unless the host lacks something.
+    pub const fn advice(&self) -> &'static str {
+        if let Self::MissingFeatures { .. } | Self::ProgramsRefused { .. } = self {
+            NEWER_KERNEL
+        } else if matches!(self, Self::UserNamespace) {
+            OWN_KERNEL
+        } else if let Self::NoKernelTypes(_) = self {
+            KERNEL_WITH_BTF
+        } else if let Self::MissingCapabilities { .. } = self {
+            AS_ROOT
+        } else {
+            ""
+        }
+    }
+
+    /// The message without [`Self::advice`].
+    pub fn reason(&self) -> String {
+        self.to_string()
+            .trim_end_matches(&format!("; {}", self.advice()))
+            .to_owned()
+    }
 }
 
 /// A map could not be read or written.

@@ -86,7 +86,10 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
             Ok(()) => kernel
                 .untested()
                 .map_or_else(|| Kernel::Tested(kernel.kernel.clone()), Kernel::Untested),
-            Err(problem) => Kernel::Refused(problem.to_string()),
+            Err(problem) => Kernel::Refused {
+                reason: problem.reason(),
+                advice: problem.advice(),
+            },
         },
         btf: kernel.btf,
         cgroup2: kernel.cgroup2.is_some(),
