@@ -35,8 +35,9 @@ impl Run {
         for path in [
             &mut options.image,
             &mut options.deb,
-            &mut options.previous_agent,
-            &mut options.previous_manager,
+            &mut options.previous_deb,
+            &mut options.tarball_agent,
+            &mut options.tarball_manager,
         ] {
             *path = fs::canonicalize(&path).with_context(|| path.display().to_string())?;
         }

@@ -43,7 +43,7 @@ pub(super) fn tree_of(revision: &str) -> anyhow::Result<String> {
 }
 
 /// Replaces `source` by the files of a git tree. They get the current time, so cargo rebuilds them.
-pub(super) fn unpack(tree: &str, source: &Path) -> anyhow::Result<()> {
+pub(crate) fn unpack(tree: &str, source: &Path) -> anyhow::Result<()> {
     if source.exists() {
         fs::remove_dir_all(source)?;
     }

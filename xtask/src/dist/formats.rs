@@ -28,9 +28,9 @@ pub(super) fn deb_for(stage: &Stage, architecture: &str) -> anyhow::Result<PathB
     )?;
     let conffiles = "/etc/default/swarm-agent\n/etc/fail2ban/action.d/swarm.conf\n";
     write(&metadata.join("conffiles"), conffiles)?;
-    copy(&workspace::root().join("packaging/deb/."), &metadata)?;
+    copy(&stage.source.join("packaging/deb/."), &metadata)?;
     let control = fs::read_to_string(metadata.join("control"))?
-        .replace("@VERSION@", VERSION)
+        .replace("@VERSION@", &stage.version)
         .replace("@ARCH@", architecture)
         .replace("@SIZE@", size.split('\t').next().unwrap_or_default())
         .replace("@GLIBC@", &needed_glibc(&stage.tree)?);
@@ -38,7 +38,7 @@ pub(super) fn deb_for(stage: &Stage, architecture: &str) -> anyhow::Result<PathB
     normalise_modes(&metadata)?;
     let package = stage
         .out
-        .join(format!("swarm_{VERSION}_{architecture}.deb"));
+        .join(format!("swarm_{}_{architecture}.deb", stage.version));
     let mut dpkg = process::command("dpkg-deb");
     dpkg.args(match stage.compression {
         Compression::Fast => ["-Zzstd", "-z1"],

@@ -103,6 +103,25 @@ pub(crate) fn arm64_deb(native: &Binaries, arm64: &Binaries) -> anyhow::Result<P
     formats::deb_for(&stage, "arm64")
 }
 
+/// The `.deb` of a release, with the scripts and units of its source.
+pub(crate) fn release_deb(version: &str, binaries: &Binaries) -> anyhow::Result<PathBuf> {
+    let out = workspace::target().join("dist").join(version);
+    let source = out.join("source");
+    build::commit::unpack(&build::release::locate(version)?.0, &source)?;
+    let deb = formats::deb(&Stage::of_release(
+        source.clone(),
+        version,
+        binaries,
+        out,
+        Compression::Fast,
+    )?)?;
+    fs::remove_dir_all(source)?;
+    // The manual installs `swarm_*.deb`.
+    let renamed = deb.with_file_name("previous.deb");
+    fs::rename(deb, &renamed)?;
+    Ok(renamed)
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Compression {
     Fast,
@@ -112,6 +131,9 @@ enum Compression {
 /// The staged tree and the scratch space of the formats. Both are removed with this value.
 #[derive(Debug)]
 struct Stage {
+    /// The checkout that has the packaging files, and its version.
+    source: PathBuf,
+    version: String,
     out: PathBuf,
     scratch: PathBuf,
     tree: PathBuf,
@@ -120,16 +142,34 @@ struct Stage {
 
 impl Stage {
     fn new(binaries: &Binaries, out: PathBuf, compression: Compression) -> anyhow::Result<Self> {
+        Self::of_release(
+            workspace::root().into(),
+            VERSION,
+            binaries,
+            out,
+            compression,
+        )
+    }
+
+    fn of_release(
+        source: PathBuf,
+        version: &str,
+        binaries: &Binaries,
+        out: PathBuf,
+        compression: Compression,
+    ) -> anyhow::Result<Self> {
         let scratch = out.join(format!("stage-{}", std::process::id()));
         fs::create_dir_all(&out).with_context(|| out.display().to_string())?;
         fs::create_dir(&scratch).with_context(|| scratch.display().to_string())?;
         let stage = Self {
+            source,
+            version: version.to_owned(),
             tree: scratch.join("tree"),
             out,
             scratch,
             compression,
         };
-        tree::stage(binaries, &stage.tree)?;
+        tree::stage(&stage.source, binaries, &stage.tree)?;
         Ok(stage)
     }
 

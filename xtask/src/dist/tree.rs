@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context as _;
 
 use super::{copy, man, notices, write};
-use crate::{build::Binaries, process, workspace};
+use crate::{build::Binaries, process};
 
 /// Files and directories of the checkout, and the directory of the host that each is copied into.
 const COPIED: &[(&str, &str)] = &[
@@ -51,10 +51,10 @@ const COMPLETIONS: [(&str, &str); 4] = [
     ("zsh", "zsh/site-functions/_swarm-manager"),
 ];
 
-/// Fills an empty directory.
-pub(super) fn stage(binaries: &Binaries, tree: &Path) -> anyhow::Result<()> {
+/// Fills an empty directory with the binaries and the files of the checkout `source`.
+pub(super) fn stage(source: &Path, binaries: &Binaries, tree: &Path) -> anyhow::Result<()> {
     for (from, to) in COPIED {
-        copy(&workspace::root().join(from), &tree.join(to))?;
+        copy(&source.join(from), &tree.join(to))?;
     }
     copy(&binaries.page.join("."), &tree.join(PAGE))
         .context("the web page is missing: `cargo xtask build` puts it beside the binaries")?;

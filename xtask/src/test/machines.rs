@@ -26,15 +26,22 @@ pub(super) fn run() -> anyhow::Result<()> {
         apt::ensure(package, program)?;
     }
     let image = phase("base image", base_image)?;
-    let previous = release::build(TARBALL_RELEASE)?;
-    let deb = dist::deb(&build::with_page(Compiler::Optimising, &[])?)?;
+    let (tarball, version) = (release::build(TARBALL_RELEASE)?, release::previous()?);
+    let mut previous = release::build(&version)?;
+    let binaries = build::with_page(Compiler::Optimising, &[])?;
+    previous.page.clone_from(&binaries.page); // a release's page is not kept
+    let (deb, previous_deb) = (
+        dist::deb(&binaries)?,
+        dist::release_deb(&version, &previous)?,
+    );
     build::build(Compiler::Plain, &["swarm-tests-machines"])?;
     process::run(
         process::command(workspace::target().join("debug/swarm-machines"))
             .env("SWARM_MACHINES_IMAGE", image)
             .env("SWARM_DEB", deb)
-            .env("SWARM_PREVIOUS_AGENT", previous.agent)
-            .env("SWARM_PREVIOUS_MANAGER", previous.manager),
+            .env("SWARM_PREVIOUS_DEB", previous_deb)
+            .env("SWARM_TARBALL_AGENT", tarball.agent)
+            .env("SWARM_TARBALL_MANAGER", tarball.manager),
     )
 }
 

@@ -1,4 +1,4 @@
-//! The scenarios and their order. All but the upgrade and the import share two machines, to save
+//! The scenarios and their order. All but the upgrades and the import share two machines, to save
 //! boots.
 
 mod application;
@@ -44,8 +44,10 @@ pub(crate) enum Scenario {
     Backup,
     /// Removal of the package, then of everything
     Removal,
-    /// From the tarball of 0.2.0 to the package under load, on new machines
+    /// From the last release's package under load, with one downgrade, on new machines
     Upgrade,
+    /// From the tarball of 0.2.0 to the package under load, on new machines
+    Tarball,
     /// From a swarm of Docker to ours and back, on new machines
     Import,
 }
@@ -57,7 +59,7 @@ impl Scenario {
     }
 
     const fn has_own_machines(self) -> bool {
-        matches!(self, Self::Upgrade | Self::Import)
+        matches!(self, Self::Upgrade | Self::Tarball | Self::Import)
     }
 
     fn is_selected(self, selected: &[Self]) -> bool {
@@ -107,7 +109,13 @@ impl State {
             Scenario::Drivers => drivers::run(run, self.converged(run)?),
             Scenario::Backup => backup::run(run, self.converged(run)?),
             Scenario::Removal => removal::run(run, self.booted(run)?),
-            Scenario::Upgrade => upgrade::run(run, self.replace(run, || upgrade::machines(run))?),
+            Scenario::Upgrade => {
+                let create = || Swarm::create(run, 4, &[&run.options.previous_deb]);
+                upgrade::from_package(run, self.replace(run, create)?)
+            }
+            Scenario::Tarball => {
+                upgrade::from_tarball(run, self.replace(run, || upgrade::with_tarball(run))?)
+            }
             Scenario::Import => import::run(run, self.replace(run, || Swarm::create(run, 6, &[]))?),
         }
     }

@@ -1,11 +1,11 @@
-//! A swarm that was installed from the tarball of 0.2.0 is taken over by the package, under load.
+//! The package takes over a swarm under load: from the last release, and from the tarball of 0.2.0.
 
 use std::{fs, path::Path, process::Command};
 
 use swarm_testkit::netns;
 
 use super::{host, install};
-use crate::{load::Load, report::Aborted, run::Run, swarm::Swarm};
+use crate::{load::Load, machine::Machine, report::Aborted, run::Run, swarm::Swarm};
 
 /// The git tree of the release.
 const SOURCE: &str = include_str!("../../../releases/0.2.0/source");
@@ -18,21 +18,51 @@ const INSTALL: &str = "install swarm-agent swarm-manager /usr/local/bin/
     systemctl enable --now swarm-agent";
 
 /// Two machines with the files of the tarball.
-pub(super) fn machines(run: &Run) -> anyhow::Result<Swarm> {
+pub(super) fn with_tarball(run: &Run) -> anyhow::Result<Swarm> {
     let mut git = Command::new("git");
     git.args(["-C", env!("CARGO_MANIFEST_DIR"), "show"]);
     git.arg(format!("{}:xtask/dist/swarm-agent.service", SOURCE.trim()));
     let unit = run.lab.directory().join("swarm-agent.service");
     fs::write(&unit, netns::run(&mut git)?)?;
     let files: [&Path; 3] = [
-        &run.options.previous_agent,
-        &run.options.previous_manager,
+        &run.options.tarball_agent,
+        &run.options.tarball_manager,
         &unit,
     ];
-    Swarm::create(run, 4, &files)
+    Swarm::create(run, 8, &files)
 }
 
-pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
+/// Upgrades the worker, takes it back, and then upgrades both machines.
+pub(super) fn from_package(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
+    let name = run.options.previous_deb.file_name().unwrap_or_default();
+    let previous = |machine: &Machine| {
+        machine
+            .sh(&format!(
+                "apt install --allow-downgrades ./{}",
+                name.display()
+            ))
+            .map(drop)
+    };
+    run.report
+        .step("the last release is installed, and gets an option", || {
+            swarm.both(previous)?;
+            // dpkg stops for a question if a file that the operator has edited changes in the package.
+            swarm.both(|machine| machine.sh(&format!("echo {OPTION} >>/etc/default/swarm-agent")))
+        })?;
+    install::form_swarm(run, swarm)?;
+    under_load(
+        run,
+        swarm,
+        &[
+            ("the package", &swarm.worker, &install::package),
+            ("the last release", &swarm.worker, &previous),
+            ("the package", &swarm.manager, &install::package),
+            ("the package", &swarm.worker, &install::package),
+        ],
+    )
+}
+
+pub(super) fn from_tarball(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     let report = &run.report;
     report.step("0.2.0 is installed as its tarball says", || {
         let install = format!("echo {OPTION} >/etc/default/swarm-agent\n{INSTALL}");
@@ -42,24 +72,38 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
         })
     })?;
     install::form_swarm(run, swarm)?;
-    let tasks = report.step("the manager's state belongs to nobody", || {
+    report.step("the manager's state belongs to nobody", || {
         swarm
             .manager
-            .prints("stat -c %U /var/lib/swarm/manager", "nobody")?;
-        swarm.processes()
+            .prints("stat -c %U /var/lib/swarm/manager", "nobody")
     })?;
+    under_load(
+        run,
+        swarm,
+        &[
+            ("the package", &swarm.manager, &install::package),
+            ("the package", &swarm.worker, &install::package),
+        ],
+    )
+}
+
+/// A package's name in the report, its machine, and the function that installs it.
+type Installation<'a> = (
+    &'a str,
+    &'a Machine,
+    &'a dyn Fn(&Machine) -> anyhow::Result<()>,
+);
+
+fn under_load(run: &Run, swarm: &Swarm, steps: &[Installation<'_>]) -> Result<(), Aborted> {
+    let report = &run.report;
+    let tasks = report.step("the tasks run", || swarm.processes())?;
     let loads = [&swarm.manager, &swarm.worker].map(|machine| Load::start(run, machine));
-    let upgraded = [&swarm.manager, &swarm.worker]
-        .into_iter()
-        .try_for_each(|machine| {
-            report.step(
-                &format!("apt installs the package on {}", machine.name),
-                || {
-                    install::package(machine)?;
-                    swarm.until_converged(run, 2)
-                },
-            )
-        });
+    let upgraded = steps.iter().try_for_each(|(what, machine, install)| {
+        report.step(&format!("apt installs {what} on {}", machine.name), || {
+            install(machine)?;
+            swarm.until_converged(run, 2)
+        })
+    });
     for load in loads {
         load.check(run);
     }
