@@ -404,7 +404,7 @@ mod tests {
         let text = help("node");
         assert!(text.starts_with("Usage:  swarm-manager node COMMAND\n\nManage Swarm nodes\n"));
         assert!(text.contains("\n  ls          List nodes in the swarm\n"));
-        assert!(help("").contains("\nSwarm Commands:\n  backup      Write a sealed backup"));
+        assert!(help("").contains("\nSwarm Commands:\n  backup      Write an encrypted backup"));
         assert!(help("").contains("\n  config      Manage Swarm configs\n"));
         assert!(help("swarm update").starts_with("Usage:  swarm-manager swarm update [OPTIONS]"));
     }

@@ -40,7 +40,7 @@ pub(crate) enum BackupError {
     Format(String),
     #[error("the backup needs feature level {level}: install version {written_by} or later")]
     Newer { level: u32, written_by: String },
-    #[error("the backup is sealed with another key")]
+    #[error("the backup is encrypted with another key")]
     WrongKey,
     #[error("the backup is truncated")]
     Truncated,

@@ -60,7 +60,10 @@ fn a_backup_has_every_object_and_opens_only_with_its_key() {
     assert!(objects(&read) == objects(&store));
     assert!(!String::from_utf8_lossy(&bytes).contains("confidential"));
     let refused = file::read(bytes.as_slice(), &key(2)).unwrap_err();
-    assert_eq!(refused.to_string(), "the backup is sealed with another key");
+    assert_eq!(
+        refused.to_string(),
+        "the backup is encrypted with another key"
+    );
 }
 
 #[test]

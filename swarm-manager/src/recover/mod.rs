@@ -151,7 +151,7 @@ pub(crate) fn run(
     if let Some(file) = &args.backup {
         let key = backup::write(dir, &sealer, &found, file)?.to_human();
         let file = file.display();
-        writeln!(output, "\nwrote {file}, sealed with this key: {key}")?;
+        writeln!(output, "\nwrote {file}, encrypted with this key: {key}")?;
     }
     if !args.changes() {
         return Ok(found.problems.is_empty());

@@ -122,7 +122,7 @@ fn assert_bad_backups_change_nothing(host: &Host, file: &str, key: &str) {
         (
             long.as_slice(),
             wrong_key.as_str(),
-            "sealed with another key",
+            "encrypted with another key",
         ),
     ] {
         fs::write(&bad, bytes).unwrap();

@@ -28,7 +28,7 @@ pub(super) fn backup_flags() -> Vec<Flag> {
         flag(
             "key-file",
             Kind::Text,
-            "Seal with the key in this file instead of a new one",
+            "Encrypt with the key in this file instead of a new one",
         ),
     ]
 }
@@ -48,7 +48,7 @@ pub(super) async fn backup(app: &mut App, matches: &Matches) -> Outcome {
     let response = app.client.post_stream(names::BACKUP_PATH, &[], &headers);
     let body = response.await?.into_body();
     let key_message = format!(
-        "The backup is sealed with the following key:\n\n    {key}\n\n\
+        "The backup is encrypted with the following key:\n\n    {key}\n\n\
          Store it in a password manager. It is not shown again, and without it\n\
          the backup cannot be restored."
     );

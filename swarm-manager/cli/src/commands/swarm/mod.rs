@@ -77,7 +77,7 @@ pub(super) const COMMANDS: &[Command] = &[
 
 pub(super) const BACKUP: Command = leaf(
     "backup",
-    "Write a sealed backup of the swarm's state",
+    "Write an encrypted backup of the swarm's state",
     "[OPTIONS] --output FILE",
     Arguments::None,
     (backup::backup_flags, handler!(backup::backup)),
