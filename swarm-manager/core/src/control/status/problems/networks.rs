@@ -1,11 +1,12 @@
 //! The problems of networks.
 
-use alloc::format;
+use alloc::{format, string::String};
 
 use swarm_model::{
     host_routes,
     requests::{Problem, ProblemKind},
     store::Store,
+    types::{NetworkSpec, STACK_LABEL},
 };
 
 pub(super) fn problems(store: &Store) -> impl Iterator<Item = Problem> {
@@ -13,11 +14,37 @@ pub(super) fn problems(store: &Store) -> impl Iterator<Item = Problem> {
         let (spec, name) = (&network.spec, &network.spec.annotations.name);
         let cause = host_routes::overlap(spec, network.allocation?.subnet, store.nodes())?;
         let summary = format!("the network {name} overlaps a network of the hosts");
-        let flag = if spec.ingress { " --ingress" } else { "" };
-        let remedy = format!(
-            "swarm-manager network rm {name}   # once no service uses it\nswarm-manager network create --driver overlay{flag} {name}"
-        );
         let problem = Problem::new(ProblemKind::SubnetOverlap, Problem::SWARM, summary);
-        Some(problem.because(cause).then(remedy))
+        Some(problem.because(cause).then(remedy(spec)))
     })
+}
+
+/// The remedy has no complete `network create`, which would drop encryption and isolation.
+fn remedy(spec: &NetworkSpec) -> String {
+    let name = &spec.annotations.name;
+    match spec.annotations.labels.get(STACK_LABEL) {
+        Some(stack) => format!(
+            "swarm-manager stack rm {stack}   # stops it; then deploy it again, with a free subnet if its file names one"
+        ),
+        None => format!(
+            "swarm-manager network inspect {name}   # then remove it, and create it with the same options and labels and a free --subnet"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remedy_for_an_overlap_creates_no_bare_network() {
+        let mut spec = NetworkSpec::default();
+        spec.annotations.name = "back".into();
+        let command = |spec: &NetworkSpec| remedy(spec).split("   #").take(1).collect::<String>();
+        assert_eq!(command(&spec), "swarm-manager network inspect back");
+        spec.annotations
+            .labels
+            .insert(STACK_LABEL.into(), "shop".into());
+        assert_eq!(command(&spec), "swarm-manager stack rm shop");
+    }
 }
