@@ -1,6 +1,8 @@
 //! Finds out whether this kernel takes the programs, whatever its version. Nothing is pinned or
 //! attached.
 
+use std::error::Error as _;
+
 use aya::programs::ProgramError;
 use swarm_abi::{Addr, config::Config};
 
@@ -42,7 +44,13 @@ fn reason(error: &DataPathError) -> String {
         ..
     } = error
     else {
-        return error.to_string().lines().take(1).collect();
+        let causes = std::iter::successors(error.source(), |it| (*it).source());
+        let errno = causes
+            .last()
+            .map(|it| format!(": {it}"))
+            .unwrap_or_default();
+        let text: String = error.to_string().lines().take(1).collect();
+        return format!("{}{errno}", text.trim_end_matches(&errno));
     };
     let log = verifier_log.to_string();
     let last = log

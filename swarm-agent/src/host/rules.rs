@@ -26,7 +26,7 @@ pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, 
     // Routes only guide the subnet allocator, so the data path does not wait for them.
     match route::outside(netlink, &links).await {
         Ok(routes) => {
-            network.routes = host_routes::summarise(routes.into_iter().map(|it| it.0).collect())
+            network.routes = host_routes::summarise(routes.into_iter().map(|it| it.0).collect());
         }
         Err(error) => {
             tracing::warn!(%error, "cannot read the host's routes; new networks may overlap them")

@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::route::{
-    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteScope, RouteType,
+    RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteScope, RouteType,
 };
 use rtnetlink::RouteMessageBuilder;
 
@@ -162,6 +162,7 @@ impl Netlink {
             .routes()
             .await?
             .iter()
+            .filter(|it| !it.header.flags.contains(RouteFlags::Cloned)) // a cached path MTU
             .filter_map(Destination::read)
             .collect())
     }
