@@ -13,7 +13,7 @@ const OUTPUT: &str = "docs/performance.svg";
 type Headline = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const GROUPS: [(&str, &[Headline]); 4] = [
+const GROUPS: [(&str, &[Headline]); 5] = [
     ("Against Docker Swarm", &[
         ("HTTP requests, task to task", ["wrk: address", "req/s", "Docker, address"]),
         ("HTTP connections, task to task", ["wrk, close: address", "con/s", "Docker, address"]),
@@ -21,6 +21,12 @@ const GROUPS: [(&str, &[Headline]); 4] = [
         ("DNS queries", ["dnsperf", "req/s", "Docker, embedded DNS"]),
         ("Time to start 50 replicas", ["50 replicas run", "s", "dockerd"]),
         ("Memory at rest", ["memory at rest (PSS)", "MiB", "dockerd"]),
+    ]),
+    ("Against IPVS, under emulation", &[
+        ("Time of a request, virtual IP", ["VIP", "us", "IPVS, VIP"]),
+        ("Connections, virtual IP", ["VIP", "con/s", "IPVS, VIP"]),
+        ("Time of a request, routing mesh", ["mesh", "us", "IPVS, mesh"]),
+        ("Connections, routing mesh", ["mesh", "con/s", "IPVS, mesh"]),
     ]),
     ("Against nftables on the same path", &[
         ("Connections, task on the same node", ["port, task here", "con/s", "nftables, here"]),
