@@ -1,6 +1,6 @@
 #!/bin/sh
 # Deploys a stack from a pipeline, and fails unless its services run the new version. It needs
-# ssh and a `docker`, which may be Docker's client or ours. docs/remote.md walks through it.
+# ssh and a `docker`, which may be Docker's client or ours. docs/operate/remote.md walks through it.
 #
 #   DOCKER_HOST=ssh://deploy@192.0.2.11 ./pipeline.sh web.yml site
 set -eu

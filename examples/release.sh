@@ -1,6 +1,6 @@
 #!/bin/sh
 # Releases a new image of one service from a pipeline, and fails unless the service runs it. It needs
-# a `docker`, which may be Docker's client or ours. docs/users.md walks through it.
+# a `docker`, which may be Docker's client or ours. docs/operate/users.md walks through it.
 #
 #   SWARM_USER=$(base64 <ci.tar) ./release.sh site_web example/web:2
 set -eu

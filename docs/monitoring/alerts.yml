@@ -1,5 +1,5 @@
 # Prometheus alerting rules for a swarm. They fire for the problems that `swarm-manager status` lists,
-# and for nothing else. docs/monitoring/README.md says how to use them.
+# and for nothing else. docs/operate/monitoring.md says how to use them.
 groups:
   - name: swarm
     rules:

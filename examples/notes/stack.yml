@@ -1,5 +1,5 @@
 # An application on port 5000 with PostgreSQL: migrations run before it, its password can be changed
-# under load, and restic saves a dump every night. docs/postgres.md walks through it.
+# under load, and restic saves a dump every night. docs/tutorials/postgres.md walks through it.
 #
 #   for name in db_password app_password restic_password; do openssl rand -hex 16 >$name; done
 #   swarm-manager secret create notes_db_password db_password

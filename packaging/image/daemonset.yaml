@@ -1,4 +1,4 @@
-# One agent on every host, with the host's containerd. docs/agent-image.md explains it.
+# One agent on every host, with the host's containerd. docs/start/install.md explains it.
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -36,7 +36,7 @@ spec:
           imagePullPolicy: IfNotPresent
           securityContext:
             privileged: true
-          # Every variable of docs/reference.md works here. Paths are the host's.
+          # Every variable of docs/reference/options.md works here. Paths are the host's.
           env:
             - name: SWARM_CONTAINERD
               value: /run/containerd/containerd.sock

@@ -5,7 +5,7 @@
 //! - `run`: `bench`, `compat`, `demo`, `fuzz`, `sim` and `soak`
 //! - `test`, `check`, `fix`
 //! - `verify`, `dist`
-//! - `docs`: the reference and the parser of `--help`
+//! - `docs`: the manual, its book and its reference, and the parser of `--help`
 //! - `build`, and below it `ebpf` and `setup`
 //! - `crates`, `phase`, `process`, `workspace`
 
@@ -71,7 +71,9 @@ enum Command {
     Verify,
     /// Format and apply the tools' automatic fixes
     Fix,
-    /// Regenerate docs/reference.md from the agent's options
+    /// Build the manual as an mdBook
+    Book,
+    /// Regenerate the reference of options and commands
     Reference,
     /// Lint the workspace for aarch64, and check its rustdoc
     Arm64,
@@ -107,6 +109,7 @@ fn dispatch() -> anyhow::Result<ExitCode> {
         Command::Soak(options) => run::soak::run(&options),
         Command::Verify => phase::with_summary(verify::run),
         Command::Fix => fix::run(),
+        Command::Book => docs::book::run(),
         Command::Reference => docs::reference::run(),
         Command::Arm64 => verify::arm64(),
         Command::Dist(options) => dist::run(&options),

@@ -1,4 +1,4 @@
-//! The limits of requests and of the model, which `docs/limits.md` states. They are far above real
+//! The limits of requests and of the model, which the manual states. They are far above real
 //! use, and keep one request from taking a manager's memory or time. Stored objects may exceed
 //! them, because earlier releases had none.
 

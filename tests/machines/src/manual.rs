@@ -4,9 +4,9 @@
 use anyhow::Context as _;
 
 const PAGES: [&str; 3] = [
-    include_str!("../../../docs/install.md"),
-    include_str!("../../../docs/getting-started.md"),
-    include_str!("../../../docs/migrating.md"),
+    include_str!("../../../docs/start/install.md"),
+    include_str!("../../../docs/start/getting-started.md"),
+    include_str!("../../../docs/start/migrating.md"),
 ];
 
 /// The manager's address in the manual.

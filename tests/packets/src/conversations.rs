@@ -35,7 +35,7 @@ const PORT: u16 = 40_000;
 const PORTS: u16 = 12;
 /// First source port of conversations without a translation. A direct one and a translated one of
 /// the same task to the same end, from the same port, cannot be told apart ("Source-port
-/// collisions" in docs/limits.md).
+/// collisions" in docs/internals/datapath/limits.md).
 const DIRECT_PORT: u16 = 50_000;
 
 /// One 5-tuple's packets and their replies.

@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context as _;
 
 use super::{copy, man, notices, write};
-use crate::{build::Binaries, process};
+use crate::{build::Binaries, docs::manual, process};
 
 /// Files and directories of the checkout, and the directory of the host that each is copied into.
 const COPIED: &[(&str, &str)] = &[
@@ -24,18 +24,6 @@ const COPIED: &[(&str, &str)] = &[
     ),
     ("packaging/host-setup", "usr/libexec/swarm"),
     ("packaging/run-docker", "usr/libexec/swarm"),
-    // The manual keeps the layout of the checkout, so that its links work.
-    ("README.md", MANUAL),
-    ("ARCHITECTURE.md", MANUAL),
-    ("CONTRIBUTING.md", MANUAL),
-    ("CHANGELOG.md", MANUAL),
-    ("SECURITY.md", MANUAL),
-    ("examples", MANUAL),
-    ("LICENSE-APACHE", MANUAL),
-    ("LICENSE-MIT", MANUAL),
-    ("docs", MANUAL),
-    ("tests/COVERAGE.md", "usr/share/doc/swarm/tests"),
-    ("packaging/image", "usr/share/doc/swarm/packaging"),
     ("packaging/copyright", MANUAL),
 ];
 
@@ -56,6 +44,7 @@ pub(super) fn stage(source: &Path, binaries: &Binaries, tree: &Path) -> anyhow::
     for (from, to) in COPIED {
         copy(&source.join(from), &tree.join(to))?;
     }
+    manual::copy(source, &tree.join(MANUAL))?;
     copy(&binaries.page.join("."), &tree.join(PAGE))
         .context("the web page is missing: `cargo xtask build` puts it beside the binaries")?;
     write(&tree.join(MANUAL).join(notices::FILE), &notices::text()?)?;

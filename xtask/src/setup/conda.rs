@@ -21,6 +21,8 @@ const TOOLS: &[(Need, Package)] = &[
     (Need::ThirdParty, plain("traefik", "3.7.1")),
     (Need::ThirdParty, NODE),
     (Need::Browser, NODE),
+    (Need::Book, plain("mdbook", "0.5.2")),
+    (Need::Book, plain("mdbook-mermaid", "0.17.0")),
     (Need::Lint, plain("actionlint", "1.7.12")),
     (Need::Lint, plain("biome", "2.4.10")),
     (Need::Lint, plain("cargo-deny", "0.19.0")),

@@ -46,6 +46,8 @@ pub(crate) enum Need {
     Browser,
     /// `cargo xtask verify`
     Lint,
+    /// `cargo xtask book`
+    Book,
     /// `cargo xtask arm64`
     Arm64,
 }
@@ -112,6 +114,7 @@ fn download(needs: &[Need]) -> anyhow::Result<()> {
             | Need::Test
             | Need::NewClient
             | Need::Browser
+            | Need::Book
             | Need::Lint => {}
         }
     }

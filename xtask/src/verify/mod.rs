@@ -14,7 +14,7 @@ use anyhow::ensure;
 use crate::{
     build::{self, Compiler},
     crates,
-    docs::reference,
+    docs::{book, manual, reference},
     ebpf,
     phase::phase,
     process,
@@ -22,14 +22,14 @@ use crate::{
 };
 
 pub(crate) fn run() -> anyhow::Result<()> {
-    setup::run(&[Need::Lint, Need::Page])?;
+    setup::run(&[Need::Lint, Need::Book, Need::Page])?;
     phase("lints without a compiler", check_sources)?;
     phase("clippy", || {
         let for_bpf = passes(ebpf::cargo("clippy").args(["--", "-D", "warnings"]))?;
         report(&[("clippy for BPF", for_bpf), ("clippy", clippy_passes()?)])
     })?;
-    let agent = build::build(Compiler::Plain, &[])?.agent;
-    report(&[("reference", reference::is_current(&agent)?)])
+    let binaries = build::build(Compiler::Plain, &[])?;
+    report(&[("reference", reference::is_current(&binaries)?)])
 }
 
 /// The checks that take seconds, so that a typo fails before anything is compiled.
@@ -62,6 +62,8 @@ fn check_sources() -> anyhow::Result<()> {
         ("import cycles", import_cycles::check()?),
         ("layers", layers::check()?),
         ("Markdown pages", markdown::check()?),
+        ("manual", manual::check()?),
+        ("book", book::build()?.exists()),
     ])
 }
 

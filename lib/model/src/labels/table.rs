@@ -1,4 +1,4 @@
-//! Every `swarm.*` label. Refusals, warnings and the table in `docs/reference.md` follow from these
+//! Every `swarm.*` label. Refusals, warnings and `docs/reference/labels.md` follow from these
 //! rows, so a new label is one row beside the code that acts on it.
 
 use alloc::{
@@ -194,7 +194,7 @@ pub const LABELS: &[Label] = &[
         name: policy::ALLOW,
         suffix: ".NAME",
         of: &[Service],
-        value: Some(("[rules](policy.md#rules)", |it| {
+        value: Some(("[rules](../network/policy.md#rules)", |it| {
             text(policy::check_values(it, policy::ALLOW))
         })),
         effect: "Who may connect to the service.",
@@ -204,7 +204,7 @@ pub const LABELS: &[Label] = &[
         name: policy::EGRESS,
         suffix: ".NAME",
         of: &[Service],
-        value: Some(("[rules](policy.md#rules)", |it| {
+        value: Some(("[rules](../network/policy.md#rules)", |it| {
             text(policy::check_values(it, policy::ALLOW))
         })),
         effect: "What the service may reach outside its networks.",
@@ -214,7 +214,7 @@ pub const LABELS: &[Label] = &[
         name: policy::ISOLATE,
         suffix: ".NAME",
         of: &[Network],
-        value: Some(("[rules](policy.md#rules)", |it| {
+        value: Some(("[rules](../network/policy.md#rules)", |it| {
             text(policy::check_values(it, policy::ISOLATE))
         })),
         effect: "Who may connect to the network's members.",
@@ -245,7 +245,8 @@ pub const LABELS: &[Label] = &[
                 text(start::dependencies(it))
             }),
         ),
-        effect: "The service's rollouts [wait](start-order.md) until these conditions are met.",
+        effect: "The service's rollouts [wait](../run/start-order.md) until these conditions are \
+            met.",
         ..PLAIN
     },
     Label {
@@ -253,14 +254,14 @@ pub const LABELS: &[Label] = &[
         of: &[Service],
         value: Some(("a version, such as `1.4.2`", |it| text(start::release(it)))),
         effect: "A rollout also waits until the others have \
-            [the same value](start-order.md#with-dockers-client).",
+            [the same value](../run/start-order.md#with-dockers-client).",
         ..PLAIN
     },
     Label {
         name: cron::SCHEDULE,
         of: &[Service],
         value: Some((
-            "[a cron expression](cron.md#schedules): `30 3 * * *`",
+            "[a cron expression](../run/cron.md#schedules): `30 3 * * *`",
             read_cron,
         )),
         effect: "The job runs at these times, and not when it is created or updated.",
@@ -305,8 +306,8 @@ pub const LABELS: &[Label] = &[
         name: rebalance::LABEL,
         of: &[Service],
         value: Some(("`auto`", rebalance::check)),
-        effect: "Tasks [move](rebalancing.md) to nodes with less load, once those have been ready \
-            for five minutes.",
+        effect: "Tasks [move](../run/rebalancing.md) to nodes with less load, once those have \
+            been ready for five minutes.",
         ..PLAIN
     },
     Label {
@@ -315,8 +316,8 @@ pub const LABELS: &[Label] = &[
         value: Some(("`keep`, `move`, `cache` or `none`", |it| {
             text(volume::check(it))
         })),
-        effect: "Whether tasks [stay with their volumes](volumes.md#policies), and whether a \
-            drain moves the data. The swarm's label is the default.",
+        effect: "Whether tasks [stay with their volumes](../run/volumes.md#volume-policies), and \
+            whether a drain moves the data. The swarm's label is the default.",
         ..PLAIN
     },
     Label {
@@ -324,15 +325,15 @@ pub const LABELS: &[Label] = &[
         of: &[Service],
         value: Some(("`one` or `many`", |it| text(volume::check(it)))),
         effect: "Whether its tasks may write to a volume [beside other \
-            writers](volumes.md#one-writer).",
+            writers](../run/volumes.md#one-writer).",
         ..PLAIN
     },
     Label {
         name: volume::MAX_DOWNTIME,
         of: &[Service, Swarm],
         value: Some(("a duration; default `60s`", |it| text(volume::check(it)))),
-        effect: "How long the last pass of a [move](volumes.md#move-a-volume) may take. The \
-            swarm's label is the default.",
+        effect: "How long the last pass of a [move](../run/volumes.md#move-a-volume) may take. \
+            The swarm's label is the default.",
         ..PLAIN
     },
     Label {
@@ -341,22 +342,22 @@ pub const LABELS: &[Label] = &[
         value: Some(("a schedule, at most once a minute", |it| {
             text(volume::check(it))
         })),
-        effect: "When its volumes are copied to a [standby](standby.md) on another node.",
+        effect: "When its volumes are copied to a [standby](../run/standby.md) on another node.",
         ..PLAIN
     },
     Label {
         name: volume::MAX_FREEZE,
         of: &[Service, Swarm],
         value: Some(("a duration; default `5s`", |it| text(volume::check(it)))),
-        effect: "How long such a copy may [freeze](standby.md#the-freeze) the containers. The \
-            swarm's label is the default.",
+        effect: "How long such a copy may [freeze](../run/standby.md#the-freeze) the containers. \
+            The swarm's label is the default.",
         ..PLAIN
     },
     Label {
         name: ingress_address::ADDRESS,
         of: &[Swarm],
         value: Some(("an address of each family", ingress_address::check)),
-        effect: "The [ingress addresses](ingress-address.md), as `swarm update \
+        effect: "The [ingress addresses](../network/ingress-address.md), as `swarm update \
             --ingress-address` sets them.",
         instead: "use swarm update --ingress-address",
         ..PLAIN
@@ -376,14 +377,16 @@ pub const LABELS: &[Label] = &[
             "values of `docker run --device`: `/dev/fuse,vendor.com/gpu=all`",
             devices::check,
         )),
-        effect: "The tasks get these [devices](devices.md), on nodes that allow and have them.",
+        effect: "The tasks get these [devices](../run/devices.md), on nodes that allow and have \
+            them.",
         ..PLAIN
     },
     Label {
         name: devices::PRIVILEGED,
         of: &[Task],
         value: Some(("`true`, `false`", devices::check)),
-        effect: "The tasks are [privileged](devices.md#privileged-tasks), on nodes that allow it.",
+        effect: "The tasks are [privileged](../run/devices.md#privileged-tasks), on nodes that \
+            allow it.",
         ..PLAIN
     },
     Label {
@@ -411,8 +414,8 @@ pub const LABELS: &[Label] = &[
     Label {
         name: IMPORT_PARKED,
         of: &[Service],
-        effect: "[`import docker`](migrating.md) keeps the replicas and ports of a parked service \
-            here.",
+        effect: "[`import docker`](../start/migrating.md) keeps the replicas and ports of a parked \
+            service here.",
         ..PLAIN
     },
     Label {

@@ -53,8 +53,11 @@ fn the_reference_has_the_table_of_labels() {
             + " |\n"
     });
     let table = format!("|---|---|---|---|\n{}\n", rows.collect::<String>());
-    let page = include_str!("../../../../docs/reference.md");
-    assert!(page.contains(&table), "docs/reference.md needs:\n{table}");
+    let page = include_str!("../../../../docs/reference/labels.md");
+    assert!(
+        page.contains(&table),
+        "docs/reference/labels.md needs:\n{table}"
+    );
 }
 
 #[test]

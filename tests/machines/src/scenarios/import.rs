@@ -1,4 +1,4 @@
-//! The recipe of `docs/migrating.md` on two machines with Debian's dockerd. This kernel has IPVS,
+//! The recipe of `docs/start/migrating.md` on two machines with Debian's dockerd. This kernel has IPVS,
 //! so a port of the routing mesh really changes hands.
 
 use std::{net::SocketAddr, time::Instant};

@@ -1,4 +1,4 @@
-//! `examples/notes`, step by step as in `docs/postgres.md`, while a client stores notes.
+//! `examples/notes`, step by step as in `docs/tutorials/postgres.md`, while a client stores notes.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! A host whose agent runs from the image, with the commands of `docs/agent-image.md`.
+//! A host whose agent runs from the image, with the commands of `docs/start/install.md`.
 
 use std::{env, fs, net::SocketAddr, os::unix::fs::MetadataExt as _, path::Path, process};
 

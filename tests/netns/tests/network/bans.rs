@@ -180,7 +180,7 @@ impl Fail2ban {
             "[Definition]\nloglevel = INFO\nlogtarget = STDERR\nsyslogsocket = auto\nsocket = {own}/socket\npidfile = {own}/pid\ndbfile = None\n"
         );
         // Ubuntu's default backend, and that of the manual's jail.
-        let mut manual = include_str!("../../../../docs/bans.md").lines();
+        let mut manual = include_str!("../../../../docs/network/firewall.md").lines();
         let backend = manual
             .find(|it| it.starts_with("backend"))
             .unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The command lines in `docs/debugging.md`.
+//! The command lines in `docs/operate/troubleshooting.md`.
 
 use std::{fs, process::Command};
 
@@ -39,7 +39,7 @@ fn every_command_of_the_debugging_guide_works() {
     for name in ["client", "db"] {
         swarm.create(name, 1, &["--network=app"]).unwrap();
     }
-    let guide = include_str!("../../../../docs/debugging.md");
+    let guide = include_str!("../../../../docs/operate/troubleshooting.md");
     let lines = guide.split(['`', '\n']).map(str::trim);
     let commands: Vec<_> = lines
         .filter_map(|line| Some((line, command(&swarm, line)?)))

@@ -1,4 +1,4 @@
-//! `docs/lost-host.md`, with each of three hosts cut off in turn under load. The commands and their
+//! `docs/tutorials/lost-host.md`, with each of three hosts cut off in turn under load. The commands and their
 //! output are read from the guide.
 
 use std::{collections::BTreeSet, fs};
@@ -31,7 +31,8 @@ fn shape(line: &str) -> String {
 
 impl<'s> Guide<'s> {
     fn read(swarm: &'s Swarm) -> Self {
-        let text = fs::read_to_string(format!("{EXAMPLES}/../docs/lost-host.md")).unwrap();
+        let text =
+            fs::read_to_string(format!("{EXAMPLES}/../docs/tutorials/lost-host.md")).unwrap();
         let text = text
             .replace("\\\n", "")
             .replace("192.0.2.10", &swarm.lab.free_ip().to_string());

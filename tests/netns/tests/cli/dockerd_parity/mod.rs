@@ -34,7 +34,7 @@ const VOLATILE: &[&str] = &[
     ".execDuration",
 ];
 
-/// The differences that `docs/compat.md` lists.
+/// The differences that `docs/reference/compat.md` lists.
 const DIFFERENT: &[&str] = &[
     ".GraphDriver",
     "container.Driver",

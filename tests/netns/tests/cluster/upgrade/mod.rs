@@ -212,7 +212,7 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
 
-/// The recipe of `docs/upgrade.md`, with clients that send requests all the time and a task on each
+/// The recipe of `docs/operate/upgrade.md`, with clients that send requests all the time and a task on each
 /// host that counts into its log.
 #[test]
 fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
