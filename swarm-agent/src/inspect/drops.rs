@@ -73,7 +73,7 @@ fn advice(reason: DropReason) -> &'static str {
             "Multicast stays within one network, and the ingress network carries none. A task that publishes ports has to name the interface of its own network."
         }
         R::MulticastRate => {
-            "A container sends more multicast than its limit allows: see docs/limits.md."
+            "A container sends more multicast than its limit allows: see docs/reference/limits.md."
         }
         R::RouterAdvertisement => {
             "A container has sent a router advertisement or a redirect. Routes come from the agent alone."
@@ -134,7 +134,7 @@ fn advice(reason: DropReason) -> &'static str {
             "The node has no route to this address: check `ip route get ADDRESS`. Or it is on a network that the sender is not connected to."
         }
         R::NotAllowed => {
-            "The published port or the node has an allow list, and this client is not on it: see docs/networking.md. Or a machine behind this host has sent into the ingress network: it has to use a published port."
+            "The published port or the node has an allow list, and this client is not on it: see docs/network/firewall.md. Or a machine behind this host has sent into the ingress network: it has to use a published port."
         }
         R::Banned => {
             "A ban covers the client's address. `swarm-manager ban ls ADDRESS` on this node shows which one, and `ban rm` removes it."
@@ -146,7 +146,7 @@ fn advice(reason: DropReason) -> &'static str {
             "A client sends so many packets to ports without a backend that the replies are rate limited. Stop the sender, or drop its packets in a firewall."
         }
         R::NoTunnel => {
-            "The two nodes have not exchanged WireGuard keys yet. If the number grows, see the encrypted networks in docs/networking.md."
+            "The two nodes have not exchanged WireGuard keys yet. If the number grows, see the encrypted networks in docs/network/overlays.md."
         }
         R::Cleartext => {
             "A packet of an encrypted network arrived unencrypted: a node sent it so, or it is spoofed. If the number grows, look for a node with another version."
