@@ -57,7 +57,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [full-hosts, full-sim, full-properties, full-packages, full-lint]
+        part: [full-hosts, full-sim, full-properties, full-packages, full-lint, arm64]
     runs-on: ubuntu-24.04
     container: *debian
     timeout-minutes: 180

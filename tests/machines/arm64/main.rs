@@ -24,7 +24,7 @@ use swarm_tests_netns::Swarm;
 
 use crate::guest::{Guest, TIMEOUT};
 
-const PAGE: &str = "#!/bin/sh\necho\necho $(busybox uname -m) $REMOTE_ADDR\n";
+const PAGE: &str = "#!/bin/sh\nprintf '\\r\\n'\necho $(busybox uname -m) $REMOTE_ADDR\n";
 const START_AGENT: &str = "setsid swarm-agent >/dev/console 2>&1 & echo $! >/agent.pid";
 /// The node, the architecture and the published port of each service, which has its node's name.
 const SERVICES: [(&str, &str, u16); 2] = [("host1", "x86_64", 8001), ("arm", "aarch64", 8002)];

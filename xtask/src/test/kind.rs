@@ -39,7 +39,7 @@ pub(super) enum Kind {
     Main,
     /// The gate's list of further tests on whole hosts, and the check of its budget
     Gate,
-    /// The release tier: the next five kinds
+    /// The release tier: the next six kinds
     Full,
     /// Part of full: the other tests on whole hosts, with third-party programs and the browser
     FullHosts,
@@ -51,6 +51,8 @@ pub(super) enum Kind {
     FullPackages,
     /// Part of full: rustdoc, and clippy for arm64
     FullLint,
+    /// Part of full: packets and a node on arm64, emulated
+    Arm64,
     /// The tests of the crates and of the web page, and packets through the programs on the host
     Unit,
     /// All tests on whole hosts in network namespaces
@@ -65,8 +67,6 @@ pub(super) enum Kind {
     Kernels,
     /// The package on emulated Debian machines, through reboots and power cuts; nightly
     Machines,
-    /// Packets and a node on arm64, emulated; only when named
-    Arm64,
     /// The executor with the containerd of Debian's other suites; nightly
     Containerd,
 }
@@ -83,6 +83,7 @@ impl Kind {
             Self::FullProperties,
             Self::FullPackages,
             Self::FullLint,
+            Self::Arm64,
         ]
     }
 

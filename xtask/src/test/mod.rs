@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The size of the target directory after `main`, and after `full`.
-const BUILD_GIB: (u64, u64) = (8, 14);
+const BUILD_GIB: (u64, u64) = (8, 20);
 /// The release that stands for a node without the features of 0.4.0.
 const OLDEST_PEER: &str = "0.3.0";
 /// The seed of `full-properties`, if that is not to be a new one.
@@ -56,7 +56,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let booted = kernels::chosen(&options.kernel, &options.arguments)?;
     let mut kinds: Vec<Kind> = options.kinds.iter().flat_map(|it| it.parts()).collect();
     if options.kinds.contains(&Kind::Full) && !options.arguments.is_empty() {
-        kinds.retain(|kind| *kind != Kind::FullLint);
+        kinds.retain(|kind| !matches!(kind, Kind::FullLint | Kind::Arm64));
     }
     check_options(&kinds, options)?;
     with_summary(|| {
