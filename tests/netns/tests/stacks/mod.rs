@@ -211,8 +211,13 @@ fn classic(swarm: &Swarm) {
 }
 
 fn a_lost_rule_is_named(swarm: &Swarm) {
-    let label = "swarm.policy.allow.suggested=outside:80/tcp";
-    let update = format!("service update --detach --label-add {label} old_page");
+    let labels = [
+        "swarm.policy.allow.suggested=outside:80/tcp",
+        "swarm.traffic.allow=10.0.0.0/8",
+        "swarm.volume.policy=keep",
+    ];
+    let added = labels.join(" --label-add ");
+    let update = format!("service update --detach --label-add {added} old_page");
     swarm.run(&update).unwrap();
     let mut client = swarm.manager().swarm_command();
     let client = client
@@ -222,8 +227,12 @@ fn a_lost_rule_is_named(swarm: &Swarm) {
     let output = client.args(deploy).output().unwrap();
     let warned = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{warned}");
-    let expected = format!("old_page loses the label {label}");
-    assert!(warned.contains(&expected), "{warned}");
+    for label in labels {
+        assert!(
+            warned.contains(&format!("old_page loses the label {label}")),
+            "{warned}"
+        );
+    }
 }
 
 fn is_gone(swarm: &Swarm) {

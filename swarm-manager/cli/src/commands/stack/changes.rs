@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 use swarm_api::network::{NetworkCreate, NetworkResource};
+use swarm_model::network_options::ENCRYPTED;
 use swarm_model::types::NetworkDriver;
 
 /// The option that the managers add to every network.
@@ -21,12 +22,14 @@ pub(super) fn between(old: &Value, new: &Value) -> Vec<String> {
 /// the file leaves out are the swarm's choice.
 pub(super) fn of_network(known: &NetworkResource, wanted: &NetworkCreate) -> Vec<&'static str> {
     let mut options = known.options.clone().unwrap_or_default();
-    // A plugin adds options of its own.
+    // A plugin adds options of its own, and the swarm's default may add encryption.
     let is_plugin = NetworkDriver::from(known.driver.as_str())
         .plugin()
         .is_some();
-    options
-        .retain(|name, _| (name != VNI_OPTION && !is_plugin) || wanted.options.contains_key(name));
+    options.retain(|name, value| {
+        let encrypts = name == ENCRYPTED && ["", "true"].contains(&value.as_str());
+        (name != VNI_OPTION && !encrypts && !is_plugin) || wanted.options.contains_key(name)
+    });
     let pools = known.ipam.config.as_deref().unwrap_or_default();
     let fits = |wanted: &str, known: &str| wanted.is_empty() || wanted == known;
     let has_pools = wanted.ipam.config.iter().flatten().all(|pool| {
@@ -110,7 +113,7 @@ mod tests {
     #[test]
     fn a_network_differs_only_in_what_the_file_says() {
         let known = json!({
-            "Driver": "overlay", "Options": {VNI_OPTION: "4097"}, "Labels": {"a": "b"},
+            "Driver": "overlay", "Options": {VNI_OPTION: "4097", "encrypted": ""}, "Labels": {"a": "b"},
             "IPAM": {"Driver": "default", "Config": [{"Subnet": "10.0.1.0/24", "Gateway": "10.0.1.1"}]},
         });
         let known = serde_json::from_value(known).unwrap();
@@ -118,7 +121,7 @@ mod tests {
         let same = json!({"Driver": "overlay", "Labels": {"a": "b"}, "IPAM": {"Config": [{"Subnet": "10.0.1.0/24"}]}});
         assert!(differing(same).is_empty());
         let other = json!({
-            "Driver": "overlay", "Internal": true, "Options": {"encrypted": ""},
+            "Driver": "overlay", "Internal": true, "Options": {"encrypted": "false"},
             "IPAM": {"Config": [{"Subnet": "10.0.2.0/24"}]},
         });
         assert_eq!(

@@ -90,12 +90,16 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     wait::for_stack(app, &services, has_order, matches.on("quiet")).await
 }
 
-/// Warns of policy labels that the files lack, such as those that `policy suggest` has proposed.
+/// Warns of labels that protect traffic or data, and that the files lack.
 fn warn_of_lost_rules(app: &mut App, plan: &Plan, swarm: &Existing) -> Outcome {
     for Planned { spec, .. } in &plan.services {
         let known = swarm.services.get(&spec.name);
         for (label, value) in known.iter().flat_map(|it| &it.spec.labels) {
-            if policy::is_label(label) && !spec.labels.contains_key(label) {
+            let protects = policy::is_label(label)
+                || ["swarm.traffic.allow", "swarm.volume."]
+                    .iter()
+                    .any(|it| label.starts_with(it));
+            if protects && !spec.labels.contains_key(label) {
                 let name = &spec.name;
                 app.warn(format_args!(
                     "WARNING: {name} loses the label {label}={value}, which the stack's files lack"
