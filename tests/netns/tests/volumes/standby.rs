@@ -75,8 +75,17 @@ fn a_copy_that_was_set_aside_becomes_the_data_again() {
     assert_eq!(rows_aside(&swarm, 1), ["1"]);
     let aside = swarm.run("volume ls --quiet --filter=name=aside").unwrap();
     let (aside, image) = (aside.trim(), swarm.lab.web_image());
-    let copy = format!("run --rm -v {aside}:/from -v data:/to {image} busybox cp -a /from/. /to");
-    swarm.run(&copy).unwrap();
+    let manual = include_str!("../../../../docs/run/standby.md");
+    let script = manual.split("sh -c '").nth(1).unwrap().split('\'').next();
+    let run = format!("run --rm -v {aside}:/from -v data:/to {image} busybox sh -c");
+    let mut copy = swarm.manager().swarm_command();
+    copy.args(run.split(' ')).args(script);
+    assert!(copy.status().unwrap().success());
+    assert_eq!(
+        copy.status().unwrap().code(),
+        Some(1),
+        "it has mixed two copies"
+    );
     swarm.run("volume adopt data host1").unwrap();
     assert_eq!(rows_on(&swarm, 1), "1");
 }
