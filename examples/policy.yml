@@ -1,5 +1,5 @@
 # Three tiers on one network. Labels allow only clients -> proxy -> api -> db, and no service can
-# connect to anything outside, though outside names still resolve. Set API_IMAGE to your own
+# connect to anything outside, or resolve its names. Set API_IMAGE to your own
 # application, which listens on port 80.
 #
 #   openssl rand -hex 16 | swarm-manager secret create shop_db_password -

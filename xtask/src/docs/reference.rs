@@ -18,8 +18,8 @@ use crate::{
 /// of its commands.
 const OWN_COMMANDS: &str = "backup, ban, config update, drops, flows, import docker, map, \
     network test, node stats, policy, recover, restore, secret update, service exec, \
-    service rebalance, service stats, stack deploy, status, swarm update, top, ui, user, verify, \
-    volume adopt, volume ls, volume move, volume sync";
+    service rebalance, service stats, stack config, stack deploy, status, swarm init, \
+    swarm update, top, ui, user, verify, volume adopt, volume ls, volume move, volume sync";
 
 /// Builds the binaries and rewrites the generated parts.
 pub(crate) fn run() -> anyhow::Result<()> {
@@ -104,7 +104,7 @@ fn sections(binary: &Path, path: &[&str], global: &Help) -> anyhow::Result<Strin
 
 fn flag_row(flag: &Entry) -> String {
     // Docker's text for `--format` goes on for ten lines.
-    let text = if flag.text.contains("'table TEMPLATE'") {
+    let text = if flag.text.contains("go/formatting") {
         "`table`, `json` or a Go template"
     } else {
         &flag.text
