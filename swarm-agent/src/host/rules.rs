@@ -29,7 +29,7 @@ pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, 
             network.routes = host_routes::summarise(routes.into_iter().map(|it| it.0).collect());
         }
         Err(error) => {
-            tracing::warn!(%error, "cannot read the host's routes; new networks may overlap them")
+            tracing::warn!(%error, "cannot read the host's routes; new networks may overlap them");
         }
     }
     network.ipsec = xfrm::policies().await?;

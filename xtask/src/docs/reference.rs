@@ -47,7 +47,7 @@ fn stale(binaries: &Binaries) -> anyhow::Result<Vec<(&'static str, String)>> {
     for command in OWN_COMMANDS.split(", ") {
         commands += &sections(
             &binaries.manager,
-            &Vec::from_iter(command.split(' ')),
+            &command.split(' ').collect::<Vec<_>>(),
             &Help::default(),
         )?;
     }
