@@ -12,7 +12,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     process::run(process::cargo().args(stats))
 }
 
-/// `cargo VERB` for the eBPF crate, with the settings and the target directory of that script.
+/// `cargo VERB` for the eBPF crate, with that script's profile and target directory, but not its
+/// linker flag.
 pub(crate) fn cargo(verb: &str) -> Command {
     let mut cargo = process::cargo();
     cargo

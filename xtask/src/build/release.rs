@@ -5,7 +5,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
-    thread,
 };
 
 use anyhow::Context as _;
@@ -75,18 +74,16 @@ pub(crate) fn build(version: &str) -> anyhow::Result<Binaries> {
 
 fn compile(source: &Path) -> anyhow::Result<()> {
     let there = |cargo: &mut Command| {
-        cargo
-            .current_dir(source)
-            .arg("--locked")
-            .env("CARGO_TARGET_DIR", workspace::target())
-            .env("SWARM_EBPF_OBJECT", workspace::ebpf_object());
-        process::run(cargo)
+        cargo.current_dir(source).arg("--locked");
+        process::run(cargo.env("CARGO_TARGET_DIR", workspace::target()))
     };
-    let program = |name| there(process::cargo().args(["build", "--package", name]));
-    // Only the agent contains the eBPF object, whose build leaves a CPU idle.
-    thread::scope(|scope| {
-        let manager = scope.spawn(|| program("swarm-manager"));
-        there(&mut ebpf::cargo("build")).and_then(|()| process::joined(manager))
-    })?;
-    program("swarm-agent")
+    let mut binaries = process::cargo();
+    binaries.args(["build", "--package=swarm-manager", "--package=swarm-agent"]);
+    // A release with this script builds its own eBPF object. Without the script's flags, a program
+    // of 0.4.0 has 65 maps, one more than Debian's kernels load.
+    if !source.join("swarm-agent/datapath/build/main.rs").exists() {
+        there(&mut ebpf::cargo("build"))?;
+        binaries.env("SWARM_EBPF_OBJECT", workspace::ebpf_object());
+    }
+    there(&mut binaries)
 }
