@@ -40,6 +40,7 @@ const PROGRAMS: &[&str] = &[
     "dockerd-new",
     "buildkitd",
     "prometheus",
+    "qemu-system-aar",
     "qemu-system-x86",
     "ssh",
     "sshd",
