@@ -30,8 +30,8 @@ mod tests {
     const USED: [(&str, &str); 22] = [
         ("deb", "apt install ./swarm_*.deb"),
         ("check", "swarm-agent check"),
-        ("group", "deploy"),
         ("options", "SWARM_INGRESS_HOOK=xdp"),
+        ("group", "deploy"),
         ("remove", "swarm leave"),
         ("purge", "apt purge"),
         ("erase", "/var/lib/swarm"),
