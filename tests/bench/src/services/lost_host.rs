@@ -25,6 +25,8 @@ use crate::table::Row;
 
 /// The size of the volume on XFS in GiB, for a disk without room for three times 20.
 const XFS_GIB: &str = "SWARM_BENCH_XFS_GIB";
+/// The cycles of a standby copy before its promotion.
+const CYCLES: u32 = 3;
 /// Rewrites every hundredth page of the first GiB, in turn.
 const WRITER: &str = "until [ -e /data/table ]; do sleep 1; done; while :; do for page in $(seq 0 100 131000); do \
     dd if=/dev/urandom of=/data/table bs=8k seek=$page count=1 conv=notrunc 2>/dev/null; sleep 0.005; done; done";
@@ -38,10 +40,14 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     };
     let [with, without] = outages(&Swarm::with_defaults(Lab::start(&plan)?, 1)?, rounds)?;
     plan.hosts = 2;
-    let swarm = Swarm::with_defaults(Lab::start(&plan)?, 1)?;
-    let (freezes, grown) = cycles(&swarm, 1, rounds)?;
-    let promotion = promotion(&swarm)?;
-    drop(swarm);
+    let (mut freezes, mut growths, mut promotions) = (Vec::new(), Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        let swarm = Swarm::with_defaults(Lab::start(&plan)?, 1)?;
+        let (frozen, grown) = cycles(&swarm, 1, CYCLES)?;
+        freezes.extend(frozen);
+        growths.push(grown);
+        promotions.push(promotion(&swarm)?);
+    }
     let gibibytes = std::env::var(XFS_GIB).map_or(Ok(20), |it| it.parse())?;
     let swarm = Swarm::with_defaults(Lab::start(&plan)?, 1)?;
     mount_xfs(
@@ -54,8 +60,8 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         row("address, without one", "s", &without, 6.0),
         row("freeze for 1 GiB", "s", &freezes, 1.5),
         row("freeze on XFS", "s", &on_xfs, 0.5),
-        row("from adopt to the task", "s", &[promotion], 3.0),
-        row("growth in a cycle", "MiB", &[grown], 64.0),
+        row("from adopt to the task", "s", &promotions, 3.0),
+        row("growth in a cycle", "MiB", &growths, 64.0),
     ])
 }
 
