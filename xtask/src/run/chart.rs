@@ -23,9 +23,9 @@ const GROUPS: [(&str, &[Headline]); 5] = [
         ("Memory at rest", ["memory at rest (PSS)", "MiB", "dockerd"]),
     ]),
     ("Against IPVS, under emulation", &[
-        ("Time of a request, virtual IP", ["VIP", "us", "IPVS, VIP"]),
+        ("Time of a request, virtual IP", ["VIP", "us/req", "IPVS, VIP"]),
         ("Connections, virtual IP", ["VIP", "con/s", "IPVS, VIP"]),
-        ("Time of a request, routing mesh", ["mesh", "us", "IPVS, mesh"]),
+        ("Time of a request, routing mesh", ["mesh", "us/req", "IPVS, mesh"]),
         ("Connections, routing mesh", ["mesh", "con/s", "IPVS, mesh"]),
     ]),
     ("Against nftables on the same path", &[
@@ -102,7 +102,7 @@ fn bar(rows: &[Value], &(label, [name, unit, peer]): &Headline) -> Result<Option
     };
     let (ours, theirs) = (figure(&row["ours"])?, figure(&row["peers"][peer])?);
     let unit = match unit {
-        "us" => " µs".to_owned(),
+        "us" | "us/req" => " µs".to_owned(),
         "req/s" | "con/s" => "/s".to_owned(),
         _ => format!(" {unit}"),
     };
@@ -141,7 +141,7 @@ fn draw(rows: &[Value]) -> Result<(String, Vec<[&'static str; 3]>)> {
     }
     ensure!(
         !groups.is_empty(),
-        "nothing to draw: the chart takes rows of docker, control, addresses, xdp and overlay"
+        "nothing to draw: the chart takes rows of docker, control, ipvs, addresses, xdp and overlay"
     );
     Ok((svg(&groups)?, missing))
 }
