@@ -54,7 +54,7 @@ pub(super) async fn check(app: &mut App, matches: &Matches) -> Outcome {
     let reason = match &ways[..] {
         all if all.iter().any(|way| way.is_open) => return Ok(()),
         [] => "they share no network, and no published port leads there",
-        _ => "no rule allows it",
+        _ => "every path is denied",
     };
     Err(CliError::refused(format!(
         "{source} does not reach {given}: {reason}"
