@@ -282,7 +282,7 @@ impl Renewer {
     /// still has it, so it must be replaced.
     fn key_was_exposed(&self) -> bool {
         self.certificates.key.was_exposed().unwrap_or_else(|error| {
-            error!(%error, "cannot check whether the node's private key was stored unsealed");
+            error!(%error, "cannot check whether the node's private key was stored unencrypted");
             false
         })
     }

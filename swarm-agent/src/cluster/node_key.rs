@@ -126,7 +126,9 @@ impl NodeKey {
             updates.mark_unchanged();
             match self.identity() {
                 Err(error) if error.is_locked() => {
-                    info!("the node's private key is sealed, waiting for the swarm to be unlocked");
+                    info!(
+                        "the node's private key is encrypted, waiting for the swarm to be unlocked"
+                    );
                 }
                 identity => return identity,
             }
@@ -207,7 +209,7 @@ impl NodeKey {
                 // After another promotion the manager is asked for its keys again.
                 _ = role.changed() => {}
                 ended = self.listen(&manager) => if let Err(error) = ended {
-                    debug!(%error, "cannot watch the manager's sealing keys");
+                    debug!(%error, "cannot watch the manager's encryption keys");
                 },
             }
             sleep(RECONNECT_PAUSE).await;
@@ -245,7 +247,7 @@ impl NodeKey {
         self.updates
             .send_modify(|count| *count = count.wrapping_add(1));
         if !sealed? {
-            warn!(dir = %self.dir.display(), "there is no private key to seal");
+            warn!(dir = %self.dir.display(), "there is no private key to encrypt");
         }
         Ok(true)
     }

@@ -19,15 +19,15 @@ const AAD: &[u8] = b"node.key";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SealedKeyError {
     /// The manager is locked and has not provided the keys.
-    #[error("the private key is sealed, and the manager that has the key for it is locked")]
+    #[error("the private key is encrypted, and the manager that has the key for it is locked")]
     Locked,
     /// The manager does not have the key.
     #[error(
-        "the private key is sealed with a key that the manager does not have; leave the swarm with --force and join again"
+        "the private key is encrypted with a key that the manager does not have; leave the swarm with --force and join again"
     )]
     UnknownKey,
     /// The text was truncated or changed.
-    #[error("the sealed private key is damaged; leave the swarm with --force and join again")]
+    #[error("the encrypted private key is damaged; leave the swarm with --force and join again")]
     Damaged,
 }
 

@@ -46,7 +46,7 @@ impl Keys {
             let sealed = swarm_cipher::seal(key.key.bytes(), context.as_bytes(), plain)?;
             Some([key.id.0.to_le_bytes().as_slice(), &sealed].concat())
         });
-        sealed.ok_or_else(|| io::Error::other(format!("{context} cannot be sealed")))
+        sealed.ok_or_else(|| io::Error::other(format!("{context} cannot be encrypted")))
     }
 
     /// Decrypts a value that was encrypted for `context`.
@@ -56,7 +56,7 @@ impl Keys {
             swarm_cipher::unseal(key.key.bytes(), context.as_bytes(), sealed.get(ID_BYTES..)?)
         });
         plain.ok_or_else(|| {
-            let text = format!("{context} is damaged or sealed with another key");
+            let text = format!("{context} is damaged or encrypted with another key");
             io::Error::new(io::ErrorKind::InvalidData, text)
         })
     }

@@ -29,7 +29,7 @@ fn a_value_can_be_decrypted_only_at_its_place_and_with_its_key() {
         .unseal("log/1", &sealed)
         .unwrap_err()
         .to_string();
-    assert_eq!(text, "log/1 is damaged or sealed with another key");
+    assert_eq!(text, "log/1 is damaged or encrypted with another key");
 }
 
 #[test]

@@ -201,7 +201,7 @@ impl Writer {
         let context = chunk_context(&self.id, self.chunks);
         let sealed = swarm_cipher::seal(&self.key, context.as_bytes(), &self.buffer);
         let sealed =
-            sealed.ok_or_else(|| io::Error::other(format!("{context} cannot be sealed")))?;
+            sealed.ok_or_else(|| io::Error::other(format!("{context} cannot be encrypted")))?;
         let len = u32::try_from(sealed.len()).map_err(io::Error::other)?;
         let mut file = &self.open.file;
         file.write_all(&len.to_be_bytes())

@@ -135,7 +135,8 @@ fn the_error_names_the_damaged_record() {
                 meta.insert(name, flipped.as_slice()).unwrap();
             });
             let text = refusal(damaged.path());
-            let expected = format!("raft.redb: meta/{name} is damaged or sealed with another key");
+            let expected =
+                format!("raft.redb: meta/{name} is damaged or encrypted with another key");
             assert!(text.contains(&expected), "{text}");
             assert!(text.contains("swarm-manager recover"), "{text}");
         }
@@ -159,7 +160,7 @@ fn the_error_names_the_damaged_record() {
         let expected = if missing {
             format!("log/{index} is missing")
         } else {
-            format!("log/{index} is damaged or sealed with another key")
+            format!("log/{index} is damaged or encrypted with another key")
         };
         assert!(text.contains(&expected), "{text}");
     }
