@@ -218,20 +218,25 @@ fn a_lost_rule_is_named(swarm: &Swarm) {
     ];
     let added = labels.join(" --label-add ");
     let update = format!("service update --detach --label-add {added} old_page");
-    swarm.run(&update).unwrap();
-    let mut client = swarm.manager().swarm_command();
-    let client = client
-        .current_dir(FILES)
-        .env("IMAGE", swarm.lab.web_image());
-    let deploy = ["stack", "deploy", "-c", "without-old.yml", "old"];
-    let output = client.args(deploy).output().unwrap();
-    let warned = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{warned}");
-    for label in labels {
-        assert!(
-            warned.contains(&format!("old_page loses the label {label}")),
-            "{warned}"
-        );
+    for command in [
+        "service rollback --detach old_page",
+        "service update --detach --rollback old_page",
+        "stack deploy -c without-old.yml old",
+    ] {
+        swarm.run(&update).unwrap();
+        let mut client = swarm.manager().swarm_command();
+        let client = client
+            .current_dir(FILES)
+            .env("IMAGE", swarm.lab.web_image());
+        let output = client.args(command.split(' ')).output().unwrap();
+        let warned = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{command}: {warned}");
+        for label in labels {
+            assert!(
+                warned.contains(&format!("old_page loses the label {label}")),
+                "{command}: {warned}"
+            );
+        }
     }
 }
 

@@ -43,3 +43,25 @@ pub(crate) async fn warn_of_service(app: &mut App, spec: &ServiceSpec) -> Outcom
     let all: Vec<_> = specs.map(|it| annotations(&it.name, &it.labels)).collect();
     warn_of_rules(app, &own, &all)
 }
+
+/// Warns of labels that protect traffic or data, and that `new` lacks. `why` ends each warning.
+pub(crate) fn warn_of_lost(
+    app: &mut App,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+    why: &str,
+) -> Outcome {
+    for (label, value) in &old.labels {
+        let protects = policy::is_label(label)
+            || ["swarm.traffic.allow", "swarm.volume."]
+                .iter()
+                .any(|it| label.starts_with(it));
+        if protects && !new.labels.contains_key(label) {
+            let name = &old.name;
+            app.warn(format_args!(
+                "WARNING: {name} loses the label {label}={value}, which {why}"
+            ))?;
+        }
+    }
+    Ok(())
+}

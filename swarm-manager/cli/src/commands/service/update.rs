@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use swarm_api::swarm::service::Service;
+
 use super::flags::row::Given;
 use super::flags::spec_fields::container;
 use super::{DETACH, Extras, QUIET, fetch, flags::table, network_id, registry, send, wait};
@@ -46,7 +48,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if let Some(warning) = warning {
         app.warn(warning)?;
     }
-    finish(app, matches, matches.on("rollback")).await
+    finish(app, matches, &service, matches.on("rollback")).await
 }
 
 /// A rollback restores the whole previous specification, so it takes no other changes.
@@ -74,7 +76,10 @@ async fn network_ids(app: &App, matches: &Matches) -> Result<BTreeMap<String, St
     Ok(ids)
 }
 
-async fn finish(app: &mut App, matches: &Matches, is_rollback: bool) -> Outcome {
+async fn finish(app: &mut App, matches: &Matches, sent: &Service, is_rollback: bool) -> Outcome {
+    if let Some(previous) = sent.previous_spec.as_ref().filter(|_| is_rollback) {
+        labels::warn_of_lost(app, &sent.spec, previous, "its previous version lacks")?;
+    }
     let name = &matches.args[0];
     app.say(name)?;
     if matches.on("detach") {
@@ -98,5 +103,5 @@ pub(super) async fn rollback(app: &mut App, matches: &Matches) -> Outcome {
         auth: None,
     };
     send(app, &service, &extras).await?;
-    finish(app, matches, true).await
+    finish(app, matches, &service, true).await
 }

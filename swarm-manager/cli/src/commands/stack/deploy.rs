@@ -9,7 +9,7 @@ use swarm_api::network::{NetworkCreate, NetworkCreated};
 use swarm_api::swarm::secret_config::{File, path};
 use swarm_api::swarm::service::{Service, ServiceCreated};
 use swarm_api::swarm::service_spec::ServiceSpec;
-use swarm_model::labels::{policy, start};
+use swarm_model::labels::start;
 use swarm_model::types::FileKind;
 
 use super::ports::{self, Holders};
@@ -93,18 +93,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
 /// Warns of labels that protect traffic or data, and that the files lack.
 fn warn_of_lost_rules(app: &mut App, plan: &Plan, swarm: &Existing) -> Outcome {
     for Planned { spec, .. } in &plan.services {
-        let known = swarm.services.get(&spec.name);
-        for (label, value) in known.iter().flat_map(|it| &it.spec.labels) {
-            let protects = policy::is_label(label)
-                || ["swarm.traffic.allow", "swarm.volume."]
-                    .iter()
-                    .any(|it| label.starts_with(it));
-            if protects && !spec.labels.contains_key(label) {
-                let name = &spec.name;
-                app.warn(format_args!(
-                    "WARNING: {name} loses the label {label}={value}, which the stack's files lack"
-                ))?;
-            }
+        if let Some(known) = swarm.services.get(&spec.name) {
+            labels::warn_of_lost(app, &known.spec, spec, "the stack's files lack")?;
         }
     }
     Ok(())
