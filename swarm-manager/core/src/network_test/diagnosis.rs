@@ -21,6 +21,8 @@ use super::pairs::{ALL_PAIRS_UP_TO, Member, NetworkTest};
 pub const NODE_FAILED: &str = "node-failed";
 /// The [`NetworkProblem::cause`] of a path that loses some packets.
 pub const PACKET_LOSS: &str = "packet-loss";
+/// The [`NetworkProblem::cause`] of a path that loses bursts of TCP.
+pub const OFFLOAD: &str = "offload";
 /// The loss from which a path fails. One probe is 5 %.
 const FAILING_LOSS_PERCENT: u16 = 10;
 /// Number of pairs that a message names.
@@ -236,7 +238,7 @@ impl Cause<'_> {
             Self::NoTunnel => "no-tunnel",
             Self::WireGuardBlocked => "wireguard-blocked",
             Self::MeshFailed => "mesh-failed",
-            Self::Offload => "offload",
+            Self::Offload => OFFLOAD,
             Self::PacketLoss => PACKET_LOSS,
         }
     }
@@ -269,7 +271,8 @@ impl Cause<'_> {
             ),
             Self::MtuBlackHole(mtu) => format!(
                 "MTU black hole {ways}: packets longer than {mtu} bytes are lost without an ICMP \
-                 error. Let these errors through, or lower the MTU of the nodes' interfaces."
+                 error. Let these errors through, or lower the MTU of the nodes' interfaces to \
+                 {mtu} and restart their agents."
             ),
             Self::NoTunnel => format!(
                 "There is no WireGuard tunnel {pairs}, so encrypted networks do not work. See the \

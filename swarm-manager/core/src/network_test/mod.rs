@@ -9,5 +9,5 @@ mod pairs;
 mod tests;
 
 pub(crate) use diagnosis::Coverage;
-pub use diagnosis::{NODE_FAILED, Outcome, PACKET_LOSS, report};
+pub use diagnosis::{NODE_FAILED, OFFLOAD, Outcome, PACKET_LOSS, report};
 pub use pairs::{Member, NetworkTest};

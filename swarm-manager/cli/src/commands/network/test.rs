@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use swarm_api::traffic::{self, NetworkTestReport, ProbePath, ProbeResult};
-use swarm_manager_core::network_test::{NODE_FAILED, PACKET_LOSS};
+use swarm_manager_core::network_test::{NODE_FAILED, OFFLOAD, PACKET_LOSS};
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};
@@ -135,6 +135,7 @@ fn cell(report: &NetworkTestReport, (from, to, path): (&str, &str, ProbePath)) -
     match (result.rtt_micros, &result.cause) {
         (None, _) => "FAIL".to_owned(),
         (Some(_), Some(cause)) if cause == PACKET_LOSS => format!("LOSS {}%", result.loss_percent),
+        (Some(_), Some(cause)) if cause == OFFLOAD => "OFFLOAD".to_owned(),
         (Some(_), Some(_)) => format!("MTU {}", result.longest),
         (Some(micros), None) => format!("{}.{:03}ms", micros / 1000, micros % 1000),
     }
@@ -200,5 +201,7 @@ b         a         MTU 1350   -           -
 ";
         let expected = format!("{list}{end}, a sample of all pairs.");
         assert_eq!(text(&report).unwrap(), expected);
+        report.results[1].cause = Some(OFFLOAD.to_owned());
+        assert_eq!(cell(&report, ("b", "a", ProbePath::Overlay)), "OFFLOAD");
     }
 }
