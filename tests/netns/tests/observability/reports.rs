@@ -40,17 +40,22 @@ fn a_follower_gets_the_drops_and_the_repairs_of_a_worker() {
     let (follower, worker) = (swarm.lab.host(2), swarm.lab.host(3));
     let vxlan = SocketAddr::from((worker.ip(), 4789));
     let send = || Ok(UdpSocket::bind("0.0.0.0:0")?.send_to(&[0; 60], vxlan)?);
-    swarm.lab.client().run(send).unwrap();
     let is_it = |row: &Value| row["Reason"] == "UnknownPeer";
+    // A background probe can reach a joining node before that knows its peers.
+    let earlier = of_node(worker, &["drops"]).into_iter().find(is_it);
+    let earlier = earlier.map_or(0, |row| row["Packets"].as_u64().unwrap());
+    swarm.lab.client().run(send).unwrap();
     let remote = wait::until("the drop", CONVERGE_TIMEOUT, || {
         let rows = of_cluster(follower, &["drops", "--node=host3"]);
-        rows.into_iter().find(is_it).context("not listed")
+        let row = rows.into_iter().find(is_it);
+        row.filter(|row| row["Packets"] != earlier)
+            .context("not listed")
     })
     .unwrap();
     assert_eq!(remote["Node"], "host3");
     let local = of_node(worker, &["drops"]).into_iter().find(is_it).unwrap();
     for row in [remote, local] {
-        assert_eq!(row["Packets"], 1);
+        assert_eq!(row["Packets"], earlier + 1);
         assert_eq!(row["Destination"], vxlan.to_string());
         assert_eq!(row["Interface"], "eth0");
     }
