@@ -41,7 +41,7 @@ fn a_follower_gets_the_drops_and_the_repairs_of_a_worker() {
     let vxlan = SocketAddr::from((worker.ip(), 4789));
     let send = || Ok(UdpSocket::bind("0.0.0.0:0")?.send_to(&[0; 60], vxlan)?);
     let is_it = |row: &Value| row["Reason"] == "UnknownPeer";
-    // A background probe can reach a joining node before that knows its peers.
+    // The drop counters are sums since the node joined.
     let earlier = of_node(worker, &["drops"]).into_iter().find(is_it);
     let earlier = earlier.map_or(0, |row| row["Packets"].as_u64().unwrap());
     swarm.lab.client().run(send).unwrap();
