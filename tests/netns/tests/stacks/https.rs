@@ -50,7 +50,8 @@ impl Pebble {
         }});
         fs::write(directory.join("pebble.json"), settings.to_string())?;
         fs::write(directory.join("hosts"), format!("{site} {DOMAIN}\n"))?;
-        let script = r#"mount --bind hosts /etc/hosts && exec "$0" -config pebble.json >log 2>&1"#;
+        let script =
+            r#"mount --bind hosts /etc/hosts && exec "$0" -config pebble.json >pebble.log 2>&1"#;
         let mut pebble = lab.client().command("unshare");
         pebble
             .args(["--mount", "sh", "-c", script])
@@ -58,21 +59,29 @@ impl Pebble {
             .current_dir(&directory)
             .envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let process = pebble.stdin(Stdio::null()).spawn()?;
-        Ok(Self {
+        let pebble = Self {
             site,
             directory,
             process,
-        })
+        };
+        pebble.until_ready(lab)?;
+        Ok(pebble)
+    }
+
+    /// Pebble generates RSA keys before it listens, and Traefik does not retry a refused connection.
+    fn until_ready(&self, lab: &Lab) -> anyhow::Result<()> {
+        let own = lab.client_ip();
+        let get = |rest| curl(lab, self, "cert.pem", &format!("https://{own}:{rest}"));
+        let root = wait::until("Pebble to respond", 3 * CONVERGE_TIMEOUT, || {
+            get("14000/dir")?;
+            get("15000/roots/0")
+        })?;
+        Ok(fs::write(self.directory.join("root.pem"), root)?)
     }
 
     /// Waits until the site serves with a certificate that Pebble has issued.
     pub(super) fn until_site(&self, lab: &Lab) {
-        let roots = format!("https://{}:15000/roots/0", lab.client_ip());
         wait::until("the site, by way of HTTP", 3 * CONVERGE_TIMEOUT, || {
-            fs::write(
-                self.directory.join("root.pem"),
-                curl(lab, self, "cert.pem", &roots)?,
-            )?;
             let page = curl(lab, self, "root.pem", &format!("http://{DOMAIN}/"))?;
             ensure!(page.starts_with("Hello "), "{page}");
             Ok(())
