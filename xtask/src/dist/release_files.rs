@@ -7,7 +7,9 @@ use crate::{process, setup, workspace};
 
 /// The crates that have such files. Each writes its own in the test that reads those of every
 /// release.
-const PACKAGES: [&str; 8] = [
+const PACKAGES: [&str; 10] = [
+    "--package",
+    "swarm-agent-engine-api",
     "--package",
     "swarm-agent-volumes",
     "--package",

@@ -132,3 +132,29 @@ fn remove(path: &Path) -> io::Result<()> {
     swarm_disk::remove(path)?;
     swarm_disk::sync_parent(path)
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_samples::{copy_release, distinct_samples, lost_from, releases_and_present};
+
+    use super::*;
+
+    fn write_release(directory: &Path) -> io::Result<()> {
+        let settings: Settings = distinct_samples().unwrap().remove(0);
+        let sessions: Vec<SavedSession> = distinct_samples().unwrap();
+        write(&directory.join(SETTINGS), &settings)?;
+        write(&directory.join(SESSIONS), &sessions)
+    }
+
+    #[tokio::test]
+    async fn the_page_of_every_release_keeps_its_port_and_its_sessions() {
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("page", present.path(), write_release).unwrap() {
+            let copy = tempfile::tempdir().unwrap();
+            copy_release(&release, copy.path()).unwrap();
+            let (settings, sessions) = Store::new(copy.path()).load().await.unwrap().unwrap();
+            assert_eq!(lost_from(&release.join(SETTINGS), &settings).unwrap(), None);
+            assert_eq!(lost_from(&release.join(SESSIONS), &sessions).unwrap(), None);
+        }
+    }
+}

@@ -259,3 +259,23 @@ impl<'a> Candidate<'a> {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use swarm_samples::releases_and_present;
+
+    use super::*;
+
+    #[test]
+    fn the_claim_of_every_release_is_kept() {
+        let (name, claim) = ("ingress-192.0.2.10.json", Claim { epoch: 7, rank: 2 });
+        let write = |run_dir: &Path| fs::write(run_dir.join(name), serde_json::to_vec(&claim)?);
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("ingress-address", present.path(), write).unwrap() {
+            let saved = fs::read(release.join(name)).unwrap();
+            assert_eq!(serde_json::from_slice(&saved).ok(), Some(claim));
+        }
+    }
+}

@@ -122,3 +122,54 @@ fn make_private(directory: &Path) -> Result<(), Error> {
         .create(directory);
     made.map_err(Error::file("create", directory))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use swarm_agent_core::standby::SlotState;
+    use swarm_samples::{copy_release, distinct_samples, lost_from, releases_and_present};
+
+    use super::*;
+    use crate::VolumeStore;
+
+    /// The volume, number, state and cycle of each slot. Cycle 3 has just begun.
+    const GROUP: [(&str, u8, SlotState, u64); 4] = [
+        ("data", 0, SlotState::Incomplete, 3),
+        ("data", 1, SlotState::Complete, 2),
+        ("wal", 0, SlotState::Superseded, 1),
+        ("wal", 1, SlotState::Complete, 2),
+    ];
+
+    fn write_release(directory: &Path) -> Result<(), Error> {
+        VolumeStore::open(directory)?;
+        let disk = VolumeDisk::new(directory);
+        for (name, number, state, cycle) in GROUP {
+            let mut mark: Slot = distinct_samples().unwrap().remove(0);
+            (mark.state, mark.generation.cycle) = (state, cycle);
+            mark.generation.group = vec!["data".into(), "wal".into()];
+            write(&disk.mark_slot(name, number, &mark)?.join("file"), &cycle)?;
+            disk.label_slot(name, number, [("tier".into(), "db".into())].into())?;
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn the_standby_copies_of_every_release_keep_their_complete_generation() {
+        let write = |directory: &Path| write_release(directory).map_err(io::Error::other);
+        let present = tempfile::tempdir().unwrap();
+        for release in releases_and_present("standby", present.path(), write).unwrap() {
+            let copy = tempfile::tempdir().unwrap();
+            copy_release(&release, copy.path()).unwrap();
+            VolumeStore::open(copy.path()).unwrap();
+            let disk = VolumeDisk::new(copy.path());
+            for (name, number, _, cycle) in GROUP {
+                let slot = disk.slot(name, number).unwrap();
+                let mark = &disk.slots(name).unwrap()[usize::from(number)];
+                assert_eq!(lost_from(&slot.join(MARK), mark).unwrap(), None);
+                assert_eq!(read(&slot.join("_data/file")).unwrap(), Some(cycle));
+                assert_eq!(disk.good_copy(name).unwrap().unwrap().cycle, 2);
+            }
+        }
+    }
+}

@@ -259,11 +259,11 @@ fn one<T: DeserializeOwned>() -> T {
     all().swap_remove(0)
 }
 
-fn id<T: FromStr<Err: std::fmt::Debug>>(name: &str) -> T {
+pub(crate) fn id<T: FromStr<Err: std::fmt::Debug>>(name: &str) -> T {
     format!("{name:0<25}").parse().unwrap()
 }
 
-fn put(object: Object) -> Change {
+pub(crate) fn put(object: Object) -> Change {
     let expect = None;
     Change::Put { object, expect }
 }
@@ -305,7 +305,7 @@ fn attached(name: &str, network: &str) -> Service {
 }
 
 /// A service that refers to nothing.
-fn plain(name: &str) -> Service {
+pub(crate) fn plain(name: &str) -> Service {
     let mut service = Service {
         id: id(name),
         ..Service::default()

@@ -14,6 +14,7 @@
 
 mod log;
 mod specs;
+mod swarm;
 
 use std::{fs, io, path::Path};
 
