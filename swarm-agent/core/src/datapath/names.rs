@@ -177,10 +177,11 @@ impl Client<'_> {
         }
         for (name, holders) in by_name {
             let all = holders.iter().map(|task| task.address);
+            // Members that wait for each other in their health checks need each other's names.
             if let Some(of_service) = records.get_mut(&name) {
-                of_service.extend(all.filter(|address| visible.contains(address)));
+                // The VIP stays, because a proxy that resolves only once must outlive the task.
+                of_service.extend(all.filter(|it| visible.is_empty() || visible.contains(it)));
             } else {
-                // Members that wait for each other in their health checks need each other's names.
                 let best = Some(self.visible(&holders)).filter(|best| !best.is_empty());
                 records.insert(name, best.unwrap_or_else(|| all.collect()));
             }

@@ -168,9 +168,9 @@ fn a_shared_hostname_leads_to_the_task_that_runs() {
         ("member", ["draining", "prepared"], &[11]),
         ("member", ["draining", "serving"], &[12]),
         ("member", ["prepared", "prepared"], &[11, 12]),
-        // A hostname that is also the service's name adds only tasks that serve to the VIP.
+        // A hostname that is also the service's name adds its tasks to the VIP.
         ("db", ["serving", "prepared"], &[2, 11]),
-        ("db", ["prepared", "prepared"], &[2]),
+        ("db", ["prepared", "prepared"], &[2, 11, 12]),
     ];
     for (hostname, [old, new], expected) in cases {
         let set = assignments([
