@@ -22,6 +22,8 @@ use crate::Mac;
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 /// The EtherType, and the fixed fields of a request for IPv4 over Ethernet.
 const ARP_REQUEST: [u8; 10] = [8, 6, 0, 1, 8, 0, 6, 4, 0, 1];
+const ARP_REPLY: u8 = 2;
+const SOLICITED: u8 = 0x40;
 const OVERRIDE: u8 = 0x20;
 /// Type and length of the options with the link-layer address of the source and of the target.
 const SOURCE_OPTION: [u8; 2] = [1, 1];
@@ -80,6 +82,14 @@ fn is_host_of(subnet: &InterfaceAddress, address: IpAddr) -> Option<bool> {
         IpAddr::V6(it) => (it.to_bits(), u128::MAX),
     };
     Some((own ^ wanted) & mask == 0 && wanted & !mask != 0 && wanted | mask != ones)
+}
+
+/// Another machine's statement that it has the address.
+#[derive(Clone, Copy, Debug)]
+pub struct Rival {
+    pub mac: Mac,
+    /// Whether it replies to a request. Otherwise it is an announcement.
+    pub is_reply: bool,
 }
 
 /// A socket for one address on one link.
@@ -159,14 +169,18 @@ impl NeighbourSocket {
     }
 
     /// Waits until another machine says that it has the address. Cancel-safe.
-    pub async fn rival(&self) -> io::Result<Mac> {
+    pub async fn rival(&self) -> io::Result<Rival> {
         let mut buffer = [0; 64];
         loop {
             let length = self.socket.recv(&mut buffer).await?;
             if let Some(mac) =
                 owner(&buffer[..length], self.address).filter(|it| *it != self.nic.mac)
             {
-                return Ok(mac);
+                let is_reply = match self.address {
+                    IpAddr::V4(_) => buffer[21] == ARP_REPLY,
+                    IpAddr::V6(_) => buffer[4] & SOLICITED != 0,
+                };
+                return Ok(Rival { mac, is_reply });
             }
         }
     }

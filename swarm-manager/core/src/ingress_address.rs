@@ -93,6 +93,8 @@ fn next(draft: &Draft<'_>, mut record: AddressHolder, constraints: &[Constraint]
         .filter(|node| constraints.iter().all(|it| it.matches(node)));
     let hooks = matching.filter_map(|node| Some(report(node, &record)?.has_hook));
     record.has_hook = hooks.max().unwrap_or(record.has_hook);
+    let has_replies = |node| report(node, &record).is_some_and(|it| it.has_replies);
+    record.has_replies = record.has_replies || draft.nodes().any(has_replies);
     let fits = |node: &Node| misfit(node, &record, constraints).is_none();
     let is_able = |node: &&Node| {
         fits(node) && node.status.state == NodeState::Ready && report(node, &record).is_some()
@@ -196,6 +198,12 @@ mod tests {
         let mut draft = Draft::new(&store, Timestamp::default());
         drive(&mut draft);
         draft.cluster().unwrap().holders[0].clone()
+    }
+
+    #[test]
+    fn the_record_notes_that_probes_get_replies() {
+        assert!(!after(|_| {}).has_replies);
+        assert!(after(|it| own(&mut it[1]).has_replies = true).has_replies);
     }
 
     #[test]

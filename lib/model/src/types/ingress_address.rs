@@ -22,6 +22,9 @@ pub struct AddressHolder {
     pub successors: Vec<NodeId>,
     /// Whether the operator's hook moves the address. Only the leader chooses its holder then.
     pub has_hook: bool,
+    /// Whether any node has ever reported [`AddressReport::has_replies`]. On isolated switch ports
+    /// none does, and an unanswered probe says nothing about the holder.
+    pub has_replies: bool,
 }
 
 impl Default for AddressHolder {
@@ -33,6 +36,7 @@ impl Default for AddressHolder {
             epoch: 0,
             successors: Vec::new(),
             has_hook: false,
+            has_replies: false,
         }
     }
 }
@@ -64,6 +68,10 @@ pub struct AddressReport {
     pub rival: String,
     /// The error of the hook's last run, or empty.
     pub hook_error: String,
+    /// Whether a probe of its agent has ever got a reply.
+    pub has_replies: bool,
+    /// Whether it replies beside a holder that is alive, but does not reply to its probes.
+    pub is_backup: bool,
 }
 
 impl Default for AddressReport {
@@ -75,6 +83,8 @@ impl Default for AddressReport {
             epoch: 0,
             rival: String::new(),
             hook_error: String::new(),
+            has_replies: false,
+            is_backup: false,
         }
     }
 }

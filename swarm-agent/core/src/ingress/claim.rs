@@ -15,6 +15,9 @@ pub struct Claim {
 }
 
 impl Claim {
+    /// The claim of a backup, which replies for the address and displaces no holder.
+    pub(super) const BACKUP: Self = Self { epoch: 0, rank: 0 };
+
     /// Of two claims, the one with the greater strength wins.
     pub(super) const fn strength(self, node: &NodeId) -> (u64, Reverse<u32>, &NodeId) {
         (self.epoch, Reverse(self.rank), node)

@@ -1,6 +1,9 @@
 //! One node's decision whether it holds an ingress address. It follows the leader's record, and
 //! needs no leader: a successor takes an address for which nothing replies. Time is counted in
 //! ticks, so an agent that was stalled does not take its own silence for the holder's.
+//!
+//! If the holder's claims arrive over another network while probes get no reply, either node may
+//! have a dead port. The successor then becomes a backup: both reply, and clients hear only one.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -13,6 +16,8 @@ use super::claim::Claim;
 pub const TICK: Duration = Duration::from_millis(500);
 /// The nth successor takes the address after n times so many probes without a reply.
 const LOST_PROBES: u32 = 3;
+/// Further probes without a reply before a successor becomes a backup.
+const BACKUP_PROBES: u32 = 4;
 /// Ticks between two announcements. They keep a former holder without an agent silent.
 const ANNOUNCEMENT_TICKS: u32 = 20;
 /// A first announcement is repeated in so many ticks.
@@ -42,8 +47,10 @@ pub enum Event {
     /// The situation may have changed.
     Change,
     Tick,
-    /// Another MAC address has replied for the address, or announced it.
+    /// Another MAC address has announced the address.
     Rival,
+    /// Another MAC address has replied to a probe.
+    Reply,
     /// A message of another agent.
     Peer(NodeId, Option<Claim>),
 }
@@ -84,6 +91,9 @@ pub struct Election {
     highest: u64,
     /// Ticks since another holder was heard.
     silence: u32,
+    /// Probes since another holder was heard on the address's link.
+    unanswered: u32,
+    has_replies: bool,
     /// The last other node that has claimed the address.
     predecessor: Option<NodeId>,
     /// The predecessor whose silence has made this node the holder, until it is heard again.
@@ -120,6 +130,16 @@ impl Election {
         self.tenure.as_ref().map(|_| self.token.max(1))
     }
 
+    /// Whether this node replies beside a holder that it cannot hear on the link.
+    pub fn is_backup(&self) -> bool {
+        self.claim() == Some(Claim::BACKUP)
+    }
+
+    /// Whether a probe has ever got a reply.
+    pub const fn has_replies(&self) -> bool {
+        self.has_replies
+    }
+
     /// Whether a machine uses the address that does not give way.
     pub fn has_conflict(&self) -> bool {
         (self.tenure.as_ref()).is_some_and(|it| it.defences > DEFENCES)
@@ -141,7 +161,10 @@ impl Election {
         match event {
             Event::Change => {}
             Event::Tick => actions.announce = self.tick(at),
-            Event::Rival => self.meet_rival(at),
+            Event::Rival | Event::Reply => {
+                self.has_replies |= *event == Event::Reply;
+                self.meet_rival(at);
+            }
             Event::Peer(peer, claim) => {
                 self.meet_peer(at, peer, *claim);
                 if self.tenure.is_some() && at.record.rank(peer).is_none() {
@@ -169,7 +192,10 @@ impl Election {
         self.highest = self.highest.max(record.epoch);
         self.lost.take_if(|it| record.rank(it).is_none());
         let is_unlisted = at.has_session && record.rank(at.node).is_none();
-        let is_replaced = |it: Claim| !is_named && (it.epoch < record.epoch || is_unlisted);
+        let is_replaced = |it: Claim| match it {
+            Claim::BACKUP => is_unlisted || record.has_hook,
+            _ => !is_named && (it.epoch < record.epoch || is_unlisted),
+        };
         let is_latest = record.has_hook || record.epoch == self.highest;
         if !can_hold(at) || self.claim().is_some_and(is_replaced) {
             self.release();
@@ -196,7 +222,7 @@ impl Election {
 
     fn release(&mut self) {
         if self.tenure.take().is_some() {
-            (self.silence, self.lost) = (1, None);
+            (self.silence, self.unanswered, self.lost) = (1, 0, None);
         }
     }
 
@@ -240,20 +266,24 @@ impl Election {
                 self.take(Claim { epoch, rank }, REPEATS);
                 self.lost = self.predecessor.take();
             }
-            Some(_) => {}
+            Some(rank) if self.unanswered >= LOST_PROBES * rank + BACKUP_PROBES => {
+                self.take(Claim::BACKUP, 0);
+            }
+            Some(_) => self.unanswered += u32::from(self.has_replies || at.record.has_replies),
             // A node that does not probe knows of no silence.
-            None => self.silence = 1,
+            None => (self.silence, self.unanswered) = (1, 0),
         }
     }
 
     fn meet_rival(&mut self, at: Situation<'_>) {
-        self.silence = 0;
+        (self.silence, self.unanswered) = (0, 0);
         let Some(tenure) = &mut self.tenure else {
             return;
         };
         let has_backing = at.has_session || (self.contact > 0 && tenure.defences < DEFENCES);
         tenure.is_contested = true;
-        if !at.record.has_hook && (tenure.tentative > 0 || !has_backing) {
+        let gives_way = tenure.tentative > 0 || tenure.claim == Claim::BACKUP;
+        if !at.record.has_hook && (gives_way || !has_backing) {
             self.release();
         } else if tenure.defences == 0 {
             self.defend();
@@ -273,12 +303,12 @@ impl Election {
         self.lost.take_if(|it| it == peer);
         // The leader's list counts, if this node has it.
         let is_candidate = !at.has_session || at.record.rank(peer).is_some();
-        let Some(claim) = claim.filter(|_| is_candidate) else {
+        let Some(claim) = claim.filter(|it| is_candidate && *it != Claim::BACKUP) else {
             return;
         };
         self.predecessor = Some(peer.clone());
         let is_weaker = |own: &Tenure| own.claim.strength(at.node) < claim.strength(peer);
-        if self.tenure.as_ref().is_some_and(is_weaker) {
+        if self.tenure.as_ref().is_some_and(is_weaker) && !self.is_backup() {
             self.release();
         }
         (self.highest, self.silence) = (self.highest.max(claim.epoch), 0);

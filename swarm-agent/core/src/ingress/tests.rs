@@ -11,6 +11,8 @@ struct Lan {
     elections: [Election; 3],
     has_session: bool,
     cut_off: Option<usize>,
+    /// The nodes whose frames are lost, while their claims arrive over another network.
+    dead_ports: &'static [usize],
     shuts_down: Option<usize>,
     /// The node to which a client on the link sends.
     announced: Option<usize>,
@@ -31,6 +33,7 @@ impl Lan {
             elections: Default::default(),
             has_session: true,
             cut_off: None,
+            dead_ports: &[],
             shuts_down: None,
             announced: None,
         };
@@ -49,18 +52,22 @@ impl Lan {
         };
         let (actions, cut_off) = (self.elections[own].step(at, event), self.cut_off);
         let message = Event::Peer(self.nodes[own].clone(), self.elections[own].claim());
-        if actions.announce && cut_off != Some(own) {
+        let is_dead = self.dead_ports.contains(&own);
+        if actions.announce && cut_off != Some(own) && !is_dead {
             self.announced = Some(own);
         }
         for other in (0..3).filter(|it| *it != own && ![Some(own), Some(*it)].contains(&cut_off)) {
             if actions.notify.contains(&self.nodes[other]) {
                 self.step(other, &message);
             }
+            if is_dead || self.dead_ports.contains(&other) {
+                continue;
+            }
             if actions.announce {
                 self.step(other, &Event::Rival);
             }
             if actions.probe && self.elections[other].token().is_some() {
-                self.step(own, &Event::Rival);
+                self.step(own, &Event::Reply);
             }
         }
     }
@@ -102,6 +109,60 @@ fn a_successor_that_was_cut_off_itself_moves_nothing() {
     assert_eq!(lan.holders_after(50), [0, 1]);
     lan.cut_off = None;
     assert_eq!((lan.holders_after(1), lan.announced), ([0].into(), Some(0)));
+}
+
+#[test]
+fn clients_are_led_to_a_port_that_forwards_whichever_one_is_dead() {
+    let cases: [(&[usize], &[usize], usize); 4] = [
+        (&[0], &[0, 1], 1),
+        (&[1], &[0, 1], 0),
+        (&[0, 1], &[0, 1, 2], 2),
+        (&[1, 2], &[0, 1, 2], 0),
+    ];
+    for (dead_ports, holders, serving) in cases {
+        for has_session in [false, true] {
+            let mut lan = Lan::without_quorum(false);
+            (lan.dead_ports, lan.has_session) = (dead_ports, has_session);
+            lan.holders_after(10);
+            for _ in 0..100 {
+                assert_eq!(lan.holders_after(1), holders);
+                assert_eq!(lan.announced, Some(serving));
+                assert!(lan.elections.iter().all(|it| it.lost().is_none()));
+            }
+            lan.dead_ports = &[];
+            assert_eq!((lan.holders_after(1), lan.announced), ([0].into(), Some(0)));
+        }
+    }
+}
+
+#[test]
+fn a_backup_outlasts_a_restart_of_its_agent_and_a_new_epoch() {
+    let mut lan = Lan::without_quorum(false);
+    (lan.dead_ports, lan.has_session) = (&[0], true);
+    lan.holders_after(8);
+    lan.elections[1] = Election::new(lan.elections[1].claim(), 50);
+    lan.record.epoch += 1;
+    assert_eq!(lan.holders_after(1), [0, 1]);
+    assert!(lan.elections[1].is_backup());
+}
+
+#[test]
+fn a_link_that_loses_six_of_seven_probes_has_no_backup() {
+    let mut lan = Lan::without_quorum(false);
+    for tick in 0..100 {
+        lan.dead_ports = if tick % 7 == 0 { &[] } else { &[0] };
+        assert_eq!(lan.holders_after(1), [0]);
+    }
+}
+
+#[test]
+fn ports_that_were_always_isolated_from_each_other_have_no_backup() {
+    let mut lan = Lan::without_quorum(false);
+    (lan.dead_ports, lan.has_session) = (&[0, 1, 2], true);
+    lan.elections = Default::default();
+    assert_eq!(lan.holders_after(100), [0]);
+    lan.record.has_replies = true;
+    assert_eq!(lan.holders_after(8), [0, 1]);
 }
 
 #[test]

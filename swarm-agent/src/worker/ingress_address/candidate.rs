@@ -60,9 +60,9 @@ pub(super) async fn run(shared: &IngressAddresses, network: &Network, address: I
         event = tokio::select! {
             _ = ticks.tick() => Event::Tick,
             // A socket has one error when its NIC goes down.
-            Some(Ok(mac)) = rival => {
-                own.last_rival = Some(mac);
-                Event::Rival
+            Some(Ok(rival)) = rival => {
+                own.last_rival = Some(rival.mac);
+                if rival.is_reply { Event::Reply } else { Event::Rival }
             }
             Ok((sender, message)) = inbox.recv() => {
                 let peer = set.endpoints_of_task(None).find(|it| it.address == sender);
@@ -166,7 +166,8 @@ impl<'a> Candidate<'a> {
     fn save(&self) {
         let address = self.address;
         let saved = if let Some(claim) = self.election.claim() {
-            info!(%address, epoch = claim.epoch, "this node holds the ingress address");
+            let is_backup = self.election.is_backup();
+            info!(%address, epoch = claim.epoch, is_backup, "this node holds the ingress address");
             let json = serde_json::to_vec(&claim).map_err(io::Error::from);
             json.and_then(|json| fs::write(&self.file, json))
         } else {
@@ -242,6 +243,8 @@ impl<'a> Candidate<'a> {
             epoch: self.election.claim().unwrap_or_default().epoch,
             rival: rival.map(|it| it.to_string()).unwrap_or_default(),
             hook_error: self.hook.as_ref().map(Hook::error).unwrap_or_default(),
+            has_replies: self.election.has_replies(),
+            is_backup: self.election.is_backup(),
         }
     }
 

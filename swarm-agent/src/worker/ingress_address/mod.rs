@@ -149,8 +149,8 @@ impl IngressAddresses {
         let socket = NeighbourSocket::open(nic, address)?;
         for _ in 0..PROBES.0 {
             socket.probe()?;
-            if let Ok(mac) = timeout(PROBES.1, socket.rival()).await {
-                report.rival = mac?.to_string();
+            if let Ok(rival) = timeout(PROBES.1, socket.rival()).await {
+                report.rival = rival?.mac.to_string();
                 break;
             }
         }

@@ -78,6 +78,8 @@ fn step(cluster: &Cluster, host: &Host, event: &Event) -> Option<Actions> {
         address: record.address,
         is_on_link: true,
         epoch: claim.unwrap_or_default().epoch,
+        has_replies: election.has_replies(),
+        is_backup: election.is_backup(),
         ..AddressReport::default()
     });
     if actions.announce {
@@ -105,7 +107,7 @@ fn send<'c>(cluster: &'c Cluster, from: &'c Host, actions: &Actions) -> Vec<(&'c
             events.push((to, Event::Rival));
         }
         if arrives(actions.probe) && worker.ingress.replies() {
-            events.push((from, Event::Rival));
+            events.push((from, Event::Reply));
         }
     }
     events

@@ -23,12 +23,29 @@ pub(super) fn problems(store: &Store) -> Vec<Problem> {
         .collect()
 }
 
+fn about(record: &AddressHolder, what: &str) -> Problem {
+    let summary = format!("the ingress address {} {what}", record.address);
+    Problem::new(ProblemKind::IngressAddress, Problem::SWARM, summary)
+}
+
+fn dead_port(store: &Store, record: &AddressHolder) -> Option<Problem> {
+    let mut successors = record.successors.iter().filter_map(|id| store.node(id));
+    let backup = successors.find(|node| report(node, record).is_some_and(|it| it.is_backup))?;
+    let (host, backup) = (&record.hostname, super::name(backup));
+    let cause = format!(
+        "{host} does not reply to {backup} in its subnet, so the switch port of one of them forwards nothing"
+    );
+    let remedy = format!("ping ROUTER   # that subnet's, on {host} and on {backup}");
+    Some(
+        about(record, &format!("is also on {backup}"))
+            .because(cause)
+            .then(remedy),
+    )
+}
+
 fn problem(store: &Store, record: &AddressHolder, constraints: &[Constraint]) -> Option<Problem> {
-    let (address, host) = (record.address, &record.hostname);
-    let new = |what: &str| {
-        let summary = format!("the ingress address {address} {what}");
-        Problem::new(ProblemKind::IngressAddress, Problem::SWARM, summary)
-    };
+    let host = &record.hostname;
+    let new = |what: &str| about(record, what);
     let misfits = || {
         let all = store.nodes().filter_map(|node| {
             let reason = misfit(node, record, constraints)?;
@@ -40,6 +57,9 @@ fn problem(store: &Store, record: &AddressHolder, constraints: &[Constraint]) ->
     let Some(holder) = holder.filter(|it| misfit(it, record, constraints).is_none()) else {
         return Some(new("has no suitable holder").because(misfits()).severe());
     };
+    if let Some(found) = dead_port(store, record) {
+        return Some(found);
+    }
     let report = report(holder, record)?;
     if !report.hook_error.is_empty() {
         let failed = new(&format!("has not moved to {host}")).because("its hook fails");
