@@ -47,6 +47,8 @@ pub enum Event {
     /// The situation may have changed.
     Change,
     Tick,
+    /// The node has another NIC or MAC address in the subnet.
+    NewMac,
     /// Another MAC address has announced the address.
     Rival,
     /// Another MAC address has replied to a probe.
@@ -161,6 +163,7 @@ impl Election {
         match event {
             Event::Change => {}
             Event::Tick => actions.announce = self.tick(at),
+            Event::NewMac => self.announce_again(),
             Event::Rival | Event::Reply => {
                 self.has_replies |= *event == Event::Reply;
                 self.meet_rival(at);
@@ -292,8 +295,14 @@ impl Election {
 
     fn defend(&mut self) {
         if let Some(tenure) = &mut self.tenure {
-            (tenure.age, tenure.is_contested) = (0, false);
             tenure.defences = tenure.defences.saturating_add(1);
+        }
+        self.announce_again();
+    }
+
+    fn announce_again(&mut self) {
+        if let Some(tenure) = &mut self.tenure {
+            (tenure.age, tenure.is_contested) = (0, false);
             self.token = self.token.wrapping_add(1);
         }
     }

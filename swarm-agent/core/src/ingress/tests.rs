@@ -176,6 +176,16 @@ fn a_holder_that_shuts_down_has_clients_until_its_successor_has_announced() {
 }
 
 #[test]
+fn only_the_holder_announces_its_new_mac_address() {
+    let mut lan = Lan::without_quorum(false);
+    lan.announced = None;
+    for (node, announced) in [(1, None), (0, Some(0))] {
+        lan.step(node, &Event::NewMac);
+        assert_eq!(lan.announced, announced);
+    }
+}
+
+#[test]
 fn only_the_leader_moves_an_address_with_a_hook() {
     let mut lan = Lan::without_quorum(true);
     lan.elections[0] = Election::default();

@@ -114,8 +114,9 @@ impl<'a> Candidate<'a> {
 
     async fn follow_nic(&mut self) -> Event {
         let address = self.address;
+        let before = self.socket.as_ref().map(|it| it.nic.clone());
         let followed = find_nic(address).await.and_then(|nic| {
-            if nic.as_ref() != self.socket.as_ref().map(|it| &it.nic) {
+            if nic != before {
                 self.socket = None;
                 self.socket = nic
                     .map(|it| NeighbourSocket::open(it, address))
@@ -126,7 +127,10 @@ impl<'a> Candidate<'a> {
         if let Err(error) = followed {
             warn!(%address, %error, "cannot open the NIC of an ingress address; retrying");
         }
-        Event::Change
+        match before.zip(self.socket.as_ref()) {
+            Some((before, socket)) if before != socket.nic => Event::NewMac,
+            Some(_) | None => Event::Change,
+        }
     }
 
     /// Returns the assignments, unless they no longer have the address.
