@@ -14,9 +14,9 @@ use nix::{
 };
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use swarm_abi::hdr::{eth, icmpv6};
-use tokio::net::UdpSocket;
+use tokio::{net::UdpSocket, task::spawn_blocking};
 
-use crate::Mac;
+use crate::{Mac, netlink::Netlink};
 
 /// Solicitations go to all nodes too: a holder without an agent has left the solicited-node group.
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
@@ -39,8 +39,23 @@ pub struct OnLink {
 }
 
 impl OnLink {
-    /// The first one among the interfaces whose names are `wanted`. Blocks.
-    pub fn find(address: IpAddr, wanted: fn(&str) -> bool) -> io::Result<Option<Self>> {
+    /// The first one among the interfaces whose names are `wanted`.
+    pub async fn find(address: IpAddr, wanted: fn(&str) -> bool) -> io::Result<Option<Self>> {
+        // DHCPv6 assigns a /128, and only a route has the on-link prefix (RFC 5942).
+        let netlink = Netlink::open().map_err(io::Error::other)?;
+        let route = netlink.link_route_to(address).await;
+        let routed = route
+            .filter(|it| is_host(address, it.1.into()))
+            .map(|it| it.0);
+        spawn_blocking(move || Self::among_interfaces(address, wanted, routed)).await?
+    }
+
+    /// `routed` is the interface that has a route to the address without a gateway.
+    fn among_interfaces(
+        address: IpAddr,
+        wanted: fn(&str) -> bool,
+        routed: Option<u32>,
+    ) -> io::Result<Option<Self>> {
         let all: Vec<InterfaceAddress> = getifaddrs()?.collect();
         let needed = InterfaceFlags::IFF_RUNNING | InterfaceFlags::IFF_BROADCAST;
         let usable = |it: &InterfaceAddress| {
@@ -60,14 +75,21 @@ impl OnLink {
                 link,
             })
         };
+        let by_route = || {
+            let ifindex = routed?;
+            all.iter()
+                .filter_map(usable)
+                .find(|it| it.ifindex == ifindex)
+        };
         Ok(all
             .iter()
             .filter(|it| is_host_of(it, address) == Some(true))
-            .find_map(usable))
+            .find_map(usable)
+            .or_else(by_route))
     }
 }
 
-/// Whether an address is in a subnet, and neither its first one nor its last.
+/// Whether an address is that of a host in a subnet.
 fn is_host_of(subnet: &InterfaceAddress, address: IpAddr) -> Option<bool> {
     let bits = |it: Option<&SockaddrStorage>| match address {
         IpAddr::V4(_) => Some(it?.as_sockaddr_in()?.ip().to_bits().into()),
@@ -77,11 +99,22 @@ fn is_host_of(subnet: &InterfaceAddress, address: IpAddr) -> Option<bool> {
         bits(subnet.address.as_ref())?,
         bits(subnet.netmask.as_ref())?,
     );
-    let (wanted, ones) = match address {
+    Some((own ^ bits_of(address).0) & mask == 0 && is_host(address, mask.count_ones()))
+}
+
+/// Whether an address is neither the first nor the last one of its prefix.
+fn is_host(address: IpAddr, prefix_len: u32) -> bool {
+    let (bits, ones) = bits_of(address);
+    let host_mask = ones.unbounded_shr(prefix_len);
+    ![0, host_mask].contains(&(bits & host_mask))
+}
+
+/// An address as a number, and the highest number of its family.
+fn bits_of(address: IpAddr) -> (u128, u128) {
+    match address {
         IpAddr::V4(it) => (it.to_bits().into(), u32::MAX.into()),
         IpAddr::V6(it) => (it.to_bits(), u128::MAX),
-    };
-    Some((own ^ wanted) & mask == 0 && wanted & !mask != 0 && wanted | mask != ones)
+    }
 }
 
 /// Another machine's statement that it has the address.

@@ -130,7 +130,27 @@ impl Netlink {
 
     /// Whether a socket could send to an address, as `ip route get` says. No packet is sent.
     pub(crate) async fn has_route_to(&self, address: IpAddr) -> bool {
-        let route = match address {
+        self.route_to(address, RouteFlags::empty()).await.is_some()
+    }
+
+    /// The interface and the prefix length of the route to an address, unless it has a gateway.
+    pub(crate) async fn link_route_to(&self, address: IpAddr) -> Option<(u32, u8)> {
+        let route = self.route_to(address, RouteFlags::FibMatch).await?;
+        let mut ifindex = None;
+        for attribute in &route.attributes {
+            if let RouteAttribute::Oif(index) = attribute {
+                ifindex = Some(*index);
+            } else if let RouteAttribute::Gateway(_) | RouteAttribute::Via(_) = attribute {
+                return None;
+            }
+        }
+        let prefix_len = route.header.destination_prefix_length;
+        (route.header.kind == RouteType::Unicast && prefix_len > 0)
+            .then_some((ifindex?, prefix_len))
+    }
+
+    async fn route_to(&self, address: IpAddr, flags: RouteFlags) -> Option<RouteMessage> {
+        let mut route = match address {
             IpAddr::V4(to) => (RouteMessageBuilder::<Ipv4Addr>::new())
                 .destination_prefix(to, 32)
                 .build(),
@@ -138,16 +158,18 @@ impl Netlink {
                 .destination_prefix(to, 128)
                 .build(),
         };
+        route.header.flags = flags;
         let mut request = NetlinkMessage::from(RouteNetlinkMessage::GetRoute(route));
         request.header.flags = NLM_F_REQUEST;
         // One at a time: a burst of replies would overrun the socket's buffer.
         let _alone = self.listing.lock().await;
         let mut handle = self.handle().clone();
-        let Ok(mut replies) = handle.request(request) else {
-            return false;
+        let reply = handle.request(request).ok()?.next().await?;
+        let NetlinkPayload::InnerMessage(RouteNetlinkMessage::NewRoute(route)) = reply.payload
+        else {
+            return None;
         };
-        let reply = replies.next().await;
-        reply.is_some_and(|reply| matches!(reply.payload, NetlinkPayload::InnerMessage(_)))
+        Some(route)
     }
 
     async fn routes(&self) -> Result<Vec<RouteMessage>, NetError> {

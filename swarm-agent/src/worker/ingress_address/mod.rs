@@ -24,7 +24,6 @@ use swarm_proto::client::AgentEvent;
 use tokio::{
     net::UdpSocket,
     sync::{broadcast, mpsc::UnboundedSender, watch},
-    task::spawn_blocking,
     time::timeout,
 };
 use tracing::debug;
@@ -160,5 +159,5 @@ impl IngressAddresses {
 
 async fn find_nic(address: IpAddr) -> io::Result<Option<OnLink>> {
     let is_outside = |name: &str| !is_overlay_interface(name) && !is_nat_bridge(name);
-    spawn_blocking(move || OnLink::find(address, is_outside)).await?
+    OnLink::find(address, is_outside).await
 }
