@@ -71,7 +71,7 @@ pub fn arp(cx: Context, packet: Packet) -> Outcome {
 #[global(advertise_ingress_address)]
 pub fn discovery(cx: Context, packet: Packet) -> Option<Outcome> {
     let is_announcement = cx.icmp_kind == icmpv6::NEIGHBOUR_ADVERTISEMENT && !packet.is_for_host();
-    let is_request = cx.icmp_kind == icmpv6::NEIGHBOUR_SOLICITATION && !cx.tuple.src.is_none();
+    let is_request = cx.icmp_kind == icmpv6::NEIGHBOUR_SOLICITATION;
     let target = &mut cx.other().tuple.dst;
     packet
         .read_words(neighbour::TARGET, &mut target.words_be)
@@ -84,8 +84,15 @@ pub fn discovery(cx: Context, packet: Packet) -> Option<Outcome> {
         return None;
     }
     let mac = own_mac(cx, packet, target, 1, is_announcement)?;
+    let mut flags = neighbour::SOLICITED;
+    if cx.tuple.src.is_none() {
+        // The reply to duplicate address detection goes to all nodes (RFC 4861, section 7.2.4).
+        cx.parsed().tuple.src.words_be = [0xff02_0000_u32.to_be(), 0, 0, 1_u32.to_be()];
+        packet.store(6, &[0x33_u8, 0x33, 0, 0, 0, 1]).ok()?;
+        flags = 0;
+    }
     Some(neighbour::send_advertisement(
-        cx, packet, target, mac, false,
+        cx, packet, target, mac, flags,
     ))
 }
 

@@ -15,6 +15,10 @@ use crate::scratch::Context;
 
 /// The offset of the target address in a solicitation or an advertisement.
 pub(super) const TARGET: usize = V6::L4 + icmp::LEN;
+/// The flags of an advertisement.
+const ROUTER: u8 = 0x80;
+pub(super) const SOLICITED: u8 = 0x40;
+const OVERRIDE: u8 = 0x20;
 
 /// Replies to a request, but not for the sender's own address (that would break duplicate address
 /// detection).
@@ -108,13 +112,13 @@ fn advertise(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome
     // A task that is a router is known by the MAC address of its IPv4 address.
     let named =
         maps::endpoint(cx, interface.vni, target).map_or(&*target, |found| found.addr(false));
-    send_advertisement(
-        cx,
-        packet,
-        target,
-        mac::of_addr(named),
-        *target == interface.gateway,
-    )
+    let flags = SOLICITED
+        | if *target == interface.gateway {
+            ROUTER
+        } else {
+            0
+        };
+    send_advertisement(cx, packet, target, mac::of_addr(named), flags)
 }
 
 /// Turns a solicitation into its advertisement and sends it back.
@@ -124,11 +128,9 @@ pub(super) fn send_advertisement(
     packet: Packet,
     target: &Addr,
     mac: [u8; 6],
-    is_router: bool,
+    flags: u8,
 ) -> Outcome {
     const LEN: u16 = icmpv6::NEIGHBOUR_LEN as u16;
-    const ROUTER: u8 = 0x80;
-    const SOLICITED_AND_OVERRIDE: u8 = 0x60;
     /// Type and length of the option "target link-layer address".
     const OPTION: [u8; 2] = [2, 1];
     packet.resize((V6::L4 + icmpv6::NEIGHBOUR_LEN) as u32)?;
@@ -137,7 +139,7 @@ pub(super) fn send_advertisement(
     packet.store(6, &mac)?;
     let ends = [target, &cx.tuple.src];
     ip::write_header(packet, ends, ipproto::ICMPV6, LEN, icmpv6::NEIGHBOUR_HOPS)?;
-    let flags = SOLICITED_AND_OVERRIDE | if is_router { ROUTER } else { 0 };
+    let flags = flags | OVERRIDE;
     let [first, second, rest @ ..] = mac;
     let header =
         [[icmpv6::NEIGHBOUR_ADVERTISEMENT, 0, 0, 0], [flags, 0, 0, 0]].map(u32::from_ne_bytes);
