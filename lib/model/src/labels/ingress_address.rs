@@ -7,7 +7,7 @@ use swarm_go::value::list;
 
 use crate::{
     constraint::Constraint,
-    types::{AddressReport, Labels, Node},
+    types::{AddressReport, Labels, Node, PublishMode, ServiceMode, ServiceSpec},
 };
 
 /// The label with at most one address of each family.
@@ -110,9 +110,72 @@ pub fn check_free(
     )
 }
 
+/// Warns of a `mode=host` port, unless its service has a task on every node that may hold an
+/// address. `labels` are the swarm's.
+pub fn host_port_warning(labels: &Labels, spec: &ServiceSpec) -> Option<String> {
+    entries(labels, ADDRESS).next()?;
+    let mut ports = spec.endpoint.as_ref()?.ports.iter();
+    let port = ports.find(|it| it.publish_mode == PublishMode::Host && it.published_port != 0)?;
+    let of_holders = constraints(labels).ok()?;
+    let own = Constraint::parse_all(&spec.task.placement.constraints);
+    let is_on_all =
+        spec.mode == ServiceMode::Global && own.iter().all(|it| of_holders.contains(it));
+    let (port, name) = (port.published_port, &spec.annotations.name);
+    (!is_on_all).then(|| {
+        format!(
+            "WARNING: port {port} of {name} has mode=host, so the ingress address refuses it while its holder has no task of {name}: to serve it there, publish it without mode=host, which also keeps the client's address"
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::{EndpointSpec, PortConfig};
+
+    #[test]
+    fn a_host_port_gets_a_warning_if_a_holder_may_lack_its_task() {
+        use {
+            PublishMode::{Host, Ingress},
+            ServiceMode::Global,
+        };
+        const ONE: ServiceMode = ServiceMode::Replicated { replicas: 1 };
+        for (address, publish_mode, mode, constraint, warns) in [
+            ("192.0.2.10", Host, ONE, None, true),
+            ("192.0.2.10", Host, Global, Some("node.role==manager"), true),
+            (
+                "192.0.2.10",
+                Host,
+                Global,
+                Some("node.role == worker"),
+                false,
+            ),
+            ("192.0.2.10", Host, Global, None, false),
+            ("192.0.2.10", Ingress, ONE, None, false),
+            ("", Host, ONE, None, false),
+        ] {
+            let ports = [PortConfig {
+                published_port: 80,
+                publish_mode,
+                ..PortConfig::default()
+            }]
+            .into();
+            let endpoint = Some(EndpointSpec {
+                ports,
+                ..EndpointSpec::default()
+            });
+            let mut spec = ServiceSpec {
+                mode,
+                endpoint,
+                ..ServiceSpec::default()
+            };
+            spec.task.placement.constraints = constraint.map(String::from).into_iter().collect();
+            let labels = [(ADDRESS, address), (CONSTRAINT, "node.role==worker")];
+            let labels = labels.map(|it| (it.0.into(), it.1.into())).into();
+            let warning = host_port_warning(&labels, &spec);
+            assert_eq!(warning.is_some(), warns, "{address} {constraint:?}");
+        }
+    }
 
     #[test]
     fn a_swarm_has_one_unicast_address_of_each_family() {

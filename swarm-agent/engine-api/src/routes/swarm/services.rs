@@ -17,7 +17,7 @@ use swarm_api::{
 use swarm_model::{
     error::Code,
     feature_level::{VOLUME_PLUGINS, not_yet},
-    labels::{cron, review},
+    labels::{cron, ingress_address::host_port_warning, review},
     requests::port_warnings,
     types,
     volumes::service_warnings,
@@ -168,6 +168,11 @@ async fn warnings(
     }
     let nodes = api.control.nodes().await?;
     warnings.extend(port_warnings(spec, &nodes));
+    let mut ports = spec.endpoint.iter().flat_map(|it| &it.ports);
+    if ports.any(|it| it.publish_mode == types::PublishMode::Host) {
+        let swarm = api.control.cluster().await?.cluster;
+        warnings.extend(host_port_warning(&swarm.spec.annotations.labels, spec));
+    }
     if has_volumes {
         warnings.extend(volume_warnings(api, spec, &nodes).await?);
     }

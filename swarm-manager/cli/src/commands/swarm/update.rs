@@ -1,6 +1,7 @@
 //! `swarm update`.
 
 use swarm_api::swarm::cluster::DATA_PATH_PORT_PATH;
+use swarm_api::swarm::service::Service;
 use swarm_go::value::required_list;
 use swarm_model::labels::ingress_address::{self, ADDRESS, CONSTRAINT};
 use swarm_model::types::Labels;
@@ -36,6 +37,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if matches.any_changed(&["ingress-address", "ingress-constraint"]) {
         let labels = swarm.info.spec.labels.get_or_insert_default();
         merge_ingress(labels, matches).map_err(|error| CliError::refused(error.to_string()))?;
+        warn_of_host_ports(app, labels).await?;
     }
     token::update(app, &swarm, [false; 3]).await?;
     app.say("Swarm updated.")?;
@@ -44,6 +46,18 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         unlock::print_key(app, &key)?;
     }
     Ok(())
+}
+
+/// The reply to an update of the swarm has no member for warnings.
+async fn warn_of_host_ports(app: &mut App, labels: &Labels) -> Outcome {
+    let services: Vec<Service> = app.client.get("/services", &[]).await?;
+    let specs = services.into_iter().filter_map(|Service { mut spec, .. }| {
+        spec.task_template.networks.clear();
+        spec.networks.clear();
+        spec.into_core(&[].into()).ok()
+    });
+    let mut warnings = specs.filter_map(|it| ingress_address::host_port_warning(labels, &it));
+    warnings.try_for_each(|text| app.warn(text))
 }
 
 /// An address replaces that of its family, and constraints replace all earlier ones. `none` leaves
