@@ -1,5 +1,7 @@
 //! The ingress address: one node replies for it, and another one when that is lost.
 
+mod link;
+
 use std::{
     fs,
     io::{Read as _, Write as _},
@@ -329,4 +331,26 @@ fn a_hook_routes_an_address_outside_the_subnet_and_its_failure_is_a_problem() {
     );
     run(&mut holder.agent_command(&["shutdown"])).unwrap();
     client.run(|| page(server)).unwrap();
+}
+
+#[test]
+fn a_host_port_gets_a_warning_whether_it_or_the_address_comes_first() {
+    let swarm = Swarm::up(1).unwrap();
+    let warns = |line: &str| {
+        let output = swarm
+            .manager()
+            .swarm_command()
+            .args(line.split(' '))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("port 8025 of mail has mode=host")
+    };
+    swarm.run("network create --driver=overlay app").unwrap();
+    let (image, address) = (swarm.lab.web_image(), swarm.lab.free_ip());
+    let flags = "--name=mail --network=app --publish=mode=host,published=8025,target=80";
+    assert!(!warns(&format!("service create --detach {flags} {image}")));
+    assert!(warns(&format!("swarm update --ingress-address={address}")));
+    assert!(warns("service update --detach --label-add=a=b mail"));
+    assert!(!warns("swarm update --ingress-address=none"));
 }
