@@ -1,6 +1,7 @@
 //! The ingress address: one node replies for it, and another one when that is lost.
 
 mod link;
+mod manual;
 
 use std::{
     fs,
