@@ -61,6 +61,7 @@ kinds! {
     RetiredVersion "retired-version" "swarm-manager secret update NAME FILE   # or `config update`"
     IgnoredLabel "ignored-label" "swarm-manager service inspect --pretty {}   # then correct the label"
     RolloutBlocked "rollout-blocked" "swarm-manager service ps --no-trunc {}"
+    MembersTogether "members-together" "swarm-manager service ps {}"
     RebalanceFailed "rebalance-failed" "swarm-manager service ps --no-trunc {}"
     NoDevices "no-devices" "swarm-manager service ps --no-trunc {}"
     JobFailed "job-failed" "swarm-manager service logs --tail 20 {}"

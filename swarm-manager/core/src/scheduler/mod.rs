@@ -30,7 +30,7 @@ use filter::Filters;
 use homes::Verdict;
 pub(crate) use homes::room_for;
 pub(crate) use placements::Placements;
-use spread::Ranking;
+pub(crate) use spread::Ranking;
 
 /// Places the waiting tasks. The status of those that fit no node says why. Returns when the first
 /// wait for a node ends.

@@ -106,11 +106,6 @@ impl Placements {
         self.nodes.get(node).unwrap_or(&self.unused)
     }
 
-    /// The tasks that are wanted on a node.
-    pub(crate) fn tasks_on(&self, node: &NodeId) -> u64 {
-        self.usage(node).tasks
-    }
-
     /// What would be in use on a node if these of its tasks had ended.
     pub(super) fn usage_without<'t>(
         &self,

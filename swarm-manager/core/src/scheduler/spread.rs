@@ -22,7 +22,7 @@ use super::placements::Placements;
 type Rank = (u64, u64, u64, NodeId);
 
 /// The candidates for the tasks of one group, best first.
-pub(super) struct Ranking {
+pub(crate) struct Ranking {
     ranks: BTreeMap<NodeId, (Vec<String>, Rank)>,
     root: Branch,
 }
@@ -37,7 +37,7 @@ struct Branch {
 }
 
 impl Ranking {
-    pub(super) fn new(
+    pub(crate) fn new(
         task: &Task,
         nodes: &[&Node],
         placements: &Placements,
@@ -65,7 +65,7 @@ impl Ranking {
     }
 
     /// The best node.
-    pub(super) fn best(&self) -> Option<NodeId> {
+    pub(crate) fn best(&self) -> Option<NodeId> {
         self.root.best().map(|rank| rank.3.clone())
     }
 
@@ -77,7 +77,7 @@ impl Ranking {
     }
 
     /// Lowers the rank of a node that got a task.
-    pub(super) fn placed(&mut self, node: &NodeId) {
+    pub(crate) fn placed(&mut self, node: &NodeId) {
         if let Some((path, rank)) = self.ranks.remove(node) {
             self.root.remove(&path, &rank);
             let next = (

@@ -142,7 +142,7 @@ fn plan(
             && !standby.is_requested
             && draft.now().since(node.status.since) < node_wait::AT_HOME
     };
-    let best = || group.best_target(draft, placements);
+    let best = || group.best_target(draft, placements, &[]);
     let target = match present {
         Some(node) if is_up(draft, &node.id) => {
             let fits = node.status.state != NodeState::Ready

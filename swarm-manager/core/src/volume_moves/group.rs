@@ -22,7 +22,7 @@ use swarm_model::{
 };
 
 use crate::{
-    scheduler::{Placements, room_for},
+    scheduler::{Placements, Ranking, room_for},
     volumes::{hostname, immovable_data, raise_epoch},
 };
 
@@ -33,7 +33,7 @@ pub(crate) struct Group {
     /// Ordered by name.
     pub(crate) volumes: Vec<Volume>,
     /// The tasks that the target will get.
-    tasks: Vec<Task>,
+    pub(crate) tasks: Vec<Task>,
     /// The feature level that the agents at both ends need.
     level: FeatureLevel,
 }
@@ -55,6 +55,18 @@ pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> Vec<Task> {
 
 fn mounts(task: &Task, name: &str) -> bool {
     mounted(task).iter().any(|mount| mount.name == name)
+}
+
+/// The node to which a slot's volume is taking it, until its task is placed there.
+fn destination(draft: &Draft<'_>, slot: &Task) -> Option<NodeId> {
+    let mut mounts = followed(draft, slot).into_iter();
+    let volume = mounts.find_map(|(it, _)| draft.volume(&it.name))?;
+    if let Some(moving) = &volume.moving {
+        return Some(moving.target.clone());
+    }
+    let mut tasks = draft.tasks_of_service(&slot.service);
+    let is_placed = tasks.any(|it| it.slot == slot.slot && it.is_wanted() && !it.node.is_empty());
+    (!is_placed).then(|| volume.node.clone())
 }
 
 /// Whether the volume's home is drained, or does not meet the constraints of one of its services.
@@ -162,28 +174,63 @@ impl Group {
         room_for(draft, placements, &self.tasks, target).map_err(|why| format!("{name} {why}"))
     }
 
-    /// The node with the fewest tasks that can take the group.
+    /// The other nodes that can take the group, or their reasons if all refuse it.
+    pub(crate) fn targets<'d>(
+        &self,
+        draft: &'d Draft<'_>,
+        placements: &Placements,
+    ) -> Result<Vec<&'d Node>, String> {
+        const NAMED: usize = 3;
+        let (mut fitting, mut refusals) = (Vec::new(), Vec::new());
+        for node in draft.nodes().filter(|node| node.id != self.home) {
+            match self.check_target(draft, placements, node) {
+                Ok(()) => fitting.push(node),
+                Err(reason) => refusals.push(reason),
+            }
+        }
+        refusals.truncate(NAMED);
+        if fitting.is_empty() && !refusals.is_empty() {
+            return Err(format!("no suitable node ({})", refusals.join("; ")));
+        }
+        Ok(fitting)
+    }
+
+    /// The best node that can take the group. The nodes in `failed` come last, in their order.
     pub(crate) fn best_target(
         &self,
         draft: &Draft<'_>,
         placements: &Placements,
+        failed: &[NodeId],
     ) -> Result<NodeId, String> {
-        const NAMED: usize = 3;
-        let (mut fitting, mut refusals) = (Vec::new(), Vec::new());
-        let is_other = |node: &&Node| node.id != self.home;
-        for node in draft.nodes().filter(is_other) {
-            match self.check_target(draft, placements, node) {
-                Ok(()) => fitting.push(&node.id),
-                Err(reason) => refusals.push(reason),
-            }
+        let mut nodes = self.targets(draft, placements)?;
+        let turn = |node: &&Node| failed.iter().position(|id| *id == node.id);
+        let first = nodes.iter().map(turn).min();
+        nodes.retain(|node| Some(turn(node)) == first);
+        let best = self.best_of(draft, placements, &nodes);
+        best.ok_or_else(|| String::from("there is no other node"))
+    }
+
+    /// The scheduler's choice among `nodes`, for the service with the most replicas outside the
+    /// group. A replica that another move takes to a node counts there already.
+    pub(crate) fn best_of(
+        &self,
+        draft: &Draft<'_>,
+        placements: &Placements,
+        nodes: &[&Node],
+    ) -> Option<NodeId> {
+        let own: BTreeSet<_> = self.tasks.iter().map(|it| (&it.service, it.slot)).collect();
+        let services: BTreeMap<_, _> = self.tasks.iter().map(|it| (&it.service, it)).collect();
+        let with_peers = services.into_iter().filter_map(|(id, task)| {
+            let mut peers = slots(draft, draft.service(id)?);
+            peers.retain(|it| !own.contains(&(id, it.slot)));
+            Some((task.clone(), peers))
+        });
+        let (task, peers) = with_peers.max_by_key(|it| it.1.len()).unwrap_or_default();
+        let mut ranking = Ranking::new(&task, nodes, placements, draft.now());
+        for node in peers.iter().filter_map(|it| destination(draft, it)) {
+            ranking.placed(&node);
         }
-        let has_failed = |id: &NodeId| self.volumes.iter().any(|it| it.retry.target == *id);
-        let best = (fitting.into_iter()).min_by_key(|id| (has_failed(id), placements.tasks_on(id)));
-        refusals.truncate(NAMED);
-        best.cloned().ok_or_else(|| match refusals.as_slice() {
-            [] => String::from("there is no other node"),
-            refusals => format!("no suitable node ({})", refusals.join("; ")),
-        })
+        ranking.best()
     }
 
     /// Writes the first phase.

@@ -117,7 +117,12 @@ fn begin(draft: &mut Draft<'_>, placements: &Placements, volume: &Volume) -> Res
             kept.name
         ));
     }
-    let target = group.best_target(draft, placements)?;
+    let failed: Vec<NodeId> = group
+        .volumes
+        .iter()
+        .map(|it| it.retry.target.clone())
+        .collect();
+    let target = group.best_target(draft, placements, &failed)?;
     group.begin(draft, &target, true);
     Ok(())
 }

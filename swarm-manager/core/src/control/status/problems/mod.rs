@@ -4,6 +4,7 @@
 mod decisions;
 mod expiries;
 mod ingress_address;
+mod members;
 mod networks;
 mod nodes;
 mod paths;
@@ -62,6 +63,7 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     for service in store.services() {
         all.extend(services::problems(store, service, &ejections, now));
         all.extend(decisions::problems(store, service, now));
+        all.extend(members::problem(store, service, now));
     }
     all.sort_by_cached_key(|it| (!it.is_error, it.kind.clone(), it.name.clone()));
     let mut managers: Vec<_> = seen.nodes.iter().filter_map(manager).collect();

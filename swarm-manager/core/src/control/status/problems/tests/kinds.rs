@@ -34,6 +34,8 @@ struct World {
     tasks: Vec<Task>,
     job: Service,
     volume: Volume,
+    /// The volumes of the slots of `web`.
+    members: Vec<Volume>,
     secret: StoredFile,
     user: User,
     holders: Vec<AddressHolder>,
@@ -81,6 +83,7 @@ impl World {
             tasks: vec![started(5)],
             job,
             holders: Vec::new(),
+            members: Vec::new(),
             volume: Volume {
                 name: "data".into(),
                 node: id("n1"),
@@ -133,9 +136,11 @@ impl World {
             Object::Network(network()),
             Object::Cluster(swarm_model::types::Cluster {
                 holders: self.holders,
+                feature_level: swarm_model::feature_level::VOLUMES,
                 ..Default::default()
             }),
         ];
+        let others = self.members.into_iter().map(Object::Volume).chain(others);
         let mut store = Store::new();
         for object in nodes.chain(others).chain(services).chain(tasks) {
             store.restore(object);
@@ -145,6 +150,27 @@ impl World {
 
     fn reported(&mut self, node: usize) -> &mut HostFindings {
         &mut self.seen.nodes[node].description.as_mut().unwrap().findings
+    }
+
+    fn place_members(&mut self, nodes: [&str; 2]) {
+        self.web.spec.mode = ServiceMode::Replicated { replicas: 2 };
+        self.web.spec.task.container.mounts = vec![crate::volumes::tests::mount("v{{.Task.Slot}}")];
+        let member = |(slot, node): (u64, &str)| {
+            let volume = Volume {
+                name: format!("v{slot}"),
+                node: id(node),
+                ..self.volume.clone()
+            };
+            (
+                Task {
+                    slot,
+                    node: id(node),
+                    ..started(4 + slot)
+                },
+                volume,
+            )
+        };
+        (self.tasks, self.members) = (1..).zip(nodes).map(member).unzip();
     }
 
     fn copy_at(&mut self, second: u64) {
@@ -371,6 +397,8 @@ const OF_SERVICES: &[Row] = &[
     (IgnoredLabel, "job: a label is misspelt or misplaced: label swarm.cron.schedules is not known, and has no effect: did you mean swarm.cron.schedule?",
         |it| it.job.spec.annotations.labels = [("swarm.cron.schedules".into(), "@daily".into())].into(),
         |it| it.job.spec.annotations.labels = [("swarm.cron.enable".into(), "true".into())].into()),
+    (ProblemKind::MembersTogether, "web: 2 of its members are on n1, and n2 has none",
+        |it| it.place_members(["n1", "n1"]), |it| it.place_members(["n1", "n2"])),
     (JobFailed, "job: the last run has failed",
         |it| it.end_run(RunState::Failed), |it| it.end_run(RunState::Succeeded)),
     (RunMissed, "job: a run was missed",
