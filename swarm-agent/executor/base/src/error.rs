@@ -196,8 +196,15 @@ pub enum PullFailure {
     /// It has failed in a way that may be transient: overload, a rate limit, a broken connection.
     #[error("registry {registry} is unavailable: {reason}")]
     Unavailable { registry: String, reason: String },
-    #[error("pull access denied, repository does not exist or may require 'docker login'")]
-    Unauthorized { registry: String },
+    /// `reason` is the registry's own for a 403, such as an expired token.
+    #[error(
+        "pull access denied, repository does not exist or may require 'docker login'{}",
+        .reason.as_ref().map(|it| format!(": {it}")).unwrap_or_default()
+    )]
+    Unauthorized {
+        registry: String,
+        reason: Option<String>,
+    },
     #[error("no matching manifest for {wanted} in the manifest list entries")]
     NoPlatform { wanted: String },
     #[error("digest of {what} is {found}, expected {expected}")]

@@ -80,6 +80,22 @@ async fn a_private_image_is_pulled_with_a_password_or_a_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_has_the_reason_of_the_registry() {
+    let world = World::new().await;
+    let executor = connect(&world, registries()).await;
+    let front = Front::start(&world.registry, None).await;
+    let body = json!({"errors": [{"code": "DENIED", "message": "the token has expired"}]});
+    front.script(move |request| match request.header("authorization") {
+        Some(_) => Action::Reply(403, String::new(), body.to_string()),
+        None => status_with(401, "WWW-Authenticate: Basic realm=\"guard\""),
+    });
+    let (image, auth) = (front.image("app:exit7"), Some(password("secret")));
+    let error = within(executor.pull(&PullRequest { image, auth })).await;
+    let error = error.unwrap_err().to_string();
+    assert!(error.contains("denied: the token has expired"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_target_of_a_redirect_gets_no_credentials() {
     let world = World::new().await;
     let executor = connect(&world, registries()).await;

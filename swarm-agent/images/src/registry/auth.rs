@@ -147,7 +147,7 @@ impl Authorizer {
     ) -> Result<String, Fault> {
         let mut token = self.fetch(transport, server, user).await;
         if let Err(fault) = &token
-            && let PullFailure::Unauthorized { registry } = &fault.failure
+            && let PullFailure::Unauthorized { registry, .. } = &fault.failure
             && user.is_some()
             && self
                 .scope

@@ -195,7 +195,11 @@ impl Transport {
         let reason = explanation(status, &body);
         Err(match (status.as_u16(), pause) {
             (404, _) => PullFailure::NotFound.into(),
-            (401 | 403, _) => self.denied().into(),
+            (403, _) => {
+                let (registry, reason) = (self.registry.clone(), Some(printable(&reason)));
+                PullFailure::Unauthorized { registry, reason }.into()
+            }
+            (401, _) => self.denied().into(),
             _ if !is_transient(status) => self.failed(&reason).into(),
             (_, None) => self.unavailable(&reason).into(),
             (_, Some(pause)) => Fault {
@@ -207,7 +211,10 @@ impl Transport {
 
     pub(super) fn denied(&self) -> PullFailure {
         let registry = self.registry.clone();
-        PullFailure::Unauthorized { registry }
+        PullFailure::Unauthorized {
+            registry,
+            reason: None,
+        }
     }
 
     /// A failure that would happen again.

@@ -10,6 +10,7 @@ use swarm_model::{
     devices,
     feature_level::SECRET_DRIVERS,
     id::{ID_LEN, NetworkId, NodeId, ServiceId},
+    image_reference::ImageReference,
     labels::{in_force, in_force_for_agents, policy, traffic},
     local_images,
     spec_templates::Context,
@@ -86,10 +87,31 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
                 let mounts = |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
                 let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
                 let running = live.filter(|task| task.status.state == TaskState::Running);
-                tasks.extend(running.filter(mounts).cloned());
+                tasks.extend(
+                    running
+                        .filter(mounts)
+                        .map(|it| with_current_credentials(store, it)),
+                );
             }
             VolumeInfo { volume, tasks }
         })
+}
+
+/// The task with its service's registry credentials, whose renewal replaces no task. The credentials
+/// of an update to another registry must not reach the task's.
+fn with_current_credentials(store: &Store, task: &Task) -> Task {
+    let registry = |image: &str| Some(String::from(ImageReference::parse(image).ok()?.domain()));
+    let mut task = task.clone();
+    let own = &mut task.spec.container;
+    if let Some(current) = store
+        .service(&task.service)
+        .map(|it| &it.spec.task.container)
+        && !current.registry_auth.is_empty()
+        && registry(&current.image) == registry(&own.image)
+    {
+        own.registry_auth.clone_from(&current.registry_auth);
+    }
+    task
 }
 
 /// The networks that the node's tasks, its standalone containers and the mesh use.

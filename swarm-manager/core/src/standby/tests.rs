@@ -2,14 +2,17 @@ use alloc::string::{String, ToString as _};
 
 use swarm_agent_core::standby::{Slot, SlotState};
 use swarm_model::{
+    assignments,
     id::ServiceId,
     labels::volume::STANDBY,
     requests::VolumeChange,
-    types::{Availability, Generation, ServiceSpec, Standby},
+    types::{Availability, Generation, MovePhase, ServiceSpec, Standby},
     volumes::{VolumeFact, VolumeReport},
 };
 
 use crate::{
+    dispatch::assignments_for,
+    fixtures::id,
     leader::Report,
     volumes::tests::{World, constrain, database},
 };
@@ -162,4 +165,24 @@ fn a_move_cancels_a_cycle_and_a_move_to_the_standby_gets_another() {
     world.wait(5);
     assert_eq!(world.volume().hostname, "n1");
     assert_eq!(world.end_cycle(""), "n3");
+}
+
+#[test]
+fn the_targets_of_cycles_and_moves_get_the_current_credentials_of_the_same_registry() {
+    let sent_to = |world: &World, node: &str| {
+        let assigned = assignments_for(&world.cluster.store, &id(node));
+        let info = assignments::volumes(&assigned).next().unwrap();
+        info.tasks[0].spec.container.registry_auth.clone()
+    };
+    let (mut world, db) = World::with_standby();
+    world.update(&db, |it| it.task.container.registry_auth = "renewed".into());
+    world.sync();
+    assert_eq!(sent_to(&world, "n1"), "renewed");
+    world.stalls_in = Some(MovePhase::Copying);
+    world.change(&VolumeChange::Move("n3".into())).unwrap();
+    assert_eq!(sent_to(&world, "n3"), "renewed");
+    world.cluster.update(&db, |it| {
+        it.task.container.image = "other.example/db".into()
+    });
+    assert_eq!(sent_to(&world, "n3"), "");
 }

@@ -78,11 +78,11 @@ impl Engine {
 }
 
 pub(crate) fn refusal(failure: PullFailure) -> Error {
-    let PullFailure::Unauthorized { registry } = failure else {
+    let PullFailure::Unauthorized { registry, reason } = failure else {
         return Error::Registry(failure);
     };
-    let reason = "push access denied, repository does not exist or may require 'docker login'";
-    let reason = reason.to_owned();
+    let denied = "push access denied, repository does not exist or may require 'docker login'";
+    let reason = reason.map_or_else(|| denied.to_owned(), |it| format!("{denied}: {it}"));
     Error::Registry(PullFailure::Registry { registry, reason })
 }
 
