@@ -13,11 +13,12 @@
 //! |---|---|
 //! | `local`, `fingerprint` | both ends in one process; whether a tree has changed |
 //! | `sender`, `receiver` | the two ends |
-//! | `attributes`, `blocks`, `walk` | a file's metadata; its content; a tree in the order of names |
+//! | `attributes`, `blocks`, `extents`, `walk` | a file's metadata; its content; its layout; a tree in the order of names |
 //! | `frame`, `spool` | the stream's format; temporary data that may exceed memory |
 
 mod attributes;
 mod blocks;
+mod extents;
 mod fingerprint;
 mod frame;
 mod local;
@@ -32,5 +33,5 @@ pub use fingerprint::{Fingerprint, fingerprint};
 pub use frame::Summary;
 pub use local::copy;
 pub use receiver::receive;
-pub use sender::{Pass, Snapshot, has_reflinks, send};
+pub use sender::{Pass, Snapshot, clone_time, has_reflinks, send};
 pub use walk::{allocated_bytes, uncompressed_bytes};

@@ -259,13 +259,17 @@ pub fn uncompressed_bytes(directory: &Path) -> u64 {
     })
 }
 
-fn extent_bytes(path: &Path) -> Result<u64, Errno> {
-    // The name may stand for a FIFO or a device by now, which must not be opened.
+/// Opens a regular file. The name may stand for a FIFO or a device by now, which must not be opened.
+pub(crate) fn open_regular(path: &Path) -> Result<File, Errno> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let found = File::from(rustix::fs::open(path, flags, Mode::empty())?);
     let is_file = found.metadata().is_ok_and(|it| it.is_file());
     let file = is_file.then(|| open_to_read(&found).ok()).flatten();
-    let (file, mut bytes, mut hole) = (file.ok_or(Errno::INVAL)?, 0, 0);
+    file.ok_or(Errno::INVAL)
+}
+
+fn extent_bytes(path: &Path) -> Result<u64, Errno> {
+    let (file, mut bytes, mut hole) = (open_regular(path)?, 0, 0);
     loop {
         let data = match rustix::fs::seek(&file, SeekFrom::Data(hole)) {
             Err(Errno::NXIO) => return Ok(bytes),
@@ -276,7 +280,10 @@ fn extent_bytes(path: &Path) -> Result<u64, Errno> {
     }
 }
 
-fn sum_of_files(directory: &Path, size: impl Fn(&fs::DirEntry, &fs::Metadata) -> u64) -> u64 {
+pub(crate) fn sum_of_files(
+    directory: &Path,
+    size: impl Fn(&fs::DirEntry, &fs::Metadata) -> u64,
+) -> u64 {
     /// Deeper directories wait as paths, which take no descriptor.
     const MAX_OPEN: usize = 32;
     let (mut bytes, mut waiting) = (0_u64, vec![directory.to_owned()]);

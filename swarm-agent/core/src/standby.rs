@@ -178,7 +178,7 @@ pub fn check_freeze(estimate: Duration, limit: Duration) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the freeze would take {estimate:.1?}, and {MAX_FREEZE} allows {limit:?}: raise it, or use XFS or btrfs"
+        "the freeze would take {estimate:.1?}, and {MAX_FREEZE} allows {limit:?}: raise it, or use XFS or btrfs and defragment large files"
     ))
 }
 

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use crate::frame::Summary;
-pub use clones::has_reflinks;
+pub use clones::{clone_time, has_reflinks};
 pub use snapshot::Snapshot;
 
 /// File systems round their times down by less than this.
@@ -49,13 +49,6 @@ pub(crate) fn send_at(
     out: &mut dyn Write,
 ) -> io::Result<Summary> {
     output::relay(out, |output| {
-        scan::run(
-            source,
-            index_dir,
-            pass,
-            now - GRANULARITY,
-            &mut clones::Clones::default(),
-            output,
-        )
+        scan::run(source, index_dir, pass, now - GRANULARITY, None, output)
     })
 }

@@ -27,7 +27,7 @@ pub(super) fn run(
     index_dir: &Path,
     pass: Pass,
     settled_before: SystemTime,
-    clones: &mut Clones,
+    clones: Option<Clones<'_>>,
     output: &mut Output<'_>,
 ) -> io::Result<Summary> {
     let id = getrandom::u64().map_err(|it| io::Error::other(it.to_string()))?;
@@ -58,14 +58,14 @@ pub(super) fn replay(
     mut spool: &File,
     index_dir: &Path,
     id: u64,
-    clones: Clones,
+    clones: Vec<(File, bool)>,
     output: &mut Output<'_>,
 ) -> io::Result<Summary> {
     let old =
         Reader::open(index_dir, id).ok_or_else(|| invalid("the snapshot has lost its index"))?;
-    let (root, none) = (File::open(index_dir)?, &mut Clones::default());
-    let mut scan = Scan::new(root, (index_dir, id), Some(old), None, none, output)?;
-    let (mut batch, mut clones) = (Vec::new(), clones.files.into_iter());
+    let root = File::open(index_dir)?;
+    let mut scan = Scan::new(root, (index_dir, id), Some(old), None, None, output)?;
+    let (mut batch, mut clones) = (Vec::new(), clones.into_iter());
     loop {
         read_batch(&mut spool, &mut batch)?;
         let mut frames = Fields(&batch);
@@ -100,7 +100,7 @@ struct Scan<'a, 'b> {
     old: Reader,
     new: Writer,
     links: Links,
-    clones: &'a mut Clones,
+    clones: Option<Clones<'a>>,
     block: Vec<u8>,
     summary: Summary,
     output: &'a mut Output<'b>,
@@ -126,7 +126,7 @@ impl<'a, 'b> Scan<'a, 'b> {
         (index_dir, id): (&Path, u64),
         old: Option<Reader>,
         settled_before: Option<SystemTime>,
-        clones: &'a mut Clones,
+        clones: Option<Clones<'a>>,
         output: &'a mut Output<'b>,
     ) -> io::Result<Self> {
         Ok(Self {
@@ -334,7 +334,9 @@ impl<'a, 'b> Scan<'a, 'b> {
             });
         }
         let is_patch = matches!(opening, Some(Frame::Patch { .. }));
-        if self.clones.add(file, metadata, is_patch) {
+        if let Some(clones) = &mut self.clones
+            && clones.add(file, metadata, is_patch)?
+        {
             record.stamp = Some(CLONED);
             self.keep(name, record)?;
             self.put_in_file(&mut opening, Frame::Cloned)?;

@@ -1,11 +1,13 @@
 //! Copies between file systems that differ in what they list and take.
 
+use std::os::unix::fs::FileExt as _;
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use rustix::fs::{FallocateFlags, XattrFlags, fallocate, lsetxattr};
+use rustix::fs::{FallocateFlags, IFlags, XattrFlags, fallocate, ioctl_setflags, lsetxattr};
 
 use super::*;
-use crate::{Snapshot, allocated_bytes, copy, has_reflinks, uncompressed_bytes};
+use crate::{Snapshot, allocated_bytes, clone_time, copy, has_reflinks, uncompressed_bytes};
 
 /// A file system in a file, which is unmounted when this is dropped.
 struct Mounted(PathBuf);
@@ -165,5 +167,73 @@ fn a_snapshot_sends_what_the_source_had_when_it_was_taken_with_and_without_refli
             );
             base = Some(summary.id);
         }
+    }
+}
+
+/// A pair on the disk, whose source has the empty file `table`.
+fn with_table(disk: &Mounted) -> (Pair, File) {
+    let top = tempfile::tempdir_in(&disk.0).unwrap();
+    let pair = Pair { top, base: None };
+    for name in ["from", "index"] {
+        fs::create_dir(pair.path(name)).unwrap();
+    }
+    let table = File::create(pair.from("table")).unwrap();
+    (pair, table)
+}
+
+/// Copies a snapshot, and returns the number of parts that it has cloned. Its check refuses the
+/// part after `limit`.
+fn cloned_parts(pair: &Pair, limit: u64) -> io::Result<u64> {
+    let (parts, spooler) = (AtomicU64::new(0), std::thread::current().id());
+    let check = || {
+        if std::thread::current().id() != spooler && parts.fetch_add(1, Relaxed) == limit {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        Ok(())
+    };
+    let mut stream = Vec::new();
+    Snapshot::take(&pair.from(""), &pair.path("index"), None, &check)?.send(&mut stream)?;
+    pair.receive(&stream)?;
+    pair.assert_equal();
+    Ok(parts.into_inner())
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_fragmented_file_is_read_or_cloned_in_parts_between_which_the_snapshot_can_end() {
+    let top = tempdir().unwrap();
+    for kind in ["xfs", "btrfs"] {
+        let disk = Mounted::new(top.path(), kind);
+        let ((pair, table), began) = (with_table(&disk), SystemTime::now());
+        table.set_len((40 << 20) + 1).unwrap();
+        for extent in 0..600 {
+            table.write_all_at(&[7; 4096], extent * 8192).unwrap();
+        }
+        assert_eq!(cloned_parts(&pair, 9).unwrap(), 0, "{kind}");
+        table.write_all_at(&vec![8; 24 << 20], 8 << 20).unwrap();
+        assert_eq!(cloned_parts(&pair, 9).unwrap(), 5, "{kind}");
+        assert_eq!(
+            cloned_parts(&pair, 2).unwrap_err().kind(),
+            io::ErrorKind::TimedOut
+        );
+        let estimates = [began, began + Duration::from_hours(1)]
+            .map(|it| clone_time(&pair.from(""), it).as_millis());
+        assert_eq!(estimates, [3, 0], "{kind}");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn btrfs_clones_a_file_whose_copy_on_write_flag_differs_from_the_directory_of_the_clones() {
+    let top = tempdir().unwrap();
+    let disk = Mounted::new(top.path(), "btrfs");
+    for flagged in ["from/table", "index"] {
+        let (pair, table) = with_table(&disk);
+        ioctl_setflags(File::open(pair.path(flagged)).unwrap(), IFlags::NOCOW).unwrap();
+        // A refused clone would end with the first of the two parts.
+        for offset in [0, 129 << 20] {
+            table.write_all_at(&vec![7; 1 << 20], offset).unwrap();
+        }
+        assert_eq!(cloned_parts(&pair, 9).unwrap(), 2, "{flagged}");
     }
 }

@@ -6,7 +6,7 @@ use std::{
     fs::File,
     io::{self, Write},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -72,6 +72,7 @@ struct LivePass {
     data: PathBuf,
     index: PathBuf,
     labels: Labels,
+    began: SystemTime,
     /// The length of the pass, less its waits for the network.
     took: Duration,
 }
@@ -164,15 +165,8 @@ impl Source {
         .write(out)?;
         let (mut out, began) = (Timed(out, Duration::ZERO), Instant::now());
         let base = indexes.is_trusted(&index, began).then_some(pass.base);
-        let sent = copier::send(
-            &data,
-            &index,
-            copier::Pass {
-                base,
-                is_last: false,
-            },
-            &mut out,
-        )?;
+        let is_last = false;
+        let sent = copier::send(&data, &index, copier::Pass { base, is_last }, &mut out)?;
         indexes.note_pass(&index, began);
         let took = began.elapsed().saturating_sub(out.1);
         let live = LivePass {
@@ -181,6 +175,7 @@ impl Source {
             data,
             index,
             labels: volume.labels,
+            began: SystemTime::now() - began.elapsed(),
             took,
         };
         self.live.insert(name.clone(), live);
@@ -230,14 +225,15 @@ impl Source {
     }
 }
 
-/// Returns how long the freeze will read files. A clone takes only as long as its dirty pages.
+/// Returns how long the freeze will read or clone files. Dirty pages would lengthen a clone.
 fn prepare(passes: &[LivePass]) -> io::Result<Duration> {
     let estimate = |it: &LivePass| {
         if !copier::has_reflinks(&it.data, &it.index) {
             return Ok(it.took);
         }
+        let estimate = copier::clone_time(&it.data, it.began);
         rustix::fs::syncfs(File::open(&it.data)?)?;
-        Ok(Duration::ZERO)
+        Ok(estimate)
     };
     passes.iter().map(estimate).sum()
 }
