@@ -34,4 +34,4 @@ pub use frame::Summary;
 pub use local::copy;
 pub use receiver::receive;
 pub use sender::{Pass, Snapshot, clone_time, has_reflinks, send};
-pub use walk::{allocated_bytes, uncompressed_bytes};
+pub use walk::{allocated_bytes, named_bytes, uncompressed_bytes};

@@ -248,6 +248,17 @@ pub fn allocated_bytes(directory: &Path) -> u64 {
     sum_of_files(directory, |_, file| file.blocks() * 512)
 }
 
+/// The part of a pass's total bytes that is in files with certain names.
+pub fn named_bytes(directory: &Path, is_counted: fn(&[u8]) -> bool) -> u64 {
+    sum_of_files(directory, |entry, file| {
+        if is_counted(entry.file_name().as_encoded_bytes()) {
+            file.len().min(file.blocks() * 512)
+        } else {
+            0
+        }
+    })
+}
+
 /// The space that a copy of the files takes on a disk that does not compress.
 pub fn uncompressed_bytes(directory: &Path) -> u64 {
     sum_of_files(directory, |entry, file| {

@@ -15,6 +15,10 @@ use swarm_model::{
 
 /// The space that a cycle leaves free on the disks at both ends.
 pub const RESERVE_BYTES: u64 = 128 << 20;
+/// The least loss of files that looks like a wipe. Locks, sockets and journals come and go.
+const MIN_LOST_FILES: u64 = 16;
+/// The least loss of bytes that looks like a wipe, unless none are left.
+const MIN_LOST_BYTES: u64 = 64 << 10;
 
 /// The file beside the data of a slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +130,14 @@ pub fn report(volume: &Volume, node: &NodeId, good: Option<Generation>) -> Optio
     (has_part && volume.cycle_to(node).is_none()).then_some(own)
 }
 
+/// Whether a file counts for [`Generation::journal_bytes`]. A journal can be many times as large as
+/// its database.
+pub fn is_journal(name: &[u8]) -> bool {
+    ["-wal", "-shm", "-journal"]
+        .iter()
+        .any(|it| name.ends_with(it.as_bytes()))
+}
+
 /// Refuses a new generation whose source looks wiped. `good` is the target's own copy.
 pub fn check_not_wiped(
     volume: &Volume,
@@ -142,18 +154,20 @@ pub fn check_not_wiped(
     else {
         return Ok(());
     };
+    let [before, after] = [old, new].map(|it| it.bytes.saturating_sub(it.journal_bytes));
+    // Closing SQLite leaves one file of three.
     let change = if old.arrived == new.arrived && old.directory != new.directory {
         String::from("has another directory")
-    } else if new.files.saturating_mul(2) < old.files {
+    } else if new.files.saturating_mul(3) < old.files && old.files - new.files >= MIN_LOST_FILES {
         format!("has shrunk from {} to {} files", old.files, new.files)
-    } else if new.bytes.saturating_mul(2) < old.bytes {
-        format!("has shrunk from {} to {} bytes", old.bytes, new.bytes)
+    } else if after.saturating_mul(2) < before && (after == 0 || before - after >= MIN_LOST_BYTES) {
+        format!("has shrunk from {before} to {after} bytes")
     } else {
         return Ok(());
     };
     let name = &volume.name;
     Err(format!(
-        "volume {name} {change}, so the last copy is kept: return to it with `volume adopt --force {name} NODE`, or replace it with `volume sync --force {name}`"
+        "volume {name} {change}, so the last copy is kept: if that is intended, use `volume sync --force {name}`; if data was lost, `volume adopt --force {name} NODE` returns to the copy"
     ))
 }
 
@@ -197,7 +211,7 @@ mod tests {
             Some(Slot {
                 state,
                 generation,
-                base: 0,
+                ..Slot::default()
             })
         })
     }
@@ -238,24 +252,33 @@ mod tests {
 
     #[test]
     fn a_source_that_looks_wiped_is_copied_only_by_force() {
-        let state = |(bytes, files, directory, arrived)| Generation {
-            bytes,
+        let state = |kib: u64, journal_kib: u64, files| Generation {
+            bytes: (kib + journal_kib) << 10,
+            journal_bytes: journal_kib << 10,
             files,
-            directory,
-            arrived,
             ..Generation::default()
         };
-        for (new, is_wiped) in [
-            ((50, 5, 1, 0), false),
-            ((49, 10, 1, 0), true),
-            ((100, 4, 1, 0), true),
-            ((100, 10, 2, 0), true),
-            ((100, 10, 2, 9), false),
+        let replaced = |arrived| Generation {
+            directory: 2,
+            arrived,
+            ..state(9, 0, 1)
+        };
+        for (old, new, is_wiped) in [
+            (state(1000, 0, 90), state(500, 0, 30), false),
+            (state(1000, 0, 90), state(499, 0, 90), true),
+            (state(1000, 0, 90), state(1000, 0, 29), true),
+            (state(9, 0, 9), state(1, 0, 1), false),
+            (state(9, 0, 1), state(0, 0, 0), true),
+            // SQLite is closed, and begins anew.
+            (state(100, 4000, 3), state(100, 0, 1), false),
+            (state(100, 4000, 3), state(4, 4000, 3), true),
+            (state(9, 0, 1), replaced(0), true),
+            (state(9, 0, 1), replaced(9), false),
         ] {
             for is_forced in [false, true] {
                 let mut volume = Volume::default();
                 volume.standby.get_or_insert_default().is_forced = is_forced;
-                let checked = check_not_wiped(&volume, Some(&state((100, 10, 1, 0))), &state(new));
+                let checked = check_not_wiped(&volume, Some(&old), &new);
                 assert_eq!(checked.is_err(), is_wiped && !is_forced, "{new:?}");
             }
         }

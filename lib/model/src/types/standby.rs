@@ -46,6 +46,24 @@ pub struct Standby {
     pub copy_node: NodeId,
     /// Earlier targets, until they have deleted what a newer copy replaces.
     pub former: Vec<NodeId>,
+    /// The targets that have had no room since the last copy, the latest last.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub full_nodes: Vec<NodeId>,
+    /// Whether the last cycle has ended with [`CycleFault::SourceWiped`].
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub looks_wiped: bool,
+}
+
+/// The errors of a cycle on which the leader acts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CycleFault {
+    /// Any other error, or none. An agent of 0.5.0 reports only this.
+    #[default]
+    Other,
+    /// The target has no room.
+    TargetFull,
+    /// The source looks wiped, so only a forced cycle replaces the copy.
+    SourceWiped,
 }
 
 impl Standby {
@@ -86,6 +104,8 @@ pub struct Generation {
     /// The length of the freeze.
     pub freeze: Duration,
     pub bytes: u64,
+    /// The part of `bytes` in SQLite's journals, which go when a database is closed.
+    pub journal_bytes: u64,
     pub files: u64,
     /// Identifies the source's directory, for as long as `arrived` stays the same.
     pub directory: u64,

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Generation, Volume};
+use crate::types::{CycleFault, Generation, Volume};
 use crate::{id::VolumeId, types::Labels};
 
 /// A node's report about a volume.
@@ -73,6 +73,8 @@ pub enum VolumeFact {
         cycle: u64,
         /// The cycle's error, or empty.
         error: String,
+        /// The kind of that error.
+        fault: CycleFault,
     },
     /// The reply to a [`crate::types::Recheck`].
     Rechecked {

@@ -29,6 +29,11 @@ impl VolumeDisk {
         Ok(self.standby(name)?.join(number.to_string()))
     }
 
+    /// The data directory of a slot.
+    pub fn slot_data(&self, name: &str, number: u8) -> Result<PathBuf, Error> {
+        Ok(self.slot(name, number)?.join("_data"))
+    }
+
     pub fn slots(&self, name: &str) -> Result<Slots, Error> {
         let one = |number| -> Result<_, Error> {
             let slot = self.slot(name, number)?;

@@ -8,7 +8,7 @@ use swarm_model::{
     labels::{cron::Schedule, node_wait, volume::POLICY},
     store::Draft,
     time::Timestamp,
-    types::{Node, NodeState, Standby, Volume, VolumeData},
+    types::{Availability, CycleFault, Node, NodeState, Standby, Volume, VolumeData},
 };
 
 use super::{edit, reports::end_cycle};
@@ -30,6 +30,14 @@ fn is_up(draft: &Draft<'_>, id: &NodeId) -> bool {
     draft
         .node(id)
         .is_some_and(|it| it.status.state != NodeState::Down)
+}
+
+/// Whether the target is full, drained, down or removed. Its replacement waits for no schedule.
+fn must_leave(draft: &Draft<'_>, standby: &Standby) -> bool {
+    let is_drained = |it: &Node| it.spec.availability == Availability::Drain;
+    standby.full_nodes.contains(&standby.node)
+        || !is_up(draft, &standby.node)
+        || draft.node(&standby.node).is_some_and(is_drained)
 }
 
 /// Ends a cycle that cannot complete.
@@ -55,7 +63,13 @@ pub(super) fn supervise(draft: &mut Draft<'_>, name: &str) {
         None if standby.group.iter().all(goes_on) => return,
         None => "the copy was cancelled by a move, or another change of the home".into(),
     };
-    end_cycle(draft, &standby.group.clone(), cycle, &error);
+    end_cycle(
+        draft,
+        &standby.group.clone(),
+        cycle,
+        &error,
+        CycleFault::Other,
+    );
 }
 
 fn due(
@@ -91,12 +105,17 @@ pub(super) fn begin_if_due(
         .as_ref()
         .filter(|it| it.running().is_none())?;
     let due = due(volume, standby, schedule, now)?;
-    if due > now && standby.obstacle.is_empty() && volume.policy().is_strict() {
+    let leaves = must_leave(draft, standby);
+    if due > now && !leaves && standby.obstacle.is_empty() && volume.policy().is_strict() {
         return Some(due);
     }
     let home = volume.node.clone();
+    let is_new = |target: &NodeId| *target != standby.node && !standby.full_nodes.contains(target);
+    let is_due = |target: &NodeId| due <= now || (leaves && is_new(target));
     match plan(draft, placements, volume, standby) {
-        Ok((group, target)) if due <= now && !busy.contains(&home) && !busy.contains(&target) => {
+        Ok((group, target))
+            if is_due(&target) && !busy.contains(&home) && !busy.contains(&target) =>
+        {
             begin(draft, &group, &target);
             busy.extend([home, target]);
             None
@@ -142,13 +161,13 @@ fn plan(
             && !standby.is_requested
             && draft.now().since(node.status.since) < node_wait::AT_HOME
     };
-    let best = || group.best_target(draft, placements, &[]);
+    let best = || group.best_target(draft, placements, &standby.full_nodes);
     let target = match present {
         Some(node) if is_up(draft, &node.id) => {
             let fits = node.status.state != NodeState::Ready
                 || group.check_target(draft, placements, node).is_ok();
             // A copy on a node without room for the tasks is better than none.
-            (!fits)
+            (!fits || standby.full_nodes.contains(&node.id))
                 .then(best)
                 .and_then(Result::ok)
                 .unwrap_or_else(|| node.id.clone())

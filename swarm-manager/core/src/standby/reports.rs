@@ -6,7 +6,7 @@ use swarm_model::{
     id::NodeId,
     limits::shorten,
     store::{Draft, size_of},
-    types::Volume,
+    types::{CycleFault, Volume},
     volumes::{VolumeFact, VolumeReport},
 };
 
@@ -25,10 +25,14 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
     let Some(standby) = standby.filter(|it| it.nodes().any(|id| id == node)) else {
         return;
     };
-    if let VolumeFact::CycleEnded { cycle, error } = &report.fact
+    if let VolumeFact::CycleEnded {
+        cycle,
+        error,
+        fault,
+    } = &report.fact
         && standby.node == *node
     {
-        end_cycle(draft, &standby.group.clone(), *cycle, error);
+        end_cycle(draft, &standby.group.clone(), *cycle, error, *fault);
     } else if let VolumeFact::Standby(copy) = &report.fact
         && size_of(copy) <= MAX_COPY_BYTES
     {
@@ -44,7 +48,13 @@ pub(crate) fn take_report(draft: &mut Draft<'_>, node: &NodeId, report: &VolumeR
 }
 
 /// Ends a cycle for those volumes of its group that still have it.
-pub(super) fn end_cycle(draft: &mut Draft<'_>, group: &[String], cycle: u64, error: &str) {
+pub(super) fn end_cycle(
+    draft: &mut Draft<'_>,
+    group: &[String],
+    cycle: u64,
+    error: &str,
+    fault: CycleFault,
+) {
     let now = draft.now();
     for name in group {
         if draft
@@ -58,8 +68,14 @@ pub(super) fn end_cycle(draft: &mut Draft<'_>, group: &[String], cycle: u64, err
             (it.ended, it.error) = (cycle, error.into());
             shorten(&mut it.error);
             it.is_forced &= it.is_requested;
+            it.looks_wiped = fault == CycleFault::SourceWiped;
+            it.full_nodes.retain(|id| *id != it.node);
+            if fault == CycleFault::TargetFull {
+                it.full_nodes.push(it.node.clone());
+            }
             if it.copy.as_ref().is_some_and(|copy| copy.cycle == cycle) {
                 it.failures = 0;
+                it.full_nodes.clear();
             } else {
                 (it.failures, it.failed_at) = (it.failures.saturating_add(1), now);
             }

@@ -6,11 +6,12 @@ use swarm_model::{
     id::ServiceId,
     labels::volume::STANDBY,
     requests::VolumeChange,
-    types::{Availability, Generation, MovePhase, ServiceSpec, Standby},
+    types::{Availability, CycleFault, Generation, MovePhase, ServiceSpec, Standby},
     volumes::{VolumeFact, VolumeReport},
 };
 
 use crate::{
+    control::{Observations, findings},
     dispatch::assignments_for,
     fixtures::id,
     leader::Report,
@@ -39,6 +40,23 @@ impl World {
 
     /// Returns the target.
     fn end_cycle(&mut self, error: &str) -> String {
+        self.end_with(error, CycleFault::Other)
+    }
+
+    /// The remedy that `status` advises for the volume.
+    fn remedy(&self) -> Option<String> {
+        let found = findings(
+            &self.cluster.store,
+            &Observations::default(),
+            self.cluster.now,
+        );
+        let mut problems = found.problems.into_iter();
+        problems
+            .find(|it| it.object == "volume")
+            .map(|it| it.remedy)
+    }
+
+    fn end_with(&mut self, error: &str, fault: CycleFault) -> String {
         let (volume, standby) = (self.volume().clone(), self.standby());
         let (cycle, target) = (
             standby.running().unwrap(),
@@ -57,11 +75,12 @@ impl World {
         self.disk(&target).standby[0] = Some(Slot {
             state: SlotState::Complete,
             generation,
-            base: 0,
+            ..Slot::default()
         });
         for fact in copy.into_iter().chain([VolumeFact::CycleEnded {
             cycle,
             error: error.into(),
+            fault,
         }]) {
             self.cluster.send_report(
                 &standby.node,
@@ -112,7 +131,7 @@ fn cycles_follow_the_schedule_and_back_off_after_failures() {
         );
     });
     for pause in [5, 30] {
-        world.end_cycle("the disk is full");
+        world.end_cycle("it broke off");
         world.wait(pause - 1);
         assert_eq!(world.standby().running(), None);
         world.wait(1);
@@ -147,7 +166,6 @@ fn a_copy_stays_until_a_new_target_has_one_and_outlives_its_service() {
     let (mut world, db) = World::with_standby();
     let first = world.standby().copy_node;
     world.set("n1", Availability::Drain);
-    world.sync();
     assert_eq!(world.standby().copy_node, first);
     assert_eq!(world.end_cycle(""), "n3");
     assert_eq!(world.standby().former, [first]);
@@ -185,4 +203,63 @@ fn the_targets_of_cycles_and_moves_get_the_current_credentials_of_the_same_regis
         it.task.container.image = "other.example/db".into()
     });
     assert_eq!(sent_to(&world, "n3"), "");
+}
+
+#[test]
+fn a_standby_leaves_a_full_node_at_once_and_tries_full_nodes_in_turn() {
+    let (mut world, _) = World::with_standby();
+    world.sync();
+    for node in ["n1", "n3"] {
+        assert_eq!(world.end_with("no room", CycleFault::TargetFull), node);
+    }
+    for (pause, node) in [(30, "n1"), (180, "n3")] {
+        assert_eq!(world.standby().running(), None);
+        world.wait(pause);
+        assert_eq!(world.end_with("no room", CycleFault::TargetFull), node);
+    }
+    assert_eq!(world.standby().copy_node, id("n1"));
+    for _ in 0..2 {
+        world.sync();
+        assert_eq!(world.end_cycle(""), "n1");
+    }
+}
+
+#[test]
+fn a_standby_outlasts_a_reboot_of_its_node_and_leaves_after_five_minutes() {
+    let (mut world, _) = World::with_standby();
+    world.lose("n1");
+    world.wait(200);
+    world.cluster.silent.clear();
+    world.cluster.register("n1");
+    world.run();
+    assert_eq!((world.standby().running(), world.remedy()), (None, None));
+    world.lose("n1");
+    world.wait(360);
+    assert_eq!(world.end_cycle(""), "n3");
+    assert_eq!(world.remedy(), None);
+}
+
+#[test]
+fn a_standby_on_a_drained_node_is_a_problem_until_another_node_takes_it() {
+    let (mut world, _) = World::with_standby();
+    world.set("n3", Availability::Pause);
+    world.set("n1", Availability::Drain);
+    assert_eq!(world.standby().running(), None);
+    assert!(world.remedy().unwrap().ends_with("active n1"));
+    world.set("n3", Availability::Active);
+    assert_eq!(world.end_cycle(""), "n3");
+    assert_eq!(world.remedy(), None);
+}
+
+#[test]
+fn status_advises_a_forced_cycle_only_for_a_source_that_looks_wiped() {
+    let (mut world, _) = World::with_standby();
+    for (fault, command) in [
+        (CycleFault::SourceWiped, "sync --force data"),
+        (CycleFault::Other, "sync data"),
+    ] {
+        world.sync();
+        assert_eq!(world.end_with("it has failed", fault), "n1");
+        assert!(world.remedy().unwrap().contains(command));
+    }
 }

@@ -29,6 +29,10 @@ fn rows_aside(swarm: &Swarm, host: usize) -> Vec<String> {
 fn a_promoted_copy_has_the_last_cycle_and_the_newer_data_is_set_aside() {
     let swarm = with_database(STANDBY);
     let (manager, rows) = (swarm.manager(), data_dir(&swarm, 2).join("rows"));
+    let journal = rows.with_file_name("rows-wal");
+    fs::write(&journal, vec![1; 1 << 20]).unwrap();
+    swarm.run("volume sync data").unwrap();
+    fs::remove_file(journal).unwrap();
     for text in ["12", "123"] {
         fs::write(&rows, text).unwrap();
         assert!(
@@ -41,9 +45,9 @@ fn a_promoted_copy_has_the_last_cycle_and_the_newer_data_is_set_aside() {
     until_prints(manager, "volume ls --all-nodes", "host1 (standby, ");
     assert_eq!(swarm.run("volume ls --quiet").unwrap(), "");
     swarm.run("volume prune --all --force").unwrap();
-    fs::write(&rows, "4").unwrap();
+    fs::write(&rows, "").unwrap();
     let held = refusal(manager, "volume sync data");
-    assert!(held.contains("has shrunk from 3 to 1 bytes"), "{held}");
+    assert!(held.contains("has shrunk from 3 to 0 bytes"), "{held}");
     swarm.run("volume create data").unwrap();
     let refused = refusal(manager, "volume adopt data host1");
     assert!(
@@ -53,10 +57,11 @@ fn a_promoted_copy_has_the_last_cycle_and_the_newer_data_is_set_aside() {
     swarm.run("volume rm data").unwrap();
     swarm.run("volume adopt --force data host1").unwrap();
     assert_eq!(rows_on(&swarm, 1), "123");
-    assert_eq!(rows_aside(&swarm, 2), ["4"]);
+    assert_eq!(rows_aside(&swarm, 2), [""]);
     swarm.run("volume sync data").unwrap();
-    fs::write(data_dir(&swarm, 1).join("rows"), "5").unwrap();
+    fs::write(data_dir(&swarm, 1).join("rows"), "").unwrap();
     swarm.run("volume sync --force data").unwrap();
+    fs::write(data_dir(&swarm, 1).join("rows"), "5").unwrap();
     swarm.run("volume move data host2").unwrap();
     swarm.run("volume sync data").unwrap();
     swarm
@@ -186,4 +191,26 @@ fn a_freeze_ends_at_its_limit_and_with_its_agent_and_with_the_next_one() {
         wait::until_true(fault, CONVERGE_TIMEOUT, || !is_frozen()).unwrap();
         helper.wait().unwrap();
     }
+}
+
+#[test]
+fn a_standby_leaves_a_node_without_room_and_then_a_drained_one() {
+    let swarm = Swarm::up(3).unwrap();
+    swarm.start("db", 2, &format!("{MOUNT} {STANDBY}")).unwrap();
+    swarm.start("load", 3, "").unwrap();
+    fs::write(data_dir(&swarm, 2).join("rows"), vec![1; 2 << 20]).unwrap();
+    // Host 1 has its reserve, but no room for two copies.
+    let mount = |options| {
+        let mut command = Command::new("mount");
+        command.args(["-t", "tmpfs", "-o", options, "small"]);
+        swarm_testkit::netns::run(command.arg(volumes_dir(&swarm, 1))).unwrap();
+    };
+    mount("size=130m");
+    swarm
+        .run("service update --detach --constraint-rm=node.hostname==host2 db")
+        .unwrap();
+    until_prints(swarm.manager(), "volume ls --all-nodes", "host3 (standby, ");
+    mount("remount,size=200m");
+    swarm.run("node update --availability=drain host3").unwrap();
+    until_prints(swarm.manager(), "volume ls --all-nodes", "host1 (standby, ");
 }

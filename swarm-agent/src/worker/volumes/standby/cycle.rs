@@ -1,15 +1,21 @@
 //! The target's side of a cycle: live passes into each volume's spare slot, then the frozen pass.
 
-use std::{collections::BTreeSet, io::Read, time::Instant};
+use std::{
+    collections::BTreeSet,
+    io::{self, Read},
+    time::Instant,
+};
 
-use anyhow::{Context as _, anyhow, bail};
-use swarm_agent_core::standby::{Slot, SlotState, check_not_wiped, numbered, spare_slot};
+use anyhow::{Context as _, anyhow};
+use swarm_agent_core::standby::{
+    Slot, SlotState, check_not_wiped, is_journal, numbered, spare_slot,
+};
 use swarm_agent_executor::copier;
 use swarm_model::{
     agent_call::VolumePass,
     assignments::VolumeInfo,
     id::TaskId,
-    types::{Generation, Labels},
+    types::{CycleFault, Generation, Labels},
 };
 use tokio::task::block_in_place;
 use tracing::info;
@@ -40,6 +46,32 @@ struct Member {
     slot: u8,
     mark: Slot,
     labels: Labels,
+}
+
+/// The refusal of a source that looks wiped.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct SourceWiped(String);
+
+/// Classifies the error of a cycle. The home's errors arrive as text, so an I/O error is this node's.
+pub(super) fn fault(host: &WorkerContext, error: &anyhow::Error) -> CycleFault {
+    let is_full = |it: &io::Error| {
+        matches!(
+            it.kind(),
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+        )
+    };
+    let reserve = check_room(&host.volumes.disk, 0, 0).err();
+    let causes = error
+        .chain()
+        .filter_map(|it| it.downcast_ref::<io::Error>());
+    if error.is::<SourceWiped>() {
+        CycleFault::SourceWiped
+    } else if causes.chain(&reserve).any(is_full) {
+        CycleFault::TargetFull
+    } else {
+        CycleFault::Other
+    }
 }
 
 /// The copy may be complete in spite of an error, if only an image is missing.
@@ -137,13 +169,14 @@ impl Cycle<'_> {
         }
         for member in &mut *members {
             self.pass(member, true).await?;
-            if let Err(hold) = check_not_wiped(
-                &member.info.volume,
-                member.good.as_ref(),
-                &member.mark.generation,
-            ) {
-                bail!(hold);
-            }
+            let (volume, new) = (&member.info.volume, &mut member.mark.generation);
+            let data = self
+                .host
+                .volumes
+                .disk
+                .slot_data(&volume.name, member.slot)?;
+            new.journal_bytes = block_in_place(|| copier::named_bytes(&data, is_journal));
+            check_not_wiped(volume, member.good.as_ref(), new).map_err(SourceWiped)?;
         }
         let completed = block_in_place(|| members.iter_mut().try_for_each(|it| self.complete(it)));
         completed.context(self.here())

@@ -9,7 +9,11 @@ use std::{collections::BTreeSet, io, sync::Mutex};
 
 use swarm_agent_core::standby;
 use swarm_agent_executor::{KeyedLock, VolumeDisk};
-use swarm_model::{id::TaskId, types::Volume, volumes::VolumeFact};
+use swarm_model::{
+    id::TaskId,
+    types::{CycleFault, Volume},
+    volumes::VolumeFact,
+};
 use tokio::task::block_in_place;
 use tracing::warn;
 
@@ -31,7 +35,7 @@ pub(super) struct Standbys {
 pub(super) struct StandbyKeeper {
     reported: Option<VolumeFact>,
     /// The last cycle that this agent has run, and its error.
-    ended: (u64, String),
+    ended: (u64, String, CycleFault),
     /// The tasks whose images are here.
     pulled: BTreeSet<TaskId>,
 }
@@ -93,11 +97,12 @@ impl StandbyKeeper {
             let failure = cycle::run(host, assigned, group, cycle, &mut self.pulled)
                 .await
                 .err();
+            let fault = failure.as_ref().map(|error| cycle::fault(host, error));
             let error = failure.map(|error| format!("{error:#}"));
             if let Some(error) = &error {
                 warn!(volume = volume.name, error, "a standby's cycle has failed");
             }
-            self.ended = (cycle, error.unwrap_or_default());
+            self.ended = (cycle, error.unwrap_or_default(), fault.unwrap_or_default());
         }
         for member in group
             .iter()
@@ -111,8 +116,15 @@ impl StandbyKeeper {
                 volumes.report(&member, VolumeFact::Standby(good));
             }
         }
-        let error = self.ended.1.clone();
-        volumes.report(volume, VolumeFact::CycleEnded { cycle, error });
+        let (_, error, fault) = self.ended.clone();
+        volumes.report(
+            volume,
+            VolumeFact::CycleEnded {
+                cycle,
+                error,
+                fault,
+            },
+        );
         Ok(())
     }
 }
@@ -130,5 +142,6 @@ fn clean_up(host: &WorkerContext, name: &str) -> anyhow::Result<()> {
 /// See [`standby::check_room`]. Without bytes it checks the reserve.
 fn check_room(disk: &VolumeDisk, bytes: u64, present: u64) -> io::Result<()> {
     let free = disk.free_bytes().map_err(io::Error::other)?;
-    standby::check_room(bytes, present, free).map_err(io::Error::other)
+    standby::check_room(bytes, present, free)
+        .map_err(|text| io::Error::new(io::ErrorKind::StorageFull, text))
 }

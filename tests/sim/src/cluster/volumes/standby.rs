@@ -6,7 +6,7 @@ use swarm_agent_core::standby::{self, Slot, SlotState};
 use swarm_manager_core::control::standby_source;
 use swarm_model::{
     agent_call::VolumePass,
-    types::{Generation, Volume},
+    types::{CycleFault, Generation, Volume},
     volumes::VolumeFact,
 };
 
@@ -23,6 +23,8 @@ const TICK: Duration = Duration::from_millis(300);
 const STEP_MS: (u64, u64) = (20, 400);
 /// Chance in thousandths that a pass breaks off while faults happen.
 const BREAKS: u64 = 100;
+/// The size of a write. The loss of one is enough for a source to look wiped.
+const WRITE_BYTES: u64 = 1 << 20;
 
 impl Volumes {
     pub(crate) fn good_copy(&self, name: &str) -> Option<Generation> {
@@ -72,10 +74,20 @@ pub(crate) async fn run(cluster: Arc<Cluster>, host: HostId) {
             let own = &mut lock(&host.worker).volumes;
             let made = own.good_copy(&name).filter(|it| it.cycle == cycle);
             let error = if made.is_some() { "" } else { "it broke off" }.to_owned();
+            // Every third failure stands for a full disk.
+            let fault = if made.is_none() && cycle % 3 == 0 {
+                CycleFault::TargetFull
+            } else {
+                CycleFault::Other
+            };
             for fact in made
                 .map(VolumeFact::Standby)
                 .into_iter()
-                .chain([VolumeFact::CycleEnded { cycle, error }])
+                .chain([VolumeFact::CycleEnded {
+                    cycle,
+                    error,
+                    fault,
+                }])
             {
                 own.report(&volume, fact);
             }
@@ -136,7 +148,7 @@ async fn copy(cluster: &Cluster, host: &Host, volume: &Volume, cycle: u64) -> Op
             it.1.mirror(if is_last { &writes } else { &torn });
         })?;
         edit(slot, &|it| it.1.sync())?;
-        (generation.frozen_at, generation.bytes) = (host.now(), writes.len() as u64);
+        (generation.frozen_at, generation.bytes) = (host.now(), writes.len() as u64 * WRITE_BYTES);
     }
     standby::check_not_wiped(volume, good.as_ref(), &generation).ok()?;
     edit(slot, &|it| {

@@ -7,7 +7,7 @@ use swarm_model::{
     requests::{Problem, ProblemKind},
     store::Store,
     time::Timestamp,
-    types::{NodeState, Volume, VolumeData, VolumePolicy},
+    types::{Availability, NodeState, Volume, VolumeData, VolumePolicy},
     volumes::{copies_warning, image_volume},
 };
 
@@ -53,10 +53,19 @@ fn of_standby(store: &Store, volume: &Volume, now: Timestamp) -> Option<Problem>
     let second = schedule
         .after(copy.frozen_at)
         .and_then(|it| schedule.after(it));
-    if !record.message().is_empty() {
+    if record.looks_wiped && record.obstacle.is_empty() {
+        let remedy = format!(
+            "swarm-manager volume sync --force {}   # if that is intended",
+            volume.name
+        );
+        Some(old.because(&record.error).then(remedy))
+    } else if !record.message().is_empty() {
         Some(old.because(record.message()))
     } else if holder.status.state == NodeState::Down {
         Some(old.because(format!("{host} is down")))
+    } else if holder.spec.availability == Availability::Drain && record.node == holder.id {
+        let remedy = format!("swarm-manager node update --availability active {host}");
+        Some(old.because(format!("{host} is drained")).then(remedy))
     } else if second.is_some_and(|it| it + GRACE < now) {
         Some(old.because(
             "two cycles were missed: the copies of its nodes take longer than the schedule allows",
