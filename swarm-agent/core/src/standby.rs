@@ -28,6 +28,24 @@ pub struct Slot {
     pub generation: Generation,
     /// The copier's number of the last pass, if the data is as that has left it.
     pub base: u64,
+    /// The fingerprint of the files at the end of the last cycle. `None` during a cycle, and in the
+    /// slots of 0.5.0.
+    pub fingerprint: Option<u64>,
+}
+
+impl Slot {
+    /// The pass on which the next one can build. Files that cannot be checked are sent again.
+    pub fn checked_base(&self) -> u64 {
+        self.fingerprint.map_or(0, |_| self.base)
+    }
+
+    /// The mark of this slot once its files are found to be damaged.
+    pub fn damaged(&self) -> Self {
+        Self {
+            generation: self.generation.clone(),
+            ..Self::default()
+        }
+    }
 }
 
 /// In the order of their worth.
@@ -238,6 +256,21 @@ mod tests {
                     (cycle, spare)
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_damaged_slot_takes_its_group_back_to_the_generation_before_and_is_written_next() {
+        let read = |name: &str| {
+            let [older, newer] = slots([(Superseded, 1), (Complete, 2)]);
+            [
+                older,
+                newer.map(|it| if name == "wal" { it.damaged() } else { it }),
+            ]
+        };
+        for name in ["db", "wal"] {
+            let good = good_copy(name, read).unwrap();
+            assert_eq!((good.cycle, spare_slot(&read(name), Some(&good))), (1, 1));
         }
     }
 

@@ -52,6 +52,9 @@ pub struct Standby {
     /// Whether the last cycle has ended with [`CycleFault::SourceWiped`].
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub looks_wiped: bool,
+    /// The images of the group's services at the last cycle. Prunes spare them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<String>,
 }
 
 /// The errors of a cycle on which the leader acts.

@@ -35,7 +35,7 @@ use crate::{
     inspect::{self, Inspector},
     network::datapath::DataPlane,
     state::{KnownManager, StateDir},
-    worker::{LeaderLink, WorkerContext, send_to_standby},
+    worker::{LeaderLink, WorkerContext, check_standby, send_to_standby},
 };
 
 /// Number of reports that are read at the same time. Each may copy the conntrack tables.
@@ -182,6 +182,9 @@ impl CallHandler {
             AgentRequest::Containers => containers::list(&*self.executor, &self.state).await?,
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
             AgentRequest::Volumes { name } => {
+                if let Some(name) = &name {
+                    check_standby(&self.host, name).await?;
+                }
                 volumes::list(&*self.executor, self.options.volume_disk(), name).await?
             }
             AgentRequest::ProbeAddress(address) => {

@@ -28,7 +28,7 @@ use swarm_api::{
     json::parse_rfc3339,
 };
 use swarm_model::{
-    local_images,
+    assignments, local_images,
     time::Timestamp,
     types::{Labels, Platform},
 };
@@ -68,6 +68,14 @@ impl Images for LocalHost {
     fn assigned_digests(&self) -> Option<BTreeSet<String>> {
         let assignments = self.member.parts().state.assignments().ok()??;
         Some(local_images::needed_in(&assignments))
+    }
+
+    fn standby_images(&self) -> Vec<String> {
+        let assigned = self.member.parts().state.assignments().ok().flatten();
+        let volumes = assigned.iter().flat_map(assignments::volumes);
+        let used = volumes.filter(|it| it.volume.active_user().is_some());
+        let standbys = used.filter_map(|it| it.volume.standby.as_ref());
+        standbys.flat_map(|it| it.images.clone()).collect()
     }
 
     fn pull_image(

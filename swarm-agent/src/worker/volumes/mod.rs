@@ -32,7 +32,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 
 use super::{WorkerContext, spec::TASK_LABEL};
-pub(crate) use standby::send_to_standby;
+pub(crate) use standby::{check_standby, send_to_standby};
 
 /// The volumes that this node has a part in.
 #[derive(Debug)]

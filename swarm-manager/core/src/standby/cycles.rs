@@ -192,11 +192,17 @@ fn begin(draft: &mut Draft<'_>, group: &Group, target: &NodeId) {
         .saturating_add(1)
         .max(epoch_at(now));
     let is_forced = known().any(|it| it.is_forced && it.is_requested);
+    let images: BTreeSet<_> = group
+        .tasks
+        .iter()
+        .map(|it| &it.spec.container.image)
+        .collect();
     for name in &names {
         edit(draft, name, |it| {
             (it.node, it.group) = (target.clone(), names.clone());
             (it.cycle, it.started, it.max_freeze) = (cycle, now, max_freeze);
             (it.is_requested, it.is_forced) = (false, is_forced);
+            it.images = images.iter().copied().cloned().collect();
             it.obstacle.clear();
         });
     }

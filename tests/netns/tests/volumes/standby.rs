@@ -214,3 +214,60 @@ fn a_standby_leaves_a_node_without_room_and_then_a_drained_one() {
     swarm.run("node update --availability=drain host3").unwrap();
     until_prints(swarm.manager(), "volume ls --all-nodes", "host1 (standby, ");
 }
+
+/// Deletes the file `rows` from host 1's slots in a state.
+fn damage(swarm: &Swarm, state: &str) {
+    for slot in ["0", "1"].map(|it| volumes_dir(swarm, 1).join(".standby/data").join(it)) {
+        if fs::read_to_string(slot.join("slot.json"))
+            .unwrap()
+            .contains(state)
+        {
+            fs::remove_file(slot.join("_data/rows")).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_damaged_copy_is_repaired_by_a_cycle_and_is_never_promoted() {
+    let swarm = with_database(STANDBY);
+    let sync = || swarm.run("volume sync data").unwrap();
+    sync();
+    sync();
+    damage(&swarm, "Complete");
+    damage(&swarm, "Superseded");
+    sync();
+    fs::write(data_dir(&swarm, 2).join("rows"), "2").unwrap();
+    sync();
+    damage(&swarm, "Complete");
+    let copied_cycle = || {
+        let volume = api::get(swarm.manager(), "/swarm.v1/volumes/data").unwrap();
+        volume["Standby"]["CopiedCycle"].as_u64().unwrap()
+    };
+    let (damaged, promote) = (copied_cycle(), "volume adopt --force data host1");
+    let refused = refusal(swarm.manager(), promote);
+    assert!(refused.contains("is damaged"), "{refused}");
+    wait::until_true("the older copy", CONVERGE_TIMEOUT, || {
+        copied_cycle() < damaged
+    })
+    .unwrap();
+    swarm.run(promote).unwrap();
+    assert_eq!(rows_on(&swarm, 1), "1");
+}
+
+#[test]
+fn the_image_of_a_standby_outlasts_a_prune_and_returns_with_the_next_cycle() {
+    let swarm = with_database(STANDBY);
+    let images_after = |line: &str| {
+        swarm.run(line).unwrap();
+        swarm.run("image ls --all --quiet").unwrap()
+    };
+    let image = images_after("volume sync data");
+    assert_eq!(images_after("image prune --all --force"), image);
+    assert_eq!(images_after(&format!("image rm --force {image}")), "");
+    assert_eq!(images_after("volume sync data"), image);
+    swarm.run("service rm db").unwrap();
+    wait::until_true("the end of the image", CONVERGE_TIMEOUT, || {
+        images_after("image prune --all --force").is_empty()
+    })
+    .unwrap();
+}

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_api::{
-    image::{Image, ImageDigest},
+    image::{self, Image, ImageDigest},
     system::facts::MembershipState,
 };
 use swarm_model::{
@@ -59,7 +59,8 @@ pub(crate) async fn digest(api: &Api, name: &str, auth: &str) -> Result<ImageDig
     })
 }
 
-/// The IDs of the images that a prune spares, because a service may have no other copy.
+/// The IDs of the images that a prune spares, because a service may have no other copy, or
+/// because a standby copy needs them.
 pub(crate) async fn needed<'a>(api: &Api, images: &'a [Image]) -> BTreeSet<&'a String> {
     let membership = api.swarm.membership().await;
     let digests = if membership.manager || membership.state == MembershipState::Locked {
@@ -82,7 +83,9 @@ pub(crate) async fn needed<'a>(api: &Api, images: &'a [Image]) -> BTreeSet<&'a S
             !image.digests.is_empty(),
         )
     });
-    needed.map(|image| &image.id).collect()
+    let standby = api.images.standby_images().into_iter();
+    let standby = standby.filter_map(|name| image::find(images, &name).ok());
+    needed.chain(standby).map(|image| &image.id).collect()
 }
 
 /// Sets the local image of a new specification, or of the next one of `service`.

@@ -1,7 +1,7 @@
 //! The target's side of a cycle: live passes into each volume's spare slot, then the frozen pass.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     io::{self, Read},
     time::Instant,
 };
@@ -14,7 +14,6 @@ use swarm_agent_executor::copier;
 use swarm_model::{
     agent_call::VolumePass,
     assignments::VolumeInfo,
-    id::TaskId,
     types::{CycleFault, Generation, Labels},
 };
 use tokio::task::block_in_place;
@@ -27,6 +26,7 @@ use super::{
     },
     check_room, clean_up,
     header::Header,
+    integrity::{durable_fingerprint, mark_damaged},
 };
 use crate::worker::{WorkerContext, runner::pull_image};
 
@@ -80,7 +80,6 @@ pub(super) async fn run(
     first: &Assigned,
     group: &[String],
     number: u64,
-    pulled: &mut BTreeSet<TaskId>,
 ) -> anyhow::Result<()> {
     let cycle = Cycle {
         host,
@@ -91,6 +90,9 @@ pub(super) async fn run(
     let (mut members, mut locks) = (Vec::new(), Vec::new());
     for name in group {
         locks.push(host.volumes.standbys.writing.lock(name).await);
+        block_in_place(|| mark_damaged(&host.volumes, name, |_| true)).context(cycle.here())?;
+    }
+    for name in group {
         members.push(block_in_place(|| cycle.member(name)).context(cycle.here())?);
     }
     // An agent that has restarted may have completed it already.
@@ -98,22 +100,14 @@ pub(super) async fn run(
         .iter()
         .any(|it| it.good.as_ref().is_none_or(|good| good.cycle != number))
     {
-        cycle.copy(&mut members).await?;
+        let copied = cycle.copy(&mut members).await;
+        let close = |it| cycle.close(it, copied.is_ok());
+        let closed = block_in_place(|| members.iter_mut().try_for_each(close));
+        copied.and(closed.context(cycle.here()))?;
     }
     block_in_place(|| cycle.supersede()).context(cycle.here())?;
     drop(locks);
-    let tasks = || members.iter().flat_map(|it| &it.info.tasks);
-    pulled.retain(|id| tasks().any(|task| task.id == *id));
-    for task in tasks().collect::<Vec<_>>() {
-        if !pulled.contains(&task.id) {
-            tokio::select! {
-                found = pull_image(host, task) => found.with_context(|| format!("{} cannot get the image of {}", cycle.here(), task.name()))?,
-                () = cycle.cancelled() => break,
-            }
-            pulled.insert(task.id.clone());
-        }
-    }
-    Ok(())
+    cycle.pull_images(&members).await
 }
 
 impl Cycle<'_> {
@@ -128,6 +122,22 @@ impl Cycle<'_> {
             .await;
     }
 
+    /// Runs at every cycle, because an image may have been removed since the last one.
+    async fn pull_images(&self, members: &[Member]) -> anyhow::Result<()> {
+        let tasks = members.iter().flat_map(|it| &it.info.tasks);
+        let by_image: BTreeMap<_, _> = tasks.map(|it| (&it.spec.container.image, it)).collect();
+        for task in by_image.into_values() {
+            let pulled = tokio::select! {
+                pulled = pull_image(self.host, task) => pulled,
+                () = self.cancelled() => break,
+            };
+            pulled.with_context(|| {
+                format!("{} cannot get the image of {}", self.here(), task.name())
+            })?;
+        }
+        Ok(())
+    }
+
     fn member(&self, name: &str) -> anyhow::Result<Member> {
         let volumes = &self.host.volumes;
         let is_current = |it: &VolumeInfo| it.volume.cycle_to(&volumes.node) == Some(self.number);
@@ -140,7 +150,10 @@ impl Cycle<'_> {
         let slot = spare_slot(&slots, good.as_ref());
         let mark = Slot {
             state: SlotState::Incomplete,
-            base: slots[usize::from(slot)].as_ref().map_or(0, |it| it.base),
+            base: slots[usize::from(slot)]
+                .as_ref()
+                .map_or(0, Slot::checked_base),
+            fingerprint: None,
             generation: Generation {
                 id: info.volume.id.clone(),
                 cycle: self.number,
@@ -178,8 +191,7 @@ impl Cycle<'_> {
             new.journal_bytes = block_in_place(|| copier::named_bytes(&data, is_journal));
             check_not_wiped(volume, member.good.as_ref(), new).map_err(SourceWiped)?;
         }
-        let completed = block_in_place(|| members.iter_mut().try_for_each(|it| self.complete(it)));
-        completed.context(self.here())
+        Ok(())
     }
 
     async fn pass(&self, member: &mut Member, is_last: bool) -> anyhow::Result<()> {
@@ -224,8 +236,17 @@ impl Cycle<'_> {
         Ok(())
     }
 
-    fn complete(&self, member: &mut Member) -> anyhow::Result<()> {
+    /// Writes the last mark of a cycle. After a failure, the next cycle builds on the whole passes.
+    fn close(&self, member: &mut Member, is_complete: bool) -> anyhow::Result<()> {
         let (disk, volume) = (&self.host.volumes.disk, &member.info.volume.name);
+        if !is_complete && member.mark.base == 0 {
+            return Ok(());
+        }
+        member.mark.fingerprint = Some(durable_fingerprint(disk, volume, member.slot)?);
+        if !is_complete {
+            disk.mark_slot(volume, member.slot, &member.mark)?;
+            return Ok(());
+        }
         disk.label_slot(volume, member.slot, std::mem::take(&mut member.labels))?;
         member.mark.state = SlotState::Complete;
         disk.mark_slot(volume, member.slot, &member.mark)?;

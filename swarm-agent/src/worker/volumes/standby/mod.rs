@@ -1,16 +1,17 @@
-//! The node's part in standby copies. `cycle` is the target's side, `source` the home's, and
-//! `header` what precedes each pass. [`swarm_agent_core::standby`] decides.
+//! The node's part in standby copies. `cycle` is the target's side, `source` the home's,
+//! `header` what precedes each pass, and `integrity` finds damaged copies.
+//! [`swarm_agent_core::standby`] decides.
 
 mod cycle;
 mod header;
+mod integrity;
 mod source;
 
-use std::{collections::BTreeSet, io, sync::Mutex};
+use std::{io, sync::Mutex};
 
 use swarm_agent_core::standby;
 use swarm_agent_executor::{KeyedLock, VolumeDisk};
 use swarm_model::{
-    id::TaskId,
     types::{CycleFault, Volume},
     volumes::VolumeFact,
 };
@@ -19,6 +20,7 @@ use tracing::warn;
 
 use super::Assigned;
 use crate::worker::WorkerContext;
+pub(crate) use integrity::check_standby;
 pub(crate) use source::send_to_standby;
 
 /// The state that the keepers of all volumes share.
@@ -36,8 +38,6 @@ pub(super) struct StandbyKeeper {
     reported: Option<VolumeFact>,
     /// The last cycle that this agent has run, and its error.
     ended: (u64, String, CycleFault),
-    /// The tasks whose images are here.
-    pulled: BTreeSet<TaskId>,
 }
 
 impl StandbyKeeper {
@@ -94,9 +94,7 @@ impl StandbyKeeper {
             return Ok(());
         }
         if self.ended.0 != cycle {
-            let failure = cycle::run(host, assigned, group, cycle, &mut self.pulled)
-                .await
-                .err();
+            let failure = cycle::run(host, assigned, group, cycle).await.err();
             let fault = failure.as_ref().map(|error| cycle::fault(host, error));
             let error = failure.map(|error| format!("{error:#}"));
             if let Some(error) = &error {

@@ -33,6 +33,10 @@ impl Images for FakeHost {
         }])
     }
 
+    fn standby_images(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     fn assigned_digests(&self) -> Option<std::collections::BTreeSet<String>> {
         Some([].into())
     }
