@@ -1,17 +1,14 @@
 //! Opens connections to the leader for transfers and commands, which must not share one with the
 //! session: a slow reader would delay its heartbeats.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, OnceLock},
-};
+use std::{net::SocketAddr, sync::Arc};
 
 use swarm_model::error::{Code, ControlError};
 use swarm_proto::{
     client::{AgentsClient, CaClient},
     tls::{self, Identity},
 };
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 
 use crate::state::KnownManager;
 
@@ -19,11 +16,16 @@ type Managers = watch::Receiver<Vec<KnownManager>>;
 
 /// The node's certificate and its managers. The worker starts before a locked node has them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LeaderLink(Arc<OnceLock<(Arc<Identity>, Managers)>>);
+pub(crate) struct LeaderLink(Arc<SetOnce<(Arc<Identity>, Managers)>>);
 
 impl LeaderLink {
     pub(crate) fn open(&self, identity: Arc<Identity>, managers: Managers) {
-        self.0.get_or_init(|| (identity, managers));
+        let _was_open = self.0.set((identity, managers));
+    }
+
+    /// Waits for [`Self::open`]. A new agent resumes its stored assignments before that.
+    pub(crate) async fn until_open(&self) {
+        self.0.wait().await;
     }
 
     /// A client with a new connection to the first manager, which is the leader or forwards to it.

@@ -58,6 +58,7 @@ async fn fetch(
     pass: &VolumePass,
     chunks: mpsc::Sender<Vec<u8>>,
 ) -> Result<(), CallFailure> {
+    host.leader.until_open().await;
     let leader = host.leader.connect();
     let leader = leader.map_err(|error| CallFailure::Error(error.message))?;
     let mut items = leader.fetch_volume(pass).await?;

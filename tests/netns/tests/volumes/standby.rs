@@ -271,3 +271,33 @@ fn the_image_of_a_standby_outlasts_a_prune_and_returns_with_the_next_cycle() {
     })
     .unwrap();
 }
+
+#[test]
+fn a_cycle_goes_on_after_a_restart_of_the_agent_of_its_target() {
+    let mut swarm = with_database(STANDBY);
+    swarm.run("volume sync data").unwrap();
+    let standby = |swarm: &Swarm| {
+        anyhow::Ok(api::get(swarm.manager(), "/swarm.v1/volumes/data")?["Standby"].take())
+    };
+    let before = standby(&swarm).unwrap()["EndedCycle"].take();
+    fs::write(data_dir(&swarm, 2).join("table"), vec![1; 128 << 20]).unwrap();
+    let mut sync = swarm.manager().swarm_command();
+    let mut sync = sync.args(["volume", "sync", "data"]).spawn().unwrap();
+    let slots = volumes_dir(&swarm, 1).join(".standby/data");
+    let has_begun = || {
+        ["0", "1"]
+            .iter()
+            .any(|it| slots.join(it).join("_data/table").exists())
+    };
+    wait::until_true("the first pass", CONVERGE_TIMEOUT, has_begun).unwrap();
+    swarm.lab.host_mut(1).kill_agent().unwrap();
+    swarm.lab.host_mut(1).spawn_agent().unwrap();
+    let ended = wait::until("the end of the cycle", 2 * CONVERGE_TIMEOUT, || {
+        let now = standby(&swarm)?;
+        ensure!(now["EndedCycle"] != before, "{now}");
+        Ok(now)
+    });
+    sync.wait().unwrap();
+    let ended = ended.unwrap();
+    assert_eq!(ended["CopiedCycle"], ended["EndedCycle"], "{ended}");
+}
