@@ -11,6 +11,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+pub mod adoption;
 pub mod datapath;
 pub mod environment_file;
 pub mod findings;

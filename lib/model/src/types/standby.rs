@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Node, NodeState, Volume, VolumeData};
 use crate::{
     id::{NodeId, VolumeId},
     time::Timestamp,
@@ -90,6 +91,15 @@ impl Standby {
         } else {
             &self.obstacle
         }
+    }
+}
+
+impl Volume {
+    /// Whether `home`, its node, is up and has not lost the data. Otherwise `status` advises a
+    /// promotion, which then needs no `--force`.
+    pub fn is_served_by(&self, home: Option<&Node>) -> bool {
+        home.is_some_and(|it| it.status.state != NodeState::Down)
+            && self.data != VolumeData::Missing
     }
 }
 

@@ -148,7 +148,7 @@ fn a_task_waits_for_its_lost_home_until_the_operator_promotes_the_copy() {
     assert_eq!(world.standby().running(), None);
     let said = world.errors(&db).concat();
     assert!(
-        said.contains("copy on n1 is 30s old") && said.contains("`volume adopt --force data n1`"),
+        said.contains("copy on n1 is 30s old") && said.contains("`volume adopt data n1`"),
         "{said}"
     );
     let (node, copy) = ("n1".into(), world.standby().copy.unwrap());

@@ -135,10 +135,10 @@ fn promotion(swarm: &Swarm) -> anyhow::Result<f64> {
     wait::until_true("the waiting task", 10 * CONVERGE_TIMEOUT, || {
         swarm
             .run("service ps --no-trunc --filter=desired-state=running db")
-            .is_ok_and(|it| it.contains("adopt --force"))
+            .is_ok_and(|it| it.contains("volume adopt db"))
     })?;
     let began = Instant::now();
-    swarm.run("volume adopt --force db host1")?;
+    swarm.run("volume adopt db host1")?;
     let runs = || {
         swarm
             .lab

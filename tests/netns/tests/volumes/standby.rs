@@ -301,3 +301,45 @@ fn a_cycle_goes_on_after_a_restart_of_the_agent_of_its_target() {
     let ended = ended.unwrap();
     assert_eq!(ended["CopiedCycle"], ended["EndedCycle"], "{ended}");
 }
+
+#[test]
+fn the_advised_promotion_is_refused_while_the_home_is_back_and_a_sealed_copy_needs_force() {
+    let swarm = with_database(STANDBY);
+    let (manager, advised) = (swarm.manager(), "volume adopt data host1");
+    let assert_refused = |kind: &str| {
+        let refused = refusal(manager, advised);
+        assert!(
+            [kind, "s old", "add --force"]
+                .iter()
+                .all(|it| refused.contains(it)),
+            "{refused}"
+        );
+    };
+    let lose_home = || {
+        swarm.lab.set_connected(2, false).unwrap();
+        until_prints(manager, "service ps --no-trunc db", &format!("`{advised}`"));
+    };
+    swarm.run("volume sync data").unwrap();
+    fs::write(data_dir(&swarm, 2).join("rows"), "2").unwrap();
+    lose_home();
+    swarm.lab.set_connected(2, true).unwrap();
+    until_prints(
+        manager,
+        "node inspect --format={{.Status.State}} host2",
+        "ready",
+    );
+    assert_refused("standby copy");
+    assert_eq!(rows_on(&swarm, 2), "2");
+    lose_home();
+    swarm.run(advised).unwrap();
+    swarm
+        .run("service update --detach --label-rm=swarm.volume.standby db")
+        .unwrap();
+    swarm.lab.set_connected(2, true).unwrap();
+    assert_eq!(rows_aside(&swarm, 2), ["2"]);
+    swarm.run("volume move data host2").unwrap();
+    fs::write(data_dir(&swarm, 2).join("rows"), "3").unwrap();
+    assert_refused("sealed copy");
+    swarm.run("volume adopt --force data host1").unwrap();
+    assert_eq!(rows_on(&swarm, 1), "1");
+}

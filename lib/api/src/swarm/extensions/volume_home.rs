@@ -6,7 +6,7 @@
 //! | `GET /swarm.v1/volumes/NAME` | [`VolumeHome`], as the others return it too |
 //! | `POST /swarm.v1/volumes/NAME/move?node=NODE` | begins a move; `DELETE` cancels it |
 //! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE[&empty=1][&pin=1]` | chooses the home; `DELETE` takes the pin back |
-//! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE&force=1` | promotes that node's standby copy |
+//! | `POST /swarm.v1/volumes/NAME/adopt?node=NODE&force=1` | takes a standby or sealed copy although the home serves |
 //! | `POST /swarm.v1/volumes/NAME/sync[?force=1]` | requests a cycle of the standby copy |
 
 use serde::{Deserialize, Serialize};

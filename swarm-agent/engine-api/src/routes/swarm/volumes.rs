@@ -7,6 +7,7 @@ use axum::{
     extract::{Path, State},
 };
 use futures::FutureExt as _;
+use swarm_agent_core::adoption::Adoption;
 use swarm_api::{
     HttpError,
     logs::flag,
@@ -141,20 +142,26 @@ pub(crate) async fn adopt(
 ) -> HandlerResult {
     let node = named_node(&api, &query).await?;
     let found = ask_for(&api, &node, &name).await?;
-    let record = api
-        .control
-        .volumes()
-        .await?
-        .into_iter()
-        .find(|it| it.name == name);
-    let is_known = record.is_some_and(|it| it.node == node.id || it.other_copy(&node.id).is_some());
-    let adoption = adoption(&name, &node, &found, is_known, &query);
-    change(
-        &api,
-        &name,
-        adoption.map_err(|refusal| HttpError::new(409, refusal))?,
-    )
-    .await
+    let (volumes, nodes) = (api.control.volumes().await?, api.control.nodes().await?);
+    let adoption = Adoption {
+        name: &name,
+        node: &node,
+        is_empty: flag(&query, EMPTY),
+        is_forced: flag(&query, FORCE),
+        is_pinned: flag(&query, PIN),
+        volumes: &volumes,
+        nodes: &nodes,
+        now: now(),
+    };
+    let (change, warning) = adoption
+        .decide(&found)
+        .map_err(|refusal| HttpError::new(409, refusal))?;
+    audit::named(&name);
+    let mut home = VolumeHome::from_core(&api.control.change_volume(&name, change).await?, &nodes);
+    if home.message.is_empty() {
+        home.message = warning;
+    }
+    ok(&home)
 }
 
 /// The lost home may have been the leader, and then the node is about to reconnect.
@@ -168,50 +175,9 @@ async fn ask_for(api: &Api, node: &Node, name: &str) -> Result<Vec<ReplyItem>, H
             Ok(found) => return Ok(found),
             Err(CallFailure::NotConnected) if may_reconnect => sleep(RECONNECT_TIME / 40).await,
             Err(failure) => {
-                let text = format!("cannot ask {} for its volumes: {failure}", hostname(node));
+                let text = format!("cannot adopt a copy on {}: {failure}", hostname(node));
                 return Err(HttpError::new(503, text));
             }
         }
-    }
-}
-
-/// `found` has the node's volume of the name, and then its standby copy. Beside a standby, that
-/// volume counts only if it `is_known` to have a service's data: `docker run` makes an empty one.
-fn adoption(
-    name: &str,
-    node: &Node,
-    found: &[ReplyItem],
-    is_known: bool,
-    query: &Query,
-) -> Result<VolumeChange, String> {
-    let (host, node) = (hostname(node), node.id.to_string());
-    let [is_empty, is_forced, is_pinned] = [EMPTY, FORCE, PIN].map(|it| flag(query, it));
-    let has_data = is_known && matches!(found, [ReplyItem::Volume(_), ..]);
-    match found {
-        [ReplyItem::Volume(copy), ..] if copy.has_options => Err(format!(
-            "volume {name} has driver options or a plugin on {host}, and needs no home"
-        )),
-        _ if is_forced && is_empty => {
-            Err("--force promotes a standby copy, and cannot be combined with --empty".to_owned())
-        }
-        [.., ReplyItem::Standby(copy)] if is_forced => Ok(VolumeChange::Promote {
-            node,
-            copy: copy.clone(),
-        }),
-        _ if is_forced => Err(format!(
-            "{host} has no standby copy of volume {name}: `volume ls --all-nodes` shows where one is"
-        )),
-        [.., ReplyItem::Standby(copy)] if !is_empty && !has_data => Err(format!(
-            "{host} has a standby copy of volume {name} that is {} old, and lacks all later writes. If the home still works, use `volume move {name} {host}`. Otherwise switch it off, and add --force",
-            copy.age(now())
-        )),
-        [] if !is_empty => Err(format!(
-            "{host} has no volume {name}: `volume move` copies it there, and --empty begins without the data"
-        )),
-        _ => Ok(VolumeChange::Adopt {
-            node,
-            is_empty,
-            is_pinned,
-        }),
     }
 }

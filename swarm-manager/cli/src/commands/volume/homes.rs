@@ -236,7 +236,8 @@ fn arrived(app: &mut App, volume: &VolumeHome) -> Outcome {
 
 pub(super) fn adopt_flags() -> Vec<Flag> {
     let help = "Begin with an empty volume on the node, and accept the loss of the data";
-    let force = "Promote the node's standby copy, and accept the loss of all later writes";
+    let force =
+        "Adopt a standby or sealed copy although the home serves, and lose all later writes";
     vec![
         flag("empty", Kind::Bool, help),
         flag("force", Kind::Bool, force).short('f'),
@@ -251,7 +252,10 @@ pub(super) async fn adopt(app: &mut App, matches: &Matches) -> Outcome {
         (EMPTY, empty),
         (FORCE, matches.one("force")),
     ];
-    let volume = app.client.post(&route, &query, &()).await?;
+    let volume: VolumeHome = app.client.post(&route, &query, &()).await?;
+    if !volume.message.is_empty() {
+        app.warn(&volume.message)?;
+    }
     let volume = settled(app, volume).await?;
     arrived(app, &volume)
 }

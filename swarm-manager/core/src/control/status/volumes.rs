@@ -5,7 +5,7 @@ use alloc::{format, string::String, vec::Vec};
 use swarm_model::{
     store::Store,
     time::Timestamp,
-    types::{Node, NodeState, Task, Volume, VolumeData},
+    types::{Node, Task, Volume},
     volumes::{mounted, node_warnings, task_warnings},
 };
 
@@ -37,20 +37,19 @@ pub(super) fn promotion(
     volume: &Volume,
     now: Timestamp,
 ) -> Option<(String, String)> {
-    let is_away = store
-        .node(&volume.node)
-        .is_none_or(|it| it.status.state == NodeState::Down);
-    let standby = volume
-        .standby
-        .as_ref()
-        .filter(|_| is_away || volume.data == VolumeData::Missing)?;
+    let is_served = volume.is_served_by(store.node(&volume.node));
+    let standby = volume.standby.as_ref().filter(|_| !is_served)?;
     let host = &store
         .node(&standby.copy_node)?
         .description
         .as_ref()?
         .hostname;
     let age = standby.copy.as_ref()?.age(now);
-    let command = format!("volume adopt --force {} {host}", volume.name);
+    // Without the flag, the command chooses the data that a service has left on that node.
+    let has_other_data =
+        volume.node == standby.copy_node || volume.other_copy(&standby.copy_node).is_some();
+    let force = if has_other_data { "--force " } else { "" };
+    let command = format!("volume adopt {force}{} {host}", volume.name);
     Some((format!("its standby copy on {host} is {age} old"), command))
 }
 
