@@ -61,6 +61,7 @@ const TOOLS: &[Tool] = &[
     (Need::ThirdParty, "sqlite3", Install("sqlite3"), "a writer under standby copies"),
     (Need::ThirdParty, "pebble", Unpack("pebble"), "an ACME server"),
     (Need::ThirdParty, "etcd", Unpack("etcd-server"), "peer discovery"),
+    (Need::ThirdParty, "etcdctl", Unpack("etcd-client"), "the guide to etcd"),
     (Need::ThirdParty, "prometheus", Unpack("prometheus"), "scraping metrics"),
     (Need::ThirdParty, "promtool", Unpack("promtool prometheus"), "checking metrics"),
 ];

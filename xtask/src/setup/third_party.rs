@@ -1,5 +1,5 @@
-//! Daemons that tests run beside the product: two releases of dockerd, Avahi, fail2ban, sshd and
-//! rclone. They are taken out of their packages and kept below `target/tools`.
+//! Daemons that tests run beside the product: two releases of dockerd, Avahi, fail2ban, sshd,
+//! rclone and WordPress. They are taken out of their packages and kept below `target/tools`.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
@@ -18,7 +18,26 @@ pub(super) fn ensure() -> anyhow::Result<()> {
     ensure_sshd()?;
     ensure_rclone()?;
     ensure_dockerd()?;
-    ensure_new_dockerd()
+    ensure_new_dockerd()?;
+    ensure_wordpress()
+}
+
+/// A root directory with WordPress and its servers, from which a test makes images.
+/// `with-wordpress COMMAND` runs a command in it.
+fn ensure_wordpress() -> anyhow::Result<()> {
+    const SUITE: &str = "trixie";
+    // With nginx and PHP-FPM named, apt does not choose Apache.
+    const INSTALL: &str =
+        "install base-files bash libc-bin tar nginx php-fpm php mariadb-server wordpress";
+    const SCRIPT: &str = "#!/bin/sh\nexec chroot \"${0%/*}/../wordpress\" \"$@\"\n";
+    if process::find("with-wordpress").is_some() {
+        return Ok(());
+    }
+    println!("fetching WordPress, nginx, PHP-FPM and MariaDB into target/tools");
+    let source = PrivateSource::open(SUITE)?;
+    let packages = source.needed_for(&INSTALL.split(' ').collect::<Vec<_>>())?;
+    source.unpack_all(packages, &workspace::tools().join("wordpress"))?;
+    keep_script("with-wordpress", SCRIPT)
 }
 
 fn ensure_new_dockerd() -> anyhow::Result<()> {
@@ -98,8 +117,12 @@ PYTHONPATH=$root/lib/python3/dist-packages exec /usr/bin/python3 "$root/bin/fail
     println!("fetching fail2ban into target/tools");
     apt::install(&["python3"])?;
     apt::unpack("fail2ban", &workspace::tools().join("fail2ban"))?;
-    let script = workspace::tool("fail2ban-server")?;
-    fs::write(&script, SCRIPT)?;
+    keep_script("fail2ban-server", SCRIPT)
+}
+
+fn keep_script(name: &str, text: &str) -> anyhow::Result<()> {
+    let script = workspace::tool(name)?;
+    fs::write(&script, text)?;
     Ok(fs::set_permissions(
         script,
         fs::Permissions::from_mode(0o755),
