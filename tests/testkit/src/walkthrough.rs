@@ -55,8 +55,13 @@ pub fn push(lab: &Lab) -> anyhow::Result<()> {
 
 /// Pushes the image `postgres`.
 pub fn push_postgres(lab: &Lab) -> anyhow::Result<()> {
+    push_postgres_as(lab, "postgres")
+}
+
+/// Pushes that image as `REPOSITORY[:TAG]`.
+pub fn push_postgres_as(lab: &Lab, name: &str) -> anyhow::Result<()> {
     let programs = ["postgres", "initdb", "psql"];
-    push_one(lab, "postgres", &programs, &["/bin/database"], "postgres")
+    push_one(lab, name, &programs, &["/bin/database"], "postgres")
 }
 
 /// Makes an image of busybox and some of PostgreSQL's binaries.

@@ -173,6 +173,39 @@ fn every_row_is_there_after_an_update_a_rollback_no_replicas_and_a_new_deploymen
 }
 
 #[test]
+fn under_keep_every_row_outlasts_a_rename_with_a_new_tag_and_without_prune() {
+    fn kept(_: &Swarm) -> String {
+        STACK.replace("policy: move", "policy: keep")
+    }
+    let (swarm, writer) = shop_of(2, 1, kept);
+    let (manager, old) = (swarm.manager(), swarm.until_tasks(1).unwrap());
+    walkthrough::push_postgres_as(&swarm.lab, "postgres:new").unwrap();
+    let renamed = kept(&swarm)
+        .replace("  db:", "  database:")
+        .replace("image: postgres", "image: postgres:new")
+        .replace("secret}", "secret, TZ: UTC}");
+    // The old service still has the published port.
+    deploy(&swarm, &renamed.replace("5432:5432", "5433:5432"));
+    let ps = "service ps --no-trunc --format={{.CurrentState}}:{{.Error}} shop_database";
+    until_prints(manager, ps, &format!("volume {VOLUME}"));
+    writer.check("a rename");
+    assert_eq!(swarm.tasks().unwrap(), old);
+    until_prints(manager, ps, "Pending");
+
+    // The volume is free for a moment, and only one of the two may take it.
+    let pid = Pid::from_raw(old[0].pid.try_into().unwrap());
+    kill(pid, Signal::SIGKILL).unwrap();
+    writer.check("a crash of the old service");
+    assert_eq!(swarm.tasks().unwrap().len(), 1);
+
+    swarm.run("service rm shop_db").unwrap();
+    deploy(&swarm, &renamed);
+    until_prints(manager, ps, "Running");
+    writer.check("the removal of the old service");
+    assert_eq!(swarm.until_tasks(1).unwrap()[0].host, 2);
+}
+
+#[test]
 fn without_a_label_every_row_outlasts_an_outage_a_prune_and_a_start_first_update() {
     let (swarm, writer) = shop_of(2, 1, |swarm| {
         // Without a policy, no search leads the first task to the volume.
