@@ -2,6 +2,7 @@
 //! with two tools on the read-only socket: Traefik, which routes requests to services by their
 //! labels, and Prometheus, which finds what to scrape.
 
+mod etcd;
 mod https;
 mod lost_host;
 mod refusals;
