@@ -2,10 +2,12 @@
 //! with two tools on the read-only socket: Traefik, which routes requests to services by their
 //! labels, and Prometheus, which finds what to scrape.
 
+mod dockerd_parity;
 mod etcd;
 mod https;
 mod lost_host;
 mod refusals;
+mod settled;
 mod start_order;
 mod versions;
 
