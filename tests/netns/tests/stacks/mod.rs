@@ -10,6 +10,7 @@ mod refusals;
 mod settled;
 mod start_order;
 mod versions;
+mod wordpress;
 
 use std::{
     fs,
