@@ -28,5 +28,6 @@ pub use scenarios::large_service::a_small_service_beside_a_huge_one;
 
 pub use scenarios::concurrent_membership::a_demotion_during_a_join;
 pub use scenarios::run::{Options, Outcome, has_volumes, run};
+pub use scenarios::scheduling::stacks::ordinary_stacks;
 pub use scenarios::settings::changing_settings;
 pub use scenarios::suspended_managers::suspended_managers;

@@ -25,6 +25,8 @@ const DIES: u64 = 2;
 const SUCCEEDS: u64 = 300;
 /// The command of a job whose tasks never end by themselves.
 pub(crate) const ENDLESS: [&str; 2] = ["sleep", "infinity"];
+/// The command of a service whose tasks exit, although it is no job.
+pub(crate) const ONE_SHOT: &str = "chown";
 /// The command of a job whose tasks take seconds to succeed, and to stop.
 pub(crate) const SLOW: [&str; 2] = ["sleep", "5"];
 /// Chance per tick, in thousandths, that such a task gets any further.
@@ -199,5 +201,6 @@ impl Worker {
 
 /// Whether the task's container exits when its work is done.
 fn ends(task: &Task) -> bool {
-    task.job_iteration.is_some() && task.spec.container.command != ENDLESS
+    let command = &task.spec.container.command;
+    (task.job_iteration.is_some() && *command != ENDLESS) || *command == [ONE_SHOT]
 }

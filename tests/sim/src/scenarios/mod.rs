@@ -9,7 +9,7 @@ pub(crate) mod large_service;
 pub(crate) mod nemesis;
 pub(crate) mod removed_nodes;
 pub(crate) mod run;
-mod scheduling;
+pub(crate) mod scheduling;
 pub(crate) mod settings;
 pub(crate) mod suspended_managers;
 pub(crate) mod volumes;

@@ -27,18 +27,22 @@ pub(crate) struct Ledger {
     forfeited: BTreeSet<TaskId>,
     /// The tasks whose start has been checked, with each volume.
     started: BTreeSet<(TaskId, String)>,
-    /// The volumes that their tasks may have had to leave.
-    parted: BTreeSet<String>,
+    /// The volumes without a policy.
+    pub(crate) plain: BTreeSet<&'static str>,
+    /// Whether their tasks may have had to leave them.
+    is_parted: bool,
+    /// The volumes of which several nodes have a copy by design.
+    pub(crate) scattered: BTreeSet<&'static str>,
 }
 
 impl Ledger {
-    /// Notes that the tasks of a volume may start without its data from now on.
-    pub(crate) fn excuse(&mut self, volume: &str) {
-        self.parted.insert(volume.to_owned());
+    /// Notes that tasks without a policy may start without their data from now on.
+    pub(crate) fn excuse(&mut self) {
+        self.is_parted = true;
     }
 
     pub(crate) fn acknowledge(&mut self, mount: &Mount, write: u64) {
-        if !self.forfeited.contains(&mount.task) {
+        if !self.forfeited.contains(&mount.task) && !self.scattered.contains(&*mount.volume) {
             let owed = self.owed.entry(mount.volume.clone()).or_default();
             owed.insert(write);
         }
@@ -133,7 +137,7 @@ impl Ledger {
             task.container_name()
         );
         let shown = shown_task(store, task.clone(), Timestamp::default());
-        if !self.parted.contains(name) {
+        if !(self.is_parted && self.plain.contains(name.as_str())) {
             Err(format!("{start}, although its home could have had it"))
         } else if shown.status.err.contains(&format!("volume {name}")) {
             Ok(())

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `data` | An acknowledged write is never lost, and no task starts without its data in silence. |
 //! | `standby` | A promoted copy is a state that the volume has had, and no last copy is deleted. |
-//! | `writers` | No volume has two writers without consent. |
+//! | `writers` | No directory has two instances of a database. |
 //! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. None is paused while it can complete. |
 //! | `changes` | No accepted change is undone, except by a rollback of that change. |
 //! | `named` | When the faults end, the swarm converges or names what it waits for. |

@@ -5,6 +5,7 @@ mod cron;
 mod mixed;
 mod operator;
 mod rebalancing;
+pub(crate) mod stacks;
 mod start_order;
 mod versions;
 
@@ -29,9 +30,7 @@ pub(super) async fn whole_life(
     } else {
         chaos::form(cluster).await?;
     }
-    let level = || feature_level::of(&lock(&cluster.history.inner).store);
-    let is_current = || level() == feature_level::CURRENT;
-    chaos::until(cluster, "the feature level", is_current).await?;
+    await_feature_level(cluster).await?;
     lock(&cluster.history.inner).scheduling.feature = Some(feature);
     match feature {
         Feature::Versions => versions::run(cluster).await?,
@@ -41,4 +40,10 @@ pub(super) async fn whole_life(
         Feature::Mixed => mixed::run(cluster).await?,
     }
     chaos::come_to_rest(cluster).await
+}
+
+async fn await_feature_level(cluster: &Cluster) -> Result<(), String> {
+    let level = || feature_level::of(&lock(&cluster.history.inner).store);
+    let is_current = || level() == feature_level::CURRENT;
+    chaos::until(cluster, "the feature level", is_current).await
 }

@@ -7,8 +7,8 @@ use std::{
 
 use openraft_rt_sim::SimJoinError;
 use swarm_model::types::{
-    FailureAction, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec, UpdateConfig,
-    UpdateOrder,
+    FailureAction, Mount, MountKind, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec,
+    UpdateConfig, UpdateOrder, VolumeMount,
 };
 
 use crate::{
@@ -71,6 +71,17 @@ pub(super) const fn job(tasks: u64) -> ServiceMode {
     ServiceMode::ReplicatedJob {
         max_concurrent: tasks,
         total_completions: tasks,
+    }
+}
+
+pub(super) fn mount(source: &str, read_only: bool) -> Mount {
+    Mount {
+        target: "/data".to_owned(),
+        read_only,
+        kind: MountKind::Volume(VolumeMount {
+            source: source.to_owned(),
+            ..VolumeMount::default()
+        }),
     }
 }
 

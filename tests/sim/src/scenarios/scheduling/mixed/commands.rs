@@ -9,8 +9,8 @@ use swarm_model::{
 };
 
 use super::{
-    super::operator::send,
-    stack::{self, BACKUP, DATABASES, Database, MIGRATE, PLAIN, SECRET},
+    super::{operator::send, stacks::deployment::Deployment},
+    stack::{self, BACKUP, DATABASES, Database, MIGRATE, SECRET},
 };
 use crate::{
     cluster::{
@@ -50,9 +50,11 @@ enum Command {
     RunJob,
     Promote,
     Restore,
+    /// A new release of the ordinary stack, whose idle service is scaled up or down.
+    DeployOrdinary,
 }
 
-const COMMANDS: [Command; 18] = [
+const COMMANDS: [Command; 19] = [
     Command::Deploy,
     Command::DeployBadImage,
     Command::RollBack,
@@ -71,10 +73,12 @@ const COMMANDS: [Command; 18] = [
     Command::RunJob,
     Command::Promote,
     Command::Restore,
+    Command::DeployOrdinary,
 ];
 
 struct Operator {
     cluster: Arc<Cluster>,
+    ordinary: Deployment,
     backup: Backup,
     /// Counts the commands, and makes their values differ.
     number: u64,
@@ -83,12 +87,13 @@ struct Operator {
 }
 
 /// Runs until the faults end.
-pub(super) async fn run(cluster: Arc<Cluster>) {
+pub(super) async fn run(cluster: Arc<Cluster>, ordinary: Deployment) {
     let env = Arc::clone(&cluster.env);
     let used: Vec<Command> = COMMANDS.into_iter().filter(|_| env.chance(500)).collect();
     let backup = take_backup(&cluster);
     let mut operator = Operator {
         cluster,
+        ordinary,
         backup,
         number: 1,
         was_unused: false,
@@ -147,6 +152,7 @@ impl Operator {
                     .extend(env.chance(500).then_some(constraint));
                 spec.into()
             }
+            Command::DeployOrdinary => return self.deploy_ordinary(),
             Command::RollBack => edit(one_of(&[name, APP]), Edit::RollBack),
             Command::Scale => {
                 let replicas = env.below(database.max_replicas + 1);
@@ -194,6 +200,14 @@ impl Operator {
         vec![request]
     }
 
+    fn deploy_ordinary(&mut self) -> Vec<Request> {
+        let ordinary = &mut self.ordinary;
+        (ordinary.release, ordinary.idle_replicas) = (self.number, self.number % 2);
+        ordinary.order.reverse();
+        let specs = ordinary.order.iter().map(|it| ordinary.spec(it));
+        specs.map(Request::from).collect()
+    }
+
     fn clean_up(&self, command: Command, host: &Host) {
         let disk = &mut lock(&host.worker).volumes.disk;
         let history = lock(&self.cluster.history.inner);
@@ -225,7 +239,7 @@ impl Operator {
             let (node, availability) = (drained.id.clone(), Availability::Active);
             return Request::SetAvailability { node, availability };
         }
-        history.scheduling.promises.data.excuse(PLAIN);
+        history.scheduling.promises.data.excuse();
         Request::SetAvailability {
             node: host.node_id.clone(),
             availability: Availability::Drain,

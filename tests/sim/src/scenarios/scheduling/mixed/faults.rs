@@ -7,7 +7,7 @@ use swarm_model::types::{FileKind, Role};
 
 use super::{
     super::operator::{insist, recovered},
-    stack::{self, PLAIN},
+    stack,
 };
 use crate::{
     cluster::{Cluster, requests::Request},
@@ -66,7 +66,7 @@ async fn long_outage(cluster: &Arc<Cluster>, host: HostId) -> nemesis::Rest {
     sleep(Duration::from_secs(5)).await;
     {
         let history = &mut *lock(&cluster.history.inner);
-        history.scheduling.promises.data.excuse(PLAIN);
+        history.scheduling.promises.data.excuse();
         history.scheduling.promises.jobs.excuse_all(&history.store);
     }
     cluster.leap(LONG);

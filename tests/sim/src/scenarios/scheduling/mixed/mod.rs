@@ -3,6 +3,7 @@
 
 mod commands;
 mod faults;
+mod ordinary;
 mod stack;
 
 use std::{
@@ -48,9 +49,10 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     if cluster.managers().len() == 1 {
         faults::promote_behind_slow_link(cluster).await?;
     }
+    let ordinary = ordinary::deploy(cluster).await?;
     cluster.chaos.store(true, Ordering::Relaxed);
     let faults = vec![start(faults::run(Arc::clone(cluster)))];
-    let operator = vec![start(commands::run(Arc::clone(cluster)))];
+    let operator = vec![start(commands::run(Arc::clone(cluster), ordinary.clone()))];
     let lasts = cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
     chaos::endure(cluster, lasts, faults, operator).await?;
     check_prunes(cluster)?;
@@ -62,6 +64,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     nemesis::activate_everything(cluster).await;
     spawn(choose_copies(Arc::clone(cluster)));
     stack::repair(cluster).await?;
+    ordinary::finish(ordinary).await?;
     recovered(cluster).await?;
     poll(cluster, "without faults", || check_holder(cluster)).await
 }

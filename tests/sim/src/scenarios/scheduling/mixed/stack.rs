@@ -8,12 +8,12 @@ use swarm_model::{
         volume::{POLICY, STANDBY},
     },
     types::{
-        FailureAction, FileKind, FileReference, FileSpec, LocalImage, Mount, MountKind,
-        RestartCondition, RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder, VolumeMount,
+        FailureAction, FileKind, FileReference, FileSpec, LocalImage, RestartCondition,
+        RestartPolicy, ServiceSpec, UpdateConfig, UpdateOrder,
     },
 };
 
-use super::super::operator::{insist, job, label, send};
+use super::super::operator::{insist, job, label, mount, send};
 use crate::{
     cluster::{
         Cluster, operator_requests::Edit, requests::Request,
@@ -65,17 +65,6 @@ pub(super) const DATABASES: [Database; 3] = [
         max_replicas: 2,
     },
 ];
-
-fn mount(source: &str, read_only: bool) -> Mount {
-    Mount {
-        target: "/data".to_owned(),
-        read_only,
-        kind: MountKind::Volume(VolumeMount {
-            source: source.to_owned(),
-            ..VolumeMount::default()
-        }),
-    }
-}
 
 fn update_config(env: &Env, failure_action: FailureAction) -> UpdateConfig {
     let order = if env.chance(500) {
