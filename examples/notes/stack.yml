@@ -23,7 +23,6 @@ x-nightly: &nightly
     swarm.cron.schedule: ${BACKUP_SCHEDULE:-0 3 * * *}
     swarm.cron.timeout: 1h
     swarm.volume.policy: keep
-    swarm.volume.writers: many
   restart_policy:
     condition: none
   placement:

@@ -19,7 +19,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
     ),
     (
         "swarm_model::types",
-        "Volume VolumeData VolumePolicy VolumeUser SearchReply VolumeMove MovePhase MoveRetry OldCopy OtherCopy Recheck LaterCopy Standby CycleFault Generation VolumeAccess AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
+        "Volume VolumeData VolumePolicy VolumeUser ReplicaCopy SearchReply VolumeMove MovePhase MoveRetry OldCopy OtherCopy Recheck LaterCopy Standby CycleFault Generation VolumeAccess AddressRange Ban BanShard BanChange BanOutcome User UserSpec UserRole",
     ),
     (
         "swarm_model::matrix",

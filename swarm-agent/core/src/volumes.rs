@@ -448,21 +448,19 @@ pub struct Writer<'w> {
 /// Whether the container of `own` must not start while that of `other` runs. The orchestrators' own
 /// wait ends after a minute, and the managers may have forgotten a task that still runs.
 pub fn must_wait(volume: &Volume, own: Writer<'_>, other: Writer<'_>) -> bool {
-    let access = |it: Writer<'_>| volume.user(it.service).map(|user| user.access);
-    let (policy, is_same_slot) = (
-        volume.policy(),
-        (own.service, own.slot) == (other.service, other.slot),
-    );
-    match access(own) {
-        Some(VolumeAccess::Shared) => false,
-        None | Some(VolumeAccess::Unknown) => is_same_slot && policy.is_strict(),
-        Some(_) if is_same_slot => true,
-        Some(access) if access.tolerates_writers(policy) => false,
-        Some(_) => match access(other) {
-            Some(VolumeAccess::ReadOnly) | None => !other.is_wanted,
-            Some(access) => {
-                !access.tolerates_writers(policy) && (policy.is_strict() || !other.is_wanted)
-            }
-        },
+    let policy = volume.policy();
+    let is_same_slot = (own.service, own.slot) == (other.service, other.slot);
+    let user = volume.user(own.service);
+    let Some(user) = user.filter(|it| it.access != VolumeAccess::Unknown) else {
+        return is_same_slot && policy.is_strict();
+    };
+    if is_same_slot {
+        return user.access != VolumeAccess::Shared;
+    }
+    match volume.user(other.service) {
+        Some(known) if other.is_wanted => user.waits_for(known, policy),
+        Some(known) if known.is_active => user.excludes(known, policy),
+        // A removed service may be this one under another name and command.
+        Some(_) | None => !other.is_wanted && user.access != VolumeAccess::Shared,
     }
 }

@@ -325,7 +325,7 @@ pub const LABELS: &[Label] = &[
         of: &[Service],
         value: Some(("`one` or `many`", |it| text(volume::check(it)))),
         effect: "Whether its tasks may write to a volume [beside other \
-            writers](../run/volumes.md#one-writer).",
+            writers](../run/volumes.md#shared-volumes).",
         ..PLAIN
     },
     Label {

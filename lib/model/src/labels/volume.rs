@@ -7,7 +7,8 @@
 //! | `swarm.volume.policy=move` | the same, and a drain moves the data |
 //! | `swarm.volume.policy=cache` | tasks are placed without regard to their volumes |
 //! | `swarm.volume.policy=none` | as without a label and without a default |
-//! | `swarm.volume.writers=many` | the service's tasks may write beside other writers; it has no default |
+//! | `swarm.volume.writers=many` | all instances of the service may write to one copy; it has no default |
+//! | `swarm.volume.writers=one` | all other writers wait |
 //! | `swarm.volume.max-downtime=2m` | a move that keeps the tasks stopped for longer is aborted |
 //! | `swarm.volume.standby=@hourly` | another node keeps a copy; it has no default |
 //! | `swarm.volume.max-freeze=2s` | a copy that would freeze the tasks for longer is skipped |

@@ -36,7 +36,7 @@ pub struct Volume {
     pub aborted: u64,
     /// The store's index at the last `volume adopt`. Older tasks on other nodes are replaced.
     pub adopted_at: u64,
-    /// The services that mount it. Only the first writer takes the home from a node that is active.
+    /// The services that mount it.
     pub users: Vec<VolumeUser>,
     /// Whether it is kept although no service has a policy. An import sets this.
     pub is_pinned: bool,
@@ -54,6 +54,9 @@ pub struct Volume {
     /// The hostname of the node with which earlier data was lost, until the operator accepts that.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lost_on: String,
+    /// The volume with data that a service had at this one's path, until the operator accepts that.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub replaces: String,
     /// Present after a restore, until every node has said whether it has a later copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recheck: Option<Recheck>,
@@ -130,8 +133,52 @@ pub struct VolumeUser {
     pub access: VolumeAccess,
     /// Whether it exists and wants tasks with the volume.
     pub is_active: bool,
-    /// The slot that stays with the home when a service without a policy gets further replicas.
+    /// The slot that follows the volume, if the service has further writing replicas.
     pub slot: Option<u64>,
+    /// The copies that the further replicas have last written, at most one for each node.
+    pub replicas: Vec<ReplicaCopy>,
+    /// The source of its mount, with the templates.
+    pub source: String,
+    /// The target of its mount.
+    pub target: String,
+    /// A hash of image repository, entrypoint, arguments and mount. Services with the same one count
+    /// as replicas of one. A job has none.
+    pub program: Option<u64>,
+    /// Whether its label admits no other writer.
+    pub is_sole_writer: bool,
+    /// Whether the home has drawn no writing task of it, or another instance has run there since. A
+    /// job stays a newcomer.
+    pub is_newcomer: bool,
+}
+
+impl VolumeUser {
+    /// Whether no copy may draw tasks of both, which may be the same service.
+    pub fn excludes(&self, other: &Self, policy: VolumePolicy) -> bool {
+        (self.is_sole_writer || other.is_sole_writer || self.is_instance_of(other))
+            && !self.access.tolerates_writers(policy)
+            && !other.access.tolerates_writers(policy)
+    }
+
+    /// Whether a task of one also waits while a task of the other has the copy.
+    pub fn waits_for(&self, other: &Self, policy: VolumePolicy) -> bool {
+        self.excludes(other, policy)
+            && (policy.is_strict() || self.is_sole_writer || other.is_sole_writer)
+    }
+
+    /// Whether the tasks of both count as replicas of one service.
+    pub fn is_instance_of(&self, other: &Self) -> bool {
+        self.service == other.service || (self.program.is_some() && self.program == other.program)
+    }
+}
+
+/// The copy of a further writing replica, which prefers that node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicaCopy {
+    /// The replica's slot.
+    pub slot: u64,
+    /// The node.
+    pub node: NodeId,
 }
 
 /// A service's access to a volume.
@@ -142,9 +189,9 @@ pub enum VolumeAccess {
     Unknown,
     /// The service only reads.
     ReadOnly,
-    /// Its task writes beside no other exclusive writer.
+    /// A copy draws one instance of the service.
     Exclusive,
-    /// The service already writes beside another, where Docker's rules have placed it. A strict
+    /// The service wrote beside another before 0.6.0, and may go on, even as its instance. A strict
     /// policy ends that.
     Colocated,
     /// The service wrote beside others under a strict policy of 0.4.0, and may go on. The tasks of one slot
@@ -155,7 +202,7 @@ pub enum VolumeAccess {
 }
 
 impl VolumeAccess {
-    /// Whether the service's tasks may run beside the writers of other slots and services.
+    /// Whether the service's tasks may be drawn to a copy that another instance writes to.
     pub fn tolerates_writers(self, policy: VolumePolicy) -> bool {
         match self {
             Self::Unknown | Self::ReadOnly | Self::Inherited | Self::Shared => true,
@@ -175,6 +222,8 @@ pub struct OtherCopy {
     pub has_data: bool,
     /// [`Volume::aborted`] when it was the home. Its node may not have lifted that seal yet.
     pub aborted: u64,
+    /// The services that have last written there, and stay with it.
+    pub services: Vec<String>,
 }
 
 /// The query of a restored swarm for copies that are later than its record.
@@ -347,6 +396,35 @@ impl Volume {
         self.other_copies.iter().find(|copy| copy.node == *node)
     }
 
+    /// The node of a service that stays with another copy than the home's.
+    pub fn own_copy(&self, service: &str) -> Option<&NodeId> {
+        let mut copies = self.other_copies.iter();
+        let found = copies.find(|copy| copy.services.iter().any(|it| it == service));
+        found.map(|copy| &copy.node)
+    }
+
+    /// The node whose copy a service follows.
+    pub fn node_of(&self, service: &str) -> &NodeId {
+        self.own_copy(service).unwrap_or(&self.node)
+    }
+
+    /// Has a service stay with the copy on this node, which is the home or one of the others.
+    pub fn bind(&mut self, service: &str, node: &NodeId) {
+        for copy in &mut self.other_copies {
+            copy.services.retain(|it| it != service);
+            (copy.services).extend((copy.node == *node).then(|| service.into()));
+        }
+    }
+
+    /// The services whose data is the home's copy.
+    pub fn residents(&self) -> impl Iterator<Item = &VolumeUser> {
+        self.users.iter().filter(|it| {
+            it.access != VolumeAccess::ReadOnly
+                && !it.is_newcomer
+                && self.own_copy(&it.service).is_none()
+        })
+    }
+
     /// Records a copy that a writer uses or has used, so that no prune removes it.
     pub fn add_other_copy(&mut self, node: &NodeId, has_data: bool) {
         (self.old_copies).retain(|copy| copy.node != *node || !copy.is_replaced);
@@ -355,7 +433,7 @@ impl Volume {
             None => self.other_copies.push(OtherCopy {
                 node: node.clone(),
                 has_data,
-                aborted: 0,
+                ..OtherCopy::default()
             }),
         }
     }
@@ -372,7 +450,9 @@ impl Volume {
 
     /// The nodes that have a part in it. An empty identifier stands for all, during a search.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeId> {
+        let replicas = self.users.iter().flat_map(|it| &it.replicas);
         self.nodes_with_name()
+            .chain(replicas.map(|it| &it.node))
             .chain(self.standby.iter().flat_map(Standby::nodes))
     }
 
@@ -384,7 +464,8 @@ impl Volume {
             .filter(|_| self.moving.is_none() && !self.is_unconfirmed())
     }
 
-    /// The [`Self::nodes`] whose own volume of this name matters. A standby has no name.
+    /// The [`Self::nodes`] whose own volume of this name matters. A standby has no name, and the node
+    /// of a further replica only keeps its writers apart.
     pub fn nodes_with_name(&self) -> impl Iterator<Item = &NodeId> {
         let target = self.moving.iter().map(|it| &it.target);
         let old = self.old_copies.iter().map(|it| &it.node);

@@ -4,14 +4,16 @@
 mod mounts;
 mod report;
 mod uncovered;
+mod user;
 mod warnings;
 
 pub use mounts::{
-    Mounted, access_of, followed, is_enabled, is_name, live_tasks, mounted, policy_for, policy_of,
-    prototype,
+    MAX_TRACKED_REPLICAS, Mounted, followed, is_enabled, is_name, live_tasks, mounted, policy_for,
+    policy_of, prototype,
 };
 pub use report::{VolumeFact, VolumeReport};
 pub use uncovered::{image_volume, local_data};
+pub use user::{replaced_by, user_of};
 pub use warnings::{
     of_copies as copies_warning, of_node as node_warnings, of_task as task_warnings,
     service_warnings,

@@ -7,11 +7,12 @@ use crate::{
     labels,
     spec_templates::Context,
     store::Draft,
-    types::{
-        MountKind, NodeDescription, Service, ServiceSpec, Task, TaskState, Volume, VolumeAccess,
-        VolumeData, VolumePolicy,
-    },
+    types::{MountKind, NodeDescription, Service, Task, TaskState, VolumeData, VolumePolicy},
 };
+
+/// The most replicas of a service whose copies of one volume are recorded. A larger service spreads as
+/// in Docker, and its tasks are not read at every step.
+pub const MAX_TRACKED_REPLICAS: u64 = 100;
 
 /// Docker's rule for the name of a volume.
 pub fn is_name(name: &str) -> bool {
@@ -30,31 +31,48 @@ pub struct Mounted {
     pub is_per_slot: bool,
     /// Whether the task can write to it.
     pub is_writable: bool,
+    /// The position among the mounts of the container.
+    pub index: usize,
 }
 
 /// The task's named volumes that are directories. A name that depends on the node or on the task's
-/// identifier is left out.
+/// identifier is left out, and one that is mounted twice counts once.
 pub fn mounted(task: &Task) -> Vec<Mounted> {
-    let mounts = task.spec.container.mounts.iter().filter_map(|mount| {
-        let MountKind::Volume(volume) = &mount.kind else {
-            return None;
-        };
-        let source = Some(&volume.source).filter(|_| volume.is_directory())?;
-        let (name, is_per_slot) = if source.contains("{{") {
-            let name = expand(task, source, task.slot, 'a')?;
-            (expand(task, source, task.slot, 'b')? == name).then_some(())?;
-            let is_per_slot = expand(task, source, task.slot.saturating_add(1), 'a')? != name;
-            (name, is_per_slot)
-        } else {
-            (source.clone(), false)
-        };
-        is_name(&name).then_some(Mounted {
-            name,
-            is_per_slot,
-            is_writable: !mount.read_only,
-        })
-    });
-    mounts.collect()
+    let mounts = task
+        .spec
+        .container
+        .mounts
+        .iter()
+        .enumerate()
+        .filter_map(|(index, mount)| {
+            let MountKind::Volume(volume) = &mount.kind else {
+                return None;
+            };
+            let source = Some(&volume.source).filter(|_| volume.is_directory())?;
+            let (name, is_per_slot) = if source.contains("{{") {
+                let name = expand(task, source, task.slot, 'a')?;
+                (expand(task, source, task.slot, 'b')? == name).then_some(())?;
+                let is_per_slot = expand(task, source, task.slot.saturating_add(1), 'a')? != name;
+                (name, is_per_slot)
+            } else {
+                (source.clone(), false)
+            };
+            is_name(&name).then_some(Mounted {
+                name,
+                is_per_slot,
+                is_writable: !mount.read_only,
+                index,
+            })
+        });
+    let mut found: Vec<Mounted> = Vec::new();
+    for mount in mounts {
+        match found.iter_mut().find(|it| it.name == mount.name) {
+            Some(known) if known.is_writable => {}
+            Some(known) => *known = mount,
+            None => found.push(mount),
+        }
+    }
+    found
 }
 
 /// The name in a slot, for a task and a node whose identifiers consist of `filler`.
@@ -95,23 +113,9 @@ pub fn policy_of(draft: &Draft<'_>, service: &Service) -> VolumePolicy {
     labels::volume::policy(&service.spec.annotations.labels, draft.cluster())
 }
 
-/// What the service does with a volume. Its labels apply at once, and the record has the rest.
-pub fn access_of(spec: &ServiceSpec, volume: Option<&Volume>, mount: &Mounted) -> VolumeAccess {
-    let user = volume.and_then(|it| it.user(&spec.annotations.name));
-    match labels::volume::has_many_writers(&spec.annotations.labels) {
-        _ if !mount.is_writable => VolumeAccess::ReadOnly,
-        Some(true) => VolumeAccess::Shared,
-        Some(false) => VolumeAccess::Exclusive,
-        None => match user.map(|it| it.access) {
-            Some(kept @ (VolumeAccess::Colocated | VolumeAccess::Inherited)) => kept,
-            Some(_) | None => VolumeAccess::Exclusive,
-        },
-    }
-}
-
 /// The policy under which the task of a slot follows a volume, or with `None` that of any slot.
-/// `None` if it does not: further replicas that share a name spread as in Docker, unless a label
-/// says otherwise.
+/// `None` if it does not: further writing replicas, and all of several read-only ones, spread as in
+/// Docker, unless a label says otherwise.
 pub fn policy_for(
     draft: &Draft<'_>,
     service: &Service,
@@ -121,15 +125,19 @@ pub fn policy_for(
     let tasks = service.spec.mode.concurrent_tasks()?;
     let (own, volume) = (policy_of(draft, service), draft.volume(&mount.name));
     let policy = volume.map_or(own, |volume| volume.policy().max(own));
-    let is_first = || {
-        let first = volume.and_then(|it| it.user(&service.spec.annotations.name)?.slot);
-        first.is_some() && slot.is_none_or(|slot| first == Some(slot))
-    };
-    let consents = labels::volume::has_many_writers(&service.spec.annotations.labels) == Some(true);
+    let user = volume.and_then(|it| it.user(&service.spec.annotations.name));
+    let is_tracked = tasks <= MAX_TRACKED_REPLICAS;
+    let lowest = u64::from(!service.spec.mode.is_job());
+    let first = user.map_or_else(|| is_tracked.then_some(lowest), |it| it.slot);
+    let is_first = mount.is_writable
+        && slot.map_or_else(|| is_tracked || first.is_some(), |it| first == Some(it));
+    // With `writers=one`, further replicas follow the volume in order to wait for it.
+    let has_label = labels::volume::has_many_writers(&service.spec.annotations.labels)
+        .is_some_and(|is_many| is_many || mount.is_writable);
     let is_followed = policy.is_strict()
         || volume.is_some_and(|volume| volume.moving.is_some())
         || (own == VolumePolicy::Prefer
-            && (tasks <= 1 || mount.is_per_slot || consents || is_first()));
+            && (tasks <= 1 || mount.is_per_slot || has_label || is_first));
     let is_shared = volume.is_some_and(|volume| volume.data == VolumeData::Shared);
     (is_followed && !is_shared && is_enabled(draft)).then_some(policy)
 }

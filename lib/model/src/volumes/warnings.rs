@@ -2,7 +2,7 @@
 
 use alloc::{format, string::String, vec::Vec};
 
-use super::{Mounted, access_of, image_volume, local_data, mounted, prototype};
+use super::{Mounted, image_volume, local_data, mounted, prototype, replaced_by, user_of};
 use crate::{
     constraint::Constraint,
     id::NodeId,
@@ -13,7 +13,7 @@ use crate::{
     store::Store,
     types::{
         Availability, Cluster, MountKind, MoveRetry, Node, NodeState, Service, ServiceSpec, Task,
-        UpdateOrder, Volume, VolumeAccess, VolumeData, VolumePolicy,
+        UpdateOrder, Volume, VolumeAccess, VolumeData, VolumePolicy, VolumeUser,
     },
 };
 
@@ -55,6 +55,13 @@ pub fn of_copies(store: &Store, volume: &Volume) -> Option<String> {
     if !others.is_empty() {
         return Some(format!(
             "volume {name} has other data on {others} than on {home}: choose a copy with `volume adopt {name} NODE`"
+        ));
+    }
+    let replaced = store.volume(&volume.replaces);
+    if let Some(old) = replaced.filter(|_| volume.active_user().is_some()) {
+        return Some(format!(
+            "volume {name} has replaced volume {}, whose data is on {}: mount that one again, or accept this with `volume adopt {name} {home}`",
+            old.name, old.hostname
         ));
     }
     let lost = Some(&volume.lost_on).filter(|it| !it.is_empty())?;
@@ -159,7 +166,12 @@ pub fn service_warnings(
                 continue;
             }
             if slot == 1 {
-                warnings.extend(of_writers(spec, &mount, volume, policy));
+                let blank = Volume::default();
+                let record = volume.unwrap_or(&blank);
+                let user = user_of((spec, &spec.task.container), Some(swarm), record, &mount);
+                warnings.extend(of_writers(spec, &mount, (record, &user), policy));
+                let old = replaced_by(spec, (record, &user), volumes.iter());
+                warnings.extend(old.map(|old| of_replacement(&mount, old)));
             }
             if tasks.is_some_and(|it| it == 1 || mount.is_per_slot || policy.is_strict()) {
                 warnings.extend(volume.and_then(|volume| away(spec, volume, policy, nodes)));
@@ -207,60 +219,86 @@ fn of_shared(volume: &Volume) -> String {
     )
 }
 
-/// What the rule of one writer does to the service.
+fn of_replacement(new: &Mounted, old: &Volume) -> String {
+    format!(
+        "volume {} has no known data, and replaces volume {}, whose data stays on {}",
+        new.name, old.name, old.hostname
+    )
+}
+
+/// The consequences of the rule that a home draws one instance of a writing service.
 fn of_writers(
     spec: &ServiceSpec,
     mount: &Mounted,
-    volume: Option<&Volume>,
+    (volume, user): (&Volume, &VolumeUser),
     policy: VolumePolicy,
 ) -> Vec<String> {
-    let (name, access) = (&mount.name, access_of(spec, volume, mount));
-    if matches!(access, VolumeAccess::ReadOnly | VolumeAccess::Shared) {
-        return Vec::new();
-    }
+    let name = &mount.name;
     let Some(tasks) = spec.mode.concurrent_tasks() else {
         let text = format!(
             "{POLICY} does not keep a global service from writing to volume {name} beside others"
         );
-        return Vec::from_iter(policy.is_strict().then_some(text));
+        return Vec::from_iter((policy.is_strict() && user.excludes(user, policy)).then_some(text));
     };
-    let has_replicas = tasks > 1 && !mount.is_per_slot;
-    let starts_first = (spec.update.as_ref()).is_some_and(|it| it.order == UpdateOrder::StartFirst);
     let mut warnings = Vec::new();
-    if starts_first && (!has_replicas || volume.is_some() || policy.is_strict()) {
+    let starts_first = (spec.update.as_ref()).is_some_and(|it| it.order == UpdateOrder::StartFirst);
+    if starts_first && user.access == VolumeAccess::Shared {
         warnings.push(format!(
-            "updates are stop-first at the home of volume {name}, so that it has one writer; the label {WRITERS}=many allows more"
+            "with {WRITERS}=many and start-first, the old and the new task write to volume {name} at once, which corrupts a database"
+        ));
+    } else if starts_first && mount.is_writable {
+        warnings.push(format!(
+            "updates are stop-first, so that the old and the new task never write to volume {name} at once; for logs or a cache, {POLICY}=cache allows start-first"
         ));
     }
-    // The writer that was there first keeps the home, unless it is a job.
-    let users = volume.into_iter().flat_map(|it| &it.users);
-    let other = users
-        .take_while(|user| user.service != spec.annotations.name || spec.mode.is_job())
-        .filter(|user| user.service != spec.annotations.name)
-        .find(|user| user.is_active && !user.access.tolerates_writers(policy));
-    let consent = format!("the label {WRITERS}=many lets them share it");
-    if access.tolerates_writers(policy) {
-        return warnings;
+    if tasks > 1 && !mount.is_per_slot && user.excludes(user, policy) {
+        let effect = if user.waits_for(user, policy) {
+            format!("volume {name} has one writer, so further replicas stay pending")
+        } else {
+            format!(
+                "replicas on different nodes each get a volume {name} of their own, and those on one node write to the same one"
+            )
+        };
+        warnings.push(format!(
+            "{effect}. For files, the label {WRITERS}=many lets all share it; for a database, put the slot into its name: {name}-{{{{.Task.Slot}}}}"
+        ));
     }
-    warnings.extend(match (other.map(|it| &it.service), policy.is_strict()) {
-        (Some(other), false) if spec.mode.is_job() => Some(format!(
-            "{other} writes to volume {name}, so this job waits rather than run without the data. Mount it read-only, or {consent}"
-        )),
-        (Some(other), true) => Some(format!(
-            "volume {name} has one writer, and {other} writes to it: this service stays pending. Mount it read-only, or {consent}"
-        )),
-        (Some(other), false) => Some(format!(
-            "{other} writes to volume {name}, so this service does not follow its home and may start without its data. Mount it read-only, or {consent}"
-        )),
-        (None, true) if has_replicas => Some(format!(
-            "volume {name} has one writer, so further replicas stay pending; {consent}"
-        )),
-        (None, false) if has_replicas => Some(format!(
-            "replicas on different nodes each get a volume {name} of their own, and those on one node write to the same one; {consent} on one node, and {POLICY}=cache accepts this"
-        )),
-        (None, _) => None,
-    });
+    let spreads = !policy.is_strict() && !spec.annotations.labels.contains_key(WRITERS);
+    if tasks > 1
+        && !mount.is_per_slot
+        && !mount.is_writable
+        && spreads
+        && volume.residents().next().is_some()
+    {
+        warnings.push(format!(
+            "read-only replicas spread over the nodes, and only {} has the files of volume {name}: {POLICY}=move keeps them there",
+            volume.hostname
+        ));
+    }
+    let mut others = volume
+        .residents()
+        .filter(|it| it.is_active && user.is_newcomer);
+    let other = others.find(|it| it.service != user.service && it.excludes(user, policy));
+    warnings.extend(other.map(|other| of_rival(name, user, other, policy)));
     warnings
+}
+
+fn of_rival(name: &str, user: &VolumeUser, other: &VolumeUser, policy: VolumePolicy) -> String {
+    let service = &other.service;
+    let effect = if user.waits_for(other, policy) {
+        "stays pending"
+    } else {
+        "may start without the data"
+    };
+    if user.is_instance_of(other) {
+        format!(
+            "{service} writes to volume {name} with the same image and command, so this service counts as a further replica, and {effect}. After a rename, remove {service}"
+        )
+    } else {
+        format!(
+            "volume {name} has {WRITERS}=one, and {service} writes to it: this service {effect}"
+        )
+    }
 }
 
 /// The warning for a home that cannot take the service's tasks.
@@ -274,11 +312,16 @@ fn away(
     let constraints = Constraint::parse_all(&spec.task.placement.constraints);
     let (reason, can_move) = match nodes.iter().find(|node| node.id == volume.node) {
         _ if volume.data == VolumeData::Expected => return None,
+        _ if volume.own_copy(&spec.annotations.name).is_some() => return None,
         None => ("has left the swarm", false),
         Some(node) if node.status.state == NodeState::Down => ("is down", false),
         Some(node) if node.spec.availability == Availability::Drain => ("is drained", true),
         Some(node) if !constraints.iter().all(|it| it.matches(node)) => {
-            ("does not meet the constraints", true)
+            let is_newcomer = volume.user(&spec.annotations.name).is_none();
+            (
+                "does not meet the constraints",
+                !is_newcomer || volume.active_user().is_none(),
+            )
         }
         Some(node) if node.spec.availability == Availability::Pause && !policy.is_strict() => {
             ("is paused", false)

@@ -309,6 +309,7 @@ fn adopted(
     if has_data
         && before.other_copies.is_empty()
         && before.lost_on.is_empty()
+        && before.replaces.is_empty()
         && before.recheck.is_none()
     {
         return Ok(before);
@@ -335,6 +336,7 @@ fn adopted(
         adopted_at: draft.index().saturating_add(1),
         other_copies: Vec::new(),
         lost_on: String::new(),
+        replaces: String::new(),
         recheck: None,
         message: String::new(),
         ..volume

@@ -15,8 +15,8 @@ use swarm_model::{
     labels,
     store::Draft,
     types::{
-        Availability, FeatureLevel, Labels, Node, NodeState, Service, Task, Volume, VolumeData,
-        VolumeMove,
+        Availability, FeatureLevel, Labels, Node, NodeState, Service, Task, TaskState, Volume,
+        VolumeData, VolumeMove,
     },
     volumes::{followed, mounted, prototype},
 };
@@ -53,8 +53,10 @@ pub(crate) fn slots(draft: &Draft<'_>, service: &Service) -> Vec<Task> {
     tasks.collect()
 }
 
-fn mounts(task: &Task, name: &str) -> bool {
-    mounted(task).iter().any(|mount| mount.name == name)
+/// Whether the task uses the home's copy of a volume.
+fn mounts(task: &Task, volume: &Volume) -> bool {
+    volume.own_copy(&task.service_annotations.name).is_none()
+        && mounted(task).iter().any(|mount| mount.name == volume.name)
 }
 
 /// The node to which a slot's volume is taking it, until its task is placed there.
@@ -69,19 +71,30 @@ fn destination(draft: &Draft<'_>, slot: &Task) -> Option<NodeId> {
     (!is_placed).then(|| volume.node.clone())
 }
 
-/// Whether the volume's home is drained, or does not meet the constraints of one of its services.
+/// Whether the volume's home is drained, or does not meet the constraints of one of its services. A
+/// service that has had no task there waits rather than stop the tasks of others.
 pub(super) fn must_leave(draft: &Draft<'_>, volume: &Volume) -> bool {
     let Some(home) = draft.node(&volume.node) else {
         return false;
     };
-    let misfits = |service: &Service| {
+    let misfits = |service: &&Service| {
         let constraints = Constraint::parse_all(&service.serving_spec().task.placement.constraints);
         !constraints.iter().all(|it| it.matches(home))
-            && (slots(draft, service).iter()).any(|task| mounts(task, &volume.name))
+            && (slots(draft, service).iter()).any(|task| mounts(task, volume))
     };
     let users = volume.users.iter();
-    let mut services = users.filter_map(|user| draft.service_by_name(&user.service));
-    home.spec.availability == Availability::Drain || services.any(misfits)
+    let services = users.filter_map(|user| draft.service_by_name(&user.service));
+    let (leaving, others): (Vec<&Service>, Vec<&Service>) = services.partition(misfits);
+    let has_task = |services: &[&Service], is_wanted: &dyn Fn(&Task) -> bool| {
+        let mut tasks = services
+            .iter()
+            .flat_map(|it| draft.tasks_of_service(&it.id));
+        tasks.any(|it| is_wanted(it) && mounts(it, volume))
+    };
+    let is_live = |it: &Task| it.is_wanted() && it.status.state != TaskState::Complete;
+    home.spec.availability == Availability::Drain
+        || has_task(&leaving, &|it| it.node == home.id)
+        || (!leaving.is_empty() && !has_task(&others, &is_live))
 }
 
 impl Group {
@@ -107,7 +120,7 @@ impl Group {
                 continue;
             }
             check_volume(volume)?;
-            for task in others.extract_if(.., |task| mounts(task, &volume.name)) {
+            for task in others.extract_if(.., |task| mounts(task, volume)) {
                 if is_move {
                     check_user(draft, &task, volume)?;
                 }

@@ -1,7 +1,7 @@
 //! Tasks that start away from their data. The node of such a writer is recorded as another copy at
-//! once. It becomes the home when the writer has run, and the former home is then the other copy.
+//! once. When the writer has run, it stays with that copy, and the last one to leave takes the home along.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{format, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
@@ -9,21 +9,21 @@ use swarm_model::{
     store::Draft,
     time::Timestamp,
     types::{
-        Availability, NodeState, START_FAILED, Service, Task, TaskState, UpdateState, Volume,
-        VolumeAccess, VolumeData,
+        Availability, START_FAILED, Service, Task, TaskState, UpdateState, Volume, VolumeData,
+        VolumeUser,
     },
     volumes::{followed, live_tasks},
 };
 
 use super::{
-    hostname, knows_homes,
+    hostname, is_up, knows_homes,
     placement::is_displaced,
     users::add_user,
     with_new_home,
-    writers::{Rival, is_stopping, rival, writers_on, writes},
+    writers::{has_instance, holder, is_stopping, wanted, writes},
 };
 
-/// How long a task of a crash loop or of an unfinished update runs before it takes a home.
+/// How long a task of a crash loop or of an unfinished update runs before it stays with a new copy.
 const PROBATION: Duration = Duration::from_mins(1);
 
 /// Gives the first home to the volumes of a task that has got its node, and notes in the task what
@@ -33,17 +33,25 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
         return;
     };
     let mut warnings = Vec::new();
-    for followed in followed(draft, task) {
-        let (mount, policy) = &followed;
+    for (mount, policy) in followed(draft, task) {
         let name = &mount.name;
         let mut volume = draft.volume(name).cloned().unwrap_or_else(|| Volume {
             name: name.clone(),
             ..Volume::default()
         });
-        if volume.node != task.node && (policy.is_strict() || is_unused(draft, &volume)) {
+        let index = add_user(draft, &mut volume, &service, task, &mount);
+        volume.users[index].is_active = true;
+        volume.users[index].slot.get_or_insert(task.slot);
+        let mut user = volume.users[index].clone();
+        let copy = volume.node_of(&user.service).clone();
+        if copy != task.node && (policy.is_strict() || is_unused(draft, &volume)) {
             volume = with_new_home(draft, volume, &task.node, rng);
-        } else if volume.node != task.node {
-            let (home, node) = (volume.hostname.clone(), hostname(draft, &task.node));
+        } else if copy != task.node {
+            let own = (copy != volume.node).then(|| hostname(draft, &copy));
+            let (home, node) = (
+                own.unwrap_or_else(|| volume.hostname.clone()),
+                hostname(draft, &task.node),
+            );
             warnings.push(format!(
                 "started without the data of volume {name}, which is on {home}"
             ));
@@ -51,18 +59,29 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
                 "{} started on {node} without the data, which is on {home}",
                 task.name()
             );
-            if mount.is_writable {
-                volume.add_other_copy(&task.node, false);
-            }
-        }
-        let user = add_user(draft, &mut volume, &service, mount);
-        user.is_active = true;
-        if rival(draft, task, &followed, &task.node) == Some(Rival::Repels) {
-            user.access = VolumeAccess::Colocated;
+            note_copy(draft, &mut volume, task);
+        } else if user.is_newcomer
+            && mount.is_writable
+            && user.program.is_some()
+            && copy == volume.node
+            && holder(draft, &volume, &user).is_none()
+        {
+            // Until it has run, it ranks after the instances that have.
+            user.is_newcomer = false;
+            volume.users.remove(index);
+            volume.users.push(user);
         }
         draft.put_volume(volume);
     }
     task.volume_warning = warnings.join("; ");
+}
+
+/// Records the copy of a writer away from the home, unless that is another instance's.
+pub(super) fn note_copy(draft: &Draft<'_>, volume: &mut Volume, task: &Task) {
+    let is_away = volume.node != task.node && !volume.hostname.is_empty();
+    if is_away && writes(task, &volume.name) && !has_instance(draft, task, volume, &task.node) {
+        volume.add_other_copy(&task.node, false);
+    }
 }
 
 /// Whether no node has made the volume, or is about to.
@@ -102,102 +121,97 @@ pub(super) fn review_other_copies(draft: &Draft<'_>, volume: &mut Volume) {
     });
 }
 
-/// Makes the nodes on which the service's writers have run the homes of their volumes. Returns when
-/// a probation ends.
+/// Has a service stay with the copies that its tasks have begun elsewhere. Returns when a probation
+/// ends. A job always returns to the home.
 pub(super) fn follow_writers(
     draft: &mut Draft<'_>,
     service: &Service,
     rng: &mut dyn Random,
 ) -> Option<Timestamp> {
-    let has_run = |task: &&Task| {
-        let state = task.status.state;
-        state == TaskState::Running && !is_stopping(draft, task) && is_up(draft, task)
-            || state == TaskState::Complete
-                && task.job_iteration.is_some()
-                && is_latest(draft, task)
-    };
-    let tasks = draft.tasks_of_service(&service.id).filter(has_run);
-    let tasks: Vec<Task> = tasks
-        .filter(|it| !taken_along(draft, it).is_empty())
-        .cloned()
-        .collect();
+    let tasks = draft.tasks_of_service(&service.id).filter(|it| {
+        let runs = it.status.state == TaskState::Running && !is_stopping(draft, it);
+        runs && it.job_iteration.is_none() && is_up(draft, &it.node)
+    });
+    let tasks = tasks.filter(|it| !left_by(draft, it).is_empty());
     let mut wakes = Vec::new();
-    let update = service.update_status.as_ref().map(|status| status.state);
     let is_updating = matches!(
-        update,
+        service.update_status.as_ref().map(|status| status.state),
         Some(UpdateState::Updating | UpdateState::RollbackStarted)
     );
-    for task in tasks {
-        let is_on_trial = task.early_ends > 0 || is_updating;
-        let since = task
-            .started
-            .filter(|_| is_on_trial && !task.status.state.is_terminal());
+    for task in tasks.cloned().collect::<Vec<Task>>() {
+        let since = task.started.filter(|_| task.early_ends > 0 || is_updating);
         if let Some(end) = since.and_then(|it| draft.now().end_of_pause(it.seen, PROBATION)) {
             wakes.push(end);
         } else if !draft.is_full() {
-            for volume in taken_along(draft, &task) {
-                let moved = fail_over(draft, volume, &task, rng);
-                draft.put_volume(moved);
-            }
+            let left = left_by(draft, &task).into_iter();
+            let next: Vec<Volume> = left
+                .map(|it| settle(draft, it.clone(), &task, rng))
+                .collect();
+            next.into_iter().for_each(|it| draft.put_volume(it));
         }
     }
     wakes.into_iter().min()
 }
 
-fn is_up(draft: &Draft<'_>, task: &Task) -> bool {
-    (draft.node(&task.node)).is_some_and(|it| it.status.state != NodeState::Down)
-}
-
-/// Whether no later task of the slot has got a node.
-fn is_latest(draft: &Draft<'_>, task: &Task) -> bool {
-    let mut others = draft.tasks_of_service(&task.service);
-    !others.any(|it| it.slot == task.slot && !it.node.is_empty() && it.meta.age() > task.meta.age())
-}
-
-/// The volumes that a task writes to away from their homes: all of them, or none if one has to stay.
-fn taken_along(draft: &Draft<'_>, task: &Task) -> Vec<Volume> {
-    let mut volumes = Vec::new();
-    for (mount, policy) in followed(draft, task) {
-        let volume = draft
-            .volume(&mount.name)
-            .filter(|it| mount.is_writable && it.node != task.node);
-        let Some(volume) = volume.filter(|it| it.other_copy(&task.node).is_some()) else {
-            continue;
-        };
-        let is_fixed = policy.is_strict() || volume.moving.is_some() || volume.is_unconfirmed();
-        if is_fixed || is_displaced(task, volume) || is_needed_at_home(draft, volume, task) {
-            return Vec::new();
-        }
-        volumes.push(volume.clone());
-    }
-    volumes
-}
-
-/// Whether a writer runs at the home, or the home is left to an earlier service that writes.
-fn is_needed_at_home(draft: &Draft<'_>, volume: &Volume, task: &Task) -> bool {
-    let Some(home) = draft
-        .node(&volume.node)
-        .filter(|it| it.status.state != NodeState::Down)
-    else {
-        return false;
+/// The volumes that a task writes to on another node than its service did, which has no task left there.
+fn left_by<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<&'d Volume> {
+    let written = followed(draft, task)
+        .into_iter()
+        .filter(|it| it.0.is_writable);
+    let volumes = written.filter_map(|(mount, _)| draft.volume(&mount.name));
+    let has_left = |volume: &&Volume| {
+        let copy = volume.node_of(&task.service_annotations.name);
+        let first = volume
+            .user(&task.service_annotations.name)
+            .and_then(|it| it.slot);
+        let stays =
+            |it: &Task| it.service == task.service && (it.is_wanted() || is_up(draft, copy));
+        (volume.node == task.node || volume.other_copy(&task.node).is_some())
+            && first.is_none_or(|it| it == task.slot)
+            && !live_tasks(draft, copy, &volume.name).any(stays)
+            && !(volume.is_unconfirmed() || is_displaced(task, volume))
+            && !has_instance(draft, task, volume, &task.node)
     };
-    let mut users = volume
-        .users
+    volumes.filter(has_left).collect()
+}
+
+fn settle(draft: &Draft<'_>, mut volume: Volume, task: &Task, rng: &mut dyn Random) -> Volume {
+    let (name, home) = (&task.service_annotations.name, volume.node.clone());
+    let is_active = draft
+        .node(&home)
+        .is_some_and(|it| it.spec.availability != Availability::Drain);
+    let is_available = is_active && is_up(draft, &home);
+    let is_failover = !is_available && volume.residents().any(|it| it.service == *name);
+    // Idle services follow a failover, and otherwise keep the copy that they have written.
+    let stays = |it: &&VolumeUser| {
+        it.service != *name
+            && (!is_failover || wanted(draft, it).any(|it| it.node == home || it.node.is_empty()))
+    };
+    let staying: Vec<VolumeUser> = volume.residents().filter(stays).cloned().collect();
+    let mut others = followed(draft, task)
+        .into_iter()
+        .filter_map(|it| draft.volume(&it.0.name));
+    let is_needed = staying
         .iter()
-        .filter(|it| it.access != VolumeAccess::ReadOnly);
-    let first = users.find_map(|user| draft.service_by_name(&user.service));
-    let is_left_to_first = first.is_some_and(|it| it.id != task.service)
-        && home.spec.availability != Availability::Drain;
-    is_left_to_first || writers_on(draft, &home.id, &volume.name).next().is_some()
+        .any(|it| draft.service_by_name(&it.service).is_some())
+        || (is_available && others.any(|it| it.node == task.node));
+    let is_fixed = volume.policy().is_strict() || volume.moving.is_some();
+    if is_needed || is_fixed || volume.own_copy(name).is_some() {
+        volume.bind(name, &task.node);
+        return volume;
+    }
+    let mut volume = fail_over(draft, volume, task, rng);
+    for VolumeUser { service, .. } in staying {
+        if volume.residents().any(|it| it.service == service) {
+            volume.bind(&service, &home);
+        }
+    }
+    volume
 }
 
 fn fail_over(draft: &Draft<'_>, before: Volume, task: &Task, rng: &mut dyn Random) -> Volume {
-    let (home, left, message): (_, String, _) = (
-        before.node.clone(),
-        before.hostname.clone(),
-        before.message.clone(),
-    );
-    let aborted = before.aborted;
+    let (home, left) = (before.node.clone(), before.hostname.clone());
+    let (aborted, message) = (before.aborted, before.message.clone());
     let mut volume = with_new_home(draft, before, &task.node, rng);
     if draft.node(&task.node).is_some_and(knows_homes) {
         volume.data = VolumeData::Chosen;

@@ -1,13 +1,11 @@
 //! The homes of named local volumes: the swarm records which node has a volume's data, and tasks
-//! follow it. Three rules hold:
+//! follow it. Four rules hold:
 //!
-//! 1. **A home is where a writer has really run**, not where a task was assigned. It never changes
-//!    while a writer runs there, the volumes of a task change together, and after a restore the
-//!    nodes are asked for a later copy.
-//! 2. **Homes never bring two writers together**, unless a label consents. Under `keep` and `move` a
-//!    second writer waits. Without a policy it is placed as Docker places it.
-//! 3. **A safety label covers all of a service's data, or says what it does not.** Data that no move
-//!    takes along holds the task and blocks a move.
+//! 1. **A copy draws one instance of a writing service.** Further ones are placed as Docker places
+//!    them, and wait under `keep` and `move`. No other rule overrides this one.
+//! 2. **A slot stays with the copy that it last wrote.** No other service parts the two.
+//! 3. **Different services and jobs that name one volume share it**, on its node.
+//! 4. **The policy says what happens when that node is unavailable.**
 //!
 //! `volume_moves` takes the data to another node. What a node does with its copy is in the agent's
 //! core.
@@ -15,11 +13,11 @@
 //! | module | who decides | what |
 //! |---|---|---|
 //! | `users` | the leader | the services of a volume, and the record of one that existed before |
-//! | `failover` | the leader | rule 1: when the home follows a writer, and the copies that this leaves |
-//! | `recheck` | the leader | rule 1: which copy is the latest after a restore |
+//! | `failover` | the leader | rule 2: whether a writer elsewhere keeps a copy of its own, or takes the home |
+//! | `recheck` | the leader | which copy is the latest after a restore |
 //! | `search` | the leader | which node has a volume without a home |
-//! | `writers` | the scheduler, the orchestrators | rule 2 |
-//! | `placement` | the scheduler, the orchestrators | where a task may run, with rule 3 |
+//! | `writers` | the scheduler, the orchestrators | rule 1 |
+//! | `placement` | the scheduler, the orchestrators | where a task may run, with rules 3 and 4 |
 //! | `reports` | the leader | what the nodes' reports change |
 
 mod failover;
@@ -42,7 +40,7 @@ use swarm_model::{
     id::{NodeId, Random, VolumeId},
     store::Draft,
     time::Timestamp,
-    types::{MoveRetry, Node, Volume, VolumeData},
+    types::{MoveRetry, Node, NodeState, Volume, VolumeData},
     volumes::is_enabled,
 };
 
@@ -59,6 +57,10 @@ pub(crate) use writers::is_exclusive;
 /// Whether the node's agent takes part in searches and moves.
 pub(crate) fn knows_homes(node: &Node) -> bool {
     node.description.as_ref().map(|it| it.feature_level) >= Some(feature_level::VOLUMES)
+}
+
+fn is_up(draft: &Draft<'_>, node: &NodeId) -> bool {
+    (draft.node(node)).is_some_and(|it| it.status.state != NodeState::Down)
 }
 
 /// A node as messages name it.
@@ -86,6 +88,7 @@ pub(crate) fn with_new_home(
 ) -> Volume {
     let mut old_copies = before.old_copies.clone();
     old_copies.retain(|copy| copy.is_replaced && copy.node != *node);
+    let arriving = before.other_copy(node).map(|it| it.services.clone());
     let mut other_copies = before.other_copies.clone();
     other_copies.retain(|copy| copy.node != *node);
     let mut volume = Volume {
@@ -106,6 +109,14 @@ pub(crate) fn with_new_home(
         message: String::new(),
         ..before
     };
+    // The instances that have the copy already keep it.
+    for service in arriving.iter().flatten() {
+        writers::seat(&mut volume, service, None);
+    }
+    let name = volume.name.clone();
+    for task in writers::writers_on(draft, node, &name).filter(|it| it.is_wanted()) {
+        writers::seat(&mut volume, &task.service_annotations.name, Some(task.slot));
+    }
     raise_epoch(&mut volume, draft.now());
     volume
 }

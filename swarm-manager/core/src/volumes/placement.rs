@@ -1,6 +1,7 @@
 //! Where the volumes of a task let it run.
 
 use alloc::{format, string::String, vec::Vec};
+use core::cmp::Reverse;
 
 use swarm_model::{
     id::NodeId,
@@ -9,14 +10,17 @@ use swarm_model::{
     time::Timestamp,
     types::{
         Availability, MovePhase, Node, NodeState, Task, TaskState, Volume, VolumeAccess,
-        VolumeData, VolumePolicy,
+        VolumeData, VolumePolicy, VolumeUser,
     },
-    volumes::{Mounted, followed, image_volume, local_data, policy_of},
+    volumes::{
+        followed, image_volume, live_tasks, local_data, mounted, policy_for, policy_of, prototype,
+        user_of,
+    },
 };
 
 use super::{
-    hostname, knows_homes, recheck, search,
-    writers::{Rival, must_make_way, rival},
+    hostname, is_up, knows_homes, recheck, search,
+    writers::{self, has_instance, holder, wanted},
 };
 
 /// A node that has data of a task.
@@ -28,90 +32,190 @@ pub(crate) struct Place {
     pub(crate) node: Node,
     /// Whether the task waits if the node cannot take it.
     pub(crate) is_required: bool,
-    /// Whether the node has not created the volume yet.
+    /// Whether a node that keeps rejecting the task is given up.
     pub(crate) is_tentative: bool,
     /// Until when the task waits for the node, which is down or shuts down.
     pub(crate) awaited_until: Option<Timestamp>,
 }
 
+/// A recorded volume that a task follows.
+struct Followed<'d> {
+    volume: &'d Volume,
+    user: VolumeUser,
+    /// The home, or the node of the service's own copy.
+    node: &'d NodeId,
+    is_required: bool,
+    /// Whether the copy draws another instance of the service.
+    is_taken: bool,
+}
+
+impl Followed<'_> {
+    /// Whether the copy is the one that the task's service has written.
+    fn is_own(&self) -> bool {
+        !self.is_taken && (!self.user.is_newcomer || *self.node != self.volume.node)
+    }
+}
+
+/// The task's volumes, beginning with the one that decides its node.
+fn ranked<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<Followed<'d>> {
+    let all = followed(draft, task)
+        .into_iter()
+        .filter_map(|(mount, policy)| {
+            let (volume, service) = (draft.volume(&mount.name)?, draft.service(&task.service)?);
+            let user = user_of(
+                (&service.spec, &task.spec.container),
+                draft.cluster(),
+                volume,
+                &mount,
+            );
+            let (node, is_taken) = (
+                volume.node_of(&user.service),
+                holder(draft, volume, &user).is_some(),
+            );
+            let moves = volume.moving.is_some() && *node == volume.node && !is_taken;
+            let is_required = policy.is_strict() || moves;
+            Some(Followed {
+                volume,
+                user,
+                node,
+                is_required,
+                is_taken,
+            })
+        });
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|it| {
+        let has_data = it.volume.data != VolumeData::Expected && draft.node(it.node).is_some();
+        let writes = it.user.access != VolumeAccess::ReadOnly;
+        Reverse((
+            it.is_required,
+            has_data,
+            writes,
+            it.is_own(),
+            it.volume.adopted_at,
+        ))
+    });
+    all
+}
+
 /// Whether [`places`] has anything to say about the task.
 pub(crate) fn has_places(draft: &Draft<'_>, task: &Task) -> bool {
-    !followed(draft, task).is_empty() || holding_data(draft, task).is_some()
+    !followed(draft, task).is_empty()
+        || holding_data(draft, task).is_some()
+        || replica_copy(draft, task).is_some()
 }
 
 /// Where the task's data wants it, the best node first, or why it waits. If no node can take it and
 /// none is required, it is placed like any other task.
 pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, String> {
-    let followed = followed(draft, task);
-    let Some((volume, is_required)) = leading_volume(draft, task, &followed)? else {
-        return Ok(Vec::from_iter(place_of_local_data(draft, task)?));
-    };
-    // A task whose home cannot take it returns to the copy that it has used instead.
-    let others = volume.other_copies.iter().rev().filter(|_| !is_required);
-    let nodes = [&volume.node]
-        .into_iter()
-        .chain(others.map(|copy| &copy.node));
+    let all = ranked(draft, task);
+    check_volumes(draft, task, &all)?;
     let mut places = Vec::new();
-    for node in nodes.filter_map(|id| draft.node(id)) {
-        let is_up = node.status.state != NodeState::Down;
-        let rivals = followed
-            .iter()
-            .filter_map(|it| rival(draft, task, it, &node.id));
-        match rivals.min_by_key(|it| *it != Rival::Repels) {
-            Some(Rival::Repels) if is_up && !is_required => {}
-            Some(Rival::Blocks(reason)) if is_up && places.is_empty() => return Err(reason),
-            Some(Rival::Repels)
-                if !is_required && awaited_until(draft, task, volume, node).is_none() => {}
-            Some(_) | None => places.push(place(draft, task, volume, node, is_required)),
-        }
+    for one in all.iter().filter(|it| !it.is_taken) {
+        let is_free = |node: &NodeId| {
+            let has_rival = |it: &Followed<'_>| {
+                if it.node == node {
+                    it.is_taken
+                } else {
+                    has_instance(draft, task, it.volume, node)
+                }
+            };
+            (node == one.node && (one.is_own() || one.is_required)) || !all.iter().any(has_rival)
+        };
+        // A task whose copy cannot take it joins the services that have left that copy before it.
+        let sharers = one.volume.users.iter().filter(|it| {
+            it.service != one.user.service && one.volume.node_of(&it.service) == one.node
+        });
+        let tasks = sharers.flat_map(|it| wanted(draft, it));
+        let tasks =
+            tasks.filter(|it| !it.volume_warning.is_empty() && !it.status.state.is_terminal());
+        let others = one.volume.other_copies.iter().rev().map(|it| &it.node);
+        let others = tasks
+            .map(|it| &it.node)
+            .chain(others)
+            .filter(|_| !one.is_required);
+        let nodes = [one.node, &one.volume.node].into_iter().chain(others);
+        let nodes = nodes
+            .filter(|it| is_free(it))
+            .filter_map(|it| draft.node(it));
+        places.extend(nodes.map(|it| place(draft, task, one.volume, it, one.is_required)));
+    }
+    if places.is_empty() {
+        places.extend(place_of_local_data(draft, task)?);
+        let liked = replica_copy(draft, task).or_else(|| neighbour(draft, task));
+        places.extend(liked.map(|(volume, node)| Place {
+            data: format!("volume {}", volume.name),
+            node: node.clone(),
+            is_required: false,
+            is_tentative: true,
+            awaited_until: None,
+        }));
     }
     Ok(places)
 }
 
-/// Orders the volumes of a task by their claim to decide its node.
-type Rank = (bool, bool, bool, u64);
-
-/// The volume that decides, and whether the task must run at its home.
-fn leading_volume<'d>(
-    draft: &'d Draft<'_>,
-    task: &Task,
-    followed: &[(Mounted, VolumePolicy)],
-) -> Result<Option<(&'d Volume, bool)>, String> {
-    let mut best: Option<(Rank, &Volume)> = None;
-    for (mount, policy) in followed {
-        let volume = draft.volume(&mount.name);
-        if let Some(reason) = obstacle(draft, task, volume, *policy) {
+/// Fails with the reason if the task can have one of its volumes on no node now.
+fn check_volumes(draft: &Draft<'_>, task: &Task, all: &[Followed<'_>]) -> Result<(), String> {
+    for (mount, policy) in followed(draft, task) {
+        if let Some(reason) = obstacle(draft, task, draft.volume(&mount.name), policy) {
             return Err(format!("volume {} {reason}", mount.name));
         }
-        let has_home = |it: &Volume| draft.node(&it.node).is_some();
-        let Some(volume) = volume.filter(|it| has_home(it) || !it.other_copies.is_empty()) else {
-            continue;
-        };
-        let is_required = policy.is_strict() || volume.moving.is_some();
-        let has_data = volume.data != VolumeData::Expected && has_home(volume);
-        let rank = (is_required, has_data, mount.is_writable, volume.adopted_at);
-        match best {
-            Some(((true, ..), other)) if is_required && other.node != volume.node => {
-                return Err(format!(
-                    "volume {} is on {}, and volume {} on {}: `volume move` brings them together",
-                    other.name, other.hostname, volume.name, volume.hostname
-                ));
-            }
-            Some((other, _)) if other >= rank => {}
-            Some(_) | None => best = Some((rank, volume)),
-        }
     }
-    Ok(best.map(|((is_required, ..), volume)| (volume, is_required)))
+    let required = all
+        .iter()
+        .filter(|it| it.is_required && !it.node.is_empty());
+    let mut required = required.map(|it| it.volume);
+    if let Some(first) = required.next()
+        && let Some(other) = required.find(|it| it.node != first.node)
+    {
+        return Err(format!(
+            "volume {} is on {}, and volume {} on {}: `volume move` brings them together",
+            first.name, first.hostname, other.name, other.hostname
+        ));
+    }
+    let wait = (all.iter()).find_map(|it| writers::wait(draft, task, it.volume, &it.user));
+    wait.map_or(Ok(()), Err)
+}
+
+/// The node on which a further replica has last written, unless that copy draws another instance.
+fn replica_copy<'d>(draft: &'d Draft<'_>, task: &Task) -> Option<(&'d Volume, &'d Node)> {
+    mounted(task).iter().find_map(|mount| {
+        let volume = draft.volume(&mount.name)?;
+        let user = volume.user(&task.service_annotations.name)?;
+        let node = &user.replicas.iter().find(|it| it.slot == task.slot)?.node;
+        policy_for(draft, draft.service(&task.service)?, mount, None)?;
+        let mut instances = volume
+            .users
+            .iter()
+            .filter(|it| it.is_active && it.is_instance_of(user));
+        let is_free = instances.all(|it| volume.node_of(&it.service) != node);
+        is_free.then_some((volume, draft.node(node)?))
+    })
+}
+
+/// The home of a volume that another service, such as a nightly backup, mounts together with a new one.
+fn neighbour<'d>(draft: &'d Draft<'_>, task: &Task) -> Option<(&'d Volume, &'d Node)> {
+    let names = |it: &Task| Vec::from_iter(followed(draft, it).into_iter().map(|it| it.0.name));
+    let home = |name: &String| {
+        draft
+            .volume(name)
+            .and_then(|it| Some((it, draft.node(&it.node)?)))
+    };
+    let own = Some(names(task)).filter(|it| it.iter().all(|name| home(name).is_none()))?;
+    let others = draft.services().filter(|it| it.id != task.service);
+    let others = others.filter(|it| it.spec.task.container.mounts.len() > 1);
+    let groups = others.map(|it| names(&prototype(it, 1)));
+    let groups = groups.filter(|it| it.iter().any(|name| own.contains(name)));
+    groups.flatten().find_map(|name| home(&name))
 }
 
 fn place(draft: &Draft<'_>, task: &Task, volume: &Volume, node: &Node, is_required: bool) -> Place {
-    let is_home = node.id == volume.node;
+    let is_new = node.id == volume.node && volume.data == VolumeData::Expected && knows_homes(node);
     let is_back = volume.aborted > volume.arrived;
     let mut place = Place {
         data: format!("volume {}", volume.name),
         node: node.clone(),
         is_required,
-        is_tentative: is_home && volume.data == VolumeData::Expected && knows_homes(node),
+        is_tentative: is_new && live_tasks(draft, &node.id, &volume.name).next().is_none(),
         awaited_until: awaited_until(draft, task, volume, node).filter(|_| !is_required),
     };
     let ignores_pause = is_required || is_back || place.awaited_until.is_some();
@@ -204,6 +308,12 @@ fn obstacle(
     if let Some(reason) = recheck::obstacle(draft, volume) {
         return Some(reason);
     }
+    if let Some(own) = volume.own_copy(&task.service_annotations.name) {
+        let own = hostname(draft, own);
+        return is_strict.then(|| format!(
+            "is on {home}, and this service has its own copy on {own}: choose one with `volume adopt {name} NODE`"
+        ));
+    }
     if let Some(moving) = volume.moving.as_ref() {
         let target = hostname(draft, &moving.target);
         return (moving.phase >= MovePhase::Stopping).then(|| format!("is moving to {target}"));
@@ -255,7 +365,7 @@ pub(crate) enum Hold {
     Free,
     /// It stays through a drain or a changed constraint, until its data has been copied.
     Stays,
-    /// It must stop: its data is elsewhere, about to be sealed, or an earlier writer's.
+    /// It must stop: its data is elsewhere, or about to be sealed.
     Evicted,
 }
 
@@ -270,8 +380,7 @@ pub(crate) fn hold(draft: &Draft<'_>, task: &Task) -> Hold {
         };
         if volume.node == task.node {
             let is_leaving = volume.phase() >= Some(MovePhase::Stopping);
-            return (is_leaving || must_make_way(draft, task, volume))
-                && task.status.state >= TaskState::Assigned;
+            return is_leaving && task.status.state >= TaskState::Assigned;
         }
         // A new label stops nothing that runs.
         (policy.is_strict() && task.status.state < TaskState::Starting)
@@ -304,13 +413,12 @@ fn stays(draft: &Draft<'_>, task: &Task, node: &NodeId) -> bool {
         Some((*policy, volume.moving.is_some()))
     });
     let (policies, moving): (Vec<VolumePolicy>, Vec<bool>) = here.unzip();
-    let is_up = (draft.node(node)).is_some_and(|it| it.status.state != NodeState::Down);
     let own = draft
         .service(&task.service)
         .map(|service| policy_of(draft, service));
     let is_held = immovable_data(draft, task).is_some()
         && (own == Some(VolumePolicy::Move) || image_volume(task).is_some());
-    is_up
+    is_up(draft, node)
         && (is_held || moving.contains(&true) || policies.iter().max() == Some(&VolumePolicy::Move))
 }
 
@@ -327,25 +435,17 @@ pub(crate) enum Home {
 
 /// See [`Home`].
 pub(crate) fn home_of(draft: &Draft<'_>, task: &Task) -> Home {
-    if holding_data(draft, task).is_some() {
+    let all = ranked(draft, task);
+    let is_strict = followed(draft, task).iter().any(|it| it.1.is_strict());
+    if is_strict || holding_data(draft, task).is_some() || all.iter().any(|it| it.is_required) {
         return Home::Enforced;
     }
-    let mut home = None;
-    for (mount, policy) in followed(draft, task) {
-        let volume = draft.volume(&mount.name);
-        if policy.is_strict() || volume.is_some_and(|volume| volume.moving.is_some()) {
-            return Home::Enforced;
-        }
-        let has_data = |it: &&Volume| it.data != VolumeData::Expected && !it.node.is_empty();
-        home = home.or_else(|| volume.filter(has_data));
-    }
-    home.map_or(Home::Unknown, |volume| Home::At(volume.node.clone()))
+    let mut own = all.iter().filter(|it| !it.is_taken && !it.node.is_empty());
+    let found = own.find(|it| it.volume.data != VolumeData::Expected);
+    found.map_or(Home::Unknown, |it| Home::At(it.node.clone()))
 }
 
-/// Whether the task is at the home of each volume that it follows.
+/// Whether the task is with its copy of each volume that it follows.
 pub(crate) fn is_at_home(draft: &Draft<'_>, task: &Task) -> bool {
-    let is_here = |name: &str| draft.volume(name).is_none_or(|it| it.node == task.node);
-    followed(draft, task)
-        .iter()
-        .all(|(mount, _)| is_here(&mount.name))
+    ranked(draft, task).iter().all(|it| *it.node == task.node)
 }

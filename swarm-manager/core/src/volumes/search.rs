@@ -93,6 +93,7 @@ fn next(draft: &Draft<'_>, mut volume: Volume) -> Option<Volume> {
         volume.node = node.clone();
         let former = core::mem::replace(&mut volume.hostname, hostname(draft, &volume.node));
         volume.search.clear();
+        volume.replaces.clear();
         // The machine of a home that a restore has replaced has come back as the new one.
         let was_home = |id| {
             draft

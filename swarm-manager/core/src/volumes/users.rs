@@ -8,38 +8,39 @@ use alloc::{
 };
 
 use swarm_model::{
-    id::{NodeId, Random, ServiceId, VolumeId},
-    labels::{self, node_wait, volume::POLICY},
+    id::{Random, ServiceId, VolumeId},
+    labels::node_wait,
     limits,
     store::Draft,
     time::Timestamp,
     types::{
-        Node, NodeState, Service, ServiceMode, Task, TaskState, Volume, VolumeAccess, VolumePolicy,
-        VolumeUser,
+        Node, ReplicaCopy, Service, ServiceMode, Task, TaskState, Volume, VolumePolicy, VolumeUser,
     },
-    volumes::{Mounted, access_of, local_data, mounted, policy_for, policy_of, prototype},
+    volumes::{
+        MAX_TRACKED_REPLICAS, Mounted, local_data, mounted, policy_for, policy_of, prototype,
+        replaced_by, user_of,
+    },
 };
 
 use super::{
-    failover, placement::is_displaced, raise_epoch, search, with_new_home, writers::is_stopping,
+    failover, is_up,
+    placement::is_displaced,
+    raise_epoch, search, with_new_home,
+    writers::{holder, is_stopping, seat},
 };
 
 /// A record with so many users forgets those that were removed.
-const REMEMBERED_WRITERS: usize = 4;
+const REMEMBERED_USERS: usize = 16;
 
-/// What a service does with a volume.
-struct Use {
+/// A service's use of a volume.
+struct Use<'d> {
+    /// A task that has the mount.
+    sample: &'d Task,
     mount: Mounted,
-    /// The nodes on which its tasks run with it.
-    running_on: BTreeSet<NodeId>,
-    /// The nodes other than the home whose wanted tasks follow the volume and write to it.
-    writing_on: BTreeSet<NodeId>,
-    /// The slots of its wanted tasks.
-    slots: BTreeSet<u64>,
+    /// The wanted tasks with the volume, by slot.
+    tasks: Vec<&'d Task>,
     /// Whether one of its tasks has had it before.
     has_run: bool,
-    /// When the last task was made that waits for a node.
-    waiting_since: Timestamp,
 }
 
 /// Writes what follows from a service, or from its removal, for the volumes. Returns when to call it
@@ -56,34 +57,36 @@ pub(crate) fn follow_service(
     let has_mounts = |it: &&Service| !it.serving_spec().task.container.mounts.is_empty();
     let service = draft.service(id).filter(has_mounts);
     let service = service.filter(|it| !it.spec.mode.is_per_node()).cloned();
-    let uses = service
-        .as_ref()
-        .map(|it| uses(draft, it))
-        .unwrap_or_default();
-    review_records(draft, id, &uses);
-    let service = service?;
-    let mut has_other_copies = false;
-    for found in uses.values() {
-        if draft.is_full() {
-            break;
+    let (mut names, mut records) = (BTreeSet::new(), Vec::new());
+    if let Some(service) = &service {
+        for (name, found) in uses(draft, service, &prototype(service, 1)) {
+            names.insert(name);
+            let volume = found.record(draft, service, rng);
+            records.extend(volume.map(|it| found.noted_in(draft, it, service)));
         }
-        if let Some(mut volume) = record(draft, &service, found, rng) {
-            found.note_in(draft, &mut volume, &service);
-            has_other_copies |= !volume.other_copies.is_empty();
+    }
+    let has_other_copies = records.iter().any(|it| !it.other_copies.is_empty());
+    put_all(draft, records);
+    review_records(draft, id, &names);
+    failover::follow_writers(draft, &service.filter(|_| has_other_copies)?, rng)
+}
+
+fn put_all(draft: &mut Draft<'_>, volumes: Vec<Volume>) {
+    for volume in volumes {
+        if !draft.is_full() {
             draft.put_volume(volume);
         }
     }
-    has_other_copies.then(|| failover::follow_writers(draft, &service, rng))?
 }
 
 /// Notes which volumes a service no longer uses, and which other copies have data.
-fn review_records(draft: &mut Draft<'_>, id: &ServiceId, uses: &BTreeMap<String, Use>) {
+fn review_records(draft: &mut Draft<'_>, id: &ServiceId, uses: &BTreeSet<String>) {
     let name = draft.service(id).map(|it| &it.spec.annotations.name);
     let has_left = |volume: &Volume, user: &VolumeUser| {
         user.is_active
             && name.map_or_else(
                 || draft.service_by_name(&user.service).is_none(),
-                |name| user.service == *name && !uses.contains_key(&volume.name),
+                |name| user.service == *name && !uses.contains(&volume.name),
             )
     };
     let mut reviewed = Vec::new();
@@ -97,222 +100,201 @@ fn review_records(draft: &mut Draft<'_>, id: &ServiceId, uses: &BTreeMap<String,
             reviewed.push(volume);
         }
     }
-    for volume in reviewed {
-        if !draft.is_full() {
-            draft.put_volume(volume);
-        }
-    }
+    put_all(draft, reviewed);
 }
 
-fn uses(draft: &Draft<'_>, service: &Service) -> BTreeMap<String, Use> {
-    let mut uses = BTreeMap::new();
-    let first = mounted(&prototype(service, 1));
-    let slots = match service.spec.mode {
-        ServiceMode::Replicated { replicas } if first.iter().any(|it| it.is_per_slot) => {
-            replicas.min(limits::max_tasks(&service.spec))
-        }
-        ServiceMode::Replicated { .. }
-        | ServiceMode::ReplicatedJob { .. }
-        | ServiceMode::Global
-        | ServiceMode::GlobalJob => 1,
+fn uses<'d>(
+    draft: &'d Draft<'_>,
+    service: &'d Service,
+    first: &'d Task,
+) -> BTreeMap<String, Use<'d>> {
+    let new = |sample, mount| Use {
+        sample,
+        mount,
+        tasks: Vec::new(),
+        has_run: false,
     };
+    let (mode, mounts) = (service.spec.mode, mounted(first));
+    let is_per_slot = !mode.is_job() && mounts.iter().any(|it| it.is_per_slot);
+    let slots = mode.concurrent_tasks().filter(|_| is_per_slot);
+    let slots = slots.map_or(1, |it| it.min(limits::max_tasks(&service.spec)));
     // The tasks of a large service with a cache are not read at every step.
-    let is_followed = |mount: &Mounted| policy_for(draft, service, mount, None).is_some();
-    let reads_tasks = first.iter().any(is_followed);
+    let reads_tasks = (mounts.iter()).any(|it| policy_for(draft, service, it, None).is_some());
     let others = (2..=slots).flat_map(|slot| mounted(&prototype(service, slot)));
-    for mount in first.into_iter().chain(others) {
-        entry(&mut uses, mount);
-    }
+    let all = mounts.into_iter().chain(others);
+    let mut uses: BTreeMap<_, _> = all.map(|it| (it.name.clone(), new(first, it))).collect();
     let tasks = reads_tasks.then(|| draft.tasks_of_service(&service.id));
-    for task in tasks.into_iter().flatten() {
+    let mut tasks: Vec<&Task> = tasks.into_iter().flatten().collect();
+    tasks.sort_by_key(|it| it.slot);
+    for task in tasks {
+        let is_wanted = task.is_wanted() && !(mode.is_job() && task.status.state.is_terminal());
         for mount in mounted(task) {
             if task.is_wanted() || uses.contains_key(&mount.name) {
-                entry(&mut uses, mount).note(draft, service, task);
+                let found = uses
+                    .entry(mount.name.clone())
+                    .or_insert_with(|| new(task, mount));
+                found.has_run |= task.started.is_some() || task.status.container.is_some();
+                found.tasks.extend(is_wanted.then_some(task));
             }
         }
     }
     uses
 }
 
-fn entry(uses: &mut BTreeMap<String, Use>, mount: Mounted) -> &mut Use {
-    uses.entry(mount.name.clone()).or_insert_with(|| Use {
-        mount,
-        running_on: BTreeSet::new(),
-        writing_on: BTreeSet::new(),
-        slots: BTreeSet::new(),
-        has_run: false,
-        waiting_since: Timestamp::default(),
-    })
-}
-
-impl Use {
-    fn note(&mut self, draft: &Draft<'_>, service: &Service, task: &Task) {
-        self.has_run |= task.started.is_some() || task.status.container.is_some();
-        if !task.is_wanted() || task.status.state.is_terminal() {
-            return;
-        }
-        if task.status.state < TaskState::Assigned {
-            self.waiting_since = self.waiting_since.max(task.meta.created_at);
-        }
-        self.slots.insert(task.slot);
-        let volume = draft.volume(&self.mount.name);
-        // Only the backup has such a task, and its data has been found on another node.
-        let is_replaced = draft.node(&task.node).is_some_and(Node::is_replaced)
-            && volume.is_some_and(|it| !it.node.is_empty());
-        if self.mount.is_writable
-            && !is_replaced
-            && task.status.state >= TaskState::Assigned
-            && !is_stopping(draft, task)
-            && volume.is_some_and(|it| it.node != task.node && !is_displaced(task, it))
-            && policy_for(draft, service, &self.mount, Some(task.slot)).is_some()
-        {
-            self.writing_on.insert(task.node.clone());
-        }
-        let is_up = (draft.node(&task.node)).is_some_and(|it| it.status.state != NodeState::Down);
-        if is_up && task.status.state >= TaskState::Starting {
-            self.running_on.insert(task.node.clone());
-        }
-    }
-
-    fn note_in(&self, draft: &Draft<'_>, volume: &mut Volume, service: &Service) {
-        // The replica that is left of several may run elsewhere.
-        let has_home = !volume.hostname.is_empty();
-        for node in self.writing_on.iter().filter(|_| has_home) {
-            volume.add_other_copy(node, false);
-        }
-        let is_followed = policy_for(draft, service, &self.mount, None).is_some();
-        let user = add_user(draft, volume, service, &self.mount);
-        let has_tasks = match service.spec.mode {
-            ServiceMode::Replicated { replicas } => replicas > 0,
-            ServiceMode::ReplicatedJob { .. } | ServiceMode::Global | ServiceMode::GlobalJob => {
-                service.cron.is_some() || !self.slots.is_empty()
+impl Use<'_> {
+    /// The record that the volume should have. `None` if the first placement of a task makes it.
+    fn record(&self, draft: &Draft<'_>, service: &Service, rng: &mut dyn Random) -> Option<Volume> {
+        let stored = draft.volume(&self.mount.name).cloned();
+        let Some(policy) = policy_for(draft, service, &self.mount, None) else {
+            return stored;
+        };
+        if let Some(mut volume) = stored {
+            let waiting = self
+                .tasks
+                .iter()
+                .filter(|it| it.status.state < TaskState::Assigned);
+            let since = waiting
+                .map(|it| it.meta.created_at)
+                .max()
+                .unwrap_or_default();
+            if policy.is_strict() && search::is_older(&volume, since) {
+                volume.search.clear();
+                raise_epoch(&mut volume, draft.now().max(since));
             }
+            return Some(volume);
+        }
+        let mut volume = Volume {
+            name: self.mount.name.clone(),
+            ..Volume::default()
         };
-        user.is_active = is_followed && has_tasks;
-        if service.spec.mode == (ServiceMode::Replicated { replicas: 1 }) && self.slots.len() == 1 {
-            user.slot = self
-                .slots
-                .first()
-                .copied()
-                .filter(|_| self.mount.is_writable);
+        let mut running = self.tasks.iter().filter(|it| {
+            matches!(it.status.state, TaskState::Starting | TaskState::Running)
+                && is_up(draft, &it.node)
+        });
+        if let Some(first) = running.next()
+            && (!policy.is_strict() || running.all(|it| it.node == first.node))
+        {
+            return Some(with_new_home(draft, volume, &first.node, rng));
         }
+        let is_idle = service.spec.mode == ServiceMode::Replicated { replicas: 0 } || self.has_run;
+        (policy.is_strict() || is_idle).then(|| {
+            volume.id = VolumeId::random(rng);
+            raise_epoch(&mut volume, draft.now());
+            volume
+        })
     }
 
-    fn only_node(&self) -> Option<&NodeId> {
-        (self.running_on.first()).filter(|_| self.running_on.len() == 1)
-    }
-}
-
-/// The record that the volume should have. `None` if the first placement of a task makes it.
-fn record(
-    draft: &Draft<'_>,
-    service: &Service,
-    found: &Use,
-    rng: &mut dyn Random,
-) -> Option<Volume> {
-    let stored = draft.volume(&found.mount.name).cloned();
-    let Some(policy) = policy_for(draft, service, &found.mount, None) else {
-        return stored;
-    };
-    if let Some(mut volume) = stored {
-        if policy.is_strict() && search::is_older(&volume, found.waiting_since) {
-            volume.search.clear();
-            raise_epoch(&mut volume, draft.now().max(found.waiting_since));
+    fn noted_in(&self, draft: &Draft<'_>, mut volume: Volume, service: &Service) -> Volume {
+        let follows = |slot| policy_for(draft, service, &self.mount, slot).is_some();
+        let index = add_user(draft, &mut volume, service, self.sample, &self.mount);
+        let (mut user, mode) = (volume.users[index].clone(), service.spec.mode);
+        let is_idle_job = mode.is_job() && service.cron.is_none() && self.tasks.is_empty();
+        user.is_active = follows(None) && mode.concurrent_tasks() > Some(0) && !is_idle_job;
+        if user.is_active && self.mount.is_writable && !self.mount.is_per_slot {
+            self.note_slots(&volume, &mut user, mode);
         }
-        return Some(volume);
-    }
-    let mut volume = Volume {
-        name: found.mount.name.clone(),
-        ..Volume::default()
-    };
-    if let Some(node) = found.only_node() {
-        return Some(with_new_home(draft, volume, node, rng));
-    }
-    let is_idle = service.spec.mode == ServiceMode::Replicated { replicas: 0 } || found.has_run;
-    (policy.is_strict() || is_idle).then(|| {
-        volume.id = VolumeId::random(rng);
-        raise_epoch(&mut volume, draft.now());
+        volume.users[index] = user.clone();
+        let placed = self.tasks.iter().filter(|it| {
+            let is_live = (TaskState::Assigned..=TaskState::Running).contains(&it.status.state);
+            is_live && self.mount.is_writable && !is_stopping(draft, it) && follows(Some(it.slot))
+        });
+        for task in placed {
+            // Only the backup has such a task, and its data has been found on another node.
+            let is_replaced = draft.node(&task.node).is_some_and(Node::is_replaced);
+            if !is_displaced(task, &volume) && (!is_replaced || volume.node.is_empty()) {
+                failover::note_copy(draft, &mut volume, task);
+            }
+            let is_drawn = !user.is_newcomer || holder(draft, &volume, &user).is_none();
+            if task.node == volume.node && task.started.is_some() && is_drawn {
+                seat(&mut volume, &user.service, None);
+            }
+        }
         volume
-    })
-}
+    }
 
-/// Notes the service's policy and access. The policy of a removed service stays as long as it is the
-/// strictest, so that the data is still kept after `stack rm`.
-pub(super) fn add_user<'v>(
-    draft: &Draft<'_>,
-    volume: &'v mut Volume,
-    service: &Service,
-    mount: &Mounted,
-) -> &'v mut VolumeUser {
-    let (name, mut policy) = (&service.spec.annotations.name, policy_of(draft, service));
-    // Only the service's own label makes a cache of what an import has pinned.
-    if volume.is_pinned && !service.spec.annotations.labels.contains_key(POLICY) {
-        policy = policy.max(VolumePolicy::Prefer);
-    }
-    let access = access_for(draft, volume, service, mount, policy);
-    if volume.user(name).is_none() {
-        let needed = policy.max(VolumePolicy::Prefer);
-        // A stack that is deployed again may bring its earlier writer after this service.
-        let has_room = volume.users.len() < REMEMBERED_WRITERS;
-        let may_return = |it: &VolumeUser| {
-            has_room
-                && [it.policy, policy] == [VolumePolicy::Prefer; 2]
-                && it.access == VolumeAccess::Exclusive
-        };
-        (volume.users).retain(|it| {
-            it.policy > needed || may_return(it) || draft.service_by_name(&it.service).is_some()
-        });
-        volume.users.push(VolumeUser {
-            service: name.clone(),
-            ..VolumeUser::default()
-        });
-    }
-    let position = volume.users.iter().position(|it| it.service == *name);
-    let user = &mut volume.users[position.unwrap_or_default()];
-    (user.policy, user.access) = (policy, access);
-    user
-}
-
-/// The writers that 0.4.0 has brought together stay together: an upgrade stops none of them.
-fn access_for(
-    draft: &Draft<'_>,
-    volume: &Volume,
-    service: &Service,
-    mount: &Mounted,
-    own: VolumePolicy,
-) -> VolumeAccess {
-    let annotations = &service.spec.annotations;
-    let access = access_of(&service.spec, Some(volume), mount);
-    let is_strict = volume.policy().max(own).is_strict();
-    if own == VolumePolicy::Cache && !is_strict && mount.is_writable {
-        return VolumeAccess::Shared;
-    }
-    let is_old = volume
-        .user(&annotations.name)
-        .is_some_and(|it| it.access == VolumeAccess::Unknown);
-    let has_label = labels::volume::has_many_writers(&annotations.labels).is_some();
-    if !is_old || has_label || !mount.is_writable {
-        return access;
-    }
-    let writes = |other: &Service| {
-        let mounts = mounted(&prototype(other, 1));
-        mounts
+    /// Chooses the slot that follows the volume, and notes where the others write.
+    fn note_slots(&self, volume: &Volume, user: &mut VolumeUser, mode: ServiceMode) {
+        let copy = volume.node_of(&user.service);
+        let slots: BTreeSet<u64> = self.tasks.iter().map(|it| it.slot).collect();
+        // While slots are added or removed, the one that is missing may come back.
+        let is_whole = mode.is_job() || mode.concurrent_tasks() == Some(slots.len() as u64);
+        if slots.is_empty() {
+            let lowest = u64::from(!mode.is_job());
+            let returns = |it: &u64| !mode.is_job() && Some(*it) <= mode.concurrent_tasks();
+            user.slot = user.slot.filter(returns).or(Some(lowest));
+        } else if user.slot.is_none_or(|it| is_whole && !slots.contains(&it)) {
+            let tasks =
+                (self.tasks.iter()).filter(|it| it.node == *copy || !is_displaced(it, volume));
+            user.slot = tasks.min_by_key(|it| it.node != *copy).map(|it| it.slot);
+        }
+        let tracked = self
+            .tasks
             .iter()
-            .any(|it| it.is_writable && (it.name == volume.name || it.is_per_slot))
-    };
-    let earlier = volume
+            .filter(|it| it.slot <= MAX_TRACKED_REPLICAS && !mode.is_job());
+        for task in tracked.filter(|it| it.status.state == TaskState::Running && !it.draining) {
+            let (slot, node) = (task.slot, task.node.clone());
+            let is_taken = |it: &ReplicaCopy| it.node == node && slots.contains(&it.slot);
+            let is_newest =
+                !(self.tasks.iter()).any(|it| it.slot == slot && it.meta.age() > task.meta.age());
+            if user.slot != Some(slot)
+                && node != *copy
+                && is_newest
+                && !user.replicas.iter().any(is_taken)
+            {
+                user.replicas
+                    .retain(|it| it.slot != slot && it.node != node);
+                user.replicas.push(ReplicaCopy { slot, node });
+            }
+        }
+    }
+}
+
+/// Notes a service's mount, and returns its position among the users. The policy of a removed service
+/// stays as long as it is the strictest, so that the data is still kept after `stack rm`.
+pub(super) fn add_user(
+    draft: &Draft<'_>,
+    volume: &mut Volume,
+    service: &Service,
+    task: &Task,
+    mount: &Mounted,
+) -> usize {
+    let mut user = user_of(
+        (&service.spec, &task.spec.container),
+        draft.cluster(),
+        volume,
+        mount,
+    );
+    if let Some(index) = volume
         .users
         .iter()
-        .take_while(|it| it.service != annotations.name);
-    let is_second = earlier
-        .filter_map(|it| draft.service_by_name(&it.service))
-        .any(writes);
-    let has_replicas = service.spec.mode.concurrent_tasks() > Some(1) && !mount.is_per_slot;
-    match (is_strict, is_second) {
-        (true, _) if is_second || has_replicas => VolumeAccess::Inherited,
-        (false, true) => VolumeAccess::Colocated,
-        (_, _) => access,
+        .position(|it| it.service == user.service)
+    {
+        volume.users[index] = user;
+        return index;
     }
+    let is_removed = |it: &VolumeUser| draft.service_by_name(&it.service).is_none();
+    // A renamed service has the copies that it had.
+    if let Some(old) = volume
+        .users
+        .iter()
+        .rfind(|it| is_removed(it) && it.is_instance_of(&user))
+    {
+        (user.slot, user.replicas) = (old.slot, old.replicas.clone());
+        let copy = volume.node_of(&old.service).clone();
+        volume.bind(&user.service, &copy);
+    }
+    let is_first = mounted(&prototype(service, 1)).contains(mount);
+    let old = is_first.then(|| replaced_by(&service.spec, (volume, &user), draft.volumes()));
+    if let Some(old) = old.flatten() {
+        volume.replaces.clone_from(&old.name);
+    }
+    let has_room = volume.users.len() < REMEMBERED_USERS;
+    volume.users.retain(|it| {
+        let may_return = has_room && [it.policy, user.policy] == [VolumePolicy::Prefer; 2];
+        it.policy > user.policy.max(VolumePolicy::Prefer) || may_return || !is_removed(it)
+    });
+    volume.users.push(user);
+    volume.users.len() - 1
 }
 
 /// Stores where each slot of a service with [`node_wait::WAIT`], or with data that holds its tasks,

@@ -1,25 +1,15 @@
-//! The rule of one writer, as far as the leader can keep it. The agent also waits for containers
-//! that the managers have given up.
+//! A copy draws one instance of a writing service. The agent also waits for containers that the
+//! managers have given up.
 
 use alloc::{format, string::String};
 
 use swarm_model::{
-    constraint::Constraint,
     id::NodeId,
-    labels::volume::WRITERS,
+    labels::volume::{WRITERS, has_many_writers},
     store::Draft,
-    types::{Node, Service, Task, Volume, VolumeAccess, VolumeData, VolumePolicy},
-    volumes::{Mounted, access_of, live_tasks, mounted, policy_for, policy_of},
+    types::{Task, Volume, VolumeAccess, VolumeUser},
+    volumes::{Mounted, live_tasks, mounted, policy_for},
 };
-
-/// What another writer on a node means for a task.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Rival {
-    /// The task waits, for this reason.
-    Blocks(String),
-    /// The task does not go there for the volume's sake.
-    Repels,
-}
 
 /// The tasks on a node that write to a volume and have not ended.
 pub(super) fn writers_on<'d>(
@@ -31,9 +21,7 @@ pub(super) fn writers_on<'d>(
 }
 
 pub(super) fn writes(task: &Task, name: &str) -> bool {
-    mounted(task)
-        .iter()
-        .any(|it| it.name == name && it.is_writable)
+    (mounted(task).iter()).any(|it| it.name == name && it.is_writable)
 }
 
 /// Whether the task is about to get its stop signal, or has got it.
@@ -41,112 +29,119 @@ pub(super) fn is_stopping(draft: &Draft<'_>, task: &Task) -> bool {
     !task.is_wanted() || task.draining || draft.service(&task.service).is_none()
 }
 
-/// The writer on `node` that the task must not join. The earlier tasks of its own slot are left to
-/// the orchestrators, which stop them first.
-pub(super) fn rival(
+/// The tasks that a user of a volume wants with it.
+pub(super) fn wanted<'d>(
+    draft: &'d Draft<'_>,
+    user: &VolumeUser,
+) -> impl Iterator<Item = &'d Task> {
+    let service = draft
+        .service_by_name(&user.service)
+        .filter(|_| user.is_active);
+    let tasks = service
+        .into_iter()
+        .flat_map(|it| draft.tasks_of_service(&it.id));
+    tasks.filter(|it| it.is_wanted())
+}
+
+/// The service that the home draws in place of this one, also between two of its tasks.
+pub(super) fn holder<'v>(
     draft: &Draft<'_>,
-    task: &Task,
-    (mount, policy): &(Mounted, VolumePolicy),
-    node: &NodeId,
-) -> Option<Rival> {
-    let name = &mount.name;
-    let writable = Mounted {
-        is_writable: true,
-        ..mount.clone()
+    volume: &'v Volume,
+    user: &VolumeUser,
+) -> Option<&'v VolumeUser> {
+    let competes = user.program.is_some() && volume.own_copy(&user.service).is_none();
+    let mut earlier = (volume.residents()).take_while(|it| competes && it.service != user.service);
+    earlier.find(|it| it.excludes(user, volume.policy()) && wanted(draft, it).next().is_some())
+}
+
+/// Makes a service the instance that the home draws.
+pub(super) fn seat(volume: &mut Volume, service: &str, slot: Option<u64>) {
+    let Some(own) = volume
+        .user(service)
+        .filter(|it| it.program.is_some())
+        .cloned()
+    else {
+        return;
     };
-    let tolerates = |task: &Task, mount| {
-        draft.service(&task.service).is_some_and(|service| {
-            let access = access_of(&service.spec, draft.volume(name), mount);
-            service.spec.mode.is_per_node() || access.tolerates_writers(*policy)
-        })
-    };
-    if tolerates(task, mount) {
-        return None;
+    let policy = volume.policy();
+    for user in &mut volume.users {
+        if user.service == service {
+            (user.is_newcomer, user.slot) = (false, slot.or(user.slot));
+        } else {
+            user.is_newcomer |= user.excludes(&own, policy);
+        }
     }
-    let rivals = writers_on(draft, node, name).filter(|other| {
-        // Without a policy, replicas that Docker's rules have put on one node stay together.
-        let is_own =
-            other.service == task.service && (other.slot == task.slot || !policy.is_strict());
-        !is_own && !tolerates(other, &writable)
-    });
-    let rival = rivals.min_by_key(|other| is_stopping(draft, other));
-    let volume = draft.volume(name).filter(|it| it.node == *node);
-    let senior = volume.and_then(|it| claimant(draft, task, it));
-    let other = senior.or_else(|| Some(rival?.service_annotations.name.as_str()))?;
-    let own = task.service_annotations.name.as_str();
-    let makes_way = |it| {
-        is_stopping(draft, it) || volume.and_then(|volume| claimant(draft, it, volume)) == Some(own)
-    };
-    Some(if senior.is_none() && rival.is_some_and(makes_way) {
-        Rival::Blocks(format!(
-            "volume {name} is in use until a task of {other} has stopped"
-        ))
-    } else if policy.is_strict() || volume.is_some() && would_run_empty(draft, task, node) {
-        Rival::Blocks(format!(
-            "volume {name} has one writer, a task of {other}: mount it read-only, or consent to more with the label {WRITERS}=many"
-        ))
-    } else {
-        Rival::Repels
+}
+
+/// Whether another instance of the task's service writes on a node, and goes on doing so.
+pub(super) fn has_instance(draft: &Draft<'_>, task: &Task, volume: &Volume, node: &NodeId) -> bool {
+    let user = |it: &Task| volume.user(&it.service_annotations.name);
+    writers_on(draft, node, &volume.name).any(|other| {
+        (&other.service, other.slot) != (&task.service, task.slot)
+            && !is_stopping(draft, other)
+            && (user(task).zip(user(other))).is_some_and(|(a, b)| a.excludes(b, volume.policy()))
     })
 }
 
-/// The service that has used the volume before the task's did, and that writes at its home or is
-/// about to. The order of a deployment thus does not decide which service gets the data.
-fn claimant<'v>(draft: &Draft<'_>, task: &Task, volume: &'v Volume) -> Option<&'v str> {
-    let home = draft.node(&volume.node)?;
-    let claims = |service: &Service| {
-        let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
-        let mut tasks = draft
-            .tasks_of_service(&service.id)
-            .filter(|it| it.is_wanted());
-        !service.spec.mode.is_job()
-            && constraints.iter().all(|it| it.matches(home))
-            && tasks.any(|it| it.node.is_empty() || it.node == home.id)
+/// The reason for which a task waits for another writer of its copy. The earlier tasks of its own
+/// slot are left to the orchestrators, which stop them first.
+pub(super) fn wait(
+    draft: &Draft<'_>,
+    task: &Task,
+    volume: &Volume,
+    user: &VolumeUser,
+) -> Option<String> {
+    let (name, node) = (&volume.name, volume.node_of(&user.service));
+    let policy = volume.policy().max(user.policy);
+    let one_writer = |other: &VolumeUser| {
+        let remedy = if user.is_sole_writer || other.is_sole_writer {
+            format!("the label {WRITERS}=one admits no other")
+        } else if other.service == user.service {
+            format!(
+                "for files, set the label {WRITERS}=many; for a database, put the slot into the volume's name"
+            )
+        } else {
+            String::from("it has the same image and command, so remove it after a rename")
+        };
+        format!(
+            "volume {name} has one writer, a task of {}: {remedy}",
+            other.service
+        )
     };
-    let earlier = volume
-        .users
-        .iter()
-        .take_while(|it| it.service != task.service_annotations.name);
-    let mut writers = earlier.filter(|it| it.is_active && it.access == VolumeAccess::Exclusive);
-    let found = writers.find(|it| draft.service_by_name(&it.service).is_some_and(claims));
-    found.map(|it| it.service.as_str())
-}
-
-/// Whether a task at the home has to leave it to an earlier writer. A job ends by itself.
-pub(super) fn must_make_way(draft: &Draft<'_>, task: &Task, volume: &Volume) -> bool {
-    let user = volume.user(&task.service_annotations.name);
-    user.is_some_and(|it| it.access == VolumeAccess::Exclusive)
-        && task.job_iteration.is_none()
-        && claimant(draft, task, volume).is_some()
-}
-
-/// Whether the task is a job that may run at the home, and would be sent to another node. A backup or
-/// a migration would succeed there on an empty volume.
-fn would_run_empty(draft: &Draft<'_>, task: &Task, home: &NodeId) -> bool {
-    let constraints = Constraint::parse_all(&task.spec.placement.constraints);
-    let fits = |node: &Node| node.accepts_tasks() && constraints.iter().all(|it| it.matches(node));
-    task.job_iteration.is_some()
-        && draft.node(home).is_some_and(fits)
-        && draft.nodes().any(|node| node.id != *home && fits(node))
+    if let Some(other) = holder(draft, volume, user) {
+        return user.waits_for(other, policy).then(|| one_writer(other));
+    }
+    let is_first = |it: &Task| it.slot != task.slot && Some(it.slot) == user.slot;
+    if user.program.is_some() && user.waits_for(user, policy) && wanted(draft, user).any(is_first) {
+        return Some(one_writer(user));
+    }
+    let others = writers_on(draft, node, name).filter(|_| super::is_up(draft, node));
+    let mut others = others.filter(|it| (&it.service, it.slot) != (&task.service, task.slot));
+    others.find_map(|other| {
+        let service = &other.service_annotations.name;
+        let in_use = || format!("volume {name} is in use until a task of {service} has stopped");
+        if draft.service(&other.service).is_none() {
+            return (!matches!(user.access, VolumeAccess::ReadOnly | VolumeAccess::Shared))
+                .then(in_use);
+        }
+        let rival = volume
+            .user(service)
+            .filter(|it| it.excludes(user, policy))?;
+        // An instance that the home has drawn either fails, or runs and is the holder then.
+        let is_drawn = other.service != task.service && *node == volume.node && !rival.is_newcomer;
+        let is_leaving = is_stopping(draft, other) || !rival.is_active || volume.moving.is_some();
+        if user.waits_for(rival, policy) && !is_leaving {
+            return Some(one_writer(rival));
+        }
+        (is_drawn || is_leaving).then(in_use)
+    })
 }
 
 /// Whether the task must have ended before the next one of its slot starts.
 pub(crate) fn is_exclusive(draft: &Draft<'_>, task: &Task) -> bool {
-    let Some(service) = draft.service(&task.service) else {
-        return false;
-    };
-    mounted(task).iter().any(|mount| {
-        let volume = draft.volume(&mount.name);
-        let access = access_of(&service.spec, volume, mount);
-        let is_strict =
-            policy_for(draft, service, mount, None).is_some_and(VolumePolicy::is_strict);
-        let is_with_data = volume.is_some_and(|it| {
-            it.data != VolumeData::Shared
-                && (it.node == task.node || it.other_copy(&task.node).is_some())
-        });
-        let follows =
-            !service.spec.mode.is_per_node() && policy_of(draft, service) != VolumePolicy::Cache;
-        !matches!(access, VolumeAccess::ReadOnly | VolumeAccess::Shared)
-            && (is_strict || (is_with_data && follows))
+    draft.service(&task.service).is_some_and(|service| {
+        let follows = |it: &Mounted| policy_for(draft, service, it, None).is_some();
+        has_many_writers(&service.spec.annotations.labels) != Some(true)
+            && mounted(task).iter().any(|it| it.is_writable && follows(it))
     })
 }

@@ -37,67 +37,6 @@ fn a_task_returns_to_its_data_after_an_update_a_crash_no_replicas_and_a_removal(
 }
 
 #[test]
-fn a_second_writer_is_placed_as_in_docker_and_takes_no_home() {
-    let (mut world, db) = World::with(database("db", ""));
-    let other = world.create(database("other", ""));
-    world.wait(90);
-    assert_eq!([world.places(&db), world.places(&other)], [["n2"], ["n1"]]);
-    assert!(world.errors(&other)[0].starts_with("started without the data"));
-    assert_eq!(world.volume().hostname, "n2");
-    // Stacks of earlier releases bring their writers together with a constraint.
-    let mut spec = database("third", "");
-    constrain(&mut spec, "n2");
-    let third = world.create(spec);
-    assert_eq!(world.places(&third), ["n2"]);
-}
-
-#[test]
-fn the_earlier_writer_gets_its_data_back_whatever_the_order_of_a_new_deployment() {
-    for policy in ["", "keep"] {
-        let (mut world, db) = World::with(database("db", policy));
-        world.remove(&db);
-        let sidecar = world.create(database("backup", ""));
-        assert_eq!(world.places(&sidecar), ["n2"]);
-        let db = world.create(database("db", policy));
-        world.wait(90);
-        assert_eq!(world.places(&db), ["n2"], "{policy:?}");
-        assert_eq!(world.volume().hostname, "n2");
-        assert_ne!(world.places(&sidecar), ["n2"]);
-    }
-}
-
-#[test]
-fn a_job_that_writes_and_the_database_wait_for_each_other_and_neither_runs_empty() {
-    let (mut world, db) = World::with(database("db", ""));
-    world.cluster.conduct = |task, _| {
-        let is_job = task.desired_state == TaskState::Complete;
-        if is_job {
-            TaskState::Running
-        } else {
-            task.desired_state
-        }
-    };
-    let mut spec = database("backup", "");
-    spec.mode = ServiceMode::ReplicatedJob {
-        max_concurrent: 1,
-        total_completions: 1,
-    };
-    let job = world.create(spec);
-    assert!(world.errors(&job)[0].starts_with("volume data has one writer, a task of db"));
-    world.update(&db, |spec| scale(spec, 0));
-    assert_eq!(world.places(&job), ["n2"]);
-    world.update(&db, |spec| scale(spec, 1));
-    assert_eq!(
-        world.errors(&db),
-        ["volume data is in use until a task of backup has stopped"]
-    );
-    let task = world.cluster.running(&job)[0].id.clone();
-    world.cluster.report(&task, TaskState::Complete, "");
-    world.wait(2);
-    assert_eq!(world.places(&db), ["n2"]);
-}
-
-#[test]
 fn a_writer_outlasts_an_outage_of_less_than_five_minutes() {
     let (mut world, db) = World::with(database("db", ""));
     world.lose("n2");
@@ -163,7 +102,10 @@ fn each_slot_has_a_home_and_replicas_of_one_name_spread() {
     places.sort();
     assert_eq!(places, ["n1", "n2", "n3"]);
     let names = world.cluster.store.volumes().map(|it| it.name.as_str());
-    assert_eq!(names.collect::<Vec<_>>(), ["data-1", "data-2", "data-3"]);
+    assert_eq!(
+        names.collect::<Vec<_>>(),
+        ["cache", "data-1", "data-2", "data-3"]
+    );
 }
 
 #[test]
@@ -308,7 +250,7 @@ fn a_client_is_warned_of_two_writers_and_of_a_home_that_cannot_take_the_task() {
         ..UpdateConfig::default()
     });
     let expected = [
-        "updates are stop-first at the home of volume data, so that it has one writer; the label swarm.volume.writers=many allows more",
+        "updates are stop-first, so that the old and the new task never write to volume data at once; for logs or a cache, swarm.volume.policy=cache allows start-first",
         "volume data is on n2, which does not meet the constraints: a new task starts without that data",
     ];
     assert_eq!(warnings(&spec), expected);

@@ -1,6 +1,7 @@
 //! A cluster whose nodes have disks.
 
 mod homes;
+mod sharing;
 mod strict;
 
 use alloc::{

@@ -330,7 +330,7 @@ const OF_NODES: &[Row] = &[
     (ProblemKind::Volume, "data: its data is missing on n1",
         |it| it.volume.data = VolumeData::Missing, |it| it.volume.data = VolumeData::Chosen),
     (VolumeCopies, "volume data has other data on n2 than on n1",
-        |it| it.volume.other_copies = vec![OtherCopy { node: id("n2"), has_data: true, aborted: 0 }],
+        |it| it.volume.other_copies = vec![OtherCopy { node: id("n2"), has_data: true, ..OtherCopy::default() }],
         |it| it.volume.other_copies.clear()),
     (ProblemKind::Standby, "data: its standby copy on n2 is 16m40s old: two cycles were missed",
         |it| it.copy_at(0), |it| it.copy_at(NOW - 500)),

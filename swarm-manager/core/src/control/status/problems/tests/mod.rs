@@ -142,7 +142,7 @@ fn a_node_that_is_down_explains_its_tasks_its_volumes_and_the_quorum() {
                 policy,
                 access: VolumeAccess::Exclusive,
                 is_active: true,
-                slot: None,
+                ..VolumeUser::default()
             }]
             .into(),
             ..Volume::default()

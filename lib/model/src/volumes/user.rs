@@ -1,0 +1,93 @@
+//! A service as the user of a volume. Its specification applies at once, and the record has the rest.
+
+use alloc::{format, string::String};
+
+use super::Mounted;
+use crate::{
+    hash,
+    image_reference::ImageReference,
+    labels::volume::{POLICY, has_many_writers, policy},
+    types::{
+        Cluster, ContainerSpec, Mount, MountKind, ServiceSpec, Volume, VolumeAccess, VolumeData,
+        VolumeMount, VolumePolicy, VolumeUser,
+    },
+};
+
+/// The entry that a service should have in the record. `mount` is one of `container`.
+pub fn user_of(
+    (spec, container): (&ServiceSpec, &ContainerSpec),
+    swarm: Option<&Cluster>,
+    volume: &Volume,
+    mount: &Mounted,
+) -> VolumeUser {
+    let (name, labels) = (&spec.annotations.name, &spec.annotations.labels);
+    let stored = volume.user(name);
+    let mut user = stored.cloned().unwrap_or_default();
+    user.service.clone_from(name);
+    user.is_newcomer |= stored.is_none() || spec.mode.is_job();
+    user.is_sole_writer = has_many_writers(labels) == Some(false);
+    user.policy = policy(labels, swarm);
+    // Only the service's own label makes a cache of what an import has pinned.
+    if volume.is_pinned && !labels.contains_key(POLICY) {
+        user.policy = user.policy.max(VolumePolicy::Prefer);
+    }
+    user.access = access(spec, volume, mount, user.policy);
+    if let Some((target, mount)) = container.mounts.get(mount.index).and_then(as_volume) {
+        (user.source, user.target) = (mount.source.clone(), target.into());
+        user.program = (!spec.mode.is_job()).then(|| program(container, target, &mount.subpath));
+    }
+    user
+}
+
+fn as_volume(mount: &Mount) -> Option<(&str, &VolumeMount)> {
+    match &mount.kind {
+        MountKind::Volume(volume) => Some((mount.target.trim_end_matches('/'), volume)),
+        MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
+    }
+}
+
+fn program(container: &ContainerSpec, target: &str, subpath: &str) -> u64 {
+    let image = ImageReference::parse(&container.image);
+    let repository = image.map_or_else(|_| container.image.clone(), |it| it.familiar_name());
+    let (command, args) = (container.command.join("\0"), container.args.join("\0"));
+    let text = format!("{repository}\n{command}\n{args}\n{target}\n{subpath}");
+    hash::of_bytes(&[text.as_bytes()])
+}
+
+/// The writers that an earlier release has brought together stay together.
+fn access(spec: &ServiceSpec, volume: &Volume, mount: &Mounted, own: VolumePolicy) -> VolumeAccess {
+    let name = &spec.annotations.name;
+    let is_strict = volume.policy().max(own).is_strict();
+    let is_second = volume.users.first().is_some_and(|it| it.service != *name);
+    let has_replicas = spec.mode.concurrent_tasks() > Some(1) && !mount.is_per_slot;
+    let stored = volume.user(name).map(|it| it.access);
+    match (has_many_writers(&spec.annotations.labels), stored) {
+        _ if !mount.is_writable => VolumeAccess::ReadOnly,
+        _ if own == VolumePolicy::Cache && !is_strict => VolumeAccess::Shared,
+        (Some(true), _) => VolumeAccess::Shared,
+        (None, Some(kept @ (VolumeAccess::Colocated | VolumeAccess::Inherited))) => kept,
+        (None, Some(VolumeAccess::Unknown)) if is_strict && (is_second || has_replicas) => {
+            VolumeAccess::Inherited
+        }
+        (None, Some(VolumeAccess::Unknown)) if is_second => VolumeAccess::Colocated,
+        (_, _) => VolumeAccess::Exclusive,
+    }
+}
+
+/// The volume with data that a service had at the path where it now mounts `new`, which has none.
+pub fn replaced_by<'v>(
+    spec: &ServiceSpec,
+    (new, user): (&Volume, &VolumeUser),
+    mut volumes: impl Iterator<Item = &'v Volume>,
+) -> Option<&'v Volume> {
+    let is_mounted = |source: &String| {
+        let mut mounts = spec.task.container.mounts.iter().filter_map(as_volume);
+        mounts.any(|(_, it)| it.source == *source)
+    };
+    let was_there = |old: &VolumeUser| old.target == user.target && !is_mounted(&old.source);
+    if new.data != VolumeData::Expected || user.policy == VolumePolicy::Cache {
+        return None;
+    }
+    volumes
+        .find(|it| it.data == VolumeData::Present && it.user(&user.service).is_some_and(was_there))
+}

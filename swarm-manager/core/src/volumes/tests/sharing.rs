@@ -1,0 +1,299 @@
+//! Several services and replicas with one volume. The simulator has the table of ordinary stacks.
+
+use swarm_agent_core::volumes::{Writer, must_wait};
+use swarm_model::{
+    labels::node_wait::WAIT,
+    store::{Object, Transaction},
+    types::{TaskState, UpdateConfig, UpdateOrder, VolumeUser},
+    volumes::{copies_warning, service_warnings},
+};
+
+use super::*;
+use crate::testing::healthy;
+
+/// A service with the volume of [`database`], and another command.
+fn sidecar(name: &str) -> ServiceSpec {
+    let mut spec = database(name, "");
+    spec.task.container.args = [name.into()].into();
+    spec
+}
+
+fn job(name: &str) -> ServiceSpec {
+    let mode = ServiceMode::ReplicatedJob {
+        max_concurrent: 1,
+        total_completions: 1,
+    };
+    ServiceSpec {
+        mode,
+        ..database(name, "")
+    }
+}
+
+fn labelled(mut spec: ServiceSpec, name: &str, value: &str) -> ServiceSpec {
+    spec.annotations.labels.insert(name.into(), value.into());
+    spec
+}
+
+fn on(node: &str, mut spec: ServiceSpec) -> ServiceSpec {
+    constrain(&mut spec, node);
+    spec
+}
+
+impl World {
+    fn restart(&mut self, service: &ServiceId) -> Vec<String> {
+        self.update(service, |spec| {
+            spec.task.force_update += 1;
+            spec.task.placement.constraints.clear();
+        });
+        self.places(service)
+    }
+
+    fn warnings(&self, spec: &ServiceSpec) -> String {
+        let store = &self.cluster.store;
+        let volumes: Vec<Volume> = store.volumes().cloned().collect();
+        let nodes: Vec<_> = store.nodes().cloned().collect();
+        service_warnings(spec, store.cluster().unwrap(), &volumes, &nodes).join("\n")
+    }
+}
+
+#[test]
+fn a_renamed_service_is_a_further_replica_whatever_its_tag_and_environment() {
+    for (policy, places) in [("", &["n1"][..]), ("keep", &[])] {
+        let mut spec = database("db", policy);
+        spec.task.container.image = "postgres:17".into();
+        let (mut world, db) = World::with(spec);
+        let mut spec = database("postgres", policy);
+        spec.task.container.image = "docker.io/library/postgres:18".into();
+        spec.task.container.env.push("A=1".into());
+        assert!(world.warnings(&spec).ends_with("After a rename, remove db"));
+        let renamed = world.create(spec);
+        assert_eq!(world.restart(&db), ["n2"]);
+        assert_eq!(world.places(&renamed), places);
+        world.remove(&db);
+        assert_eq!(world.restart(&renamed), [*places.first().unwrap_or(&"n2")]);
+    }
+}
+
+#[test]
+fn an_instance_that_never_ran_takes_no_home_away() {
+    let (mut world, db) = World::with(database("db", ""));
+    world.update(&db, |spec| scale(spec, 0));
+    world.cluster.conduct = |task, now| match task.service_annotations.name.as_str() {
+        "broken" => TaskState::Rejected,
+        _ => healthy(task, now),
+    };
+    world.create(database("broken", ""));
+    world.update(&db, |spec| scale(spec, 1));
+    assert_eq!(world.places(&db), ["n2"]);
+}
+
+#[test]
+fn an_adoption_draws_no_second_instance_to_the_chosen_copy() {
+    let (mut world, db) = World::with(database("db", ""));
+    let renamed = world.create(on("n3", database("postgres", "")));
+    world.adopt("n3", false).unwrap();
+    assert_eq!(
+        [world.places(&db), world.places(&renamed)],
+        [["n1"], ["n3"]]
+    );
+
+    let (mut world, db) = World::with(database("db", ""));
+    world.update(&db, |spec| scale(spec, 2));
+    world.adopt("n1", false).unwrap();
+    assert_eq!(world.restart(&db), ["n2", "n1"]);
+}
+
+#[test]
+fn services_that_share_a_volume_fail_over_and_return_together() {
+    for is_drain in [false, true] {
+        let (mut world, db) = World::with(database("db", ""));
+        let mut reader = sidecar("reader");
+        reader.task.container.mounts[0].read_only = true;
+        let all = [world.create(reader), world.create(sidecar("worker")), db];
+        if is_drain {
+            world.set("n2", Availability::Drain);
+        } else {
+            world.lose("n2");
+        }
+        world.wait(310);
+        assert_eq!(world.volume().hostname, "n1");
+        world.cluster.register("n2");
+        world.set("n2", Availability::Active);
+        assert_eq!(all.each_ref().map(|it| world.places(it)), [["n1"]; 3]);
+        assert_eq!(all.each_ref().map(|it| world.restart(it)), [["n1"]; 3]);
+        world.adopt("n2", false).unwrap();
+        assert_eq!(all.each_ref().map(|it| world.places(it)), [["n2"]; 3]);
+    }
+}
+
+#[test]
+fn no_sidecar_or_job_takes_the_home_from_a_database_that_waits_for_it() {
+    let (mut world, db) = World::with(labelled(database("db", ""), WAIT, "always"));
+    let other = world.create(sidecar("other"));
+    world.lose("n2");
+    world.wait(310);
+    world.create(job("backup"));
+    assert_eq!(world.places(&other), ["n1"]);
+    world.cluster.register("n2");
+    assert_eq!(world.restart(&db), ["n2"]);
+    assert_eq!(world.volume().hostname, "n2");
+}
+
+#[test]
+fn a_service_stays_with_its_own_copy_until_the_operator_chooses() {
+    let (mut world, app) = World::with(sidecar("app"));
+    let db = world.create(on("n3", database("db", "")));
+    assert_eq!(world.restart(&db), ["n3"]);
+    world.remove(&db);
+    let db = world.create(database("renamed", ""));
+    assert_eq!(world.places(&db), ["n3"]);
+    world.change(&VolumeChange::Move("n1".into())).unwrap();
+    assert_eq!([world.places(&app), world.places(&db)], [["n1"], ["n3"]]);
+    world.update(&db, |spec| *spec = labelled(spec.clone(), POLICY, "keep"));
+    assert_eq!(world.restart(&db), [""; 0]);
+    assert!(world.errors(&db)[0].contains("this service has its own copy on n3"));
+    world.adopt("n3", false).unwrap();
+    assert_eq!([world.places(&app), world.places(&db)], [["n3"]; 2]);
+}
+
+#[test]
+fn services_that_an_earlier_release_has_parted_keep_their_tasks_and_copies() {
+    let (mut world, app) = World::with(sidecar("app"));
+    let db = world.create(on("n3", database("db", "")));
+    let tasks = |it: &World| [&app, &db].map(|id| it.cluster.running(id)[0].id.clone());
+    let (before, mut volume) = (tasks(&world), world.volume().clone());
+    volume.other_copies[0].services.clear();
+    for user in &mut volume.users {
+        *user = VolumeUser {
+            program: None,
+            is_newcomer: false,
+            ..user.clone()
+        };
+    }
+    let (version, now) = (volume.meta.version, world.cluster.now);
+    (world.cluster).commit(Transaction::new(now).put(Object::Volume(volume), version));
+    world.wait(90);
+    assert_eq!(tasks(&world), before);
+    assert_eq!([world.restart(&app), world.restart(&db)], [["n2"], ["n3"]]);
+}
+
+#[test]
+fn a_task_whose_volumes_have_different_homes_moves_neither() {
+    let (mut world, db) = World::with(database("db", ""));
+    let mut spec = on("n3", sidecar("app"));
+    spec.task.container.mounts = [mount("files")].into();
+    let app = world.create(spec);
+    world.remove(&app);
+    world.update(&db, |spec| {
+        spec.task.container.mounts.insert(0, mount("files"))
+    });
+    world.wait(90);
+    assert_eq!(world.places(&db), ["n2"]);
+    assert_eq!(
+        world.errors(&db),
+        ["started without the data of volume files, which is on n3"]
+    );
+    assert_eq!(world.cluster.store.volume("files").unwrap().hostname, "n3");
+}
+
+#[test]
+fn volumes_that_an_idle_service_mounts_together_get_one_home() {
+    let (mut world, _) = World::with(database("db", ""));
+    let mut spec = sidecar("backup");
+    scale(&mut spec, 0);
+    spec.task.container.mounts.push(mount("files"));
+    world.create(spec);
+    let mut spec = sidecar("app");
+    spec.task.container.mounts = [mount("files")].into();
+    let app = world.create(spec);
+    assert_eq!(world.places(&app), ["n2"]);
+}
+
+#[test]
+fn a_sole_writer_keeps_other_writers_waiting_and_comes_back_after_a_restart() {
+    let (mut world, db) = World::with(labelled(database("db", ""), WRITERS, "one"));
+    let other = world.create(sidecar("other"));
+    assert_eq!(world.restart(&db), ["n2"]);
+    let backup = world.create(job("backup"));
+    let reason = "volume data has one writer, a task of db: the label swarm.volume.writers=one admits no other";
+    assert_eq!([world.errors(&other), world.errors(&backup)], [[reason]; 2]);
+    world.update(&db, |spec| scale(spec, 0));
+    assert_eq!(world.places(&other), ["n2"]);
+}
+
+#[test]
+fn an_agent_waits_for_instances_and_removed_writers_but_not_for_other_services() {
+    let (mut world, _) = World::with(database("db", "keep"));
+    world.create(sidecar("other"));
+    world.create(database("twin", ""));
+    let removed = world.create(sidecar("removed"));
+    world.remove(&removed);
+    let writer = |service, is_wanted| Writer {
+        service,
+        slot: "1",
+        is_wanted,
+    };
+    let waits =
+        |(name, is_wanted)| must_wait(world.volume(), writer("db", true), writer(name, is_wanted));
+    assert_eq!([("other", true), ("other", false)].map(waits), [false; 2]);
+    let rivals = [
+        ("db", false),
+        ("twin", true),
+        ("twin", false),
+        ("removed", false),
+    ];
+    assert_eq!(rivals.map(waits), [true; 4]);
+}
+
+#[test]
+fn only_replicas_are_advised_to_consent_to_many_writers() {
+    let (world, _) = World::with(database("db", ""));
+    assert_eq!(
+        [sidecar("other"), job("backup")].map(|it| world.warnings(&it)),
+        [""; 2]
+    );
+    let mut spec = database("db", "");
+    scale(&mut spec, 2);
+    let text = world.warnings(&spec);
+    assert!(text.contains("writers=many") && text.ends_with("data-{{.Task.Slot}}"));
+    let mut readers = sidecar("reader");
+    readers.task.container.mounts[0].read_only = true;
+    scale(&mut readers, 2);
+    assert!(world.warnings(&readers).contains("only n2 has the files"));
+    spec = consenting(spec);
+    assert_eq!(world.warnings(&spec), "");
+    spec.update = Some(UpdateConfig {
+        order: UpdateOrder::StartFirst,
+        ..UpdateConfig::default()
+    });
+    assert!(world.warnings(&spec).ends_with("which corrupts a database"));
+}
+
+#[test]
+fn a_renamed_volume_is_a_warning_and_a_problem_until_it_is_accepted_or_undone() {
+    for (policy, accepts) in [("", true), ("", false), ("keep", true)] {
+        let mut old = database("db", policy);
+        old.task.container.mounts = [mount("rows")].into();
+        let (mut world, db) = World::with(old.clone());
+        let warning =
+            "volume data has no known data, and replaces volume rows, whose data stays on n2";
+        assert_eq!(world.warnings(&database("db", policy)), warning);
+        world.update(&db, |spec| *spec = database("db", policy));
+        let problem = |it: &World| {
+            let store = &it.cluster.store;
+            store.volumes().find_map(|it| copies_warning(store, it))
+        };
+        assert!(
+            problem(&world)
+                .unwrap()
+                .starts_with("volume data has replaced volume rows")
+        );
+        assert_eq!(world.warnings(&old), "");
+        if accepts {
+            world.adopt("n1", false).unwrap();
+        } else {
+            world.update(&db, |spec| *spec = old);
+        }
+        assert_eq!(problem(&world), None);
+    }
+}
