@@ -119,7 +119,7 @@ fn the_hook_for_a_cloud_moves_the_floating_ip_of_each_family() {
         let option = install_hook(&lab, lab.host(number));
         lab.host_mut(number).add_option(&option);
     }
-    let swarm = Swarm::on(lab).unwrap();
+    let swarm = Swarm::with_defaults(lab, 1).unwrap();
     swarm
         .start("web", 1, &format!("--publish={PUBLISHED}:80"))
         .unwrap();
