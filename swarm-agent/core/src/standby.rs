@@ -125,20 +125,28 @@ pub fn cleanup(volume: Option<&Volume>, node: &NodeId, slots: &Slots) -> Option<
     }) {
         return None;
     }
-    numbered(slots).find_map(|(number, slot)| {
+    // The generation before a damaged one is the good copy again, until that slot is deleted.
+    let has_damage = numbered(slots).any(|(_, it)| it.state == SlotState::Incomplete);
+    let least = if has_damage {
+        SlotState::Superseded
+    } else {
+        SlotState::Complete
+    };
+    let steps = numbered(slots).filter_map(|(number, slot)| {
         let own = volume.filter(|it| it.id == slot.generation.id);
         let standby = own.and_then(|it| it.standby.as_ref());
         let standby = standby.filter(|it| it.nodes().any(|id| id == node));
         let newest = standby.and_then(|it| it.copy.as_ref()).map(|it| it.cycle);
         match standby {
             Some(it) if [&it.node, &it.copy_node].contains(&node) => None,
-            _ if slot.state != SlotState::Complete || newest > Some(slot.generation.cycle) => {
+            _ if slot.state < least || newest > Some(slot.generation.cycle) => {
                 Some(Cleanup::Delete(number))
             }
             Some(_) => None,
             None => Some(Cleanup::SetAside(number)),
         }
-    })
+    });
+    steps.min_by_key(|it| matches!(it, Cleanup::Delete(_)))
 }
 
 /// The report of `node` about its good copy, outside a cycle.
@@ -271,6 +279,23 @@ mod tests {
         for name in ["db", "wal"] {
             let good = good_copy(name, read).unwrap();
             assert_eq!((good.cycle, spare_slot(&read(name), Some(&good))), (1, 1));
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_standby_sets_only_its_last_intact_generation_aside() {
+        for (pair, kept) in [
+            ([(Complete, 2), (Superseded, 1)], 0),
+            ([(Incomplete, 2), (Complete, 1)], 1),
+            ([(Incomplete, 2), (Superseded, 1)], 1),
+        ] {
+            let (mut slots, node) = (slots(pair), NodeId::default());
+            assert_eq!(cleanup(None, &node, &slots), Some(Cleanup::SetAside(kept)));
+            slots[usize::from(kept)] = None;
+            assert_eq!(
+                cleanup(None, &node, &slots),
+                Some(Cleanup::Delete(1 - kept))
+            );
         }
     }
 
