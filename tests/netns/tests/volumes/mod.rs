@@ -73,7 +73,10 @@ fn rows_on(swarm: &Swarm, host: usize) -> String {
 
 /// Two hosts, and a service `db` without a constraint, which has written `rows` on host2.
 fn with_database(flags: &str) -> Swarm {
-    let swarm = Swarm::up(2).unwrap();
+    add_database(Swarm::up(2).unwrap(), flags)
+}
+
+fn add_database(swarm: Swarm, flags: &str) -> Swarm {
     swarm.start("db", 2, &format!("{MOUNT} {flags}")).unwrap();
     fs::write(data_dir(&swarm, 2).join("rows"), "1").unwrap();
     let update = "service update --detach --constraint-rm=node.hostname==host2 db";

@@ -304,7 +304,7 @@ fn a_cycle_goes_on_after_a_restart_of_the_agent_of_its_target() {
 
 #[test]
 fn the_advised_promotion_is_refused_while_the_home_is_back_and_a_sealed_copy_needs_force() {
-    let swarm = with_database(STANDBY);
+    let swarm = add_database(Swarm::up_with_defaults(2, 1).unwrap(), STANDBY);
     let (manager, advised) = (swarm.manager(), "volume adopt data host1");
     let assert_refused = |kind: &str| {
         let refused = refusal(manager, advised);
