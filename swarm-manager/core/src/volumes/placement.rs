@@ -160,16 +160,21 @@ fn check_volumes(draft: &Draft<'_>, task: &Task, all: &[Followed<'_>]) -> Result
             return Err(format!("volume {} {reason}", mount.name));
         }
     }
-    let required = all
-        .iter()
-        .filter(|it| it.is_required && !it.node.is_empty());
-    let mut required = required.map(|it| it.volume);
-    if let Some(first) = required.next()
-        && let Some(other) = required.find(|it| it.node != first.node)
+    // The policy of a shared volume must not take the task from one that it has written.
+    let holds = |it: &&Followed<'_>| {
+        let is_written = it.is_own() && it.volume.data == VolumeData::Present;
+        !it.node.is_empty() && (it.is_required || (is_written && is_up(draft, it.node)))
+    };
+    let mut holding = all.iter().filter(holds);
+    if let Some(first) = holding.next().filter(|it| it.is_required)
+        && let Some(other) = holding.find(|it| it.node != first.node)
     {
         return Err(format!(
             "volume {} is on {}, and volume {} on {}: `volume move` brings them together",
-            first.name, first.hostname, other.name, other.hostname
+            first.volume.name,
+            first.volume.hostname,
+            other.volume.name,
+            hostname(draft, other.node)
         ));
     }
     let wait = (all.iter()).find_map(|it| writers::wait(draft, task, it.volume, &it.user));

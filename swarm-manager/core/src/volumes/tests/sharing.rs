@@ -297,3 +297,15 @@ fn a_renamed_volume_is_a_warning_and_a_problem_until_it_is_accepted_or_undone() 
         assert_eq!(problem(&world), None);
     }
 }
+
+#[test]
+fn the_policy_of_another_service_parts_no_task_from_its_data() {
+    let (mut world, db) = World::with(database("db", ""));
+    let mut spec = on("n3", labelled(sidecar("app"), POLICY, "keep"));
+    spec.task.container.mounts = [mount("files")].into();
+    world.create(spec);
+    world.update(&db, |spec| spec.task.container.mounts.push(mount("files")));
+    assert!(world.errors(&db)[0].starts_with("volume files is on n3, and volume data on n2"));
+    world.change(&VolumeChange::Move("n3".into())).unwrap();
+    assert_eq!(world.places(&db), ["n3"]);
+}
