@@ -173,6 +173,11 @@ fn place_group(draft: &mut Draft<'_>, placements: &mut Placements, ids: &[TaskId
             Err(reason) => refusals.count(reason),
         }
     }
+    // A renamed database spreads away from its earlier self, as a replica would.
+    let taken = volumes::instance_nodes(draft, &first);
+    if fitting.iter().filter(|it| !taken.contains(&it.id)).count() >= ids.len() {
+        fitting.retain(|it| !taken.contains(&it.id));
+    }
     let mut ranking = Ranking::new(&first, &fitting, placements, draft.now());
     let mut ids = ids.iter().peekable();
     while let Some(id) = ids.peek()

@@ -52,7 +52,7 @@ pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
 pub(crate) use search::conclude_searches;
 pub(crate) use users::follow_service;
-pub(crate) use writers::is_exclusive;
+pub(crate) use writers::{instance_nodes, is_exclusive};
 
 /// Whether the node's agent takes part in searches and moves.
 pub(crate) fn knows_homes(node: &Node) -> bool {

@@ -1,7 +1,7 @@
 //! A copy draws one instance of a writing service. The agent also waits for containers that the
 //! managers have given up.
 
-use alloc::{format, string::String};
+use alloc::{collections::BTreeSet, format, string::String};
 
 use swarm_model::{
     id::NodeId,
@@ -81,6 +81,23 @@ pub(super) fn has_instance(draft: &Draft<'_>, task: &Task, volume: &Volume, node
             && !is_stopping(draft, other)
             && (user(task).zip(user(other))).is_some_and(|(a, b)| a.excludes(b, volume.policy()))
     })
+}
+
+/// The nodes of the other services that count as replicas of the task's.
+pub(crate) fn instance_nodes(draft: &Draft<'_>, task: &Task) -> BTreeSet<NodeId> {
+    let mut nodes = BTreeSet::new();
+    for volume in mounted(task).iter().filter_map(|it| draft.volume(&it.name)) {
+        let own = volume.user(&task.service_annotations.name);
+        let others = volume.users.iter().filter(|it| {
+            own.is_some_and(|own| own.service != it.service && own.excludes(it, volume.policy()))
+        });
+        nodes.extend(
+            others
+                .flat_map(|it| wanted(draft, it))
+                .map(|it| it.node.clone()),
+        );
+    }
+    nodes
 }
 
 /// The reason for which a task waits for another writer of its copy. The earlier tasks of its own

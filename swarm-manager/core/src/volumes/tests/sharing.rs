@@ -309,3 +309,17 @@ fn the_policy_of_another_service_parts_no_task_from_its_data() {
     world.change(&VolumeChange::Move("n3".into())).unwrap();
     assert_eq!(world.places(&db), ["n3"]);
 }
+
+#[test]
+fn a_renamed_database_avoids_the_first_one_even_on_the_least_busy_node() {
+    let mut world = World::new();
+    let db = world.create(database("db", ""));
+    for node in ["n2", "n3"] {
+        world.create(on(node, service_spec(node, 3)));
+    }
+    let renamed = world.create(database("postgres", ""));
+    assert_eq!(
+        [world.places(&db), world.places(&renamed)],
+        [["n1"], ["n2"]]
+    );
+}
