@@ -17,10 +17,12 @@
 //! | `recheck` | the leader | which copy is the latest after a restore |
 //! | `search` | the leader | which node has a volume without a home |
 //! | `writers` | the scheduler, the orchestrators | rule 1 |
-//! | `placement` | the scheduler, the orchestrators | where a task may run, with rules 3 and 4 |
+//! | `placement` | the scheduler | where a task may run, with rules 3 and 4 |
+//! | `hold` | the orchestrators | whether a task stays on its node |
 //! | `reports` | the leader | what the nodes' reports change |
 
 mod failover;
+mod hold;
 mod placement;
 mod recheck;
 mod reports;
@@ -45,9 +47,8 @@ use swarm_model::{
 };
 
 pub(crate) use failover::note_placed;
-pub(crate) use placement::{
-    Hold, Home, Place, has_places, hold, home_of, immovable_data, is_at_home, places,
-};
+pub(crate) use hold::{Hold, Home, hold, home_of, is_at_home};
+pub(crate) use placement::{Place, has_places, immovable_data, places};
 pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
 pub(crate) use search::conclude_searches;

@@ -9,8 +9,8 @@ use swarm_model::{
     store::Draft,
     time::Timestamp,
     types::{
-        Availability, MovePhase, Node, NodeState, Task, TaskState, Volume, VolumeAccess,
-        VolumeData, VolumePolicy, VolumeUser,
+        Availability, MovePhase, Node, NodeState, Task, Volume, VolumeAccess, VolumeData,
+        VolumePolicy, VolumeUser,
     },
     volumes::{
         followed, image_volume, live_tasks, local_data, mounted, policy_for, policy_of, prototype,
@@ -39,14 +39,14 @@ pub(crate) struct Place {
 }
 
 /// A recorded volume that a task follows.
-struct Followed<'d> {
-    volume: &'d Volume,
+pub(super) struct Followed<'d> {
+    pub(super) volume: &'d Volume,
     user: VolumeUser,
     /// The home, or the node of the service's own copy.
-    node: &'d NodeId,
-    is_required: bool,
+    pub(super) node: &'d NodeId,
+    pub(super) is_required: bool,
     /// Whether the copy draws another instance of the service.
-    is_taken: bool,
+    pub(super) is_taken: bool,
 }
 
 impl Followed<'_> {
@@ -57,7 +57,7 @@ impl Followed<'_> {
 }
 
 /// The task's volumes, beginning with the one that decides its node.
-fn ranked<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<Followed<'d>> {
+pub(super) fn ranked<'d>(draft: &'d Draft<'_>, task: &Task) -> Vec<Followed<'d>> {
     let all = followed(draft, task)
         .into_iter()
         .filter_map(|(mount, policy)| {
@@ -255,7 +255,7 @@ fn awaited_until(
 }
 
 /// The first data of a task that holds it on the node where its slot has run.
-fn holding_data(draft: &Draft<'_>, task: &Task) -> Option<String> {
+pub(super) fn holding_data(draft: &Draft<'_>, task: &Task) -> Option<String> {
     let data = local_data(&task.spec.container).next()?;
     let service = draft
         .service(&task.service)
@@ -363,47 +363,6 @@ fn obstacle(
     }
 }
 
-/// What its volumes say about a task that has a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hold {
-    /// Nothing.
-    Free,
-    /// It stays through a drain or a changed constraint, until its data has been copied.
-    Stays,
-    /// It must stop: its data is elsewhere, or about to be sealed.
-    Evicted,
-}
-
-/// See [`Hold`].
-pub(crate) fn hold(draft: &Draft<'_>, task: &Task) -> Hold {
-    if task.spec.container.mounts.is_empty() && image_volume(task).is_none() {
-        return Hold::Free;
-    }
-    let is_evicted = followed(draft, task).iter().any(|(mount, policy)| {
-        let Some(volume) = draft.volume(&mount.name).filter(|it| !it.node.is_empty()) else {
-            return false;
-        };
-        if volume.node == task.node {
-            let is_leaving = volume.phase() >= Some(MovePhase::Stopping);
-            return is_leaving && task.status.state >= TaskState::Assigned;
-        }
-        // A new label stops nothing that runs.
-        (policy.is_strict() && task.status.state < TaskState::Starting)
-            || is_displaced(task, volume)
-            || draft.node(&task.node).is_some_and(Node::is_replaced)
-    });
-    // A task that is bound to a node before the scheduler sees it.
-    let is_misplaced = task.status.state < TaskState::Assigned
-        && matches!(home_of(draft, task), Home::At(home) if home != task.node);
-    if is_evicted || is_misplaced {
-        Hold::Evicted
-    } else if stays(draft, task, &task.node) {
-        Hold::Stays
-    } else {
-        Hold::Free
-    }
-}
-
 /// Whether the task is from before the adoption that has chosen the volume's home.
 pub(super) fn is_displaced(task: &Task, volume: &Volume) -> bool {
     task.meta.older_spec.unwrap_or_default().0 < volume.adopted_at
@@ -411,7 +370,7 @@ pub(super) fn is_displaced(task: &Task, volume: &Volume) -> bool {
 
 /// Whether the task's data moves away from the node, or would if it could. The volume of an image
 /// ends with its task, so that stays under `keep` too.
-fn stays(draft: &Draft<'_>, task: &Task, node: &NodeId) -> bool {
+pub(super) fn stays(draft: &Draft<'_>, task: &Task, node: &NodeId) -> bool {
     let followed = followed(draft, task);
     let here = followed.iter().filter_map(|(mount, policy)| {
         let volume = draft.volume(&mount.name).filter(|it| it.node == *node)?;
@@ -425,32 +384,4 @@ fn stays(draft: &Draft<'_>, task: &Task, node: &NodeId) -> bool {
         && (own == Some(VolumePolicy::Move) || image_volume(task).is_some());
     is_up(draft, node)
         && (is_held || moving.contains(&true) || policies.iter().max() == Some(&VolumePolicy::Move))
-}
-
-/// Where the data of a slot is that waits for its node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Home {
-    /// None of its volumes has a home.
-    Unknown,
-    /// On this node.
-    At(NodeId),
-    /// The scheduler keeps its tasks with their data in any case.
-    Enforced,
-}
-
-/// See [`Home`].
-pub(crate) fn home_of(draft: &Draft<'_>, task: &Task) -> Home {
-    let all = ranked(draft, task);
-    let is_strict = followed(draft, task).iter().any(|it| it.1.is_strict());
-    if is_strict || holding_data(draft, task).is_some() || all.iter().any(|it| it.is_required) {
-        return Home::Enforced;
-    }
-    let mut own = all.iter().filter(|it| !it.is_taken && !it.node.is_empty());
-    let found = own.find(|it| it.volume.data != VolumeData::Expected);
-    found.map_or(Home::Unknown, |it| Home::At(it.node.clone()))
-}
-
-/// Whether the task is with its copy of each volume that it follows.
-pub(crate) fn is_at_home(draft: &Draft<'_>, task: &Task) -> bool {
-    ranked(draft, task).iter().all(|it| *it.node == task.node)
 }
