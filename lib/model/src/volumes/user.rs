@@ -13,6 +13,18 @@ use crate::{
     },
 };
 
+/// The servers that the images of databases run by default.
+const DATABASES: [&str; 8] = [
+    "etcd",
+    "influxd",
+    "mariadbd",
+    "mongod",
+    "mysqld",
+    "postgres",
+    "redis-server",
+    "valkey-server",
+];
+
 /// The entry that a service should have in the record. `mount` is one of `container`.
 pub fn user_of(
     (spec, container): (&ServiceSpec, &ContainerSpec),
@@ -49,8 +61,17 @@ fn as_volume(mount: &Mount) -> Option<(&str, &VolumeMount)> {
 fn program(container: &ContainerSpec, target: &str, subpath: &str) -> u64 {
     let image = ImageReference::parse(&container.image);
     let repository = image.map_or_else(|_| container.image.clone(), |it| it.familiar_name());
-    let (command, args) = (container.command.join("\0"), container.args.join("\0"));
-    let text = format!("{repository}\n{command}\n{args}\n{target}\n{subpath}");
+    let words = [&container.command[..], &container.args].concat();
+    // Options, alone or after the name of the server, tune the image's own command.
+    let is_default = words.first().is_some_and(|first| {
+        first.starts_with('-') || DATABASES.contains(&first.rsplit('/').next().unwrap_or(first))
+    });
+    let command = if is_default {
+        String::new()
+    } else {
+        words.join("\0")
+    };
+    let text = format!("{repository}\n{command}\n{target}\n{subpath}");
     hash::of_bytes(&[text.as_bytes()])
 }
 

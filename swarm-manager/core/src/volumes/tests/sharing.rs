@@ -323,3 +323,20 @@ fn a_renamed_database_avoids_the_first_one_even_on_the_least_busy_node() {
         [["n1"], ["n2"]]
     );
 }
+
+#[test]
+fn options_make_no_other_service_of_a_database_but_another_command_does() {
+    for (command, shares) in [
+        ("postgres -c max_connections=50", false),
+        ("/usr/sbin/mariadbd", false),
+        ("--max-connections=50", false),
+        ("pg_receivewal -D /wal", true),
+        ("sh -c backup", true),
+    ] {
+        let (mut world, _) = World::with(database("db", "move"));
+        let mut spec = database("other", "");
+        spec.task.container.args = command.split(' ').map(String::from).collect();
+        let other = world.create(spec);
+        assert_eq!(world.places(&other) == ["n2"], shares, "{command}");
+    }
+}
