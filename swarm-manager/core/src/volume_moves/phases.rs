@@ -173,6 +173,7 @@ fn has_live_tasks(draft: &Draft<'_>, volumes: &[Volume]) -> bool {
 
 fn commit(draft: &mut Draft<'_>, volumes: Vec<Volume>, moving: &VolumeMove) {
     for mut volume in volumes {
+        leave_own_copies(draft, &volume);
         let source = core::mem::replace(&mut volume.node, moving.target.clone());
         volume.old_copies.retain(|copy| copy.node != moving.target);
         volume.old_copies.push(OldCopy {
@@ -187,6 +188,22 @@ fn commit(draft: &mut Draft<'_>, volumes: Vec<Volume>, moving: &VolumeMove) {
         volume.retry = MoveRetry::default();
         raise_epoch(&mut volume, draft.now());
         draft.put_volume(volume);
+    }
+}
+
+/// Has the services that move with a volume follow the homes of their other volumes. Their own copies
+/// of those stay at the source, and would draw them back.
+fn leave_own_copies(draft: &mut Draft<'_>, moved: &Volume) {
+    let others = draft
+        .volumes()
+        .filter(|it| it.other_copy(&moved.node).is_some());
+    for mut other in others.cloned().collect::<Vec<Volume>>() {
+        for service in moved.users.iter().map(|it| &it.service) {
+            if [other.node_of(service), moved.node_of(service)] == [&moved.node; 2] {
+                other.bind(service, &other.node.clone());
+            }
+        }
+        draft.put_volume(other);
     }
 }
 

@@ -1,11 +1,11 @@
 //! Tasks that start away from their data. The node of such a writer is recorded as another copy at
 //! once. When the writer has run, it stays with that copy, and the last one to leave takes the home along.
 
-use alloc::{format, vec::Vec};
+use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
-    id::Random,
+    id::{NodeId, Random},
     store::Draft,
     time::Timestamp,
     types::{
@@ -52,8 +52,9 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
                 own.unwrap_or_else(|| volume.hostname.clone()),
                 hostname(draft, &task.node),
             );
+            let remedy = uniting_move(draft, task, &copy).unwrap_or_default();
             warnings.push(format!(
-                "started without the data of volume {name}, which is on {home}"
+                "started without the data of volume {name}, which is on {home}{remedy}"
             ));
             volume.message = format!(
                 "{} started on {node} without the data, which is on {home}",
@@ -74,6 +75,19 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
         draft.put_volume(volume);
     }
     task.volume_warning = warnings.join("; ");
+}
+
+/// The advice for a task that one volume holds on its node, while another is on `other`.
+fn uniting_move(draft: &Draft<'_>, task: &Task, other: &NodeId) -> Option<String> {
+    let mut volumes = followed(draft, task)
+        .into_iter()
+        .filter_map(|it| draft.volume(&it.0.name));
+    let (name, host) = (
+        &volumes.find(|it| it.node == task.node)?.name,
+        hostname(draft, other),
+    );
+    let is_possible = draft.node(other)?.accepts_tasks();
+    is_possible.then(|| format!(": `volume move {name} {host}` brings its volumes together"))
 }
 
 /// Records the copy of a writer away from the home, unless that is another instance's.
@@ -194,7 +208,7 @@ fn settle(draft: &Draft<'_>, mut volume: Volume, task: &Task, rng: &mut dyn Rand
     let is_needed = staying
         .iter()
         .any(|it| draft.service_by_name(&it.service).is_some())
-        || (is_available && others.any(|it| it.node == task.node));
+        || (is_available && others.any(|it| *it.node_of(name) == task.node));
     let is_fixed = volume.policy().is_strict() || volume.moving.is_some();
     if is_needed || is_fixed || volume.own_copy(name).is_some() {
         volume.bind(name, &task.node);

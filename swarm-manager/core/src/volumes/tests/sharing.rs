@@ -191,9 +191,15 @@ fn a_task_whose_volumes_have_different_homes_moves_neither() {
     assert_eq!(world.places(&db), ["n2"]);
     assert_eq!(
         world.errors(&db),
-        ["started without the data of volume files, which is on n3"]
+        [
+            "started without the data of volume files, which is on n3: `volume move data n3` brings its volumes together"
+        ]
     );
     assert_eq!(world.cluster.store.volume("files").unwrap().hostname, "n3");
+    world.change(&VolumeChange::Move("n3".into())).unwrap();
+    world.wait(90);
+    assert_eq!(world.restart(&db), ["n3"]);
+    assert_eq!(world.volume().hostname, "n3");
 }
 
 #[test]
