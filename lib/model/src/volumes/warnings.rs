@@ -53,8 +53,9 @@ pub fn of_copies(store: &Store, volume: &Volume) -> Option<String> {
         .filter(|copy| copy.has_data || may_write(&copy.node));
     let others = hostnames(others.filter_map(|copy| store.node(&copy.node)));
     if !others.is_empty() {
+        let first = before_adoption(store, volume).unwrap_or_default();
         return Some(format!(
-            "volume {name} has other data on {others} than on {home}: choose a copy with `volume adopt {name} NODE`"
+            "volume {name} has other data on {others} than on {home}: {first}choose a copy with `volume adopt {name} NODE`"
         ));
     }
     let replaced = store.volume(&volume.replaces);
@@ -68,6 +69,23 @@ pub fn of_copies(store: &Store, volume: &Volume) -> Option<String> {
     Some(format!(
         "volume {name} has begun anew, because its data on {lost} is gone: `volume adopt {name} {home}` accepts that"
     ))
+}
+
+/// The step without which a service would begin another copy again after an adoption.
+fn before_adoption(store: &Store, volume: &Volume) -> Option<String> {
+    volume.users.iter().filter(|it| it.is_active).find_map(|user| {
+        let (own, node) = (&user.service, volume.own_copy(&user.service)?);
+        let mut residents = volume.residents().filter(|it| it.is_active);
+        if let Some(other) = residents.find(|it| it.excludes(user, volume.policy())) {
+            return Some(format!(
+                "{own} counts as a replica of {}, so remove one, or for files give it the label {WRITERS}=many, and then ",
+                other.service
+            ));
+        }
+        let holds = |it: &&Volume| it.node == *node && it.user(own).is_some_and(|it| it.is_active);
+        let (other, home) = (&store.volumes_of_node(node).find(holds)?.name, &volume.hostname);
+        Some(format!("unite the volumes of {own} with `volume move {other} {home}`, and then "))
+    })
 }
 
 /// The nodes that were down at a restore. Its managers are not expected back.
@@ -284,21 +302,23 @@ fn of_writers(
 }
 
 fn of_rival(name: &str, user: &VolumeUser, other: &VolumeUser, policy: VolumePolicy) -> String {
-    let service = &other.service;
-    let effect = if user.waits_for(other, policy) {
-        "stays pending"
-    } else {
-        "may start without the data"
-    };
-    if user.is_instance_of(other) {
-        format!(
-            "{service} writes to volume {name} with the same image and command, so this service counts as a further replica, and {effect}. After a rename, remove {service}"
-        )
-    } else {
-        format!(
-            "volume {name} has {WRITERS}=one, and {service} writes to it: this service {effect}"
-        )
+    let (own, service) = (&user.service, &other.service);
+    if !user.is_instance_of(other) {
+        return format!(
+            "volume {name} has {WRITERS}=one, and {service} writes to it: {own} stays pending"
+        );
     }
+    let (effect, adoption) = if user.waits_for(other, policy) {
+        ("stays pending", "")
+    } else {
+        (
+            "may start without the data",
+            ", and choose its copy with `volume adopt`",
+        )
+    };
+    format!(
+        "{own} has the image and command of {service}, which writes to volume {name}, so it counts as a further replica and {effect}. For files, the label {WRITERS}=many lets them share it. After a rename, remove {service}{adoption}"
+    )
 }
 
 /// The warning for a home that cannot take the service's tasks.

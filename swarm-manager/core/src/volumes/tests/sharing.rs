@@ -65,7 +65,7 @@ fn a_renamed_service_is_a_further_replica_whatever_its_tag_and_environment() {
         let mut spec = database("postgres", policy);
         spec.task.container.image = "docker.io/library/postgres:18".into();
         spec.task.container.env.push("A=1".into());
-        assert!(world.warnings(&spec).ends_with("After a rename, remove db"));
+        assert!(world.warnings(&spec).contains("After a rename, remove db"));
         let renamed = world.create(spec);
         assert_eq!(world.restart(&db), ["n2"]);
         assert_eq!(world.places(&renamed), places);
@@ -91,6 +91,8 @@ fn an_instance_that_never_ran_takes_no_home_away() {
 fn an_adoption_draws_no_second_instance_to_the_chosen_copy() {
     let (mut world, db) = World::with(database("db", ""));
     let renamed = world.create(on("n3", database("postgres", "")));
+    let problem = copies_warning(&world.cluster.store, world.volume()).unwrap();
+    assert!(problem.contains("postgres counts as a replica of db, so remove one"));
     world.adopt("n3", false).unwrap();
     assert_eq!(
         [world.places(&db), world.places(&renamed)],
