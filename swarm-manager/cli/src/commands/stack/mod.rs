@@ -8,6 +8,7 @@ mod ports;
 mod preflight;
 mod release;
 mod remove;
+mod shared_volumes;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

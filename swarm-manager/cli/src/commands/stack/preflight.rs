@@ -95,6 +95,8 @@ pub(super) async fn check(
         .and_then(|()| ports::check_chosen(stack, &plan.services, &swarm.services))
         .map_err(CliError::refused)?;
     let holders = Holders::of(swarm.services.values());
+    let awaits = |spec: &ServiceSpec, key: &str| stack.awaited(&spec.labels).contains(&key);
+    super::shared_volumes::order(&mut plan.services, awaits);
     ports::order(stack, &mut plan.services, &holders, pruned).map_err(CliError::refused)?;
     if swarm.is_release {
         return release::narrow(app, stack, plan, swarm, pruned).await;
