@@ -11,7 +11,7 @@ use swarm_model::{
 };
 
 use super::{Placements, explain::Reason, filter::Filters};
-use crate::volumes::{Place, hostname, places};
+use crate::volumes::{Place, hostname, places, returning};
 
 /// What becomes of a task with volumes.
 pub(super) enum Verdict {
@@ -56,7 +56,13 @@ fn verdict_at(
         return None;
     }
     let filters = Filters::new(task, draft);
-    let Err(reason) = filters.check(&node, placements.usage(&node.id)) else {
+    let mut usage = placements.usage(&node.id).clone();
+    for other in returning(draft, task, &node.id) {
+        if Filters::new(other, draft).check(&node, &usage).is_ok() {
+            usage.add(other, &[]);
+        }
+    }
+    let Err(reason) = filters.check(&node, &usage) else {
         return Some(Verdict::Home(node.id));
     };
     // The leader has changed or the agent restarts, or the task's predecessor has yet to end.

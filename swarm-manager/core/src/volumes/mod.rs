@@ -48,7 +48,7 @@ use swarm_model::{
 
 pub(crate) use failover::note_placed;
 pub(crate) use hold::{Hold, Home, hold, home_of, is_at_home};
-pub(crate) use placement::{Place, has_places, immovable_data, places};
+pub(crate) use placement::{Place, has_places, immovable_data, places, returning};
 pub(crate) use recheck::{begin_recheck, conclude_rechecks};
 pub(crate) use reports::take_report;
 pub(crate) use search::conclude_searches;

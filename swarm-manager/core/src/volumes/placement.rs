@@ -1,6 +1,6 @@
 //! Where the volumes of a task let it run.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::cmp::Reverse;
 
 use swarm_model::{
@@ -151,6 +151,23 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Strin
         }));
     }
     Ok(places)
+}
+
+/// The unplaced tasks that have written a copy on `node` which this one only reads or is new to. They
+/// get the node's room first.
+pub(crate) fn returning<'d>(draft: &'d Draft<'_>, task: &Task, node: &NodeId) -> Vec<&'d Task> {
+    let mut found = BTreeMap::new();
+    for one in ranked(draft, task)
+        .iter()
+        .filter(|it| it.volume.node == *node && !it.is_own())
+    {
+        for user in one.volume.residents() {
+            let tasks =
+                wanted(draft, user).filter(|it| it.node.is_empty() && Some(it.slot) == user.slot);
+            found.extend(tasks.map(|it| (&it.id, it)));
+        }
+    }
+    found.into_values().collect()
 }
 
 /// Fails with the reason if the task can have one of its volumes on no node now.

@@ -348,3 +348,19 @@ fn options_make_no_other_service_of_a_database_but_another_command_does() {
         assert_eq!(world.places(&other) == ["n2"], shares, "{command}");
     }
 }
+
+#[test]
+fn waiting_readers_do_not_get_the_room_that_the_database_frees_for_its_update() {
+    let large = |mut spec: ServiceSpec| {
+        spec.task.resources.reservations.memory_bytes = 6 << 30;
+        spec
+    };
+    let (mut world, db) = World::with(large(database("db", "keep")));
+    // Services take their turns in the order of their random identifiers.
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let mut reader = large(sidecar(name));
+        reader.task.container.mounts[0].read_only = true;
+        world.create(reader);
+    }
+    assert_eq!(world.restart(&db), ["n2"]);
+}
