@@ -306,12 +306,8 @@ fn adopted(
             "{host} has the data of volume {name}: remove the volume there to begin without it"
         )));
     }
-    if has_data
-        && before.other_copies.is_empty()
-        && before.lost_on.is_empty()
-        && before.replaces.is_empty()
-        && before.recheck.is_none()
-    {
+    let is_accepted = before.lost_on.is_empty() && before.replaces.is_empty();
+    if has_data && is_accepted && before.other_copies.is_empty() && before.recheck.is_none() {
         return Ok(before);
     }
     let replaced = other_holders(draft, &before, &node.id);

@@ -87,27 +87,33 @@ fn verdict_at(
         return None;
     }
     let (home, why) = (hostname(draft, &node.id), describe(reason, &node));
+    let advice = advice(draft, &node, awaited_until.is_some());
+    Some(Verdict::Wait(
+        format!("{data} is on {home}, which {why}{advice}"),
+        awaited_until,
+    ))
+}
+
+/// The end of the message of a task that waits for a node.
+fn advice(draft: &Draft<'_>, node: &Node, has_deadline: bool) -> String {
+    let home = hostname(draft, &node.id);
     let has_rejoined = node.status.state == NodeState::Down
         && draft
             .nodes()
             .any(|it| it.accepts_tasks() && hostname(draft, &it.id) == home);
-    let advice = if has_rejoined {
+    if has_rejoined {
         format!(
             ": if it has joined again, `node rm --force {}` lets its data be found",
             node.id
         )
-    } else if awaited_until.is_some() {
+    } else if has_deadline {
         format!(
             ": after its wait ({}, 5m by default) the task starts without that data",
             node_wait::WAIT
         )
     } else {
         String::new()
-    };
-    Some(Verdict::Wait(
-        format!("{data} is on {home}, which {why}{advice}"),
-        awaited_until,
-    ))
+    }
 }
 
 /// Why a node cannot take all of these tasks.

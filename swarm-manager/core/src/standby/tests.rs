@@ -200,7 +200,7 @@ fn the_targets_of_cycles_and_moves_get_the_current_credentials_of_the_same_regis
     world.change(&VolumeChange::Move("n3".into())).unwrap();
     assert_eq!(sent_to(&world, "n3"), "renewed");
     world.cluster.update(&db, |it| {
-        it.task.container.image = "other.example/db".into()
+        it.task.container.image = "other.example/db".into();
     });
     assert_eq!(sent_to(&world, "n3"), "");
 }

@@ -161,7 +161,9 @@ pub(super) fn follow_writers(
             let next: Vec<Volume> = left
                 .map(|it| settle(draft, it.clone(), &task, rng))
                 .collect();
-            next.into_iter().for_each(|it| draft.put_volume(it));
+            for volume in next {
+                draft.put_volume(volume);
+            }
         }
     }
     wakes.into_iter().min()

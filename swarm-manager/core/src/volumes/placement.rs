@@ -216,7 +216,10 @@ fn replica_copy<'d>(draft: &'d Draft<'_>, task: &Task) -> Option<(&'d Volume, &'
 
 /// The home of a volume that another service, such as a nightly backup, mounts together with a new one.
 fn neighbour<'d>(draft: &'d Draft<'_>, task: &Task) -> Option<(&'d Volume, &'d Node)> {
-    let names = |it: &Task| Vec::from_iter(followed(draft, it).into_iter().map(|it| it.0.name));
+    let names = |it: &Task| -> Vec<String> {
+        let mounts = followed(draft, it).into_iter();
+        mounts.map(|it| it.0.name).collect()
+    };
     let home = |name: &String| {
         draft
             .volume(name)

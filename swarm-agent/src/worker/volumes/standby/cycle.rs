@@ -103,7 +103,8 @@ pub(super) async fn run(
         let copied = cycle.copy(&mut members).await;
         let close = |it| cycle.close(it, copied.is_ok());
         let closed = block_in_place(|| members.iter_mut().try_for_each(close));
-        copied.and(closed.context(cycle.here()))?;
+        copied?;
+        closed.context(cycle.here())?;
     }
     block_in_place(|| cycle.supersede()).context(cycle.here())?;
     drop(locks);

@@ -187,7 +187,7 @@ fn a_task_whose_volumes_have_different_homes_moves_neither() {
     let app = world.create(spec);
     world.remove(&app);
     world.update(&db, |spec| {
-        spec.task.container.mounts.insert(0, mount("files"))
+        spec.task.container.mounts.insert(0, mount("files"));
     });
     world.wait(90);
     assert_eq!(world.places(&db), ["n2"]);

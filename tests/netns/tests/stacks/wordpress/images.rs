@@ -43,7 +43,7 @@ const IMAGES: [Image; 3] = [
     },
 ];
 
-const MARIADB: &str = r#"#!/bin/sh
+const MARIADB: &str = r"#!/bin/sh
 set -e
 options='--user=mysql --datadir=/var/lib/mysql --skip-name-resolve --innodb-log-file-size=8M'
 [ -d /var/lib/mysql/mysql ] || mariadb-install-db --force --skip-test-db $options
@@ -52,7 +52,7 @@ create database if not exists wordpress;
 grant all on wordpress.* to wordpress identified by '$MARIADB_PASSWORD';
 END
 exec mariadbd $options --skip-ssl --socket=/tmp/socket --init-file=/tmp/init.sql
-"#;
+";
 
 const WORDPRESS: &str = "#!/bin/sh
 set -e
