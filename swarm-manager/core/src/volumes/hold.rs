@@ -16,7 +16,7 @@ pub(crate) enum Hold {
     Free,
     /// It stays through a drain or a changed constraint, until its data has been copied.
     Stays,
-    /// It must stop: its data is elsewhere, or about to be sealed.
+    /// The task must stop: its data is elsewhere, or about to be sealed.
     Evicted,
 }
 
