@@ -2,6 +2,7 @@
 //! reports, and the warnings for users.
 
 mod mounts;
+mod program;
 mod report;
 mod uncovered;
 mod user;

@@ -1,29 +1,15 @@
 //! A service as the user of a volume. Its specification applies at once, and the record has the rest.
 
-use alloc::{format, string::String};
+use alloc::string::String;
 
-use super::Mounted;
+use super::{Mounted, program::program};
 use crate::{
-    hash,
-    image_reference::ImageReference,
     labels::volume::{POLICY, has_many_writers, policy},
     types::{
         Cluster, ContainerSpec, Mount, MountKind, ServiceSpec, Volume, VolumeAccess, VolumeData,
         VolumeMount, VolumePolicy, VolumeUser,
     },
 };
-
-/// The servers that the images of databases run by default.
-const DATABASES: [&str; 8] = [
-    "etcd",
-    "influxd",
-    "mariadbd",
-    "mongod",
-    "mysqld",
-    "postgres",
-    "redis-server",
-    "valkey-server",
-];
 
 /// The entry that a service should have in the record. `mount` is one of `container`.
 pub fn user_of(
@@ -56,23 +42,6 @@ fn as_volume(mount: &Mount) -> Option<(&str, &VolumeMount)> {
         MountKind::Volume(volume) => Some((mount.target.trim_end_matches('/'), volume)),
         MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
     }
-}
-
-fn program(container: &ContainerSpec, target: &str, subpath: &str) -> u64 {
-    let image = ImageReference::parse(&container.image);
-    let repository = image.map_or_else(|_| container.image.clone(), |it| it.familiar_name());
-    let words = [&container.command[..], &container.args].concat();
-    // Options, alone or after the name of the server, tune the image's own command.
-    let is_default = words.first().is_some_and(|first| {
-        first.starts_with('-') || DATABASES.contains(&first.rsplit('/').next().unwrap_or(first))
-    });
-    let command = if is_default {
-        String::new()
-    } else {
-        words.join("\0")
-    };
-    let text = format!("{repository}\n{command}\n{target}\n{subpath}");
-    hash::of_bytes(&[text.as_bytes()])
 }
 
 /// The writers that an earlier release has brought together stay together.

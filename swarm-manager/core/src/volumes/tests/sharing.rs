@@ -337,6 +337,7 @@ fn options_make_no_other_service_of_a_database_but_another_command_does() {
     for (command, shares) in [
         ("postgres -c max_connections=50", false),
         ("/usr/sbin/mariadbd", false),
+        ("sh -c exec docker-entrypoint.sh postgres", false),
         ("--max-connections=50", false),
         ("pg_receivewal -D /wal", true),
         ("sh -c backup", true),
