@@ -6,7 +6,8 @@ use swarm_model::{
     id::ServiceId,
     labels::volume::STANDBY,
     requests::VolumeChange,
-    types::{Availability, CycleFault, Generation, MovePhase, ServiceSpec, Standby},
+    store::Draft,
+    types::{Availability, CycleFault, Generation, MovePhase, OtherCopy, ServiceSpec, Standby},
     volumes::{VolumeFact, VolumeReport},
 };
 
@@ -159,6 +160,25 @@ fn a_task_waits_for_its_lost_home_until_the_operator_promotes_the_copy() {
     world.cluster.register("n2");
     world.run();
     assert_eq!(world.disk("n2").copy, None, "it is set aside");
+}
+
+#[test]
+fn no_promotion_is_advised_that_the_homes_return_would_not_stop() {
+    let (mut world, _) = World::with_standby();
+    world.lose("n2");
+    assert!(world.remedy().unwrap().contains("volume adopt data n1"));
+    let mut volume = world.volume().clone();
+    volume.other_copies.push(OtherCopy {
+        node: id("n1"),
+        has_data: true,
+        ..OtherCopy::default()
+    });
+    let mut draft = Draft::new(&world.cluster.store, world.cluster.now);
+    draft.put_volume(volume);
+    let change = draft.into_transaction();
+    world.cluster.commit(change);
+    let remedy = world.remedy().unwrap();
+    assert!(!remedy.contains("--force"), "{remedy}");
 }
 
 #[test]

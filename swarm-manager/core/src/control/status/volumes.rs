@@ -39,16 +39,22 @@ pub(super) fn promotion(
 ) -> Option<(String, String)> {
     let is_served = volume.is_served_by(store.node(&volume.node));
     let standby = volume.standby.as_ref().filter(|_| !is_served)?;
+    // Beside a service's own copy a promotion takes `--force`, which a home's return would not stop.
+    if volume.other_copy(&standby.copy_node).is_some() {
+        return None;
+    }
     let host = &store
         .node(&standby.copy_node)?
         .description
         .as_ref()?
         .hostname;
     let age = standby.copy.as_ref()?.age(now);
-    // Without the flag, the command chooses the data that a service has left on that node.
-    let has_other_data =
-        volume.node == standby.copy_node || volume.other_copy(&standby.copy_node).is_some();
-    let force = if has_other_data { "--force " } else { "" };
+    // The managers refuse even a forced promotion on a home that has its data again.
+    let force = if volume.node == standby.copy_node {
+        "--force "
+    } else {
+        ""
+    };
     let command = format!("volume adopt {force}{} {host}", volume.name);
     Some((format!("its standby copy on {host} is {age} old"), command))
 }
