@@ -24,6 +24,7 @@ mod page;
 mod policy_table;
 mod private_registry;
 mod service;
+mod sick_hosts;
 mod stacks;
 mod standalone;
 mod volumes;
