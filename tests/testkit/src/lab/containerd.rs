@@ -9,12 +9,17 @@ use std::{
 };
 
 use anyhow::Context as _;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 
-use super::claim::Slot;
+use super::image::{find_binary, write_script};
 use crate::{netns, wait};
 
+/// The containerd of all hosts of a lab, or of one.
 #[derive(Debug)]
-pub(super) struct Containerd {
+pub struct Containerd {
     directory: PathBuf,
     socket: PathBuf,
     process: Option<Child>,
@@ -30,8 +35,8 @@ pub struct TaskProcess {
 }
 
 impl Containerd {
-    pub(super) fn start(slot: &Slot) -> anyhow::Result<Self> {
-        let directory = slot.directory.join("containerd");
+    pub(super) fn start(parent: &Path) -> anyhow::Result<Self> {
+        let directory = parent.join("containerd");
         fs::create_dir_all(&directory)?;
         fs::write(
             directory.join("config.toml"),
@@ -47,10 +52,12 @@ impl Containerd {
     }
 
     /// Starts the process and waits until it responds.
-    pub(super) fn spawn(&mut self) -> anyhow::Result<()> {
+    pub fn spawn(&mut self) -> anyhow::Result<()> {
         let path = self.directory.join("log");
         let log = File::options().create(true).append(true).open(&path)?;
+        let (own, inherited) = (self.directory.join("bin"), std::env::var("PATH")?);
         let process = Command::new("containerd")
+            .env("PATH", format!("{}:{inherited}", own.display()))
             .arg("--config")
             .arg(self.directory.join("config.toml"))
             .stdin(Stdio::null())
@@ -69,14 +76,49 @@ impl Containerd {
     }
 
     /// Kills the process. Containers go on.
-    pub(super) fn kill(&mut self) -> anyhow::Result<()> {
+    pub fn kill(&mut self) -> anyhow::Result<()> {
         let mut process = self.process.take().context("containerd does not run")?;
         process.kill()?;
         process.wait()?;
         Ok(())
     }
 
-    pub(super) fn socket(&self) -> &Path {
+    /// Stops the process with SIGSTOP, or lets it continue. Its socket still takes connections.
+    pub fn set_hung(&self, is_hung: bool) -> anyhow::Result<()> {
+        let signal = if is_hung {
+            Signal::SIGSTOP
+        } else {
+            Signal::SIGCONT
+        };
+        Ok(kill(Pid::from_raw(self.pid()?), signal)?)
+    }
+
+    pub fn pid(&self) -> anyhow::Result<i32> {
+        let process = self.process.as_ref().context("containerd does not run")?;
+        Ok(process.id().try_into()?)
+    }
+
+    /// Makes `runc create` fail with "input/output error", until [`Self::repair_runc`].
+    pub fn break_runc(&self) -> anyhow::Result<()> {
+        let script = format!(
+            r#"#!/bin/sh
+case "$*" in *" create "*)
+    while [ "$1" != --log ]; do shift; done
+    echo '{{"level":"error","msg":"input/output error"}}' >"$2"
+    exit 1
+esac
+exec {} "$@"
+"#,
+            find_binary("runc")?.display()
+        );
+        write_script(&self.directory, "bin/runc", &script)
+    }
+
+    pub fn repair_runc(&self) -> anyhow::Result<()> {
+        Ok(fs::remove_file(self.directory.join("bin/runc"))?)
+    }
+
+    pub fn socket(&self) -> &Path {
         &self.socket
     }
 
@@ -90,7 +132,7 @@ impl Containerd {
         ])?))
     }
 
-    pub(super) fn ctr(&self, words: &[&str]) -> anyhow::Result<String> {
+    pub fn ctr(&self, words: &[&str]) -> anyhow::Result<String> {
         netns::run(
             Command::new("ctr")
                 .arg("--address")

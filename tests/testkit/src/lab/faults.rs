@@ -48,7 +48,7 @@ impl Lab {
         }
         self.kill_containerd()?;
         let containerd = self.directory().join("containerd");
-        teardown::stop(&self.claim.slot, &containerd)?;
+        teardown::stop(&containerd)?;
         for host in self.hosts() {
             host.power_off()?;
         }

@@ -19,7 +19,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{Plan, builder, claim::Slot, teardown};
+use super::{Containerd, Plan, builder, claim::Slot, teardown};
 use crate::{
     netns::{Netns, run},
     processes, wait,
@@ -66,6 +66,7 @@ pub struct Host {
     /// Its environment, likewise. A later entry takes precedence.
     variables: Vec<(String, String)>,
     agent: Option<Child>,
+    pub(super) own_containerd: Option<Containerd>,
 }
 
 /// Makes the directories of a host that has just been switched on.
@@ -111,6 +112,7 @@ impl Host {
             options: Vec::new(),
             variables: Vec::new(),
             agent: None,
+            own_containerd: None,
         })
     }
 
@@ -185,6 +187,33 @@ impl Host {
 
     pub fn log(&self) -> PathBuf {
         self.directory.join("agent.log")
+    }
+
+    /// Gives the host a containerd that no other host uses. Call it before the first agent starts.
+    pub fn start_own_containerd(&mut self) -> anyhow::Result<()> {
+        let own = Containerd::start(&self.directory)?;
+        own.socket().clone_into(&mut self.shared.containerd);
+        self.own_containerd = Some(own);
+        Ok(())
+    }
+
+    /// The containerd from [`Self::start_own_containerd`].
+    pub fn containerd(&mut self) -> anyhow::Result<&mut Containerd> {
+        let own = self.own_containerd.as_mut();
+        own.context("the host has no containerd of its own")
+    }
+
+    /// The directory in which the host's own containerd keeps images and snapshots.
+    pub fn containerd_root(&self) -> PathBuf {
+        self.directory.join("containerd/root")
+    }
+
+    /// Switches off a host with its own containerd. Its [disks](super::Disk) are unmounted.
+    pub fn cut_power(&mut self) -> anyhow::Result<()> {
+        self.kill_agent()?;
+        self.containerd()?.kill()?;
+        self.power_off()?;
+        Ok(fs::remove_dir_all(self.directory.join("containerd/state"))?)
     }
 
     /// Gives the next agent that is started a further option, `--name=value`.
@@ -304,7 +333,7 @@ impl Host {
 
     /// Ends the host's processes, and leaves nothing of it but its disk and its NIC.
     pub(super) fn power_off(&self) -> anyhow::Result<()> {
-        teardown::stop(&self.shared.slot, &self.directory)?;
+        teardown::stop(&self.directory)?;
         fs::remove_dir_all(self.directory.join("run"))?;
         let links = self.exec("ip", &["-oneline", "link"])?;
         for interface in ["swhost0", "swlocal0", "swtunnel"] {

@@ -14,6 +14,7 @@
 mod builder;
 mod claim;
 mod containerd;
+mod disk;
 mod dockerd;
 mod evidence;
 mod faults;
@@ -29,10 +30,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use self::{claim::Claim, containerd::Containerd, image::Image, registry::Registry};
+use self::{claim::Claim, image::Image, registry::Registry};
 pub use self::{
     claim::{remove_stale, stop_kept},
-    containerd::TaskProcess,
+    containerd::{Containerd, TaskProcess},
+    disk::Disk,
     dockerd::Dockerd,
     host::Host,
     image::{Layer, Start, busybox, copy_with_libraries, find_binary, write_script},
@@ -116,7 +118,7 @@ impl Lab {
         evidence::request(&claim.slot, plan)?;
         let network = network::build(&claim.slot, plan)?;
         let registry = Registry::start(&claim.slot, network.registry, network.registry_ip)?;
-        let containerd = Containerd::start(&claim.slot)?;
+        let containerd = Containerd::start(&claim.slot.directory)?;
         registry.push_web_image(&claim.slot)?;
         let mut hosts = Vec::new();
         for (index, (netns, ip)) in network.hosts.into_iter().enumerate() {
@@ -270,9 +272,14 @@ impl Lab {
         &self.claim.slot.directory
     }
 
+    /// The containerd that a host uses: its own, or that of all.
+    pub fn containerd_of<'a>(&'a self, host: &'a Host) -> &'a Containerd {
+        host.own_containerd.as_ref().unwrap_or(&self.containerd)
+    }
+
     /// Running tasks of a host, as containerd knows them.
     pub fn tasks(&self, host: &Host) -> anyhow::Result<Vec<TaskProcess>> {
-        self.containerd.tasks(host.containerd_namespace())
+        self.containerd_of(host).tasks(host.containerd_namespace())
     }
 
     /// The IDs of a service's containers on a host, running or not.
@@ -280,7 +287,9 @@ impl Lab {
         let filter = format!(r#"labels."com.docker.swarm.service.name"=="{service}""#);
         let namespace = ["--namespace", host.containerd_namespace()];
         let list = ["containers", "list", "--quiet", &filter];
-        let ids = self.ctr(&[&namespace[..], &list].concat())?;
+        let ids = self
+            .containerd_of(host)
+            .ctr(&[&namespace[..], &list].concat())?;
         Ok(ids.lines().map(str::to_owned).collect())
     }
 

@@ -51,9 +51,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[expect(clippy::print_stderr, reason = "lost logs must not stop the teardown")]
 pub(super) fn remove(slot: &Slot) -> anyhow::Result<()> {
+    thaw_below(&slot.directory)?;
     let evidence = Evidence::of(slot);
     let counters = evidence.as_ref().map_or(Ok(()), Evidence::save_counters);
-    stop(slot, &slot.directory)?;
+    stop(&slot.directory)?;
     let logs = evidence.as_ref().map_or(Ok(()), Evidence::save_logs);
     if let Err(error) = counters.and(logs) {
         eprintln!("cannot save the logs of {}*: {error}", slot.prefix());
@@ -69,9 +70,9 @@ pub(super) fn remove(slot: &Slot) -> anyhow::Result<()> {
 
 /// Ends the processes whose files are below `directory`, a part of the lab or all of it, and
 /// removes what the kernel has of them.
-pub(super) fn stop(slot: &Slot, directory: &Path) -> anyhow::Result<()> {
+pub(super) fn stop(directory: &Path) -> anyhow::Result<()> {
     // Read first, because containerd removes the file that names the socket when the shim dies.
-    let shim_sockets = shim_sockets(&slot.directory);
+    let shim_sockets = shim_sockets(directory);
     let cgroups = kill_all(directory)?;
     unmount_below(directory)?;
     // Deepest first. A cgroup that a process still uses stays, which harms nothing.
@@ -233,9 +234,12 @@ fn remove_empty(cgroup: &Path) -> anyhow::Result<()> {
 
 /// Sockets of shims lie in one directory for the whole machine; each bundle names its own.
 fn shim_sockets(directory: &Path) -> Vec<PathBuf> {
-    let tasks = directory.join("containerd/state/io.containerd.runtime.v2.task");
-    let bundles = entries(&tasks)
-        .into_iter()
+    // The directory is that of a lab, of a host or of a containerd.
+    let owners = entries(directory).into_iter().chain([directory.to_owned()]);
+    let bundles = owners
+        .map(|it| it.join("containerd"))
+        .chain([directory.to_owned()])
+        .flat_map(|it| entries(&it.join("state/io.containerd.runtime.v2.task")))
         .flat_map(|namespace| entries(&namespace));
     bundles
         .filter_map(|bundle| fs::read_to_string(bundle.join("address")).ok())
@@ -247,6 +251,20 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory)
         .map(|entries| entries.flatten().map(|entry| entry.path()).collect())
         .unwrap_or_default()
+}
+
+/// Thaws the lab's disks, because a process that waits for a frozen one cannot be killed.
+fn thaw_below(directory: &Path) -> anyhow::Result<()> {
+    let mountinfo = fs::read_to_string("/proc/self/mountinfo")?;
+    let disks = mountinfo.lines().filter(|it| it.contains(" /dev/loop"));
+    for mount in disks.flat_map(|line| mounts_below(directory, line)) {
+        // The command fails for a disk that is not frozen.
+        Command::new("fsfreeze")
+            .arg("--unfreeze")
+            .arg(mount)
+            .output()?;
+    }
+    Ok(())
 }
 
 /// Unmounts everything below a directory, the last mounted first. Unmounting a bpffs lets go of
