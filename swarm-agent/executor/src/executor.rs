@@ -39,7 +39,8 @@ use crate::{ContainerFiles, Error, ImageStore, Limit, PluginVolumes, Timestamp, 
 /// itself goes on waiting while containerd is restarted.
 #[async_trait]
 pub trait Executor: ImageStore + fmt::Debug {
-    /// Name and version of what runs the containers. Fails when it cannot be reached.
+    /// Name and version of what runs the containers. Also the probe of the runtime: it fails with
+    /// [`Error::Unreachable`] within 20 s.
     async fn runtime(&self) -> Result<Runtime, Error>;
 
     /// Makes a container of a local image, without starting it. Registry credentials in the

@@ -12,8 +12,18 @@ use crate::ContainerId;
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot connect to containerd at {}: {reason}", socket.display())]
-    Unreachable { socket: PathBuf, reason: String },
+    /// A call has got no reply. It may have taken effect, or still do so.
+    #[error(
+        "{} containerd at {}: {reason}",
+        if *timed_out { "timed out waiting for" } else { "cannot connect to" },
+        socket.display()
+    )]
+    Unreachable {
+        socket: PathBuf,
+        reason: String,
+        /// The connection stands, but containerd or a shim hangs.
+        timed_out: bool,
+    },
     #[error("containerd: {call}: {message}")]
     Containerd {
         call: &'static str,

@@ -66,6 +66,7 @@ impl FailingExecutor {
         let up = awake.is_ok_and(|availability| *availability == Availability::Up);
         let behind = self.behind.as_deref().filter(|_| up);
         behind.ok_or_else(|| Error::Unreachable {
+            timed_out: false,
             socket: self.socket.clone(),
             reason: "connection refused".to_owned(),
         })

@@ -39,6 +39,7 @@ impl Api {
         let unreachable = |reason: String| Error::Unreachable {
             socket: socket.to_owned(),
             reason,
+            timed_out: false,
         };
         let channel = containerd_client::connect(socket)
             .await
@@ -104,7 +105,11 @@ impl Api {
                 } else {
                     status.message().to_owned()
                 };
-                return Error::Unreachable { socket, reason };
+                return Error::Unreachable {
+                    socket,
+                    reason,
+                    timed_out: false,
+                };
             }
             Error::Containerd {
                 call,
