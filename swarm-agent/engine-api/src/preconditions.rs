@@ -9,6 +9,8 @@ use swarm_model::types::{Node, Reachability};
 
 use crate::{HostError, http::error::ApiError};
 
+const NOT_STARTED: &str = "The node has not started, and leaving erases what may be the only copy of the swarm's state. `swarm-manager status` says why, and `swarm-manager recover --backup FILE` saves the state. Use `--force` to ignore this message.";
+
 /// Why this node cannot serve requests about the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotManager {
@@ -36,7 +38,7 @@ pub enum NotManager {
         "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it."
     )]
     Locked,
-    /// Its certificate has expired.
+    /// It is a worker whose certificate has expired.
     #[error("Swarm certificates have expired. To replace them, leave the swarm and join again.")]
     Expired,
 }
@@ -50,11 +52,14 @@ impl From<NotManager> for HttpError {
 /// Fails if this node cannot serve requests about the cluster.
 pub fn check_manager(membership: &Membership) -> Result<(), NotManager> {
     match membership.state {
-        _ if membership.certificate_expired => Err(NotManager::Expired),
+        // The advice to leave is for workers. A manager serves its own host without a certificate.
+        _ if membership.certificate_expired && !membership.holds_swarm_state() => {
+            Err(NotManager::Expired)
+        }
         MembershipState::Inactive => Err(NotManager::NoSwarm),
         MembershipState::Locked => Err(NotManager::Locked),
         MembershipState::Pending | MembershipState::Active | MembershipState::Error => {
-            match (membership.control_available, membership.manager) {
+            match (membership.control_available, membership.holds_swarm_state()) {
                 (true, _) => Ok(()),
                 (false, true) => Err(NotManager::NotReady {
                     reason: membership.error.clone(),
@@ -116,8 +121,11 @@ pub fn check_leave(
         | MembershipState::Locked
         | MembershipState::Error => {}
     }
-    if force || !membership.manager {
+    if force || !membership.holds_swarm_state() {
         return Ok(());
+    }
+    if !membership.manager {
+        return Err(may_not_leave(NOT_STARTED));
     }
     let Some(nodes) = nodes else {
         return Err(quorum_warning(
@@ -209,11 +217,13 @@ mod tests {
         ] {
             assert_eq!(check_manager(&membership), expected, "{membership:?}");
         }
-        let expired = Membership {
-            certificate_expired: true,
-            ..at(Active, true, true)
-        };
-        assert_eq!(check_manager(&expired), Err(NotManager::Expired));
+        for (manager, expected) in [(false, Err(NotManager::Expired)), (true, Ok(()))] {
+            let expired = Membership {
+                certificate_expired: true,
+                ..at(Active, manager, manager)
+            };
+            assert_eq!(check_manager(&expired), expected);
+        }
     }
 
     #[test]

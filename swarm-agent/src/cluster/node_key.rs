@@ -36,7 +36,7 @@ pub(crate) enum IdentityError {
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
     /// A file is missing.
-    #[error("no certificate in {0}; leave the swarm with --force and join again")]
+    #[error("no certificate in {0}. {RECOVERY}")]
     Missing(String),
     /// A file is missing, empty or truncated.
     #[error("{} is {problem}. {RECOVERY}", path.display())]

@@ -91,7 +91,7 @@ pub(crate) enum NetworkError {
     NoIpv6(&'static str),
     /// A plan without them would cut them off.
     #[error(
-        "tasks are running, but this node has not started or has lost its assignments, so the network cannot be changed; see the error in `docker info`, or leave the swarm"
+        "tasks are running, but this node has not started or has lost its assignments, so the network cannot be changed; see the error in `docker info`"
     )]
     UnknownTasks,
 }

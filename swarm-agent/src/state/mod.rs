@@ -30,7 +30,7 @@ pub(crate) use self::tasks::{LocalTask, LocalTasks};
 use crate::host::interfaces::Announced;
 
 /// What to do about a lost part of the node's identity, which nothing on this host can rebuild.
-pub(crate) const RECOVERY: &str = "Put a copy of the file back and restart the agent. Or run `swarm-manager swarm leave --force`, which keeps the volumes, and join again. On the only manager that deletes the swarm's state: first save it with `swarm-agent shutdown` and `swarm-manager recover --backup FILE`, then `swarm-manager restore` it";
+pub(crate) const RECOVERY: &str = "Put a copy of the file back and restart the agent. Without a copy, the node has to leave the swarm, which keeps its volumes, and join again. On the only manager, first save the swarm with `swarm-agent shutdown` and `swarm-manager recover --backup FILE`, and afterwards `swarm-manager restore` it";
 
 /// Why state could not be kept or read.
 #[derive(Debug, thiserror::Error)]
@@ -249,6 +249,20 @@ impl StateDir {
             return Ok(());
         }
         write_json(&self.root.join("node.json"), &node)
+    }
+
+    /// Whether any part of a Raft state is on disk. A directory that cannot be read may have one.
+    pub(crate) fn has_manager_state(&self) -> bool {
+        let may_exist = |name| {
+            self.root
+                .join("manager")
+                .join(name)
+                .try_exists()
+                .unwrap_or(true)
+        };
+        ["raft.redb", "raft.journal", "snapshots"]
+            .into_iter()
+            .any(may_exist)
     }
 
     /// Forgets the manager's data: the node is a worker from now on.

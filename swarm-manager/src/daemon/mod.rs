@@ -367,7 +367,8 @@ impl Manager {
         let file = database_file(&self.settings.state_dir);
         format!(
             "{} is missing: this manager has no state, and joins again if other managers are \
-             alive. If none is, run `swarm-manager swarm leave --force`, then `swarm-manager \
+             alive. If none is, copy its directory to a safe place, \
+             run `swarm-manager swarm leave --force`, then `swarm-manager \
              restore` with a backup",
             file.display()
         )
@@ -460,7 +461,10 @@ impl Manager {
         .await?;
         let running = self.serve(raft, identity, listener)?;
         let announce = Self::announce_address(Arc::clone(&running));
-        tokio::spawn(running.stop.clone().run_until_cancelled_owned(announce));
+        swarm_loops::spawn(
+            "announce-address",
+            running.stop.clone().run_until_cancelled_owned(announce),
+        );
         tracing::info!("started with the state on disk");
         Ok(())
     }
@@ -480,10 +484,10 @@ impl Manager {
             }
         })?;
         let (drive, leading) = drive::new((*raft).clone());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(leading.run()));
+        swarm_loops::spawn_until("leader", stop.clone().cancelled_owned(), leading.run());
         let rounds = Arc::new(Rounds::new(raft.store().clone()));
         let dispatch = Arc::clone(&rounds).run(drive.awaited());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(dispatch));
+        swarm_loops::spawn_until("dispatcher", stop.clone().cancelled_owned(), dispatch);
         let running = Arc::new(Running {
             drive,
             raft,
@@ -497,7 +501,7 @@ impl Manager {
         self.running.store(Some(Arc::clone(&running)));
         self.note(None);
         let manager = Arc::clone(self);
-        self.servers.spawn(async move {
+        let server = async move {
             let Remote { nodes, anonymous } = incoming;
             let serve = |incoming, calls| {
                 process::serve(Arc::clone(&manager), incoming, calls, stop.clone())
@@ -508,7 +512,9 @@ impl Manager {
                 tracing::error!(%error, "the server on the TCP port has stopped");
                 manager.note(Some(error.to_string()));
             }
-        });
+        };
+        self.servers
+            .spawn(swarm_loops::supervised("tcp-server", server));
         self.spawn_upkeep(&running);
         Ok(running)
     }
@@ -516,19 +522,20 @@ impl Manager {
     /// Starts the tasks that compact the log, pause Raft's timer, rotate the disk's keys and notice
     /// a failure of Raft.
     fn spawn_upkeep(self: &Arc<Self>, running: &Arc<Running>) {
+        let stopped = || running.stop.clone().cancelled_owned();
         let compaction = compaction::run((*running.raft).clone());
-        tokio::spawn(running.stop.clone().run_until_cancelled_owned(compaction));
+        swarm_loops::spawn_until("compaction", stopped(), compaction);
         let ticks = ticks::run((*running.raft).clone());
-        tokio::spawn(running.stop.clone().run_until_cancelled_owned(ticks));
+        swarm_loops::spawn_until("raft-ticks", stopped(), ticks);
         let keep = autolock::keep(Arc::clone(self), Arc::clone(running));
-        tokio::spawn(running.stop.clone().run_until_cancelled_owned(keep));
+        swarm_loops::spawn_until("autolock", stopped(), keep);
         let plugins = network_plugins::run(Arc::clone(running));
-        tokio::spawn(running.stop.clone().run_until_cancelled_owned(plugins));
+        swarm_loops::spawn_until("network-plugins", stopped(), plugins);
         let (manager, raft) = (Arc::clone(self), running.raft.clone());
         let watch = async move {
             manager.fail(raft.until_failed().await);
         };
-        tokio::spawn(running.stop.clone().run_until_cancelled_owned(watch));
+        swarm_loops::spawn_until("raft-failure", stopped(), watch);
     }
 
     /// Stops being a member. The state on disk is deleted only if `forget` is set.

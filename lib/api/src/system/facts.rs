@@ -141,6 +141,8 @@ pub struct Membership {
     pub control_available: bool,
     /// Whether the node has the role of a manager, even if its manager does not respond.
     pub manager: bool,
+    /// Whether a Raft state is on the disk of a node that has not started, and so has no role.
+    pub has_manager_state: bool,
     /// Whether the node's certificate has expired.
     pub certificate_expired: bool,
     /// The last error. Empty if there is none.
@@ -150,6 +152,11 @@ pub struct Membership {
 }
 
 impl Membership {
+    /// Whether the host holds a copy of the swarm's state, whether or not its node runs.
+    pub const fn holds_swarm_state(&self) -> bool {
+        self.manager || self.has_manager_state
+    }
+
     /// Value of the header `Swarm` in the response to `/_ping`.
     pub fn header(&self) -> &'static str {
         match (self.state, self.manager) {

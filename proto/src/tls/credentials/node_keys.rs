@@ -23,11 +23,13 @@ pub enum SealedKeyError {
     Locked,
     /// The manager does not have the key.
     #[error(
-        "the private key is encrypted with a key that the manager does not have; leave the swarm with --force and join again"
+        "the private key is encrypted with a key that the manager does not have; save the swarm with `swarm-manager recover --backup FILE` before the node leaves and joins again"
     )]
     UnknownKey,
     /// The text was truncated or changed.
-    #[error("the encrypted private key is damaged; leave the swarm with --force and join again")]
+    #[error(
+        "the encrypted private key is damaged; save the swarm with `swarm-manager recover --backup FILE` before the node leaves and joins again"
+    )]
     Damaged,
 }
 

@@ -31,7 +31,8 @@ pub(crate) fn of_running(options: &Options, manager: ManagerState) -> String {
         Some(error) => error,
         None if manager.phase == Phase::Idle && !database.exists() => format!(
             "{} is missing: this manager has no state, and joins again if other managers are \
-             alive. If none is, run `swarm-manager swarm leave --force`, then `swarm-manager \
+             alive. If none is, copy its directory to a safe place, \
+             run `swarm-manager swarm leave --force`, then `swarm-manager \
              restore` with a backup",
             database.display()
         ),

@@ -16,7 +16,10 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit};
 use swarm_agent_session::{DesiredRole, SessionStatus};
-use swarm_api::{HttpError, system::facts::Membership};
+use swarm_api::{
+    HttpError,
+    system::facts::{Membership, MembershipState},
+};
 use swarm_model::{autolock::SecretKey, error::ControlError, id::NodeId, types::Role};
 use swarm_proto::{
     client::{ControlClient, LocalClient, LogsClient},
@@ -101,9 +104,9 @@ impl Member {
             joining: std::sync::Mutex::default(),
             roles,
         });
-        tokio::spawn(Arc::clone(&member).follow_roles(desired));
+        swarm_loops::spawn("roles", Arc::clone(&member).follow_roles(desired));
         if !has_address {
-            tokio::spawn(Arc::clone(&member).start_when_reachable());
+            swarm_loops::spawn("node-start", Arc::clone(&member).start_when_reachable());
         }
         member
     }
@@ -136,7 +139,10 @@ impl Member {
 
     /// This host's membership. Never waits for a change that is in progress.
     pub(crate) fn membership(&self) -> Membership {
-        self.phase.membership()
+        let mut membership = self.phase.membership();
+        membership.has_manager_state =
+            membership.state == MembershipState::Error && self.parts.state.has_manager_state();
+        membership
     }
 
     /// The control service of this host's manager.

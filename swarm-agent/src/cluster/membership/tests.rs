@@ -4,9 +4,8 @@
 use std::{fs, path::Path};
 
 use swarm_agent_core::datapath::Owner;
-use swarm_agent_engine_api::HostJoin;
+use swarm_agent_engine_api::{HostJoin, preconditions};
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest};
-use swarm_api::system::facts::MembershipState;
 use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
 use swarm_model::types::{Availability, TaskState};
 use tokio::{
@@ -21,12 +20,12 @@ use crate::{state::LocalTask, testing, worker::spec::TASK_LABEL};
 
 const AT_MOST: Duration = Duration::from_secs(10);
 
-/// A host that was a manager until its certificate expired.
+/// A host that was a worker until its certificate expired.
 fn expired(dir: &Path) -> Parts {
     let parts = testing::parts(dir);
     fs::create_dir_all(parts.options.certificates_dir()).unwrap();
-    let credentials = testing::credentials(Role::Manager, testing::PAST);
-    parts.key.save(&credentials, Role::Manager).unwrap();
+    let credentials = testing::credentials(Role::Worker, testing::PAST);
+    parts.key.save(&credentials, Role::Worker).unwrap();
     parts.state.save_node(&testing::node_state()).unwrap();
     parts
 }
@@ -98,6 +97,30 @@ async fn a_damaged_certificate_is_not_reported_as_expired() {
     let seen = member.membership();
     assert_eq!(seen.state, MembershipState::Error);
     assert!(!seen.certificate_expired, "{}", seen.error);
+}
+
+#[tokio::test]
+async fn a_node_that_has_not_started_leaves_without_force_only_if_it_has_no_raft_state() {
+    for damaged in ["node.json", "certificates/node.crt", "tasks.json"] {
+        let dir = tempfile::tempdir().unwrap();
+        let parts = expired(dir.path());
+        fs::write(parts.options.state_dir.join(damaged), "").unwrap();
+        let manager = parts.options.manager_state_dir();
+        fs::create_dir(&manager).unwrap();
+        let member = Member::resume(parts).await;
+        let may_leave =
+            |force| preconditions::check_leave(&member.membership(), None, force).is_ok();
+        assert!(may_leave(false), "{damaged}");
+        for part in ["raft.redb", "raft.journal", "snapshots"] {
+            fs::write(manager.join(part), "").unwrap();
+            assert_eq!(
+                [false, true].map(may_leave),
+                [false, true],
+                "{damaged} {part}"
+            );
+            fs::remove_file(manager.join(part)).unwrap();
+        }
+    }
 }
 
 /// A container of a task, and one of another owner.

@@ -34,10 +34,7 @@ fn key(headers: &HeaderMap) -> Result<SecretKey, HttpError> {
 }
 
 pub(crate) async fn backup(State(api): State<Api>, headers: HeaderMap) -> HandlerResult {
-    // A backup needs no certificate, and is what saves an only manager whose own has expired.
-    let mut membership = api.swarm.membership().await;
-    membership.certificate_expired &= !membership.control_available;
-    preconditions::check_manager(&membership)?;
+    preconditions::check_manager(&api.swarm.membership().await)?;
     let chunks = api.swarm.backup(&key(&headers)?).await?;
     let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((headers, Body::from_stream(chunks)).into_response())
