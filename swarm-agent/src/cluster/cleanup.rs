@@ -17,7 +17,12 @@ use crate::{
 /// crash the next agent finds that there is something left to remove.
 pub(crate) async fn remove(parts: &Parts) -> Vec<String> {
     stop_manager(parts).await;
-    let mut problems = worker::remove_containers(parts.executor.as_ref()).await;
+    let mut problems = match keep_volumes(parts.executor.as_ref(), None).await {
+        Ok(()) => worker::remove_containers(parts.executor.as_ref()).await,
+        Err(error) => vec![format!(
+            "cannot keep the anonymous volumes of tasks: {error}"
+        )],
+    };
     problems.extend(parts.network.leave().await);
     if let Err(error) = wireguard::forget_keys(&parts.options.run_dir) {
         problems.push(format!("keys of encrypted networks: {error}"));
@@ -38,8 +43,7 @@ pub(crate) async fn keep_volumes(
     executor: &dyn Executor,
     service: Option<&String>,
 ) -> Result<(), ExecutorError> {
-    // Containers that cannot be listed cannot be removed either, which is reported then.
-    let mut tasks = executor.list().await.unwrap_or_default();
+    let mut tasks = executor.list().await?;
     tasks.retain(|found| {
         let labels = &found.spec.labels;
         labels.contains_key(TASK_LABEL)
@@ -58,7 +62,7 @@ pub(crate) async fn keep_volumes(
 /// may as well be the only copy of a swarm.
 pub(crate) async fn keep_manager_state(parts: &Parts) -> Result<(), StateError> {
     let directory = parts.options.manager_state_dir();
-    if !directory.join("raft.redb").exists() {
+    if !parts.state.has_manager_state() {
         return Ok(());
     }
     stop_manager(parts).await;

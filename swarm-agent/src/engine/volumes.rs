@@ -13,7 +13,7 @@ use swarm_model::types::{ContainerSpec, MountKind, VolumeDriver};
 use tokio::time::timeout;
 
 use super::LocalHost;
-use crate::cluster::membership::failed;
+use crate::{cluster::membership::failed, worker::VolumeRecords};
 
 /// How long the creation of a container waits for the leader to name a volume's home.
 const HOME_TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,7 +103,19 @@ impl Volumes for LocalHost {
     }
 
     fn service_of(&self, name: &str) -> Option<String> {
-        self.member.phase.volumes().service_of(name)
+        let parts = self.member.parts();
+        if self
+            .member
+            .phase
+            .sessions()
+            .is_some_and(|it| it.borrow().opened > 0)
+        {
+            return self.member.phase.volumes().service_of(name);
+        }
+        // Either file names the node, and the other may be why it has not started.
+        let node = parts.state.node().ok().flatten().map(|it| it.node_id);
+        let node = node.or_else(|| Some(parts.key.peer().ok()?.node_id))?;
+        VolumeRecords::stored(node, &parts.state.assignments().ok()??).service_of(name)
     }
 
     fn is_kept(&self, name: &str) -> bool {

@@ -36,7 +36,7 @@ impl Member {
             return Err(HostError::AlreadyMember);
         }
         let leftover = self.parts().options.manager_state_dir();
-        if leftover.join("raft.redb").exists() {
+        if self.parts().state.has_manager_state() {
             let reason = format!(
                 "{} holds the state of a swarm, which may be newer than the backup; move it away",
                 leftover.display()

@@ -7,7 +7,10 @@ use swarm_agent_core::datapath::Owner;
 use swarm_agent_engine_api::{HostJoin, preconditions};
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest};
 use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
-use swarm_model::types::{Availability, TaskState};
+use swarm_model::{
+    assignments::{Assignment, VolumeInfo, key_of},
+    types::{Availability, TaskState, VolumeData, VolumeUser},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::UnixStream,
@@ -123,6 +126,26 @@ async fn a_node_that_has_not_started_leaves_without_force_only_if_it_has_no_raft
     }
 }
 
+#[tokio::test]
+async fn a_node_that_has_not_started_knows_the_service_that_needs_its_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    let parts = expired(dir.path());
+    let mut info = VolumeInfo::default();
+    (info.volume.name, info.volume.data) = ("data".into(), VolumeData::Present);
+    info.volume.node = testing::node_state().node_id;
+    info.volume.users.push(VolumeUser {
+        service: "db".into(),
+        is_active: true,
+        ..VolumeUser::default()
+    });
+    let volume = Assignment::Volume(info);
+    let file = parts.state.assignments_file([(&key_of(&volume), &volume)]);
+    file.unwrap().write().unwrap();
+    let host = crate::engine::LocalHost::resume(parts).await.unwrap();
+    let users = ["data", "other"].map(|it| swarm_agent_engine_api::Volumes::service_of(&host, it));
+    assert_eq!(users, [Some("db".to_owned()), None]);
+}
+
 /// A container of a task, and one of another owner.
 async fn containers(executor: &FakeExecutor) -> ContainerId {
     let image = "registry.example/web:1";
@@ -168,7 +191,7 @@ async fn a_node_that_could_not_be_started_leaves_nothing_behind() {
 }
 
 #[tokio::test]
-async fn leaving_names_what_cannot_be_removed_and_removes_the_rest() {
+async fn a_node_stays_a_member_if_its_volumes_cannot_be_kept_or_its_files_not_removed() {
     let dir = tempfile::tempdir().unwrap();
     let parts = Parts {
         executor: Arc::new(FailingExecutor::new("/nonexistent.sock")),
@@ -177,9 +200,8 @@ async fn leaving_names_what_cannot_be_removed_and_removes_the_rest() {
     let state = parts.state.clone();
     let member = Member::resume(parts).await;
     let said = member.leave().await.unwrap_err().to_string();
-    assert!(said.contains("cannot list the containers"), "{said}");
-    assert_eq!(state.node().unwrap(), None, "a restart would be a member");
-    assert_eq!(member.membership(), Membership::default());
+    assert!(said.contains("anonymous volumes"), "{said}");
+    assert!(state.node().unwrap().is_some());
     // If the file that names the node stays, the host remains a member until that file can be
     // removed.
     let dir = tempfile::tempdir().unwrap();
@@ -280,6 +302,11 @@ async fn a_restarted_node_has_the_role_in_its_certificate() {
         assert_eq!(seen.state, MembershipState::Error);
         assert!(seen.error.contains(said), "{}", seen.error);
         assert_eq!(raft.exists(), keeps_state, "{role:?}");
+        let mut entries = fs::read_dir(member.parts().state.root()).unwrap().flatten();
+        assert!(
+            entries.any(|it| it.path().join("raft.redb").exists()),
+            "{role:?}"
+        );
     }
 }
 

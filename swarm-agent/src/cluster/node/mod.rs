@@ -163,13 +163,17 @@ impl Node {
         let managers = watch::Sender::new(state.managers.clone());
         let (stop, stopped) = watch::channel(false);
         let remember = persist_managers(parts.state.clone(), managers.subscribe());
-        tokio::spawn(until(stop.subscribe(), remember));
+        swarm_loops::spawn_until("known-managers", node_stopped(stop.subscribe()), remember);
         let (opened, certificates) = watch::channel(None);
         let (progress, sessions) = watch::channel(SessionStatus::default());
         let (shutting_down, redirected) = (watch::Sender::new(false), watch::Sender::new(()));
         let (plane, live_peers) = (encryption.plane.clone(), encryption.live_peers.subscribe());
         let (tunnel_keys, renew) = (encryption.public_keys.subscribe(), encryption.renew.clone());
-        tokio::spawn(until(stop.subscribe(), encryption.run()));
+        swarm_loops::spawn_until(
+            "wireguard",
+            node_stopped(stop.subscribe()),
+            encryption.run(),
+        );
         let leader = host.leader.clone();
         let connection = Connection {
             key: Arc::clone(&parts.key),
@@ -207,7 +211,7 @@ impl Node {
             sealing: None,
             plane,
             worker,
-            session: tokio::spawn(connection.run(stopped)),
+            session: swarm_loops::spawn("connection", connection.run(stopped)),
             stop,
             shutting_down,
             renew,
@@ -228,7 +232,7 @@ impl Node {
             moved.await;
             end.cancel();
         };
-        tokio::spawn(until(self.stop.subscribe(), noticed));
+        swarm_loops::spawn("address-change", until(self.stop.subscribe(), noticed));
     }
 
     /// Has the agent start again when the cluster has another data path port.
@@ -251,13 +255,15 @@ impl Node {
                 Err(error) => warn!(%error, "cannot save the new data path port"),
             }
         };
-        tokio::spawn(until(self.stop.subscribe(), noticed));
+        swarm_loops::spawn("port-change", until(self.stop.subscribe(), noticed));
     }
 
     /// Keeps a started manager running, and the private key sealed as it says.
     pub(crate) fn manage(&mut self, parts: &Parts, supervisor: Option<Supervisor>) {
         let manager = || parts.options.local_manager();
-        let follow = |_: &Supervisor| tokio::spawn(Arc::clone(&parts.key).follow(manager()));
+        let follow = |_: &Supervisor| {
+            swarm_loops::spawn("node-key", Arc::clone(&parts.key).follow(manager()))
+        };
         self.sealing = supervisor.as_ref().map(follow).map(AbortOnDropHandle::new);
         self.supervisor = supervisor;
     }
@@ -382,7 +388,9 @@ async fn supervise(
         }
         (Role::Manager, running) => Ok(running),
         (Role::Worker, _) => {
-            end_manager(parts, None).await?; // a demotion that an earlier agent began
+            // An earlier agent has begun a demotion, or an operator has put an old certificate back.
+            super::cleanup::keep_manager_state(parts).await?;
+            end_manager(parts, None).await?;
             // Releases before 0.3.0 let the group of `nobody` read the key, also on workers.
             if let Ok(command) = ManagerCommand::new(&parts.options, &parts.state) {
                 command.share_certificates()?;
@@ -415,11 +423,16 @@ async fn end_manager(parts: &Parts, supervisor: Option<Supervisor>) -> Result<()
     parts.state.forget_manager()
 }
 
-/// Runs something until the node stops, or is gone.
-async fn until(mut stop: watch::Receiver<bool>, work: impl Future<Output = ()>) {
+/// Resolves when the node stops, or is gone.
+async fn node_stopped(mut stop: watch::Receiver<bool>) {
+    drop(stop.wait_for(|stop| *stop).await);
+}
+
+/// Runs something to its end, unless the node stops first.
+async fn until(stop: watch::Receiver<bool>, work: impl Future<Output = ()>) {
     tokio::select! {
         () = work => {}
-        ended = stop.wait_for(|stop| *stop) => drop(ended),
+        () = node_stopped(stop) => {}
     }
 }
 

@@ -60,6 +60,22 @@ pub(crate) struct VolumeRecords {
 }
 
 impl VolumeRecords {
+    /// The records in stored assignments, for a node whose worker has none.
+    pub(crate) fn stored(node: NodeId, stored: &Assignments) -> Self {
+        let entry = |info: &VolumeInfo| {
+            let assigned = Assigned {
+                name: info.volume.name.clone(),
+                info: watch::Sender::new(Some(info.clone())),
+                disk: tokio::sync::Mutex::default(),
+            };
+            (assigned.name.clone(), Arc::new(assigned))
+        };
+        let entries = Arc::new(Mutex::new(
+            assignments::volumes(stored).map(entry).collect(),
+        ));
+        Self { node, entries }
+    }
+
     /// A service that wants tasks with the volume, if this node is its home.
     pub(crate) fn service_of(&self, name: &str) -> Option<String> {
         let assigned = lock(&self.entries).get(name).cloned()?;
@@ -141,7 +157,8 @@ impl Volumes {
                         disk: tokio::sync::Mutex::default(),
                     }));
                     let keeper = keeper::run(Arc::clone(host), Arc::clone(assigned));
-                    tokio::spawn(
+                    swarm_loops::spawn(
+                        "volume",
                         host.volumes
                             .closed
                             .clone()

@@ -63,7 +63,7 @@ pub(crate) async fn digest(api: &Api, name: &str, auth: &str) -> Result<ImageDig
 /// because a standby copy needs them.
 pub(crate) async fn needed<'a>(api: &Api, images: &'a [Image]) -> BTreeSet<&'a String> {
     let membership = api.swarm.membership().await;
-    let digests = if membership.manager || membership.state == MembershipState::Locked {
+    let digests = if membership.holds_swarm_state() {
         let services = api.control.services().await.ok();
         services.map(|all| {
             all.iter()
