@@ -1,7 +1,7 @@
 //! The certificate and the trusted root of this node, in the form that connections use. They can be
 //! replaced while connections are open. Also reads the identity of a peer from its certificate.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use rustls::{
@@ -18,7 +18,9 @@ use rustls::{
     sign::CertifiedKey,
 };
 use swarm_model::{
+    ca::Validity,
     id::NodeId,
+    time::Timestamp,
     types::{CertificateIssuer, NodeTls, Role},
 };
 
@@ -44,7 +46,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Reads the subject of a certificate. TLS must already have verified the chain.
+    /// Reads the subject of a certificate. It counts only once TLS has verified the chain.
     pub fn from_der(der: &[u8]) -> Result<Self, TlsError> {
         let cert = parse(der)?;
         let subject = cert.subject();
@@ -74,6 +76,28 @@ impl Peer {
             not_after_secs: cert.validity().not_after.timestamp(),
         })
     }
+
+    /// When the certificate is valid.
+    pub fn validity(&self) -> Validity {
+        let at = |seconds: i64| moment(u64::try_from(seconds).unwrap_or(0));
+        Validity {
+            not_before: at(self.not_before_secs),
+            not_after: at(self.not_after_secs),
+        }
+    }
+}
+
+fn moment(seconds: u64) -> Timestamp {
+    Timestamp::default() + Duration::from_secs(seconds)
+}
+
+/// See [`Validity::verification_time`]. The time is never before `now`, so an unverified
+/// certificate cannot revive an expired chain.
+fn verification_time(leaf: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
+    Peer::from_der(leaf).map_or(now, |peer| {
+        let time = peer.validity().verification_time(moment(now.as_secs()));
+        UnixTime::since_unix_epoch(Duration::from_nanos(time.0))
+    })
 }
 
 /// Everything that changes together when the certificate or the root is replaced.
@@ -205,7 +229,7 @@ impl ServerCertVerifier for Identity {
             intermediates,
             server_name,
             ocsp_response,
-            now,
+            verification_time(end_entity, now),
         )
     }
 
@@ -250,9 +274,11 @@ impl ClientCertVerifier for Identity {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let material = self.material.load();
-        material
-            .clients
-            .verify_client_cert(end_entity, intermediates, now)
+        material.clients.verify_client_cert(
+            end_entity,
+            intermediates,
+            verification_time(end_entity, now),
+        )
     }
 
     fn verify_tls12_signature(

@@ -43,6 +43,23 @@ impl Validity {
     pub fn expired(self, now: Timestamp) -> bool {
         now > self.not_after
     }
+
+    /// Whether it has begun, and has not expired, at `now`.
+    pub fn contains(self, now: Timestamp) -> bool {
+        (self.not_before..=self.not_after).contains(&now)
+    }
+
+    /// The time at which to verify a peer's certificate. One that begins in the future has been
+    /// issued all the same, so a clock is or was wrong. It is accepted up to one lifetime early:
+    /// with clocks further ahead, its node could not have renewed it.
+    pub fn verification_time(self, now: Timestamp) -> Timestamp {
+        let is_near = self.not_before.since(now) <= self.not_after.since(self.not_before);
+        if is_near {
+            now.max(self.not_before)
+        } else {
+            now
+        }
+    }
 }
 
 /// The next renewal of a node's certificate.
@@ -117,6 +134,20 @@ mod tests {
             not_before: at(0),
             not_after: at(100 * HOUR),
         }
+    }
+
+    #[test]
+    fn a_certificate_is_accepted_up_to_a_lifetime_early_and_never_late() {
+        let validity = Validity {
+            not_before: at(200),
+            not_after: at(290),
+        };
+        let seen = [109, 110, 199, 290, 291].map(|now| {
+            let verified = validity.verification_time(at(now));
+            (validity.contains(at(now)), validity.contains(verified))
+        });
+        let (refused, early) = ((false, false), (false, true));
+        assert_eq!(seen, [refused, early, early, (true, true), refused]);
     }
 
     #[test]
