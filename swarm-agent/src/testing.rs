@@ -381,6 +381,13 @@ impl Local for FakeManager {
         Ok(Response::new(wire::Empty {}))
     }
 
+    async fn renew_own_certificate(
+        &self,
+        _request: Request<wire::RenewNodeCertificateRequest>,
+    ) -> Result<Response<wire::NodeCertificate>, Status> {
+        unexpected()
+    }
+
     async fn status(
         &self,
         _request: Request<wire::Empty>,

@@ -243,6 +243,18 @@ impl LocalClient {
         Ok(())
     }
 
+    /// Has the manager sign a certificate for its own node. Needs no leader.
+    pub async fn renew_own_certificate(
+        &self,
+        csr_pem: &str,
+    ) -> Result<NodeCertificate, ControlError> {
+        let request = wire::RenewNodeCertificateRequest {
+            csr_pem: csr_pem.to_owned(),
+        };
+        let mut rpc = self.inner.clone();
+        read(within(MEMBERSHIP_TIMEOUT, rpc.renew_own_certificate(request)).await?)
+    }
+
     /// Gets the manager's status.
     pub async fn status(&self) -> Result<ManagerState, ControlError> {
         let mut rpc = self.inner.clone();

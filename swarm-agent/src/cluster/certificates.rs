@@ -1,7 +1,8 @@
 //! This node's certificate. A new one is written to disk together with its key and root, and all
 //! connections use it from then on. It is renewed before it expires, when the managers ask for it,
 //! and when its private key was on disk unsealed before the swarm was locked.
-//! [`swarm_model::ca::Renewal`] decides when to renew.
+//! [`swarm_model::ca::Renewal`] decides when to renew. A manager whose certificate is not valid by
+//! its host's clock signs the next one itself.
 
 use std::{
     sync::{
@@ -12,10 +13,10 @@ use std::{
 };
 
 use swarm_model::{
-    ca::{Renewal, Validity},
+    backoff::Backoff,
+    ca::Renewal,
     error::ControlError,
     id::Random,
-    time::Timestamp,
     types::{CertificateIssuer, NodeTls, Role},
 };
 use swarm_proto::{
@@ -25,7 +26,7 @@ use swarm_proto::{
 };
 use tokio::{
     sync::{Mutex, watch},
-    time::sleep,
+    time::{Instant, sleep},
 };
 use tracing::{debug, error, info, warn};
 
@@ -37,7 +38,11 @@ use crate::{
 
 /// Longest sleep before the clock is read again: it may have been set, or the host suspended,
 /// meanwhile.
-const POLL_INTERVAL: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Pauses between attempts to replace a certificate that is not valid. The manager may be starting.
+const REPLACE_RETRY: Backoff = Backoff::new(Duration::from_millis(200), POLL_INTERVAL);
+/// Pause after a replacement that is not valid yet either, because the leader's clock is ahead.
+const SKEWED_PAUSE: Duration = Duration::from_mins(10);
 /// Pause before this host's manager is asked again to reload the files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// How a text about an expired certificate begins (Docker's).
@@ -90,7 +95,7 @@ pub(crate) struct Certificates {
 }
 
 impl Certificates {
-    /// Manages an identity that was read from disk. Fails if it has expired.
+    /// Manages an identity that was read from disk. Fails if it is a worker's and has expired.
     pub(crate) fn of(
         options: &Options,
         key: &Arc<NodeKey>,
@@ -122,7 +127,23 @@ impl Certificates {
 
     /// Whether it has expired.
     pub(crate) fn expired(&self) -> bool {
-        validity(&self.identity.this_node()).expired(now())
+        self.identity.this_node().validity().expired(now())
+    }
+
+    fn is_valid(&self) -> bool {
+        self.identity.this_node().validity().contains(now())
+    }
+
+    /// Gets a certificate for a new key from this host's manager and uses it.
+    async fn renew_locally(&self) -> Result<(), CertificateError> {
+        let _alone = self.changing.lock().await;
+        let (csr, manager) = (new_csr()?, self.options.local_manager());
+        let issued = manager.renew_own_certificate(&csr.csr_pem).await?;
+        let role = issued.role;
+        self.keep(&issued.into_credentials(csr.key_pem), role)
+            .await?;
+        info!("certificate renewed by this host's manager");
+        Ok(())
     }
 
     /// Gets a certificate for a new key from a manager (`host:port`) and uses it. Returns the role
@@ -195,10 +216,10 @@ impl Certificates {
     }
 }
 
-/// Fails if the certificate has expired.
+/// Fails if a worker's certificate has expired. A manager renews its own.
 pub(crate) fn check(peer: &Peer) -> Result<(), CertificateError> {
     let now = now();
-    if !validity(peer).expired(now) {
+    if peer.role == Role::Manager || !peer.validity().expired(now) {
         return Ok(());
     }
     Err(CertificateError::Expired {
@@ -231,7 +252,14 @@ impl Renewer {
         let mut facts = self.certificates.facts();
         let mut sealed = self.certificates.key.updates();
         let mut renewal = self.fresh();
+        let (mut last_reading, mut replace_from) = (now(), Instant::now());
         loop {
+            if replace_from <= Instant::now() && !self.replace_invalid().await {
+                replace_from = Instant::now() + SKEWED_PAUSE;
+            }
+            if std::mem::replace(&mut last_reading, now()) > last_reading {
+                renewal = self.fresh(); // the clock was set back, and the plan went by the old one
+            }
             let idle = self.certificates.catch_up().await;
             let issuer = self.trust_roots().await;
             if facts.has_changed().unwrap_or(false) {
@@ -262,9 +290,34 @@ impl Renewer {
         }
     }
 
+    /// Replaces a certificate that is not valid by this host's clock. Returns whether the node has
+    /// a valid one afterwards.
+    async fn replace_invalid(&self) -> bool {
+        let (own, mut pauses) = (&self.certificates, REPLACE_RETRY);
+        while !own.is_valid() {
+            let is_manager = own.identity.this_node().role == Role::Manager;
+            let renewed = if is_manager {
+                own.renew_locally().await
+            } else {
+                self.renew().await
+            };
+            match renewed {
+                Ok(()) => return own.is_valid(),
+                Err(error) if own.expired() && !is_manager => {
+                    error!(%error, "{EXPIRED}. To replace them, leave the swarm and join again.");
+                }
+                Err(error) => {
+                    warn!(%error, "cannot replace a certificate that is not valid by this host's clock; retrying");
+                }
+            }
+            sleep(pauses.pause()).await;
+        }
+        true
+    }
+
     fn fresh(&self) -> Renewal {
         let peer = self.certificates.identity.this_node();
-        Renewal::new(validity(&peer), now(), &mut SystemRandom)
+        Renewal::new(peer.validity(), now(), &mut SystemRandom)
     }
 
     /// Trusts the roots that the managers name. Returns who must have issued our certificate, if
@@ -312,25 +365,7 @@ impl Renewer {
     fn report(&self, error: &CertificateError, renewal: &Renewal) {
         let again = renewal.due().since(now());
         let until = tls::utc(self.certificates.identity.this_node().not_after_secs);
-        if renewal.expired(now()) {
-            error!(%error, %until, "{EXPIRED}. To replace them, leave the swarm and join again.");
-        } else {
-            warn!(%error, %until, ?again, "cannot renew the certificate; retrying");
-        }
-    }
-}
-
-pub(crate) fn validity(peer: &Peer) -> Validity {
-    let moment = |seconds: i64| {
-        Timestamp(
-            u64::try_from(seconds)
-                .unwrap_or(0)
-                .saturating_mul(1_000_000_000),
-        )
-    };
-    Validity {
-        not_before: moment(peer.not_before_secs),
-        not_after: moment(peer.not_after_secs),
+        warn!(%error, %until, ?again, "cannot renew the certificate; retrying");
     }
 }
 

@@ -94,11 +94,6 @@ impl Renewal {
         self.due
     }
 
-    /// Whether the certificate has expired at `now`.
-    pub fn expired(&self, now: Timestamp) -> bool {
-        self.validity.expired(now)
-    }
-
     /// Asks for a renewal soon: the managers want certificates of another issuer, or the key was
     /// stored in plain text. May be called again and again; that does not shorten the pause after a
     /// failure.
@@ -166,8 +161,8 @@ mod tests {
         let now = at(90 * HOUR);
         let renewal = Renewal::new(validity(), now, &mut rng);
         assert_eq!(renewal.due(), now + MIN_INTERVAL);
-        assert!(!renewal.expired(at(100 * HOUR)));
-        assert!(renewal.expired(at(100 * HOUR + 1)));
+        assert!(!validity().expired(at(100 * HOUR)));
+        assert!(validity().expired(at(100 * HOUR + 1)));
     }
 
     #[test]

@@ -15,11 +15,11 @@ use tokio::{
 };
 use tracing::error;
 
-use super::{NodeError, until};
+use super::{NodeError, node_stopped};
 use crate::{
     cluster::{
         agent_calls::CallHandler,
-        certificates::{Certificates, Renewer, validity},
+        certificates::{Certificates, Renewer},
         log_publisher::LogPublishing,
         node_key::NodeKey,
     },
@@ -86,7 +86,7 @@ impl Connection {
         let identity = certificates.identity();
         let cdi_spec_dirs = self.options.containers.cdi_spec_dirs.clone();
         let checks = check_host(self.findings.clone(), &self.options, Arc::clone(identity));
-        tokio::spawn(until(stop.clone(), checks));
+        swarm_loops::spawn_until("host-checks", node_stopped(stop.clone()), checks);
         let publishing = LogPublishing {
             node: self.state.node_id,
             identity: Arc::clone(identity),
@@ -94,17 +94,17 @@ impl Connection {
             executor: self.executor,
             options: self.options,
         };
-        tokio::spawn(publishing.run(stop.clone()));
+        swarm_loops::spawn("log-publisher", publishing.run(stop.clone()));
         let managers = self.managers.subscribe();
         let calls = self.calls.run(Arc::clone(identity), managers);
-        tokio::spawn(until(stop.clone(), calls));
+        swarm_loops::spawn_until("agent-calls", node_stopped(stop.clone()), calls);
         let (trust, desired) = watch::channel(None);
         let renewing = Renewer {
             certificates: Arc::clone(&certificates),
             managers: self.managers.subscribe(),
             desired,
         };
-        tokio::spawn(renewing.run(stop.clone()));
+        swarm_loops::spawn("certificate-renewal", renewing.run(stop.clone()));
         let description = self.facts.description(identity.facts());
         let missing_devices = devices::follow_missing(&description, cdi_spec_dirs).await;
         let session = Session {
@@ -155,7 +155,7 @@ fn check_host(
             findings.update(|found| {
                 found.disks = disks.unwrap_or_default();
                 found.certificate_expires =
-                    overdue_certificate(validity(&identity.this_node()), now());
+                    overdue_certificate(identity.this_node().validity(), now());
             });
             sleep(CHECK_PERIOD).await;
         }

@@ -400,7 +400,7 @@ async fn supervise(
     }
 }
 
-/// The role in the node's certificate. Fails if the certificate has expired or its key cannot be
+/// The role in the node's certificate. Fails if a worker's has expired or its key cannot be
 /// read, except on a manager whose key is sealed: that one waits to be unlocked.
 fn certified_role(key: &NodeKey) -> Result<Role, NodeError> {
     key.check_files()?;

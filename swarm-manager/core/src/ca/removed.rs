@@ -40,6 +40,12 @@ pub fn check_node_role(store: &Store, node: &NodeId, role: Role) -> Result<(), R
     Ok(())
 }
 
+/// The role for which a manager may sign its own node's certificate, by its own copy of the state.
+/// If it has missed its removal or demotion, [`check_node_role`] on the leader still refuses it.
+pub fn own_role(store: &Store, node: &NodeId) -> Result<Role, Rejection> {
+    Ok(store.node(node).ok_or(Rejection::NoMember)?.role_now())
+}
+
 #[cfg(test)]
 mod tests {
     use alloc::vec::Vec;
@@ -227,6 +233,20 @@ mod tests {
             assert_eq!(forced.is_ok(), works, "{survivor}");
             assert!(store.cluster().unwrap().removed.contains(&id("n2")));
         }
+    }
+
+    #[test]
+    fn a_manager_signs_itself_nothing_that_its_state_denies_it() {
+        let world = World::new(&["n1", "n2"]);
+        let roles = ["n1", "n2", "n3"].map(|name| own_role(&world.store, &id(name)));
+        assert_eq!(
+            roles,
+            [
+                Ok(Role::Manager),
+                Ok(Role::Worker),
+                Err(Rejection::NoMember)
+            ]
+        );
     }
 
     #[test]

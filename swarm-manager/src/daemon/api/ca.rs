@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use swarm_manager_core::{
-    ca::trust_bundle,
+    ca::{own_role, trust_bundle},
     control::{self, NewNode},
 };
 use swarm_model::{
@@ -28,6 +28,7 @@ use crate::{
     ca::{NodeSubject, SignError, sign},
     clock::{SystemRandom, now},
     daemon::Manager,
+    raft::storage::{blocking, rebuild::Contents},
 };
 
 /// The certificate service.
@@ -112,6 +113,30 @@ impl Ca for CaApi {
         let certificate = issue(&cluster, &csr_pem, id.clone(), role).map_err(refuse)?;
         tracing::info!(node = %id, role = ?certificate.role, "certificate renewed");
         Ok(Response::new(certificate.to_wire()))
+    }
+}
+
+impl Manager {
+    /// Signs a certificate for this manager's own node. The root is read from the disk, because a
+    /// restarted manager applies its log only once there is a leader.
+    pub(super) async fn renew_own_certificate(
+        &self,
+        csr_pem: &str,
+    ) -> Result<NodeCertificate, ControlError> {
+        let running = self.running()?;
+        let (node, db) = (running.node_id(), running.raft.db().clone());
+        let read = blocking(move || Contents::read(&db)).await;
+        let unreadable = |error| {
+            ControlError::new(
+                Code::Unavailable,
+                format!("cannot read the state on disk: {error}"),
+            )
+        };
+        let store = read.map_err(unreadable)?.store;
+        let refused = |why| ControlError::new(Code::PermissionDenied, format!("node {node} {why}"));
+        let role = own_role(&store, &node).map_err(refused)?;
+        tracing::warn!(%node, "signing this manager's own certificate: the last one is not valid by this host's clock");
+        issue(cluster(&store)?, csr_pem, node, role)
     }
 }
 

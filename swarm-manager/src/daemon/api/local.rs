@@ -139,6 +139,15 @@ impl Local for LocalApi {
         Ok(Response::new(wire::Empty {}))
     }
 
+    async fn renew_own_certificate(
+        &self,
+        request: Request<wire::RenewNodeCertificateRequest>,
+    ) -> Result<Response<wire::NodeCertificate>, Status> {
+        let csr_pem = request.into_inner().csr_pem;
+        let issued = self.manager.renew_own_certificate(&csr_pem).await;
+        Ok(Response::new(issued.map_err(refuse)?.to_wire()))
+    }
+
     async fn status(
         &self,
         _request: Request<wire::Empty>,
