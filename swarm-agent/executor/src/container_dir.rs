@@ -423,6 +423,7 @@ mod tests {
             code: 7,
             at: Timestamp(5),
             oom_killed: true,
+            oom_of_host: false,
             error: None,
         };
         let history = History {

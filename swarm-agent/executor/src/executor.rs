@@ -299,6 +299,9 @@ pub struct Exit {
     pub at: Timestamp,
     /// It has ended with SIGKILL, after its memory had run out.
     pub oom_killed: bool,
+    /// The memory that has run out was the host's: the container was below its own limit.
+    #[serde(default)]
+    pub oom_of_host: bool,
     /// Why the container could not be started.
     pub error: Option<String>,
 }

@@ -160,6 +160,7 @@ impl FakeExecutor {
             code,
             at,
             oom_killed: false,
+            oom_of_host: false,
             error: None,
         };
         running.container.status = Status::Exited {

@@ -79,6 +79,7 @@ impl Running {
             code,
             at,
             oom_killed: false,
+            oom_of_host: false,
             error: Some(message.to_owned()),
         };
         self.container.status = Status::Exited {

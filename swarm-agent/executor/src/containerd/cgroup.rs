@@ -17,13 +17,47 @@ use crate::spec::ContainerId;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLLS: u32 = 500;
 
-/// Whether the kernel killed a process of the container for its memory limit. To be asked before
+/// Whether the kernel killed a process of the container for lack of memory. To be asked before
 /// the deletion of its task, which removes the cgroup. False when the cgroup cannot be read.
 pub(crate) fn was_oom_killed(cgroups_path: &str) -> bool {
     let [v1, v2] = directories(cgroups_path);
     [v1.join("memory.oom_control"), v2.join("memory.events")]
         .iter()
         .any(|file| fs::read_to_string(file).is_ok_and(|text| kills(&text) > 0))
+}
+
+/// Whether the container's own limit has caused an OOM kill, and not that of the host or a parent
+/// cgroup. `None` when the cgroup cannot be read.
+pub(crate) fn has_hit_memory_limit(cgroups_path: &str) -> Option<bool> {
+    directories(cgroups_path)
+        .iter()
+        .find_map(|it| hit_limit_in(it))
+}
+
+fn hit_limit_in(cgroup: &Path) -> Option<bool> {
+    // Version 2 counts `oom` where the limit is, and `oom_kill` where the victim is.
+    if let Ok(events) = fs::read_to_string(cgroup.join("memory.events")) {
+        let count = events.lines().find_map(|line| line.strip_prefix("oom "))?;
+        return Some(count != "0");
+    }
+    // Version 1 has only the peak. The charge that has failed may be of several pages.
+    let peak = number(&cgroup.join("memory.max_usage_in_bytes"))?;
+    Some(number(&cgroup.join("memory.limit_in_bytes"))? - peak < 1 << 20)
+}
+
+/// The host's memory in bytes, or the limit of the containers' parent cgroup if that is less.
+pub(crate) fn shared_memory(parent: &str) -> i64 {
+    let [v1, v2] = directories(parent);
+    let limits = [v1.join("memory.limit_in_bytes"), v2.join("memory.max")];
+    let total = nix::sys::sysinfo::sysinfo().map_or(0, |it| it.ram_total().cast_signed());
+    limits
+        .iter()
+        .filter_map(|it| number(it))
+        .fold(total, i64::min)
+}
+
+fn number(file: &Path) -> Option<i64> {
+    fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
 /// Ends what still runs in the container's cgroup: processes that containerd has forgotten, for
@@ -85,6 +119,22 @@ fn kills(text: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_kill_is_the_limits_only_if_the_container_has_reached_it() {
+        for (file, text, expected) in [
+            ("memory.events", "max 9\noom 1\noom_kill 1\n", Some(true)),
+            ("memory.events", "max 9\noom 0\noom_kill 1\n", Some(false)),
+            ("memory.max_usage_in_bytes", "16773120\n", Some(true)),
+            ("memory.max_usage_in_bytes", "9000000\n", Some(false)),
+            ("cgroup.procs", "", None),
+        ] {
+            let cgroup = tempfile::tempdir().unwrap();
+            fs::write(cgroup.path().join("memory.limit_in_bytes"), "16777216\n").unwrap();
+            fs::write(cgroup.path().join(file), text).unwrap();
+            assert_eq!(hit_limit_in(cgroup.path()), expected, "{text}");
+        }
+    }
 
     #[test]
     fn oom_kills_are_counted_with_both_cgroup_versions() {

@@ -13,12 +13,14 @@ use swarm_model::types::Ulimit;
 use tokio::net::UnixStream;
 
 use super::client::Api;
-use super::{ContainerdConfig, Engine};
+use super::{ContainerdConfig, Engine, cgroup};
 use crate::executor::Runtime;
 use crate::host::{HostFeatures, cgroup_tree};
 use crate::{Error, host};
 
 pub(crate) const RUNC: &str = "runc";
+/// The bit in a mask of capabilities.
+const CAP_SYS_RESOURCE: u64 = 1 << 24;
 const SHIM_PREFIX: &str = "io.containerd.";
 const RUNC_SHIM: &str = "io.containerd.runc.v2";
 
@@ -74,8 +76,14 @@ async fn open_files(socket: &Path) -> Option<i64> {
 pub(super) async fn host_features(config: &ContainerdConfig) -> HostFeatures {
     let status = process_file(&config.socket, "status").await;
     let missing = status.and_then(|status| host::missing_capabilities(&status));
+    let users = fs::read_to_string("/proc/self/uid_map");
+    let is_in_user_namespace =
+        users.is_ok_and(|map| !map.split_whitespace().eq(["0", "0", "4294967295"]));
     HostFeatures {
         missing_capabilities: missing.unwrap_or(0),
+        refuses_negative_oom_scores: is_in_user_namespace
+            || missing.is_none_or(|mask| mask & CAP_SYS_RESOURCE != 0),
+        memory_bytes: cgroup::shared_memory(&config.cgroup_parent),
         ..HostFeatures::read(Path::new("/"))
     }
 }

@@ -67,6 +67,10 @@ pub(crate) struct HostFeatures {
     pub(crate) thermal_paths: Vec<String>,
     /// The capabilities that containerd cannot give, as a mask of their numbers.
     pub(crate) missing_capabilities: u64,
+    /// containerd lacks `CAP_SYS_RESOURCE` in the initial user namespace, as in an LXC container.
+    pub(crate) refuses_negative_oom_scores: bool,
+    /// The memory that all containers share. 0 if it is not known.
+    pub(crate) memory_bytes: i64,
 }
 
 impl HostFeatures {
@@ -92,7 +96,7 @@ impl HostFeatures {
             },
             kernel: kernel.unwrap_or_default().trim().to_owned(),
             thermal_paths: counters.collect(),
-            missing_capabilities: 0,
+            ..Self::default()
         }
     }
 

@@ -6,7 +6,8 @@
 //!
 //! | what the option concerns | where its line is |
 //! |---|---|
-//! | the process: arguments, user, rights, limits, `oom_score_adj` | `process::process` |
+//! | the process: arguments, user, rights, limits | `process::process` |
+//! | its `oom_score_adj` | `oom_score::of` |
 //! | namespaces, cgroup, devices, kernel parameters | `linux::linux` |
 //! | files and directories | `mounts::all` |
 //! | what only a standalone or privileged container has | `standalone::apply` |
@@ -25,6 +26,7 @@ pub(crate) mod host_edits;
 pub(crate) mod init;
 pub(crate) mod linux;
 pub(crate) mod mounts;
+mod oom_score;
 pub(crate) mod plugin;
 pub(crate) mod process;
 pub(crate) mod seccomp;
@@ -105,8 +107,11 @@ pub(crate) fn build(
     if options.as_ref().is_some_and(|it| it.privileged) {
         capabilities = process::all_capabilities(host);
     }
+    let mut process = process::process(id, spec, image, prepared, args, &capabilities)?;
+    let score = i32::try_from(oom_score::of(setup, host)).map_err(invalid)?;
+    process.set_oom_score_adj(Some(score));
     let mut document = assemble(
-        process::process(id, spec, image, prepared, args, &capabilities)?,
+        process,
         root("rootfs".into(), spec.read_only),
         mounts,
         linux::linux(setup, prepared, &capabilities)?,

@@ -200,14 +200,12 @@ pub(crate) fn process(
     let limits = limits.map(|limit| (limit.name.to_ascii_lowercase(), limit));
     let limits = limits.collect::<BTreeMap<_, _>>().into_values().map(rlimit);
     let profile = Some(&prepared.apparmor_profile).filter(|name| !name.is_empty());
-    let score = i32::try_from(spec.oom_score_adj).map_err(invalid)?;
     let mut process = new(args, environment(id, spec, image), workdir, capabilities);
     process
         .set_terminal(Some(spec.tty))
         .set_user(user(&prepared.user))
         .set_no_new_privileges(Some(spec.privileges.no_new_privileges))
         .set_rlimits(Some(limits.collect::<Result<_, _>>()?))
-        .set_oom_score_adj(Some(score))
         .set_apparmor_profile(profile.cloned());
     Ok(process)
 }

@@ -34,6 +34,17 @@ use crate::support::{
     DEADLINE, World, id, output, read, run_script, shell, standalone, wait_for_line, within,
 };
 
+/// The score of a task without a reservation, which depends on whether scores can be negative here.
+fn default_oom_score() -> i32 {
+    let mut lower = std::process::Command::new("sh");
+    lower.args(["-c", "echo -1000 > /proc/self/oom_score_adj"]);
+    if lower.output().unwrap().status.success() {
+        0
+    } else {
+        1000
+    }
+}
+
 /// The same container with another specification.
 fn with(setup: &ContainerSetup, spec: ContainerSpec) -> ContainerSetup {
     ContainerSetup {
@@ -123,8 +134,9 @@ async fn a_container_sees_what_was_asked_for() {
     )
     .await;
     // Docker's 14 capabilities; a masked file is empty.
-    let expected = "CapBnd:\t00000000a80425fb\n0\n0\n0\nno mount\nno ns\n1\n1\n";
-    assert_eq!((code, printed.as_str()), (0, expected));
+    let score = default_oom_score();
+    let expected = format!("CapBnd:\t00000000a80425fb\n0\n{score}\n0\nno mount\nno ns\n1\n1\n");
+    assert_eq!((code, printed), (0, expected));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,7 +212,10 @@ async fn limits_reach_the_cgroup_and_an_oom_kill_is_reported() {
     executor.create(&id("oom"), &setup).await.unwrap();
     executor.start(&id("oom")).await.unwrap();
     let exit = within(executor.wait(&id("oom"))).await.unwrap();
-    assert_eq!((exit.code, exit.oom_killed), (137, true));
+    assert_eq!(
+        (exit.code, exit.oom_killed, exit.oom_of_host),
+        (137, true, false)
+    );
     assert!(executor.inspect(&id("oom")).await.unwrap().oom_killed);
 }
 

@@ -158,8 +158,12 @@ impl Engine {
             let is_unreported_oom =
                 !history.oom_killed && cgroup::was_oom_killed(&self.record(id).await?.cgroups_path);
             history.oom_killed |= is_unreported_oom;
+            let oom_killed = history.oom_killed && code == 128 + SIGKILL;
             let exit = Exit {
-                oom_killed: history.oom_killed && code == 128 + SIGKILL,
+                oom_killed,
+                oom_of_host: oom_killed
+                    && cgroup::has_hit_memory_limit(&self.record(id).await?.cgroups_path)
+                        == Some(false),
                 ..exit_of(code, at)
             };
             history.exit = Some(exit.clone());
@@ -374,6 +378,7 @@ fn exit_of(code: u32, at: Timestamp) -> Exit {
         code,
         at,
         oom_killed: false,
+        oom_of_host: false,
         error: None,
     }
 }

@@ -119,6 +119,7 @@ fn status(record: &Record, history: &History, task: Option<&Process>) -> Status 
                 code: task.exit_status,
                 at,
                 oom_killed: false,
+                oom_of_host: false,
                 error: None,
             };
             Status::Exited { started_at, exit }

@@ -41,6 +41,7 @@ impl Engine {
                     code: *exit_code,
                     at: time::now(),
                     oom_killed: false,
+                    oom_of_host: false,
                     error: Some(message.clone()),
                 };
                 let failed = History {
