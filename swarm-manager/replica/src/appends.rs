@@ -14,7 +14,7 @@ use openraft::{
     RaftNetworkV2,
     errors::RPCError,
     network::{RPCOption, stream_append_sequential},
-    raft::{AppendEntriesRequest, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendResult},
     type_config::TypeConfigExt as _,
 };
 
@@ -26,7 +26,7 @@ const LINGER: Duration = Duration::from_millis(2);
 
 /// A follower's replies, in openraft's form.
 pub type Replies<'s, C> =
-    BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>;
+    BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>>;
 
 /// Sends the messages that are needed, each after the reply to the one before.
 pub fn send<C: Types>(

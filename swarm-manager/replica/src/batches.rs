@@ -4,13 +4,10 @@
 
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use swarm_model::store::size_of;
 
-use crate::{
-    timing::APPEND_TIMEOUT,
-    types::{LogId, Types},
-};
+use crate::{timing::APPEND_TIMEOUT, types::Types};
 
 /// The estimate for a new follower, in bytes per second.
 const FIRST_RATE: u32 = 512 << 10;
@@ -39,8 +36,8 @@ pub struct Batch {
     pub bytes: u32,
     /// How long to wait for its reply.
     pub timeout: Duration,
-    /// Its last entry, if later ones were left out.
-    last: Option<LogId>,
+    /// Whether entries were left out.
+    is_cut: bool,
 }
 
 impl Bandwidth {
@@ -56,15 +53,10 @@ impl Bandwidth {
         }
         let is_cut = kept < request.entries.len();
         request.entries.truncate(kept);
-        let last = request
-            .entries
-            .last()
-            .filter(|_| is_cut)
-            .map(|entry| entry.log_id);
         Batch {
             bytes,
             timeout: self.timeout(bytes),
-            last,
+            is_cut,
         }
     }
 
@@ -81,7 +73,7 @@ impl Bandwidth {
     pub fn observe(&mut self, batch: &Batch, took: Duration, has_reply: bool) {
         let measured = u128::from(batch.bytes) * 1_000_000 / took.as_micros().max(1);
         let measured = u32::try_from(measured).unwrap_or(u32::MAX);
-        let is_full = batch.last.is_some() || batch.bytes >= self.batch_bytes() / 2;
+        let is_full = batch.is_cut || batch.bytes >= self.batch_bytes() / 2;
         let rate = match has_reply {
             true if is_full => measured.min(self.0.saturating_mul(4)),
             false if is_full && took >= batch.timeout => measured / 2,
@@ -89,18 +81,6 @@ impl Bandwidth {
             true | false => self.0,
         };
         self.0 = rate.clamp(MIN_RATE, MAX_RATE);
-    }
-}
-
-impl Batch {
-    /// The follower's reply as openraft has to see it, which knows only the whole request.
-    pub fn reply<C: Types>(&self, reply: AppendEntriesResponse<C>) -> AppendEntriesResponse<C> {
-        match (reply, self.last) {
-            (AppendEntriesResponse::Success, Some(last)) => {
-                AppendEntriesResponse::PartialSuccess(Some(last))
-            }
-            (reply, _) => reply,
-        }
     }
 }
 
@@ -117,7 +97,7 @@ mod tests {
             let batch = Batch {
                 bytes,
                 timeout: bandwidth.timeout(bytes),
-                last: None,
+                is_cut: false,
             };
             let needed = Duration::from_millis(20) + Duration::from_secs(bytes.into()) / link;
             let has_reply = needed <= batch.timeout;

@@ -18,6 +18,7 @@ pub mod batches;
 pub mod compaction;
 pub mod drive;
 mod log;
+pub mod messages;
 mod node;
 mod platform;
 pub mod snapshot_encoding;

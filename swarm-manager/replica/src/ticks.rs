@@ -1,5 +1,4 @@
-//! Stops openraft's timer while this manager leads and has no other member. The timer fires 50 times
-//! a second, for heartbeats and elections, and a single manager needs neither.
+//! Stops openraft's heartbeat timer while this manager leads and has no other member.
 
 use openraft::{ServerState, async_runtime::watch::WatchReceiver as _};
 
@@ -7,7 +6,7 @@ use crate::{node::RaftNode, platform::Platform};
 
 /// Follows the role and the membership until Raft stops.
 pub async fn run<P: Platform>(raft: RaftNode<P>) {
-    let mut metrics = raft.raft().server_metrics();
+    let mut metrics = raft.roles();
     loop {
         let is_alone = {
             let now = metrics.borrow_watched();

@@ -4,7 +4,7 @@
 use std::{fmt, io, sync::Arc};
 
 use openraft::{
-    EntryPayload, RaftTypeConfig,
+    ChangeMembers, EntryPayload, RaftTypeConfig,
     impls::{self, leader_id_adv},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -21,17 +21,17 @@ pub type Vote = impls::Vote<LeaderId>;
 /// openraft's log identifier with our types.
 pub type LogId = openraft::LogId<LeaderId>;
 /// The payload of a log entry.
-pub type Payload = EntryPayload<Command, RaftId, Member>;
+pub type Payload = EntryPayload<Command, Membership>;
 /// openraft's log entry with our types.
 pub type Entry = openraft::Entry<LeaderId, Payload>;
 /// openraft's membership with our types.
 pub type Membership = openraft::Membership<RaftId, Member>;
 /// openraft's membership and its log identifier with our types.
-pub type StoredMembership = openraft::StoredMembership<LeaderId, RaftId, Member>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
 /// openraft's description of a snapshot with our types.
-pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, RaftId, Member>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 /// openraft's snapshot with our types and content `D`.
-pub type Snapshot<D> = openraft::Snapshot<LeaderId, RaftId, Member, D>;
+pub type Snapshot<D> = openraft::Snapshot<LeaderId, Membership, D>;
 
 /// The configurations of openraft that this crate works with. `declare_raft_types!` makes them.
 /// They differ only in their runtime.
@@ -44,6 +44,8 @@ pub trait Types:
         Term = u64,
         LeaderId = LeaderId,
         Vote = Vote,
+        Membership = Membership,
+        MembershipEdit = ChangeMembers<RaftId, Member>,
         Payload = Payload,
         Entry = Entry,
     >

@@ -7,9 +7,10 @@ use std::{
 };
 
 use openraft::{AsyncRuntime as _, Instant as _};
-use openraft_rt_sim::{SimInstant, SimJoinHandle, SimRuntime};
 use sha2::{Digest as _, Sha256};
 use swarm_model::{id::Random, store::Capacity, time::Timestamp};
+
+use crate::runtime::{SimInstant, SimJoinHandle, SimRuntime};
 
 /// 2026-01-01 00:00:00 UTC, when every simulation begins.
 const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000_000);

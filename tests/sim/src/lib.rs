@@ -12,13 +12,14 @@
 //! rest.
 //!
 //! The layers, each of which imports only those after it: `scenarios`, `cluster`, `invariants`,
-//! `storage` and `network`, `env` and `raft_types`.
+//! `storage` and `network`, `env` and `raft_types`, `runtime`.
 
 mod cluster;
 mod env;
 mod invariants;
 mod network;
 pub(crate) mod raft_types;
+mod runtime;
 mod scenarios;
 mod storage;
 

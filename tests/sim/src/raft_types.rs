@@ -11,7 +11,7 @@ openraft::declare_raft_types!(
         D = Command,
         R = Reply,
         Node = Member,
-        AsyncRuntime = openraft_rt_sim::SimRuntime,
+        AsyncRuntime = crate::runtime::SimRuntime,
 );
 
 impl Types for TypeConfig {}

@@ -93,7 +93,7 @@ impl<P: Platform> Drive<P> {
     /// Waits until this manager is the leader and returns the term. Events that arrive before then
     /// are dropped, which ends the sessions they belong to.
     async fn await_leadership(&mut self) -> Option<u64> {
-        let mut metrics = self.raft.raft().server_metrics();
+        let mut metrics = self.raft.roles();
         loop {
             // A Raft that has failed still names its last leader.
             if self.raft.failure().is_some() {

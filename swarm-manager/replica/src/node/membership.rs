@@ -207,8 +207,6 @@ impl<P: Platform> RaftNode<P> {
     }
 
     /// Hands the leadership to another voter that is up to date. Returns `None` if there is none.
-    /// openraft must not be asked in that case, because a transfer in a cluster with one voter
-    /// blocks writes permanently.
     ///
     /// Writes in flight are finished first, and new ones are refused until the end. A write that
     /// meets the transfer itself would leave its caller without a response.
@@ -220,6 +218,8 @@ impl<P: Platform> RaftNode<P> {
             tracing::warn!("transferring the leadership with writes still in flight");
         }
         let target = self.transfer_target()?;
+        // After one election timeout, openraft would compete with a slow successor.
+        let _abstention = self.abstain();
         if let Err(error) = self.raft().trigger().transfer_leader(target).await {
             tracing::warn!(%error, "cannot transfer the leadership");
             return None;

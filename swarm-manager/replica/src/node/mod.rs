@@ -1,8 +1,8 @@
 //! A manager as a member of Raft: it knows the leader, proposes transactions and reads the
 //! committed state.
 
-mod cancel_safe;
 mod compatibility;
+mod elections;
 mod errors;
 pub(crate) mod join;
 mod membership;
@@ -19,10 +19,7 @@ use openraft::{
     alias::{InstantOf, WatchReceiverOf, WatchSenderOf},
     async_runtime::watch::WatchReceiver as _,
     errors::Fatal,
-    raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-        TransferLeaderResponse,
-    },
+    raft::{AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse},
     type_config::TypeConfigExt as _,
 };
 use swarm_model::{
@@ -35,6 +32,7 @@ use swarm_model::{
 
 use crate::{
     admission::{Admission, Message},
+    messages::AppendReply,
     node::errors::{moving, refused, timed_out, unreadable},
     platform::{Platform, Raft, SnapshotOf},
     store::SharedStore,
@@ -97,6 +95,7 @@ pub struct Progress {
 #[derive(Clone)]
 pub struct RaftNode<P: Platform> {
     raft: Raft<P>,
+    roles: elections::Roles<P>,
     store: SharedStore,
     raft_id: RaftId,
     member: Member,
@@ -166,6 +165,7 @@ impl<P: Platform> RaftNode<P> {
         raft.with_raft_state(|_state| ()).await?;
         let (contact, _receiver) = P::Types::watch_channel(None);
         Ok(Self {
+            roles: elections::watch_roles::<P>(&raft),
             raft,
             store,
             raft_id,
@@ -349,7 +349,7 @@ impl<P: Platform> RaftNode<P> {
 
     /// Returns when `leader` is no longer the leader, as far as this manager knows.
     pub async fn until_replaced(&self, leader: &Member) {
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.roles();
         let led = Leadership::Elsewhere(leader.clone());
         while self.leadership() == led && metrics.changed().await.is_ok() {}
     }
@@ -389,8 +389,7 @@ impl<P: Platform> RaftNode<P> {
         // The leadership transfer has not begun to wait for this write, so the next leader gets it.
         let _writing = self.writing.try_read().map_err(|_handing_over| moving())?;
         compatibility::check(&self.store.read(), &transaction)?;
-        let (raft, command) = (self.raft.clone(), Command::new(transaction));
-        let write = self.cancellable(async move { raft.client_write(command).await });
+        let write = self.raft.client_write(Command::new(transaction));
         match P::Types::timeout(WRITE_TIMEOUT, write).await {
             Ok(Ok(written)) => written.data.map(|()| Some(written.log_id.index)),
             Ok(Err(error)) => Err(refused(&error)),
@@ -401,9 +400,7 @@ impl<P: Platform> RaftNode<P> {
     /// Returns once this store contains everything that was committed before the call. Works only
     /// on the leader.
     pub async fn linearize(&self) -> Result<(), ControlError> {
-        let raft = self.raft.clone();
-        let read = async move { raft.ensure_linearizable(ReadPolicy::ReadIndex).await };
-        let read = self.cancellable(read);
+        let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
         match P::Types::timeout(WRITE_TIMEOUT, read).await {
             Ok(Ok(_log_id)) => Ok(()),
             Ok(Err(error)) => Err(unreadable(&error)),
@@ -415,16 +412,14 @@ impl<P: Platform> RaftNode<P> {
     pub async fn append_entries(
         &self,
         entries: AppendEntriesRequest<P::Types>,
-    ) -> Result<AppendEntriesResponse<P::Types>, ControlError> {
+    ) -> Result<AppendReply, ControlError> {
         let leader = entries.vote.leader_id.node_id;
         let response = self.raft.append_entries(entries).await;
         let failed = |error| ControlError::new(Code::Unavailable, format!("raft: {error}"));
-        let response = response.map_err(|error| failed(error.to_string()))?;
+        let response = AppendReply::from(response.map_err(|error| failed(error.to_string()))?);
         match response {
-            AppendEntriesResponse::HigherVote(_) => {}
-            AppendEntriesResponse::Success
-            | AppendEntriesResponse::PartialSuccess(_)
-            | AppendEntriesResponse::Conflict => {
+            AppendReply::HigherVote(_) => {}
+            AppendReply::Success | AppendReply::Conflict => {
                 let at = P::Types::now();
                 self.contact().send_if_modified(|contact| {
                     *contact = Some(Contact { leader, at });
@@ -562,11 +557,6 @@ impl<P: Platform> RaftNode<P> {
 
     /// Stops Raft. The state on disk stays.
     pub async fn stop(&self) {
-        // It has stopped by itself, and `shutdown` would panic if a call of another manager was
-        // cancelled meanwhile (`cancel_safe`).
-        if self.failure().is_some() {
-            return;
-        }
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }

@@ -8,12 +8,13 @@ use futures::{
     stream::{self, BoxStream},
 };
 use openraft::{
-    raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest},
+    raft::{AppendEntriesRequest, TransferLeaderRequest},
     storage::Snapshot,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_manager_replica::{
     Message,
+    messages::Candidacy,
     timing::{REACH_TIMEOUT, STALL},
 };
 use swarm_model::{
@@ -249,21 +250,21 @@ impl raft_server::Raft for RaftApi {
     }
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let what = |vote: &VoteRequest<TypeConfig>| {
+        let what = |vote: &Candidacy| {
             let by_transfer = vote.leadership_transfer;
             (sender_id(&vote.vote), Message::Vote { by_transfer })
         };
         let (running, vote) = self.receive(request, what).await?;
-        reply(&running.raft.raft().vote(vote).await.map_err(failed)?)
+        reply(&running.raft.vote(vote).await.map_err(failed)?)
     }
 
     async fn pre_vote(
         &self,
         request: Request<RaftMessage>,
     ) -> Result<Response<RaftMessage>, Status> {
-        let what = |vote: &VoteRequest<TypeConfig>| (sender_id(&vote.vote), Message::PreVote);
+        let what = |vote: &Candidacy| (sender_id(&vote.vote), Message::PreVote);
         let (running, vote) = self.receive(request, what).await?;
-        reply(&running.raft.raft().pre_vote(vote).await.map_err(failed)?)
+        reply(&running.raft.pre_vote(vote).await.map_err(failed)?)
     }
 
     async fn transfer_leader(

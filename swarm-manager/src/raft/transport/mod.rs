@@ -19,12 +19,17 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_manager_replica::{SharedStore, appends, batches::Bandwidth, timing::STALL};
+use swarm_manager_replica::{
+    SharedStore, appends,
+    batches::Bandwidth,
+    messages::{AppendReply, Candidacy},
+    timing::STALL,
+};
 use swarm_model::{error::Reason, feature_level, id::NodeId};
 use swarm_proto::{
     MAX_MESSAGE_BYTES, tls,
@@ -298,13 +303,14 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if rpc.entries.is_empty() {
             let (link, limit) = (&self.peer.control, option.hard_ttl());
             let send = |mut client: RaftClient<Channel>, message| async move {
                 client.append_entries(message).await
             };
-            return self.call(link, &rpc, limit, send).await;
+            let reply = self.call(link, &rpc, limit, send).await?;
+            return AppendReply::into_result(reply, &rpc);
         }
         let (batch, began) = (self.peer.bandwidth().fit(&mut rpc), Instant::now());
         let mut stream = std::mem::take(&mut self.stream);
@@ -315,7 +321,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             .await;
         self.stream = stream;
         (self.peer.bandwidth()).observe(&batch, began.elapsed(), reply.is_ok());
-        Ok(batch.reply(reply?))
+        AppendReply::into_result(reply?, &rpc)
     }
 
     fn stream_append<S>(
@@ -335,6 +341,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.catch_up().await;
+        let rpc = Candidacy::from(rpc);
         let (link, limit) = (&self.peer.control, option.hard_ttl());
         self.call(link, &rpc, limit, |mut client, message| async move {
             client.vote(message).await
@@ -348,6 +355,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.catch_up().await;
+        let rpc = Candidacy::from(rpc);
         let (link, limit) = (&self.peer.control, option.hard_ttl());
         self.call(link, &rpc, limit, |mut client, message| async move {
             client.pre_vote(message).await

@@ -55,7 +55,7 @@ impl RemovalSync {
     }
 
     /// Queries the other managers if this one may have been offline. The requests continue when the
-    /// caller stops waiting. A vote request has a shorter timeout than these, and the next one then
+    /// caller stops waiting. A heartbeat has a shorter timeout than these, and the next one then
     /// finds the result.
     pub(crate) async fn catch_up(self: &Arc<Self>) {
         if !self.requester.node.needs_removal_sync() {

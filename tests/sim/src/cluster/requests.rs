@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use swarm_manager_core::control;
 use swarm_model::{
     error::{Code, ControlError},
@@ -28,6 +27,7 @@ use crate::{
     },
     env::{Sabotage, within},
     network::HostId,
+    runtime::SimRuntime,
 };
 
 /// How long a client waits.

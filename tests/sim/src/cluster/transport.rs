@@ -13,12 +13,11 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use openraft_rt_sim::SimRuntime;
-use swarm_manager_replica::{Message, appends, batches::Bandwidth};
+use swarm_manager_replica::{Message, appends, batches::Bandwidth, messages::Candidacy};
 use swarm_model::id::NodeId;
 
 use crate::{
@@ -30,6 +29,7 @@ use crate::{
     invariants::removed_nodes_rejected,
     network::HostId,
     raft_types::{Member, RaftId, TypeConfig, Vote},
+    runtime::SimRuntime,
     storage::snapshot::SnapshotData,
 };
 
@@ -155,11 +155,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let origin = sender_of(&rpc.vote, Message::Entries);
         let handle = |raft: RaftNode, rpc| async move { raft.append_entries(rpc).await.ok() };
         let Some(to) = self.to.filter(|_| !rpc.entries.is_empty()) else {
-            return self.call(option.hard_ttl(), origin, rpc, handle).await;
+            let reply = self.call(option.hard_ttl(), origin, rpc.clone(), handle);
+            return reply.await?.into_result(&rpc);
         };
         let batch = lock(&self.from.bandwidths)
             .entry(to)
@@ -170,7 +171,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             network
                 .carry([self.from.host, to], || batch.bytes as usize)
                 .await;
-            self.call(batch.timeout, origin, rpc, handle).await
+            self.call(batch.timeout, origin, rpc.clone(), handle).await
         };
         let reply = within(batch.timeout, exchange).await;
         let reply = reply.unwrap_or_else(|| Err(unreachable("no response in time")));
@@ -179,7 +180,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             .entry(to)
             .or_default()
             .observe(&batch, took, reply.is_ok());
-        Ok(batch.reply(reply?))
+        reply?.into_result(&rpc)
     }
 
     fn stream_append<S>(
@@ -198,10 +199,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let rpc = Candidacy::from(rpc);
         let by_transfer = rpc.leadership_transfer;
         let origin = sender_of(&rpc.vote, Message::Vote { by_transfer });
         self.call(option.hard_ttl(), origin, rpc, |raft, rpc| async move {
-            raft.raft().vote(rpc).await.ok()
+            raft.vote(rpc).await.ok()
         })
         .await
     }
@@ -213,7 +215,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let origin = sender_of(&rpc.vote, Message::PreVote);
         self.call(option.hard_ttl(), origin, rpc, |raft, rpc| async move {
-            raft.raft().pre_vote(rpc).await.ok()
+            raft.pre_vote(rpc.into()).await.ok()
         })
         .await
     }

@@ -7,7 +7,6 @@ use std::{
 };
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft_rt_sim::SimJoinError;
 use swarm_manager_core::control::{self, InitRequest, NewNode};
 use swarm_model::{
     id::NodeId,
@@ -22,6 +21,7 @@ use crate::{
         acknowledged_writes_stay, allocated_is_live, moves_end, one_writable_copy, same_state,
         services_run, volume_writes_stay,
     },
+    runtime::SimJoinError,
     scenarios::{
         clients, nemesis, removed_nodes,
         volumes::{move_faults, operator},

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use futures::channel::oneshot;
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use swarm_model::{
     error::{Code, ControlError},
     feature_level::CURRENT,
@@ -19,6 +18,7 @@ use crate::{
         requests::{Request, send_request},
     },
     env::{Env, spawn},
+    runtime::SimRuntime,
     scenarios::chaos::{set_up, until},
 };
 

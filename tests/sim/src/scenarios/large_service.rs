@@ -4,7 +4,6 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use swarm_manager_core::control;
 use swarm_model::{
     error::ControlError,
@@ -20,6 +19,7 @@ use swarm_model::{
 use crate::{
     cluster::{Cluster, manager::Process},
     env::{Env, sleep},
+    runtime::SimRuntime,
     scenarios::chaos::{set_up, until},
 };
 

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use openraft_rt_sim::SimJoinError;
 use swarm_model::types::{Availability, Role};
 
 use crate::{
@@ -12,6 +11,7 @@ use crate::{
     },
     env::{Task, sleep, start},
     network::HostId,
+    runtime::SimJoinError,
     storage::disk::CrashPoint,
 };
 

@@ -6,12 +6,12 @@ use std::{
 };
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 
 use crate::{
     cluster::Cluster,
     env::{Env, Feature, Sabotage, elapsed, lock},
     invariants::moves_end::Moves,
+    runtime::SimRuntime,
     scenarios::{chaos, scheduling},
 };
 

@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use swarm_model::{
     id::TaskId,
     types::{Annotations, ClusterSpec, LogDriver, ServiceMode, TaskState},
@@ -15,6 +14,7 @@ use crate::{
         requests::{Request, send_request},
     },
     env::{Env, sleep, spawn},
+    runtime::SimRuntime,
     scenarios::chaos::{set_up, until},
 };
 

@@ -4,11 +4,11 @@
 use std::{sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 
 use crate::{
     cluster::{Cluster, reachability},
     env::{Env, Sabotage, sleep, spawn},
+    runtime::SimRuntime,
     scenarios::chaos::set_up,
 };
 

@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use openraft_rt_sim::SimJoinError;
 use swarm_model::types::{
     FailureAction, Mount, MountKind, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec,
     UpdateConfig, UpdateOrder, VolumeMount,
@@ -19,6 +18,7 @@ use crate::{
     },
     env::{Env, elapsed, lock, sleep, spawn, start},
     invariants::history::History,
+    runtime::SimJoinError,
     scenarios::{chaos, nemesis},
 };
 

@@ -3,13 +3,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use openraft_rt_sim::SimJoinError;
 use swarm_model::{id::NodeId, requests::VolumeChange, types::Volume};
 
 use super::operator;
 use crate::{
     cluster::{Cluster, requests::Request},
     env::{lock, sleep, start},
+    runtime::SimJoinError,
     scenarios::nemesis::{self, Rest},
 };
 

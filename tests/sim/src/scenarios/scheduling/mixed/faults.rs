@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use openraft_rt_sim::SimJoinError;
 use swarm_model::types::{FileKind, Role};
 
 use super::{
@@ -13,6 +12,7 @@ use crate::{
     cluster::{Cluster, requests::Request},
     env::{elapsed, lock, sleep},
     network::HostId,
+    runtime::SimJoinError,
     scenarios::nemesis,
 };
 

@@ -10,7 +10,6 @@ pub(super) mod table;
 use std::{sync::Arc, time::Duration};
 
 use openraft::AsyncRuntime as _;
-use openraft_rt_sim::SimRuntime;
 use swarm_model::{
     store::Store,
     types::{ServiceSpec, Task, TaskState},
@@ -28,6 +27,7 @@ use crate::{
     cluster::{Cluster, requests::Request, volumes},
     env::{Env, lock, sleep, spawn},
     invariants::promises::writers,
+    runtime::SimRuntime,
     scenarios::chaos,
 };
 
