@@ -12,7 +12,7 @@ use swarm_agent_engine_api::AUDIT_TARGET;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{
     EnvFilter,
-    fmt::{FmtContext, FormatEvent, FormatFields, format::Writer},
+    fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields, format::Writer},
     registry::LookupSpan,
 };
 
@@ -105,7 +105,13 @@ where
             Level::INFO => libc::LOG_INFO,
             _ => libc::LOG_DEBUG,
         };
-        write!(writer, "<{priority}>{}: ", metadata.target())?;
+        write!(writer, "<{priority}>")?;
+        if let Some(span) = context.lookup_current()
+            && let Some(fields) = span.extensions().get::<FormattedFields<N>>()
+        {
+            write!(writer, "{}{{{fields}}}: ", span.name())?;
+        }
+        write!(writer, "{}: ", metadata.target())?;
         context.format_fields(writer.by_ref(), event)?;
         writeln!(writer)
     }

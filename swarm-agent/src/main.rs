@@ -100,12 +100,16 @@ fn run(command: Option<Command>, options: Options, flags: &ArgMatches) -> anyhow
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .enable_all()
                 .build()?;
-            match runtime.block_on(serve::serve(options))? {
-                Ended::Signal => Ok(()),
-                // The socket's descriptor would not survive an exec. systemd starts the next agent.
-                Ended::AddressChanged if api_socket::is_activated() => Ok(()),
-                Ended::AddressChanged => Err(exec_self()),
-            }
+            let ended = runtime
+                .block_on(serve::serve(options))
+                .and_then(|ended| match ended {
+                    Ended::Signal => Ok(()),
+                    // The socket's descriptor would not survive an exec. systemd starts the next agent.
+                    Ended::AddressChanged if api_socket::is_activated() => Ok(()),
+                    Ended::AddressChanged => Err(exec_self()),
+                });
+            swarm_loops::shut_down(runtime);
+            ended
         }
     }
 }

@@ -74,7 +74,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let netlink = Netlink::open()?;
     let standby = Standby::start(&options);
     let network = Network::new(&options, netlink.clone(), standby, plugins.clone())?;
-    tokio::spawn(plugins.clone().follow());
+    swarm_loops::spawn("plugin-discovery", plugins.clone().follow());
     let runner = executor.plugin_runner()?;
     let parts = Parts {
         facts: HostFacts::read(&options).context("reading this host's facts")?,

@@ -74,7 +74,10 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(run(args, raft.handle().clone())) {
+    let ended = runtime.block_on(run(args, raft.handle().clone()));
+    swarm_loops::shut_down(runtime);
+    swarm_loops::shut_down(raft);
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error:#}");

@@ -83,9 +83,15 @@ pub async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
 /// Serves until `shutdown`, which also ends open streams such as followed logs.
 pub async fn serve(listener: UnixListener, api: Api, shutdown: CancellationToken) {
     let background = [
-        tokio::spawn(events::forward_container_events(api.clone())),
-        tokio::spawn(events::forward_cluster_events(api.clone())),
-        tokio::spawn(build::forward_events(api.clone())),
+        swarm_loops::spawn(
+            "container-events",
+            events::forward_container_events(api.clone()),
+        ),
+        swarm_loops::spawn(
+            "cluster-events",
+            events::forward_cluster_events(api.clone()),
+        ),
+        swarm_loops::spawn("build-events", build::forward_events(api.clone())),
         tokio::spawn(resume_page(api.clone())),
     ];
     shutdown.run_until_cancelled(accept(listener, api)).await;

@@ -26,7 +26,10 @@ impl Plugins {
                 for (name, file) in found {
                     tasks.entry(name).or_insert_with_key(|name| {
                         let task = keep_activated(self.clone(), name.clone(), file.clone());
-                        (file, AbortOnDropHandle::new(tokio::spawn(task)))
+                        (
+                            file,
+                            AbortOnDropHandle::new(swarm_loops::spawn("plugin-activation", task)),
+                        )
                     });
                 }
             }

@@ -8,14 +8,14 @@ mod outbox;
 mod reconnect;
 mod startup;
 
-use std::{future::pending, io, net::SocketAddr, sync::Arc, thread, time::Duration};
+use std::{future::pending, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use swarm_model::{
     assignments::Delta,
     error::{Code, ControlError, Reason},
     id::NodeId,
-    types::{Announcements, Drivers, HeldPort, NodeTls, Role, TunnelKey},
+    types::{Announcements, Condition, Drivers, HeldPort, NodeTls, Role, TunnelKey},
 };
 use swarm_proto::{
     client::{
@@ -109,7 +109,7 @@ pub struct Session {
     /// The ports that the host's processes have bound, for the managers to detect port conflicts.
     pub held_ports: watch::Receiver<Vec<HeldPort>>,
     /// Warnings about this host for operators.
-    pub warnings: watch::Receiver<Vec<String>>,
+    pub warnings: watch::Receiver<Vec<Condition>>,
     /// The tasks to which this node sends no new connections.
     pub ejections: watch::Receiver<Vec<swarm_model::types::Ejection>>,
     /// The faults that the agent has found.
@@ -156,12 +156,10 @@ impl Session {
                 () = timed_out => {}
             }
         };
-        thread::Builder::new()
-            .name(String::from("session"))
-            .spawn(move || {
-                runtime.block_on(work);
-                drop(done);
-            })?;
+        swarm_loops::spawn_thread("session", move || {
+            runtime.block_on(work);
+            drop(done);
+        })?;
         drop(ended.await); // nothing is ever sent
         Ok(())
     }
@@ -278,9 +276,9 @@ impl Session {
         let mut hello = self.hello.clone();
         let description = &mut hello.description;
         description.tls = self.facts.borrow().clone();
-        description.warnings.clone_from(&self.warnings.borrow());
         description.ejections.clone_from(&self.ejections.borrow());
         description.findings.clone_from(&self.findings.borrow());
+        description.set_conditions(self.warnings.borrow().clone());
         description.held_ports.clone_from(&self.held_ports.borrow());
         description
             .tunnel_keys

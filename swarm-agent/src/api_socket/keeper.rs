@@ -116,7 +116,7 @@ pub(super) fn supervise(
 ) -> io::Result<()> {
     let (place, listener) = (place.clone(), listener.try_clone()?);
     let mut keeper = attached.take().map_or_else(|| spawn(&place, &listener), Ok);
-    tokio::spawn(async move {
+    swarm_loops::spawn("socket-keeper", async move {
         loop {
             let problem = match keeper {
                 Ok(keeper) => closed(keeper).await,

@@ -47,7 +47,7 @@ pub(crate) async fn serve_metrics(api: Api, listener: Option<TcpListener>) -> io
 
 /// The state of the Engine API and of the metrics. An agent has one.
 pub(crate) fn api(host: LocalHost) -> Api {
-    tokio::spawn(host.clone().follow_pending_bans());
+    swarm_loops::spawn("pending-bans", host.clone().follow_pending_bans());
     let control = Arc::new(Cluster::new(Arc::clone(&host.member)));
     Api::new(control, Arc::new(host.clone()), builder::new(host))
 }

@@ -23,7 +23,7 @@ pub(crate) async fn follow_missing(
         return missing;
     }
     poll(names.clone(), cdi_spec_dirs.clone(), &reported).await;
-    tokio::spawn(async move {
+    swarm_loops::spawn("devices", async move {
         while !reported.is_closed() {
             sleep(POLL_INTERVAL).await;
             poll(names.clone(), cdi_spec_dirs.clone(), &reported).await;

@@ -3,6 +3,7 @@
 use std::{process::Stdio, time::Duration};
 
 use swarm_agent_core::host_firewall::{CHAINS, DOCKER, Rules};
+use swarm_model::types::Condition;
 use tokio::{
     process::Command,
     sync::watch,
@@ -38,10 +39,10 @@ async fn output(tool: &str, words: &[&str]) -> String {
 
 /// These warnings, and the one about firewalls. It ends when all receivers are dropped.
 pub(crate) fn add_warning(
-    mut others: watch::Receiver<Vec<String>>,
-) -> watch::Receiver<Vec<String>> {
+    mut others: watch::Receiver<Vec<Condition>>,
+) -> watch::Receiver<Vec<Condition>> {
     let (sender, all) = watch::channel(others.borrow_and_update().clone());
-    tokio::spawn(async move {
+    swarm_loops::spawn("firewall", async move {
         let (mut readings, mut warning) = (interval(PERIOD), None);
         readings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -51,7 +52,7 @@ pub(crate) fn add_warning(
                 () = sender.closed() => return,
             }
             let mut new = others.borrow_and_update().clone();
-            new.extend(warning.clone());
+            new.extend(warning.clone().map(Condition::other));
             sender.send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
         }
     });

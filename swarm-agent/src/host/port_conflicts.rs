@@ -33,7 +33,7 @@ pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
     // The first message of the node to a manager contains the ports, so they must be known before
     // this function returns.
     poll(&sockets, &mut reports, &reported).await;
-    tokio::spawn(async move {
+    swarm_loops::spawn("port-conflicts", async move {
         while !reported.is_closed() {
             sleep(POLL_INTERVAL).await;
             poll(&sockets, &mut reports, &reported).await;

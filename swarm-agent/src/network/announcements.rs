@@ -195,7 +195,10 @@ async fn monitor(
             };
             let follow =
                 async move { while changed.send(ifindex).is_ok() && events.next().await {} };
-            monitors.insert(ifindex, AbortOnDropHandle::new(tokio::spawn(follow)));
+            monitors.insert(
+                ifindex,
+                AbortOnDropHandle::new(swarm_loops::spawn("address-monitor", follow)),
+            );
         }
     }
     monitors

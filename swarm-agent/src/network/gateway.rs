@@ -85,7 +85,7 @@ impl Gateway {
         let mut state = self.keeper.state.lock().await;
         if !self.is_present() {
             self.keeper.update(&mut state).await?;
-            let repair = tokio::spawn(Arc::clone(&self.keeper).repair());
+            let repair = swarm_loops::spawn("gateway", Arc::clone(&self.keeper).repair());
             *lock(&self.repair) = Some(AbortOnDropHandle::new(repair));
         }
         Ok(())

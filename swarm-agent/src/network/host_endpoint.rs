@@ -106,7 +106,10 @@ impl Network {
         let indexes = keeper.connect().await?;
         Ok(Some(HostEndpoint {
             spec,
-            repair: AbortOnDropHandle::new(tokio::spawn(keeper.run(indexes, changes))),
+            repair: AbortOnDropHandle::new(swarm_loops::spawn(
+                "host-endpoint",
+                keeper.run(indexes, changes),
+            )),
             address: self.host_address.clone(),
         }))
     }

@@ -82,21 +82,16 @@ impl Network {
         }
         let mut watchers = JoinSet::new();
         let advertised = node.map_or(own, |node| node.advertise_addr.ip());
-        watchers.spawn(nics::follow(
-            netlink.clone(),
-            plane.clone(),
-            own,
-            advertised,
-        ));
+        let nics = nics::follow(netlink.clone(), plane.clone(), own, advertised);
+        watchers.spawn(swarm_loops::supervised("nics", nics));
         let (announcer, bpffs) = (self.announcer.clone(), self.options.bpffs.clone());
-        watchers.spawn(announcer.follow(bpffs, sandboxes.clone(), plane.clone()));
-        watchers.spawn(big_tcp::follow(netlink.clone(), sandboxes, own));
+        let announcements = announcer.follow(bpffs, sandboxes.clone(), plane.clone());
+        watchers.spawn(swarm_loops::supervised("announcements", announcements));
+        let big_tcp = big_tcp::follow(netlink.clone(), sandboxes, own);
+        watchers.spawn(swarm_loops::supervised("big-tcp", big_tcp));
         if let Some(ifindex) = vxlan {
-            watchers.spawn(vxlan_device::follow(
-                netlink.clone(),
-                plane.clone(),
-                ifindex,
-            ));
+            let device = vxlan_device::follow(netlink.clone(), plane.clone(), ifindex);
+            watchers.spawn(swarm_loops::supervised("vxlan-device", device));
         }
         Ok(slot.insert(Loaded {
             address: own,

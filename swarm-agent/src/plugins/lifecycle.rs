@@ -130,7 +130,7 @@ impl ManagedPlugins {
     /// An enabled plugin does not change, so the task can keep its copy.
     fn supervise(self: &Arc<Self>, plugin: Stored) -> AbortOnDropHandle<()> {
         let plugins = Arc::clone(self);
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(swarm_loops::spawn("plugin-supervisor", async move {
             let (name, mut delay) = (&plugin.record.name, Duration::ZERO);
             loop {
                 let began = Instant::now();

@@ -31,13 +31,16 @@ pub(super) async fn send(
         acknowledge();
         return None;
     }
-    Some(AbortOnDropHandle::new(tokio::spawn(async move {
-        let mut ticks = tokio::time::interval(POLL);
-        while delays_drain(&plane).await {
-            ticks.tick().await;
-        }
-        acknowledge();
-    })))
+    Some(AbortOnDropHandle::new(swarm_loops::spawn(
+        "acknowledgement",
+        async move {
+            let mut ticks = tokio::time::interval(POLL);
+            while delays_drain(&plane).await {
+                ticks.tick().await;
+            }
+            acknowledge();
+        },
+    )))
 }
 
 async fn delays_drain(plane: &DataPlane) -> bool {

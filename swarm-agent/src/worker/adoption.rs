@@ -10,7 +10,7 @@ use swarm_agent_executor::{Container, Status};
 use swarm_model::{
     assignments::{self, AssignmentKey},
     id::TaskId,
-    types::{Task, TaskState},
+    types::{Condition, ConditionKind, Task, TaskState},
 };
 use tracing::{error, info};
 
@@ -36,7 +36,7 @@ impl Worker {
         }
         let programmed = self.follow().await;
         for runner in runners {
-            tokio::spawn(runner.run());
+            swarm_loops::spawn("task", runner.run());
         }
         programmed
     }
@@ -73,7 +73,10 @@ impl Worker {
             }
             let state = adopt(local.status.state, container);
             if state == TaskState::Failed && local.status.state != TaskState::Failed {
-                local.status.err = String::from("container vanished while the agent was away");
+                let text = "container vanished while the agent was away";
+                local
+                    .status
+                    .set_conditions([Condition::new(ConditionKind::Vanished, text)]);
             }
             local.status.state = state;
         }

@@ -177,7 +177,7 @@ impl Worker {
             session: None,
             own_notification,
             peer_notifications: PeerNotifications::default(),
-            _exchange: AbortOnDropHandle::new(tokio::spawn(exchange)),
+            _exchange: AbortOnDropHandle::new(swarm_loops::spawn("notifications", exchange)),
             started: Instant::now(),
             acknowledgement: None,
             sweep: None,
@@ -189,7 +189,7 @@ impl Worker {
         if worker.assigned {
             worker.adopt_tasks().await;
         }
-        tokio::spawn(worker.run(inbox, outcomes, notifications));
+        swarm_loops::spawn("worker", worker.run(inbox, outcomes, notifications));
         commands
     }
 
@@ -202,7 +202,7 @@ impl Worker {
         let _keepers = self.host.volumes.guard();
         let host = Arc::clone(&self.host);
         let ingress = async move { host.ingress.run(&host.network).await };
-        let _ingress = AbortOnDropHandle::new(tokio::spawn(ingress));
+        let _ingress = AbortOnDropHandle::new(swarm_loops::spawn("ingress-address", ingress));
         let mut lost = self.host.ingress.lost.subscribe();
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -442,7 +442,7 @@ impl Worker {
         if self.shutdown.is_none()
             && let Some(runner) = self.runner(task)
         {
-            tokio::spawn(runner.run());
+            swarm_loops::spawn("task", runner.run());
         }
     }
 
@@ -463,7 +463,7 @@ impl Worker {
             .is_some_and(|sweep| !sweep.is_finished());
         if self.assigned && !in_progress {
             let sweep = sweep::run(Arc::clone(&self.host.executor), self.reports.clone());
-            self.sweep = Some(AbortOnDropHandle::new(tokio::spawn(sweep)));
+            self.sweep = Some(AbortOnDropHandle::new(swarm_loops::spawn("sweep", sweep)));
         }
     }
 

@@ -133,7 +133,7 @@ impl Daemon {
         tracing::info!(binary = %binary.display(), pid = process.0.id(), "started buildkitd");
         let (sender, exit) = watch::channel(None);
         let config = self.config.clone();
-        tokio::spawn(async move {
+        swarm_loops::spawn("buildkitd", async move {
             let status = network.serve_until(process.0.wait()).await;
             let status = status.map_or_else(|error| error.to_string(), |it| it.to_string());
             let reason = format!("it ended with {status}: {}", last_error(&config.log()));

@@ -64,7 +64,8 @@ impl Port {
         let site = Arc::new(site);
         let served = site.clone();
         let serve = move |stream, caller, overdue| served.clone().serve(stream, caller, overdue);
-        let server = AbortOnDropHandle::new(tokio::spawn(remote::accept(listener, serve)));
+        let server =
+            AbortOnDropHandle::new(swarm_loops::spawn("page", remote::accept(listener, serve)));
         Ok(Self {
             bound,
             site,

@@ -207,8 +207,8 @@ impl ContainerdExecutor {
         engine.release_leftover_volumes().await?;
         Engine::monitor_running(&engine).await?;
         let watchers = [
-            tokio::spawn(Arc::clone(&engine).watch_events()),
-            tokio::spawn(Arc::clone(&engine).run_image_gc()),
+            swarm_loops::spawn("containerd-events", Arc::clone(&engine).watch_events()),
+            swarm_loops::spawn("image-gc", Arc::clone(&engine).run_image_gc()),
         ];
         Ok(Self { engine, watchers })
     }
@@ -476,6 +476,8 @@ fn tolerate(step: &str, result: Result<(), Error>) -> Result<(), Error> {
 async fn joined<T>(task: JoinHandle<Result<T, Error>>) -> Result<T, Error> {
     match task.await {
         Ok(result) => result,
+        // The runtime is shutting down, and drops the caller as well.
+        Err(error) if error.is_cancelled() => std::future::pending().await,
         Err(error) => std::panic::resume_unwind(error.into_panic()),
     }
 }

@@ -59,8 +59,10 @@ impl Resolver {
             draining: draining.clone(),
         });
         let mut loops = JoinSet::new();
-        loops.spawn(serve_udp(Arc::clone(&sockets.udp), Arc::clone(&service)));
-        loops.spawn(serve_tcp(Arc::clone(&sockets.tcp), service));
+        let udp = serve_udp(Arc::clone(&sockets.udp), Arc::clone(&service));
+        loops.spawn(swarm_loops::supervised("dns-udp", udp));
+        let tcp = serve_tcp(Arc::clone(&sockets.tcp), service);
+        loops.spawn(swarm_loops::supervised("dns-tcp", tcp));
         Self {
             sockets,
             draining,

@@ -43,7 +43,7 @@ impl Netlink {
                 source,
             })?;
         // The task ends once the last handle is dropped.
-        drop(tokio::spawn(connection));
+        drop(swarm_loops::spawn("netlink", connection));
         Ok(Self {
             handle,
             listing: Arc::default(),

@@ -75,7 +75,7 @@ impl NetlinkMonitor {
         groups.extend(further);
         let (connection, handle, messages) =
             rtnetlink::new_multicast_connection(&groups).map_err(subscribe_failed)?;
-        drop(tokio::spawn(connection));
+        drop(swarm_loops::spawn("netlink-monitor", connection));
         Ok(Self {
             messages,
             forwarding: forwarding().map_err(subscribe_failed)?,

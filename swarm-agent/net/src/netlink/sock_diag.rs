@@ -40,7 +40,7 @@ impl Sockets {
                 source,
             })?;
         // The task ends once the handle is dropped.
-        drop(tokio::spawn(connection));
+        drop(swarm_loops::spawn("sock-diag", connection));
         Ok(Self { handle })
     }
 

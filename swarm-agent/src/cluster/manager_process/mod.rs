@@ -303,7 +303,10 @@ impl Supervisor {
         let first = command.adopt_or_spawn().await?;
         let (stop, stopped) = watch::channel(false);
         let (errors, error) = watch::channel(String::new());
-        let task = tokio::spawn(supervise(command, first, stopped, errors));
+        let task = swarm_loops::spawn(
+            "manager-supervisor",
+            supervise(command, first, stopped, errors),
+        );
         Ok(Self { stop, task, error })
     }
 

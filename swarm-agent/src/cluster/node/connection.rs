@@ -6,7 +6,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use swarm_agent_core::findings::overdue_certificate;
 use swarm_agent_executor::Executor;
 use swarm_agent_session::{DesiredRole, Session, SessionStatus};
-use swarm_model::types::{Announcements, Drivers, TunnelKey};
+use swarm_model::types::{Announcements, Condition, Drivers, TunnelKey};
 use swarm_proto::{client::Hello, now, tls::Identity};
 use tokio::{
     sync::{mpsc, watch},
@@ -43,7 +43,7 @@ pub(super) struct Connection {
     pub(super) options: Options,
     pub(super) opened: watch::Sender<Option<Arc<Certificates>>>,
     pub(super) facts: HostFacts,
-    pub(super) warnings: watch::Receiver<Vec<String>>,
+    pub(super) warnings: watch::Receiver<Vec<Condition>>,
     pub(super) ejections: watch::Receiver<Vec<swarm_model::types::Ejection>>,
     pub(super) findings: Findings,
     pub(super) addresses: watch::Receiver<Vec<IpAddr>>,

@@ -27,7 +27,7 @@ use swarm_model::{
     bans::BanPlan,
     id::NodeId,
     matrix::Totals,
-    types::{Ejection, FloatingAddress},
+    types::{Condition, Ejection, FloatingAddress},
 };
 use tokio::sync::{oneshot, watch};
 use tracing::debug;
@@ -115,7 +115,7 @@ pub(crate) struct DataPlane {
 /// What the thread publishes, and the bans and names that it reads.
 #[derive(Clone, Debug, Default)]
 struct Outputs {
-    warnings: watch::Sender<Vec<String>>,
+    warnings: watch::Sender<Vec<Condition>>,
     ejections: watch::Sender<Vec<Ejection>>,
     findings: Findings,
     addresses: watch::Sender<Vec<IpAddr>>,
@@ -132,9 +132,8 @@ impl DataPlane {
         let (requests, inbox) = channel();
         let outputs = Outputs::default();
         let published = outputs.clone();
-        std::thread::Builder::new()
-            .name(String::from("data-plane"))
-            .spawn(move || thread::run(&inbox, &published, verify_period))?;
+        let work = move || thread::run(&inbox, &published, verify_period);
+        swarm_loops::spawn_thread("data-plane", work)?;
         Ok(Self { requests, outputs })
     }
 
@@ -150,7 +149,7 @@ impl DataPlane {
     }
 
     /// What operators should know about the data plane, a sentence each.
-    pub(crate) fn warnings(&self) -> watch::Receiver<Vec<String>> {
+    pub(crate) fn warnings(&self) -> watch::Receiver<Vec<Condition>> {
         self.outputs.warnings.subscribe()
     }
 

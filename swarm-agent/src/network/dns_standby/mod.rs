@@ -105,7 +105,7 @@ impl Standby {
             served: Mutex::default(),
         });
         let (changes, changed) = watch::channel(());
-        tokio::spawn(persist(Arc::clone(&saved), changed));
+        swarm_loops::spawn("standby-names", persist(Arc::clone(&saved), changed));
         Self {
             saved,
             changes,

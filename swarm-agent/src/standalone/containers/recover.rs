@@ -90,10 +90,10 @@ impl Containers {
         }
         for entry in all {
             if matches!(entry.phase(), Phase::Running { .. } | Phase::Restarting) {
-                tokio::spawn(Arc::clone(self).supervise(entry));
+                swarm_loops::spawn("container", Arc::clone(self).supervise(entry));
             }
         }
-        tokio::spawn(Arc::clone(self).follow_swarm());
+        swarm_loops::spawn("swarm-attachments", Arc::clone(self).follow_swarm());
     }
 
     async fn recover(&self, entry: &Arc<Entry>, has_rebooted: bool) {

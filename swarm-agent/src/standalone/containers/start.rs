@@ -78,7 +78,7 @@ impl Containers {
         });
         self.set_wanted(entry, true).await?;
         let Err(failure) = self.launch(entry).await else {
-            tokio::spawn(Arc::clone(self).supervise(Arc::clone(entry)));
+            swarm_loops::spawn("container", Arc::clone(self).supervise(Arc::clone(entry)));
             return Ok(true);
         };
         entry.change(|state| state.exits += 1);

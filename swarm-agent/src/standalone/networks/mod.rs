@@ -148,7 +148,7 @@ impl Networks {
     pub(crate) async fn resume(self: &Arc<Self>, member: Arc<Member>) {
         let is_member = !matches!(member.parts().state.node(), Ok(None));
         self.member.get_or_init(|| member);
-        tokio::spawn(Arc::clone(self).follow_names());
+        swarm_loops::spawn("container-names", Arc::clone(self).follow_names());
         self.network.resume(is_member).await;
     }
 

@@ -49,7 +49,7 @@ struct Candidate<'a> {
 /// Runs until the address is no longer assigned.
 pub(super) async fn run(shared: &IngressAddresses, network: &Network, address: IpAddr) {
     let (changed, mut nics) = watch::channel(());
-    let _monitor = AbortOnDropHandle::new(tokio::spawn(watch_nics(changed)));
+    let _monitor = AbortOnDropHandle::new(swarm_loops::spawn("ingress-nics", watch_nics(changed)));
     let (mut assignments, mut worker) = (network.assignments(), shared.worker.subscribe());
     let (mut inbox, mut ticks) = (shared.inbox.subscribe(), interval(TICK));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -35,7 +35,7 @@ pub(super) struct Hook {
 impl Hook {
     pub(super) fn start(path: PathBuf, address: IpAddr, epoch: u64) -> Self {
         let (errors, error) = watch::channel(String::new());
-        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+        let task = AbortOnDropHandle::new(swarm_loops::spawn("ingress-hook", async move {
             let mut pauses = RETRY;
             while let Err(error) = run(&path, address, epoch).await {
                 let error = format!("{error:#}");

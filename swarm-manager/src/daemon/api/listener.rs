@@ -135,7 +135,7 @@ pub(crate) fn accept_local(
     stop: CancellationToken,
 ) -> Incoming<tokio::net::UnixStream> {
     let (sender, receiver) = mpsc::channel(BACKLOG);
-    tokio::spawn(stop.run_until_cancelled_owned(async move {
+    swarm_loops::spawn_until("unix-listener", stop.cancelled_owned(), async move {
         loop {
             match listener.accept().await {
                 Ok((stream, _addr)) if !is_trusted(&stream) => {
@@ -159,7 +159,7 @@ pub(crate) fn accept_local(
                 }
             }
         }
-    }));
+    });
     ReceiverStream::new(receiver)
 }
 
@@ -182,7 +182,7 @@ pub(crate) fn accept_remote(
     let (to_nodes, nodes) = mpsc::channel(BACKLOG);
     let (to_anonymous, anonymous) = mpsc::channel(BACKLOG);
     let (handshakes, quota) = (Quota::new(MAX_HANDSHAKES), Quota::new(MAX_ANONYMOUS));
-    tokio::spawn(stop.run_until_cancelled_owned(async move {
+    swarm_loops::spawn_until("tcp-listener", stop.cancelled_owned(), async move {
         loop {
             match listener.accept().await {
                 Ok((stream, addr)) => {
@@ -213,7 +213,7 @@ pub(crate) fn accept_remote(
                 }
             }
         }
-    }));
+    });
     Ok(Remote {
         nodes: ReceiverStream::new(nodes),
         anonymous: ReceiverStream::new(anonymous),

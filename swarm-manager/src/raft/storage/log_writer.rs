@@ -6,7 +6,6 @@ use std::{
     collections::{BTreeMap, VecDeque},
     io,
     sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
-    thread,
 };
 
 use openraft::storage::IOFlushed;
@@ -96,9 +95,7 @@ impl LogWriter {
             recent: recent.clone(),
             so_far: Ok(()),
         };
-        thread::Builder::new()
-            .name("raft-log".to_owned())
-            .spawn(move || writer.run())?;
+        swarm_loops::spawn_thread("raft-log", move || writer.run())?;
         Ok(Self { jobs, recent })
     }
 

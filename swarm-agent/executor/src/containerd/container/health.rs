@@ -116,7 +116,7 @@ impl Engine {
                 plan,
                 started_at,
             };
-            let task = tokio::spawn(check.run(sender));
+            let task = swarm_loops::spawn("health-check", check.run(sender));
             Monitor { health, task }
         });
     }

@@ -54,10 +54,13 @@ fn worker(running: &Arc<Running>, id: NetworkId) -> Arc<Worker> {
     let worker = all.entry(id).or_insert_with_key(|id| {
         let worker = Arc::new(Worker::new(id.clone()));
         let (started, manager, id) = (Arc::clone(&worker), Arc::clone(running), id.clone());
-        tokio::spawn(running.stop.clone().run_until_cancelled_owned(async move {
-            started.run(&manager).await;
-            manager.network_plugins.all().remove(&id);
-        }));
+        swarm_loops::spawn(
+            "network-plugin",
+            running.stop.clone().run_until_cancelled_owned(async move {
+                started.run(&manager).await;
+                manager.network_plugins.all().remove(&id);
+            }),
+        );
         worker
     });
     Arc::clone(worker)
