@@ -18,9 +18,9 @@ use containerd_client::services::v1::version_client::VersionClient;
 use containerd_client::services::v1::{CreateNamespaceRequest, Namespace};
 use swarm_executor_base::root_cause;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
+use super::deadline::{Limit, REPLY_TIMEOUT, TimedChannel};
 use crate::Error;
 
 /// Lists of images and tasks come in one message; containerd itself sends up to 16 MiB.
@@ -28,7 +28,7 @@ const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Api {
-    channel: Channel,
+    channel: TimedChannel,
     namespace: MetadataValue<Ascii>,
     socket: PathBuf,
 }
@@ -41,14 +41,15 @@ impl Api {
             reason,
             timed_out: false,
         };
-        let channel = containerd_client::connect(socket)
+        let channel = tokio::time::timeout(REPLY_TIMEOUT, containerd_client::connect(socket))
             .await
+            .map_err(|error| unreachable(error.to_string()))?
             .map_err(|error| unreachable(root_cause(&error)))?;
         let value = namespace
             .parse()
             .map_err(|_| unreachable(format!("\"{namespace}\" cannot be a namespace")))?;
         let api = Self {
-            channel,
+            channel: TimedChannel::new(channel, socket),
             namespace: value,
             socket: socket.to_owned(),
         };
@@ -94,21 +95,33 @@ impl Api {
         request
     }
 
-    /// For `map_err`: a connection that failed is [`Error::Unreachable`].
+    /// A request that is never cancelled. For a task of its own, whose result has the deadline.
+    pub(crate) fn unlimited<T>(&self, message: T) -> Request<T> {
+        let mut request = self.request(message);
+        request.extensions_mut().insert(Limit::Unlimited);
+        request
+    }
+
+    /// The error of a call whose deadline has passed.
+    pub(crate) fn timed_out(&self, call: &'static str, reason: impl Into<String>) -> Error {
+        self.failed(call)(Status::deadline_exceeded(reason))
+    }
+
+    /// For `map_err`: a call without a reply is [`Error::Unreachable`].
     pub(crate) fn failed(&self, call: &'static str) -> impl FnOnce(Status) -> Error {
         let socket = self.socket.clone();
         move |status| {
-            let transport = status.source().is_some();
-            if transport || status.code() == Code::Unavailable {
-                let reason = if transport {
-                    root_cause(&status)
-                } else {
-                    status.message().to_owned()
+            if is_unanswered(&status) {
+                let timed_out = status.code() == Code::DeadlineExceeded;
+                let reason = match status.source() {
+                    Some(source) => root_cause(source),
+                    None if timed_out => format!("{call}: {}", status.message()),
+                    None => status.message().to_owned(),
                 };
                 return Error::Unreachable {
                     socket,
                     reason,
-                    timed_out: false,
+                    timed_out,
                 };
             }
             Error::Containerd {
@@ -120,45 +133,50 @@ impl Api {
     }
 
     /// For services that only one caller needs.
-    pub(crate) fn channel(&self) -> Channel {
+    pub(crate) fn channel(&self) -> TimedChannel {
         self.channel.clone()
     }
 
-    pub(crate) fn containers(&self) -> ContainersClient<Channel> {
+    pub(crate) fn containers(&self) -> ContainersClient<TimedChannel> {
         ContainersClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    pub(crate) fn content(&self) -> ContentClient<Channel> {
+    pub(crate) fn content(&self) -> ContentClient<TimedChannel> {
         ContentClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    pub(crate) fn diff(&self) -> DiffClient<Channel> {
+    pub(crate) fn diff(&self) -> DiffClient<TimedChannel> {
         DiffClient::new(self.channel.clone())
     }
 
-    pub(crate) fn events(&self) -> EventsClient<Channel> {
+    pub(crate) fn events(&self) -> EventsClient<TimedChannel> {
         EventsClient::new(self.channel.clone())
     }
 
-    pub(crate) fn images(&self) -> ImagesClient<Channel> {
+    pub(crate) fn images(&self) -> ImagesClient<TimedChannel> {
         ImagesClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    pub(crate) fn leases(&self) -> LeasesClient<Channel> {
+    pub(crate) fn leases(&self) -> LeasesClient<TimedChannel> {
         LeasesClient::new(self.channel.clone())
     }
 
-    pub(crate) fn snapshots(&self) -> SnapshotsClient<Channel> {
+    pub(crate) fn snapshots(&self) -> SnapshotsClient<TimedChannel> {
         SnapshotsClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    pub(crate) fn tasks(&self) -> TasksClient<Channel> {
+    pub(crate) fn tasks(&self) -> TasksClient<TimedChannel> {
         TasksClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    pub(crate) fn version(&self) -> VersionClient<Channel> {
+    pub(crate) fn version(&self) -> VersionClient<TimedChannel> {
         VersionClient::new(self.channel.clone())
     }
+}
+
+/// Whether the call may have taken effect despite this status.
+pub(crate) fn is_unanswered(status: &Status) -> bool {
+    status.source().is_some() || matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded)
 }
 
 /// `None` if containerd does not know the object. For a removal that is as good as success.

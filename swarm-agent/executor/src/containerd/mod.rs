@@ -10,11 +10,13 @@
 //! | `container` | create, start, stop, delete, exec, health checks |
 //! | `image`, `runtime` | pull, store, garbage collection; the OCI runtime and snapshotter |
 //! | `client`, `cgroup`, `shims` | the connection; processes that containerd has lost |
+//! | `deadline` | how long each call may take |
 
 mod cgroup;
 mod cleanup;
 mod client;
 pub(crate) mod container;
+mod deadline;
 mod events;
 pub(crate) mod image;
 mod operations;

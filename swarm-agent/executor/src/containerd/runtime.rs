@@ -1,6 +1,5 @@
 //! What the node's options choose in containerd: the OCI runtime, the snapshotter, default ulimits.
 
-use std::fs;
 use std::path::Path;
 
 use containerd_client::services::v1::container::Runtime as StoredRuntime;
@@ -10,9 +9,9 @@ use prost::Message;
 use prost_types::Any;
 use swarm_executor_base::sys::blocking::blocking;
 use swarm_model::types::Ulimit;
-use tokio::net::UnixStream;
 
 use super::client::Api;
+use super::deadline::process_file;
 use super::{ContainerdConfig, Engine, cgroup};
 use crate::executor::Runtime;
 use crate::host::{HostFeatures, cgroup_tree};
@@ -86,13 +85,6 @@ pub(super) async fn host_features(config: &ContainerdConfig) -> HostFeatures {
         memory_bytes: cgroup::shared_memory(&config.cgroup_parent),
         ..HostFeatures::read(Path::new("/"))
     }
-}
-
-/// A file in containerd's `/proc/PID`.
-async fn process_file(socket: &Path, name: &str) -> Option<String> {
-    let connection = UnixStream::connect(socket).await.ok()?;
-    let pid = connection.peer_cred().ok()?.pid()?;
-    fs::read_to_string(format!("/proc/{pid}/{name}")).ok()
 }
 
 impl Api {

@@ -13,6 +13,7 @@ use super::record::Record;
 use super::stdio::Stdio;
 use crate::Error;
 use crate::container_dir::History;
+use crate::containerd::client::is_unanswered;
 use crate::containerd::{Engine, joined, tolerate};
 use crate::executor::{Event, Exit};
 use crate::spec::ContainerId;
@@ -137,7 +138,9 @@ impl Engine {
         match self.api.tasks().start(self.api.request(start)).await {
             Ok(response) => Ok(response.into_inner().pid),
             Err(status) => {
-                self.delete_task(id).await?;
+                if !is_unanswered(&status) {
+                    self.delete_task(id).await?;
+                }
                 Err(self.start_error(status))
             }
         }
@@ -179,13 +182,7 @@ impl Engine {
     /// If the runtime refused the container, the container has ended. Any other failure says
     /// nothing about the container.
     fn start_error(&self, status: tonic::Status) -> Error {
-        // tonic's message, without a source, for a call that was never sent because the agent is
-        // ending.
-        let is_unsent = status.message().starts_with("Service was not ready");
-        if !is_unsent
-            && status.code() != Code::Unavailable
-            && std::error::Error::source(&status).is_none()
-        {
+        if !is_unanswered(&status) {
             let message = status.message().to_owned();
             return Error::Start {
                 exit_code: start_exit_code(&message),

@@ -261,6 +261,10 @@ impl Api {
             Ok(()) => return fed.map_err(WriteError::Source),
             Err(status) if status.code() == Code::AlreadyExists => return Ok(()),
             Err(status) if status.message().contains("locked") => return Err(WriteError::Busy),
+            // What was written stays for the next attempt.
+            Err(status) if status.code() == Code::DeadlineExceeded => {
+                return Err(WriteError::Store(self.failed("write content")(status)));
+            }
             Err(status) => status,
         };
         let r#ref = blob.ingest();

@@ -138,9 +138,8 @@ impl PluginRunner {
         let starting = Box::pin(self.start_run(id, process));
         let Ok(started) = timeout(START_TIMEOUT, starting).await else {
             self.kill_shims(id).await;
-            let late =
-                tonic::Status::deadline_exceeded(format!("no reply within {START_TIMEOUT:?}"));
-            return Err(self.api.failed("start task")(late));
+            let reason = format!("no reply within {START_TIMEOUT:?}");
+            return Err(self.api.timed_out("start task", reason));
         };
         started
     }
