@@ -36,7 +36,8 @@ use crate::{ContainerFiles, Error, ImageStore, Limit, PluginVolumes, Timestamp, 
 /// Every other error, above all [`Error::Unreachable`], says nothing about the container: it may
 /// run. The agent then repeats the call, however long that takes, so a call that cannot reach
 /// containerd returns instead of waiting for ever, and its text says what is wrong. Only `wait`
-/// itself goes on waiting while containerd is restarted.
+/// itself goes on waiting while containerd is restarted or hangs. What such a call has half done is
+/// completed or undone when containerd replies again.
 #[async_trait]
 pub trait Executor: ImageStore + fmt::Debug {
     /// Name and version of what runs the containers. Also the probe of the runtime: it fails with

@@ -88,6 +88,13 @@ pub(crate) async fn kill_processes(id: &ContainerId, cgroups_path: &str) -> Resu
     Err(Error::Unkillable { id: id.clone() })
 }
 
+/// Signals a process if it is in the container's cgroup. Returns false if it is and gets no signal.
+pub(crate) fn signal(cgroups_path: &str, process: Pid, signal: u32) -> bool {
+    // nix has no real-time signals, such as systemd's stop signal. A stop then ends with SIGKILL.
+    let signal = Signal::try_from(signal.cast_signed()).ok();
+    !processes(cgroups_path).contains(&process) || kill(process, signal).is_ok()
+}
+
 pub(crate) fn is_empty(cgroups_path: &str) -> bool {
     processes(cgroups_path).is_empty()
 }

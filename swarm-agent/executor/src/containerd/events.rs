@@ -238,7 +238,7 @@ impl Engine {
     /// Removes a task that was made but never started, because the agent died in between. The
     /// container can be started again. A start that is in progress holds the lock, so its task is
     /// not touched.
-    async fn undo_start(&self, id: &ContainerId) -> Result<(), Error> {
+    pub(crate) async fn undo_start(&self, id: &ContainerId) -> Result<(), Error> {
         let _undoing = self.containers.lock(id.as_str()).await;
         let created = self
             .task(id)

@@ -51,6 +51,7 @@ use tokio_stream::wrappers::BroadcastStream;
 use self::client::Api;
 use self::container::attach::Attachments;
 use self::container::health::{Monitors, ProbeCounters};
+use self::container::unfinished::UnfinishedSet;
 use self::container::volumes::mounts::Claims;
 use self::image::pull::Pulls;
 use crate::container_dir::ContainerDirs;
@@ -151,8 +152,8 @@ impl ContainerdConfig {
 #[derive(Debug)]
 pub struct ContainerdExecutor {
     engine: Arc<Engine>,
-    /// Watches events, and removes unused images.
-    watchers: [JoinHandle<()>; 2],
+    /// Watches events, removes unused images, and finishes interrupted operations.
+    watchers: [JoinHandle<()>; 3],
 }
 
 /// What the parts of this module share.
@@ -181,6 +182,7 @@ struct Engine {
     /// Locks by volume: of those that are other file systems.
     mounting: KeyedLock,
     claims: Claims,
+    unfinished: UnfinishedSet,
     monitors: Monitors,
     probes: ProbeCounters,
     freezes: crate::Freezes,
@@ -204,13 +206,14 @@ impl ContainerdExecutor {
         engine.repair().await?;
         engine.clean_up().await?;
         engine.mark_earlier_pulls().await?;
-        engine.clean_up_commits().await?;
+        engine.clean_up_commits().await;
         engine.resync().await?;
         engine.release_leftover_volumes().await?;
         Engine::monitor_running(&engine).await?;
         let watchers = [
             swarm_loops::spawn("containerd-events", Arc::clone(&engine).watch_events()),
             swarm_loops::spawn("image-gc", Arc::clone(&engine).run_image_gc()),
+            swarm_loops::spawn("unfinished", Arc::clone(&engine).finish_operations()),
         ];
         Ok(Self { engine, watchers })
     }
@@ -435,6 +438,7 @@ impl Engine {
             containers: KeyedLock::default(),
             mounting: KeyedLock::default(),
             claims: Claims::default(),
+            unfinished: UnfinishedSet::default(),
             monitors: Monitors::default(),
             probes: ProbeCounters::default(),
             freezes: crate::Freezes::default(),

@@ -64,6 +64,14 @@ pub(super) fn kill_stuck(socket: &Path, namespace: &str, container: &str) {
     }
 }
 
+/// The first process of a container, which runc's shim notes in its working directory.
+pub(super) fn init_pid(socket: &Path, namespace: &str, container: &str) -> Option<Pid> {
+    let shims = all(socket, namespace);
+    let shim = shims.iter().find(|shim| shim.container == container)?;
+    let pid = fs::read_to_string(shim.process.join("cwd/init.pid")).ok()?;
+    pid.trim().parse().ok().map(Pid::from_raw)
+}
+
 /// Whether no process has the one with this directory in `/proc` as its parent.
 fn is_childless(process: &Path) -> bool {
     let line = format!(

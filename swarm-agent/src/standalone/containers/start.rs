@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
-use swarm_agent_executor::{self as executor, ContainerId, Status};
+use swarm_agent_executor::{self as executor, ContainerId, Executor, Status};
 use swarm_api::HttpError;
 use swarm_model::{standalone::restart::RestartDelay, time::Timestamp};
 use swarm_proto::now;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
 const EXIT_START_FAILED: u32 = 128;
 /// Between attempts to reach a containerd that has gone away during a start.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
-const RECONNECT_ATTEMPTS: u32 = 100;
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a container was not started.
 pub(super) struct Failure {
@@ -116,7 +116,7 @@ impl Containers {
             }
             self.set_link_variables(entry).await?;
             let asked_at = now();
-            let pid = self.start_process(entry.id()).await?;
+            let pid = self.start_process(entry).await?;
             let started_at = self.started_at(entry.id()).await;
             Ok::<_, Failure>((pid, started_at.unwrap_or(asked_at)))
         };
@@ -150,18 +150,46 @@ impl Containers {
 
     /// Only the runtime's refusal says that nothing runs. After any other error the reply may have
     /// been lost, and a container that runs must not lose its network and its supervisor.
-    async fn start_process(&self, id: &ContainerId) -> Result<u32, executor::Error> {
+    async fn start_process(&self, entry: &Arc<Entry>) -> Result<u32, executor::Error> {
+        let id = entry.id();
         let error = match self.executor.start(id).await {
             Err(error) if error.exit_code().is_none() => error,
             known => return known,
         };
-        for _ in 0..RECONNECT_ATTEMPTS {
+        let deadline = Instant::now() + RECONNECT_TIMEOUT;
+        while Instant::now() < deadline {
             match self.executor.inspect(id).await.map(|found| found.status) {
                 Ok(Status::Running { pid, .. }) => return Ok(pid),
                 Err(executor::Error::Unreachable { .. }) => sleep(RECONNECT_DELAY).await,
-                Ok(_) | Err(_) => break,
+                Ok(_) | Err(_) => return Err(error),
             }
         }
+        tokio::spawn(undo_late_start(
+            Arc::clone(&self.executor),
+            Arc::clone(entry),
+        ));
         Err(error)
+    }
+}
+
+/// Stops a container whose start has failed for its user, if containerd carries it out after all.
+/// It would run without a network and a supervisor.
+async fn undo_late_start(executor: Arc<dyn Executor>, entry: Arc<Entry>) {
+    loop {
+        let replies = executor.runtime().await.is_ok();
+        sleep(5 * RECONNECT_DELAY).await;
+        let _alone = entry.operation.lock().await;
+        // Otherwise a later start takes the process over.
+        if entry.phase() != Phase::Stopped {
+            return;
+        }
+        if replies
+            && !matches!(
+                executor.stop(entry.id(), None).await,
+                Err(executor::Error::Unreachable { .. })
+            )
+        {
+            return;
+        }
     }
 }

@@ -12,8 +12,10 @@ use containerd_client::types::Mount;
 use swarm_agent_images::image::compose::OCI_LAYER;
 use swarm_agent_images::registry::Search;
 use swarm_executor_base::sys::blocking::blocking;
+use tokio::sync::OwnedMutexGuard;
 
 use super::init_files;
+use super::unfinished::Unfinished;
 use crate::containerd::image::content::{KEEPS_IMAGE, UNCOMPRESSED_LABEL};
 use crate::containerd::image::lease::Lease;
 use crate::containerd::image::store::Selected;
@@ -126,7 +128,7 @@ impl Engine {
         id: &ContainerId,
         work: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let _alone = self.images.lock(&format!("commit-{id}")).await;
+        let _alone = self.lock_commit(id).await;
         if self.inspect(id).await?.paused {
             return work.await;
         }
@@ -140,27 +142,34 @@ impl Engine {
         self.end_pause(id).await.and(result)
     }
 
-    async fn end_pause(&self, id: &ContainerId) -> Result<(), Error> {
+    pub(super) async fn lock_commit(&self, id: &ContainerId) -> OwnedMutexGuard<()> {
+        self.images.lock(&format!("commit-{id}")).await
+    }
+
+    pub(super) async fn end_pause(&self, id: &ContainerId) -> Result<(), Error> {
         match self.resume(id).await {
             Ok(())
             | Err(
                 Error::NotPaused { .. } | Error::NotRunning { .. } | Error::NoSuchContainer { .. },
             ) => {}
-            Err(error) => return Err(error),
+            Err(error) => {
+                self.finish_later(id, Unfinished::Commit, &error);
+                return Err(error);
+            }
         }
         let marker = self.commits_dir().join(id.as_str());
         fs::remove_file(&marker).map_err(Error::file("remove", marker))
     }
 
     /// Resumes the containers that an earlier agent was committing when it ended.
-    pub(crate) async fn clean_up_commits(&self) -> Result<(), Error> {
+    pub(crate) async fn clean_up_commits(&self) {
         let markers = fs::read_dir(self.commits_dir()).into_iter().flatten();
         for marker in markers.flatten() {
             if let Ok(id) = ContainerId::new(marker.file_name().to_string_lossy()) {
-                tolerate("resume a container", self.end_pause(&id).await)?;
+                // It is repeated later if a shim hangs.
+                drop(tolerate("resume a container", self.end_pause(&id).await));
             }
         }
-        Ok(())
     }
 }
 

@@ -25,6 +25,7 @@ use tonic::Code;
 use super::init_files;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
+use super::unfinished::Unfinished;
 use super::volumes::fill::{COPY, fill};
 use crate::Error;
 use crate::container_dir::{ContainerDir, write_file};
@@ -56,6 +57,10 @@ impl Engine {
         let mut image = self.runnable_image(&setup.spec.image).await?;
         log_plugin::check(&self.config.plugins, setup.log_driver.as_ref()).await?;
         let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
+        let snapshotter = &self.config.snapshotter;
+        let removing = self.containers.lock(id.as_str()).await;
+        self.finish_removal(id, snapshotter).await?;
+        drop(removing);
         let of_plugins = self.create_plugin_volumes(id, &mut setup.spec, &completed);
         let of_plugins = of_plugins.await?;
         let _creating = self.containers.lock(id.as_str()).await;
@@ -67,7 +72,9 @@ impl Engine {
         let rootfs = match self.prepare_snapshot(id, &image).await {
             Ok(rootfs) => rootfs,
             Err(error) => {
-                directory.remove()?;
+                if !self.remove_later(id, snapshotter, &error) {
+                    directory.remove()?;
+                }
                 return Err(error);
             }
         };
@@ -82,15 +89,23 @@ impl Engine {
             Ok((document, record)) => self.create_object(id, &document, &record).await,
             Err(error) => Err(error),
         };
-        if made.is_err() {
-            self.remove_files(id, &self.config.snapshotter).await?;
+        if let Err(error) = &made {
             self.remove_new_volumes(&completed.volumes);
+            if !self.remove_later(id, snapshotter, error) {
+                self.remove_files(id, snapshotter).await?;
+            }
         } else {
             of_plugins.keep();
             self.directories.directory(id).mark_lasting();
             self.publish(Event::Created { id: id.clone() });
         }
         made
+    }
+
+    /// Notes a container for removal if this error leaves open what containerd has of it.
+    pub(super) fn remove_later(&self, id: &ContainerId, snapshotter: &str, error: &Error) -> bool {
+        let snapshotter = snapshotter.to_owned();
+        self.finish_later(id, Unfinished::Removal { snapshotter }, error)
     }
 
     fn creation(
@@ -138,6 +153,8 @@ impl Engine {
     /// The container's directory. A directory without a container is what an interrupted creation
     /// left.
     async fn new_directory(&self, id: &ContainerId) -> Result<ContainerDir, Error> {
+        // A creation that ran beside this one may have failed since.
+        self.finish_removal(id, &self.config.snapshotter).await?;
         let created = self.directories.create(id);
         if !matches!(created, Err(Error::ContainerExists { .. })) {
             return created;
@@ -161,7 +178,10 @@ impl Engine {
     ) -> Result<(), Error> {
         let directory = self.directories.directory(id);
         directory.mark_transient();
-        self.remove_snapshot(snapshotter, id.as_str()).await?;
+        let removed = self.remove_snapshot(snapshotter, id.as_str()).await;
+        removed.inspect_err(|error| {
+            self.remove_later(id, snapshotter, error);
+        })?;
         self.secrets.remove(id)?;
         self.remove_streams(id)?;
         // The container decided how much there is to remove.

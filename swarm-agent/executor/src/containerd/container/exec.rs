@@ -3,12 +3,15 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use containerd_client::services::v1::{
     DeleteProcessRequest, ExecProcessRequest, StartRequest, WaitRequest,
 };
 use futures::StreamExt;
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
 use oci_spec::runtime::Process;
 use prost_types::Any;
 use swarm_agent_logs::LogSource;
@@ -16,13 +19,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 
 use super::record::runtime_spec;
 use super::rootfs::Root;
 use super::start::start_exit_code;
 use super::stdio::make_fifo;
-use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
+use crate::containerd::{Engine, joined};
 use crate::executor::{ExecOutput, ExecStream};
 use crate::oci::process::{
     self, all_capabilities, capability_sets, console_size, merge_environment,
@@ -37,6 +41,8 @@ const PROCESS_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Pr
 const READ_BYTES: usize = 32 * 1024;
 /// Chunks read ahead of a slow consumer.
 const CHANNEL_CHUNKS: usize = 64;
+/// How long a user waits for the start of a command.
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 type Chunk = (LogSource, Bytes);
 
@@ -45,15 +51,39 @@ impl Engine {
         self.config.run_dir.join("exec")
     }
 
+    /// The start is not cancelled at its deadline, because that can leave the shim stuck. A command
+    /// that starts too late is killed.
     pub(crate) async fn exec_stream(
         engine: &Arc<Self>,
         id: &ContainerId,
         spec: &ExecSpec,
     ) -> Result<ExecStream, Error> {
+        engine.freezes.thawed(id).await;
+        let (own, id, spec) = (Arc::clone(engine), id.clone(), spec.clone());
+        let is_late = CancellationToken::new();
+        let abandoned = is_late.clone();
+        let starting =
+            tokio::spawn(async move { Self::exec_unless(&own, &id, &spec, &abandoned).await });
+        if let Ok(started) = tokio::time::timeout(START_TIMEOUT, joined(starting)).await {
+            return started;
+        }
+        is_late.cancel();
+        Err(engine
+            .api
+            .timed_out("exec", format!("no reply within {START_TIMEOUT:?}")))
+    }
+
+    /// Waits for as long as the shim takes. The command does not run once it is `abandoned`.
+    pub(super) async fn exec_unless(
+        engine: &Arc<Self>,
+        id: &ContainerId,
+        spec: &ExecSpec,
+        abandoned: &CancellationToken,
+    ) -> Result<ExecStream, Error> {
         loop {
             engine.freezes.thawed(id).await;
             let began = std::time::Instant::now();
-            let started = Self::try_exec(engine, id, spec).await;
+            let started = Self::try_exec(engine, id, spec, abandoned).await;
             // The runtime refuses a container whose freeze has begun meanwhile.
             let is_refused = started
                 .as_ref()
@@ -68,6 +98,7 @@ impl Engine {
         engine: &Arc<Self>,
         id: &ContainerId,
         spec: &ExecSpec,
+        abandoned: &CancellationToken,
     ) -> Result<ExecStream, Error> {
         if spec.command.is_empty() {
             return Err(Error::NoCommand);
@@ -89,8 +120,12 @@ impl Engine {
             }),
             exec_id: exec_id.clone(),
         };
-        let added = unless_missing(engine.api.tasks().exec(engine.api.request(request)).await);
+        let added = unless_missing(engine.api.tasks().exec(engine.api.unlimited(request)).await);
         let started = match added {
+            Ok(Some(_)) if abandoned.is_cancelled() => {
+                let deleted = engine.delete_exec(id, &exec_id).await;
+                deleted.and_then(|()| Err(engine.api.timed_out("exec", "the reply came too late")))
+            }
             Ok(Some(_)) => engine.start_exec(id, &exec_id).await,
             Ok(None) => Err(engine.not_running(id).await),
             Err(status) if status.message().contains("paused state") => {
@@ -99,6 +134,9 @@ impl Engine {
             Err(status) => Err(engine.api.failed("exec")(status)),
         };
         let pid = started.inspect_err(|_| remove_pipes(&pipes.path))?;
+        if abandoned.is_cancelled() {
+            kill_session(id, pid);
+        }
         let resize = spec
             .tty
             .then(|| Self::follow_size(engine, id, exec_id.clone()));
@@ -133,7 +171,7 @@ impl Engine {
             container_id: id.to_string(),
             exec_id: exec_id.to_owned(),
         };
-        let status = match self.api.tasks().start(self.api.request(start)).await {
+        let status = match self.api.tasks().start(self.api.unlimited(start)).await {
             Ok(started) => return Ok(started.into_inner().pid),
             Err(status) => status,
         };
@@ -154,7 +192,7 @@ impl Engine {
 
     async fn delete_exec(&self, id: &ContainerId, exec_id: &str) -> Result<(), Error> {
         let (container_id, exec_id) = (id.to_string(), exec_id.to_owned());
-        let request = self.api.request(DeleteProcessRequest {
+        let request = self.api.unlimited(DeleteProcessRequest {
             container_id,
             exec_id,
         });
@@ -287,6 +325,15 @@ impl Engine {
         let task = self.task(id).await?;
         let task = task.ok_or_else(|| Error::NotRunning { id: id.clone() })?;
         Root::open(Path::new(&format!("/proc/{}/root", task.pid)))
+    }
+}
+
+/// Kills a command with all processes of its session. It leads one, as runc starts it.
+pub(super) fn kill_session(id: &ContainerId, pid: u32) {
+    let leader = i32::try_from(pid).ok().filter(|pid| *pid > 1);
+    let killed = leader.map(|pid| killpg(Pid::from_raw(pid), Signal::SIGKILL));
+    if let Some(Err(errno)) = killed {
+        tracing::debug!(container = %id, %errno, "a command has ended by itself");
     }
 }
 

@@ -2,20 +2,20 @@
 //! directory before containerd's task is deleted, so an agent that is killed in between repeats the
 //! step and loses nothing.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use containerd_client::services::v1::snapshots::MountsRequest;
-use containerd_client::services::v1::{
-    DeleteContainerRequest, DeleteTaskRequest, GetRequest, KillRequest, WaitRequest,
-};
+use containerd_client::services::v1::{DeleteTaskRequest, GetRequest, KillRequest, WaitRequest};
 use containerd_client::types::Mount;
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 use swarm_disk::Survives;
 use swarm_executor_base::sys::time;
+use tonic::Code;
 
 use super::record::Record;
 use crate::container_dir::History;
 use crate::containerd::client::unless_missing;
+use crate::containerd::deadline::REPLY_TIMEOUT;
 use crate::containerd::{Engine, cgroup, shims, tolerate};
 use crate::executor::{Event, Exit};
 use crate::signal::SIGKILL;
@@ -43,14 +43,33 @@ impl Engine {
             .mounts)
     }
 
+    /// The status is `Unknown` if the shim has not replied to containerd.
     pub(crate) async fn task(&self, id: &ContainerId) -> Result<Option<Process>, Error> {
         let get = GetRequest {
             container_id: id.to_string(),
             exec_id: String::new(),
         };
-        let response = unless_missing(self.api.tasks().get(self.api.request(get)).await)
-            .map_err(self.api.failed("get task"))?;
-        Ok(response.and_then(|response| response.into_inner().process))
+        let began = Instant::now();
+        match unless_missing(self.api.tasks().get(self.api.request(get)).await) {
+            Ok(response) => Ok(response.and_then(|response| response.into_inner().process)),
+            // Recent versions pass on their own, shorter deadline for the shim.
+            Err(status)
+                if status.code() == Code::DeadlineExceeded && began.elapsed() < REPLY_TIMEOUT =>
+            {
+                Ok(Some(Process::default()))
+            }
+            Err(status) => Err(self.api.failed("get task")(status)),
+        }
+    }
+
+    /// Like [`Self::task`], but fails if the shim has not replied.
+    pub(super) async fn known_task(&self, id: &ContainerId) -> Result<Option<Process>, Error> {
+        match self.task(id).await? {
+            Some(task) if task.status() == TaskStatus::Unknown => Err(self
+                .api
+                .timed_out("get task", "the container's shim does not reply")),
+            task => Ok(task),
+        }
     }
 
     pub(crate) async fn wait(&self, id: &ContainerId) -> Result<Exit, Error> {
@@ -251,6 +270,17 @@ impl Engine {
         let killed = match killed.map_err(self.api.failed("kill task")) {
             // The shim has ended with its container, or it has died and containerd kills that.
             Err(error) if is_dead_shim(&error) => None,
+            Err(
+                error @ Error::Unreachable {
+                    timed_out: true, ..
+                },
+            ) => {
+                return self
+                    .kill_without_shim(id, signal)
+                    .await?
+                    .then_some(())
+                    .ok_or(error);
+            }
             known => known?,
         };
         if killed.is_some() {
@@ -261,6 +291,22 @@ impl Engine {
             return self.resume_for_signal(id, signal).await;
         }
         Err(self.not_running(id).await)
+    }
+
+    /// Signals a container whose shim hangs, as dockerd does. Returns whether that was possible.
+    async fn kill_without_shim(&self, id: &ContainerId, signal: u32) -> Result<bool, Error> {
+        // This fails if it is containerd that hangs, which could not report the exit.
+        let cgroups_path = self.record(id).await?.cgroups_path;
+        let init = shims::init_pid(&self.config.socket, &self.config.namespace, id.as_str());
+        let is_sent = init.is_some_and(|init| cgroup::signal(&cgroups_path, init, signal));
+        if is_sent {
+            tracing::warn!(container = %id, signal, "the shim does not reply; signalled the container directly");
+            self.publish(Event::Signalled {
+                id: id.clone(),
+                signal,
+            });
+        }
+        Ok(is_sent)
     }
 
     /// The error of a call that has found no task.
@@ -323,7 +369,8 @@ impl Engine {
         if !cgroup::is_empty(&self.record(id).await?.cgroups_path) {
             return Err(Error::Unkillable { id: id.clone() });
         }
-        // Seen with containerd 1.7 and 2.1, after an agent had ended during a health check.
+        // The shim hangs. With containerd 1.7 and 2.1 it may after an agent has ended during a
+        // health check.
         shims::kill_stuck(&self.config.socket, &self.config.namespace, id.as_str());
         let ended = tokio::time::timeout(KILL_TIMEOUT, self.end(id)).await;
         ended.unwrap_or_else(|_still_there| Err(Error::Unkillable { id: id.clone() }))
@@ -361,11 +408,12 @@ impl Engine {
         self.recover_misplaced_data(id, &record.setup.spec)?;
         self.directories.directory(id).mark_transient();
         // After this step containerd can no longer end anything that belongs to the container.
-        let delete = DeleteContainerRequest { id: id.to_string() };
-        unless_missing(self.api.containers().delete(self.api.request(delete)).await)
-            .map_err(self.api.failed("delete container"))?;
-        self.remove_files(id, &stored.snapshotter).await?;
+        let removed = self.remove_object_and_files(id, &stored.snapshotter).await;
+        if let Err(error) = &removed {
+            self.remove_later(id, &stored.snapshotter, error);
+        }
         self.release_volumes(id, &record.setup.spec).await;
+        removed?;
         self.remove_task_volumes(id).await;
         self.monitors.forget(id);
         self.publish(Event::Deleted { id: id.clone() });

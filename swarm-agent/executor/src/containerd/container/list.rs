@@ -27,7 +27,15 @@ impl Engine {
                 continue;
             };
             if let Ok(id) = ContainerId::new(stored.id.clone()) {
-                containers.push(self.container(&id, record, tasks.get(&stored.id)));
+                let mut container = self.container(&id, record, tasks.get(&stored.id));
+                // Recent versions of containerd do not list a task whose shim hangs.
+                if let Status::Lost { started_at } = container.status
+                    && self.is_running_by_history(&id)
+                    && let Some(Process { pid, .. }) = self.task(&id).await?
+                {
+                    container.status = Status::Running { pid, started_at };
+                }
+                containers.push(container);
             }
         }
         containers.sort_by(|a, b| a.id.cmp(&b.id));
@@ -37,6 +45,10 @@ impl Engine {
     pub(crate) async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
         let (record, task) = tokio::join!(self.record(id), self.task(id));
         Ok(self.container(id, record?, task?.as_ref()))
+    }
+
+    pub(crate) fn is_running_by_history(&self, id: &ContainerId) -> bool {
+        self.directories.directory(id).history().is_running()
     }
 
     fn container(&self, id: &ContainerId, record: Record, task: Option<&Process>) -> Container {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `create`, `rootfs`, `init_files`, `snapshot_mount` | from a spec to a container |
 //! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
+//! | `unfinished` | operations in which a call has got no reply |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
 //! | `record`, `list` | what is stored about a container, and its state |
@@ -31,4 +32,5 @@ mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;
 pub(crate) mod storage;
+pub(crate) mod unfinished;
 pub(crate) mod volumes;

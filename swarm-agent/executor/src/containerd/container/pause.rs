@@ -59,7 +59,7 @@ impl Engine {
 
     /// Fails if the container does not run.
     async fn is_paused(&self, id: &ContainerId) -> Result<bool, Error> {
-        match self.task(id).await? {
+        match self.known_task(id).await? {
             Some(task) if is_paused(&task) => Ok(true),
             Some(task) if task.status() == TaskStatus::Running => Ok(false),
             Some(_) | None => Err(self.not_running(id).await),

@@ -11,6 +11,7 @@ use tonic::Code;
 use super::lifecycle::{CLEANUP_ATTEMPTS, CLEANUP_DELAY, timestamp};
 use super::record::Record;
 use super::stdio::Stdio;
+use super::unfinished::Unfinished;
 use crate::Error;
 use crate::container_dir::History;
 use crate::containerd::client::is_unanswered;
@@ -53,8 +54,10 @@ impl Engine {
                 let id = id.clone();
                 self.publish(Event::Exited { id, exit });
             }
-            // The container may run, and only the response was lost. `resync` finds out.
-            Err(_) => {}
+            // The container may run, and only the response was lost.
+            Err(error) => {
+                self.finish_later(id, Unfinished::Start, error);
+            }
         }
         Ok((started?, record))
     }
@@ -71,7 +74,7 @@ impl Engine {
             return Err(Error::Ended { id: id.clone() });
         }
         let is_open = history.started_at.is_some() && !history.closed;
-        match self.task(id).await?.map(|task| (task.status(), task)) {
+        match self.known_task(id).await?.map(|task| (task.status(), task)) {
             None if is_open && !starts_once => self.close_without_task(id, record, history).await?,
             None => {}
             Some((TaskStatus::Stopped, _)) if starts_once => {

@@ -25,6 +25,8 @@ const PULL_LABEL: &str = "swarm.pull";
 const SUCCESSOR_LABEL: &str = "swarm.heir";
 /// How long the layers of an unfinished pull wait for the next one.
 const UNFINISHED_LIFETIME: Duration = Duration::from_hours(6);
+/// Between attempts to end a lease while containerd does not reply.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A lease that ends when it is dropped.
 #[derive(Debug)]
@@ -72,9 +74,12 @@ impl Lease {
 
     /// With `keep`, what a pull has stored stays for the next one.
     pub(crate) async fn end(mut self, keep: bool) {
-        let successor = self.successor.clone().filter(|_| keep);
-        release(self.api.clone(), self.id.clone(), successor).await;
-        self.has_ended = true;
+        self.successor.take_if(|_| !keep);
+        let ended = self
+            .api
+            .end_lease(&self.id, self.successor.as_deref())
+            .await;
+        self.has_ended = ended.is_ok();
     }
 
     /// Returns when containerd has removed what nothing else keeps.
@@ -93,8 +98,11 @@ impl Drop for Lease {
 }
 
 async fn release(api: Api, lease: String, successor: Option<String>) {
-    if let Err(error) = api.end_lease(&lease, successor.as_deref()).await {
-        tracing::warn!(%lease, %error, "cannot release a lease; it stays until the agent restarts");
+    while let Err(error) = api.end_lease(&lease, successor.as_deref()).await {
+        if !matches!(error, Error::Unreachable { .. }) {
+            return tracing::warn!(%lease, %error, "cannot release a lease; it stays until the agent restarts");
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 

@@ -193,7 +193,10 @@ impl Engine {
             return Ok(());
         }
         let tasks = self.tasks_by_id().await?;
-        let runs = |holder: &str| tasks.contains_key(holder);
+        let runs = |holder: &str| {
+            tasks.contains_key(holder)
+                || ContainerId::new(holder).is_ok_and(|id| self.is_running_by_history(&id))
+        };
         for id in containers.iter().filter(|id| !runs(id.as_str())) {
             tolerate("unmount a volume", self.secrets.unmount_volumes(id))?;
         }
