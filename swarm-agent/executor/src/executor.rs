@@ -43,6 +43,15 @@ pub trait Executor: ImageStore + fmt::Debug {
     /// Name and version of what runs the containers. Also the probe of the runtime: it fails with
     /// [`Error::Unreachable`] within 20 s.
     async fn runtime(&self) -> Result<Runtime, Error>;
+    /// Starts and removes a container that needs nothing but a working runtime. Returns the
+    /// runtime's refusal, if there is one. An error says nothing about the runtime.
+    async fn trial_start(&self) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+    /// The directories that have the images and the containers' root file systems.
+    async fn data_directories(&self) -> Result<Vec<PathBuf>, Error> {
+        Ok(Vec::new())
+    }
 
     /// Makes a container of a local image, without starting it. Registry credentials in the
     /// specification are not kept. The anonymous volumes of a standalone container get names.

@@ -6,6 +6,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `events`, `cleanup` | exit events and resync; leftovers of an earlier agent |
+//! | `trial` | the trial start |
 //! | `operations`, `plugins` | what users do with images; managed plugins |
 //! | `container` | create, start, stop, delete, exec, health checks |
 //! | `image`, `runtime` | pull, store, garbage collection; the OCI runtime and snapshotter |
@@ -23,6 +24,7 @@ mod operations;
 pub(crate) mod plugins;
 mod runtime;
 mod shims;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -154,6 +156,7 @@ pub struct ContainerdExecutor {
     engine: Arc<Engine>,
     /// Watches events, removes unused images, and finishes interrupted operations.
     watchers: [JoinHandle<()>; 3],
+    last_trial: tokio::sync::Mutex<Option<trial::Trial>>,
 }
 
 /// What the parts of this module share.
@@ -215,7 +218,11 @@ impl ContainerdExecutor {
             swarm_loops::spawn("image-gc", Arc::clone(&engine).run_image_gc()),
             swarm_loops::spawn("unfinished", Arc::clone(&engine).finish_operations()),
         ];
-        Ok(Self { engine, watchers })
+        Ok(Self {
+            engine,
+            watchers,
+            last_trial: tokio::sync::Mutex::default(),
+        })
     }
 
     /// Removes the images that [`ContainerdConfig::images`] gives up now, and returns their names.
@@ -240,6 +247,14 @@ impl Drop for ContainerdExecutor {
 impl Executor for ContainerdExecutor {
     async fn runtime(&self) -> Result<Runtime, Error> {
         self.engine.runtime().await
+    }
+
+    async fn trial_start(&self) -> Result<Option<String>, Error> {
+        self.shared_trial().await
+    }
+
+    async fn data_directories(&self) -> Result<Vec<PathBuf>, Error> {
+        self.engine.data_directories().await
     }
 
     // The next two calls run to their end even if the caller stops waiting, so that no half-made

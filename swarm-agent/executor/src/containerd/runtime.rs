@@ -1,6 +1,7 @@
 //! What the node's options choose in containerd: the OCI runtime, the snapshotter, default ulimits.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::container::Runtime as StoredRuntime;
 use containerd_client::services::v1::introspection_client::IntrospectionClient;
@@ -128,6 +129,25 @@ impl Engine {
             missing_limits: self.host.missing_limits.clone(),
             warnings: self.warnings(),
         })
+    }
+
+    /// The directories of the content store and of the snapshotter, as far as containerd exports them.
+    pub(super) async fn data_directories(&self) -> Result<Vec<PathBuf>, Error> {
+        let snapshotter = &self.config.snapshotter;
+        let filters = vec![
+            "type==io.containerd.content.v1".to_owned(),
+            format!("type==io.containerd.snapshotter.v1,id=={snapshotter}"),
+        ];
+        let request = self.api.request(PluginsRequest { filters });
+        let listed = IntrospectionClient::new(self.api.channel())
+            .plugins(request)
+            .await;
+        let plugins = listed
+            .map_err(self.api.failed("list plugins"))?
+            .into_inner()
+            .plugins;
+        let roots = plugins.iter().filter_map(|it| it.exports.get("root"));
+        Ok(roots.map(PathBuf::from).collect())
     }
 
     /// Makes sure that a process can be started with the AppArmor profile of its container.

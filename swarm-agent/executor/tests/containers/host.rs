@@ -162,3 +162,20 @@ async fn another_runtime_and_snapshotter_apply_to_new_containers_and_old_ones_ke
         executor.delete(&id(name), false).await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trial_start_needs_no_image_and_fails_only_with_a_broken_runtime() {
+    let world = World::new().await;
+    for (runtime, is_refused) in [("false", true), ("runc", false)] {
+        let config = ContainerdConfig {
+            runtime: runtime.to_owned(),
+            ..world.config()
+        };
+        let executor = ContainerdExecutor::connect(config).await.unwrap();
+        let (one, other) = tokio::join!(executor.trial_start(), executor.trial_start());
+        for refusal in [one.unwrap(), other.unwrap()] {
+            assert_eq!(refusal.is_some(), is_refused, "{refusal:?}");
+        }
+        assert_eq!(executor.list().await.unwrap(), []);
+    }
+}
