@@ -100,7 +100,7 @@ const KEPT: [(&str, &[&str]); 10] = [
     ),
     ("StartHold", &["is_repaired"]),
     // Managers show it in the status.
-    ("Task", &["volume_warning", "rebalanced"]),
+    ("Task", &["volume_warning", "missing_data", "rebalanced"]),
     // Agents note them.
     ("ServiceInfo", &["removed", "former"]),
 ];

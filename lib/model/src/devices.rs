@@ -121,7 +121,7 @@ impl HostAccess {
 }
 
 /// How the agent's refusals begin.
-pub(crate) const NOT_ALLOWED: &str = "the node does not allow";
+const NOT_ALLOWED: &str = "the node does not allow";
 
 /// The CDI devices among generic resources.
 pub fn exclusive(resources: &[GenericResource]) -> impl Iterator<Item = &str> {

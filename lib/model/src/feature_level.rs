@@ -99,6 +99,9 @@ pub const NETWORK_TEST: FeatureLevel = FeatureLevel(4);
 /// The first level with the homes of `swarm_manager_core::volumes`.
 pub const VOLUMES: FeatureLevel = FeatureLevel(4);
 
+/// The first level whose leaders keep a prepared task from starting beside the one that it replaces.
+pub const PREPARE_BEFORE_STOP: FeatureLevel = FeatureLevel(6);
+
 /// The first level with volume plugins.
 pub const VOLUME_PLUGINS: FeatureLevel = FeatureLevel(4);
 

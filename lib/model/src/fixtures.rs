@@ -171,6 +171,7 @@ pub(crate) fn task(name: &str) -> Task {
         job_iteration: None,
         log_driver: None,
         generic_resources: Vec::new(),
+        missing_data: Vec::new(),
         volume_warning: String::new(),
         rebalanced: false,
     }

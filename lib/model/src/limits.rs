@@ -2,9 +2,12 @@
 //! use, and keep one request from taking a manager's memory or time. Stored objects may exceed
 //! them, because earlier releases had none.
 
-use alloc::{format, string::String};
+use alloc::{format, string::String, vec::Vec};
 
-use crate::{store::size_of, types::ServiceSpec};
+use crate::{
+    store::size_of,
+    types::{Condition, ServiceSpec},
+};
 
 const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
@@ -74,4 +77,17 @@ pub fn shorten(text: &mut String) {
         let tail = &text[text.ceil_char_boundary(text.len() - KEPT)..];
         *text = format!("{head}{GAP}{tail}");
     }
+}
+
+/// Limits the number and the size of the conditions that an agent reports.
+pub fn shorten_conditions(all: &mut Vec<Condition>) {
+    const MAX_CONDITIONS: usize = 16;
+    all.truncate(MAX_CONDITIONS);
+    let mut bytes = 0;
+    all.retain_mut(|it| {
+        shorten(&mut it.text);
+        shorten(&mut it.subject);
+        bytes += it.text.len() + it.subject.len();
+        bytes <= 2 * MAX_ERROR_BYTES
+    });
 }

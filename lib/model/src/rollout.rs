@@ -35,6 +35,3 @@ pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> boo
     };
     spec != target || !node.is_some_and(fits)
 }
-
-/// Begin of the error in the status of a task that was stopped before all nodes had acknowledged.
-pub const NOT_ACKNOWLEDGED: &str = "stopped while it may still have got new connections from";

@@ -14,7 +14,7 @@ use swarm_model::{
     error::{Code, ControlError},
     feature_level,
     id::{NodeId, TaskId},
-    limits::shorten,
+    limits::{shorten, shorten_conditions},
     types::{
         AttachedContainer, Availability, CertificateIssuer, NodeDescription, Role, TaskStatus,
     },
@@ -364,6 +364,7 @@ fn split_statuses(reports: &[(TaskId, TaskStatus)]) -> impl Iterator<Item = Agen
         for (_task, status) in &mut part {
             shorten(&mut status.message);
             shorten(&mut status.err);
+            shorten_conditions(&mut status.conditions);
         }
         AgentEvent::TaskStatuses(part)
     })

@@ -10,7 +10,7 @@ use swarm_model::{
     feature_level,
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId, VolumeId},
     time::Timestamp,
-    types::{FeatureLevel, FileData, NetworkDriver, Version},
+    types::{ConditionKind, FeatureLevel, FileData, NetworkDriver, Version},
 };
 
 use super::{ConvertError, Wire};
@@ -31,6 +31,18 @@ impl<T: Wire> Wire for BTreeMap<String, T> {
         entries
             .map(|(key, value)| Ok((key, T::from_wire(value)?)))
             .collect()
+    }
+}
+
+impl Wire for ConditionKind {
+    type Message = String;
+
+    fn to_wire(&self) -> String {
+        self.name().to_owned()
+    }
+
+    fn from_wire(message: String) -> Result<Self, ConvertError> {
+        Ok(Self::named(&message))
     }
 }
 

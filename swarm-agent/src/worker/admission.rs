@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use super::{
     Handle, Worker, names,
-    runner::{Runner, rejected},
+    runner::{Runner, Steps, rejected},
     spec,
 };
 use crate::state::LocalTask;
@@ -68,6 +68,7 @@ impl Worker {
             reports: self.reports.clone(),
             host: Arc::clone(&self.host),
             pull_warning: None,
+            steps: Steps::default(),
         })
     }
 

@@ -86,7 +86,7 @@ pub(crate) struct WorkerContext {
 #[derive(Debug)]
 enum Report {
     /// The task's status changed.
-    Status(Box<Task>, LocalTask),
+    Status(Box<Task>, Box<LocalTask>),
     /// The task has ended and its runner with it.
     Forgotten(Box<Task>),
     /// These containers are on this node. The reply names those that are to end.
@@ -333,7 +333,7 @@ impl Worker {
                 if local.status.state.is_terminal() {
                     self.host.volumes.task_ended(&task);
                 }
-                self.local.insert(task.id, local);
+                self.local.insert(task.id, *local);
                 if (is_unplanned || is_checked) && !task.attachments.is_empty() {
                     self.follow().await;
                 }

@@ -207,6 +207,7 @@ mod tests {
             job_iteration: None,
             log_driver: None,
             generic_resources: Vec::new(),
+            missing_data: Vec::new(),
             volume_warning: String::new(),
             rebalanced: false,
         }

@@ -14,7 +14,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use swarm_model::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     time::Timestamp,
-    types::{FileData, Subnet},
+    types::{ConditionKind, FileData, Subnet},
 };
 
 use crate::{
@@ -126,6 +126,12 @@ macro_rules! text {
 text!(
     ClusterId, NetworkId, NodeId, ServiceId, TaskId, IpAddr, Ipv4Addr, SocketAddr, Subnet
 );
+
+impl ToJson<String, Text> for ConditionKind {
+    fn to_json(&self) -> String {
+        self.to_string()
+    }
+}
 
 impl ToJson<String, Text> for FileId {
     fn to_json(&self) -> String {

@@ -84,6 +84,8 @@ pub struct TaskStatus {
     pub message: String,
     /// Why the task failed or waits.
     pub err: String,
+    /// The parts of `Err`, for programs. Docker has no such member.
+    pub conditions: Vec<TaskCondition>,
     /// The task's container.
     #[core(container)]
     pub container_status: Option<ContainerStatus>,
@@ -91,6 +93,15 @@ pub struct TaskStatus {
     #[no_omitempty]
     #[core(self)]
     pub port_status: PortStatus,
+}
+
+/// One reason for which a task waits or has failed.
+#[docker(output_only, types::Condition)]
+pub struct TaskCondition {
+    /// The name of a [`types::ConditionKind`].
+    pub kind: String,
+    /// Its beginning, or the zero time.
+    pub since: String,
 }
 
 /// The container of a task.

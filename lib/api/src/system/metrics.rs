@@ -13,10 +13,7 @@ use prometheus_client::{
     metrics::MetricType,
     registry::Registry,
 };
-use swarm_model::{
-    rollout::NOT_ACKNOWLEDGED,
-    types::{Node, NodeState, Task, TaskState},
-};
+use swarm_model::types::{ConditionKind, Node, NodeState, Task, TaskState};
 
 use crate::{
     container::Container,
@@ -231,7 +228,7 @@ impl Metrics {
             Kind::Gauge,
             "swarm_barrier_overdue_tasks",
             "Tasks in the history that were stopped before all nodes had acknowledged",
-            count(|task| task.status.err.starts_with(NOT_ACKNOWLEDGED)),
+            count(|task| task.status.has(ConditionKind::DrainUnacknowledged)),
         );
     }
 }
@@ -301,7 +298,11 @@ t_count{to="db"} 3
             task(TaskState::Pending, "", false),
             task(TaskState::Pending, "no suitable node", false),
             task(TaskState::Running, "", true),
-            task(TaskState::Shutdown, NOT_ACKNOWLEDGED, false),
+            task(
+                TaskState::Shutdown,
+                "stopped while it may still have got new connections from a",
+                false,
+            ),
         ];
         let mut metrics = Metrics::default();
         metrics.add_states(&[], &tasks);

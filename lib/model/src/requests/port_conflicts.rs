@@ -14,8 +14,8 @@ use alloc::{
 use crate::{
     store::Store,
     types::{
-        HeldPort, Node, NodeNetwork, NodeState, PortConfig, PublishMode, ServiceSpec, Task,
-        TaskState,
+        Condition, ConditionKind, HeldPort, Node, NodeNetwork, NodeState, PortConfig, PublishMode,
+        ServiceSpec, Task, TaskState,
     },
 };
 
@@ -54,9 +54,11 @@ impl PortConflicts {
             let problems = ports.filter_map(|port| {
                 self.problem(&task, port, here.filter(|_| held_here.contains(&key(port))))
             });
-            let texts = [listed(problems.collect()), task.status.err];
-            let texts: Vec<String> = texts.into_iter().filter(|text| !text.is_empty()).collect();
-            task.status.err = texts.join("; ");
+            let text = listed(problems.collect());
+            if !text.is_empty() {
+                let conflict = Condition::new(ConditionKind::PortConflict, text);
+                task.status.edit_conditions(|all| all.insert(0, conflict));
+            }
         }
         task
     }
@@ -96,12 +98,12 @@ pub fn with_port_conflicts(store: &Store, mut node: Node) -> Node {
     });
     let taken: Vec<String> = taken.collect();
     if !taken.is_empty() {
-        let message = &mut node.status.message;
-        if !message.is_empty() {
-            message.push_str("; ");
-        }
-        message.push_str("a process of this node has published port ");
-        message.push_str(&listed(taken));
+        let text = format!(
+            "a process of this node has published port {}",
+            listed(taken)
+        );
+        node.status
+            .add_conditions([Condition::new(ConditionKind::PortConflict, text)]);
     }
     node
 }

@@ -1,61 +1,45 @@
 //! The part of a task's error that the roles below `admin` may read. An error of a container's
 //! start can quote its command, a mount's options or the address of a log collector, and so a
-//! password. Only texts that are known to be harmless pass.
+//! password. Only the kinds of conditions that are known to be harmless pass.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{format, string::String};
 
-use crate::types::{Task, TaskState};
+use crate::types::{Condition, ConditionKind, Task};
 
 const WITHHELD: &str = "only the role admin can read this error, which may quote the specification";
-/// The reason of a failed pull follows the image in brackets, and can name a proxy.
-const NO_IMAGE: &str = "No such image: ";
-/// How the harmless texts begin.
-const HARMLESS: [&str; 13] = [
-    "task: non-zero exit (",
-    "ejected: ",
-    "port ",
-    "log lines ",
-    "volume ",
-    "started without ",
-    "waiting for an earlier task ",
-    "assigned node no longer meets constraints",
-    "container vanished ",
-    "no command specified",
-    "no suitable node",
-    "update waiting for ",
-    crate::devices::NOT_ALLOWED,
-];
 
-/// The error up to its first part that is not known to be harmless.
+/// The error up to its first condition that is not public. In the error of an earlier release, the
+/// later ones may be pieces of that condition's text.
 pub fn public_error(task: &Task) -> String {
-    let error = &task.status.err;
-    // Until a task has a node, only the managers write its status, but they quote network plugins.
-    let quotes_plugin = error.starts_with("network ") && error.contains(": ");
-    let is_own = task.status.state < TaskState::Assigned && !quotes_plugin;
-    if is_own || error.is_empty() {
-        return error.clone();
+    let mut shown = task.status.conditions().into_owned();
+    if let Some(index) = shown.iter().position(|it| !it.kind.is_public()) {
+        shown.truncate(index + 1);
+        let last = &mut shown[index];
+        // The reason of a failed pull can name a proxy.
+        last.text = if last.kind == ConditionKind::NoImage {
+            format!("No such image: {}", last.subject)
+        } else {
+            WITHHELD.into()
+        };
     }
-    let mut shown = Vec::new();
-    for part in error.split("; ") {
-        if HARMLESS.iter().any(|start| part.starts_with(start)) {
-            shown.push(part);
-            continue;
-        }
-        let image = part
-            .split(" (")
-            .next()
-            .filter(|it| it.starts_with(NO_IMAGE));
-        shown.push(image.unwrap_or(WITHHELD));
-        break;
-    }
-    shown.join("; ")
+    Condition::join(&shown)
 }
 
 #[cfg(test)]
 mod tests {
-    use alloc::{borrow::ToOwned as _, format};
+    use alloc::borrow::ToOwned as _;
 
     use super::*;
+    use crate::types::TaskState;
+
+    #[test]
+    fn the_kind_decides_what_is_public_and_not_the_wording() {
+        let mut task = Task::default();
+        let step = Condition::new(ConditionKind::SlowStep, "any words");
+        task.status
+            .set_conditions([step, Condition::other("volume a:key")]);
+        assert_eq!(public_error(&task), format!("any words; {WITHHELD}"));
+    }
 
     #[test]
     fn only_texts_that_cannot_quote_a_password_are_public() {

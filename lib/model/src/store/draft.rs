@@ -15,8 +15,8 @@ use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     time::Timestamp,
     types::{
-        Cluster, Decision, FeatureLevel, FileKind, Network, Node, Protocol, Service, ServiceSpec,
-        StoredFile, Task, TaskState, Version, Volume,
+        Cluster, Condition, Decision, FeatureLevel, FileKind, Network, Node, Protocol, Service,
+        ServiceSpec, StoredFile, Task, TaskState, Version, Volume,
     },
 };
 
@@ -388,10 +388,16 @@ impl<'a> Draft<'a> {
     }
 
     /// Writes into a task's status why it waits, if there is room.
-    pub fn explain_task(&mut self, id: &TaskId, reason: &str) {
-        let is_new = self.task(id).is_some_and(|task| task.status.err != reason);
-        if is_new && self.may_touch(id) {
-            self.edit_task(id, |task| task.status.err = reason.into());
+    pub fn explain_task(&mut self, id: &TaskId, reason: &Condition) {
+        let task = self.task(id).filter(|task| task.status.err != reason.text);
+        if let Some(task) = task.filter(|_| self.may_touch(id)) {
+            let known = task.status.condition(reason.kind);
+            let since = known.map_or(self.now, |it| it.since);
+            let reason = Condition {
+                since,
+                ..reason.clone()
+            };
+            self.edit_task(id, |task| task.status.set_conditions([reason]));
         }
     }
 

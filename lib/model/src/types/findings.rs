@@ -27,6 +27,9 @@ pub struct HostFindings {
     pub ingress: Vec<super::AddressReport>,
     /// The host's routes, as [`crate::host_routes::summarise`] leaves them.
     pub routes: Vec<super::Subnet>,
+    /// The warnings, accessed through [`super::NodeDescription::conditions`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<super::Condition>,
 }
 
 impl HostFindings {
@@ -67,15 +70,3 @@ pub struct FullDisk {
     /// The share that is used, as `df` prints it.
     pub percent: u16,
 }
-
-/// The beginning of a host's warning about an eBPF map that is nearly full.
-pub const MAP_WARNING: &str = "the data path's map ";
-/// The beginning of the part of a task's error that counts the lines its log driver has dropped.
-pub const LOG_LINES_DROPPED: &str = "log lines dropped: ";
-/// The word before that count while it still rises.
-pub const STILL_RISING: &str = "at least ";
-/// The beginning of the part of a task's error that names its closed ports. A process that listens
-/// on the loopback address only does not count.
-pub const NO_LISTENER: &str = "no process of the task listens for other hosts on";
-/// The beginning of the part of a task's error that quotes the output of its health check.
-pub const PROBE_OUTPUT: &str = "health check: ";

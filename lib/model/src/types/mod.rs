@@ -3,6 +3,7 @@
 
 mod ban;
 pub mod cluster;
+mod condition;
 mod drivers;
 mod findings;
 pub mod health;
@@ -27,6 +28,7 @@ use alloc::{collections::BTreeMap, string::String};
 
 pub use ban::*;
 pub use cluster::*;
+pub use condition::*;
 pub use drivers::*;
 pub use findings::*;
 pub use health::*;

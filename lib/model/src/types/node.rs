@@ -9,8 +9,8 @@ use core::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Annotations, AttachedContainer, Attachment, FeatureLevel, GenericResource, Labels, Meta,
-    Protocol, Resources,
+    Annotations, AttachedContainer, Attachment, Condition, ConditionKind, FeatureLevel,
+    GenericResource, Labels, Meta, Protocol, Resources,
 };
 use crate::{
     id::{NetworkId, NodeId},
@@ -84,8 +84,11 @@ pub enum Availability {
 pub struct NodeStatus {
     /// Observed state.
     pub state: NodeState,
-    /// The reason for the state, as text for users.
+    /// The text of `conditions`.
     pub message: String,
+    /// Accessed through [`Self::conditions()`] and [`Self::set_conditions`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
     /// Address the agent's session comes from.
     pub addr: Option<IpAddr>,
     /// Address of the node on the underlay: source and destination of VXLAN packets.
@@ -112,21 +115,16 @@ pub enum NodeState {
     Disconnected,
 }
 
-/// The status message of a worker of a restored swarm. It is stored, and later leaders recognise
-/// the node by it.
-pub const AWAITED: &str = "waiting for the node to rejoin the restored swarm";
-/// The same for the backup's managers.
-pub const REPLACED: &str = "manager was replaced by a restore";
-
 impl Node {
     /// Whether the node has had no session since the swarm was restored.
     pub fn is_awaited(&self) -> bool {
-        self.status.state == NodeState::Unknown && self.status.message == AWAITED
+        self.status.state == NodeState::Unknown
+            && self.status.has(ConditionKind::AwaitedAfterRestore)
     }
 
     /// Whether it was a manager of the backup that the swarm was restored from.
     pub fn is_replaced(&self) -> bool {
-        self.status.state == NodeState::Down && self.status.message == REPLACED
+        self.status.state == NodeState::Down && self.status.has(ConditionKind::ReplacedByRestore)
     }
 
     /// The node's own attachment and those of its standalone containers.
@@ -166,13 +164,9 @@ impl Node {
 
     /// The node with the warnings of its agent in the text of its status.
     pub fn with_warnings(mut self) -> Self {
-        let description = self.description.as_ref();
-        for warning in description.iter().flat_map(|found| &found.warnings) {
-            let message = &mut self.status.message;
-            if !message.is_empty() {
-                message.push_str("; ");
-            }
-            message.push_str(warning);
+        if let Some(description) = &self.description {
+            self.status
+                .add_conditions(description.conditions().into_owned());
         }
         self
     }
@@ -201,7 +195,7 @@ pub struct NodeDescription {
     /// Ports that host processes have bound, in order. There a published port does not reach its
     /// service.
     pub held_ports: Vec<HeldPort>,
-    /// What an operator should know about the host. `node inspect` shows it in the status.
+    /// The texts of [`Self::conditions`]. `node inspect` shows them in the status.
     pub warnings: Vec<String>,
     /// With which other nodes encrypt what they send to this one on encrypted networks, one for
     /// each epoch (`swarm_agent_core::network_encryption`).

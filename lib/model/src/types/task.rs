@@ -6,9 +6,9 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Annotations, Attachment, Endpoint, FileKind, FileReference, GenericResource, Healthcheck,
-    Labels, LocalImage, LogDriver, Meta, Mount, Platform, PortConfig, Privileges, PublishMode,
-    ResourceRequirements, Version,
+    Annotations, Attachment, Condition, Endpoint, FileKind, FileReference, GenericResource,
+    Healthcheck, Labels, LocalImage, LogDriver, Meta, Mount, Platform, PortConfig, Privileges,
+    PublishMode, ResourceRequirements, Version,
 };
 use crate::{
     id::{NetworkId, NodeId, ServiceId, TaskId},
@@ -65,8 +65,11 @@ pub struct Task {
     pub log_driver: Option<LogDriver>,
     /// The user-defined resources that the scheduler has given to the task.
     pub generic_resources: Vec<GenericResource>,
-    /// Names the volumes whose data the scheduler has left on another node.
+    /// The text of `missing_data`.
     pub volume_warning: String,
+    /// Accessed through [`Self::missing_data()`] and [`Self::set_missing_data`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_data: Vec<Condition>,
     /// Whether rebalancing has made the task. It does not count as a restart of its slot.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub rebalanced: bool,
@@ -231,9 +234,6 @@ impl TaskState {
     }
 }
 
-/// Begins the error of a task whose container was made and does not start, in Docker's words.
-pub const START_FAILED: &str = "starting container failed";
-
 /// What is known about a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -244,8 +244,11 @@ pub struct TaskStatus {
     pub state: TaskState,
     /// What happened, as text for users ("started").
     pub message: String,
-    /// Why the task failed or waits. Empty otherwise.
+    /// The text of `conditions`: why the task failed or waits.
     pub err: String,
+    /// Accessed through [`Self::conditions()`] and [`Self::set_conditions`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
     /// The container, if there is one.
     pub container: Option<ContainerStatus>,
     /// Ports that this task publishes on its own node (host mode).

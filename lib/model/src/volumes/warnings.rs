@@ -12,25 +12,31 @@ use crate::{
     },
     store::Store,
     types::{
-        Availability, Cluster, MountKind, MoveRetry, Node, NodeState, Service, ServiceSpec, Task,
-        UpdateOrder, Volume, VolumeAccess, VolumeData, VolumePolicy, VolumeUser,
+        Availability, Cluster, Condition, ConditionKind, MountKind, MoveRetry, Node, NodeState,
+        Service, ServiceSpec, Task, UpdateOrder, Volume, VolumeAccess, VolumeData, VolumePolicy,
+        VolumeUser,
     },
 };
 
 /// The most slots whose volumes a warning about a service covers.
 const MAX_SLOTS: u64 = 100;
 
+fn warning(text: String) -> Condition {
+    Condition::new(ConditionKind::VolumeWarning, text)
+}
+
 /// The state of a move, or why the leader has not moved the volume yet.
-fn of_move(store: &Store, volume: &Volume) -> Option<String> {
+fn of_move(store: &Store, volume: &Volume) -> Option<Condition> {
     let name = &volume.name;
     let Some(moving) = &volume.moving else {
         let has_failed = volume.policy() == VolumePolicy::Move
             && volume.retry != MoveRetry::default()
             && !volume.message.is_empty();
-        return has_failed.then(|| format!("volume {name}: {}", volume.message));
+        return has_failed.then(|| warning(format!("volume {name}: {}", volume.message)));
     };
     let target = store.node(&moving.target)?.description.as_ref()?;
-    Some(format!("volume {name} is moving to {}", target.hostname))
+    let text = format!("volume {name} is moving to {}", target.hostname);
+    Some(Condition::new(ConditionKind::VolumeMoving, text))
 }
 
 /// Why the home's copy may lack writes, until the operator has chosen a copy.
@@ -103,35 +109,38 @@ fn hostnames<'n>(nodes: impl Iterator<Item = &'n Node>) -> String {
 }
 
 /// What `service ps` adds to the error of a task.
-pub fn of_task(store: &Store, task: &Task) -> Vec<String> {
-    let own = Some(task.volume_warning.clone()).filter(|text| !text.is_empty());
+pub fn of_task(store: &Store, task: &Task) -> Vec<Condition> {
+    let mut warnings = task.missing_data().into_owned();
     let is_live = task.is_wanted() && !task.status.state.is_terminal() && !task.node.is_empty();
     let service = store.service(&task.service).filter(|_| is_live);
     let Some(service) = service.filter(|it| !it.spec.mode.is_per_node()) else {
-        return Vec::from_iter(own);
+        return warnings;
     };
-    let mut warnings = Vec::from_iter(own);
     for volume in mounted(task).iter().filter_map(|it| store.volume(&it.name)) {
         let (name, home) = (&volume.name, &volume.hostname);
         let is_kept = volume.policy().is_strict() && volume.data == VolumeData::Present;
-        let is_told = task.volume_warning.contains(&format!("volume {name},"));
+        let is_told = task.missing_data().iter().any(|it| it.subject == *name);
         if volume.node == task.node {
             warnings.extend(of_move(store, volume));
             let is_cache = volume.policy() == VolumePolicy::Cache;
-            warnings.extend(of_copies(store, volume).filter(|_| !is_told && !is_cache));
+            warnings.extend(
+                of_copies(store, volume)
+                    .filter(|_| !is_told && !is_cache)
+                    .map(warning),
+            );
         } else if is_kept && !volume.node.is_empty() {
-            warnings.push(format!(
+            warnings.push(warning(format!(
                 "volume {name} is kept on {home}, where the next task must run"
-            ));
+            )));
         } else if !is_told && volume.other_copy(&task.node).is_some() {
-            warnings.push(format!(
+            warnings.push(warning(format!(
                 "volume {name} has its home on {home}, and this task has another copy"
-            ));
+            )));
         }
-        warnings.extend(of_recheck(store, volume));
+        warnings.extend(of_recheck(store, volume).map(warning));
     }
     if labels::volume::policy(&service.spec.annotations.labels, store.cluster()).is_strict() {
-        warnings.extend(of_uncovered(store, task));
+        warnings.extend(of_uncovered(store, task).map(warning));
     }
     warnings
 }
@@ -151,7 +160,7 @@ fn of_uncovered(store: &Store, task: &Task) -> Option<String> {
 }
 
 /// What `node inspect` adds to the status of a node.
-pub fn of_node(store: &Store, node: &NodeId) -> Vec<String> {
+pub fn of_node(store: &Store, node: &NodeId) -> Vec<Condition> {
     let volumes = store.volumes_of_node(node).filter(|it| it.node == *node);
     volumes.filter_map(|it| of_move(store, it)).collect()
 }

@@ -4,8 +4,9 @@
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::{ops::RangeInclusive, time::Duration};
 
-use swarm_model::types::{NO_LISTENER, NodeNetwork, Protocol, Task};
+use swarm_model::types::{NodeNetwork, Protocol, Task};
 
+const NO_LISTENER: &str = "no process of the task listens for other hosts on";
 /// How long a task may take to listen on its published ports, or on any port if earlier tasks of
 /// its service did.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -6,7 +6,7 @@ use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     health_check::Probe,
-    types::{PROBE_OUTPUT, TaskState},
+    types::{Condition, ConditionKind, TaskState},
 };
 
 /// The bytes from the end of a probe's output that a task's error quotes.
@@ -45,7 +45,7 @@ pub enum Outcome {
     OutOfMemory {
         /// Its exit code.
         code: i32,
-        /// The container's limit; 0 if it has none, so that it was the node's memory.
+        /// The container's limit; 0 if it was the node's memory that ran out.
         limit_bytes: i64,
     },
     /// The container was stopped because its health check failed.
@@ -56,7 +56,7 @@ pub enum Outcome {
         probe: Option<Probe>,
     },
     /// The action failed for this reason.
-    Failed(String),
+    Failed(Condition),
 }
 
 /// The state in which a restarted agent finds a task's container.
@@ -103,38 +103,63 @@ pub fn task_step(observed: TaskState, desired: TaskState) -> Action {
     }
 }
 
-/// The state, message and error after `action` ended with `outcome`. `None` if nothing is to be
-/// reported.
-pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static str, String)> {
-    let text = |outcome: Outcome| match outcome {
-        Outcome::Failed(text) | Outcome::NotListening(text) => text,
-        Outcome::Exited { code } => format!("task: non-zero exit ({code})"),
-        Outcome::OutOfMemory {
-            code,
-            limit_bytes: 0,
-        } => format!("task: non-zero exit ({code}): out of memory: the node has no more"),
-        Outcome::OutOfMemory { code, limit_bytes } => format!(
-            "task: non-zero exit ({code}): out of memory: the limit is {} MiB (--limit-memory)",
-            limit_bytes >> 20
-        ),
-        Outcome::Unhealthy { code, probe } => {
-            let output = probe.as_ref().map(probe_output).unwrap_or_default();
-            format!("task: non-zero exit ({code}): dockerexec: unhealthy container{output}")
-        }
-        Outcome::Done => String::new(),
-    };
+impl Outcome {
+    fn conditions(self) -> Vec<Condition> {
+        let exit = |kind, code: i32, cause: &str| {
+            Condition::new(kind, format!("task: non-zero exit ({code}){cause}"))
+        };
+        let only = match self {
+            Self::Done => return Vec::new(),
+            Self::Failed(condition) => condition,
+            Self::NotListening(text) => Condition::new(ConditionKind::NoListener, text),
+            Self::Exited { code } => exit(ConditionKind::Exited, code, ""),
+            Self::OutOfMemory {
+                code,
+                limit_bytes: 0,
+            } => exit(
+                ConditionKind::OomOnHost,
+                code,
+                ": out of memory: the node has no more",
+            ),
+            Self::OutOfMemory { code, limit_bytes } => {
+                let limit = limit_bytes >> 20;
+                let cause = format!(": out of memory: the limit is {limit} MiB (--limit-memory)");
+                exit(ConditionKind::OomAtLimit, code, &cause)
+            }
+            Self::Unhealthy { code, probe } => {
+                let end = exit(
+                    ConditionKind::Unhealthy,
+                    code,
+                    ": dockerexec: unhealthy container",
+                );
+                return [end]
+                    .into_iter()
+                    .chain(probe.as_ref().map(probe_output))
+                    .collect();
+            }
+        };
+        Vec::from([only])
+    }
+}
+
+/// The state, message and conditions after `action` ended with `outcome`. `None` if nothing is to
+/// be reported.
+pub fn conclude(
+    action: Action,
+    outcome: Outcome,
+) -> Option<(TaskState, &'static str, Vec<Condition>)> {
     let failed = !matches!(
         outcome,
         Outcome::Done | Outcome::NotListening(_) | Outcome::Exited { code: 0 }
     );
-    let ok = |state, message| Some((state, message, String::new()));
+    let ok = |state, message| Some((state, message, Vec::new()));
     match action {
         Action::Rest => None,
         Action::Advance(state) => ok(state, message(state)),
         // A task that fails before its container was started counts as rejected by the node.
-        Action::Prepare if failed => Some((TaskState::Rejected, "preparing", text(outcome))),
+        Action::Prepare if failed => Some((TaskState::Rejected, "preparing", outcome.conditions())),
         Action::Prepare => ok(TaskState::Ready, message(TaskState::Ready)),
-        Action::Start if failed => Some((TaskState::Failed, "starting", text(outcome))),
+        Action::Start if failed => Some((TaskState::Failed, "starting", outcome.conditions())),
         // The container ended with exit code 0 before it could serve.
         Action::Start if matches!(outcome, Outcome::Exited { .. }) => {
             ok(TaskState::Complete, message(TaskState::Complete))
@@ -142,11 +167,13 @@ pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static
         Action::Start => Some((
             TaskState::Running,
             message(TaskState::Running),
-            text(outcome),
+            outcome.conditions(),
         )),
-        Action::Wait if failed => Some((TaskState::Failed, "started", text(outcome))),
+        Action::Wait if failed => Some((TaskState::Failed, "started", outcome.conditions())),
         Action::Wait => ok(TaskState::Complete, message(TaskState::Complete)),
-        Action::Shutdown if failed => Some((TaskState::Failed, "shutting down", text(outcome))),
+        Action::Shutdown if failed => {
+            Some((TaskState::Failed, "shutting down", outcome.conditions()))
+        }
         Action::Shutdown => ok(TaskState::Shutdown, message(TaskState::Shutdown)),
     }
 }
@@ -197,21 +224,22 @@ fn message(state: TaskState) -> &'static str {
 
 /// A part of its own in the task's error, because only readers of the log get it. It is one line,
 /// and has no separator of such parts.
-fn probe_output(probe: &Probe) -> String {
+fn probe_output(probe: &Probe) -> Condition {
     let words = (probe.output).split(|letter: char| letter.is_whitespace() || letter.is_control());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     let line = words.join(" ").replace(';', ",");
     let end = &line[line.ceil_char_boundary(line.len().saturating_sub(QUOTED_OUTPUT))..];
-    match (end, probe.exit_code) {
-        ("", code) => format!("; {PROBE_OUTPUT}no output (exit code {code})"),
-        (_, ..0) => format!("; {PROBE_OUTPUT}{end}"),
-        (_, code) => format!("; {PROBE_OUTPUT}{end} (exit code {code})"),
-    }
+    let text = match (end, probe.exit_code) {
+        ("", code) => format!("health check: no output (exit code {code})"),
+        (_, ..0) => format!("health check: {end}"),
+        (_, code) => format!("health check: {end} (exit code {code})"),
+    };
+    Condition::new(ConditionKind::ProbeOutput, text)
 }
 
 #[cfg(test)]
 mod tests {
-    use alloc::string::ToString;
+    use swarm_model::types::legacy;
 
     use TaskState::{
         Accepted, Assigned, Complete, Failed, New, Orphaned, Pending, Preparing, Ready, Rejected,
@@ -273,7 +301,7 @@ mod tests {
                 code: 0,
                 probe: None,
             },
-            Outcome::Failed("no".to_string()),
+            Outcome::Failed(Condition::other("no")),
         ];
         for observed in STATES {
             for desired in STATES {
@@ -287,18 +315,26 @@ mod tests {
         }
     }
 
+    /// Asserts that the text, which is all that a leader of 0.5.0 gets, has the same meaning.
+    fn text_for_older_leader(state: TaskState, conditions: &[Condition]) -> String {
+        let text = Condition::join(conditions);
+        let read = legacy::of_task(state, &text).into_iter().map(|it| it.kind);
+        assert!(read.eq(conditions.iter().map(|it| it.kind)), "{text}");
+        text
+    }
+
     #[test]
     fn outcomes_have_swarmkits_states_and_errors() {
         for (action, outcome, state, err) in [
             (
                 Action::Prepare,
-                Outcome::Failed("No such image: x".to_string()),
+                Outcome::Failed(Condition::new(ConditionKind::NoImage, "No such image: x")),
                 Rejected,
                 "No such image: x",
             ),
             (
                 Action::Start,
-                Outcome::Failed("boom".to_string()),
+                Outcome::Failed(Condition::other("boom")),
                 Failed,
                 "boom",
             ),
@@ -344,7 +380,9 @@ mod tests {
             ),
             (Action::Shutdown, Outcome::Done, Shutdown, ""),
         ] {
-            let (found, _, text) = conclude(action, outcome).unwrap();
+            let (found, _, conditions) = conclude(action, outcome).unwrap();
+            let text = text_for_older_leader(found, &conditions);
+
             assert_eq!((found, text.as_str()), (state, err));
         }
     }

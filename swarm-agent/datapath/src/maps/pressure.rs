@@ -3,7 +3,6 @@
 use std::fmt;
 
 use swarm_agent_core::datapath::DesiredMaps;
-use swarm_model::types::MAP_WARNING;
 
 use crate::error::StoreError;
 use crate::maps::store::MapStore;
@@ -34,7 +33,7 @@ impl fmt::Display for MapPressure {
         } = self;
         write!(
             f,
-            "{MAP_WARNING}{map} has room for {capacity} entries and needs {wanted}"
+            "the data path's map {map} has room for {capacity} entries and needs {wanted}"
         )
     }
 }

@@ -12,7 +12,7 @@ use swarm_api::system::{
 };
 use swarm_model::{
     id::ServiceId,
-    types::{PROBE_OUTPUT, UserRole},
+    types::{UserRole, legacy},
 };
 use tokio::net::UnixStream;
 
@@ -81,11 +81,15 @@ impl Caller {
         self.role == UserRole::Admin || self.may_release(service)
     }
 
-    /// Removes a health check's output from a task's error, unless the caller may read logs.
+    /// Whether the caller may read the output of health checks, which is like that of a log.
+    pub(crate) fn may_read_output(&self) -> bool {
+        self.role == UserRole::Admin || self.allows_logs
+    }
+
+    /// Removes a health check's output from a quoted error, unless the caller may read it.
     pub(crate) fn withhold_output(&self, error: &mut String) {
-        if self.role != UserRole::Admin && !self.allows_logs {
-            let parts = error.split("; ").filter(|it| !it.starts_with(PROBE_OUTPUT));
-            *error = parts.collect::<Vec<_>>().join("; ");
+        if !self.may_read_output() {
+            *error = legacy::without_probe_output(error);
         }
     }
 

@@ -176,6 +176,7 @@ pub(crate) const TASK: Shape = shape!(
     "Spec": TASK_SPEC,
     // The handlers have cut the error down to its public part.
     "Status": shape!("Timestamp State view:Message view:Err",
+        "Conditions": shape!("view:Kind view:Since"),
         "ContainerStatus": shape!("ContainerID PID ExitCode"),
         "PortStatus": shape!("", "Ports": PORT),
     ),

@@ -21,7 +21,7 @@ use swarm_agent_core::{
 use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure, VerifyReport};
 use swarm_model::{
     assignments::{Assignment, Assignments},
-    types::NodeDescription,
+    types::{Condition, ConditionKind, NodeDescription},
 };
 use tracing::{error, warn};
 
@@ -378,7 +378,7 @@ impl Plane {
             .nic_warnings()
             .chain(&self.ban_failure)
             .cloned();
-        let mut warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
+        let mut warnings: Vec<String> = refusals.collect();
         let bypassed = self.facts.network.rules.bypassed().into_iter();
         warnings.extend(bypassed.map(|(found, advice)| format!("{found}: {advice}")));
         let limit = NodeDescription::MAX_ADDRESSES;
@@ -387,11 +387,14 @@ impl Plane {
                 "policies count only {limit} of this host's addresses as a node's"
             ));
         }
+        let crowded = crowded.map(|it| Condition::new(ConditionKind::MapFull, it.to_string()));
+        let others = warnings.into_iter().map(Condition::other);
+        let warnings: Vec<Condition> = crowded.chain(others).collect();
         self.outputs.warnings.send_if_modified(|known| {
             let is_new = *known != warnings;
             if is_new {
                 for warning in &warnings {
-                    warn!("{warning}");
+                    warn!("{}", warning.text);
                 }
                 *known = warnings;
             }

@@ -10,12 +10,11 @@ use swarm_model::{
     backoff::Backoff,
     devices::HostAccess,
     health_check::{Health, HealthStatus},
-    types::{START_FAILED, Volume},
+    types::{Condition, ConditionKind, Volume},
 };
 use tokio::{sync::watch, time::sleep};
 
-use super::Runner;
-use crate::worker::Report;
+use super::{Runner, Step, StepError, failure::condition};
 
 /// Pauses before the executor is asked again after it failed.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
@@ -27,7 +26,7 @@ const WAITS_FOR_DEVICE: &str = "waiting for an earlier task with the same device
 /// What has become of an attempt to start a container.
 enum Start {
     Runs { pid: u32 },
-    Waits(&'static str),
+    Waits(ConditionKind, &'static str),
 }
 
 impl Runner {
@@ -37,8 +36,9 @@ impl Runner {
     pub(super) async fn start(&mut self) -> Option<Outcome> {
         // An earlier agent with other options may have made the container.
         if let Err(refusal) = HostAccess::granted(&self.task, &self.host.description) {
-            return Some(Outcome::Failed(refusal));
+            return Some(Outcome::Failed(StepError::Device(refusal).condition()));
         }
+        self.enter(Step::Start);
         if self.lacks_endpoint() {
             let outcome = self.unless_stopped(Self::rejoin).await?;
             if matches!(outcome, Outcome::Failed(_)) {
@@ -50,7 +50,9 @@ impl Runner {
             let admitted = self.host.volumes.admit(&self.task).await;
             let written = match admitted {
                 Ok(written) => written,
-                Err(refusal) => return Some(Outcome::Failed(refusal)),
+                Err(refusal) => {
+                    return Some(Outcome::Failed(StepError::Volume(refusal).condition()));
+                }
             };
             self.may_run = true;
             let started = tokio::select! {
@@ -58,22 +60,22 @@ impl Runner {
                 never = self.interrupt_start() => match never {},
             };
             match started {
-                Ok(Start::Waits(reason)) => self.report_error(reason.to_owned()),
+                Ok(Start::Waits(kind, text)) => self.report_error(Condition::new(kind, text)),
                 Ok(Start::Runs { pid }) => {
                     self.container_status().pid = pid;
                     self.publish_host_ports();
+                    if self.steps.leave() {
+                        self.local.status.set_conditions([]);
+                        self.send_status();
+                    }
                     return self.unless_stopped(Self::become_ready).await;
                 }
                 // An earlier agent started it, and it has ended since.
                 Err(ExecutorError::Ended { .. }) => return Some(self.end().await),
                 Err(error @ ExecutorError::Unreachable { .. }) => {
-                    self.report_error(error.to_string());
+                    self.report_error(condition(&error));
                 }
-                // Docker's words for a container that was made and does not start.
-                Err(error @ ExecutorError::Start { .. }) => {
-                    return Some(Outcome::Failed(format!("{START_FAILED}: {error}")));
-                }
-                Err(error) => return Some(Outcome::Failed(error.to_string())),
+                Err(error) => return Some(Outcome::Failed(condition(&error))),
             }
             tokio::select! {
                 () = sleep(pauses.pause()) => {}
@@ -105,10 +107,10 @@ impl Runner {
         }
         let others = executor.list().await?;
         if (others.iter()).any(|other| volumes.is_rival(other, &self.task, written)) {
-            return Ok(Start::Waits(WAITS_FOR_WRITER));
+            return Ok(Start::Waits(ConditionKind::VolumeInUse, WAITS_FOR_WRITER));
         }
         if (others.iter()).any(|other| self.is_device_held_by(other, &id)) {
-            return Ok(Start::Waits(WAITS_FOR_DEVICE));
+            return Ok(Start::Waits(ConditionKind::DeviceInUse, WAITS_FOR_DEVICE));
         }
         executor.start(&id).await.map(|pid| Start::Runs { pid })
     }
@@ -156,7 +158,7 @@ impl Runner {
     /// managers learn at once that it serves no longer.
     async fn give_up(&mut self) -> Outcome {
         self.container_status().unhealthy = true;
-        self.send(Report::Status(self.task.clone().into(), self.local.clone()));
+        self.send_status();
         let probe = self.health().and_then(|it| it.borrow().log.last().cloned());
         let exit = self.end_container().await;
         Outcome::Unhealthy {
@@ -172,7 +174,7 @@ impl Runner {
             match self.try_to_wait().await {
                 Ok(exit) => return self.exited(&exit),
                 Err(ExecutorError::Unreachable { .. }) => {} // the container runs without containerd
-                Err(error) => return Outcome::Failed(error.to_string()),
+                Err(error) => return Outcome::Failed(condition(&error)),
             }
             sleep(pauses.pause()).await;
         }
@@ -181,7 +183,7 @@ impl Runner {
     fn exited(&self, exit: &Exit) -> Outcome {
         let code = exit_code(exit);
         match &exit.error {
-            Some(error) => Outcome::Failed(error.clone()),
+            Some(error) => Outcome::Failed(Condition::other(error)),
             None if exit.oom_killed => Outcome::OutOfMemory {
                 code,
                 limit_bytes: self.task.spec.resources.limits.memory_bytes,
@@ -206,7 +208,11 @@ impl Runner {
                     return exit;
                 }
                 Err(error) => {
-                    self.report_error(format!("the container may still run: {error}"));
+                    let text = format!("the container may still run: {error}");
+                    self.report_error(Condition {
+                        text,
+                        ..condition(&error)
+                    });
                     sleep(pauses.pause()).await;
                 }
             }

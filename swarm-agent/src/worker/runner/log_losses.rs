@@ -4,17 +4,19 @@ use std::time::Duration;
 
 use swarm_agent_core::worker::Outcome;
 use swarm_agent_executor::LogLosses;
-use swarm_model::types::{LOG_LINES_DROPPED, STILL_RISING};
+use swarm_model::types::{Condition, ConditionKind};
 use tokio::time::sleep;
 
 use super::Runner;
-use crate::worker::Report;
 
 const POLL: Duration = Duration::from_secs(10);
 /// The polls without a dropped line after which the collector counts as working again.
 const QUIET_POLLS: u32 = 6;
-/// How this part of an error begins.
-const SUBJECT: &str = "log lines ";
+const KINDS: [ConditionKind; 3] = [
+    ConditionKind::LogLinesDropping,
+    ConditionKind::LogLinesDropped,
+    ConditionKind::LogLinesPending,
+];
 
 impl Runner {
     /// Waits for the container's end. Each report is a write to the Raft log, so the next one is
@@ -43,7 +45,7 @@ impl Runner {
                 rises = change => rises,
             };
             shown = self.show_log_losses(is_rising).dropped;
-            self.send(Report::Status(self.task.clone().into(), self.local.clone()));
+            self.send_status();
         }
     }
 
@@ -52,21 +54,23 @@ impl Runner {
             .container_id()
             .map(|id| self.host.executor.log_losses(&id));
         let losses = losses.unwrap_or_default();
-        let status = &mut self.local.status;
-        let bound = if is_rising { STILL_RISING } else { "" };
+        let (kind, bound) = if is_rising {
+            (ConditionKind::LogLinesDropping, "at least ")
+        } else {
+            (ConditionKind::LogLinesDropped, "")
+        };
         let LogLosses { dropped, pending } = losses;
-        let dropped = (dropped > 0).then(|| format!("{LOG_LINES_DROPPED}{bound}{dropped}"));
-        let pending =
-            (pending > 0).then(|| format!("{SUBJECT}not delivered at the exit: {pending}"));
-        let others = status
-            .err
-            .split("; ")
-            .filter(|it| !it.is_empty() && !it.starts_with(SUBJECT));
-        let all: Vec<&str> = others
-            .chain(dropped.as_deref())
-            .chain(pending.as_deref())
-            .collect();
-        status.err = all.join("; ");
+        self.local.status.edit_conditions(|all| {
+            all.retain(|it| !KINDS.contains(&it.kind));
+            if dropped > 0 {
+                let text = format!("log lines dropped: {bound}{dropped}");
+                all.push(Condition::new(kind, text).about(dropped.to_string()));
+            }
+            if pending > 0 {
+                let text = format!("log lines not delivered at the exit: {pending}");
+                all.push(Condition::new(ConditionKind::LogLinesPending, text));
+            }
+        });
         losses
     }
 }

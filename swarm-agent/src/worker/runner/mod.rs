@@ -3,12 +3,14 @@
 //! killed in the middle of any of them.
 
 mod devices;
+mod failure;
 mod image;
 mod lifecycle;
 mod log_losses;
 mod plugins;
 mod readiness;
 mod secrets;
+mod steps;
 mod stopping;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
@@ -18,11 +20,11 @@ use swarm_agent_core::{
     worker::{Action, Outcome, conclude, has_resolver, task_step},
 };
 use swarm_agent_executor::{ContainerId, Error as ExecutorError};
-use swarm_agent_net::{NetError, dns::SharedNames};
+use swarm_agent_net::dns::SharedNames;
 use swarm_model::{
     devices::HostAccess,
     id::NetworkId,
-    types::{ContainerStatus, Network, Task, TaskState, TaskStatus},
+    types::{Condition, ConditionKind, ContainerStatus, Network, Task, TaskState, TaskStatus},
 };
 use swarm_proto::now;
 use tokio::{
@@ -31,54 +33,21 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-pub(super) use self::lifecycle::has_ended;
 use self::{
+    failure::StepError,
     image::TaskImage,
     lifecycle::{PREPARE_TIMEOUT, RETRY},
+    steps::Step,
 };
+pub(super) use self::{lifecycle::has_ended, steps::Steps};
 use super::{
     Report, WorkerContext, names,
     spec::{self, Files, container_spec},
 };
 use crate::{
-    network::{Dns, Endpoint, NetworkError, datapath::DataPlaneError, names::HostNames},
+    network::{Dns, Endpoint, NetworkError, names::HostNames},
     state::LocalTask,
 };
-
-/// Why a step failed. The text is shown by `service ps`.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum StepError {
-    #[error(transparent)]
-    Container(#[from] ExecutorError),
-    #[error("No such image: {reference} ({reason})")]
-    LocalImage { reference: String, reason: String },
-    #[error("cannot set up the task's network: {0}")]
-    Network(NetError),
-    #[error("cannot program the data path: {0}")]
-    DataPath(DataPlaneError),
-    #[error(transparent)]
-    Refused(NetworkError),
-    #[error("{0}")]
-    Volume(String),
-    #[error("{0}")]
-    File(String),
-    #[error("{0}")]
-    Device(String),
-}
-
-impl From<NetworkError> for StepError {
-    fn from(error: NetworkError) -> Self {
-        match error {
-            NetworkError::Net(error) => Self::Network(error),
-            NetworkError::DataPath(error) => Self::DataPath(error),
-            refusal @ (NetworkError::UnknownTasks
-            | NetworkError::Parent(_)
-            | NetworkError::Plugin(_)
-            | NetworkError::NoGateway(_)
-            | NetworkError::NoIpv6(_)) => Self::Refused(refusal),
-        }
-    }
-}
 
 /// One task's runner.
 pub(super) struct Runner {
@@ -95,6 +64,8 @@ pub(super) struct Runner {
     pub(super) files: Files,
     /// Why its container was made from an image that may be outdated.
     pub(super) pull_warning: Option<String>,
+    /// The current step of its start.
+    pub(super) steps: Steps,
     /// The names that its resolver serves.
     pub(super) names: Arc<SharedNames>,
     /// The state that the managers want the task to reach.
@@ -122,10 +93,15 @@ impl Runner {
     /// Runs until the task is forgotten, or until the worker has ended: the node then left the
     /// swarm.
     pub(super) async fn run(mut self) {
-        let worker = self.reports.clone();
+        let (worker, steps) = (self.reports.clone(), self.steps.clone());
+        // The step of an earlier agent begins anew.
+        if self.local.status.has(ConditionKind::SlowStep) {
+            self.local.status.set_conditions([]);
+        }
         tokio::select! {
             () = self.live() => {}
             () = worker.closed() => {}
+            never = steps.report_slow(&worker) => match never {},
         }
     }
 
@@ -150,6 +126,7 @@ impl Runner {
                 Action::Wait => self.unless_stopped(Self::wait_with_log_losses).await,
                 Action::Shutdown => Some(self.shutdown().await),
             };
+            self.steps.leave();
             let Some(outcome) = outcome else { continue };
             if let Outcome::Failed(_) = outcome {
                 self.end_container().await;
@@ -160,8 +137,8 @@ impl Runner {
             {
                 self.container_status().exit_code = code;
             }
-            if let Some((state, message, err)) = conclude(action, outcome) {
-                self.report(state, message, err).await;
+            if let Some((state, message, conditions)) = conclude(action, outcome) {
+                self.report(state, message, conditions).await;
             }
         }
     }
@@ -207,7 +184,7 @@ impl Runner {
                 Err(StepError::Container(error @ ExecutorError::Unreachable { .. }))
                     if Instant::now() < deadline =>
                 {
-                    self.report_error(error.to_string());
+                    self.report_error(failure::condition(&error));
                 }
                 prepared => return done(prepared),
             }
@@ -219,14 +196,18 @@ impl Runner {
         let (host, task) = (&*self.host, &self.task);
         let host_access = HostAccess::granted(task, &host.description);
         let host_access = host_access.map_err(StepError::Device)?;
+        self.enter(Step::Image);
         let image = TaskImage { host, task }.obtain().await?;
         self.pull_warning = image.warning;
+        self.enter(Step::Volumes);
         let admitted = host.volumes.admit(task).await;
         admitted.map_err(StepError::Volume)?;
+        self.enter(Step::Secrets);
         // After the pull, because a value may expire soon.
         self.fetch_secrets().await?;
         let files = spec::files(&self.task, &self.host.description, &self.files);
         let files = files.map_err(StepError::File)?;
+        self.enter(Step::Networks);
         Box::pin(self.join_plugins()).await?;
         let netns = self.connect().await?;
         let id = self.container_id()?;
@@ -239,6 +220,7 @@ impl Runner {
         setup.spec.image = image.reference;
         setup.files = files;
         setup.host_access = host_access;
+        self.enter(Step::Create);
         match self.host.executor.create(&id, &setup).await {
             // An earlier agent made it and was killed before it could report that.
             Ok(()) | Err(ExecutorError::ContainerExists { .. }) => {}
@@ -275,7 +257,7 @@ impl Runner {
     }
 
     /// Records and reports a state. A task that has ended gives its network back at once.
-    async fn report(&mut self, state: TaskState, message: &str, err: String) {
+    async fn report(&mut self, state: TaskState, message: &str, conditions: Vec<Condition>) {
         if state >= TaskState::Ready {
             self.files.clear();
         }
@@ -290,7 +272,7 @@ impl Runner {
         status.state = state;
         status.timestamp = now();
         message.clone_into(&mut status.message);
-        status.err = err;
+        status.set_conditions(conditions);
         if matches!(state, TaskState::Running | TaskState::Complete) {
             self.add_warnings();
         }
@@ -298,7 +280,7 @@ impl Runner {
             self.show_log_losses(false);
         }
         debug!(task = %self.task.id, name = self.task.name(), ?state, err = self.local.status.err, "task");
-        self.send(Report::Status(self.task.clone().into(), self.local.clone()));
+        self.send_status();
     }
 
     /// Adds to the status' error what the task runs without.
@@ -306,19 +288,33 @@ impl Runner {
         let of_container = self
             .container_id()
             .map(|id| self.host.executor.warnings(&id));
-        let err = Some(self.local.status.err.clone()).filter(|err| !err.is_empty());
-        let all = err.into_iter().chain(self.pull_warning.clone());
-        let all: Vec<String> = all.chain(of_container.unwrap_or_default()).collect();
-        self.local.status.err = all.join("; ");
+        let warnings = self
+            .pull_warning
+            .clone()
+            .into_iter()
+            .chain(of_container.unwrap_or_default());
+        self.local
+            .status
+            .edit_conditions(|all| all.extend(warnings.map(Condition::other)));
     }
 
     /// Reports why the task does not get on, without a change of its state.
-    pub(super) fn report_error(&mut self, err: String) {
-        if self.local.status.err != err {
-            warn!(task = %self.task.id, name = self.task.name(), err, "trying again");
-            self.local.status.err = err;
-            self.send(Report::Status(self.task.clone().into(), self.local.clone()));
+    pub(super) fn report_error(&mut self, error: Condition) {
+        if self.local.status.err != error.text {
+            warn!(task = %self.task.id, name = self.task.name(), err = error.text, "trying again");
+            self.local.status.set_conditions([error]);
+            self.send_status();
         }
+    }
+
+    fn enter(&self, step: Step) {
+        if self.steps.enter(step, &self.task, &self.local) {
+            self.send_status();
+        }
+    }
+
+    fn send_status(&self) {
+        self.send(self.steps.report(&self.task, &self.local));
     }
 
     /// Removes what is left of a task that has ended: its container with its log. What cannot be
@@ -365,18 +361,19 @@ pub(super) async fn pull_image(host: &WorkerContext, task: &Task) -> Result<(), 
 
 /// The status of a task that this node cannot take on.
 pub(super) fn rejected(err: String) -> TaskStatus {
-    TaskStatus {
+    let mut status = TaskStatus {
         timestamp: now(),
         state: TaskState::Rejected,
         message: String::from("preparing"),
-        err,
         ..TaskStatus::default()
-    }
+    };
+    status.set_conditions([Condition::other(err)]);
+    status
 }
 
 fn done(result: Result<(), StepError>) -> Outcome {
     match result {
         Ok(()) => Outcome::Done,
-        Err(error) => Outcome::Failed(error.to_string()),
+        Err(error) => Outcome::Failed(error.condition()),
     }
 }

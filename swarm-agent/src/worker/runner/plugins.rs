@@ -4,7 +4,7 @@ use swarm_agent_core::{
     datapath::EndpointSpec,
     worker::{Outcome, needs_gateway, task_endpoint},
 };
-use swarm_model::standalone::networking::EndpointConfig;
+use swarm_model::{standalone::networking::EndpointConfig, types::Condition};
 
 use super::Runner;
 use crate::network::{
@@ -38,7 +38,7 @@ impl Runner {
         }
         match joined {
             Ok(()) => Outcome::Done,
-            Err(error) => Outcome::Failed(error.to_string()),
+            Err(error) => Outcome::Failed(Condition::other(error.to_string())),
         }
     }
 

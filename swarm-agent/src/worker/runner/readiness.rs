@@ -5,7 +5,10 @@ use std::{io::ErrorKind, time::Duration};
 
 use swarm_agent_core::worker::{OpenPorts, Outcome, Readiness, ReadinessCheck};
 use swarm_agent_net::{NetError, netlink::sock_diag::Sockets};
-use swarm_model::backoff::Backoff;
+use swarm_model::{
+    backoff::Backoff,
+    types::{Condition, ConditionKind},
+};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -69,9 +72,10 @@ impl Runner {
                 () = self.listens_later(listening) => {}
             }
             self.container_status().listens = true;
-            self.local.status.err.clear();
-            self.add_warnings();
-            self.send(Report::Status(self.task.clone().into(), self.local.clone()));
+            self.local
+                .status
+                .edit_conditions(|all| all.retain(|it| it.kind != ConditionKind::NoListener));
+            self.send_status();
         }
         self.end().await
     }
@@ -93,8 +97,9 @@ impl Runner {
     /// Reports what a task waits for that is being started.
     fn report_wait(&self, text: &str) {
         let mut local = self.local.clone();
-        text.clone_into(&mut local.status.err);
-        self.send(Report::Status(self.task.clone().into(), local));
+        let closed = (!text.is_empty()).then(|| Condition::new(ConditionKind::NoListener, text));
+        local.status.set_conditions(closed);
+        self.send(Report::Status(self.task.clone().into(), local.into()));
     }
 
     pub(super) async fn sockets(&self) -> Result<Sockets, NetError> {

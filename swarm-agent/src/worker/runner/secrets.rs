@@ -1,7 +1,7 @@
 //! Asks the leader for the values of a task's secrets that have a driver.
 
 use swarm_agent_core::secret_drivers::{Step, step};
-use swarm_model::types::{FileData, FileReference};
+use swarm_model::types::{Condition, FileData, FileReference};
 use tokio::time::sleep;
 
 use super::{Runner, StepError, lifecycle::RETRY};
@@ -30,7 +30,7 @@ impl Runner {
             match step(&secret.name, reply) {
                 Step::Use(value) => return Ok(value),
                 Step::Reject(error) => return Err(StepError::File(error)),
-                Step::Wait(error) => self.report_error(error),
+                Step::Wait(error) => self.report_error(Condition::other(error)),
             }
             sleep(pauses.pause()).await;
         }

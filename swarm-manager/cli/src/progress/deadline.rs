@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_model::time::Timestamp;
+use swarm_model::{time::Timestamp, types::ConditionKind};
 
 use super::{COMPLETE, FAILED, SHUTDOWN, TaskView, View, modes::iteration, stall::Stall};
 
@@ -12,6 +12,12 @@ const MINUTE: i64 = 60_000_000_000;
 /// The deadline for obstacles that other services can end, as a database does by starting. It is
 /// the default of Kubernetes and Nomad.
 const LONG: i64 = 10 * MINUTE;
+/// The obstacles of pending tasks that have a deadline.
+const TIMEOUTS: [(ConditionKind, i64); 3] = [
+    (ConditionKind::NoSuitableNode, MINUTE),
+    (ConditionKind::NoFreeNode, LONG),
+    (ConditionKind::VolumeHasWriter, LONG),
+];
 /// The failures that make a crash loop.
 const FAILURES: usize = 5;
 
@@ -82,21 +88,9 @@ fn unplaced<'t>(
     {
         return Some(("no active node meets its constraints", MINUTE));
     }
-    let has = |task: &TaskView, texts: &[&str]| texts.iter().any(|it| task.error.contains(it));
-    let task = tasks.find(|it| {
-        it.state_name == "pending"
-            && it.desired <= COMPLETE
-            && has(it, &["no suitable node", "has one writer"])
-    })?;
-    let may_end = has(
-        task,
-        &[
-            "insufficient",
-            "in use",
-            "not available",
-            "max replicas",
-            "one writer",
-        ],
-    );
-    Some((&task.error, if may_end { LONG } else { MINUTE }))
+    tasks.find_map(|task| {
+        let obstacle = task.obstacle.filter(|_| task.desired <= COMPLETE)?;
+        let (_, timeout) = TIMEOUTS.iter().find(|it| it.0 == obstacle)?;
+        Some((task.error.as_str(), *timeout))
+    })
 }

@@ -15,7 +15,10 @@ use swarm_api::{
     json::parse_rfc3339,
     swarm::{node::Node, service::Service, task::Task},
 };
-use swarm_model::{time::Timestamp, types::Controller};
+use swarm_model::{
+    time::Timestamp,
+    types::{ConditionKind, Controller, TaskState, legacy},
+};
 
 use deadline::Deadline;
 pub(crate) use failed::last_error;
@@ -383,6 +386,8 @@ struct TaskView {
     state: u32,
     state_name: String,
     error: String,
+    /// The reason for which a pending task has no node.
+    obstacle: Option<ConditionKind>,
     iteration: Option<u64>,
     created: Option<Timestamp>,
 }
@@ -396,6 +401,7 @@ impl TaskView {
             state: rank(&task.status.state),
             state_name: task.status.state.clone(),
             error: task.status.err.clone(),
+            obstacle: obstacle(task),
             iteration: task.job_iteration.map(|iteration| iteration.index),
             created: parse_rfc3339(&task.created_at),
         }
@@ -414,6 +420,18 @@ impl TaskView {
     fn is_running(&self) -> bool {
         self.desired <= RUNNING && self.state == RUNNING
     }
+}
+
+fn obstacle(task: &Task) -> Option<ConditionKind> {
+    let status = Some(&task.status).filter(|it| it.state == TaskState::Pending.name())?;
+    Some(match status.conditions.first() {
+        Some(first) => ConditionKind::named(&first.kind),
+        None => {
+            legacy::of_task(TaskState::Pending, &status.err)
+                .first()?
+                .kind
+        }
+    })
 }
 
 const RUNNING: u32 = 9;

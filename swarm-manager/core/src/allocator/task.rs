@@ -2,17 +2,13 @@
 //! the networks of the specification in their order. A task with all its addresses moves from New
 //! to Pending. If one is missing, the task stays New and its status says why.
 
-use alloc::{
-    collections::BTreeMap,
-    string::{String, ToString as _},
-    vec::Vec,
-};
+use alloc::{collections::BTreeMap, string::ToString as _, vec::Vec};
 use core::cmp::Reverse;
 
 use swarm_model::{
     id::TaskId,
     store::Draft,
-    types::{Task, TaskState, TaskStatus, transition},
+    types::{Condition, ConditionKind, Task, TaskState, TaskStatus, transition},
 };
 
 use super::{
@@ -35,7 +31,7 @@ pub(crate) fn allocate_tasks(
         .collect();
     tasks.sort();
     // Tasks of one specification fail alike, and each attempt searches a whole subnet.
-    let mut problems: BTreeMap<u64, String> = BTreeMap::new();
+    let mut problems: BTreeMap<u64, Condition> = BTreeMap::new();
     for (_age, id) in tasks {
         let Some(task) = draft.task(&id).filter(|_| draft.may_touch(&id)) else {
             continue;
@@ -45,12 +41,21 @@ pub(crate) fn allocate_tasks(
             let task = task.clone();
             let problem = service_problem.cloned();
             let problem = problem.or_else(|| attach_task(draft, task).err());
-            problems.extend(problem.map(|problem| (version, problem.to_string())));
+            problems.extend(problem.map(|problem| (version, condition(&problem))));
         }
         if let Some(problem) = problems.get(&version) {
             draft.explain_task(&id, problem);
         }
     }
+}
+
+fn condition(error: &AllocationError) -> Condition {
+    let kind = if matches!(error, AllocationError::Plugin { .. }) {
+        ConditionKind::NetworkPlugin
+    } else {
+        ConditionKind::Unallocated
+    };
+    Condition::new(kind, error.to_string())
 }
 
 fn attach_task(draft: &mut Draft<'_>, mut task: Task) -> Result<(), AllocationError> {

@@ -8,7 +8,7 @@ use swarm_model::{
     feature_level,
     store::{Object, Store, Transaction},
     time::Timestamp,
-    types::{BanChange, BanOutcome, Node},
+    types::{BanChange, BanOutcome, Condition, Node},
 };
 
 /// Changes the swarm's bans. A long change is decided as a whole to check it, and then committed in
@@ -41,11 +41,7 @@ pub fn with_unenforced_bans(store: &Store, mut node: Node, now: Timestamp) -> No
     if let Some(warning) = unenforced_bans([&node])
         && bans::in_force(store.bans(), now).next().is_some()
     {
-        let message = &mut node.status.message;
-        if !message.is_empty() {
-            message.push_str("; ");
-        }
-        message.push_str(&warning);
+        node.status.add_conditions([Condition::other(warning)]);
     }
     node
 }
@@ -84,7 +80,7 @@ mod tests {
         node.description.as_mut().unwrap().feature_level = FeatureLevel(3);
         let stored = Object::Node(node.clone());
         world.commit(Transaction::new(world.now).put(stored, node.meta.version));
-        node.status.message.clear();
+        node.status.set_conditions([]);
         let shown = |world: &World| with_unenforced_bans(&world.store, node.clone(), world.now);
 
         let refusal = "cannot ban 198.51.100.0/24: it covers 198.51.100.2, an address of node n2";

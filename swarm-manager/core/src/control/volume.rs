@@ -248,14 +248,11 @@ fn adopt(
     let tasks: Vec<TaskId> = live_tasks(draft, &node.id, name)
         .map(|it| it.id.clone())
         .collect();
-    let subject = format!("volume {name},");
     for id in tasks {
         draft.edit_task(&id, |task| {
-            let others = task
-                .volume_warning
-                .split("; ")
-                .filter(|it| !it.contains(&subject));
-            task.volume_warning = others.collect::<Vec<_>>().join("; ");
+            let mut missing = task.missing_data().into_owned();
+            missing.retain(|it| it.subject != name);
+            task.set_missing_data(missing);
         });
     }
     Ok(())

@@ -5,7 +5,7 @@ use alloc::{format, string::String, vec::Vec};
 
 use swarm_model::{
     error::{Code, ControlError},
-    limits::shorten,
+    limits::{shorten, shorten_conditions},
     store::size_of,
     types::{Announcements, Drivers, HostFindings, NodeDescription, Task, TaskStatus},
 };
@@ -26,6 +26,7 @@ const DESCRIPTION: usize = 64 * 1024;
 pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
     shorten(&mut status.message);
     shorten(&mut status.err);
+    shorten_conditions(&mut status.conditions);
     if let Some(container) = &mut status.container {
         truncate(&mut container.container_id, CONTAINER_ID);
         shorten(&mut container.image_volume_path);
@@ -68,6 +69,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
 }
 
 fn findings(found: &mut HostFindings) {
+    shorten_conditions(&mut found.conditions);
     found.paths.truncate(HostFindings::MAX);
     found.silent_tunnels.truncate(HostFindings::MAX);
     found.denials.truncate(HostFindings::MAX);
@@ -97,7 +99,7 @@ fn truncate(text: &mut String, bytes: usize) {
 mod tests {
     use swarm_model::{
         limits::MAX_ERROR_BYTES,
-        types::{ContainerStatus, HeldPort, PortConfig},
+        types::{Condition, ContainerStatus, HeldPort, PortConfig},
     };
 
     use super::*;
@@ -111,12 +113,13 @@ mod tests {
                 container_id: "c".repeat(1 << 20),
                 ..ContainerStatus::default()
             }),
+            conditions: alloc::vec![Condition::other("c".repeat(1 << 14)); 64],
             host_ports: alloc::vec![PortConfig::default(); 1 << 16],
             ..TaskStatus::default()
         };
         let stored = status(&Task::default(), huge);
         assert!(
-            size_of(&stored) < 3 * MAX_ERROR_BYTES,
+            size_of(&stored) < 5 * MAX_ERROR_BYTES,
             "{}",
             size_of(&stored)
         );

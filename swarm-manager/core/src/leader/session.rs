@@ -31,14 +31,16 @@ use swarm_model::{
     error::{Code, ControlError},
     id::{NodeId, TaskId},
     requests::REJOIN_GRACE,
-    rollout::NOT_ACKNOWLEDGED,
     store::{Draft, Store},
     time::Timestamp,
-    types::{Node, NodeState, Started, Task, TaskState, TaskStatus, transition},
+    types::{
+        Condition, ConditionKind, Node, NodeState, SLOW_STEP, Started, Task, TaskState, TaskStatus,
+        transition,
+    },
 };
 
 use super::{Leader, report_limits};
-use crate::{dispatch::HeartbeatTimes, orchestrator::ENFORCED};
+use crate::dispatch::HeartbeatTimes;
 
 /// Longest interval between two checks of the sessions.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -322,7 +324,8 @@ pub(super) fn moved(node: &Node, state: NodeState, message: &str, now: Timestamp
         node.status.since = now;
     }
     node.status.state = state;
-    message.clone_into(&mut node.status.message);
+    let reason = (!message.is_empty()).then(|| Condition::other(message));
+    node.status.set_conditions(reason);
     node
 }
 
@@ -443,7 +446,11 @@ pub(super) fn take_status(draft: &mut Draft<'_>, node: &NodeId, id: &TaskId, sta
     let Some(task) = draft.task(id).filter(|task| task.node == *node) else {
         return;
     };
-    let next = merged(&task.status, report_limits::status(task, status));
+    let next = merged(
+        &task.status,
+        report_limits::status(task, status),
+        draft.now(),
+    );
     // After a change of leader all agents report all tasks, and hardly any has changed.
     if task.status == next {
         return;
@@ -496,18 +503,31 @@ pub(super) fn left(node: &Node, why: Left, now: Timestamp) -> Node {
 
 /// The status to store. A task that has to leave its node because of the constraints ends as
 /// rejected with that reason, as in SwarmKit.
-fn merged(current: &TaskStatus, mut next: TaskStatus) -> TaskStatus {
-    if next.err.is_empty() && current.err.starts_with(NOT_ACKNOWLEDGED) {
-        next.err.clone_from(&current.err);
+fn merged(current: &TaskStatus, mut next: TaskStatus, now: Timestamp) -> TaskStatus {
+    for condition in &mut next.conditions {
+        condition.since = beginning(current, condition, now);
     }
-    if current.err == ENFORCED {
-        ENFORCED.clone_into(&mut next.err);
+    if next.err.is_empty() {
+        next.set_conditions(current.condition(ConditionKind::DrainUnacknowledged));
+    }
+    if let Some(violation) = current.condition(ConditionKind::ConstraintsViolated) {
+        next.set_conditions([violation]);
         if next.state.is_terminal() {
             next.state = TaskState::Rejected;
             "task rejected by constraint enforcer".clone_into(&mut next.message);
         }
     }
     next
+}
+
+/// Dates a reported condition by the leader's clock, because the node's may be wrong.
+fn beginning(current: &TaskStatus, reported: &Condition, now: Timestamp) -> Timestamp {
+    let mut known = current.conditions.iter();
+    match known.find(|it| (it.kind, &it.subject) == (reported.kind, &reported.subject)) {
+        Some(known) => known.since,
+        None if reported.kind == ConditionKind::SlowStep => now - SLOW_STEP,
+        None => now,
+    }
 }
 
 pub(super) fn find<'a>(stored: Option<&'a Node>, node: &NodeId) -> Result<&'a Node, ControlError> {

@@ -11,7 +11,10 @@ use swarm_model::{
     id::{NodeId, Random, ServiceId, TaskId},
     labels::node_wait,
     store::Draft,
-    types::{Controller, Decision, Meta, Service, Task, TaskState, TaskStatus, UpdateStatus},
+    types::{
+        Condition, ConditionKind, Controller, Decision, Meta, Service, Task, TaskState, TaskStatus,
+        UpdateStatus,
+    },
 };
 
 use super::{
@@ -56,7 +59,11 @@ pub(super) fn apply_plan(
                 draft.edit_task(&task, |task| task.desired_state = goal);
             }
             Action::Enforce { task } => draft.edit_task(&task, |task| {
-                constraint_enforcer::ENFORCED.clone_into(&mut task.status.err);
+                let (kind, text) = (
+                    ConditionKind::ConstraintsViolated,
+                    constraint_enforcer::ENFORCED,
+                );
+                task.status.set_conditions([Condition::new(kind, text)]);
             }),
             Action::Status(status) => write_status(draft, &service.id, status),
             Action::RollBack { message, failed } => roll_back(draft, &service.id, message, &failed),
@@ -142,6 +149,7 @@ fn make_task(
         job_iteration: service.job_status.map(|job| job.iteration),
         log_driver: service.spec.task.log_driver.clone().or(default_driver),
         generic_resources: Vec::new(),
+        missing_data: Vec::new(),
         volume_warning: alloc::string::String::new(),
         rebalanced: false,
     }

@@ -10,7 +10,7 @@ use swarm_model::{
 use super::{Context, update::is_paused};
 
 /// The reason in the task's status (SwarmKit's text).
-pub const ENFORCED: &str = "assigned node no longer meets constraints";
+pub(super) const ENFORCED: &str = "assigned node no longer meets constraints";
 
 /// Whether the node no longer fits the task. Tasks of an older specification are left to the
 /// update, unless that is paused and the node does not meet their own constraints either.

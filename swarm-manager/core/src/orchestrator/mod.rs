@@ -36,7 +36,6 @@ use swarm_model::{
 use crate::{dispatch::HeartbeatTimes, scheduler::Placements};
 use barrier::Barrier;
 pub(crate) use barrier::programmed::{Programmed, Wait};
-pub use constraint_enforcer::ENFORCED;
 use dirty_slots::SlotSubset;
 pub(crate) use dirty_slots::SlotTracker;
 pub use rebalance::REBALANCE_AFTER;

@@ -21,7 +21,8 @@ use swarm_model::{
     limits::MAX_TASK_HISTORY,
     rollout::is_task_dirty,
     types::{
-        Availability, NodeState, RestartCondition, RestartPolicy, ServiceMode, Task, TaskState,
+        Availability, ConditionKind, NodeState, RestartCondition, RestartPolicy, ServiceMode, Task,
+        TaskState,
     },
 };
 
@@ -54,7 +55,7 @@ pub(super) fn is_finished(slot: &Slot<'_>) -> bool {
 pub(super) fn ended_by_itself(task: &Task) -> bool {
     match task.status.state {
         TaskState::Complete | TaskState::Failed => true,
-        TaskState::Rejected => task.status.err != constraint_enforcer::ENFORCED,
+        TaskState::Rejected => !task.status.has(ConditionKind::ConstraintsViolated),
         TaskState::New
         | TaskState::Pending
         | TaskState::Assigned
@@ -194,7 +195,7 @@ pub(super) fn reconcile_slot(
         }
         if !ended
             && loss(context, task) == Some(Loss::Constraints)
-            && task.status.err != constraint_enforcer::ENFORCED
+            && !task.status.has(ConditionKind::ConstraintsViolated)
         {
             plan.actions.push(Action::Enforce {
                 task: task.id.clone(),

@@ -3,6 +3,8 @@
 
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 
+use swarm_model::types::{Condition, ConditionKind};
+
 /// Why a node cannot take a task, in the order of the filters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
@@ -31,7 +33,17 @@ impl Refusals {
         *count = count.saturating_add(1);
     }
 
-    pub(super) fn text(&self) -> String {
+    pub(super) fn condition(&self) -> Condition {
+        let may_end = |it: &Reason| it.is_lack_of_room() || *it == Reason::NotReady;
+        let kind = if self.counts.keys().any(may_end) {
+            ConditionKind::NoFreeNode
+        } else {
+            ConditionKind::NoSuitableNode
+        };
+        Condition::new(kind, self.text())
+    }
+
+    fn text(&self) -> String {
         let mut counts: Vec<(Reason, usize)> = self
             .counts
             .iter()
@@ -50,6 +62,11 @@ impl Refusals {
 }
 
 impl Reason {
+    /// Whether the end of another task can remove the reason.
+    pub(super) fn is_lack_of_room(self) -> bool {
+        matches!(self, Self::Resources | Self::HostPort | Self::MaxReplicas)
+    }
+
     pub(super) fn text(self, count: usize) -> String {
         let nodes = if count == 1 { "node" } else { "nodes" };
         match self {

@@ -7,7 +7,7 @@ use swarm_model::{
     labels::node_wait,
     store::Draft,
     time::Timestamp,
-    types::{Availability, Node, NodeState, Task},
+    types::{Availability, Condition, ConditionKind, Node, NodeState, Task},
 };
 
 use super::{Placements, explain::Reason, filter::Filters};
@@ -20,7 +20,7 @@ pub(super) enum Verdict {
     /// It goes to this node, which has passed the filters.
     Home(NodeId),
     /// It stays pending for this reason, at most until this time.
-    Wait(String, Option<Timestamp>),
+    Wait(Condition, Option<Timestamp>),
 }
 
 pub(super) fn verdict(draft: &Draft<'_>, placements: &Placements, task: &Task) -> Verdict {
@@ -88,8 +88,13 @@ fn verdict_at(
     }
     let (home, why) = (hostname(draft, &node.id), describe(reason, &node));
     let advice = advice(draft, &node, awaited_until.is_some());
+    let kind = if reason.is_lack_of_room() {
+        ConditionKind::VolumeInUse
+    } else {
+        ConditionKind::VolumeUnavailable
+    };
     Some(Verdict::Wait(
-        format!("{data} is on {home}, which {why}{advice}"),
+        Condition::new(kind, format!("{data} is on {home}, which {why}{advice}")),
         awaited_until,
     ))
 }

@@ -18,7 +18,7 @@ use swarm_model::{
     store::Draft,
     time::Timestamp,
     types::{
-        Node, Task, TaskState, TaskStatus,
+        Condition, ConditionKind, Node, Task, TaskState, TaskStatus,
         transition::{self, Component},
     },
 };
@@ -94,7 +94,8 @@ fn place_with_volumes(
         Verdict::Home(node) if task.node.is_empty() || task.node == node => {
             let filters = Filters::new(&task, draft);
             if assign_unchecked(draft, placements, &filters, task, &node).is_err() {
-                draft.explain_task(id, "the home of its volume has no free host-mode port");
+                let text = "the home of its volume has no free host-mode port";
+                draft.explain_task(id, &Condition::new(ConditionKind::VolumeInUse, text));
             }
         }
         Verdict::Anywhere if task.node.is_empty() => {
@@ -156,7 +157,7 @@ fn confirm(draft: &mut Draft<'_>, placements: &mut Placements, task: &Task) {
         if let Some(reason) = reason {
             refusals.count(reason);
         }
-        draft.explain_task(&task.id, &refusals.text());
+        draft.explain_task(&task.id, &refusals.condition());
     }
 }
 
@@ -196,7 +197,7 @@ fn place_group(draft: &mut Draft<'_>, placements: &mut Placements, ids: &[TaskId
             ids.next();
         }
     }
-    let reasons = refusals.text();
+    let reasons = refusals.condition();
     for id in ids {
         draft.explain_task(id, &reasons);
     }

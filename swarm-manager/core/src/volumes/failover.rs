@@ -9,8 +9,8 @@ use swarm_model::{
     store::Draft,
     time::Timestamp,
     types::{
-        Availability, START_FAILED, Service, Task, TaskState, UpdateState, Volume, VolumeData,
-        VolumeUser,
+        Availability, Condition, ConditionKind, Service, Task, TaskState, UpdateState, Volume,
+        VolumeData, VolumeUser,
     },
     volumes::{followed, live_tasks},
 };
@@ -53,9 +53,9 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
                 hostname(draft, &task.node),
             );
             let remedy = uniting_move(draft, task, &copy).unwrap_or_default();
-            warnings.push(format!(
-                "started without the data of volume {name}, which is on {home}{remedy}"
-            ));
+            let text =
+                format!("started without the data of volume {name}, which is on {home}{remedy}");
+            warnings.push(Condition::new(ConditionKind::WithoutData, text).about(name));
             volume.message = format!(
                 "{} started on {node} without the data, which is on {home}",
                 task.name()
@@ -74,7 +74,7 @@ pub(crate) fn note_placed(draft: &mut Draft<'_>, task: &mut Task, rng: &mut dyn 
         }
         draft.put_volume(volume);
     }
-    task.volume_warning = warnings.join("; ");
+    task.set_missing_data(warnings);
 }
 
 /// The advice for a task that one volume holds on its node, while another is on `other`.
@@ -115,7 +115,7 @@ fn may_have_run(task: &Task) -> bool {
     let status = &task.status;
     status.state >= TaskState::Running
         && status.state != TaskState::Rejected
-        && !status.err.starts_with(START_FAILED)
+        && !status.has(ConditionKind::StartFailed)
 }
 
 /// Notes the other copies in which a writer has run, and forgets those in which none will.

@@ -9,8 +9,8 @@ use swarm_model::{
     store::Draft,
     time::Timestamp,
     types::{
-        Availability, MovePhase, Node, NodeState, Task, Volume, VolumeAccess, VolumeData,
-        VolumePolicy, VolumeUser,
+        Availability, Condition, ConditionKind, MovePhase, Node, NodeState, Task, Volume,
+        VolumeAccess, VolumeData, VolumePolicy, VolumeUser,
     },
     volumes::{
         followed, image_volume, live_tasks, local_data, mounted, policy_for, policy_of, prototype,
@@ -106,9 +106,14 @@ pub(crate) fn has_places(draft: &Draft<'_>, task: &Task) -> bool {
 
 /// Where the task's data wants it, the best node first, or why it waits. If no node can take it and
 /// none is required, it is placed like any other task.
-pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, String> {
+pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Condition> {
     let all = ranked(draft, task);
-    check_volumes(draft, task, &all)?;
+    let unavailable = |text: String| Condition::new(ConditionKind::VolumeUnavailable, text);
+    check_volumes(draft, task, &all).map_err(unavailable)?;
+    if let Some(wait) = (all.iter()).find_map(|it| writers::wait(draft, task, it.volume, &it.user))
+    {
+        return Err(wait);
+    }
     let mut places = Vec::new();
     for one in all.iter().filter(|it| !it.is_taken) {
         let is_free = |node: &NodeId| {
@@ -127,7 +132,7 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Strin
         });
         let tasks = sharers.flat_map(|it| wanted(draft, it));
         let tasks =
-            tasks.filter(|it| !it.volume_warning.is_empty() && !it.status.state.is_terminal());
+            tasks.filter(|it| !it.missing_data().is_empty() && !it.status.state.is_terminal());
         let others = one.volume.other_copies.iter().rev().map(|it| &it.node);
         let others = tasks
             .map(|it| &it.node)
@@ -140,7 +145,7 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Strin
         places.extend(nodes.map(|it| place(draft, task, one.volume, it, one.is_required)));
     }
     if places.is_empty() {
-        places.extend(place_of_local_data(draft, task)?);
+        places.extend(place_of_local_data(draft, task).map_err(unavailable)?);
         let liked = replica_copy(draft, task).or_else(|| neighbour(draft, task));
         places.extend(liked.map(|(volume, node)| Place {
             data: format!("volume {}", volume.name),
@@ -194,8 +199,7 @@ fn check_volumes(draft: &Draft<'_>, task: &Task, all: &[Followed<'_>]) -> Result
             hostname(draft, other.node)
         ));
     }
-    let wait = (all.iter()).find_map(|it| writers::wait(draft, task, it.volume, &it.user));
-    wait.map_or(Ok(()), Err)
+    Ok(())
 }
 
 /// The node on which a further replica has last written, unless that copy draws another instance.

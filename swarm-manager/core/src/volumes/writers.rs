@@ -7,7 +7,7 @@ use swarm_model::{
     id::NodeId,
     labels::volume::{WRITERS, has_many_writers},
     store::Draft,
-    types::{Task, Volume, VolumeAccess, VolumeUser},
+    types::{Condition, ConditionKind, Task, Volume, VolumeAccess, VolumeUser},
     volumes::{Mounted, live_tasks, mounted, policy_for},
 };
 
@@ -107,7 +107,7 @@ pub(super) fn wait(
     task: &Task,
     volume: &Volume,
     user: &VolumeUser,
-) -> Option<String> {
+) -> Option<Condition> {
     let (name, node) = (&volume.name, volume.node_of(&user.service));
     let policy = volume.policy().max(user.policy);
     let one_writer = |other: &VolumeUser| {
@@ -120,10 +120,11 @@ pub(super) fn wait(
         } else {
             String::from("it has the same image and command, so remove it after a rename")
         };
-        format!(
+        let text = format!(
             "volume {name} has one writer, a task of {}: {remedy}",
             other.service
-        )
+        );
+        Condition::new(ConditionKind::VolumeHasWriter, text)
     };
     if let Some(other) = holder(draft, volume, user) {
         return user.waits_for(other, policy).then(|| one_writer(other));
@@ -136,7 +137,10 @@ pub(super) fn wait(
     let mut others = others.filter(|it| (&it.service, it.slot) != (&task.service, task.slot));
     others.find_map(|other| {
         let service = &other.service_annotations.name;
-        let in_use = || format!("volume {name} is in use until a task of {service} has stopped");
+        let in_use = || {
+            let text = format!("volume {name} is in use until a task of {service} has stopped");
+            Condition::new(ConditionKind::VolumeInUse, text)
+        };
         if draft.service(&other.service).is_none() {
             return (!matches!(user.access, VolumeAccess::ReadOnly | VolumeAccess::Shared))
                 .then(in_use);

@@ -8,7 +8,7 @@ use swarm_model::{
     assignments::{Assignment, Assignments, Delta, apply},
     id::TaskId,
     time::Timestamp,
-    types::{Task, TaskState, TaskStatus},
+    types::{Condition, ConditionKind, Culprit, Task, TaskState, TaskStatus},
 };
 
 use crate::{
@@ -104,17 +104,22 @@ impl Worker {
         for (id, status) in &self.local {
             let next = adopt(status.state, None);
             if next != status.state {
-                found.push((id.clone(), next, "the container is gone".to_owned()));
+                found.push((id.clone(), next, vanished()));
             }
         }
-        for (id, state, err) in found {
-            self.set(id, state, err, now);
+        for (id, state, conditions) in found {
+            self.set(id, state, conditions, now);
         }
     }
 
     /// Lets the container of a task fail.
     pub(crate) fn crash(&mut self, id: TaskId, now: Timestamp) {
-        self.set(id, TaskState::Failed, "killed".to_owned(), now);
+        self.set(
+            id,
+            TaskState::Failed,
+            vec![Condition::new(ConditionKind::Exited, "killed")],
+            now,
+        );
     }
 
     /// Takes one step of every task.
@@ -150,7 +155,8 @@ impl Worker {
             let outcome = match action {
                 Action::Advance(_) => Outcome::Done,
                 Action::Prepare if container.image.contains(MISSING) => {
-                    Outcome::Failed("No such image".to_owned())
+                    let missing = Condition::new(ConditionKind::NoImage, "No such image");
+                    Outcome::Failed(missing.caused_by(Culprit::Image))
                 }
                 Action::Wait if chaos && env.chance(DIES) => Outcome::Exited { code: 1 },
                 Action::Wait if ends(&task) && env.chance(SUCCEEDS) => Outcome::Exited { code: 0 },
@@ -163,9 +169,9 @@ impl Worker {
                     outcome
                 }
             };
-            if let Some((state, _message, err)) = conclude(action, outcome) {
+            if let Some((state, _message, conditions)) = conclude(action, outcome) {
                 env.trace(format_args!("task {} {}", id.short(), state.name()));
-                self.set(id, state, err, now);
+                self.set(id, state, conditions, now);
                 if state.is_terminal() {
                     self.volumes.task_ended(&task);
                 }
@@ -181,19 +187,24 @@ impl Worker {
         }
         let found = adopt(task.status.state, None);
         if found > task.status.state {
-            let err = "the container is gone".to_owned();
-            self.set(task.id.clone(), found, err, now);
+            self.set(task.id.clone(), found, vanished(), now);
         }
         found
     }
 
-    fn set(&mut self, id: TaskId, state: TaskState, err: String, timestamp: Timestamp) {
-        let status = TaskStatus {
+    fn set(
+        &mut self,
+        id: TaskId,
+        state: TaskState,
+        conditions: Vec<Condition>,
+        timestamp: Timestamp,
+    ) {
+        let mut status = TaskStatus {
             timestamp,
             state,
-            err,
             ..TaskStatus::default()
         };
+        status.set_conditions(conditions);
         self.local.insert(id.clone(), status.clone());
         self.outbox.insert(id, status);
     }
@@ -203,4 +214,11 @@ impl Worker {
 fn ends(task: &Task) -> bool {
     let command = &task.spec.container.command;
     (task.job_iteration.is_some() && *command != ENDLESS) || *command == [ONE_SHOT]
+}
+
+fn vanished() -> Vec<Condition> {
+    vec![Condition::new(
+        ConditionKind::Vanished,
+        "the container is gone",
+    )]
 }

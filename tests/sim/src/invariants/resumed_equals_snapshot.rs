@@ -41,7 +41,7 @@ fn as_sent(mut item: Assignment) -> Option<Assignment> {
         }
         (task.meta, task.started, task.draining) = (Meta::default(), None, false);
         // Only managers read it.
-        task.volume_warning.clear();
+        task.set_missing_data(Vec::new());
     } else if let Assignment::Volume(volume) = &mut item {
         volume.tasks.clear();
     }

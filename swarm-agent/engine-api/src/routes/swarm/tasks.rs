@@ -71,8 +71,10 @@ pub(crate) async fn list(
 fn visible(mut task: types::Task, caller: &Caller) -> types::Task {
     if !caller.may_read_all(task.service.as_str()) {
         task.status.err = public_error(&task);
+    } else if !caller.may_read_output() {
+        task.status
+            .edit_conditions(|all| all.retain(|it| it.kind != types::ConditionKind::ProbeOutput));
     }
-    caller.withhold_output(&mut task.status.err);
     task
 }
 

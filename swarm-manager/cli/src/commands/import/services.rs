@@ -48,13 +48,16 @@ pub(super) async fn check_placement(client: &Client, own: &Engine, service: &Can
     if placed >= running || placed > 0 && preview.waiting == 0 {
         return Ok(());
     }
-    let reasons = preview
+    let refused: Vec<&str> = preview
         .refused
         .iter()
         .map(|it| it.reason.as_str())
-        .chain(Some(preview.problem.as_str()).filter(|it| it.starts_with("volume ")))
-        .collect::<Vec<_>>()
-        .join("; ");
+        .collect();
+    let reasons = if preview.waiting == 0 {
+        refused.join("; ")
+    } else {
+        preview.problem.clone()
+    };
     Err(CliError::refused(format!(
         "service {} stays in Docker: only {placed} of its {running} tasks would find a node ({reasons})",
         service.name

@@ -1,15 +1,16 @@
 //! What becomes of the nodes when a swarm is restored from a backup.
 
-use alloc::borrow::ToOwned as _;
-
 use swarm_model::{
     error::ControlError,
     store::{Object, Store, Transaction},
     time::Timestamp,
-    types::{AWAITED, Node, NodeState, REPLACED},
+    types::{Condition, ConditionKind, Node, NodeState},
 };
 
 use crate::control::{NewNode, add_node};
+
+const AWAITED: &str = "waiting for the node to rejoin the restored swarm";
+const REPLACED: &str = "manager was replaced by a restore";
 
 /// Adds the node that restores a backup. The backup's managers are down, so their tasks are
 /// rescheduled at once. Its workers get `REJOIN_GRACE`. Roles are left to
@@ -18,14 +19,18 @@ pub fn restore(store: &Store, new: NewNode, now: Timestamp) -> Result<Transactio
     let mut transaction = add_node(store, new, now)?;
     let alive = |node: &&Node| node.status.state != NodeState::Down;
     for node in store.nodes().filter(alive) {
-        let (state, message) = match node.manager {
-            Some(_) => (NodeState::Down, REPLACED),
-            None => (NodeState::Unknown, AWAITED),
+        let (state, kind, text) = match node.manager {
+            Some(_) => (NodeState::Down, ConditionKind::ReplacedByRestore, REPLACED),
+            None => (
+                NodeState::Unknown,
+                ConditionKind::AwaitedAfterRestore,
+                AWAITED,
+            ),
         };
         let (mut node, version) = (node.clone(), node.meta.version);
         node.status.state = state;
         node.status.since = now;
-        message.clone_into(&mut node.status.message);
+        node.status.set_conditions([Condition::new(kind, text)]);
         transaction = transaction.put(Object::Node(node), version);
     }
     Ok(transaction)

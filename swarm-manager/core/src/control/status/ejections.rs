@@ -13,7 +13,7 @@ use swarm_model::{
     id::TaskId,
     requests::port_conflicts::{is_up, name, some},
     store::Store,
-    types::{Task, TaskState},
+    types::{Condition, ConditionKind, Task, TaskState},
 };
 
 /// For each ejected task its causes, and the names of the nodes that have found each.
@@ -46,10 +46,8 @@ impl Ejections {
     /// The task with an error if it runs and is ejected.
     pub fn shown_in(&self, mut task: Task) -> Task {
         if let Some(ejected) = self.of(&task) {
-            task.status.err = match task.status.err.as_str() {
-                "" => ejected,
-                own => format!("{ejected}; {own}"),
-            };
+            let ejected = Condition::new(ConditionKind::Ejected, ejected);
+            task.status.edit_conditions(|all| all.insert(0, ejected));
         }
         task
     }

@@ -2,13 +2,19 @@
 //! store until its replacement runs, so that the node can keep it if it returns. For users it does
 //! not run, and is to be shut down.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+};
 
 use swarm_model::{
     labels::node_wait,
     store::Store,
     time::Timestamp,
-    types::{Node, NodeState, RestartCondition, Service, ServiceMode, Task, TaskState},
+    types::{
+        Condition, ConditionKind, Node, NodeState, RestartCondition, Service, ServiceMode, Task,
+        TaskState,
+    },
 };
 
 use crate::orchestrator::{start_order, wait_for_node};
@@ -81,7 +87,23 @@ pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
     if task.is_wanted() && !task.status.state.is_terminal() && is_lost(store, &task, now) {
         task.desired_state = TaskState::Shutdown;
     }
-    with_start_order(store, super::volumes::with_volumes(store, task, now))
+    let task = super::volumes::with_volumes(store, with_step_time(task), now);
+    with_start_order(store, task)
+}
+
+/// Adds its beginning to the text of a slow step. An age would change with each poll.
+pub(super) fn with_step_time(mut task: Task) -> Task {
+    task.status.edit_conditions(|all| {
+        for step in all
+            .iter_mut()
+            .filter(|it| it.kind == ConditionKind::SlowStep)
+        {
+            let time = step.since.since(Timestamp::default()).as_secs();
+            let (hour, minute, second) = (time / 3600 % 24, time / 60 % 60, time % 60);
+            step.text = format!("{} since {hour:02}:{minute:02}:{second:02} UTC", step.text);
+        }
+    });
+    task
 }
 
 /// Docker's client shows only tasks, so those that an update is to replace say why it waits.
@@ -92,8 +114,8 @@ fn with_start_order(store: &Store, mut task: Task) -> Task {
         && task.is_wanted()
         && !task.status.state.is_terminal()
     {
-        let parts = reason.split("; ").map(|it| alloc::format!("update {it}"));
-        super::volumes::append(&mut task.status.err, parts.collect());
+        let wait = Condition::new(ConditionKind::StartOrder, format!("update {reason}"));
+        task.status.edit_conditions(|all| all.push(wait));
     }
     task
 }

@@ -1,17 +1,17 @@
 //! The moves and standby copies of volumes in the status of their nodes and tasks.
 
-use alloc::{format, string::String, vec::Vec};
+use alloc::{format, string::String};
 
 use swarm_model::{
     store::Store,
     time::Timestamp,
-    types::{Node, Task, Volume},
+    types::{Condition, ConditionKind, Node, Task, Volume},
     volumes::{mounted, node_warnings, task_warnings},
 };
 
 /// The node with the moves of its volumes in the text of its status.
 pub fn with_volume_moves(store: &Store, mut node: Node) -> Node {
-    append(&mut node.status.message, node_warnings(store, &node.id));
+    node.status.add_conditions(node_warnings(store, &node.id));
     node
 }
 
@@ -21,13 +21,12 @@ pub(super) fn with_volumes(store: &Store, mut task: Task, now: Timestamp) -> Tas
     if task.node.is_empty() && task.is_wanted() {
         let mut mounts = mounted(&task).into_iter();
         let found = mounts.find_map(|it| promotion(store, store.volume(&it.name)?, now));
-        warnings.extend(
-            found.map(|(copy, command)| {
-                format!("{copy}: if the newer data is gone, use `{command}`")
-            }),
-        );
+        warnings.extend(found.map(|(copy, command)| {
+            let text = format!("{copy}: if the newer data is gone, use `{command}`");
+            Condition::new(ConditionKind::VolumeWarning, text)
+        }));
     }
-    append(&mut task.status.err, warnings);
+    task.status.edit_conditions(|all| all.extend(warnings));
     task
 }
 
@@ -57,13 +56,4 @@ pub(super) fn promotion(
     };
     let command = format!("volume adopt {force}{} {host}", volume.name);
     Some((format!("its standby copy on {host} is {age} old"), command))
-}
-
-pub(super) fn append(text: &mut String, parts: Vec<String>) {
-    for part in parts {
-        if !text.is_empty() {
-            text.push_str("; ");
-        }
-        text.push_str(&part);
-    }
 }

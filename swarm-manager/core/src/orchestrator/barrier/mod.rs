@@ -20,11 +20,10 @@ use core::time::Duration;
 use swarm_model::{
     id::{NetworkId, NodeId, TaskId},
     labels::traffic,
-    rollout::NOT_ACKNOWLEDGED,
     store::Draft,
     time::Timestamp,
     types::{
-        Node, NodeState, Task, TaskState, TaskStatus,
+        Condition, ConditionKind, Node, NodeState, Task, TaskState, TaskStatus,
         transition::{self, Component},
     },
 };
@@ -74,10 +73,12 @@ impl<'p> Barrier<'p> {
                 self.until = self.until.into_iter().chain([draft.now() + rest]).min();
                 return;
             }
-            let problem = format!("{NOT_ACKNOWLEDGED} {}", names(draft, &late));
+            let nodes = names(draft, &late);
+            let text = format!("stopped while it may still have got new connections from {nodes}");
+            let problem = Condition::new(ConditionKind::DrainUnacknowledged, text);
             draft.edit_task(id, |task| {
                 if task.status.err.is_empty() {
-                    task.status.err = problem;
+                    task.status.set_conditions([problem]);
                 }
             });
         }

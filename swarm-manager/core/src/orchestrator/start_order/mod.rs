@@ -14,13 +14,16 @@ mod hold;
 #[cfg(test)]
 mod tests;
 
-use alloc::{borrow::Cow, collections::BTreeSet, string::String, vec::Vec};
+use alloc::{borrow::Cow, collections::BTreeSet, vec::Vec};
 
 use swarm_model::{
     id::{ServiceId, TaskId},
     labels::start,
     store::Draft,
-    types::{Controller, Decision, Service, Task, TaskState, UpdateState, UpdateStatus},
+    types::{
+        Condition, ConditionKind, Controller, Decision, Service, Task, TaskState, UpdateState,
+        UpdateStatus,
+    },
 };
 
 use super::barrier::Barrier;
@@ -97,7 +100,10 @@ pub(crate) fn keep_pending(draft: &mut Draft<'_>, id: &ServiceId, tasks: &[TaskI
     let Some(service) = draft.service(id).filter(is_held) else {
         return false;
     };
-    let reason = String::from(reason(service).unwrap_or_default());
+    let reason = Condition::new(
+        ConditionKind::StartOrder,
+        reason(service).unwrap_or_default(),
+    );
     for id in tasks {
         if draft.task(id).is_some_and(Task::is_wanted) {
             draft.explain_task(id, &reason);

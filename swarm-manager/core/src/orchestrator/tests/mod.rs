@@ -31,7 +31,7 @@ use swarm_model::{
 use crate::{
     control,
     fixtures::{attach, id, service_spec},
-    orchestrator::ENFORCED,
+    orchestrator::constraint_enforcer::ENFORCED,
     testing::Cluster,
 };
 

@@ -352,13 +352,13 @@ impl Worker {
             if status.state == TaskState::Running && task.desired_state == TaskState::Running {
                 break;
             }
-            let Some((state, message, err)) = conclude(action, Outcome::Done) else {
+            let Some((state, message, conditions)) = conclude(action, Outcome::Done) else {
                 break;
             };
             status.timestamp = now();
             status.state = state;
             message.clone_into(&mut status.message);
-            status.err = err;
+            status.set_conditions(conditions);
             if state == TaskState::Running {
                 self.count(|counts| counts.started += 1);
             } else if state == TaskState::Shutdown {

@@ -7,7 +7,7 @@ use swarm_agent_core::{
 };
 use swarm_model::{
     id::TaskId,
-    types::{Task, TaskState},
+    types::{Condition, ConditionKind, Task, TaskState},
     volumes::{VolumeFact, mounted},
 };
 
@@ -30,7 +30,10 @@ impl Volumes {
             return (!runs || self.env.chance(STOPS)).then_some(Outcome::Done);
         }
         if let Err(refusal) = names.iter().try_for_each(|name| self.admit(name)) {
-            return Some(Outcome::Failed(refusal));
+            return Some(Outcome::Failed(Condition::new(
+                ConditionKind::VolumeUnavailable,
+                refusal,
+            )));
         }
         if action == Action::Start {
             let service = &task.service_annotations.name;

@@ -10,7 +10,10 @@ use swarm_model::{
     requests::{Problem, ProblemKind},
     store::Store,
     time::Timestamp,
-    types::{Availability, FullDisk, HostFindings, MAP_WARNING, Node, NodeState, Reachability},
+    types::{
+        Availability, Condition, ConditionKind, FullDisk, HostFindings, Node, NodeState,
+        Reachability,
+    },
 };
 
 use super::{GRACE, Observations, expiries::time_left, is_ready, subject};
@@ -60,17 +63,16 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
 }
 
 fn warnings(node: &Node) -> impl Iterator<Item = Problem> {
-    let is_move = |part: &str| part.starts_with("volume ") && part.contains(" is moving to ");
-    let parts = node.status.message.split("; ");
-    let parts = parts.filter(|it| !it.is_empty() && !is_move(it));
-    let (maps, others): (Vec<&str>, _) = parts.partition(|it| it.starts_with(MAP_WARNING));
+    let all = node.status.conditions().into_owned().into_iter();
+    let all = all.filter(|it| it.kind != ConditionKind::VolumeMoving);
+    let (maps, others): (Vec<_>, _) = all.partition(|it| it.kind == ConditionKind::MapFull);
     let rows = [
         (ProblemKind::MapFull, "an eBPF map is nearly full", maps),
         (ProblemKind::NodeWarning, "the node has a warning", others),
     ];
     let rows = rows.into_iter().filter(|(.., causes)| !causes.is_empty());
     rows.map(move |(kind, summary, causes)| {
-        Problem::new(kind, subject(node), summary).because(causes.join("; "))
+        Problem::new(kind, subject(node), summary).because(Condition::join(&causes))
     })
 }
 

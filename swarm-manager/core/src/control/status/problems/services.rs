@@ -9,16 +9,13 @@ use swarm_model::{
     requests::{Problem, ProblemKind, port_conflicts::name, public_error},
     store::Store,
     time::Timestamp,
-    types::{
-        LOG_LINES_DROPPED, NO_LISTENER, Node, NodeState, STILL_RISING, Service, Task, TaskState,
-        UpdateState,
-    },
+    types::{Condition, ConditionKind, Node, NodeState, Service, Task, TaskState, UpdateState},
 };
 
 use super::GRACE;
 use crate::control::status::{
     ejections::Ejections,
-    task_counts::{is_one_shot, task_counts},
+    task_counts::{is_one_shot, task_counts, with_step_time},
 };
 
 /// The crash-loop count from which a task is a problem even while it runs.
@@ -27,6 +24,9 @@ const CRASH_LOOP: u32 = 2;
 const SLOW_CRASH: Duration = Duration::from_mins(10);
 /// How long the lines that a task has dropped are a problem after its end.
 const LOSS_SHOWN_FOR: Duration = Duration::from_mins(10);
+
+/// The duration from which one step of a start is a problem, although it has had no error.
+const LONG_STEP: Duration = Duration::from_secs(45);
 
 /// The tasks that have held one place of a service, the newest first.
 type Slot<'a> = Vec<&'a Task>;
@@ -50,7 +50,8 @@ pub(super) fn problems(
         slots: slots(store, service),
         now,
     };
-    let without_data = |task: &Task| Some(task.volume_warning.clone()).filter(|it| !it.is_empty());
+    let without_data =
+        |task: &Task| Some(Condition::join(task.missing_data().iter())).filter(|it| !it.is_empty());
     let all = [
         (review.missing().or_else(|| review.without_node()))
             .or_else(|| review.stalled_update())
@@ -110,9 +111,9 @@ fn last_failure<'a>(slot: &[&'a Task]) -> Option<&'a Task> {
 fn closed_port(task: &Task) -> Option<String> {
     let ports = &task.endpoint.as_ref()?.ports;
     let mut targets = ports.iter().map(|it| (it.protocol, it.target_port));
-    let (first, mut parts) = (targets.next()?, task.status.err.split("; "));
-    let warning = parts.find(|it| it.starts_with(NO_LISTENER))?;
-    targets.all(|it| it == first).then(|| warning.into())
+    let first = targets.next()?;
+    let warning = task.status.condition(ConditionKind::NoListener)?;
+    targets.all(|it| it == first).then_some(warning.text)
 }
 
 /// The lifetimes of the tasks that have failed in a row before a running one, the newest first.
@@ -127,11 +128,13 @@ fn crashes(slot: &[&Task], running: &Task) -> Vec<Duration> {
 }
 
 pub(super) fn with_error_of(problem: Problem, task: &Task) -> Problem {
+    let task = &with_step_time(task.clone());
+    let step = task.status.condition(ConditionKind::SlowStep);
     let problem = Problem {
         cause: task.status.err.clone(),
         public_cause: public_error(task),
         task: task.id.clone(),
-        since: task.status.timestamp,
+        since: step.map_or(task.status.timestamp, |it| it.since),
         ..problem
     };
     // A task that has never run has no log.
@@ -168,6 +171,14 @@ impl Review<'_> {
         task.is_wanted()
             && task.status.state == TaskState::Running
             && self.down_node(task).is_none()
+    }
+
+    /// Whether a task that has not started has an error, or has spent too long on one step.
+    fn is_stuck(&self, task: &Task) -> bool {
+        let is_bad = |it: &Condition| {
+            it.kind != ConditionKind::SlowStep || self.now.since(it.since) >= LONG_STEP
+        };
+        task.status.conditions().iter().any(is_bad)
     }
 
     /// Whether no task is meant to run now: between the runs of a cron job, and while a first
@@ -211,7 +222,7 @@ impl Review<'_> {
     fn explained(&self, problem: Problem, empty: &[&Slot<'_>]) -> Option<Problem> {
         let all = empty.iter().flat_map(|slot| slot.iter().copied());
         let mut waiting = all.filter(|task| is_live(task));
-        let stuck = waiting.clone().find(|task| !task.status.err.is_empty());
+        let stuck = waiting.clone().find(|task| self.is_stuck(task));
         let failures = empty.iter().filter_map(|slot| last_failure(slot));
         if let Some(task) = stuck.or_else(|| failures.max_by_key(|task| task.status.timestamp)) {
             return Some(with_error_of(problem, task));
@@ -247,18 +258,18 @@ impl Review<'_> {
         })
     }
 
-    /// A start-first update whose new task fails or gets no node. No replica is missing meanwhile.
+    /// An update whose new task fails, gets no node or is not prepared, while the old one runs.
     fn stalled_update(&self) -> Option<Problem> {
         let state = self.service.update_status.as_ref()?.state;
         if ![UpdateState::Updating, UpdateState::RollbackStarted].contains(&state) {
             return None;
         }
         let is_new = |task: &&Task| task.spec_version == self.service.spec_version;
-        let is_unplaced = |task: &&Task| {
-            is_live(task)
-                && task.status.state < TaskState::Assigned
-                && !task.status.err.is_empty()
-                && self.now.since(task.meta.created_at) >= GRACE
+        let is_late = |task: &&Task| {
+            let is_old = task.status.state < TaskState::Ready
+                && self.now.since(task.meta.created_at) >= GRACE;
+            let is_slow = task.status.has(ConditionKind::SlowStep) && self.is_stuck(task);
+            is_live(task) && (is_old || is_slow)
         };
         let task = self.slots.iter().find_map(|slot| {
             let mut new = slot.iter().copied().filter(is_new);
@@ -266,17 +277,18 @@ impl Review<'_> {
             if new.clone().any(is_done) {
                 return None;
             }
-            new.find(is_unplaced)
+            new.find(is_late)
                 .or_else(|| last_failure(slot).filter(is_new))
         })?;
         let summary = format!(
             "the update waits for {}, whose new task does not start",
             task.name()
         );
-        Some(with_error_of(
-            self.problem(ProblemKind::RolloutBlocked, summary),
-            task,
-        ))
+        let problem = with_error_of(self.problem(ProblemKind::RolloutBlocked, summary), task);
+        if problem.cause.is_empty() && is_live(task) {
+            return Some(problem.because(format!("it is still {}", task.status.state.name())));
+        }
+        Some(problem)
     }
 
     /// Keeps a service in the list while its failing tasks run, until one has lived twice as long.
@@ -318,12 +330,19 @@ impl Review<'_> {
 
     fn dropped_lines(&self) -> Option<Problem> {
         self.slots.iter().flatten().find_map(|task| {
-            let mut parts = task.status.err.split("; ");
-            let count = parts.find_map(|it| it.strip_prefix(LOG_LINES_DROPPED))?;
+            let rising = task.status.condition(ConditionKind::LogLinesDropping);
+            let count = match &rising {
+                Some(so_far) => format!("at least {}", so_far.subject),
+                None => {
+                    task.status
+                        .condition(ConditionKind::LogLinesDropped)?
+                        .subject
+                }
+            };
             let is_current = if task.status.state.is_terminal() {
                 self.now.since(task.status.timestamp) < LOSS_SHOWN_FOR
             } else {
-                self.runs(task) && count.starts_with(STILL_RISING)
+                self.runs(task) && rising.is_some()
             };
             let summary = format!("the log driver of {} has dropped lines", task.name());
             is_current.then(|| Problem {

@@ -13,8 +13,8 @@ use swarm_model::{
     },
     types::{
         AddressHolder, Attachment, ContainerStatus, Denial, Endpoint, FileKind, FileReference,
-        FullDisk, HostFindings, NO_LISTENER, OtherCopy, PathFault, RestartCondition, RestartPolicy,
-        StoredFile, User, UserSpec,
+        FullDisk, HostFindings, OtherCopy, PathFault, RestartCondition, RestartPolicy, StoredFile,
+        User, UserSpec,
     },
 };
 
@@ -358,12 +358,12 @@ const OF_SERVICES: &[Row] = &[
         |it| it.web.spec.task.placement.constraints.clear()),
     (RolloutBlocked, "the update waits for web.1, whose new task does not start: no suitable node",
         |it| it.start_first(TaskState::Pending, "no suitable node"),
-        |it| it.tasks[1].status.state = TaskState::Preparing),
+        |it| it.tasks[1].status.state = TaskState::Starting),
     (RolloutBlocked, "the update waits for web.1, whose new task does not start: task: non-zero exit (3)",
         |it| it.start_first(TaskState::Failed, EXIT),
         |it| it.tasks.push(Task { spec_version: 1, ..started(20) })),
     (PortClosed, "web.1 runs with a closed published port: no process",
-        |it| { it.publish(&[81]); it.tasks[0].status.err = format!("{NO_LISTENER} port 81/tcp") },
+        |it| { it.publish(&[81]); it.tasks[0].status.err = "no process of the task listens for other hosts on port 81/tcp".into() },
         |it| it.publish(&[81, 80])),
     (Unhealthy, "web.1 has failed its health check: unhealthy; health check: refused",
         |it| it.replace("unhealthy; health check: refused", true),
