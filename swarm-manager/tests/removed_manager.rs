@@ -48,11 +48,7 @@ enum Admitted {
 /// Sends a manager a pre-vote request for a different member.
 async fn send_pre_vote(identity: &Arc<Identity>, to: SocketAddr) -> Admitted {
     let channel = tls::any_manager(to.to_string(), identity).unwrap();
-    let message = RaftMessage {
-        target: 0,
-        body: Vec::new(),
-        feature_level: 0,
-    };
+    let message = RaftMessage::default();
     let mut client = RaftClient::new(channel);
     let refused = within("a response", client.pre_vote(message))
         .await

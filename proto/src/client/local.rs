@@ -109,6 +109,10 @@ pub struct ManagerState {
     pub applied_index: u64,
     /// Index of the last entry in a snapshot.
     pub snapshot_index: u64,
+    /// The synced writes of the log since the manager's start.
+    pub syncs: u64,
+    /// Their total duration.
+    pub sync_time: std::time::Duration,
 }
 
 /// Client of `swarm.v1.Local`.

@@ -14,6 +14,7 @@
 
 mod admission;
 pub mod appends;
+mod backoff;
 pub mod batches;
 pub mod compaction;
 pub mod drive;
@@ -29,6 +30,7 @@ pub mod timing;
 pub mod types;
 
 pub use admission::Message;
+pub use backoff::ElectionBackoff;
 pub use log::{LogDisk, LogEnds, LogStore};
 pub use node::join::new_raft_id;
 pub use node::write::{Written, write};

@@ -8,11 +8,15 @@ use std::{
 };
 
 use openraft::{
-    LogState, OptionalSend, RaftLogReader,
+    Instant as _, LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
+    type_config::TypeConfigExt as _,
 };
 
-use crate::types::{Entry, LogId, Types, Vote};
+use crate::{
+    backoff::ElectionBackoff,
+    types::{Entry, LogId, Types, Vote},
+};
 
 /// The first and last positions of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +28,7 @@ pub struct LogEnds {
 }
 
 /// Storage for the log and the vote. Writes are synced to the disk before a method returns, except
-/// in `append`, which reports that with `flushed`. Cheap to clone.
+/// in `append`, which reports that with `flushed`, and in `purge`. Cheap to clone.
 pub trait LogDisk<C: Types>: Clone + Send + Sync + 'static {
     /// The entries from `start` up to but not including `end`.
     fn entries(&self, start: u64, end: u64) -> impl Future<Output = io::Result<Vec<Entry>>> + Send;
@@ -50,15 +54,16 @@ pub trait LogDisk<C: Types>: Clone + Send + Sync + 'static {
     /// Deletes the entries from `start` on.
     fn truncate(&self, start: u64) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Deletes the entries up to and including `last`.
+    /// Deletes the entries up to and including `last`. The sync may follow later, because a leader
+    /// sends no heartbeats until this returns.
     fn purge(&self, last: LogId) -> impl Future<Output = io::Result<()>> + Send;
 }
 
 /// The log. Clones share the disk; openraft reads through them.
 #[derive(Clone, Debug)]
-pub struct LogStore<D>(pub D);
+pub struct LogStore<C: Types, D>(pub D, pub ElectionBackoff<C>);
 
-impl<C: Types, D: LogDisk<C>> RaftLogReader<C> for LogStore<D> {
+impl<C: Types, D: LogDisk<C>> RaftLogReader<C> for LogStore<C, D> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -81,7 +86,7 @@ impl<C: Types, D: LogDisk<C>> RaftLogReader<C> for LogStore<D> {
     }
 }
 
-impl<C: Types, D: LogDisk<C>> RaftLogStorage<C> for LogStore<D> {
+impl<C: Types, D: LogDisk<C>> RaftLogStorage<C> for LogStore<C, D> {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<C>> {
@@ -97,7 +102,10 @@ impl<C: Types, D: LogDisk<C>> RaftLogStorage<C> for LogStore<D> {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.0.save_vote(*vote).await
+        let began = C::now();
+        self.0.save_vote(*vote).await?;
+        self.1.note_vote(vote.leader_id, began.elapsed());
+        Ok(())
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<C>) -> io::Result<()>

@@ -86,13 +86,13 @@ impl Candidacy {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use serde_json::{Value, json};
 
     use super::*;
     use crate::types::{Command, Entry, Member, Payload, Reply, decode, encode};
 
-    openraft::declare_raft_types!(Config: D = Command, R = Reply, Node = Member);
+    openraft::declare_raft_types!(pub(crate) Config: D = Command, R = Reply, Node = Member);
     impl Types for Config {}
 
     fn encoded(message: &impl Serialize) -> Value {

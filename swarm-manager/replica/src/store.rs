@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard},
+    time::Duration,
 };
 
 use swarm_manager_core::log_compaction::LogSizes;
@@ -57,6 +58,8 @@ pub struct SharedStore {
     levels: Arc<watch::Sender<BTreeMap<RaftId, FeatureLevel>>>,
     /// Members whose hosts refused the last connection.
     refusing: Arc<Mutex<BTreeSet<RaftId>>>,
+    /// The time that the disks of the other members need for a sync, by their latest replies.
+    sync_times: Arc<Mutex<BTreeMap<RaftId, Duration>>>,
     log_sizes: Arc<Mutex<LogSizes>>,
     observer: Arc<OnceLock<Observer<Store>>>,
     recorder: Arc<OnceLock<Observer<Applied>>>,
@@ -73,6 +76,7 @@ impl SharedStore {
             reported: Arc::default(),
             levels: Arc::default(),
             refusing: Arc::default(),
+            sync_times: Arc::default(),
             log_sizes: Arc::default(),
             observer: Arc::default(),
             recorder: Arc::default(),
@@ -106,6 +110,24 @@ impl SharedStore {
         } else {
             refusing.remove(&member);
         }
+    }
+
+    /// Stores the sync time that a member has reported.
+    pub fn set_sync_time(&self, member: RaftId, time: Duration) {
+        let mut times = self
+            .sync_times
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        times.insert(member, time);
+    }
+
+    /// The sync time of another member. Zero if it has reported none.
+    pub fn sync_time(&self, member: RaftId) -> Duration {
+        let times = self
+            .sync_times
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        times.get(&member).copied().unwrap_or_default()
     }
 
     /// The members whose hosts refused the last connection.

@@ -17,13 +17,19 @@ pub const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Heartbeats are frequent, so that a killed leader is replaced within a second. A follower starts
 /// an election when it has had no contact with the leader for the maximum election timeout (the
 /// leader's lease) plus a random time between minimum and maximum: 450 to 600 ms in total. The
-/// minimum is also the time limit for a vote request, including the sync of the vote to the
-/// follower's disk.
+/// minimum is also the time limit for a pre-vote.
 pub const HEARTBEAT_MS: u64 = 100;
 /// See [`HEARTBEAT_MS`].
 pub const ELECTION_MIN_MS: u64 = 150;
 /// See [`HEARTBEAT_MS`].
 pub const ELECTION_MAX_MS: u64 = 300;
+/// The time for an election, as a multiple of the sync of this manager's vote. On a healthy disk
+/// that is less than [`ELECTION_MIN_MS`], and has no effect.
+pub const BACKOFF_SYNCS: u32 = 10;
+/// The longest time for an election after this manager's vote: SwarmKit's election timeout.
+pub const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// How long a voter may take to reply. It may first have to sync votes for other candidates.
+pub const VOTE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a follower may take to sync and acknowledge entries, once they have arrived. openraft's
 /// default is the heartbeat interval. A busy disk exceeds that, and the entries would be sent again and again.
 pub const APPEND_TIMEOUT: Duration = Duration::from_secs(1);

@@ -307,7 +307,7 @@ impl Manager {
         };
         let this = running.raft.this();
         let leadership = running.raft.leadership();
-        let log = running.raft.progress();
+        let (log, syncs) = (running.raft.progress(), running.raft.db().syncs.times());
         ManagerState {
             phase: Phase::Running,
             raft_id: this.raft_id,
@@ -323,6 +323,8 @@ impl Manager {
             last_index: log.last,
             applied_index: log.applied,
             snapshot_index: log.snapshot,
+            syncs: syncs.count,
+            sync_time: syncs.total,
         }
     }
 

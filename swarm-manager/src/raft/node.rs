@@ -1,7 +1,12 @@
 //! This manager as a member of Raft: `swarm_manager_replica` on tokio, with the encrypted disk and
 //! gRPC.
 
-use std::{io, ops::Deref, sync::Arc};
+use std::{
+    io,
+    ops::Deref,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 pub(crate) use swarm_manager_replica::Leadership;
 use swarm_manager_replica::config;
@@ -89,13 +94,15 @@ impl RaftNode {
             this.raft_id,
             config()?,
             transport.clone(),
-            log_store::open(db.clone())?,
+            log_store::open(db.clone(), transport.backoff.clone())?,
             machine,
         )
         .await
         .map_err(|error| StartError::Raft(error.to_string()))?;
         let (id, member) = (this.raft_id, this.member.clone());
-        let node = swarm_manager_replica::RaftNode::new(Process, raft, store, id, member).await;
+        let backoff = transport.backoff.clone();
+        let node =
+            swarm_manager_replica::RaftNode::new(Process, raft, backoff, store, id, member).await;
         let node = node.map_err(|error| StartError::Raft(error.to_string()))?;
         let removal_sync = RemovalSync::new(node.clone(), db.clone(), identity);
         transport.set_removal_sync(&removal_sync);
@@ -119,6 +126,11 @@ impl RaftNode {
         self.db.snapshot_dir()
     }
 
+    /// The time that this manager's disk needs for a sync.
+    pub(crate) fn sync_time(&self) -> Duration {
+        self.db.syncs.times().sustained(Instant::now())
+    }
+
     /// The state on disk.
     pub(crate) fn db(&self) -> &StateDb {
         &self.db
@@ -140,7 +152,7 @@ impl RaftNode {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::mpsc, time::Duration};
+    use std::sync::mpsc;
 
     use swarm_model::{
         id::{ClusterId, NodeId},

@@ -42,6 +42,7 @@ kinds! {
     NodeDown "node-down" "systemctl status swarm-agent   # on {}; `node rm {}` if it is gone for good"
     NodeWarning "node-warning" "swarm-manager node inspect --pretty {}"
     DiskFull "disk-full" "swarm-manager system df   # on {}"
+    SlowDisk "slow-disk" "cat /proc/pressure/io   # on {}; then take load off its disk, or demote it"
     MapFull "map-full" "swarm-agent datapath show   # on {}"
     CertificateExpires "certificate-expires" "journalctl -u swarm-agent -g certificate   # on {}"
     UserExpires "user-expires" "swarm-manager user renew {}   # or `user rm {}`"

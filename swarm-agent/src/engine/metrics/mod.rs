@@ -249,5 +249,17 @@ async fn add_raft(member: &Member, metrics: &mut Metrics) -> Result<(), HostErro
     ] {
         metrics.one(Kind::Gauge, name, help, value);
     }
+    metrics.one(
+        Kind::Counter,
+        "swarm_raft_syncs_total",
+        "Synced writes of this manager's log",
+        state.syncs,
+    );
+    metrics.one(
+        Kind::Counter,
+        "swarm_raft_sync_seconds_total",
+        "Time spent in synced writes of this manager's log",
+        state.sync_time.as_secs_f64(),
+    );
     Ok(())
 }

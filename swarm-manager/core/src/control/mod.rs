@@ -38,7 +38,7 @@ pub use rebalance::{preview_rebalance, request_rebalance};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
 pub use status::ejections::Ejections;
-pub use status::problems::{Observations, findings};
+pub use status::problems::{Observations, SLOW_SYNC, findings};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 pub use status::volumes::with_volume_moves;
 pub use user::{

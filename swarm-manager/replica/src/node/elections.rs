@@ -63,7 +63,8 @@ impl<P: Platform> RaftNode<P> {
         &self,
         candidacy: Candidacy,
     ) -> Result<VoteResponse<P::Types>, RaftError<P::Types>> {
-        self.raft.pre_vote(self.vote_request(candidacy)).await
+        let reply = self.raft.pre_vote(self.vote_request(candidacy)).await?;
+        Ok(self.backoff.filter(reply))
     }
 
     fn vote_request(&self, candidacy: Candidacy) -> VoteRequest<P::Types> {

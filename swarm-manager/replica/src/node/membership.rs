@@ -78,7 +78,7 @@ impl<P: Platform> RaftNode<P> {
             if !ended.is_ok_and(|metrics| matched(&metrics).is_some()) {
                 return false;
             }
-            if began.elapsed() <= CATCH_UP_ROUND {
+            if began.elapsed() <= CATCH_UP_ROUND + 2 * self.store().sync_time(id) {
                 return true;
             }
         }

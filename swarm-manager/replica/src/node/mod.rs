@@ -32,6 +32,7 @@ use swarm_model::{
 
 use crate::{
     admission::{Admission, Message},
+    backoff::ElectionBackoff,
     messages::AppendReply,
     node::errors::{moving, refused, timed_out, unreadable},
     platform::{Platform, Raft, SnapshotOf},
@@ -96,6 +97,7 @@ pub struct Progress {
 pub struct RaftNode<P: Platform> {
     raft: Raft<P>,
     roles: elections::Roles<P>,
+    backoff: ElectionBackoff<P::Types>,
     store: SharedStore,
     raft_id: RaftId,
     member: Member,
@@ -156,6 +158,7 @@ impl<P: Platform> RaftNode<P> {
     pub async fn new(
         platform: P,
         raft: Raft<P>,
+        backoff: ElectionBackoff<P::Types>,
         store: SharedStore,
         raft_id: RaftId,
         member: Member,
@@ -166,6 +169,7 @@ impl<P: Platform> RaftNode<P> {
         let (contact, _receiver) = P::Types::watch_channel(None);
         Ok(Self {
             roles: elections::watch_roles::<P>(&raft),
+            backoff,
             raft,
             store,
             raft_id,
@@ -402,7 +406,10 @@ impl<P: Platform> RaftNode<P> {
     pub async fn linearize(&self) -> Result<(), ControlError> {
         let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
         match P::Types::timeout(WRITE_TIMEOUT, read).await {
-            Ok(Ok(_log_id)) => Ok(()),
+            Ok(Ok(read)) => {
+                self.backoff.note_commit(read.log_id().leader_id);
+                Ok(())
+            }
             Ok(Err(error)) => Err(unreadable(&error)),
             Err(_elapsed) => Err(timed_out()),
         }
@@ -413,7 +420,7 @@ impl<P: Platform> RaftNode<P> {
         &self,
         entries: AppendEntriesRequest<P::Types>,
     ) -> Result<AppendReply, ControlError> {
-        let leader = entries.vote.leader_id.node_id;
+        let (leader, committed) = (entries.vote.leader_id.node_id, entries.leader_commit);
         let response = self.raft.append_entries(entries).await;
         let failed = |error| ControlError::new(Code::Unavailable, format!("raft: {error}"));
         let response = AppendReply::from(response.map_err(|error| failed(error.to_string()))?);
@@ -426,6 +433,9 @@ impl<P: Platform> RaftNode<P> {
                     true
                 });
                 self.note_member_leader(leader);
+                if let Some(entry) = committed {
+                    self.backoff.note_commit(entry.leader_id);
+                }
             }
         }
         Ok(response)

@@ -19,9 +19,17 @@ pub(super) fn shown(store: &Store, running: &Running, node: Node) -> Node {
 pub(super) fn findings(store: &Store, running: &Running) -> Findings {
     let nodes = store.nodes().cloned();
     let root = store.cluster().map(|it| it.root_ca.cert_pem.as_str());
+    let raft = &running.raft;
+    let reported = raft
+        .members()
+        .into_keys()
+        .map(|id| (id, raft.store().sync_time(id)));
     let seen = Observations {
         nodes: nodes.map(|node| shown(store, running, node)).collect(),
         rivals: running.raft.rivals().nodes(),
+        sync_times: reported
+            .chain([(raft.raft_id(), raft.sync_time())])
+            .collect(),
         root_expires: root.and_then(|pem| root_expiry(pem).ok()),
         network_test: running.agents.last_network_test(),
     };

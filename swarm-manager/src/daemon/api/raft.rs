@@ -133,12 +133,18 @@ fn check_target(running: &Running, target: RaftId) -> Result<(), Status> {
     )))
 }
 
-fn reply<T: Serialize>(value: &T) -> Result<Response<RaftMessage>, Status> {
+fn reply<T: Serialize>(running: &Running, value: &T) -> Result<Response<RaftMessage>, Status> {
     let body = encode(value).map_err(|error| Status::internal(error.to_string()))?;
     Ok(Response::new(RaftMessage {
         target: 0,
         body,
         feature_level: feature_level::CURRENT.0,
+        sync_ms: running
+            .raft
+            .sync_time()
+            .as_millis()
+            .try_into()
+            .unwrap_or(u32::MAX),
     }))
 }
 
@@ -223,7 +229,7 @@ impl raft_server::Raft for RaftApi {
         self.check_same_cluster(&request)?;
         let (running, entries) = self.receive(request, what).await?;
         let response = running.raft.append_entries(entries).await;
-        reply(&response.map_err(refuse)?)
+        reply(&running, &response.map_err(refuse)?)
     }
 
     /// Each message is checked like a call of its own, because its sender may have been removed
@@ -255,7 +261,7 @@ impl raft_server::Raft for RaftApi {
             (sender_id(&vote.vote), Message::Vote { by_transfer })
         };
         let (running, vote) = self.receive(request, what).await?;
-        reply(&running.raft.vote(vote).await.map_err(failed)?)
+        reply(&running, &running.raft.vote(vote).await.map_err(failed)?)
     }
 
     async fn pre_vote(
@@ -264,7 +270,10 @@ impl raft_server::Raft for RaftApi {
     ) -> Result<Response<RaftMessage>, Status> {
         let what = |vote: &Candidacy| (sender_id(&vote.vote), Message::PreVote);
         let (running, vote) = self.receive(request, what).await?;
-        reply(&running.raft.pre_vote(vote).await.map_err(failed)?)
+        reply(
+            &running,
+            &running.raft.pre_vote(vote).await.map_err(failed)?,
+        )
     }
 
     async fn transfer_leader(
@@ -276,6 +285,7 @@ impl raft_server::Raft for RaftApi {
         };
         let (running, transfer) = self.receive(request, what).await?;
         reply(
+            &running,
             &running
                 .raft
                 .transfer_leader(transfer)
@@ -318,7 +328,7 @@ impl raft_server::Raft for RaftApi {
         }
         let snapshot = Snapshot { meta, snapshot };
         let installed = running.raft.install_snapshot(vote, snapshot).await;
-        reply(&installed.map_err(refuse)?)
+        reply(&running, &installed.map_err(refuse)?)
     }
 }
 

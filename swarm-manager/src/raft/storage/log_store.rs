@@ -3,13 +3,13 @@
 use std::io;
 
 use openraft::storage::IOFlushed;
-use swarm_manager_replica::{LogDisk, LogEnds};
+use swarm_manager_replica::{ElectionBackoff, LogDisk, LogEnds};
 
 use super::{StateDb, blocking, key, log_writer::LogWriter};
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 
 /// The log in the form that openraft uses.
-pub(crate) type LogStore = swarm_manager_replica::LogStore<SealedLog>;
+pub(crate) type LogStore = swarm_manager_replica::LogStore<TypeConfig, SealedLog>;
 
 /// The log on disk, and the entries that wait to be written.
 #[derive(Clone, Debug)]
@@ -19,13 +19,18 @@ pub(crate) struct SealedLog {
 }
 
 /// Starts the thread that writes the log.
-pub(crate) fn open(db: StateDb) -> io::Result<LogStore> {
+pub(crate) fn open(db: StateDb, backoff: ElectionBackoff<TypeConfig>) -> io::Result<LogStore> {
     let writer = LogWriter::start(db.clone())?;
-    Ok(swarm_manager_replica::LogStore(SealedLog { db, writer }))
+    Ok(swarm_manager_replica::LogStore(
+        SealedLog { db, writer },
+        backoff,
+    ))
 }
 
 impl LogDisk<TypeConfig> for SealedLog {
     async fn entries(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let first = self.writer.purged().map_or(0, |last| last.index + 1);
+        let start = start.max(first);
         // Memory must be read first: an entry that is synced meanwhile is then found twice, but
         // never missed.
         let mut found = self.writer.recent(start, end);
@@ -40,11 +45,12 @@ impl LogDisk<TypeConfig> for SealedLog {
     }
 
     async fn ends(&self) -> io::Result<LogEnds> {
-        let db = self.db.clone();
+        let (db, purged) = (self.db.clone(), self.writer.purged());
         blocking(move || {
+            let last = db.last_entry()?.map(|entry| entry.log_id);
             Ok(LogEnds {
-                purged: db.meta(key::PURGED)?,
-                last: db.last_entry()?.map(|entry| entry.log_id),
+                purged: purged.or(db.meta(key::PURGED)?),
+                last: last.filter(|last| purged.is_none_or(|it| it.index < last.index)),
             })
         })
         .await
@@ -68,6 +74,29 @@ impl LogDisk<TypeConfig> for SealedLog {
     }
 
     async fn purge(&self, last: LogId) -> io::Result<()> {
-        self.writer.purge(last).await
+        self.writer.purge(last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::raft::storage::tests::fixture::{entry, log_id, open_with_journal};
+
+    #[tokio::test]
+    async fn a_purge_does_not_wait_for_the_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = open_with_journal(dir.path());
+        db.append(&[1, 2, 3].map(entry)).unwrap();
+        let log = open(db.clone(), ElectionBackoff::default()).unwrap().0;
+        {
+            let _blocked = db.journal();
+            log.purge(log_id(2)).now_or_never().unwrap().unwrap();
+            assert_eq!(log.entries(1, 3).now_or_never().unwrap().unwrap(), []);
+        }
+        log.save_vote(Vote::new(1, 1)).await.unwrap();
+        assert_eq!(db.entries(0, 9).unwrap(), [entry(3)]);
     }
 }

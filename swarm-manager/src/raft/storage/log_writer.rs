@@ -6,9 +6,11 @@ use std::{
     collections::{BTreeMap, VecDeque},
     io,
     sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
+    time::Duration,
 };
 
 use openraft::storage::IOFlushed;
+use swarm_manager_core::control::SLOW_SYNC;
 use tokio::sync::oneshot;
 
 use super::{StateDb, key};
@@ -16,6 +18,8 @@ use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Maximal number of entries per sync.
 const MAX_BATCH: usize = 4096;
+/// Idle time after which a slow disk is measured again.
+const PROBE_PAUSE: Duration = Duration::from_secs(5);
 
 type Done = oneshot::Sender<io::Result<()>>;
 
@@ -24,7 +28,9 @@ enum Job {
     Append(Vec<Entry>, IOFlushed<TypeConfig>),
     Vote(Vote, Done),
     Truncate(u64, Done),
-    Purge(LogId, Done),
+    Purge(LogId),
+    /// An empty transaction, which only measures the disk.
+    Probe,
 }
 
 /// Sends writes to the thread. The thread ends when the last clone is dropped.
@@ -46,6 +52,8 @@ struct Entries {
     synced: VecDeque<(LogId, usize)>,
     /// The sum of these lengths.
     bytes: usize,
+    /// The end of the last purge, which may still wait for the disk.
+    purged: Option<LogId>,
 }
 
 /// How much of the log is kept in memory after it was synced.
@@ -134,10 +142,18 @@ impl LogWriter {
         self.wait(|done| Job::Truncate(start, done)).await
     }
 
-    /// Deletes the entries up to and including `last`. Returns once that is synced.
-    pub(super) async fn purge(&self, last: LogId) -> io::Result<()> {
-        self.recent.lock().retain(|index| index > last.index);
-        self.wait(|done| Job::Purge(last, done)).await
+    /// Deletes the entries up to and including `last`, without waiting. A snapshot has them, so it
+    /// is harmless if they survive a crash. An error fails the next write.
+    pub(super) fn purge(&self, last: LogId) -> io::Result<()> {
+        let mut recent = self.recent.lock();
+        recent.retain(|index| index > last.index);
+        recent.purged = Some(last);
+        self.enqueue(Job::Purge(last))
+    }
+
+    /// The last entry that was purged since the start. The disk may still have it.
+    pub(super) fn purged(&self) -> Option<LogId> {
+        self.recent.lock().purged
     }
 
     fn enqueue(&self, job: Job) -> io::Result<()> {
@@ -175,19 +191,30 @@ impl Writer {
                     reply(done, self.write(|db| db.put_meta(key::VOTE, &vote)));
                 }
                 Job::Truncate(start, done) => reply(done, self.write(|db| db.truncate(start))),
-                Job::Purge(last, done) => {
-                    reply(done, self.write(|db| db.purge(last.index, &last)));
-                }
+                Job::Purge(last) => drop(self.write(|db| db.purge(last.index, &last))),
+                Job::Probe => drop(self.write(|db| db.write(|_, _| Ok(())))),
             }
             if next.is_none() {
-                next = self.queue.recv().ok();
+                next = self.next_job();
             }
+        }
+    }
+
+    /// Waits for a write. Without probes, an idle swarm would never see a slow disk recover.
+    fn next_job(&self) -> Option<Job> {
+        if self.db.syncs.times().last() < SLOW_SYNC {
+            return self.queue.recv().ok();
+        }
+        match self.queue.recv_timeout(PROBE_PAUSE) {
+            Ok(job) => Some(job),
+            Err(mpsc::RecvTimeoutError::Timeout) => Some(Job::Probe),
+            Err(mpsc::RecvTimeoutError::Disconnected) => None,
         }
     }
 
     fn write(&mut self, work: impl FnOnce(&StateDb) -> io::Result<()>) -> io::Result<()> {
         if self.so_far.is_ok() {
-            self.so_far = work(&self.db);
+            self.so_far = self.db.syncs.measure(|| work(&self.db));
         }
         copy(&self.so_far)
     }

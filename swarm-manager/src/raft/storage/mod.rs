@@ -15,6 +15,7 @@ mod reseal;
 mod reserve;
 pub(crate) mod seal;
 pub(crate) mod snapshot;
+mod sync_times;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -35,6 +36,7 @@ use self::{
     journal::Journal,
     seal::{Keys, Sealer},
     snapshot::{SnapshotDir, Stored},
+    sync_times::SyncTimer,
 };
 use super::types::{Entry, Member, RaftId, Vote, decode, encode};
 
@@ -82,6 +84,7 @@ pub(crate) struct StateDb {
     snapshots: SnapshotDir,
     changing_snapshots: Arc<Mutex<()>>,
     noting_removed: Arc<Mutex<()>>,
+    pub(crate) syncs: SyncTimer,
     /// Held while the database is open.
     _lock: Option<Arc<DirLock>>,
 }
@@ -97,6 +100,7 @@ impl StateDb {
             noting_removed: Arc::default(),
             sealer,
             path: dir.join(FILE),
+            syncs: SyncTimer::default(),
             _lock: None,
         })
     }

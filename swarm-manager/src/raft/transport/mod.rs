@@ -25,10 +25,10 @@ use openraft::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_manager_replica::{
-    SharedStore, appends,
+    ElectionBackoff, SharedStore, appends,
     batches::Bandwidth,
     messages::{AppendReply, Candidacy},
-    timing::STALL,
+    timing::{STALL, VOTE_TIMEOUT},
 };
 use swarm_model::{error::Reason, feature_level, id::NodeId};
 use swarm_proto::{
@@ -65,6 +65,7 @@ pub(crate) struct Transport {
     /// Not set before Raft has started.
     removals: Arc<OnceLock<Weak<RemovalSync>>>,
     pub(crate) rivals: Rivals,
+    pub(super) backoff: ElectionBackoff<TypeConfig>,
 }
 
 impl Transport {
@@ -75,6 +76,7 @@ impl Transport {
             store,
             removals: Arc::default(),
             rivals: Rivals::default(),
+            backoff: ElectionBackoff::default(),
         }
     }
 
@@ -252,7 +254,7 @@ impl Connection {
             let message = RaftMessage {
                 target: self.target,
                 body: encode(request)?,
-                feature_level: 0,
+                ..RaftMessage::default()
             };
             let reply = send(link.client()?, message).await;
             link.replied();
@@ -261,6 +263,8 @@ impl Connection {
             self.catch_up().await;
             self.check_wanted()?; // the removal may have become known during the call
             let reply = reply.into_inner();
+            let sync = Duration::from_millis(reply.sync_ms.into());
+            self.all.store.set_sync_time(self.target, sync);
             let reads = feature_level::from_wire(reply.feature_level);
             io::Result::Ok((decode::<A>(&reply.body)?, reads))
         };
@@ -312,7 +316,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             let reply = self.call(link, &rpc, limit, send).await?;
             return AppendReply::into_result(reply, &rpc);
         }
-        let (batch, began) = (self.peer.bandwidth().fit(&mut rpc), Instant::now());
+        let sync = self.all.store.sync_time(self.target);
+        let (batch, began) = (self.peer.bandwidth().fit(&mut rpc, sync), Instant::now());
         let mut stream = std::mem::take(&mut self.stream);
         let reply = self
             .call(&self.peer.bulk, &rpc, batch.timeout, |client, message| {
@@ -338,11 +343,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.catch_up().await;
         let rpc = Candidacy::from(rpc);
-        let (link, limit) = (&self.peer.control, option.hard_ttl());
+        let (link, limit) = (&self.peer.control, VOTE_TIMEOUT);
         self.call(link, &rpc, limit, |mut client, message| async move {
             client.vote(message).await
         })
@@ -361,6 +366,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             client.pre_vote(message).await
         })
         .await
+        .map(|reply| self.all.backoff.filter(reply))
     }
 
     async fn transfer_leader(

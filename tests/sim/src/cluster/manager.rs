@@ -9,7 +9,7 @@ use std::{
 use openraft::async_runtime::watch::WatchReceiver as _;
 use swarm_manager_core::dispatch::Feed;
 use swarm_manager_replica::{
-    Leadership, LogStore, Platform, Written, compaction, config,
+    ElectionBackoff, Leadership, LogStore, Platform, Written, compaction, config,
     drive::{self, DriveHandle},
     ticks,
     timing::{LEADER_WAIT_TIMEOUT, REACH_TIMEOUT},
@@ -103,22 +103,25 @@ impl Process {
         let machine = Observed::open(db.clone(), raft_id, history, sabotage);
         let machine = machine.map_err(|error| error.to_string())?;
         let store = machine.shared();
+        let backoff = ElectionBackoff::default();
         let transport = Transport {
             cluster: Arc::clone(cluster),
             host,
             node_id: at.node_id.clone(),
             db: db.clone(),
             bandwidths: Arc::default(),
+            backoff: backoff.clone(),
+            store: store.clone(),
         };
         let config = config().map_err(|error| error.to_string())?;
-        let log = LogStore(db.clone());
+        let log = LogStore(db.clone(), backoff.clone());
         let raft = openraft::Raft::new(raft_id, config, transport, log, machine);
         let raft = raft.await.map_err(|error| error.to_string())?;
         let platform = SimPlatform {
             cluster: Arc::clone(cluster),
             host,
         };
-        let raft = RaftNode::new(platform, raft, store, raft_id, at.as_member()).await;
+        let raft = RaftNode::new(platform, raft, backoff, store, raft_id, at.as_member()).await;
         let raft = raft.map_err(|error| error.to_string())?;
         let (drive, leading) = drive::new(raft.clone());
         let feed = Feed::new(Assignment::clone).with_digests(digest_json);

@@ -17,7 +17,10 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use swarm_manager_replica::{Message, appends, batches::Bandwidth, messages::Candidacy};
+use swarm_manager_replica::{
+    ElectionBackoff, Message, SharedStore, appends, batches::Bandwidth, messages::Candidacy,
+    timing::VOTE_TIMEOUT,
+};
 use swarm_model::id::NodeId;
 
 use crate::{
@@ -47,6 +50,8 @@ pub(crate) struct Transport {
     /// The process dies with its disk's life.
     pub(crate) db: crate::storage::disk::StateDb,
     pub(crate) bandwidths: Arc<Mutex<BTreeMap<HostId, Bandwidth>>>,
+    pub(crate) backoff: ElectionBackoff<TypeConfig>,
+    pub(crate) store: SharedStore,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Transport {
@@ -138,6 +143,9 @@ impl Connection {
             // The receiver finishes what it began, whoever still waits.
             let response = SimRuntime::spawn(handle(process.raft.clone(), request)).await;
             cluster.network.datagram(to, host).await;
+            self.from
+                .store
+                .set_sync_time(target, cluster.host(to).disk.delay());
             response.ok().flatten().filter(|_| process.is_alive())
         };
         match within(limit, exchange).await {
@@ -165,7 +173,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let batch = lock(&self.from.bandwidths)
             .entry(to)
             .or_default()
-            .fit(&mut rpc);
+            .fit(&mut rpc, self.from.store.sync_time(self.target));
         let (network, began) = (&self.from.cluster.network, elapsed());
         let exchange = async {
             network
@@ -197,12 +205,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let rpc = Candidacy::from(rpc);
         let by_transfer = rpc.leadership_transfer;
         let origin = sender_of(&rpc.vote, Message::Vote { by_transfer });
-        self.call(option.hard_ttl(), origin, rpc, |raft, rpc| async move {
+        self.call(VOTE_TIMEOUT, origin, rpc, |raft, rpc| async move {
             raft.vote(rpc).await.ok()
         })
         .await
@@ -218,6 +226,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             raft.pre_vote(rpc.into()).await.ok()
         })
         .await
+        .map(|reply| self.from.backoff.filter(reply))
     }
 
     async fn transfer_leader(

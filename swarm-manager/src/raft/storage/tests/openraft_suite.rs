@@ -4,6 +4,7 @@ use openraft::{
     StorageError,
     testing::log::{StoreBuilder, Suite},
 };
+use swarm_manager_replica::ElectionBackoff;
 
 use super::fixture::open_with_journal;
 use crate::raft::{
@@ -21,7 +22,11 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Fre
         let dir = tempfile::tempdir().unwrap();
         let db = open_with_journal(dir.path());
         let machine = StateMachine::open(db.clone()).unwrap();
-        Ok((dir, log_store::open(db).unwrap(), machine))
+        Ok((
+            dir,
+            log_store::open(db, ElectionBackoff::default()).unwrap(),
+            machine,
+        ))
     }
 }
 

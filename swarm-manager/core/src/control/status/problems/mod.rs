@@ -9,11 +9,12 @@ mod networks;
 mod nodes;
 mod paths;
 mod services;
+mod slow_disks;
 #[cfg(test)]
 mod tests;
 mod volumes;
 
-use alloc::{string::ToString as _, vec::Vec};
+use alloc::{collections::BTreeMap, string::ToString as _, vec::Vec};
 use core::time::Duration;
 
 use swarm_model::{
@@ -26,6 +27,7 @@ use swarm_model::{
 };
 
 use self::paths::Paths;
+pub use self::slow_disks::SLOW_SYNC;
 use super::{ejections::Ejections, task_counts::task_counts};
 
 /// How long a task may take to start, or a node to connect, before that alone is a problem.
@@ -38,6 +40,8 @@ pub struct Observations {
     pub nodes: Vec<Node>,
     /// The managers of a second cluster.
     pub rivals: Vec<NodeId>,
+    /// The time that each manager's disk needs for a sync, by its Raft ID.
+    pub sync_times: BTreeMap<u64, Duration>,
     /// The end of the root certificate.
     pub root_expires: Option<Timestamp>,
     /// The end of the last `network test`, and what it has found.
@@ -48,6 +52,7 @@ pub struct Observations {
 pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings {
     let (ejections, paths) = (Ejections::find(store), Paths::find(&seen.nodes));
     let mut all = nodes::of_managers(seen);
+    all.extend(slow_disks::problems(seen));
     all.extend(seen.nodes.iter().flat_map(|it| nodes::problems(it, now)));
     all.extend(paths.problems(store));
     all.extend(paths::of_network_test(store, &seen.network_test, now));

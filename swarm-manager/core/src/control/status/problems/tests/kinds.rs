@@ -286,6 +286,9 @@ const OF_NODES: &[Row] = &[
     (Quorum, "n2: 2 of 3 managers reply",
         |it| it.seen.nodes[1].manager.as_mut().unwrap().reachability = Reachability::Unreachable,
         |it| it.seen.nodes[1].manager = None),
+    (ProblemKind::SlowDisk, "n2: the manager's disk is slow: a sync of the Raft log takes 2.0 s",
+        |it| { it.seen.nodes[1].manager.as_mut().unwrap().raft_id = 2; it.seen.sync_times = [(2, Duration::from_secs(2))].into() },
+        |it| it.seen.sync_times = [(2, Duration::from_millis(200))].into()),
     (Split, "n2: the swarm is split", |it| it.seen.rivals = vec![id("n2")], |it| it.seen.rivals.clear()),
     // A path to a node that is down is no second problem.
     (NodeDown, "n2: the node is down",
@@ -439,7 +442,13 @@ fn every_kind_of_problem_is_caused_is_named_and_goes_away_with_its_cause() {
         let line = format!("{}: {}: {}", problem.name, problem.summary, problem.cause);
         assert!(problem.kind == kind.name() && line.contains(text), "{line}");
         let command = problem.remedy.split(' ').next().unwrap();
-        let commands = ["swarm-manager", "swarm-agent", "systemctl", "journalctl"];
+        let commands = [
+            "cat",
+            "swarm-manager",
+            "swarm-agent",
+            "systemctl",
+            "journalctl",
+        ];
         assert!(commands.contains(&command), "{problem:?}");
         end(&mut world);
         assert_eq!(world.findings().problems, [], "{text}");
