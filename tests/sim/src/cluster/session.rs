@@ -13,6 +13,7 @@ use swarm_manager_core::{
 use swarm_manager_replica::drive::{Event, Registration};
 use swarm_model::{
     assignments::{Assignment, Assignments, Delta, Held, Resume},
+    backoff::Backoff,
     id::{NodeId, TaskId},
     types::{NodeDescription, Platform, Resources, TaskStatus},
     volumes::VolumeReport,
@@ -29,7 +30,8 @@ use crate::{
 const TICK: Duration = Duration::from_millis(100);
 /// How long an agent waits for a response before it turns to another manager.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a manager may take to open a session.
+/// How long a manager may take to open a session. The limit grows until one does.
+const OPEN_TIMEOUTS: Backoff = Backoff::new(OPEN_TIMEOUT, Duration::from_secs(10));
 const OPEN_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a manager may take to accept a connection before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
@@ -265,6 +267,7 @@ pub(crate) async fn run_sessions(cluster: Arc<Cluster>, host: HostId) {
     let mut remembered: BTreeSet<HostId> = BTreeSet::new();
     let mut last = None;
     let mut held = Held::default();
+    let mut timeouts = OPEN_TIMEOUTS;
     loop {
         remembered.extend(cluster.managers());
         if !cluster.host(host).has_agent() {
@@ -273,7 +276,7 @@ pub(crate) async fn run_sessions(cluster: Arc<Cluster>, host: HostId) {
         if cluster.host(host).has_agent()
             && let Some(route) = connect(&cluster, host, &remembered, &mut last).await
         {
-            serve(route, &mut held).await;
+            serve(route, &mut held, &mut timeouts).await;
         }
         sleep(cluster.env.millis(RECONNECT_MS.0, RECONNECT_MS.1)).await;
     }
@@ -345,7 +348,7 @@ async fn connect(
 }
 
 /// A session from its beginning to its end.
-async fn serve(route: Route, held: &mut Held) -> Option<()> {
+async fn serve(route: Route, held: &mut Held, timeouts: &mut Backoff) -> Option<()> {
     let (cluster, host) = (Arc::clone(&route.cluster), route.host);
     let (this, env) = (cluster.host(host), &cluster.env);
     let manager = cluster.process(route.leader)?;
@@ -361,7 +364,8 @@ async fn serve(route: Route, held: &mut Held) -> Option<()> {
             .await?;
         route.back().await
     };
-    if within(OPEN_TIMEOUT, opened).await.flatten().is_some() {
+    if within(timeouts.pause(), opened).await.flatten().is_some() {
+        timeouts.reset();
         env.trace(format_args!(
             "session of host {host} with host {} through {}",
             route.leader, route.relay

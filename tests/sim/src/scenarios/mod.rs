@@ -11,5 +11,6 @@ pub(crate) mod removed_nodes;
 pub(crate) mod run;
 pub(crate) mod scheduling;
 pub(crate) mod settings;
+pub(crate) mod slow_disks;
 pub(crate) mod suspended_managers;
 pub(crate) mod volumes;

@@ -103,7 +103,7 @@ async fn send(cluster: &Arc<Cluster>, request: Request) -> Result<(), String> {
         .ok_or(failed)
 }
 
-fn running(cluster: &Cluster) -> BTreeSet<TaskId> {
+pub(super) fn running(cluster: &Cluster) -> BTreeSet<TaskId> {
     let Some(leader) = cluster.leader() else {
         return BTreeSet::new();
     };

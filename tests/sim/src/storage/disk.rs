@@ -104,6 +104,10 @@ struct Inner {
     writes: u64,
     /// When the disk will have completed all queued writes.
     busy_until: Duration,
+    /// When it begins the last of them.
+    last_start: Duration,
+    /// The time that is added to each sync.
+    delay: Duration,
     /// How many times slower than usual.
     slow: u32,
     /// Counts crashes; a process with an older number is dead.
@@ -161,6 +165,14 @@ impl Disk {
 
     pub(crate) fn set_slow(&self, factor: u32) {
         lock(&self.inner).slow = factor.max(1);
+    }
+
+    pub(crate) fn set_delay(&self, delay: Duration) {
+        lock(&self.inner).delay = delay;
+    }
+
+    pub(crate) fn delay(&self) -> Duration {
+        lock(&self.inner).delay
     }
 
     pub(crate) fn is_slow(&self) -> bool {
@@ -227,14 +239,27 @@ impl StateDb {
 
     /// Writes; returns when it is synced.
     pub(crate) async fn put(&self, write: Write) -> io::Result<()> {
-        match self.hand(write)? {
-            Some(number) => self.synced(number).await,
-            None => Ok(()),
-        }
+        self.submit(write)?.await
     }
 
-    /// Queues a write; gives its number, unless the disk says at once that it is done.
-    fn hand(&self, write: Write) -> io::Result<Option<u64>> {
+    /// Queues a write. The future syncs it, and has to be run.
+    pub(crate) fn submit(
+        &self,
+        write: Write,
+    ) -> io::Result<impl Future<Output = io::Result<()>> + use<>> {
+        let (db, queued) = (self.clone(), self.hand(write)?);
+        Ok(async move {
+            let Some((number, end)) = queued else {
+                return Ok(());
+            };
+            sleep(end.saturating_sub(elapsed())).await;
+            db.sync(number)
+        })
+    }
+
+    /// Queues a write; gives its number and the end of its sync, unless the disk says at once that
+    /// it is done. As in the real log, changes are readable at once, and waiting appends share a sync.
+    fn hand(&self, write: Write) -> io::Result<Option<(u64, Duration)>> {
         let mut inner = lock(&self.disk.inner);
         if inner.life != self.life {
             return Err(dead());
@@ -246,10 +271,22 @@ impl StateDb {
             spawn(self.clone().sync_later(write, dies));
             return Ok(None);
         }
+        let appends = matches!(
+            (inner.queue.back(), &write),
+            (Some((_, Write::Append(_))), Write::Append(_))
+        );
+        if !appends || inner.last_start <= elapsed() {
+            let latency = self.disk.env.micros(100, 2000) * inner.slow + inner.delay;
+            inner.last_start = inner.busy_until.max(elapsed());
+            inner.busy_until = inner.last_start + latency;
+        }
+        if !matches!(write, Write::Meta(..)) {
+            inner.visible.apply(&write);
+        }
         inner.writes += 1;
         let number = inner.writes;
         inner.queue.push_back((number, write));
-        Ok(Some(number))
+        Ok(Some((number, inner.busy_until)))
     }
 
     async fn sync_later(self, write: Write, dies: bool) {
@@ -267,16 +304,8 @@ impl StateDb {
         }
     }
 
-    /// Waits until the write is synced.
-    async fn synced(&self, number: u64) -> io::Result<()> {
-        let wait = {
-            let mut inner = lock(&self.disk.inner);
-            let latency = self.disk.env.micros(100, 2000) * inner.slow;
-            let start = inner.busy_until.max(elapsed());
-            inner.busy_until = start + latency;
-            inner.busy_until.saturating_sub(elapsed())
-        };
-        sleep(wait).await;
+    /// Makes the oldest queued write durable.
+    fn sync(&self, number: u64) -> io::Result<()> {
         let mut inner = lock(&self.disk.inner);
         if inner.life != self.life {
             return Err(dead());
@@ -287,7 +316,9 @@ impl StateDb {
         if first != number {
             return Err(io::Error::other("writes were synced out of order"));
         }
-        inner.visible.apply(&write);
+        if matches!(write, Write::Meta(..)) {
+            inner.visible.apply(&write);
+        }
         inner.durable.apply(&write);
         if inner.crash_point.is_some_and(|point| write.is(point)) {
             inner.crash_point = None;

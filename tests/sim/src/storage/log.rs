@@ -6,7 +6,10 @@ use openraft::storage::IOFlushed;
 use swarm_manager_replica::{LogDisk, LogEnds};
 
 use super::disk::{StateDb, Write, key};
-use crate::raft_types::{Entry, LogId, TypeConfig, Vote};
+use crate::{
+    env::spawn,
+    raft_types::{Entry, LogId, TypeConfig, Vote},
+};
 
 impl LogDisk<TypeConfig> for StateDb {
     async fn entries(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
@@ -29,8 +32,8 @@ impl LogDisk<TypeConfig> for StateDb {
     }
 
     async fn append(&self, entries: Vec<Entry>, flushed: IOFlushed<TypeConfig>) -> io::Result<()> {
-        self.put(Write::Append(entries)).await?;
-        flushed.io_completed(Ok(()));
+        let synced = self.submit(Write::Append(entries))?;
+        spawn(async move { flushed.io_completed(synced.await) });
         Ok(())
     }
 
@@ -39,6 +42,8 @@ impl LogDisk<TypeConfig> for StateDb {
     }
 
     async fn purge(&self, last: LogId) -> io::Result<()> {
-        self.put(Write::purge(last)?).await
+        let synced = self.submit(Write::purge(last)?)?;
+        spawn(async move { drop(synced.await) });
+        Ok(())
     }
 }

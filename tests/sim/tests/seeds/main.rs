@@ -4,6 +4,7 @@
 mod more_seeds;
 mod planted_bugs;
 mod scheduling;
+mod slow_disks;
 mod stacks;
 
 use std::{

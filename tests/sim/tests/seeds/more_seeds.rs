@@ -5,6 +5,11 @@ use swarm_tests_sim::Feature;
 use super::{GATE_SEEDS, SEEDS, assert_no_violation, scheduling::outcome};
 
 #[test]
+fn more_clusters_elect_a_leader_with_slow_syncs() {
+    crate::slow_disks::assert_slow_failovers(1..20);
+}
+
+#[test]
 fn the_rest_of_two_hundred_seeds_break_no_invariant() {
     assert_no_violation(GATE_SEEDS..SEEDS);
 }

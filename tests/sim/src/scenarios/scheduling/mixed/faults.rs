@@ -24,6 +24,7 @@ const OUTAGE_MS: (u64, u64) = (3000, 9000);
 const LONG: Duration = Duration::from_mins(6);
 /// Bytes per second. The swarm's state is as much smaller than a real one as this is slower.
 const SLOW_LINK: u32 = 40_000;
+const SLOW_SYNC_MS: (u64, u64) = (100, 2000);
 const CONFIG_BYTES: usize = 150_000;
 /// How long a write may take without any fault but a slow link.
 const WRITE_TIME: Duration = Duration::from_secs(2);
@@ -31,7 +32,7 @@ const PROMOTION_TIME: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
     let env = &cluster.env;
-    let kinds = if env.chance(300) { 9 } else { 7 };
+    let kinds = if env.chance(300) { 10 } else { 8 };
     while cluster.is_chaos() {
         sleep(env.millis(PAUSE_MS.0, PAUSE_MS.1)).await;
         let (host, lasts) = (
@@ -50,6 +51,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
                 cluster.network.set_rate(host, None);
                 Vec::new()
             }
+            7 => slow_disks(&cluster, lasts).await,
             _ => long_outage(&cluster, host).await,
         };
         for rest in rest {
@@ -57,6 +59,27 @@ pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
         }
     }
     Ok(())
+}
+
+/// Most disks are slow, and half of the time the leader dies meanwhile.
+async fn slow_disks(cluster: &Arc<Cluster>, lasts: Duration) -> nemesis::Rest {
+    let env = &cluster.env;
+    for host in cluster.hosts.iter().filter(|_| env.chance(750)) {
+        let delay = env.millis(SLOW_SYNC_MS.0, SLOW_SYNC_MS.1);
+        env.trace(format_args!(
+            "FAULT syncs of host {} take {delay:?}",
+            host.id
+        ));
+        host.disk.set_delay(delay);
+    }
+    if let Some(leader) = cluster.leader().filter(|_| env.chance(500)) {
+        nemesis::kill(cluster, leader.host);
+    }
+    sleep(lasts).await;
+    for host in &cluster.hosts {
+        host.disk.set_delay(Duration::ZERO);
+    }
+    Vec::new()
 }
 
 /// Minutes pass while the host is cut off. They pass at once, and a new leader takes its timers from
