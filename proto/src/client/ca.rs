@@ -67,6 +67,13 @@ impl CaClient {
         Ok(self.root().await?.cert_pem)
     }
 
+    /// The clock of the server at `addr`. The server is not authenticated, because a wrong clock
+    /// prevents that, so the reply is only good for a diagnosis.
+    pub async fn clock_at(addr: &str) -> Option<Timestamp> {
+        let root = Self::new(tls::unverified(addr).ok()?).root().await.ok()?;
+        Some(Timestamp(root.now_ns)).filter(|time| !time.is_zero())
+    }
+
     async fn root(&self) -> Result<wire::RootCertificate, ControlError> {
         let mut rpc = self.inner.clone();
         within(CALL_TIMEOUT, rpc.get_root_certificate(wire::Empty {})).await

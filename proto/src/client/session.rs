@@ -15,6 +15,7 @@ use swarm_model::{
     feature_level,
     id::{NodeId, TaskId},
     limits::{shorten, shorten_conditions},
+    time::Timestamp,
     types::{
         AttachedContainer, Availability, CertificateIssuer, NodeDescription, Role, TaskStatus,
     },
@@ -218,6 +219,7 @@ impl DispatcherClient {
             incoming,
             parts: Delta::default(),
             digest: None,
+            leader_clock: None,
             filter: None,
         };
         Ok((read(welcome)?, sender, receiver))
@@ -261,6 +263,7 @@ pub struct SessionReceiver {
     /// The parts of a delta that is not complete yet.
     parts: Delta,
     digest: Option<u64>,
+    leader_clock: Option<Timestamp>,
     filter: Option<AssignmentFilter>,
 }
 
@@ -275,6 +278,11 @@ impl SessionReceiver {
     /// [`swarm_model::assignments::Held`].
     pub const fn digest(&self) -> Option<u64> {
         self.digest
+    }
+
+    /// The leader's clock at its last acknowledgement of a heartbeat.
+    pub const fn leader_clock(&self) -> Option<Timestamp> {
+        self.leader_clock
     }
 
     /// The next event. `None` when the manager has closed the session. Cancel safe.
@@ -324,7 +332,10 @@ impl SessionReceiver {
             Kind::ReconnectWindowNs(window) => {
                 Some(ManagerEvent::ReconnectWindow(Wire::from_wire(window)?))
             }
-            Kind::HeartbeatAck(_) => Some(ManagerEvent::HeartbeatAcked),
+            Kind::HeartbeatAck(ack) => {
+                self.leader_clock = ack.now_ns.map(Timestamp);
+                Some(ManagerEvent::HeartbeatAcked)
+            }
         })
     }
 }

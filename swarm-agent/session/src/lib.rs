@@ -15,6 +15,7 @@ use swarm_model::{
     assignments::Delta,
     error::{Code, ControlError, Reason},
     id::NodeId,
+    requests::{ClockMonitor, ClockSkew},
     types::{Announcements, Condition, Drivers, HeldPort, NodeTls, Role, TunnelKey},
 };
 use swarm_proto::{
@@ -27,7 +28,7 @@ use swarm_proto::{
 use tokio::{
     runtime,
     sync::{mpsc, oneshot, watch},
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tracing::{debug, info, warn};
 
@@ -78,6 +79,8 @@ pub struct SessionStatus {
     pub data_path_port: Option<u16>,
     /// The time over which agents spread their reconnects, as the last leader has named it.
     pub reconnect_window: Duration,
+    /// How far this host's clock is ahead of the leader's, if that is a problem.
+    pub clock_skew: ClockSkew,
 }
 
 /// What the session reports to the membership.
@@ -182,7 +185,7 @@ impl Session {
             let (manager, welcome) = (next.manager, &next.welcome);
             last = Some(manager);
             let heartbeats = Heartbeats::new(welcome.heartbeat_interval, welcome.acks_heartbeats);
-            match self.serve(next, &heartbeats, &inbox).await {
+            match Box::pin(self.serve(next, &heartbeats, &inbox)).await {
                 End::Moved(other) => opened = Some(*other),
                 // A manager closes the session when it has received the goodbye. After any other
                 // end the goodbye is repeated.
@@ -426,10 +429,18 @@ impl Session {
         inbox: &Inbox,
     ) -> ControlError {
         let mut is_first = true;
+        let (mut clocks, began) = (ClockMonitor::default(), Instant::now());
         loop {
             match receiver.next().await {
                 Ok(Some(ManagerEvent::HeartbeatChanged(period))) => heartbeats.set_period(period),
-                Ok(Some(ManagerEvent::HeartbeatAcked)) => heartbeats.acked(),
+                Ok(Some(ManagerEvent::HeartbeatAcked)) => {
+                    heartbeats.acked();
+                    let own = swarm_proto::now();
+                    let sample = ClockSkew::between(own, receiver.leader_clock().unwrap_or(own));
+                    let skew = clocks.observe(sample, began.elapsed());
+                    self.sessions
+                        .send_if_modified(|it| std::mem::replace(&mut it.clock_skew, skew) != skew);
+                }
                 Ok(Some(ManagerEvent::Assignments(delta))) => {
                     let (index, changes) =
                         (delta.index, delta.upserts.len() + delta.removals.len());

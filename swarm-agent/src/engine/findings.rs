@@ -3,14 +3,14 @@
 use std::{net::SocketAddr, time::Duration};
 
 use futures::future::{MaybeDone, join_all, maybe_done};
-use swarm_agent_core::findings::{unavailable, without_leader};
+use swarm_agent_core::findings::{unauthenticated, unavailable, without_leader};
 use swarm_api::system::facts::{Membership, MembershipState};
 use swarm_model::{
     error::{Code, ControlError, Reason},
     id::NodeId,
     requests::{Findings, ManagerFinding},
 };
-use swarm_proto::client::{AgentsClient, Phase};
+use swarm_proto::client::{AgentsClient, CaClient, Phase};
 use tokio::time::{sleep, timeout};
 
 use crate::{cluster::membership::Member, worker::LeaderLink};
@@ -20,6 +20,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long the leader has before the managers are asked too, and how long those have.
 const HEAD_START: Duration = Duration::from_secs(1);
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a manager has to name its time, after all those.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const OLD_LEADER: &str = "the leader is too old to know all problems: upgrade the managers";
 
 pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> {
@@ -33,7 +35,11 @@ pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> 
     let is_active = membership.state == MembershipState::Active && !is_locked;
     let Some(link) = member.phase.leader().filter(|_| is_active) else {
         let hostname = &member.parts().facts.engine.hostname;
-        return Ok(unavailable(hostname, is_locked, &membership.error));
+        let found = unavailable(hostname, is_locked, &membership.error);
+        if membership.certificate_expired {
+            return Ok(with_clocks(member, found).await);
+        }
+        return Ok(found);
     };
     let is_serving = own == Some(Phase::Running);
     let client = if is_serving {
@@ -59,7 +65,10 @@ pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> 
     if error.code == Code::Unimplemented {
         return of_older_leader(member, is_serving).await;
     }
-    if ![Code::Unavailable, Code::DeadlineExceeded].contains(&error.code) {
+    // An alert that ends the connection after the handshake has no particular code.
+    if !membership.certificate_expired
+        && ![Code::Unavailable, Code::DeadlineExceeded].contains(&error.code)
+    {
         return Err(error);
     }
     managers.as_mut().await;
@@ -74,9 +83,39 @@ pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> 
             return Ok(found);
         }
     }
-    Ok(without_leader(
-        managers.into_iter().map(|it| it.1).collect(),
-    ))
+    let found = without_leader(managers.into_iter().map(|it| it.1).collect());
+    Ok(with_clocks(member, found).await)
+}
+
+/// Names a clock or this node's certificate instead, if that is why managers do not reply.
+async fn with_clocks(member: &Member, mut found: Findings) -> Findings {
+    let parts = member.parts();
+    let (Ok(Some(state)), Ok(own)) = (parts.state.node(), parts.key.peer()) else {
+        return found;
+    };
+    let mut silent: Vec<_> = state
+        .managers
+        .iter()
+        .map(|it| it.addr.to_string())
+        .collect();
+    silent.retain(|addr| {
+        !found
+            .managers
+            .iter()
+            .any(|it| it.is_reachable && it.addr == *addr)
+    });
+    let asked = silent.into_iter().map(|addr| async move {
+        let time = timeout(CLOCK_TIMEOUT, CaClient::clock_at(&addr))
+            .await
+            .ok()??;
+        Some((addr, time))
+    });
+    let clocks: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+    let (hostname, certificate) = (&parts.facts.engine.hostname, (own.role, own.validity()));
+    if let Some(problem) = unauthenticated(hostname, certificate, &clocks, swarm_proto::now()) {
+        found.problems = vec![problem];
+    }
+    found
 }
 
 async fn ask_leader(client: AgentsClient, limit: Duration) -> Result<Findings, ControlError> {

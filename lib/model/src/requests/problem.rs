@@ -45,6 +45,7 @@ kinds! {
     SlowDisk "slow-disk" "cat /proc/pressure/io   # on {}; then take load off its disk, or demote it"
     MapFull "map-full" "swarm-agent datapath show   # on {}"
     CertificateExpires "certificate-expires" "journalctl -u swarm-agent -g certificate   # on {}"
+    ClockSkew "clock-skew" "timedatectl status   # on {}; then synchronise its clock"
     UserExpires "user-expires" "swarm-manager user renew {}   # or `user rm {}`"
     Path "path" "swarm-manager network test"
     CutOff "cut-off" "swarm-manager network test"

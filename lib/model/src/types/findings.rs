@@ -21,6 +21,8 @@ pub struct HostFindings {
     pub disks: Vec<FullDisk>,
     /// The end of the node's certificate, if its renewal is overdue.
     pub certificate_expires: Option<Timestamp>,
+    /// The seconds by which the node's clock is ahead of the leader's, if that is a problem.
+    pub clock_skew_secs: i64,
     /// The peers whose WireGuard tunnel completes no handshake.
     pub silent_tunnels: Vec<NodeId>,
     /// The node's part in each ingress address.

@@ -2,6 +2,7 @@
 //! state of the managers while they have no leader.
 
 mod host;
+mod identity;
 mod leaderless;
 mod paths;
 #[cfg(test)]
@@ -9,6 +10,7 @@ mod tests;
 mod tunnels;
 
 pub use host::{DENIAL_WINDOW, denials, full_disk, overdue_certificate};
+pub use identity::unauthenticated;
 pub use leaderless::{unavailable, without_leader};
 pub use paths::{PathMonitor, Probe};
 pub use tunnels::TunnelMonitor;

@@ -87,6 +87,8 @@ impl Connection {
         let cdi_spec_dirs = self.options.containers.cdi_spec_dirs.clone();
         let checks = check_host(self.findings.clone(), &self.options, Arc::clone(identity));
         swarm_loops::spawn_until("host-checks", node_stopped(stop.clone()), checks);
+        let skew = report_clock_skew(self.sessions.subscribe(), self.findings.clone());
+        swarm_loops::spawn("clock-skew", skew);
         let publishing = LogPublishing {
             node: self.state.node_id,
             identity: Arc::clone(identity),
@@ -159,5 +161,13 @@ fn check_host(
             });
             sleep(CHECK_PERIOD).await;
         }
+    }
+}
+
+/// Copies the skew that the sessions measure into the findings, until the node stops.
+async fn report_clock_skew(mut sessions: watch::Receiver<SessionStatus>, findings: Findings) {
+    while sessions.changed().await.is_ok() {
+        let skew = sessions.borrow_and_update().clock_skew;
+        findings.update(|found| found.clock_skew_secs = skew.0);
     }
 }

@@ -342,7 +342,9 @@ impl Session {
     /// for lost.
     async fn ack_heartbeat(&mut self) -> Result<(), End> {
         if self.acks_heartbeats {
-            let ack = wire::HeartbeatAck {};
+            let ack = wire::HeartbeatAck {
+                now_ns: Some(crate::clock::now().0),
+            };
             self.send(wire::manager_message::Kind::HeartbeatAck(ack))
                 .await?;
         }

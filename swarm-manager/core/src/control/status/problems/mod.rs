@@ -1,6 +1,7 @@
 //! What is wrong in the swarm, each with its cause and remedy. The leader computes the list on
 //! request, so that no client has to read all tasks for it.
 
+mod clocks;
 mod decisions;
 mod expiries;
 mod ingress_address;
@@ -54,6 +55,7 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     let mut all = nodes::of_managers(seen);
     all.extend(slow_disks::problems(seen));
     all.extend(seen.nodes.iter().flat_map(|it| nodes::problems(it, now)));
+    all.extend(clocks::problems(&seen.nodes, now));
     all.extend(paths.problems(store));
     all.extend(paths::of_network_test(store, &seen.network_test, now));
     all.extend(nodes::denials(store, &seen.nodes));

@@ -289,6 +289,11 @@ const OF_NODES: &[Row] = &[
     (ProblemKind::SlowDisk, "n2: the manager's disk is slow: a sync of the Raft log takes 2.0 s",
         |it| { it.seen.nodes[1].manager.as_mut().unwrap().raft_id = 2; it.seen.sync_times = [(2, Duration::from_secs(2))].into() },
         |it| it.seen.sync_times = [(2, Duration::from_millis(200))].into()),
+    (ProblemKind::ClockSkew, "n2: its clock differs from the leader's: the clock of n2 says ",
+        |it| it.reported(1).clock_skew_secs = -600, |it| it.reported(1).clock_skew_secs = 0),
+    (ProblemKind::ClockSkew, "n1: its clock differs from most nodes'",
+        |it| { it.seen.nodes[0].manager.as_mut().unwrap().leader = true; for node in 1..3 { it.reported(node).clock_skew_secs = 600; } },
+        |it| for node in 1..3 { it.reported(node).clock_skew_secs = 0; }),
     (Split, "n2: the swarm is split", |it| it.seen.rivals = vec![id("n2")], |it| it.seen.rivals.clear()),
     // A path to a node that is down is no second problem.
     (NodeDown, "n2: the node is down",
@@ -448,6 +453,7 @@ fn every_kind_of_problem_is_caused_is_named_and_goes_away_with_its_cause() {
             "swarm-agent",
             "systemctl",
             "journalctl",
+            "timedatectl",
         ];
         assert!(commands.contains(&command), "{problem:?}");
         end(&mut world);
