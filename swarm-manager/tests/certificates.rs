@@ -169,6 +169,7 @@ fn is_for_all(path: &str) -> bool {
 fn is_for_nodes(path: &str) -> bool {
     let own = [
         "Dispatcher/Attach",
+        "Dispatcher/ReportDuplicate",
         "Dispatcher/Session",
         "Dispatcher/Starting",
         "RenewNodeCertificate",

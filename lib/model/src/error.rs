@@ -75,11 +75,13 @@ pub enum Reason {
     CannotListen,
     /// The manager belongs to a cluster that `--force-new-cluster` has split off.
     OtherCluster,
+    /// Another machine runs with the identity of this node.
+    DuplicateNode,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NoLeader,
         Self::LeaderMoved,
         Self::NotMember,
@@ -88,6 +90,7 @@ impl Reason {
         Self::IngressPresent,
         Self::CannotListen,
         Self::OtherCluster,
+        Self::DuplicateNode,
     ];
 
     /// The name of the reason in messages.
@@ -101,6 +104,7 @@ impl Reason {
             Self::IngressPresent => "ingress-present",
             Self::CannotListen => "cannot-listen",
             Self::OtherCluster => "other-cluster",
+            Self::DuplicateNode => "duplicate-node",
         }
     }
 }

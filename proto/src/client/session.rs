@@ -181,6 +181,14 @@ impl DispatcherClient {
             .map(drop)
     }
 
+    /// Reports to the leader that this machine has the identity of a node that runs elsewhere.
+    pub async fn report_duplicate(&self) -> Result<(), ControlError> {
+        let mut rpc = self.inner.clone();
+        within(CALL_TIMEOUT, rpc.report_duplicate(wire::Empty {}))
+            .await
+            .map(drop)
+    }
+
     /// Sets the attachable networks of one of this node's standalone containers.
     pub async fn attach(&self, request: &AttachRequest) -> Result<AttachedContainer, ControlError> {
         let mut rpc = self.inner.clone();

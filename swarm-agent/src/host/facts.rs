@@ -124,6 +124,7 @@ impl HostFacts {
             addresses: Vec::new(),
             ejections: Vec::new(),
             shutting_down: false,
+            boot_id: String::new(),
             plugins: Drivers::default(),
             devices: self.devices.clone(),
             findings: swarm_model::types::HostFindings::default(),

@@ -55,7 +55,7 @@ use crate::{
     daemon::{
         api::{
             agent_calls::Relay,
-            dispatcher::Rounds,
+            dispatcher::{Duplicates, Rounds},
             listener::{Remote, accept_remote},
             logs::Broker,
             network_plugins,
@@ -188,6 +188,7 @@ pub(crate) struct Running {
     pub(crate) logs: Broker,
     pub(crate) agents: Relay,
     pub(crate) rounds: Arc<Rounds>,
+    pub(crate) duplicates: Duplicates,
     network_plugins: network_plugins::Workers,
     pub(crate) stop: CancellationToken,
 }
@@ -497,6 +498,7 @@ impl Manager {
             logs: Broker::default(),
             agents: Relay::default(),
             rounds,
+            duplicates: Duplicates::default(),
             network_plugins: network_plugins::Workers::default(),
             stop: stop.clone(),
         });

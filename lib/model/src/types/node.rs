@@ -184,6 +184,9 @@ pub struct NodeDescription {
     pub resources: Resources,
     /// What the host has besides, as its operator says.
     pub generic_resources: Vec<GenericResource>,
+    /// Random, and new whenever the host boots. Releases before 0.6.0 neither report nor keep it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub boot_id: String,
     /// Version of the agent.
     pub engine_version: String,
     /// Labels from the agent's configuration.

@@ -12,6 +12,7 @@
 //! refused is decided again.
 
 mod attach;
+mod duplicates;
 mod reports;
 mod retired_files;
 mod session;
@@ -36,6 +37,7 @@ use crate::{
     scheduler::Placements,
     volume_moves, volumes,
 };
+pub use duplicates::{Machine, check_manager_move};
 pub use reports::{Decided, Pace, Report};
 pub use retired_files::RETENTION;
 pub use session::{Left, Lost, Opening, SessionId};

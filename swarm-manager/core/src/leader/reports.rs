@@ -17,7 +17,9 @@ use swarm_model::{
     volumes::VolumeReport,
 };
 
-use super::{Leader, Left, Opening, SessionId, attach, report_limits, session};
+use super::{
+    Leader, Left, Machine, Opening, SessionId, attach, duplicates, report_limits, session,
+};
 use crate::volumes;
 
 /// Time between two writes of reports while there are many.
@@ -163,6 +165,11 @@ impl Leader {
                 relay,
             } => {
                 let stored = session::find(stored, node)?;
+                // Two machines may have been admitted while the node was down.
+                let machine = Machine::new(description, *data_path_addr);
+                if sessions.contains_key(node) && machine.differs_from(stored) {
+                    return Err(duplicates::undecided(stored));
+                }
                 let description = storable(draft, description)?;
                 check_family(draft, node, *data_path_addr)?;
                 let ready = session::registered(stored, *addr, *data_path_addr, draft.now());
@@ -180,7 +187,9 @@ impl Leader {
                 }
             }
             Report::Described(description) => {
-                if let Some(stored) = stored {
+                // A registration overtakes the reports from before a reboot.
+                let machine = Machine::new(description, None);
+                if let Some(stored) = stored.filter(|it| !machine.differs_from(it)) {
                     let described = described(stored, storable(draft, description)?);
                     draft.put_node(described);
                 }

@@ -39,7 +39,11 @@ use swarm_model::{
     },
 };
 
-use super::{Leader, report_limits};
+use super::{
+    Leader,
+    duplicates::{Claims, Contact, Machine},
+    report_limits,
+};
 use crate::dispatch::HeartbeatTimes;
 
 /// Longest interval between two checks of the sessions.
@@ -152,6 +156,9 @@ struct Session {
     starting_since: Option<Duration>,
     /// When the node is marked as down unless a heartbeat arrives.
     deadline: Duration,
+    /// See [`Contact::heard`].
+    heard: Duration,
+    claims: Claims,
 }
 
 impl Sessions {
@@ -343,6 +350,25 @@ pub(super) fn registered(
 }
 
 impl Leader {
+    /// Decides whether a machine may register for a node's session.
+    pub fn admit(
+        &mut self,
+        store: &Store,
+        node: &NodeId,
+        machine: Machine<'_>,
+        uptime: Duration,
+    ) -> Result<(), ControlError> {
+        let (times, at) = (HeartbeatTimes::of(store), self.sessions.clock.tick(uptime));
+        let mut unknown = Session::default();
+        let session = self.sessions.nodes.get_mut(node).unwrap_or(&mut unknown);
+        let contact = Contact {
+            is_open: session.id.is_some(),
+            heard: session.heard.max(self.sessions.began),
+        };
+        let stored = find(store.node(node), node)?;
+        session.claims.decide(stored, machine, contact, times, at)
+    }
+
     /// Makes this the node's session.
     pub(super) fn open_session(
         &mut self,
@@ -359,6 +385,7 @@ impl Leader {
         *entry = Session {
             id: Some(opening.session),
             relay: opening.relay,
+            heard: at,
             deadline: at.saturating_add(times.silence),
             ..Session::default()
         };
@@ -391,6 +418,7 @@ impl Leader {
         let Some(entry) = self.sessions.current(node, session) else {
             return false;
         };
+        entry.heard = at;
         entry.is_extended = false;
         entry.starting_since = None;
         entry.deadline = at.saturating_add(times.silence);
@@ -403,6 +431,9 @@ impl Leader {
     pub fn starting(&mut self, store: &Store, node: &NodeId, uptime: Duration) {
         let at = self.sessions.clock.tick(uptime);
         if let Some(entry) = self.sessions.nodes.get_mut(node) {
+            if entry.id.is_none() {
+                entry.heard = at;
+            }
             let since = *entry.starting_since.get_or_insert(at);
             let counted = at.min(since.saturating_add(MAX_STARTUP));
             entry.deadline = entry
@@ -429,6 +460,7 @@ impl Leader {
             return false;
         };
         entry.id = None;
+        entry.heard = at;
         entry.deadline = at.saturating_add(times.grace);
         true
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
 use swarm_manager_core::{
     control::{self, MemberFix},
-    leader::{Leader, Report},
+    leader::{Leader, Machine, Report},
 };
 use swarm_model::{
     error::{Code, ControlError},
@@ -221,7 +221,13 @@ impl<P: Platform> Drive<P> {
         let (store, uptime) = (self.raft.store(), self.raft.uptime());
         match event {
             Event::Starting(node) => leader.starting(&store.read(), &node, uptime),
-            Event::Register(registration) => reports.register(*registration),
+            Event::Register(new) => {
+                let machine = Machine::new(&new.description, new.data_path_addr);
+                match leader.admit(&store.read(), &new.node, machine, uptime) {
+                    Ok(()) => reports.register(*new),
+                    refused => drop(new.reply.send(refused)),
+                }
+            }
             Event::Heartbeat {
                 node,
                 session,

@@ -30,6 +30,7 @@ pub(super) fn findings(store: &Store, running: &Running) -> Findings {
         sync_times: reported
             .chain([(raft.raft_id(), raft.sync_time())])
             .collect(),
+        duplicates: running.duplicates.addresses(),
         root_expires: root.and_then(|pem| root_expiry(pem).ok()),
         network_test: running.agents.last_network_test(),
     };

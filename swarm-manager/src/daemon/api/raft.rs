@@ -1,7 +1,10 @@
 //! The Raft service: messages between managers, and joining and leaving the group. A message is
 //! accepted only if it is addressed to this member and its sender is not known to be removed.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use futures::{
     StreamExt as _, TryStreamExt as _,
@@ -12,6 +15,7 @@ use openraft::{
     storage::Snapshot,
 };
 use serde::{Serialize, de::DeserializeOwned};
+use swarm_manager_core::leader::check_manager_move;
 use swarm_manager_replica::{
     Message,
     messages::Candidacy,
@@ -162,8 +166,11 @@ impl raft_server::Raft for RaftApi {
     ) -> Result<Response<wire::JoinReply>, Status> {
         let running = self.manager.running().map_err(refuse)?;
         let node = caller::node_of(&request)?;
+        let source = caller::of_request(&request)?.addr;
         let request = request.into_inner();
         let addr = SocketAddr::from_wire(request.addr).map_err(malformed)?;
+        let claimed: Vec<_> = source.into_iter().chain([addr.ip()]).collect();
+        check_move(&running, &node, &claimed).map_err(refuse)?;
         // The change runs in a task of its own: if it were dropped with this call, Raft would need
         // two majorities until another change finished it.
         let (joining, caller) = (Arc::clone(&running), node.clone());
@@ -361,6 +368,16 @@ async fn on_disk<T: Send + 'static>(
             | IncomingError::TooLarge { .. }
             | IncomingError::Checksum => Status::invalid_argument(error.to_string()),
         })
+}
+
+/// Keeps a copy of a manager from taking its place in the group.
+fn check_move(running: &Running, node: &NodeId, claimed: &[IpAddr]) -> Result<(), ControlError> {
+    let store = running.raft.store().read();
+    let Some(known) = store.node(node).filter(|it| it.manager.is_some()) else {
+        return Ok(());
+    };
+    let replies = !running.unreachable_managers(&store).contains(node);
+    check_manager_move(known, replies, claimed)
 }
 
 /// Adds a manager to the group, under the address at which it wants to be reached.

@@ -2,6 +2,7 @@
 //! deltas, after a snapshot unless it resumes, and receives reports. It ends when the node is
 //! removed, the leader changes or a new session of the node replaces it.
 
+mod duplicates;
 mod rounds;
 mod session;
 
@@ -12,6 +13,7 @@ use swarm_manager_core::leader::SessionId;
 use swarm_manager_replica::drive::{Event, Registration};
 use swarm_model::{
     assignments::{AttachRequest, Resume},
+    error::Reason,
     feature_level,
     id::Random as _,
 };
@@ -24,8 +26,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-pub(crate) use self::rounds::Rounds;
 use self::session::{Session, heartbeat_times};
+pub(crate) use self::{duplicates::Duplicates, rounds::Rounds};
 use super::{caller, malformed, network_plugins, refuse};
 use crate::{clock::SystemRandom, daemon::Manager};
 
@@ -66,6 +68,18 @@ impl Dispatcher for DispatcherApi {
             .send(Event::Starting(node))
             .await
             .map_err(refuse)?;
+        Ok(Response::new(wire::Empty {}))
+    }
+
+    async fn report_duplicate(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<wire::Empty>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let caller = caller::of_request(&request)?;
+        running
+            .duplicates
+            .note(caller.node().map_err(refuse)?, caller.addr);
         Ok(Response::new(wire::Empty {}))
     }
 
@@ -125,6 +139,11 @@ impl Dispatcher for DispatcherApi {
                 reply,
             })
             .await
+            .inspect_err(|error| {
+                if error.reason == Some(Reason::DuplicateNode) {
+                    running.duplicates.note(&node, caller.addr);
+                }
+            })
             .map_err(refuse)?;
         tracing::info!(%node, "agent session opened");
         let (sender, receiver) = mpsc::channel(QUEUE);

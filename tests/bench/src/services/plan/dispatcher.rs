@@ -114,6 +114,13 @@ impl Dispatcher for Opened {
         Ok(Response::new(wire::Empty {}))
     }
 
+    async fn report_duplicate(
+        &self,
+        _: Request<wire::Empty>,
+    ) -> Result<Response<wire::Empty>, Status> {
+        Err(Status::unimplemented("the benchmark has one machine"))
+    }
+
     async fn attach(
         &self,
         _: Request<wire::AttachRequest>,

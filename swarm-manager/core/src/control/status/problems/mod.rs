@@ -3,6 +3,7 @@
 
 mod clocks;
 mod decisions;
+mod duplicates;
 mod expiries;
 mod ingress_address;
 mod members;
@@ -16,7 +17,7 @@ mod tests;
 mod volumes;
 
 use alloc::{collections::BTreeMap, string::ToString as _, vec::Vec};
-use core::time::Duration;
+use core::{net::IpAddr, time::Duration};
 
 use swarm_model::{
     agent_call::NetworkProblem,
@@ -43,6 +44,8 @@ pub struct Observations {
     pub rivals: Vec<NodeId>,
     /// The time that each manager's disk needs for a sync, by its Raft ID.
     pub sync_times: BTreeMap<u64, Duration>,
+    /// The addresses of second machines with the identities of nodes.
+    pub duplicates: BTreeMap<NodeId, IpAddr>,
     /// The end of the root certificate.
     pub root_expires: Option<Timestamp>,
     /// The end of the last `network test`, and what it has found.
@@ -55,6 +58,7 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     let mut all = nodes::of_managers(seen);
     all.extend(slow_disks::problems(seen));
     all.extend(seen.nodes.iter().flat_map(|it| nodes::problems(it, now)));
+    all.extend(duplicates::problems(seen));
     all.extend(clocks::problems(&seen.nodes, now));
     all.extend(paths.problems(store));
     all.extend(paths::of_network_test(store, &seen.network_test, now));

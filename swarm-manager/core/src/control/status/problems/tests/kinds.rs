@@ -294,6 +294,8 @@ const OF_NODES: &[Row] = &[
     (ProblemKind::ClockSkew, "n1: its clock differs from most nodes'",
         |it| { it.seen.nodes[0].manager.as_mut().unwrap().leader = true; for node in 1..3 { it.reported(node).clock_skew_secs = 600; } },
         |it| for node in 1..3 { it.reported(node).clock_skew_secs = 0; }),
+    (ProblemKind::DuplicateNode, "the one at 192.0.2.9 has a copy",
+        |it| it.seen.duplicates = [(id("n2"), [192, 0, 2, 9].into())].into(), |it| it.seen.duplicates.clear()),
     (Split, "n2: the swarm is split", |it| it.seen.rivals = vec![id("n2")], |it| it.seen.rivals.clear()),
     // A path to a node that is down is no second problem.
     (NodeDown, "n2: the node is down",
