@@ -89,10 +89,19 @@ pub fn exact_node(
 /// A channel to a manager at `addr` whose certificate `ca_pem` must verify. The client presents no
 /// certificate. Joining nodes use it.
 pub fn anonymous(addr: impl Into<String>, ca_pem: &str) -> Result<Channel, TlsError> {
+    anonymous_to(addr, MANAGER_NAME, ca_pem)
+}
+
+/// The same to a server with this name, such as a node's identifier.
+pub fn anonymous_to(
+    addr: impl Into<String>,
+    name: &str,
+    ca_pem: &str,
+) -> Result<Channel, TlsError> {
     let config = client_builder()?
         .with_root_certificates(parse_roots(ca_pem)?)
         .with_no_client_auth();
-    Ok(channel(addr, MANAGER_NAME, config))
+    Ok(channel(addr, name, config))
 }
 
 /// A channel to any server at `addr`. Use it only to get the root certificate, whose digest must

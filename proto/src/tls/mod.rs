@@ -21,7 +21,7 @@ mod verify;
 
 pub use clock_skew::{handshake_error, utc};
 pub(crate) use connect::first_manager;
-pub use connect::{anonymous, any_manager, exact_node, unix, unverified};
+pub use connect::{anonymous, anonymous_to, any_manager, exact_node, unix, unverified};
 pub use credentials::csr::{Csr, CsrError, new_csr};
 pub use credentials::node_keys::{NodeKeys, SealedKeyError};
 pub use credentials::{

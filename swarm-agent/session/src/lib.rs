@@ -81,6 +81,8 @@ pub struct SessionStatus {
     pub reconnect_window: Duration,
     /// How far this host's clock is ahead of the leader's, if that is a problem.
     pub clock_skew: ClockSkew,
+    /// The leader's refusal, once it has found that the node runs on another machine.
+    pub duplicate: Option<String>,
 }
 
 /// What the session reports to the membership.
@@ -90,6 +92,8 @@ pub enum DesiredRole {
     Role(Role),
     /// The node was removed from the swarm.
     Removed,
+    /// The node runs on another machine, see [`SessionStatus::duplicate`].
+    Duplicate,
 }
 
 /// What a session needs.
@@ -242,6 +246,13 @@ impl Session {
                         sender,
                         receiver: receiver.filtered(self.filter),
                     });
+                }
+                Ok(Err(error)) if error.reason == Some(Reason::DuplicateNode) => {
+                    self.sessions
+                        .send_modify(|it| it.duplicate = Some(error.message));
+                    let _has_left = self.roles.send(DesiredRole::Duplicate);
+                    // Another attempt would succeed while the other machine reboots.
+                    return pending().await;
                 }
                 Ok(Err(error)) => self.record_failure(manager, &error),
                 Err(_elapsed) => {

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, time::Duration};
 
 use futures::future::{MaybeDone, join_all, maybe_done};
-use swarm_agent_core::findings::{unauthenticated, unavailable, without_leader};
+use swarm_agent_core::findings::{duplicate, unauthenticated, unavailable, without_leader};
 use swarm_api::system::facts::{Membership, MembershipState};
 use swarm_model::{
     error::{Code, ControlError, Reason},
@@ -35,8 +35,10 @@ pub(super) async fn of_swarm(member: &Member) -> Result<Findings, ControlError> 
     let is_active = membership.state == MembershipState::Active && !is_locked;
     let Some(link) = member.phase.leader().filter(|_| is_active) else {
         let hostname = &member.parts().facts.engine.hostname;
-        let found = unavailable(hostname, is_locked, &membership.error);
-        if membership.certificate_expired {
+        let mut found = unavailable(hostname, is_locked, &membership.error);
+        if member.parts().state.duplicate().is_some() {
+            found.problems = vec![duplicate(hostname, &membership.error)];
+        } else if membership.certificate_expired {
             return Ok(with_clocks(member, found).await);
         }
         return Ok(found);

@@ -4,6 +4,7 @@
 
 mod bans;
 mod containers;
+mod machine;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -26,6 +27,7 @@ use swarm_model::{
 
 pub(crate) use self::bans::{BanList, BanScope};
 pub(crate) use self::containers::{CONTAINERS_DIRECTORY, ContainerDefinition};
+pub(crate) use self::machine::Machine;
 pub(crate) use self::tasks::{LocalTask, LocalTasks};
 use crate::host::interfaces::Announced;
 
@@ -316,6 +318,8 @@ impl StateDir {
             "format.json",
             "format.json.unreadable",
             "node.json",
+            machine::MACHINE_FILE,
+            machine::DUPLICATE_FILE,
         ];
         let directories = ["certificates", "manager"];
         let files = files.map(|name| remove(&self.root.join(name), |path| fs::remove_file(path)));

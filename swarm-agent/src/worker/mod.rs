@@ -150,10 +150,12 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// Starts the worker with what an earlier agent saved. Files that cannot be read are not
-    /// needed: the managers send the assignments again, and containers name their tasks.
+    /// needed: the managers send the assignments again, and containers name their tasks. If
+    /// the files `may_be_copy` of another machine's, nothing starts before that.
     pub(crate) async fn start(
         state: StateDir,
         host: Arc<WorkerContext>,
+        may_be_copy: bool,
     ) -> mpsc::UnboundedSender<Command> {
         let (commands, inbox) = mpsc::unbounded_channel();
         let (reports, outcomes) = mpsc::unbounded_channel();
@@ -162,6 +164,7 @@ impl Worker {
         let exchange =
             notifications::run(Arc::clone(&host), own_notification.subscribe(), received);
         let assignments = readable(state.assignments(), "the last assignments").flatten();
+        let assignments = assignments.filter(|_| !may_be_copy);
         let mut worker = Self {
             assigned: assignments.is_some(),
             assignments: assignments.unwrap_or_default(),

@@ -108,7 +108,7 @@ impl Bench {
 
     /// Starts the worker and opens a session.
     async fn start(&self) -> Session {
-        let worker = Worker::start(self.state(), self.host()).await;
+        let worker = Worker::start(self.state(), self.host(), false).await;
         let (reports, inbox) = mpsc::unbounded_channel();
         worker.send(Command::Connected(reports)).unwrap();
         Session { worker, inbox }
@@ -331,8 +331,32 @@ async fn what_an_earlier_agent_did_not_finish_removing_is_removed_at_start() {
         .write()
         .unwrap();
     bench.state().assignments_file([]).unwrap().write().unwrap();
-    let _worker = Worker::start(bench.state(), bench.host()).await;
+    let _worker = Worker::start(bench.state(), bench.host(), false).await;
     until(async || bench.containers.inspect(&container).await.is_err()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_machine_that_may_be_a_copy_takes_on_no_task_of_its_stored_assignments() {
+    for (may_be_copy, expected) in [(true, 0), (false, 1)] {
+        let bench = Bench::new();
+        let stored = Assignment::Task(Task {
+            id: TASK.parse().unwrap(),
+            ..Task::default()
+        });
+        let file = bench
+            .state()
+            .assignments_file([(&assignments::key_of(&stored), &stored)]);
+        file.unwrap().write().unwrap();
+        let worker = Worker::start(bench.state(), bench.host(), may_be_copy).await;
+        let (reports, mut inbox) = mpsc::unbounded_channel();
+        worker.send(Command::Connected(reports)).unwrap();
+        let first = inbox.recv().await;
+        assert!(
+            matches!(&first, Some(AgentEvent::TaskStatuses(all)) if all.len() == expected),
+            "{first:?}"
+        );
+    }
 }
 
 /// An agent that is killed must find its containers' tasks in its files, or it would end them.

@@ -35,6 +35,15 @@ pub fn unauthenticated(
     })
 }
 
+/// The problem of a machine that stays out because its node runs on another one.
+pub fn duplicate(hostname: &str, error: &str) -> Problem {
+    let summary = "another machine has this node's identity";
+    Problem::new(ProblemKind::DuplicateNode, ["node", "", hostname], summary)
+        .because(error)
+        .then("swarm-manager volume ls   # the data of this machine, before you switch it off")
+        .severe()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

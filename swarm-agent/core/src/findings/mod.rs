@@ -10,7 +10,7 @@ mod tests;
 mod tunnels;
 
 pub use host::{DENIAL_WINDOW, denials, full_disk, overdue_certificate};
-pub use identity::unauthenticated;
+pub use identity::{duplicate, unauthenticated};
 pub use leaderless::{unavailable, without_leader};
 pub use paths::{PathMonitor, Probe};
 pub use tunnels::TunnelMonitor;

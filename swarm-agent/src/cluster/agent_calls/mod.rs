@@ -87,7 +87,6 @@ impl CallHandler {
         identity: Arc<Identity>,
         managers: watch::Receiver<Vec<KnownManager>>,
     ) {
-        self.leader.open(Arc::clone(&identity), managers.clone());
         let stop = CancellationToken::new();
         let _when_dropped = stop.clone().drop_guard();
         let listen = |channel| self.listen(AgentsClient::new(channel), &identity, &stop);

@@ -236,6 +236,11 @@ impl ManagerCommand {
         found.map(Pid::from_raw)
     }
 
+    /// Whether a manager runs on this host.
+    pub(crate) fn is_running(&self) -> bool {
+        UnixStream::connect(&self.socket).is_ok() || self.running().is_some()
+    }
+
     /// Whether the process runs as the manager's user. One of an earlier release runs as `nobody`.
     fn has_user(&self, pid: Pid) -> bool {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();

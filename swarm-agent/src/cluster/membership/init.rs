@@ -77,6 +77,8 @@ impl Member {
         if peer.is_ok_and(|peer| peer.role == Role::Worker) {
             return Err(HttpError::from(NotManager::Worker).into());
         }
+        let checked = super::duplicate::check(self.parts(), &before).await;
+        checked.map_err(|error| failed("rebuilding the cluster", &error))?;
         let state = self.moved(before.clone(), request).await?;
         let started = self.activate(state, None).await;
         if started.is_err()

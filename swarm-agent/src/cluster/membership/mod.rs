@@ -2,6 +2,7 @@
 //! `swarm leave`, [`role_change`] and [`shutdown`]. One change is in progress at a time, and a
 //! change that fails leaves nothing behind.
 
+mod duplicate;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod phase;
@@ -79,13 +80,13 @@ impl Member {
     /// Continues as what this host was under an earlier agent.
     pub(crate) async fn resume(parts: Parts) -> Arc<Self> {
         let (roles, desired) = mpsc::unbounded_channel();
-        let mut has_address = true;
+        let mut may_pass = false;
         let phase = match parts.state.node() {
             Ok(None) => Phase::Inactive,
             Ok(Some(state)) => match resumed(&parts, state, roles.clone()).await {
                 Ok(node) => Phase::Active(Box::new(node)),
                 Err(error) => {
-                    has_address = !matches!(error, NodeError::Underlay(_));
+                    may_pass = error.may_pass();
                     Phase::failed(&error)
                 }
             },
@@ -105,29 +106,31 @@ impl Member {
             roles,
         });
         swarm_loops::spawn("roles", Arc::clone(&member).follow_roles(desired));
-        if !has_address {
-            swarm_loops::spawn("node-start", Arc::clone(&member).start_when_reachable());
+        if may_pass {
+            swarm_loops::spawn("node-start", Arc::clone(&member).keep_starting());
         }
         member
     }
 
-    /// Starts the node as soon as the host has its address, which a DHCP server may give late.
-    async fn start_when_reachable(self: Arc<Self>) {
+    /// Starts the node as soon as its error has passed, see [`NodeError::may_pass`].
+    async fn keep_starting(self: Arc<Self>) {
         let mut events = NetlinkEvents::default();
         loop {
             let mut phase = self.phase.lock().await;
             if self.shutting_down.is_cancelled() {
                 return;
             }
-            let (Phase::Error { .. }, Ok(Some(state))) = (&*phase, self.parts.state.node()) else {
+            let (Phase::Error { text, .. }, Ok(Some(state))) = (&*phase, self.parts.state.node())
+            else {
                 return;
             };
-            match resumed(&self.parts, state, self.roles.clone()).await {
+            match resumed(&self.parts, state.clone(), self.roles.clone()).await {
                 Ok(node) => *phase = Phase::Active(Box::new(node)),
-                Err(NodeError::Underlay(_)) => {}
+                Err(error) if error.to_string() == *text => {} // logged already
                 Err(error) => *phase = Phase::failed(&error),
             }
             drop(phase);
+            duplicate::report(&self.parts, &state).await;
             events.wait().await;
         }
     }
@@ -396,6 +399,7 @@ async fn resumed(
     mut state: NodeState,
     roles: mpsc::UnboundedSender<DesiredRole>,
 ) -> Result<Node, NodeError> {
+    duplicate::check(parts, &state).await?;
     let moved = match parts.options.advertise_addr {
         Some(addr) => Some(addr.of_manager(state.listen_addr)),
         None => successor(&parts.netlink, &parts.key, &state, &state.managers).await,

@@ -56,12 +56,20 @@ impl Member {
     }
 
     /// Brings the node into the wanted role.
-    async fn follow_role(&self, wanted: DesiredRole) -> Result<(), HostError> {
+    async fn follow_role(self: &Arc<Self>, wanted: DesiredRole) -> Result<(), HostError> {
         let mut phase = self.phase.lock().await;
         let Phase::Active(node) = &mut *phase else {
             return Ok(());
         };
         match (wanted, node.role) {
+            (DesiredRole::Duplicate, _) => {
+                let reason = node.sessions.borrow().duplicate.clone();
+                if let Some(reason) = reason {
+                    self.stand_down(&mut phase, reason).await;
+                    swarm_loops::spawn("node-start", Arc::clone(self).keep_starting());
+                }
+                Ok(())
+            }
             (DesiredRole::Role(Role::Manager), Role::Worker) => self.promote(node).await,
             (DesiredRole::Role(Role::Manager), Role::Manager) => self.stay_manager(node).await,
             (DesiredRole::Role(Role::Worker), Role::Manager) => {

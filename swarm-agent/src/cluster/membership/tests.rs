@@ -276,8 +276,13 @@ async fn leaving_ends_a_join_that_reaches_no_manager() {
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_restarted_node_has_the_role_in_its_certificate() {
+    testing::isolate();
+    let up = std::process::Command::new("ip")
+        .args(["link", "set", "lo", "up"])
+        .status();
+    assert!(up.unwrap().success());
     for (role, said, keeps_state) in [
-        (Role::Worker, "192.0.2.1", false), // starting fails here, because the host does not have this address
+        (Role::Worker, "bpf", false), // starting fails here, because the host has no bpffs
         (
             Role::Manager,
             "cannot start /nonexistent/swarm-manager",
@@ -292,8 +297,9 @@ async fn a_restarted_node_has_the_role_in_its_certificate() {
         let raft = parts.options.manager_state_dir().join("raft.redb");
         fs::create_dir_all(parts.options.manager_state_dir()).unwrap();
         fs::write(&raft, "").unwrap();
+        fs::write(&parts.options.bpffs, "no directory").unwrap();
         let state = NodeState {
-            data_path_addr: "192.0.2.1".parse().unwrap(),
+            data_path_addr: "127.0.0.1".parse().unwrap(),
             ..testing::node_state()
         };
         parts.state.save_node(&state).unwrap();

@@ -30,7 +30,7 @@ use crate::{
         findings::{Findings, full_disks},
         firewall, port_conflicts,
     },
-    state::{KnownManager, NodeState},
+    state::{KnownManager, Machine, NodeState, StateDir},
     worker,
 };
 
@@ -53,6 +53,9 @@ pub(super) struct Connection {
     pub(super) plugins: watch::Receiver<Drivers>,
     pub(super) shutting_down: watch::Receiver<bool>,
     pub(super) state: NodeState,
+    pub(super) machine: Machine,
+    pub(super) files: StateDir,
+    pub(super) leader: worker::LeaderLink,
     pub(super) executor: Arc<dyn Executor>,
     pub(super) managers: watch::Sender<Vec<KnownManager>>,
     pub(super) worker: mpsc::UnboundedSender<worker::Command>,
@@ -81,6 +84,34 @@ impl Connection {
         }
     }
 
+    /// Opens the streams of log requests and calls. Those of a copy would replace the original's, so
+    /// a machine that may be one first needs a session.
+    fn listen(&self, identity: &Arc<Identity>, stop: watch::Receiver<bool>) {
+        let publishing = LogPublishing {
+            node: self.state.node_id.clone(),
+            identity: Arc::clone(identity),
+            managers: self.managers.subscribe(),
+            executor: Arc::clone(&self.executor),
+            options: self.options.clone(),
+        };
+        let calls = self
+            .calls
+            .clone()
+            .run(Arc::clone(identity), self.managers.subscribe());
+        let may_be_copy = self.files.may_be_copy(&self.machine);
+        let mut sessions = self.sessions.subscribe();
+        tokio::spawn(async move {
+            if sessions
+                .wait_for(|it| !may_be_copy || it.opened > 0)
+                .await
+                .is_ok()
+            {
+                swarm_loops::spawn("log-publisher", publishing.run(stop.clone()));
+                swarm_loops::spawn_until("agent-calls", node_stopped(stop), calls);
+            }
+        });
+    }
+
     async fn serve(self, certificates: Arc<Certificates>, stop: watch::Receiver<bool>) {
         self.opened.send_replace(Some(Arc::clone(&certificates)));
         let identity = certificates.identity();
@@ -89,17 +120,11 @@ impl Connection {
         swarm_loops::spawn_until("host-checks", node_stopped(stop.clone()), checks);
         let skew = report_clock_skew(self.sessions.subscribe(), self.findings.clone());
         swarm_loops::spawn("clock-skew", skew);
-        let publishing = LogPublishing {
-            node: self.state.node_id,
-            identity: Arc::clone(identity),
-            managers: self.managers.subscribe(),
-            executor: self.executor,
-            options: self.options,
-        };
-        swarm_loops::spawn("log-publisher", publishing.run(stop.clone()));
-        let managers = self.managers.subscribe();
-        let calls = self.calls.run(Arc::clone(identity), managers);
-        swarm_loops::spawn_until("agent-calls", node_stopped(stop.clone()), calls);
+        self.leader
+            .open(Arc::clone(identity), self.managers.subscribe());
+        self.listen(identity, stop.clone());
+        let sessions = self.sessions.subscribe();
+        tokio::spawn(remember_machine(self.files, self.machine.clone(), sessions));
         let (trust, desired) = watch::channel(None);
         let renewing = Renewer {
             certificates: Arc::clone(&certificates),
@@ -107,7 +132,8 @@ impl Connection {
             desired,
         };
         swarm_loops::spawn("certificate-renewal", renewing.run(stop.clone()));
-        let description = self.facts.description(identity.facts());
+        let mut description = self.facts.description(identity.facts());
+        description.boot_id = self.machine.boot_id;
         let missing_devices = devices::follow_missing(&description, cdi_spec_dirs).await;
         let session = Session {
             identity: Arc::clone(identity),
@@ -169,5 +195,19 @@ async fn report_clock_skew(mut sessions: watch::Receiver<SessionStatus>, finding
     while sessions.changed().await.is_ok() {
         let skew = sessions.borrow_and_update().clock_skew;
         findings.update(|found| found.clock_skew_secs = skew.0);
+    }
+}
+
+/// Stores that this machine is the node, once it has a session.
+async fn remember_machine(
+    files: StateDir,
+    machine: Machine,
+    mut sessions: watch::Receiver<SessionStatus>,
+) {
+    if sessions.wait_for(|it| it.opened > 0).await.is_err() {
+        return;
+    }
+    if let Ok(Err(error)) = spawn_blocking(move || files.save_machine(&machine)).await {
+        error!(%error, "cannot store which machine this node is");
     }
 }

@@ -33,7 +33,7 @@ use crate::{
     },
     host::interfaces::{self, UnderlayError},
     network::{NetworkError, datapath::DataPlane},
-    state::{KnownManager, NodeState, StateDir, StateError},
+    state::{KnownManager, Machine, NodeState, StateDir, StateError},
     worker::{self, LeaderLink, VolumeRecords, Volumes, Worker, WorkerContext},
 };
 
@@ -66,9 +66,21 @@ pub(crate) enum NodeError {
     /// The manager's process.
     #[error(transparent)]
     Supervisor(#[from] SupervisorError),
+    /// Another machine has the node's identity.
+    #[error("{reason}, so this one runs no tasks. To use this one instead, switch the other off and delete {}", file.display())]
+    Duplicate {
+        reason: String,
+        file: std::path::PathBuf,
+    },
 }
 
 impl NodeError {
+    /// Whether a later start may succeed: the host gets its address, its clock is corrected, or an
+    /// operator chooses this machine.
+    pub(crate) fn may_pass(&self) -> bool {
+        self.is_expired() || matches!(self, Self::Underlay(_) | Self::Duplicate { .. })
+    }
+
     /// Whether the node's certificate has expired.
     pub(crate) fn is_expired(&self) -> bool {
         matches!(self, Self::Certificate(CertificateError::Expired { .. }))
@@ -120,9 +132,12 @@ impl Node {
         roles: mpsc::UnboundedSender<DesiredRole>,
     ) -> Result<Self, NodeError> {
         let role = certified_role(&parts.key)?;
-        let _until_started = send_startup_heartbeats(parts, &state, role);
-        let supervisor = supervise(parts, role, manager).await?;
+        // Before the manager starts: without its address, this host may be a copy of the real one.
         let underlay = interfaces::underlay(&parts.netlink, state.announced()).await?;
+        let machine = Machine::this(&parts.options.run_dir, underlay.address);
+        let may_be_copy = parts.state.may_be_copy(&machine);
+        let _until_started = (!may_be_copy).then(|| send_startup_heartbeats(parts, &state, role));
+        let supervisor = supervise(parts, role, manager).await?;
         parts.network.join(&state, &underlay).await?;
         let host = Arc::new(WorkerContext {
             description: parts.facts.description(NodeTls::default()),
@@ -141,9 +156,16 @@ impl Node {
         let mut encryption = encryption(parts, &state, underlay.mtu);
         encryption.resume(&parts.state).await;
         let volumes = host.volumes.records();
-        let worker = Worker::start(parts.state.clone(), Arc::clone(&host)).await;
+        let worker = Worker::start(parts.state.clone(), Arc::clone(&host), may_be_copy).await;
         parts.network.standby().dismiss_earlier().await;
-        let mut node = Self::connect(parts, state, role, (worker, host), roles, encryption);
+        let mut node = Self::connect(
+            parts,
+            (state, machine),
+            role,
+            (worker, host),
+            roles,
+            encryption,
+        );
         node.volumes = volumes;
         node.watch_address(parts);
         node.watch_port(parts);
@@ -154,7 +176,7 @@ impl Node {
     /// Opens the session and follows what changes.
     fn connect(
         parts: &Parts,
-        state: NodeState,
+        (state, machine): (NodeState, Machine),
         role: Role,
         (worker, host): (mpsc::UnboundedSender<worker::Command>, Arc<WorkerContext>),
         roles: mpsc::UnboundedSender<DesiredRole>,
@@ -176,6 +198,9 @@ impl Node {
         );
         let leader = host.leader.clone();
         let connection = Connection {
+            machine,
+            files: parts.state.clone(),
+            leader: leader.clone(),
             key: Arc::clone(&parts.key),
             options: parts.options.clone(),
             opened,
