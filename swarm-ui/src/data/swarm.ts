@@ -15,6 +15,7 @@ import type {
   VolumeHomes,
 } from "../api/types.ts";
 import type { FileKind } from "../model/files.ts";
+import { nodeState } from "../model/node.ts";
 import { type Ability, refusal } from "../model/roles.ts";
 import { health } from "../model/service.ts";
 import type { State } from "../model/tone.ts";
@@ -62,6 +63,12 @@ export function useHealth(): (service: Service) => State {
     // An incomplete list does not show that a service has no problem.
     return health(service, data?.Warning && own?.length === 0 ? undefined : own);
   };
+}
+
+/** The state of a node, in agreement with the list of problems. */
+export function useNodeState(): (node: SwarmNode) => State {
+  const problems = useProblems().data?.Problems ?? [];
+  return (node) => nodeState(node, problems);
 }
 
 export function useStats(wanted: { services?: string; nodes?: string; tasks?: boolean } | null): Loaded<Stats> {

@@ -1,6 +1,6 @@
 // What a node's record says about it.
 
-import type { Resources, SwarmNode, Task } from "../api/types.ts";
+import type { Problem, Resources, SwarmNode, Task } from "../api/types.ts";
 import { natural, sentence } from "./format.ts";
 import { hasEnded } from "./task.ts";
 import type { State } from "./tone.ts";
@@ -15,9 +15,11 @@ export function reference(node: SwarmNode, nodes: readonly SwarmNode[]): string 
   return name && !nodes.some((it) => it.ID !== node.ID && hostname(it) === name) ? name : node.ID;
 }
 
-export function nodeState({ Status, Spec, ManagerStatus }: SwarmNode): State {
+export function nodeState({ ID, Status, Spec, ManagerStatus }: SwarmNode, problems: readonly Problem[]): State {
   if (Status.State !== "ready")
     return { tone: Status.State === "down" ? "bad" : "warn", label: sentence(Status.State) };
+  const sickness = problems.find((it) => it.ID === ID && it.Kind === "node-sick");
+  if (sickness) return { tone: sickness.Severity === "error" ? "bad" : "warn", label: "Sick" };
   if (ManagerStatus?.Reachability === "unreachable") return { tone: "warn", label: "Unreachable" };
   if (Spec.Availability === "active") return { tone: "ok", label: "Ready" };
   return { tone: "idle", label: Spec.Availability === "drain" ? "Drained" : "Paused" };

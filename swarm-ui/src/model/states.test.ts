@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Problem, Service, StoredFile, VolumeHome } from "../api/types.ts";
+import type { Problem, Service, StoredFile, SwarmNode, VolumeHome } from "../api/types.ts";
 import { usesOf } from "./files.ts";
 import { isEncrypted } from "./network.ts";
-import { reserved } from "./node.ts";
+import { nodeState, reserved } from "./node.ts";
 import { byCause } from "./problems.ts";
 import { service, spec, task } from "./samples.ts";
 import { health, updatedAt } from "./service.ts";
@@ -181,4 +181,13 @@ test("a volume is found by its mount's template, and keeps its measured copies",
   const volume = (Name: string, State: string, Copies?: unknown[]) => ({ Name, State, Copies }) as VolumeHome;
   const measured = [volume("a", "ready", [1]), volume("removed", "ready"), volume("copy", "", [2])];
   assert.deepEqual(withCopies([volume("a", "down")], measured), [volume("copy", "", [2]), volume("a", "down", [1])]);
+});
+
+test("a ready node is marked as sick while the leader lists it so", () => {
+  const node = { ID: "n1", Status: { State: "ready" }, Spec: { Availability: "active" } } as SwarmNode;
+  const state = (ID: string, Kind: string, Severity: string) => nodeState(node, [{ ID, Kind, Severity } as Problem]);
+  assert.deepEqual(state("n1", "node-sick", "error"), { tone: "bad", label: "Sick" });
+  assert.deepEqual(state("n1", "node-sick", "warning"), { tone: "warn", label: "Sick" });
+  assert.equal(state("n2", "node-sick", "error").label, "Ready");
+  assert.equal(state("n1", "disk-full", "warning").label, "Ready");
 });

@@ -3,9 +3,9 @@
 import type { JSX } from "preact";
 import { NodeAction } from "../../actions/NodeAction.tsx";
 import type { NodeUsage, Resources, SwarmNode, Task } from "../../api/types.ts";
-import { useNodes, useStats, useTasks } from "../../data/swarm.ts";
+import { useNodeState, useNodes, useStats, useTasks } from "../../data/swarm.ts";
 import { bytes, memory, percent, plural, sentence } from "../../model/format.ts";
-import { hostname, nodeRole, nodeState, reserved } from "../../model/node.ts";
+import { hostname, nodeRole, reserved } from "../../model/node.ts";
 import { Card, Facts, LabelList, PageHeader } from "../../ui/Page.tsx";
 import { Await, Empty } from "../../ui/States.tsx";
 import { Bar, StateBadge } from "../../ui/Status.tsx";
@@ -108,6 +108,7 @@ function Body({ node }: { node: SwarmNode }): JSX.Element {
 
 export function NodeView({ name }: { name: string }): JSX.Element {
   const loaded = useNodes();
+  const nodeState = useNodeState();
   const node = loaded.data?.find((it) => it.ID === name) ?? loaded.data?.find((it) => hostname(it) === name);
   if (!node) return <Missing kind="node" name={name} loaded={loaded} />;
   const state = nodeState(node);

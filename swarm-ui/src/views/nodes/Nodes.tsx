@@ -2,9 +2,9 @@
 
 import type { JSX } from "preact";
 import type { SwarmNode } from "../../api/types.ts";
-import { useNodes, useStats } from "../../data/swarm.ts";
+import { useNodeState, useNodes, useStats } from "../../data/swarm.ts";
 import { memory, plural } from "../../model/format.ts";
-import { byHostname, hostname, nodeRole, nodeState, reference } from "../../model/node.ts";
+import { byHostname, hostname, nodeRole, reference } from "../../model/node.ts";
 import { matches } from "../../model/search.ts";
 import { rank } from "../../model/tone.ts";
 import { href, setQuery, useRoute } from "../../router.ts";
@@ -36,6 +36,7 @@ const DETAILS: Column<SwarmNode>[] = [
 /** With a `limit`, it has fewer columns, and the nodes in the worst state. */
 export function NodeTable({ nodes, limit }: { nodes: readonly SwarmNode[]; limit?: number }): JSX.Element {
   const all = useNodes().data ?? nodes;
+  const nodeState = useNodeState();
   const stats = useStats({});
   const usage = new Map(stats.data?.Nodes.map((it) => [it.NodeID, it]));
   const rows = byHostname(nodes);
@@ -79,6 +80,7 @@ const TABS = [
 
 function List(): JSX.Element {
   const search = useRoute().query.get("q") ?? "";
+  const nodeState = useNodeState();
   const list = (all: SwarmNode[]): JSX.Element => {
     const labels = (it: SwarmNode): string[] => Object.entries(it.Spec.Labels ?? {}).map((pair) => pair.join("="));
     const shown = all.filter((it) =>
