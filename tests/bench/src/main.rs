@@ -103,7 +103,7 @@ enum Name {
     Memory,
     /// An agent's CPU time at its first start and at a restart
     Loading,
-    /// The CPU time of an idle agent with and without background probes
+    /// The CPU time of an idle agent with and without background probes, and of its health checks
     Probes,
     /// Tasks on veth pairs beside tasks on netkit pairs
     Netkit,

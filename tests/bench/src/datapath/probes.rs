@@ -1,5 +1,6 @@
 //! The CPU time that the background probes cost an idle node. Two swarms rest side by side, and one
 //! of them has no ingress network, and so no probes. A node's probes do not depend on the size of its swarm.
+//! The checks of a node's health are measured on an agent outside of a swarm, which does little else.
 
 use std::{path::PathBuf, thread::sleep, time::Duration};
 
@@ -15,6 +16,7 @@ use crate::table::{Median, Peer, Row, Wanted};
 /// `/proc` counts CPU time in 10 ms, which is 0.03 % of this.
 const WINDOW: Duration = Duration::from_secs(30);
 const TARGET_PERCENT: f64 = 0.2;
+const HEALTH_TARGET_PERCENT: f64 = 0.1;
 
 #[expect(
     clippy::disallowed_methods,
@@ -27,6 +29,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> Result<V
         agent,
         manager,
     };
+    let health = health_checks(&plan, rounds)?;
     let up = || Swarm::with_defaults(Lab::start(&plan)?, 1);
     let swarms = [up()?, up()?];
     let mut remove = swarms[1].manager().swarm_command();
@@ -66,5 +69,38 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> Result<V
     Ok(vec![
         row("an idle worker's agent", &with, baseline),
         row("its probes", &probes, target),
+        health,
     ])
+}
+
+/// An upper bound: all CPU time of the agent, and what its containerd uses beyond one without an agent.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the agent is measured while it rests"
+)]
+fn health_checks(plan: &Plan, rounds: u32) -> Result<Row> {
+    let mut lab = Lab::start(plan)?;
+    let host = lab.host_mut(1);
+    host.start_own_containerd()?;
+    host.spawn_agent()?;
+    let agent = host.agent_pid().context("no agent runs")?.try_into()?;
+    let probed = host.containerd()?.pid()?;
+    let unused = lab.containerd_of(lab.host(2)).pid()?;
+    let used = || -> Result<f64> {
+        Ok((cpu_time(agent)? + cpu_time(probed)?).as_secs_f64() - cpu_time(unused)?.as_secs_f64())
+    };
+    sleep(WINDOW / 3); // the agent has started
+    // One long window, because the rounding errors of three processes add up.
+    let (before, window) = (used()?, WINDOW * rounds.max(3));
+    sleep(window);
+    Ok(Row {
+        name: "the checks of its health",
+        unit: "% of a core",
+        ours: Median::of(&[100.0 * (used()? - before) / window.as_secs_f64()]),
+        peers: vec![Peer {
+            name: "target",
+            value: Median::fixed(HEALTH_TARGET_PERCENT),
+            target: Some((Wanted::AtMost, 1.0)),
+        }],
+    })
 }
