@@ -43,7 +43,7 @@ impl SecretsTmpfs {
         }
     }
 
-    fn directory(&self, id: &ContainerId) -> PathBuf {
+    pub(crate) fn directory(&self, id: &ContainerId) -> PathBuf {
         self.root.join(id.as_str())
     }
 

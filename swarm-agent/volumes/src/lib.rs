@@ -265,7 +265,7 @@ impl Volume {
     /// without a source, a copy that a crash has interrupted is finished.
     pub fn fill(&self, directory: &fs::File, source: Option<&fs::File>) -> std::io::Result<()> {
         // Containers that are created together wait here until the content is whole.
-        // Those with a plugin's volume have waited in `PluginVolumes::work_in`.
+        // Those with a plugin's volume have waited in `Source::work_in`.
         let is_local = self.driver.is_local();
         let lock = is_local.then(|| fs::File::open(self.directory()));
         let lock = lock.transpose()?;

@@ -56,10 +56,6 @@ struct Shared {
     records: Records,
     /// By volume. Calls that change a volume exclude each other.
     locks: KeyedLock,
-    /// By volume: held by the thread that opens or probes its file system.
-    probes: KeyedLock,
-    /// By volume: held by the thread that fills it.
-    work: KeyedLock,
     /// By plugin: whether its scope is `global`.
     scopes: Mutex<BTreeMap<String, bool>>,
     /// The plugins that owe the reply to an `Unmount`.
@@ -75,8 +71,6 @@ impl PluginVolumes {
             local,
             records: Records::open(state_dir.join(records::FILE))?,
             locks: KeyedLock::default(),
-            probes: KeyedLock::default(),
-            work: KeyedLock::default(),
             scopes: Mutex::default(),
             slow: Mutex::default(),
             opened: tokio::time::Instant::now(),

@@ -5,6 +5,7 @@ pub mod blocking;
 pub mod damaged_file;
 pub mod decompress;
 pub mod dir_tree;
+pub mod file_system;
 pub mod keyed_lock;
 pub mod mount_table;
 pub mod mounts;

@@ -47,6 +47,16 @@ pub fn fuse_below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(points.filter(|it| it.starts_with(&directory)).collect())
 }
 
+/// Whether a path, as it is written, leads through a mount of FUSE. Asks no file system.
+pub(super) fn is_below_fuse(path: &Path) -> bool {
+    let table = fs::read("/proc/thread-self/mountinfo").unwrap_or_default();
+    let table = String::from_utf8_lossy(&table);
+    let lines = table.lines().filter(|line| line.contains(" - fuse"));
+    lines
+        .filter_map(parse)
+        .any(|mount| path.starts_with(mount.point))
+}
+
 /// Of two mounts at one place the later one is visible, and `max_by_key` returns the last.
 fn find(table: &str, path: &Path) -> Option<HostMount> {
     let mounts = table.lines().filter_map(parse);

@@ -14,11 +14,11 @@ use swarm_agent_logs::collector::plugin as log_plugin;
 use swarm_agent_logs::forward::check_logger;
 use swarm_agent_volumes::copy::copy_tree;
 use swarm_agent_volumes::{VolumeStore, check_options};
-use swarm_executor_base::sys::{mount_table, time};
+use swarm_executor_base::sys::time;
 use swarm_model::health_check::HealthPlan;
 use swarm_model::logs::driver::with_default;
 use swarm_model::standalone::runtime::RuntimeOptions;
-use swarm_model::types::{BindMount, Mount, MountKind, Ulimit, VolumeDriver, VolumeMount};
+use swarm_model::types::{Mount, MountKind, Ulimit, VolumeDriver, VolumeMount};
 use tokio::sync::broadcast;
 use tonic::Code;
 
@@ -27,6 +27,7 @@ use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
 use super::unfinished::Unfinished;
 use super::volumes::fill::{COPY, fill};
+use super::volumes::host_mounts::check_binds;
 use crate::Error;
 use crate::container_dir::{ContainerDir, write_file};
 use crate::containerd::image::content::KEEPS_IMAGE;
@@ -57,6 +58,7 @@ impl Engine {
         let mut image = self.runnable_image(&setup.spec.image).await?;
         log_plugin::check(&self.config.plugins, setup.log_driver.as_ref()).await?;
         let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
+        check_binds(&setup.spec).await?;
         let snapshotter = &self.config.snapshotter;
         let removing = self.containers.lock(id.as_str()).await;
         self.finish_removal(id, snapshotter).await?;
@@ -182,7 +184,7 @@ impl Engine {
         removed.inspect_err(|error| {
             self.remove_later(id, snapshotter, error);
         })?;
-        self.secrets.remove(id)?;
+        self.remove_tmpfs(id).await?;
         self.remove_streams(id)?;
         // The container decided how much there is to remove.
         joined(tokio::task::spawn_blocking(move || directory.remove())).await
@@ -400,7 +402,7 @@ impl Creation {
 
     fn source(&self, mount: &Mount, index: usize) -> Result<PathBuf, Error> {
         match &mount.kind {
-            MountKind::Bind(bind) => bind_source(bind),
+            MountKind::Bind(bind) => Ok(PathBuf::from(&bind.source)),
             MountKind::Volume(volume) if !volume.driver.is_local() => {
                 Ok(self.secrets.device_mount(&self.id, index))
             }
@@ -472,42 +474,4 @@ fn volume_subpath(mount: &Mount) -> Option<&str> {
         MountKind::Volume(volume) => Some(volume.subpath.as_str()).filter(|part| !part.is_empty()),
         MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
     }
-}
-
-/// The user has to make the source of a bind, or to ask for it: Docker's rule for services. It is
-/// made only at the start, so that the user can put a file there until then.
-fn bind_source(bind: &BindMount) -> Result<PathBuf, Error> {
-    let source = &bind.source;
-    let path = PathBuf::from(source);
-    let nearest = path.ancestors().find(|it| it.exists());
-    if let Some(nearest) = nearest.filter(|it| bind.create_source || **it == *path) {
-        check_propagation(bind, nearest)?;
-        return Ok(path);
-    }
-    Err(Error::InvalidMount {
-        kind: "bind",
-        reason: format!("bind source path does not exist: {source}"),
-    })
-}
-
-/// Refuses a propagation that the host's mount cannot give, with Docker's message.
-fn check_propagation(bind: &BindMount, path: &Path) -> Result<(), Error> {
-    let is_slave = bind.propagation.ends_with("slave");
-    if !is_slave && !bind.propagation.ends_with("shared") {
-        return Ok(());
-    }
-    let mount = mount_table::containing(path).map_err(Error::file("find the mount of", path))?;
-    if mount.shared || (is_slave && mount.slave) {
-        return Ok(());
-    }
-    let (source, point) = (&bind.source, mount.point.display());
-    let needed = if is_slave {
-        "shared or slave"
-    } else {
-        "shared"
-    };
-    Err(Error::InvalidMount {
-        kind: "bind",
-        reason: format!("path {source} is mounted on {point} but it is not a {needed} mount"),
-    })
 }

@@ -66,7 +66,7 @@ impl Engine {
             mounted.map_err(Error::file("mount the container's files on", &place))
         });
         // The new namespace has mounts of its own.
-        blocking(|| self.secrets.unmount_volumes(id))?;
+        self.unmount_own_volumes(id).await?;
         self.unmount_unused(&volumes, id).await;
         let (root, namespace) = assembled?;
         Ok(ContainerFiles {

@@ -233,7 +233,7 @@ impl Engine {
     ) -> Result<(), Error> {
         self.wait_for_log_shim(id).await;
         self.remove_streams(id)?;
-        self.secrets.remove(id)?;
+        self.remove_tmpfs(id).await?;
         if let Some(record) = record {
             self.release_volumes(id, &record.setup.spec).await;
         }

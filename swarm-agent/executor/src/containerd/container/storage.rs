@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use containerd_client::services::v1::snapshots::UsageRequest;
 
+use super::volumes::host_mounts::unmount_device;
 use crate::Error;
 use crate::containerd::client::unless_missing;
 use crate::containerd::{Engine, joined};
@@ -31,6 +32,9 @@ impl Engine {
             }
             let plugin = volume.driver.name();
             return self.plugin_volumes.remove(plugin, &name).await;
+        }
+        if let Some(volume) = self.volumes.get(&name)?.filter(|_| users.is_empty()) {
+            unmount_device(volume).await?;
         }
         let volumes = self.volumes.clone();
         // Containers decided how much there is to remove.

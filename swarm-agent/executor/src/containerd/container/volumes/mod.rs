@@ -3,5 +3,6 @@
 
 pub(super) mod anonymous;
 pub(super) mod fill;
+pub(super) mod host_mounts;
 pub(crate) mod mounts;
 pub(crate) mod plugin;

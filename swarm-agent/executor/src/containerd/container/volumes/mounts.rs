@@ -3,19 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use swarm_agent_volumes::Kept;
 use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::file_system::{FileSystem, MOUNT_TIMEOUT};
 use swarm_executor_base::sys::time;
 use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::sync::OwnedMutexGuard;
 
-use super::fill::fill;
+use super::host_mounts::{find_subpath, mount_device, prepare_bind, unmount_device};
 use super::plugin::Sources;
-use crate::containerd::container::rootfs::{Mounted, Root};
-use crate::containerd::{Engine, joined};
+use crate::containerd::Engine;
+use crate::containerd::container::rootfs::Mounted;
 use crate::executor::{Container, Status};
 use crate::spec::{ContainerId, uses_volume};
 use crate::{Error, Volume};
@@ -116,12 +117,12 @@ impl Engine {
     ) -> Result<(), Error> {
         let unfilled = self.directories.directory(id).unfilled();
         let image = self.image_to_fill_from(id).await?;
-        blocking(move || {
-            self.secrets.unmount_volumes(id)?;
-            let root = image.as_ref().map(Mounted::root).transpose()?;
-            for (number, mount) in spec.mounts.iter().enumerate() {
-                self.make_mount_source(id, number, mount, root.as_ref(), &sources)?;
-            }
+        self.unmount_own_volumes(id).await?;
+        for (number, mount) in spec.mounts.iter().enumerate() {
+            Box::pin(self.make_mount_source(id, number, mount, image.as_ref(), &sources)).await?;
+        }
+        blocking(|| {
+            drop((image, sources));
             swarm_disk::remove(&unfilled).map_err(Error::file("remove", &unfilled))
         })
     }
@@ -142,21 +143,18 @@ impl Engine {
     }
 
     /// A local volume that is mounted now is filled from `image`, if there is one.
-    fn make_mount_source(
+    async fn make_mount_source(
         &self,
         id: &ContainerId,
         number: usize,
         mount: &Mount,
-        image: Option<&Root>,
+        image: Option<&Mounted>,
         sources: &Sources,
     ) -> Result<(), Error> {
         let wanted = match &mount.kind {
             MountKind::Volume(wanted) => wanted,
-            MountKind::Bind(bind) if bind.create_source && !Path::new(&bind.source).exists() => {
-                let source = &bind.source;
-                return fs::create_dir_all(source).map_err(Error::file("create", source));
-            }
-            MountKind::Bind(_) | MountKind::Tmpfs(_) => return Ok(()),
+            MountKind::Bind(bind) => return prepare_bind(bind).await,
+            MountKind::Tmpfs(_) => return Ok(()),
         };
         if !wanted.driver.is_local() {
             let name = wanted.source.clone();
@@ -165,13 +163,14 @@ impl Engine {
             let bind = |found| self.secrets.mount_subpath(id, number, found);
             return subpath.as_ref().map_or(Ok(()), bind);
         }
-        let volume = self.volume_of(id, number, wanted)?;
-        if volume.needs_mount() {
-            volume.mount()?;
-            image.map_or(Ok(()), |image| fill(&volume, mount, wanted, image))?;
-        }
-        if !wanted.subpath.is_empty() {
-            let found = Root::open(&volume.mountpoint)?.subpath(&wanted.subpath)?;
+        let volume = blocking(|| self.volume_of(id, number, wanted))?;
+        let subpath = if volume.needs_mount() {
+            let image = image.map(Mounted::root).transpose()?;
+            mount_device(volume, mount.clone(), wanted.clone(), image).await?
+        } else {
+            blocking(|| find_subpath(&volume, wanted))?
+        };
+        if let Some(found) = subpath {
             self.secrets.ensure(id)?;
             self.secrets.mount_subpath(id, number, &found)?;
         }
@@ -229,7 +228,12 @@ impl Engine {
             let changed = if self.is_in_use(name, id).await? {
                 Err(Kept::InUse)
             } else {
-                blocking(|| volume.change_options(&wanted.options))
+                let (point, options) = (volume.mountpoint.clone(), wanted.options.clone());
+                let changed = FileSystem::at(&point)
+                    .call(MOUNT_TIMEOUT, move || volume.change_options(&options))
+                    .await;
+                // No container may use the volume before that has ended.
+                changed.map_err(Error::file("change the options of", point))?
             };
             warnings.extend(changed.err().map(|reason| {
                 format!("volume {name} keeps its old options: {reason}; remove the volume on this node, or use another name")
@@ -274,7 +278,7 @@ impl Engine {
             let unmounted = async {
                 match self.volumes.get(name)?.filter(Volume::needs_mount) {
                     Some(volume) if !self.is_in_use(name, id).await? => {
-                        joined(tokio::task::spawn_blocking(move || volume.unmount())).await
+                        unmount_device(volume).await
                     }
                     Some(_) | None => Ok(()),
                 }

@@ -7,22 +7,21 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::select_all;
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use swarm_agent_volumes::plugin::Source;
 use swarm_executor_base::sys::blocking::blocking;
+use swarm_executor_base::sys::file_system::FileSystem;
 use swarm_model::types::{ContainerSpec, Mount, MountKind, VolumeMount};
 use tokio::time::{sleep, timeout};
 
 use crate::containerd::container::record::Record;
-use crate::containerd::container::rootfs::{Mounted, Root};
+use crate::containerd::container::rootfs::Mounted;
 use crate::containerd::container::start::start_failure;
-use crate::containerd::container::volumes::fill::fill;
+use crate::containerd::container::volumes::{fill::fill, host_mounts::find_subpath};
 use crate::containerd::{Engine, cgroup};
 use crate::spec::ContainerId;
 use crate::{Error, Volume};
 
-/// How long a step may take on a file system that still responds to probes.
-const STEP_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long containerd has to notice that the runtime was killed.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const KILL_PERIOD: Duration = Duration::from_millis(200);
@@ -82,12 +81,11 @@ impl Engine {
             let (mount, own) = (mount.clone(), wanted.clone());
             let work = move |volume: &Volume| {
                 root.map_or(Ok(()), |root| fill(volume, &mount, &own, &root))?;
-                let find = || Root::open(&volume.mountpoint)?.subpath(&own.subpath);
-                (!own.subpath.is_empty()).then(find).transpose()
+                find_subpath(volume, &own)
             };
             let watched = Vec::from_iter(Watched::of(wanted, source.path().to_owned()));
-            let working = self.plugin_volumes.work_in(source, work);
-            let subpath = self.unless_frozen(id, &watched, working).await??;
+            let working = source.work_in(work);
+            let subpath = self.unless_interrupted(id, &watched, working).await??;
             sources.insert(number, (source.clone(), subpath));
         }
         blocking(|| drop(image));
@@ -106,9 +104,14 @@ impl Engine {
             .filter_map(|(number, _, it)| Watched::of(it, self.secrets.device_mount(id, number)))
             .collect();
         let mut creating = pin!(creating);
-        let error = match self.unless_frozen(id, &watched, &mut creating).await {
-            Ok(created) => return created,
-            Err(error) => error,
+        let error = tokio::select! {
+            biased;
+            ended = self.unless_interrupted(id, &watched, &mut creating) => match ended {
+                Ok(created) => return created,
+                Err(error) => error,
+            },
+            Some(error) = until_frozen(&watched) => error,
+            Some(error) = self.until_source_frozen(id, &record.setup.spec) => error,
         };
         tracing::warn!(container = %id, %error, "ending the start of a container");
         // If the call were cancelled instead, the runtime would go on without containerd.
@@ -127,7 +130,7 @@ impl Engine {
         Err(start_failure(&error))
     }
 
-    async fn unless_frozen<T>(
+    async fn unless_interrupted<T>(
         &self,
         id: &ContainerId,
         watched: &[Watched<'_>],
@@ -136,20 +139,23 @@ impl Engine {
         let Some(first) = watched.first() else {
             return Ok(step.await);
         };
-        let mut probes = Vec::new();
-        for Watched { plugin, name, path } in watched {
-            probes.push(Box::pin(
-                self.plugin_volumes.until_frozen(plugin, name, path),
-            ));
-        }
         tokio::select! {
-            done = timeout(STEP_TIMEOUT, step) => done.map_err(|_| {
-                first.error(&format!("the start has waited {STEP_TIMEOUT:?} for its file system"))
-            }),
-            (error, ..) = select_all(probes) => Err(error),
+            done = step => Ok(done),
             () = self.interrupted(id) => {
                 Err(first.error("the container was stopped before its file system responded"))
             }
         }
     }
+}
+
+/// `None` at once if nothing is watched.
+async fn until_frozen(watched: &[Watched<'_>]) -> Option<Error> {
+    let mut probes = FuturesUnordered::new();
+    for one in watched {
+        probes.push(async move {
+            let error = FileSystem::named(one.name, &one.path).until_frozen().await;
+            one.error(&error.to_string())
+        });
+    }
+    probes.next().await
 }

@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use swarm_agent_volumes::plugin::{NewVolume, PluginVolumes};
-use swarm_executor_base::sys::{blocking::blocking, random::random_hex};
+use swarm_executor_base::sys::random::random_hex;
 use swarm_model::{
     standalone::ANONYMOUS_VOLUME_LABEL,
     types::{ContainerSpec, MountKind, VolumeDriver, VolumeMount},
@@ -116,7 +116,7 @@ impl Engine {
         }
         let mut mounted = BTreeMap::new();
         // A start during which containerd was lost has left its mounts.
-        blocking(|| self.secrets.unmount_volumes(id))?;
+        self.unmount_own_volumes(id).await?;
         self.plugin_volumes.release(id.as_str()).await;
         for (plugin, name) in wanted {
             let source = tokio::select! {
@@ -198,7 +198,7 @@ impl Engine {
                 || ContainerId::new(holder).is_ok_and(|id| self.is_running_by_history(&id))
         };
         for id in containers.iter().filter(|id| !runs(id.as_str())) {
-            tolerate("unmount a volume", self.secrets.unmount_volumes(id))?;
+            tolerate("unmount a volume", self.unmount_own_volumes(id).await)?;
         }
         self.plugin_volumes.release_leftovers(runs);
         Ok(())
