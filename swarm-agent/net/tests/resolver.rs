@@ -200,6 +200,39 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
     });
 }
 
+#[test]
+fn a_task_may_have_as_many_waiting_queries_as_in_docker() {
+    support::on_a_fresh_host("swnet-q", |run_dir| async move {
+        let directory = NetnsDir::open(run_dir.join("netns")).unwrap();
+        let task = directory.ensure("task").unwrap();
+        Netlink::open_in(&task)
+            .await
+            .unwrap()
+            .set_up("lo")
+            .await
+            .unwrap();
+        let silent = inside(&task, || UdpSocket::bind("127.0.0.1:0").unwrap()).await;
+        // Each query waits three times, so none ends before the last is sent.
+        let servers = Servers::OfTask(vec![silent.local_addr().unwrap(); 3]);
+        let shared = Arc::new(SharedNames::new(NameTable::default()));
+        let resolver = start(directory.find("task").unwrap().unwrap(), shared, servers).await;
+        let flood = move || {
+            silent.set_read_timeout(Some(DEADLINE)).unwrap();
+            let (client, mut buffer) = (socket("127.0.0.1:0"), [0; 512]);
+            for number in 0..1024 {
+                let query = request(&format!("n{number}.test."));
+                client.send_to(&query, RESOLVER).unwrap();
+                while !buffer.starts_with(&query) {
+                    silent.recv(&mut buffer).unwrap();
+                }
+            }
+            query_udp("last.test.").metadata.response_code
+        };
+        assert_eq!(inside(&task, flood).await, ResponseCode::Refused);
+        resolver.stop().await;
+    });
+}
+
 async fn start(namespace: Netns, names: Arc<SharedNames>, servers: Servers) -> Resolver {
     let sockets = Sockets::open(&namespace, None).await.unwrap();
     Resolver::start(sockets, namespace, names, servers)

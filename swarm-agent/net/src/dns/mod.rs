@@ -12,7 +12,9 @@
 //! Queries for the addresses of the swarm's names never leave the host. All other requests are
 //! forwarded as raw bytes, so that unknown record types work, too.
 
+mod client;
 pub mod etc_files;
+mod health;
 mod names;
 mod reply;
 mod server;
@@ -23,7 +25,7 @@ pub use names::{NameTable, Names, NetworkNames, SharedNames};
 pub use reply::{Decision, Transport, decide, refuse};
 pub use server::Resolver;
 pub use sockets::{Descriptors, Sockets};
-pub use upstream::Servers;
+pub use upstream::{Servers, dead_name_servers};
 
 /// Address of the resolver inside a task, as in Docker.
 pub const RESOLVER_ADDRESS: std::net::Ipv4Addr = {

@@ -11,18 +11,19 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::client::{read_frame, write_frame};
 use super::names::Names;
 use super::reply::{Decision, Transport, decide, refuse};
 use super::sockets::Sockets;
-use super::upstream::{Servers, Upstreams, read_frame, write_frame};
+use super::upstream::{Servers, Upstreams};
 use crate::netns::Netns;
 
 /// How long a resolver that hands over waits for upstream servers to reply.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximal number of open connections per task.
 const MAX_CONNECTIONS: usize = 64;
-/// Maximal number of requests per task that wait for upstream servers.
-const MAX_FORWARDS: usize = 128;
+/// Maximal number of requests per task that wait for upstream servers, as in Docker.
+const MAX_FORWARDS: usize = 1024;
 /// A connection without a request for this long is closed (RFC 7766 section 6.2.3).
 const IDLE: Duration = Duration::from_secs(10);
 /// Maximal size of a request in bytes. Ordinary queries are far smaller.

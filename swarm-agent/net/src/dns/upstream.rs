@@ -3,20 +3,19 @@
 //! none from a task that has no route out, or whose policy forbids the outside.
 //!
 //! Follows Docker's rules: at most three servers are queried, with four seconds for each. The next
-//! one is tried if a server does not reply, fails or refuses.
+//! one is tried if a server does not reply, fails or refuses. Unlike in Docker, dead servers come
+//! last (`health`).
 
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::sync::{Arc, LazyLock};
 
 use nix::net::if_::if_nametoindex;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::{OnceCell, Semaphore};
-use tokio::time::timeout;
 
+use super::client::Client;
+use super::health::Health;
 use super::reply::Transport;
 use super::{DNS_PORT, RESOLVER_ADDRESS};
 use crate::dns::etc_files::ResolvConf;
@@ -24,11 +23,11 @@ use crate::netlink::Netlink;
 use crate::netns::Netns;
 
 const MAX_SERVERS: usize = 3;
-const SERVER_TIMEOUT: Duration = Duration::from_secs(4);
-/// Maximal number of concurrent requests of all tasks. Further ones are refused, so that a flood
-/// cannot use up the host's ports, of which Linux has 28,000. Each task has a limit of its own
-/// (`server`), which keeps a few of them from using up this one.
+/// The size of each pool of concurrent requests. Further ones fail, so that a flood cannot use up
+/// the host's ports, of which Linux has 28,000.
 const MAX_PENDING: usize = 8192;
+/// A task's quota in the pool [`PENDING`].
+const QUOTA: usize = 128;
 /// The response codes after which Docker tries the next server.
 const SERVFAIL: u8 = 2;
 const REFUSED: u8 = 5;
@@ -53,13 +52,24 @@ pub enum Servers {
 pub(super) struct Upstreams {
     servers: Servers,
     /// The task's namespace; `None`: that of this process.
-    task: Option<Netns>,
+    task: Option<Arc<Netns>>,
+    health: Arc<Health>,
+    quota: Semaphore,
     /// For the task's routes, from the first query to a server of the host on.
     netlink: OnceCell<Netlink>,
 }
 
 /// The requests of all tasks that wait for a server.
 static PENDING: Semaphore = Semaphore::const_new(MAX_PENDING);
+/// The requests beyond their tasks' quotas. A few busy tasks can use up only this pool.
+static OVERFLOW: Semaphore = Semaphore::const_new(MAX_PENDING);
+/// The health of the host's servers. That of `--dns` servers depends on a task's routes and policy.
+static HOST_HEALTH: LazyLock<Arc<Health>> = LazyLock::new(Arc::default);
+
+/// The host's name servers that have failed a task's query, and reply to no probe.
+pub fn dead_name_servers() -> Vec<IpAddr> {
+    HOST_HEALTH.dead().iter().map(SocketAddr::ip).collect()
+}
 
 impl Servers {
     /// The first three, in order. The file is read each time, which costs less than the socket.
@@ -110,8 +120,13 @@ impl Upstreams {
     /// For the task in this namespace.
     pub(super) fn new(servers: Servers, task: Netns) -> Self {
         Self {
+            health: match servers {
+                Servers::OfHost(_) => Arc::clone(&HOST_HEALTH),
+                Servers::OfTask(_) => Arc::default(),
+            },
             servers,
-            task: Some(task),
+            task: Some(Arc::new(task)),
+            quota: Semaphore::new(QUOTA),
             netlink: OnceCell::new(),
         }
     }
@@ -144,84 +159,32 @@ impl Upstreams {
 
     /// Queries the servers in turn. `None` if none of them replies.
     pub(super) async fn query(&self, request: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let _permit = PENDING.try_acquire().ok()?;
+        let quota = self.quota.try_acquire();
+        let pool = if quota.is_ok() { &PENDING } else { &OVERFLOW };
+        let _permit = pool.try_acquire().ok()?;
         let mut refusal = None;
-        for server in &self.servers.addresses() {
+        let client = Client(self.task.clone().filter(|_| !self.are_of_host()));
+        for (server, limit) in self.health.attempts(self.servers.addresses()) {
             if !self.is_routed(server.ip()).await {
                 continue;
             }
-            let exchange = async {
-                match transport {
-                    Transport::Udp => self.query_udp(*server, request).await,
-                    Transport::Tcp => self.query_tcp(*server, request).await,
+            match client.query(server, request, transport, limit).await {
+                Ok(reply) => {
+                    self.health.clear(server);
+                    if !is_refusal(&reply) {
+                        return Some(reply);
+                    }
+                    refusal = Some(reply);
                 }
-            };
-            match timeout(SERVER_TIMEOUT, exchange).await {
-                Ok(Ok(reply)) if !is_refusal(&reply) => return Some(reply),
-                Ok(Ok(reply)) => refusal = Some(reply),
-                Ok(Err(error)) => tracing::debug!(%server, %error, "an upstream DNS server failed"),
-                Err(_) => tracing::debug!(%server, "an upstream DNS server timed out"),
+                Err(error) => {
+                    tracing::debug!(%server, %error, "an upstream DNS server failed");
+                    let servers = self.servers.clone();
+                    let is_configured = move || servers.addresses().contains(&server);
+                    self.health.suspect(server, client.clone(), is_configured);
+                }
             }
         }
         refusal
-    }
-
-    /// Opens a socket where the servers are queried from.
-    async fn open<T: Send + 'static>(
-        &self,
-        open: impl FnOnce() -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let Some(from) = self.task.as_ref().filter(|_| !self.are_of_host()) else {
-            return open();
-        };
-        let runtime = tokio::runtime::Handle::current();
-        let opened = from.run_in_async(move || {
-            let _entered = runtime.enter();
-            open()
-        });
-        opened.await.map_err(io::Error::other)?
-    }
-
-    /// Sends a request over UDP. The connected socket has a new port and accepts datagrams only
-    /// from this server, and the identifier must match, too. An attacker who cannot see the request
-    /// would have to guess both.
-    async fn query_udp(&self, server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
-        let any: IpAddr = match server {
-            SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-            SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-        };
-        let bind = move || {
-            let socket = std::net::UdpSocket::bind((any, 0))?;
-            socket.set_nonblocking(true)?;
-            UdpSocket::from_std(socket)
-        };
-        let socket = self.open(bind).await?;
-        socket.connect(server).await?;
-        socket.send(request).await?;
-        loop {
-            // Thousands of requests may wait here, none of them with a buffer.
-            socket.readable().await?;
-            let mut reply = Vec::with_capacity(usize::from(u16::MAX));
-            match socket.try_recv_buf(&mut reply) {
-                Ok(_) if reply.len() >= 12 && reply.get(..2) == request.get(..2) => {
-                    reply.shrink_to_fit();
-                    return Ok(reply);
-                }
-                Ok(_) => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    async fn query_tcp(&self, server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
-        let new = move || match server {
-            SocketAddr::V4(_) => TcpSocket::new_v4(),
-            SocketAddr::V6(_) => TcpSocket::new_v6(),
-        };
-        let mut stream = self.open(new).await?.connect(server).await?;
-        write_frame(&mut stream, request).await?;
-        read_frame(&mut stream).await
     }
 }
 
@@ -231,26 +194,113 @@ fn is_refusal(reply: &[u8]) -> bool {
         .is_some_and(|flags| matches!(flags & 0x0f, SERVFAIL | REFUSED))
 }
 
-/// Reads one message with its two-byte length (RFC 1035 section 4.2.2).
-pub(super) async fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
-    let length = stream.read_u16().await?;
-    let mut message = vec![0; usize::from(length)];
-    stream.read_exact(&mut message).await?;
-    Ok(message)
-}
-
-/// Writes one message with its two-byte length in one segment.
-pub(super) async fn write_frame(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
-    let length = u16::try_from(message.len()).map_err(io::Error::other)?;
-    let mut frame = Vec::with_capacity(message.len() + 2);
-    frame.extend(length.to_be_bytes());
-    frame.extend(message);
-    stream.write_all(&frame).await
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use tokio::{
+        net::UdpSocket,
+        sync::watch,
+        time::{interval, timeout},
+    };
+
     use super::*;
+
+    const SHORT: Duration = Duration::from_millis(400);
+    const DEADLINE: Duration = Duration::from_secs(20);
+    /// Requests for names in two zones.
+    const INTERNAL: &[u8] = &[1; 12];
+    const BROKEN: &[u8] = &[4; 12];
+
+    /// Selects the requests that a server replies to.
+    type Filter = fn(&[u8]) -> bool;
+
+    fn upstreams(servers: Vec<SocketAddr>, limit: Duration) -> Upstreams {
+        Upstreams {
+            servers: Servers::OfTask(servers),
+            task: None,
+            health: Arc::new(Health::with_timeout(limit)),
+            quota: Semaphore::new(QUOTA),
+            netlink: OnceCell::new(),
+        }
+    }
+
+    /// A server that returns requests with its number appended.
+    async fn server(number: u8, filter: Filter) -> (SocketAddr, watch::Sender<Filter>) {
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let (address, (sender, filter)) = (socket.local_addr().unwrap(), watch::channel(filter));
+        tokio::spawn(async move {
+            let mut request = [0; 512];
+            while let Ok((length, client)) = socket.recv_from(&mut request).await {
+                if filter.borrow()(&request[..length]) {
+                    request[length] = number;
+                    socket.send_to(&request[..=length], client).await.unwrap();
+                }
+            }
+        });
+        (address, sender)
+    }
+
+    /// The number of the server whose reply is returned.
+    async fn replier(upstreams: &Upstreams, request: &[u8]) -> u8 {
+        upstreams.query(request, Transport::Udp).await.unwrap()[request.len()]
+    }
+
+    async fn until(condition: impl AsyncFn() -> bool) {
+        let mut polls = interval(Duration::from_millis(10));
+        let wait = async {
+            while !condition().await {
+                polls.tick().await;
+            }
+        };
+        timeout(DEADLINE, wait).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_dead_server_comes_last_until_it_replies_to_a_probe_or_for_its_own_zone() {
+        let ((first, filter), (second, _)) =
+            (server(1, |_| false).await, server(2, |_| true).await);
+        let both = upstreams(vec![first, second], SHORT);
+        let is_last =
+            async || both.health.attempts(vec![first, second]) == [(second, SHORT), (first, SHORT)];
+        assert_eq!(replier(&both, INTERNAL).await, 2);
+        until(is_last).await;
+        assert_eq!(both.health.dead(), [first]);
+        filter.send_replace(|request| hickory_proto::op::Message::from_vec(request).is_ok());
+        until(async || both.health.dead().is_empty()).await;
+
+        filter.send_replace(|request| request == INTERNAL);
+        assert_eq!(replier(&both, BROKEN).await, 2);
+        until(is_last).await;
+        until(async || replier(&both, INTERNAL).await == 1).await;
+        assert_eq!(both.health.dead(), []);
+    }
+
+    #[tokio::test]
+    async fn a_server_with_one_silent_zone_keeps_its_turn() {
+        let ((first, _), (second, _)) = (
+            server(1, |it| it != BROKEN).await,
+            server(2, |_| true).await,
+        );
+        let both = upstreams(vec![first, second], SHORT);
+        for _ in 0..3 {
+            assert_eq!(replier(&both, BROKEN).await, 2);
+            assert_eq!(both.health.dead(), []);
+        }
+        assert_eq!(replier(&both, INTERNAL).await, 1);
+    }
+
+    #[tokio::test]
+    async fn a_closed_port_costs_no_timeout() {
+        // A connected socket keeps its port, and the kernel refuses all other senders.
+        let (closed, (second, _)) = (
+            UdpSocket::bind("127.0.0.1:0").await.unwrap(),
+            server(2, |_| true).await,
+        );
+        closed.connect(second).await.unwrap();
+        let both = upstreams(vec![closed.local_addr().unwrap(), second], 2 * DEADLINE);
+        assert_eq!(timeout(DEADLINE, replier(&both, INTERNAL)).await, Ok(2));
+    }
 
     #[test]
     fn the_next_server_is_tried_only_after_a_failure_or_refusal() {
@@ -305,17 +355,12 @@ mod tests {
         }
     }
 
-    /// Some tasks of a node look up names whose servers never reply. Each task may have 128 such
-    /// queries.
+    /// Some tasks of a node look up names whose servers never reply.
     #[tokio::test]
     async fn a_thousand_queries_without_a_reply_block_no_other_query() {
         const SILENT: &[u8] = &[0; 12];
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let upstreams = std::sync::Arc::new(Upstreams {
-            servers: Servers::OfTask(vec![server.local_addr().unwrap()]),
-            task: None,
-            netlink: OnceCell::new(),
-        });
+        let upstreams = Arc::new(upstreams(vec![server.local_addr().unwrap()], DEADLINE));
         let silent = (0..1500).map(|_| {
             let upstreams = upstreams.clone();
             tokio::spawn(async move { upstreams.query(SILENT, Transport::Udp).await })
