@@ -50,6 +50,7 @@ kinds! {
     UserExpires "user-expires" "swarm-manager user renew {}   # or `user rm {}`"
     Path "path" "swarm-manager network test"
     CutOff "cut-off" "swarm-manager network test"
+    NameServer "name-server" "cat /etc/resolv.conf   # on {}; then repair or replace that server"
     IngressAddress "ingress-address" "swarm-manager node ls"
     SubnetOverlap "subnet-overlap" "swarm-manager network ls"
     MissingReplicas "missing-replicas" "swarm-manager service ps --no-trunc {}"

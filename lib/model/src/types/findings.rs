@@ -25,6 +25,8 @@ pub struct HostFindings {
     pub clock_skew_secs: i64,
     /// The peers whose WireGuard tunnel completes no handshake.
     pub silent_tunnels: Vec<NodeId>,
+    /// The host's name servers that reply neither to tasks nor to probes.
+    pub dead_name_servers: Vec<core::net::IpAddr>,
     /// The node's part in each ingress address.
     pub ingress: Vec<super::AddressReport>,
     /// The host's routes, as [`crate::host_routes::summarise`] leaves them.

@@ -182,6 +182,7 @@ fn check_host(
             let disks = spawn_blocking(move || full_disks(&directories)).await;
             findings.update(|found| {
                 found.disks = disks.unwrap_or_default();
+                found.dead_name_servers = swarm_agent_net::dns::dead_name_servers();
                 found.certificate_expires =
                     overdue_certificate(identity.this_node().validity(), now());
             });

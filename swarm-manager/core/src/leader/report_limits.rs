@@ -72,6 +72,7 @@ fn findings(found: &mut HostFindings) {
     shorten_conditions(&mut found.conditions);
     found.paths.truncate(HostFindings::MAX);
     found.silent_tunnels.truncate(HostFindings::MAX);
+    found.dead_name_servers.truncate(HostFindings::MAX);
     found.denials.truncate(HostFindings::MAX);
     found.disks.truncate(HostFindings::MAX);
     found.ingress.truncate(HostFindings::MAX);

@@ -7,6 +7,7 @@ mod duplicates;
 mod expiries;
 mod ingress_address;
 mod members;
+mod name_servers;
 mod networks;
 mod nodes;
 mod paths;
@@ -60,6 +61,7 @@ pub fn findings(store: &Store, seen: &Observations, now: Timestamp) -> Findings 
     all.extend(seen.nodes.iter().flat_map(|it| nodes::problems(it, now)));
     all.extend(duplicates::problems(seen));
     all.extend(clocks::problems(&seen.nodes, now));
+    all.extend(seen.nodes.iter().filter_map(name_servers::problem));
     all.extend(paths.problems(store));
     all.extend(paths::of_network_test(store, &seen.network_test, now));
     all.extend(nodes::denials(store, &seen.nodes));

@@ -296,6 +296,8 @@ const OF_NODES: &[Row] = &[
         |it| for node in 1..3 { it.reported(node).clock_skew_secs = 0; }),
     (ProblemKind::DuplicateNode, "the one at 192.0.2.9 has a copy",
         |it| it.seen.duplicates = [(id("n2"), [192, 0, 2, 9].into())].into(), |it| it.seen.duplicates.clear()),
+    (ProblemKind::NameServer, "n1: a name server is dead: DNS queries to 192.0.2.53 get no reply",
+        |it| it.reported(0).dead_name_servers = vec![[192, 0, 2, 53].into()], |it| it.reported(0).dead_name_servers.clear()),
     (Split, "n2: the swarm is split", |it| it.seen.rivals = vec![id("n2")], |it| it.seen.rivals.clear()),
     // A path to a node that is down is no second problem.
     (NodeDown, "n2: the node is down",
