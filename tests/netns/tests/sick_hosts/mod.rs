@@ -2,7 +2,9 @@
 //! [`Site::diagnose`] unless that heals by itself, ends the fault, and calls [`Site::until_healed`].
 
 mod health;
+mod name_servers;
 mod saturated;
 mod site;
+mod slow_disks;
 
 use site::Site;
