@@ -69,6 +69,8 @@ pub(crate) struct Host {
     process: Mutex<Option<Arc<Process>>>,
     starts_at: Mutex<Duration>,
     powered: AtomicBool,
+    /// When it was last switched off, which stands for its boot's identifier.
+    booted: Mutex<Duration>,
     /// The agent is dead until then. Its containers go on.
     agent_starts_at: Mutex<Duration>,
     /// The manager is suspended until then.
@@ -98,6 +100,7 @@ impl Host {
             process: Mutex::default(),
             starts_at: Mutex::default(),
             powered: AtomicBool::new(true),
+            booted: Mutex::default(),
             agent_starts_at: Mutex::default(),
             thaws_at: Mutex::default(),
             skew,
@@ -262,6 +265,7 @@ impl Cluster {
         let host = self.host(host);
         host.powered.store(on, Ordering::Relaxed);
         if !on {
+            *lock(&host.booted) = elapsed();
             host.disk.crash();
             lock(&host.worker).power_loss(host.now());
         }

@@ -14,6 +14,7 @@ use swarm_manager_replica::drive::{Event, Registration};
 use swarm_model::{
     assignments::{Assignment, Assignments, Delta, Held, Resume},
     backoff::Backoff,
+    error::Reason,
     id::{NodeId, TaskId},
     types::{NodeDescription, Platform, Resources, TaskStatus},
     volumes::VolumeReport,
@@ -95,7 +96,15 @@ impl Process {
             relay,
             reply,
         });
-        registered.await.ok()?;
+        let refusal = registered.await.err();
+        if refusal
+            .as_ref()
+            .is_some_and(|it| it.reason == Some(Reason::DuplicateNode))
+        {
+            let violation = format!("host {} is taken for its own duplicate", host.id);
+            lock(&self.cluster.history.inner).record_verdict(Err(violation));
+        }
+        refusal.is_none().then_some(())?;
         let session = Session {
             id: id.clone(),
             cursor: Cursor::new(resume),
@@ -223,6 +232,7 @@ impl Process {
 fn describe(host: &Host) -> NodeDescription {
     NodeDescription {
         hostname: format!("host{}", host.id),
+        boot_id: format!("{:?}", *lock(&host.booted)),
         platform: Platform {
             architecture: "x86_64".to_owned(),
             os: "linux".to_owned(),

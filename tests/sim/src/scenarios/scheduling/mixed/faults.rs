@@ -43,6 +43,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
             0..3 => nemesis::isolate(&cluster, host, lasts),
             3 => nemesis::power_off(&cluster, host, lasts),
             4 => nemesis::kill_agent(&cluster, host, lasts),
+            5 if env.chance(500) => super::clones::boot(&cluster, host, lasts).await,
             5 => nemesis::kill(&cluster, cluster.leader().map_or(host, |it| it.host)),
             6 => {
                 env.trace(format_args!("FAULT slow link of host {host}"));

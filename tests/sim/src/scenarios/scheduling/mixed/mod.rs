@@ -1,6 +1,7 @@
 //! All features together, with default settings: an operator draws from all commands, under short
 //! and long outages and slow links. The invariants are those of [`crate::invariants::promises`].
 
+mod clones;
 mod commands;
 mod faults;
 mod ordinary;
