@@ -48,6 +48,10 @@ pub trait ImageStore: Send + Sync {
         manifest_digest: &str,
         source: &dyn BlobSource,
     ) -> Result<Image, Error>;
+    /// The last failure of a pull that goes on trying.
+    fn pull_failure(&self, _request: &PullRequest) -> Option<PullFailure> {
+        None
+    }
     /// What all pulls do from now on.
     fn pulling(&self) -> BoxStream<'static, PullProgress>;
 

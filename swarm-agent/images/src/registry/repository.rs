@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use swarm_executor_base::PullFailure;
 use swarm_model::image_reference::ImageReference;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 
 use super::manifest::{Descriptor, Manifest};
 use super::retry::{Attempts, Fault, Retry};
@@ -28,6 +28,7 @@ pub struct Repository {
     servers: Vec<(Endpoint, OnceCell<Session>)>,
     /// The server of the last success. Those before it have failed and are not waited for again.
     current: AtomicUsize,
+    last_failure: watch::Sender<Option<PullFailure>>,
 }
 
 impl Repository {
@@ -71,7 +72,18 @@ impl Repository {
             credentials: credentials.cloned(),
             servers: servers.map(|server| (server, OnceCell::new())).collect(),
             current: AtomicUsize::new(0),
+            last_failure: watch::Sender::new(None),
         }
+    }
+
+    /// The failure after which a request is being repeated, unless there was progress since.
+    pub fn last_failure(&self) -> Option<PullFailure> {
+        self.last_failure.borrow().clone()
+    }
+
+    /// Notes that a request has succeeded, or that more of a layer has arrived.
+    pub fn note_progress(&self) {
+        self.last_failure.send_replace(None);
     }
 
     pub(super) async fn log_in(&self) -> Result<(), PullFailure> {
@@ -120,6 +132,7 @@ impl Repository {
                 return Err(failure);
             };
             tracing::info!(repository = self.path, %failure, ?pause, "retrying a request");
+            self.last_failure.send_replace(Some(failure));
             tokio::time::sleep(pause).await;
         }
     }
@@ -138,6 +151,7 @@ impl Repository {
             };
             let Fault { failure, retry } = match result {
                 Ok(value) => {
+                    self.note_progress();
                     self.current.store(index, Ordering::Relaxed);
                     return Ok(value);
                 }

@@ -1,7 +1,7 @@
 //! Gets the image of a task from its registry or from another node, and from the other of the two
 //! if the first fails. A copy is stored under its digest, so that it changes no tag of this node.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
 use async_trait::async_trait;
 use futures::{StreamExt as _, TryStreamExt as _, future::ready};
@@ -13,12 +13,12 @@ use swarm_model::{
     agent_call::{CallFailure, ImageInfo, ReplyItem},
     error::ControlError,
     id::NodeId,
-    types::{LocalImage, Task},
+    types::{Condition, LocalImage, Task},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use super::StepError;
+use super::{StepError, Steps};
 use crate::worker::{WorkerContext, spec::pull_request};
 
 /// How often all nodes are asked for a local image. They need a moment to reconnect after a change
@@ -28,6 +28,9 @@ const ROUND_PAUSE: Duration = Duration::from_secs(2);
 /// The second attempt resumes a broken transfer, or starts anew if the first has continued the
 /// wrong bytes of another source.
 const ATTEMPTS_PER_SOURCE: u32 = 2;
+
+/// The time between two looks at the last failure of a pull.
+const FAILURE_POLL: Duration = Duration::from_secs(2);
 
 /// An image that is in this node's store.
 pub(super) struct Obtained {
@@ -52,6 +55,18 @@ pub(super) struct TaskImage<'a> {
 }
 
 impl TaskImage<'_> {
+    /// Like [`Self::obtain`], and notes the failures after which the pull tries again.
+    pub(super) async fn obtain_as_step(&self, steps: &Steps) -> Result<Obtained, StepError> {
+        let mut obtaining = pin!(self.obtain());
+        loop {
+            if let Ok(obtained) = timeout(FAILURE_POLL, &mut obtaining).await {
+                return obtained;
+            }
+            let failure = self.host.executor.pull_failure(&pull_request(self.task));
+            steps.note_error(failure.map(|it| Condition::other(it.to_string())));
+        }
+    }
+
     pub(super) async fn obtain(&self) -> Result<Obtained, StepError> {
         let request = pull_request(self.task);
         let name = ImageReference::parse(&request.image).map_err(ExecutorError::from)?;

@@ -197,7 +197,7 @@ impl Runner {
         let host_access = HostAccess::granted(task, &host.description);
         let host_access = host_access.map_err(StepError::Device)?;
         self.enter(Step::Image);
-        let image = TaskImage { host, task }.obtain().await?;
+        let image = TaskImage { host, task }.obtain_as_step(&self.steps).await?;
         self.pull_warning = image.warning;
         self.enter(Step::Volumes);
         let admitted = host.volumes.admit(task).await;

@@ -55,6 +55,10 @@ impl ImageStore for ContainerdExecutor {
         engine.pull_from(reference, manifest_digest, source).await
     }
 
+    fn pull_failure(&self, request: &PullRequest) -> Option<crate::PullFailure> {
+        self.engine.pulls.last_failure(&request.image)
+    }
+
     fn pulling(&self) -> BoxStream<'static, PullProgress> {
         let steps = BroadcastStream::new(self.engine.pulling.subscribe());
         // A slow listener misses some steps.

@@ -2,11 +2,12 @@
 //! outcome: the tasks of one service often start together.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
+use swarm_agent_images::registry::Repository;
 
 use super::Purpose;
 use crate::spec::{PullRequest, RegistryCredentials};
@@ -22,6 +23,8 @@ type Key = (PullRequest, Purpose);
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {
     running: Mutex<Vec<(Key, WeakShared<Pull>)>>,
+    /// The clients of the running pulls, by the requested image.
+    clients: Mutex<Vec<(String, Weak<Repository>)>>,
     /// By registry: its last failure, and when that was.
     outages: Mutex<BTreeMap<String, (Instant, PullFailure)>>,
     /// By repository: those of the last task that had any. They are only in memory.
@@ -29,6 +32,19 @@ pub(crate) struct Pulls {
 }
 
 impl Pulls {
+    /// Has [`Self::last_failure`] ask this client while it exists.
+    pub(super) fn observe(&self, image: &str, client: &Arc<Repository>) {
+        let mut all = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|(_, client)| client.strong_count() > 0);
+        all.push((image.to_owned(), Arc::downgrade(client)));
+    }
+
+    pub(crate) fn last_failure(&self, image: &str) -> Option<PullFailure> {
+        let all = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut own = all.iter().filter(|(other, _)| other == image);
+        own.find_map(|(_, client)| client.upgrade()?.last_failure())
+    }
+
     /// Keeps a task's credentials, with which the garbage collector asks for the task's image.
     pub(super) fn remember(&self, image: &ImageReference, credentials: &RegistryCredentials) {
         let mut all = self

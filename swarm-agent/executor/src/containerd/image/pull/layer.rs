@@ -68,6 +68,9 @@ impl Download<'_> {
             }
             furthest.fetch_max(done_bytes, Ordering::Relaxed);
             if done_bytes / REPORT_BYTES > reports {
+                if let Source::Registry { repository, .. } = self.source {
+                    repository.note_progress();
+                }
                 let step = PullStep::Downloading {
                     done_bytes,
                     total_bytes,

@@ -194,6 +194,7 @@ impl Engine {
     ) -> Result<Image, PullFailure> {
         let repository = Repository::new(&self.config.registries, image, request.auth.as_ref())?;
         let repository = Arc::new(repository);
+        self.pulls.observe(&request.image, &repository);
         let digest = match image.digest() {
             Some(digest) => Some(digest.to_owned()),
             None => self.look_up(&repository, image, has_copy).await?,
