@@ -3,6 +3,7 @@
 
 use swarm_executor_base::{Error, PullFailure};
 use swarm_model::image_reference::ImageReference;
+use tokio::time::timeout;
 
 use super::manifest::{Content, Manifest, version};
 use super::platform::Platform;
@@ -30,8 +31,20 @@ pub async fn resolve_image(
     let reference = ImageReference::parse(&request.image)?;
     let resolve = async {
         let repository = Repository::new(registries, &reference, request.auth.as_ref())?;
-        let manifest = repository.manifest(version(&reference)).await?;
-        let platforms = platforms(&repository, &manifest).await?;
+        let requests = async {
+            let manifest = repository.manifest(version(&reference)).await?;
+            Ok::<_, PullFailure>((platforms(&repository, &manifest).await?, manifest))
+        };
+        let limit = registries.timeouts.resolve;
+        let late = |_| {
+            repository
+                .last_failure()
+                .unwrap_or_else(|| PullFailure::Unavailable {
+                    registry: reference.domain().to_owned(),
+                    reason: format!("no manifest within {limit:?}"),
+                })
+        };
+        let (platforms, manifest) = timeout(limit, requests).await.map_err(late)??;
         Ok(ResolvedImage {
             media_type: manifest.media_type,
             size_bytes: manifest.bytes.len() as u64,
@@ -68,4 +81,22 @@ async fn platforms(
     };
     let pairs = platforms.into_iter();
     Ok(pairs.map(|found| (found.os, found.architecture)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{net::TcpListener, time::Duration};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn resolving_a_tag_ends_at_its_deadline() {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let image = format!("{}/app:1", silent.local_addr().unwrap());
+        let mut registries = Registries::default();
+        registries.timeouts.resolve = Duration::from_millis(50);
+        let resolved = resolve_image(&PullRequest { image, auth: None }, &registries).await;
+        let error = resolved.unwrap_err().to_string();
+        assert!(error.contains("no manifest within 50ms"), "{error}");
+    }
 }

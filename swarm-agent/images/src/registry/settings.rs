@@ -58,6 +58,8 @@ pub struct RegistryTimeouts {
     pub with_copy: Duration,
     /// The same while the registry is known to be down.
     pub during_outage: Duration,
+    /// For pinning a tag to its digest, with all retries. A client waits for it, and can do without.
+    pub resolve: Duration,
 }
 
 impl Default for RegistryTimeouts {
@@ -68,6 +70,7 @@ impl Default for RegistryTimeouts {
             backoff: Duration::from_secs(1),
             with_copy: Duration::from_mins(1),
             during_outage: Duration::from_secs(2),
+            resolve: Duration::from_secs(30),
         }
     }
 }
