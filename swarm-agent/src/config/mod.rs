@@ -378,6 +378,9 @@ impl Options {
             insecure: [self.insecure_registries.clone(), usual.insecure].concat(),
             mirrors: self.registry_mirrors.clone(),
             certs_dirs: self.registry_certs_dirs.clone(),
+            docker_config: std::env::var_os("DOCKER_CONFIG")
+                .filter(|it| !it.is_empty())
+                .map(PathBuf::from),
             proxies: Proxies::from_variables(|name| std::env::var(name).ok()),
             ..usual
         }

@@ -7,10 +7,12 @@
 //! | `session`, `auth` | one server: its scheme, its tokens, its manifests and blobs |
 //! | `repository`, `retry` | mirrors, then the registry; repetition after transient failures |
 //! | `manifest`, `platform` | the documents, and this machine's entry of an index |
+//! | `credential_helper` | the node's own credentials |
 //! | `push` | uploads |
 //! | `resolve`, `login`, `query` | the Engine API's queries that store nothing |
 
 mod auth;
+mod credential_helper;
 mod login;
 mod manifest;
 mod platform;
@@ -24,6 +26,7 @@ mod settings;
 mod tls;
 mod transport;
 
+pub use self::credential_helper::credentials_after;
 pub use self::login::log_in;
 pub use self::manifest::{
     Content, Descriptor, ImageManifest, MAX_BYTES, Manifest, is_digest, is_index, verify, version,

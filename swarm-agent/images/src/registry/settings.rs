@@ -24,6 +24,8 @@ pub struct Registries {
     pub mirrors: Vec<Mirror>,
     /// Each may have a directory `HOST[:PORT]` with that server's CAs and client certificates.
     pub certs_dirs: Vec<PathBuf>,
+    /// The directory whose `config.json` names the node's credential helpers.
+    pub docker_config: Option<PathBuf>,
     pub proxies: Proxies,
     pub timeouts: RegistryTimeouts,
 }
@@ -38,6 +40,7 @@ impl Default for Registries {
             insecure: loopback.map(InsecureRegistry::Subnet).into(),
             mirrors: Vec::new(),
             certs_dirs: Vec::new(),
+            docker_config: None,
             proxies: Proxies::default(),
             timeouts: RegistryTimeouts::default(),
         }

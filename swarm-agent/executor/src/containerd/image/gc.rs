@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
 use swarm_agent_images::image::retention::{DiskUse, ImageUse};
-use swarm_agent_images::registry::Repository;
+use swarm_agent_images::registry::{Repository, credentials_after};
 use swarm_executor_base::sys::time;
 use tokio::time::timeout;
 
 use super::records::{is_dangling, last_used};
 use crate::containerd::Engine;
-use crate::{Error, Event, Image, ImageReference, PullFailure, Timestamp};
+use crate::{Error, Event, Image, ImageReference, PullFailure, RegistryCredentials, Timestamp};
 
 const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
@@ -93,7 +93,22 @@ impl Engine {
         name: &ImageReference,
         digest: &str,
     ) -> Result<(), PullFailure> {
-        let credentials = self.pulls.credentials(name);
+        let Err(failure) = self
+            .ask_as(self.pulls.credentials(name), name, digest)
+            .await
+        else {
+            return Ok(());
+        };
+        let own = credentials_after(failure, name.domain(), &self.config.registries).await?;
+        self.ask_as(Some(own), name, digest).await
+    }
+
+    async fn ask_as(
+        &self,
+        credentials: Option<RegistryCredentials>,
+        name: &ImageReference,
+        digest: &str,
+    ) -> Result<(), PullFailure> {
         let repository = Repository::new(&self.config.registries, name, credentials.as_ref())?;
         for version in [digest].into_iter().chain(name.tag()) {
             // HEAD does not count against Docker Hub's rate limit, but not every server has it.

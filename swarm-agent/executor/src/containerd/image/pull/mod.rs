@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use self::download::Download;
 pub(crate) use self::in_flight::Pulls;
 use swarm_agent_images::image::lookup::whole_id;
-use swarm_agent_images::registry::{Manifest, Repository, Search, version};
+use swarm_agent_images::registry::{Manifest, Repository, Search, credentials_after, version};
 
 use self::source::Source;
 use super::lease::Lease;
@@ -123,10 +123,23 @@ impl Engine {
             Some(image) if reference.digest().is_some() => return Ok(PullOutcome::Present(image)),
             copy => copy.filter(|_| is_task),
         };
-        let failure = match self
-            .fetch(request, &reference, platform, copy.is_some())
-            .await
-        {
+        let fetching = async {
+            let failure = match self
+                .fetch(request, &reference, platform, copy.is_some())
+                .await
+            {
+                Err(failure) if is_task => failure,
+                fetched => return fetched,
+            };
+            let own = credentials_after(failure, reference.domain(), &self.config.registries);
+            let request = PullRequest {
+                auth: Some(own.await?),
+                image: request.image.clone(),
+            };
+            self.fetch(&request, &reference, platform, copy.is_some())
+                .await
+        };
+        let failure = match fetching.await {
             Ok(image) => return Ok(PullOutcome::Pulled(image)),
             Err(failure) => failure,
         };
