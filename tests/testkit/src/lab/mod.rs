@@ -23,6 +23,7 @@ mod image;
 mod network;
 mod provider;
 mod registry;
+mod registry_proxy;
 mod teardown;
 
 use std::{
@@ -40,6 +41,7 @@ pub use self::{
     image::{Layer, Start, busybox, copy_with_libraries, find_binary, write_script},
     network::ipv6_of,
     provider::Shape,
+    registry_proxy::{RegistryFault, RegistryProxy},
 };
 use crate::netns::{self, Netns};
 
