@@ -5,6 +5,7 @@ mod clocks;
 mod clones;
 mod health;
 mod name_servers;
+mod registry;
 mod saturated;
 mod site;
 mod slow_disks;
