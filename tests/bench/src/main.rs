@@ -30,7 +30,7 @@ use crate::{
         objects::Object,
         overlay, probes, programs,
     },
-    services::{conntrack, convergence, import, lost_host, no_loss, plan, volume_move},
+    services::{conntrack, convergence, import, lost_host, no_loss, plan, update_gap, volume_move},
 };
 
 #[derive(Debug, Parser)]
@@ -123,6 +123,8 @@ enum Name {
     Volume,
     /// The move of an ingress address, and the freeze and promotion of a standby copy
     LostHost,
+    /// The gap of a stop-first update, with a slow pull and without
+    UpdateGap,
     /// One endpoint's change on an agent with 10,000 services, beside one with 10
     Plan,
     /// The agents' CPU time for a change after a flood of flows, beside none
@@ -216,6 +218,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             &import::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::LostHost => report("lost-host", &lost_host::measure(agent, manager, rounds)?),
+        Name::UpdateGap => report("update-gap", &update_gap::measure(agent, manager, rounds)?),
         Name::Volume => report("volume", &volume_move::measure(agent, manager, rounds)?),
         Name::Plan => report("plan", &plan::measure(agent, manager, rounds)?),
         Name::Conntrack => report("conntrack", &conntrack::measure(agent, manager, rounds)?),

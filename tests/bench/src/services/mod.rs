@@ -8,4 +8,5 @@ pub(crate) mod import;
 pub(crate) mod lost_host;
 pub(crate) mod no_loss;
 pub(crate) mod plan;
+pub(crate) mod update_gap;
 pub(crate) mod volume_move;
