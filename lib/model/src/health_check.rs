@@ -123,6 +123,8 @@ pub struct Health {
     pub failing_streak: u32,
     /// The last probes, oldest first.
     pub log: Vec<Probe>,
+    /// The reason for which probes cannot be run. The status is then the last known one.
+    pub unknown: Option<String>,
 }
 
 impl Health {
@@ -150,6 +152,7 @@ impl Health {
 
     /// Takes the result of a probe into account.
     pub fn record(&mut self, plan: &HealthPlan, started_at: Timestamp, probe: Probe) {
+        self.unknown = None;
         if probe.exit_code == 0 {
             self.failing_streak = 0;
             self.status = HealthStatus::Healthy;

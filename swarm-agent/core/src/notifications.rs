@@ -105,6 +105,7 @@ pub fn avoid(set: &mut Assignments, node: &NodeId) {
     for endpoint in endpoints.filter(|it| it.node == *node && it.service.is_some()) {
         let avoided = Assignment::Endpoint(EndpointInfo {
             draining: true,
+            health_unknown: false,
             ..endpoint.clone()
         });
         set.insert(key_of(&avoided), avoided);
@@ -117,7 +118,7 @@ fn nodes(set: &Assignments) -> impl Iterator<Item = &EndpointInfo> {
 
 fn serving<'a>(set: &'a Assignments, task: &TaskId) -> impl Iterator<Item = &'a EndpointInfo> {
     let endpoints = set.endpoints_of_task(Some(task));
-    endpoints.filter(|endpoint| endpoint.phase() == Phase::Serving)
+    endpoints.filter(|endpoint| endpoint.phase() == Phase::Serving || endpoint.health_unknown)
 }
 
 #[cfg(test)]

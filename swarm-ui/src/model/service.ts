@@ -68,6 +68,7 @@ const STARTING: State = { tone: "busy", label: "Starting" };
 const WARNINGS: Record<string, string> = {
   ejected: "Task ejected",
   "crash-loop": "Crashing",
+  "health-unknown": "Health unknown",
   "port-closed": "Port closed",
   "without-data": "Without data",
   "run-missed": "Run missed",

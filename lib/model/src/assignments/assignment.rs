@@ -143,6 +143,10 @@ pub struct EndpointInfo {
     pub ipv6: Option<Ipv6Addr>,
     /// Whether its container has the capability `NET_ADMIN`.
     pub has_net_admin: bool,
+    /// Whether it is draining only because its health check cannot be run. Agents before 0.6.0 take
+    /// it for one that is about to stop.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub health_unknown: bool,
 }
 
 /// What an endpoint takes part in. One that is gone is in no assignments.
@@ -166,8 +170,8 @@ impl EndpointInfo {
         }
     }
 
-    /// Those of a service's endpoints that get new connections: the serving ones, or the draining
-    /// ones if there are no others.
+    /// Those of a service's endpoints that get new connections: the serving ones, else those of
+    /// unknown health, else the draining ones.
     pub fn backends<'e>(endpoints: impl Iterator<Item = &'e Self>) -> Vec<&'e Self> {
         let (mut serving, mut draining) = (Vec::new(), Vec::new());
         for endpoint in endpoints {
@@ -178,6 +182,9 @@ impl EndpointInfo {
             }
         }
         if serving.is_empty() {
+            if draining.iter().any(|it| it.health_unknown) {
+                draining.retain(|it| it.health_unknown);
+            }
             draining
         } else {
             serving
@@ -201,6 +208,7 @@ impl Default for EndpointInfo {
             discoverable: false,
             ipv6: None,
             has_net_admin: false,
+            health_unknown: false,
         }
     }
 }

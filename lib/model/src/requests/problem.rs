@@ -56,6 +56,7 @@ kinds! {
     MissingReplicas "missing-replicas" "swarm-manager service ps --no-trunc {}"
     CrashLoop "crash-loop" "swarm-manager service logs --tail 20 {}"
     Unhealthy "unhealthy" "swarm-manager service logs --tail 20 {}"
+    HealthUnknown "health-unknown" "swarm-manager service ps --no-trunc {}"
     Ejected "ejected" "swarm-manager service ps --no-trunc {}"
     PortClosed "port-closed" "swarm-manager service inspect --pretty {}   # then compare the target port"
     PolicyDenied "policy-denied" "swarm-manager policy ls"

@@ -128,14 +128,7 @@ impl Runner {
         let Some(health) = self.health() else {
             return self.become_listening().await;
         };
-        let status = tokio::select! {
-            outcome = self.end() => return outcome,
-            status = found(health, |status| status != HealthStatus::Starting) => status,
-        };
-        match status {
-            HealthStatus::Starting | HealthStatus::Healthy => Outcome::Done,
-            HealthStatus::Unhealthy => self.give_up().await,
-        }
+        self.follow_health(health, true).await
     }
 
     /// Waits for the container's end, and stops the container if it becomes unhealthy.
@@ -143,9 +136,44 @@ impl Runner {
         let Some(health) = self.health() else {
             return self.watch_listening().await;
         };
-        tokio::select! {
-            outcome = self.end() => outcome,
-            _ = found(health, |status| status == HealthStatus::Unhealthy) => self.give_up().await,
+        self.follow_health(health, false).await
+    }
+
+    /// Follows the health check until the container has ended or is unhealthy, or with
+    /// `until_healthy` until it is healthy. Reports while its health is unknown.
+    async fn follow_health(
+        &mut self,
+        health: watch::Receiver<Health>,
+        until_healthy: bool,
+    ) -> Outcome {
+        let is_ready = |it: &Health| until_healthy && it.status == HealthStatus::Healthy;
+        loop {
+            let is_reported = self.local.status.has(ConditionKind::HealthUnknown);
+            let is_new = |it: &Health| {
+                // An earlier agent's report stands until this one has a result.
+                let is_unknown = it.unknown.is_some() || (is_reported && it.log.is_empty());
+                is_unknown != is_reported || is_ready(it) || it.status == HealthStatus::Unhealthy
+            };
+            let now = tokio::select! {
+                outcome = self.end() => return outcome,
+                now = found(health.clone(), is_new) => now,
+            };
+            self.local.status.edit_conditions(|all| {
+                all.retain(|it| it.kind != ConditionKind::HealthUnknown);
+                all.extend(now.unknown.as_ref().map(|reason| {
+                    Condition::new(
+                        ConditionKind::HealthUnknown,
+                        format!("cannot run the health check: {reason}"),
+                    )
+                }));
+            });
+            if now.status == HealthStatus::Unhealthy {
+                return self.give_up().await;
+            }
+            if is_ready(&now) {
+                return Outcome::Done;
+            }
+            self.send_status();
         }
     }
 
@@ -241,14 +269,10 @@ impl Runner {
 }
 
 /// Resolves when the health check comes to a result. Never does if the container ends before.
-async fn found(
-    mut health: watch::Receiver<Health>,
-    wanted: impl Fn(HealthStatus) -> bool,
-) -> HealthStatus {
-    let reached = health.wait_for(|health| wanted(health.status)).await;
-    let status = reached.map(|health| health.status);
-    match status {
-        Ok(status) => status,
+async fn found(mut health: watch::Receiver<Health>, wanted: impl Fn(&Health) -> bool) -> Health {
+    let reached = health.wait_for(wanted).await.map(|it| it.clone());
+    match reached {
+        Ok(health) => health,
         Err(_ended) => std::future::pending().await,
     }
 }

@@ -8,13 +8,14 @@ use core::net::Ipv4Addr;
 
 use swarm_model::{
     assignments::{
-        Assignment, AssignmentKey, Assignments, Delta, ServiceInfo, apply, key_of, snapshot,
+        Assignment, AssignmentKey, Assignments, Delta, EndpointInfo, ServiceInfo, apply, key_of,
+        snapshot,
     },
     id::{NetworkId, NodeId, Random as _},
     store::Store,
     types::{
-        ContainerStatus, EndpointMode, EndpointSpec, FileKind, Meta, PublishMode, Task, TaskState,
-        TaskStatus,
+        Condition, ConditionKind, ContainerStatus, EndpointMode, EndpointSpec, FileKind, Meta,
+        PublishMode, Task, TaskState, TaskStatus,
     },
 };
 
@@ -241,6 +242,45 @@ fn an_unhealthy_task_gets_no_new_connections_while_it_is_stopped() {
     let set = assignments_for(&cluster.store, &id("n1"));
     let line = "endpoint 10.0.0.5 on n1 serving draining";
     assert!(lines(&set).iter().any(|found| found == line), "{set:?}");
+}
+
+#[test]
+fn a_task_of_unknown_health_gets_connections_only_while_no_other_is_healthy() {
+    let mut cluster = published_and_private();
+    let mut spec = service_spec("checked", 2);
+    spec.endpoint = Some(publish(&[port(9090, 80)]));
+    let service = cluster.create(spec).unwrap();
+    cluster.run();
+    let tasks: Vec<Task> = cluster.running(&service).into_iter().cloned().collect();
+    for (states, expected) in [
+        (["unknown", "healthy"], [false, true]),
+        (["unknown", "unknown"], [true, true]),
+        (["healthy", "unknown"], [true, false]),
+        (["unhealthy", "unknown"], [false, true]),
+    ] {
+        for (task, state) in tasks.iter().zip(states) {
+            let mut status = task.status.clone();
+            status.container.get_or_insert_default().unhealthy = state == "unhealthy";
+            status.set_conditions(
+                (state == "unknown").then(|| Condition::new(ConditionKind::HealthUnknown, state)),
+            );
+            cluster.send_report(
+                &task.node,
+                &Report::Tasks([(task.id.clone(), status)].into()),
+            );
+        }
+        let set = assignments_for(&cluster.store, &id("n3"));
+        let endpoints = set.values().filter_map(Assignment::endpoint);
+        let backends =
+            EndpointInfo::backends(endpoints.filter(|it| it.service.as_ref() == Some(&service)));
+        let chosen = [0, 1].map(|at| {
+            backends
+                .iter()
+                .any(|it| it.task.as_ref() == Some(&tasks[at].id))
+        });
+        assert_eq!(chosen, expected, "{states:?}");
+        assert_eq!(cluster.store.tasks_of_service(&service).count(), 2);
+    }
 }
 
 #[test]

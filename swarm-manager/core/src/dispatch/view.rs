@@ -16,8 +16,8 @@ use swarm_model::{
     spec_templates::Context,
     store::{ObjectId, Store},
     types::{
-        Attachment, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node, NodeState,
-        PublishMode, Service, StoredFile, Task, TaskState, Volume, VolumeData,
+        Attachment, ConditionKind, EndpointMode, Meta, MovePhase, MoveRetry, Network, Node,
+        NodeState, PublishMode, Service, StoredFile, Task, TaskState, Volume, VolumeData,
     },
     volumes::mounted,
 };
@@ -212,6 +212,7 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
     let container = task.status.container.as_ref();
     let unhealthy = container.is_some_and(|container| container.unhealthy);
     let draining = task.draining || !task.is_wanted() || unhealthy;
+    let health_unknown = serving && !draining && task.status.has(ConditionKind::HealthUnknown);
     let mode = task.endpoint.as_ref().map(|endpoint| endpoint.spec.mode);
     if mode == Some(EndpointMode::DnsRoundRobin) && serving && !draining {
         // For the aliases that an update has taken from the service, and for agents of 0.2.0.
@@ -233,7 +234,8 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
         service: Some(task.service.clone()),
         names,
         serving,
-        draining,
+        draining: draining || health_unknown,
+        health_unknown,
         weight: traffic::weight(&node.spec.annotations.labels).unwrap_or(1),
         discoverable,
         ipv6: None, // that of its host number

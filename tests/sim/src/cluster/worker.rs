@@ -21,6 +21,10 @@ use crate::{
 const DONE: u64 = 400;
 /// Chance per tick, in thousandths, that a running task has failed by itself while faults happen.
 const DIES: u64 = 2;
+/// Chances per tick, in thousandths, that the shim of a running task hangs while faults happen, and
+/// that it replies again.
+const SHIM_HANGS: u64 = 1;
+const SHIM_RETURNS: u64 = 30;
 /// Chance per tick, in thousandths, that a running task of a job has succeeded.
 const SUCCEEDS: u64 = 300;
 /// The command of a job whose tasks never end by themselves.
@@ -160,7 +164,11 @@ impl Worker {
                 }
                 Action::Wait if chaos && env.chance(DIES) => Outcome::Exited { code: 1 },
                 Action::Wait if ends(&task) && env.chance(SUCCEEDS) => Outcome::Exited { code: 0 },
-                Action::Rest | Action::Wait => continue,
+                Action::Wait => {
+                    self.check_health(id, env, chaos);
+                    continue;
+                }
+                Action::Rest => continue,
                 Action::Prepare | Action::Start | Action::Shutdown => {
                     let outcome = env.chance(DONE).then(|| self.volumes.act(&task, action));
                     let Some(outcome) = outcome.flatten() else {
@@ -178,6 +186,25 @@ impl Worker {
             }
         }
         self.volumes.reap(|id| Some(self.local.get(id)?.state));
+    }
+
+    /// Lets the health of a running task become unknown, or known again.
+    fn check_health(&mut self, id: TaskId, env: &Env, chaos: bool) {
+        let Some(status) = self.local.get(&id) else {
+            return;
+        };
+        let (was_unknown, started) = (status.has(ConditionKind::HealthUnknown), status.timestamp);
+        let is_unknown = chaos
+            && env.chance(if was_unknown {
+                1000 - SHIM_RETURNS
+            } else {
+                SHIM_HANGS
+            });
+        if is_unknown != was_unknown {
+            let condition =
+                is_unknown.then(|| Condition::new(ConditionKind::HealthUnknown, "no reply"));
+            self.set(id, TaskState::Running, Vec::from_iter(condition), started);
+        }
     }
 
     /// The state of a task here; one whose container should be here and is not has failed.

@@ -62,7 +62,7 @@ fn check_node(
     let networks: Vec<_> = attachments.map(|attachment| &attachment.network).collect();
     let chooses = programmed.values().any(|item| {
         matches!(item, Assignment::Endpoint(endpoint)
-            if endpoint.task.as_ref() == Some(&task.id) && endpoint.phase() == Phase::Serving && networks.contains(&&endpoint.network))
+            if endpoint.task.as_ref() == Some(&task.id) && (endpoint.phase() == Phase::Serving || endpoint.health_unknown) && networks.contains(&&endpoint.network))
     });
     if chooses && node.status.state != NodeState::Down {
         return Err(format!(

@@ -86,6 +86,7 @@ fn endpoint(
         draining,
         weight: 1,
         discoverable: false,
+        health_unknown: false,
         has_net_admin: false,
         ipv6: None,
     };

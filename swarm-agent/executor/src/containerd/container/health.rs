@@ -5,26 +5,35 @@
 //! monitors, which continue from "healthy" or "starting" and have no failed probes yet.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use containerd_client::types::v1::Status as TaskStatus;
 use futures::StreamExt;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 use swarm_executor_base::sys::time;
 use swarm_model::health_check::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 
+use super::exec::kill_session;
 use super::pause::is_paused;
 use super::record::Record;
 use crate::containerd::Engine;
 use crate::executor::{Event, ExecStream, ProbeCounts};
 use crate::spec::{ContainerId, ExecSpec};
-use crate::{Error, Timestamp};
+use crate::{Error, SIGKILL, Timestamp};
+
+/// How long probes must have been impossible before the health is unknown. A restart of containerd
+/// takes less.
+const UNKNOWN_AFTER: Duration = Duration::from_secs(20);
+/// The longest pause after a probe that could not be run.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The monitors of all containers that have been started by this agent or were running when it
 /// started.
@@ -91,9 +100,12 @@ impl Engine {
         let tasks = engine.tasks_by_id().await?;
         for stored in engine.stored_containers().await? {
             let task = tasks.get(&stored.id);
-            if task.is_some_and(|task| task.status() == TaskStatus::Running || is_paused(task))
-                && let Some(record) = Record::from_stored(&stored)
+            let runs =
+                task.is_some_and(|task| task.status() == TaskStatus::Running || is_paused(task));
+            if let Some(record) = Record::from_stored(&stored)
                 && let Ok(id) = ContainerId::new(stored.id)
+                // containerd knows no status if the shim hangs.
+                && (runs || engine.is_running_by_history(&id))
             {
                 Self::monitor(engine, &id, record);
             }
@@ -115,8 +127,9 @@ impl Engine {
                 id: id.clone(),
                 plan,
                 started_at,
+                health: sender,
             };
-            let task = swarm_loops::spawn("health-check", check.run(sender));
+            let task = swarm_loops::spawn("health-check", check.run());
             Monitor { health, task }
         });
     }
@@ -137,30 +150,44 @@ struct Check {
     id: ContainerId,
     plan: HealthPlan,
     started_at: Timestamp,
+    health: watch::Sender<Health>,
 }
 
 impl Check {
     /// Runs probes until the container has ended.
-    async fn run(self, health: watch::Sender<Health>) {
+    async fn run(self) {
+        let health = &self.health;
+        // The start of the first of the latest probes that could not be run.
+        let mut blocked_since = None;
         loop {
             let pause = health
                 .borrow()
                 .pause(&self.plan, self.started_at, time::now());
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(blocked_since.map_or(pause, |_| pause.min(RETRY_DELAY))).await;
             self.engine.freezes.thawed(&self.id).await;
-            let (start, began) = (time::now(), std::time::Instant::now());
-            let (exit_code, output) = match self.probe().await {
-                _ if self.engine.freezes.was_frozen_since(&self.id, began) => continue,
-                Ok(found) => found,
-                Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => return,
-                // This says nothing about the container, which runs on without containerd.
-                Err(error @ (Error::Unreachable { .. } | Error::Paused { .. })) => {
-                    tracing::debug!(container = %self.id, %error, "skipping a health check");
+            let (start, began) = (time::now(), Instant::now());
+            let since = blocked_since.take().unwrap_or(began);
+            let (exit_code, output) = match self.probe(since).await {
+                _ if self
+                    .engine
+                    .freezes
+                    .was_frozen_since(&self.id, began.into_std()) =>
+                {
                     continue;
                 }
-                Err(error) => {
+                Ok(found) => found,
+                Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => return,
+                Err(Error::Paused { .. }) => continue,
+                Err(error) if is_failed_probe(&error, health.borrow().status) => {
                     self.engine.probes.errors.fetch_add(1, Ordering::Relaxed);
                     (-1, error.to_string())
+                }
+                Err(error) => {
+                    blocked_since = Some(since);
+                    if since.elapsed() >= UNKNOWN_AFTER {
+                        self.set_unknown(error.to_string());
+                    }
+                    continue;
                 }
             };
             self.engine.probes.all.fetch_add(1, Ordering::Relaxed);
@@ -188,33 +215,66 @@ impl Check {
         }
     }
 
+    /// Keeps the first reason, because each change is a write to the Raft log.
+    fn set_unknown(&self, reason: String) {
+        if self.health.borrow().unknown.is_none() {
+            tracing::warn!(container = %self.id, reason, "cannot run a health check; the health is unknown");
+            self.health
+                .send_modify(|health| health.unknown = Some(reason));
+        }
+    }
+
+    /// Waits for a step of the runtime, and makes the health unknown if that is late. The step is not
+    /// cancelled, so probes do not pile up in a shim that hangs.
+    async fn watched<T>(&self, since: Instant, step: impl Future<Output = T>) -> T {
+        let mut step = pin!(step);
+        // A step that fails at once has the better reason.
+        let deadline = (since + UNKNOWN_AFTER).max(Instant::now() + RETRY_DELAY);
+        if let Ok(done) = timeout_at(deadline, &mut step).await {
+            return done;
+        }
+        let reason = tokio::select! {
+            done = &mut step => return done,
+            reason = self.silent_part() => reason,
+        };
+        self.set_unknown(format!("{reason} does not reply"));
+        step.await
+    }
+
+    async fn silent_part(&self) -> &'static str {
+        match tokio::time::timeout(RETRY_DELAY, self.engine.runtime()).await {
+            Ok(Ok(_)) => "the container's shim",
+            Ok(Err(_)) | Err(_) => "containerd",
+        }
+    }
+
     /// Runs one probe. Returns its exit code and what it printed.
-    async fn probe(&self) -> Result<(i32, String), Error> {
+    async fn probe(&self, blocked_since: Instant) -> Result<(i32, String), Error> {
         let spec = ExecSpec {
             command: self.plan.command.clone(),
             ..ExecSpec::default()
         };
-        let mut stream = Engine::exec_stream(&self.engine, &self.id, &spec).await?;
+        let never = CancellationToken::new();
+        let starting = Box::pin(Engine::exec_unless(&self.engine, &self.id, &spec, &never));
+        let mut stream = self.watched(blocked_since, starting).await?;
         let mut printed = Vec::new();
         // containerd's own time to start the command does not count.
         let end = self.end_of(&mut stream, &mut printed);
-        if let Ok(code) = tokio::time::timeout(self.plan.timeout, end).await {
-            let code = i32::try_from(code?).unwrap_or(-1);
-            return Ok((code, probe_output(&printed)));
-        }
-        self.kill(stream.pid);
-        // The next probe starts only when this one is gone, so that they do not pile up.
-        self.end_of(&mut stream, &mut printed).await?;
-        Ok((-1, timeout_output(&self.plan, &printed)))
-    }
-
-    /// Kills a probe with all processes of its session. It leads one, as runc starts it.
-    fn kill(&self, pid: u32) {
-        let leader = i32::try_from(pid).ok().filter(|pid| *pid > 1);
-        let killed = leader.map(|pid| killpg(Pid::from_raw(pid), Signal::SIGKILL));
-        if let Some(Err(errno)) = killed {
-            tracing::debug!(container = %self.id, %errno, "a probe has ended by itself");
-        }
+        let code = if let Ok(code) = tokio::time::timeout(self.plan.timeout, end).await {
+            code?
+        } else {
+            kill_session(&self.id, stream.pid);
+            // The next probe starts only when this one is gone, so that they do not pile up.
+            let code = self
+                .watched(Instant::now(), self.end_of(&mut stream, &mut printed))
+                .await?;
+            // Otherwise it has ended in time, and only the runtime's report was late.
+            if code == 128 + SIGKILL {
+                return Ok((-1, timeout_output(&self.plan, &printed)));
+            }
+            code
+        };
+        Ok((i32::try_from(code).unwrap_or(-1), probe_output(&printed)))
     }
 
     /// Waits for the end of a probe, and keeps as much of its output as is shown.
@@ -227,5 +287,50 @@ impl Check {
             id: self.id.clone(),
         };
         (&mut stream.exit_code).await.map_err(lost)?
+    }
+}
+
+/// Whether a probe that could not be run counts against its container, as all do in Docker. One
+/// that has served is not stopped for a fault of the node.
+fn is_failed_probe(error: &Error, status: HealthStatus) -> bool {
+    // runc's words for a missing command, or a container at its limit of processes.
+    let is_in_container =
+        matches!(error, Error::Exec { message, .. } if message.contains("container process"));
+    is_in_container
+        || (status == HealthStatus::Starting && !matches!(error, Error::Unreachable { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_of_the_node_fails_no_probe_of_a_container_that_serves() {
+        let exec = |cause| Error::Exec {
+            exit_code: 127,
+            message: format!("OCI runtime exec failed: {cause}"),
+        };
+        let hung = Error::Unreachable {
+            socket: "/c".into(),
+            reason: String::new(),
+            timed_out: true,
+        };
+        let full = Error::file("create", "/run/exec")(std::io::ErrorKind::StorageFull.into());
+        for (error, expected) in [
+            (hung, [false, false]),
+            (full, [true, false]),
+            (exec("runc: executable file not found"), [true, false]),
+            (
+                exec("unable to start container process: curl"),
+                [true, true],
+            ),
+        ] {
+            let statuses = [HealthStatus::Starting, HealthStatus::Healthy];
+            assert_eq!(
+                statuses.map(|it| is_failed_probe(&error, it)),
+                expected,
+                "{error}"
+            );
+        }
     }
 }

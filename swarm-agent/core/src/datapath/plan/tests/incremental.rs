@@ -83,6 +83,7 @@ impl Dice {
             draining: self.one_in(4),
             weight: self.pick(&[1, 1, 3]),
             discoverable: self.one_in(4),
+            health_unknown: self.one_in(4),
             ipv6: (self.one_in(4)).then(|| Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 9, host)),
             has_net_admin: self.one_in(2),
         })

@@ -62,6 +62,7 @@ pub(super) fn problems(
             closed_port,
         ),
         review.unhealthy(),
+        review.unknown_health(),
         review.dropped_lines(),
         review.paused_update(),
         review.retired_version(),
@@ -326,6 +327,17 @@ impl Review<'_> {
             self.problem(ProblemKind::Unhealthy, summary),
             task,
         ))
+    }
+
+    fn unknown_health(&self) -> Option<Problem> {
+        let cause = |it: &Task| Some(it.status.condition(ConditionKind::HealthUnknown)?.text);
+        let problem = self.of_running(ProblemKind::HealthUnknown, "with unknown health", cause)?;
+        let task = self.store.task(&problem.task)?;
+        Some(Problem {
+            public_cause: public_error(task),
+            since: task.status.condition(ConditionKind::HealthUnknown)?.since,
+            ..problem
+        })
     }
 
     fn dropped_lines(&self) -> Option<Problem> {

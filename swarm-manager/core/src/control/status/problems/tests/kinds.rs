@@ -12,9 +12,9 @@ use swarm_model::{
         VolumeCopies, WithoutData,
     },
     types::{
-        AddressHolder, Attachment, ContainerStatus, Denial, Endpoint, FileKind, FileReference,
-        FullDisk, HostFindings, OtherCopy, PathFault, RestartCondition, RestartPolicy, StoredFile,
-        User, UserSpec,
+        AddressHolder, Attachment, Condition, ConditionKind, ContainerStatus, Denial, Endpoint,
+        FileKind, FileReference, FullDisk, HostFindings, OtherCopy, PathFault, RestartCondition,
+        RestartPolicy, StoredFile, User, UserSpec,
     },
 };
 
@@ -380,6 +380,9 @@ const OF_SERVICES: &[Row] = &[
     (Unhealthy, "web.1 has failed its health check: unhealthy; health check: refused",
         |it| it.replace("unhealthy; health check: refused", true),
         |it| it.tasks[0].started = started(3).started),
+    (ProblemKind::HealthUnknown, "web.1 runs with unknown health: no reply",
+        |it| it.tasks[0].status.set_conditions([Condition::new(ConditionKind::HealthUnknown, "no reply")]),
+        |it| it.tasks[0].status.set_conditions([])),
     (Ejected, "web.1 runs without new connections: ejected: port 80 refuses",
         |it| it.seen.nodes[1].description.as_mut().unwrap().ejections = vec![Ejection { task: started(5).id, port: 80, is_silent: false }],
         |it| it.tasks = vec![started(6)]),
