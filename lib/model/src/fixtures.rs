@@ -174,5 +174,6 @@ pub(crate) fn task(name: &str) -> Task {
         missing_data: Vec::new(),
         volume_warning: String::new(),
         rebalanced: false,
+        excused: false,
     }
 }

@@ -210,6 +210,7 @@ mod tests {
             missing_data: Vec::new(),
             volume_warning: String::new(),
             rebalanced: false,
+            excused: false,
         }
     }
 }

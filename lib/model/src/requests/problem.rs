@@ -41,6 +41,7 @@ kinds! {
     Split "split" "swarm-manager swarm join-token manager   # on the side to keep"
     NodeDown "node-down" "systemctl status swarm-agent   # on {}; `node rm {}` if it is gone for good"
     DuplicateNode "duplicate-node" "swarm-manager node ps {}   # these run on the first machine; switch the second one off"
+    NodeSick "node-sick" "journalctl -u containerd -n 50   # on {}"
     NodeWarning "node-warning" "swarm-manager node inspect --pretty {}"
     DiskFull "disk-full" "swarm-manager system df   # on {}"
     SlowDisk "slow-disk" "cat /proc/pressure/io   # on {}; then take load off its disk, or demote it"

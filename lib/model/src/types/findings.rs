@@ -19,6 +19,12 @@ pub struct HostFindings {
     pub denials: Vec<Denial>,
     /// The disks that are nearly full.
     pub disks: Vec<FullDisk>,
+    /// The disks that take no writes.
+    pub unwritable: Vec<UnwritableDisk>,
+    /// The error of the probes of containerd. Empty while it replies.
+    pub containerd_error: String,
+    /// The runtime's refusal of a trial start. Empty while containers start.
+    pub start_error: String,
     /// The end of the node's certificate, if its renewal is overdue.
     pub certificate_expires: Option<Timestamp>,
     /// The seconds by which the node's clock is ahead of the leader's, if that is a problem.
@@ -39,6 +45,18 @@ pub struct HostFindings {
 impl HostFindings {
     /// Most entries of each list of faults.
     pub const MAX: usize = 16;
+
+    /// Whether the node can start no task now.
+    pub fn prevent_starts(&self) -> bool {
+        !(self.unwritable.is_empty()
+            && self.containerd_error.is_empty()
+            && self.start_error.is_empty())
+    }
+
+    /// Whether the node should get no new task.
+    pub fn show_sickness(&self) -> bool {
+        self.prevent_starts() || self.disks.iter().any(|it| it.is_exhausted)
+    }
 
     /// Whether nothing was found.
     pub fn is_empty(&self) -> bool {
@@ -73,4 +91,19 @@ pub struct FullDisk {
     pub path: String,
     /// The share that is used, as `df` prints it.
     pub percent: u16,
+    /// Whether that is the share of its inodes, and not of its bytes.
+    pub is_of_inodes: bool,
+    /// Whether too little is left for new tasks.
+    pub is_exhausted: bool,
+    /// Its largest consumer, such as `volume db`. Empty until that has been measured.
+    pub consumer: String,
+}
+
+/// A file system on which a write fails or hangs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UnwritableDisk {
+    /// The directory of the agent or of containerd that is on it.
+    pub path: String,
+    pub error: String,
 }

@@ -13,7 +13,7 @@ use super::{
     GenericResource, Labels, Meta, Protocol, Resources,
 };
 use crate::{
-    id::{NetworkId, NodeId},
+    id::{NetworkId, NodeId, TaskId},
     time::Timestamp,
 };
 
@@ -97,6 +97,10 @@ pub struct NodeStatus {
     pub since: Timestamp,
     /// Highest assignment generation the agent reported as programmed into its kernel.
     pub programmed_generation: u64,
+    /// The last of several tasks that have failed to start here, and not on other nodes. Empty
+    /// unless the leader suspects the node for that.
+    #[serde(skip_serializing_if = "TaskId::is_empty")]
+    pub failed_start: TaskId,
 }
 
 /// Observed state of a node.
@@ -160,6 +164,17 @@ impl Node {
         self.status.state == NodeState::Ready
             && self.spec.availability == Availability::Active
             && !self.is_shutting_down()
+    }
+
+    /// Whether the node gets only those new tasks that no other node can take.
+    pub fn is_sick(&self) -> bool {
+        !self.status.failed_start.is_empty()
+            || (self.description.as_ref()).is_some_and(|it| it.findings.show_sickness())
+    }
+
+    /// Whether its agent has found that no task can start.
+    pub fn cannot_start_tasks(&self) -> bool {
+        (self.description.as_ref()).is_some_and(|it| it.findings.prevent_starts())
     }
 
     /// The node with the warnings of its agent in the text of its status.
@@ -231,7 +246,7 @@ impl NodeDescription {
 #[serde(default)]
 pub struct Ejection {
     /// The task.
-    pub task: crate::id::TaskId,
+    pub task: TaskId,
     /// Its port.
     pub port: u16,
     /// Whether its node does not reply. Otherwise it has no listener.

@@ -73,6 +73,10 @@ pub struct Task {
     /// Whether rebalancing has made the task. It does not count as a restart of its slot.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub rebalanced: bool,
+    /// Whether its node has kept the task from starting, so that it is repeated elsewhere. It counts
+    /// neither for the restart policy nor against an update.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub excused: bool,
 }
 
 /// The part of a task that changes during its life. Every intermediate state is written to the log

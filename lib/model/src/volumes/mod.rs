@@ -13,7 +13,7 @@ pub use mounts::{
     policy_of, prototype,
 };
 pub use report::{VolumeFact, VolumeReport};
-pub use uncovered::{image_volume, local_data};
+pub use uncovered::{image_volume, is_stateless, local_data};
 pub use user::{replaced_by, user_of};
 pub use warnings::{
     of_copies as copies_warning, of_node as node_warnings, of_task as task_warnings,

@@ -85,3 +85,13 @@ pub(super) fn by_standby(spec: &ServiceSpec, nodes: &[Node]) -> Vec<String> {
     }
     warnings
 }
+
+/// Whether a container writes to nothing that its successor would need.
+pub fn is_stateless(container: &ContainerSpec) -> bool {
+    let mut writable = container.mounts.iter().filter(|mount| !mount.read_only);
+    writable.all(|mount| match &mount.kind {
+        MountKind::Tmpfs(_) => true,
+        MountKind::Bind(bind) => is_volatile(&bind.source),
+        MountKind::Volume(volume) => volume.source.is_empty() && volume.is_directory(),
+    })
+}

@@ -88,7 +88,15 @@ fn findings(found: &mut HostFindings) {
     }
     for disk in &mut found.disks {
         shorten(&mut disk.path);
+        shorten(&mut disk.consumer);
     }
+    found.unwritable.truncate(HostFindings::MAX);
+    for disk in &mut found.unwritable {
+        shorten(&mut disk.path);
+        shorten(&mut disk.error);
+    }
+    shorten(&mut found.containerd_error);
+    shorten(&mut found.start_error);
 }
 
 /// Shortens a text to at most this many bytes.

@@ -152,6 +152,7 @@ fn make_task(
         missing_data: Vec::new(),
         volume_warning: alloc::string::String::new(),
         rebalanced: false,
+        excused: false,
     }
 }
 

@@ -110,6 +110,8 @@ kinds! {
         NoImage,
         /// The container was made, and its process has never existed.
         StartFailed,
+        /// The node could not connect the task to its networks.
+        NetworkFailed,
         /// The health check cannot be started, so it says nothing about the task.
         HealthUnknown,
         /// The output of the failed health check. Only readers of the task's log may see it.
