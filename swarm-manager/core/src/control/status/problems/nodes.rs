@@ -10,13 +10,10 @@ use swarm_model::{
     requests::{Problem, ProblemKind},
     store::Store,
     time::Timestamp,
-    types::{
-        Availability, Condition, ConditionKind, FullDisk, HostFindings, Node, NodeState,
-        Reachability,
-    },
+    types::{Availability, Condition, ConditionKind, HostFindings, Node, NodeState, Reachability},
 };
 
-use super::{GRACE, Observations, expiries::time_left, is_ready, subject};
+use super::{GRACE, Observations, expiries::time_left, health, is_ready, subject};
 
 pub(super) fn of_managers(seen: &Observations) -> Vec<Problem> {
     let managers = seen.nodes.iter().filter(|node| node.manager.is_some());
@@ -28,8 +25,9 @@ pub(super) fn of_managers(seen: &Observations) -> Vec<Problem> {
     let (left, needed) = (all - lost.clone().count(), all / 2 + 1);
     let summary = format!("{left} of {all} managers reply, and the quorum is {needed}");
     let problem = |node| {
+        let fault = reported(node).and_then(health::disk_fault);
         Problem::new(ProblemKind::Quorum, subject(node), &summary)
-            .because("the leader cannot reach it")
+            .because(fault.as_deref().unwrap_or("the leader cannot reach it"))
     };
     let rivals = seen.nodes.iter().filter(|it| seen.rivals.contains(&it.id));
     lost.map(problem).chain(rivals.map(split)).collect()
@@ -58,7 +56,7 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
             Vec::from([away("the node is not connected")])
         }
         NodeState::Unknown | NodeState::Disconnected => Vec::new(),
-        NodeState::Ready => warnings(node).chain(of_host(node, now)).collect(),
+        NodeState::Ready => warnings(node).chain(certificate(node, now)).collect(),
     }
 }
 
@@ -82,25 +80,11 @@ pub(super) fn reported(node: &Node) -> Option<&HostFindings> {
     description.map(|it| &it.findings)
 }
 
-fn of_host(node: &Node, now: Timestamp) -> Vec<Problem> {
-    let Some(found) = reported(node) else {
-        return Vec::new();
-    };
-    let disk = |FullDisk { path, percent }: &FullDisk| Problem {
-        is_error: *percent >= 100,
-        ..Problem::new(
-            ProblemKind::DiskFull,
-            subject(node),
-            "a disk is nearly full",
-        )
-        .because(format!("the file system of {path} is {percent} % full"))
-    };
-    let certificate = found.certificate_expires.map(|end| {
-        let summary = format!("its certificate {}", time_left(end, now));
-        let found = Problem::new(ProblemKind::CertificateExpires, subject(node), summary);
-        found.because("the agent has not been able to renew it")
-    });
-    found.disks.iter().map(disk).chain(certificate).collect()
+fn certificate(node: &Node, now: Timestamp) -> Option<Problem> {
+    let end = reported(node)?.certificate_expires?;
+    let summary = format!("its certificate {}", time_left(end, now));
+    let found = Problem::new(ProblemKind::CertificateExpires, subject(node), summary);
+    Some(found.because("the agent has not been able to renew it"))
 }
 
 /// One problem for each service whose connections some node denies.

@@ -1,0 +1,102 @@
+//! The problems of nodes that send heartbeats, and whose runtime or disks fail.
+
+use alloc::{format, string::String, vec::Vec};
+
+use swarm_model::{
+    requests::{Problem, ProblemKind, port_conflicts::name},
+    store::Store,
+    types::{FullDisk, HostFindings, Node},
+};
+
+use super::{is_ready, services::with_error_of, subject};
+
+pub(super) fn problems(store: &Store, node: &Node) -> Vec<Problem> {
+    let Some(description) = node.description.as_ref().filter(|_| is_ready(node)) else {
+        return Vec::new();
+    };
+    let full = |disk| {
+        let problem = Problem::new(
+            ProblemKind::DiskFull,
+            subject(node),
+            "a disk is nearly full",
+        );
+        with_full_disk(problem, disk)
+    };
+    let found = &description.findings;
+    let sickness = reported_sickness(node, found).or_else(|| failed_starts(store, node));
+    found.disks.iter().map(full).chain(sickness).collect()
+}
+
+/// The disks come first, because their faults also break the runtime.
+fn reported_sickness(node: &Node, found: &HostFindings) -> Option<Problem> {
+    let problem = Problem::new(
+        ProblemKind::NodeSick,
+        subject(node),
+        "the node is sick, and new tasks avoid it",
+    );
+    let on_node = |command| format!("{command}   # on {}", name(node));
+    let mut problem = if let Some(cause) = unwritable(found) {
+        problem.because(cause).then(on_node("journalctl -k -n 50"))
+    } else if let Some(disk) = found.disks.iter().find(|it| it.is_exhausted) {
+        with_full_disk(problem, disk).then(on_node("swarm-manager system df"))
+    } else if !found.containerd_error.is_empty() {
+        problem
+            .because(&found.containerd_error)
+            .then(on_node("systemctl status containerd"))
+    } else if !found.start_error.is_empty() {
+        problem.because(format!(
+            "its runtime starts no container: {}",
+            found.start_error
+        ))
+    } else {
+        return None;
+    };
+    problem.is_error |= found.prevent_starts();
+    Some(problem)
+}
+
+fn failed_starts(store: &Store, node: &Node) -> Option<Problem> {
+    let id = Some(&node.status.failed_start).filter(|it| !it.is_empty())?;
+    let summary = "the node is sick: tasks fail to start on it, and start on other nodes";
+    let problem = Problem::new(ProblemKind::NodeSick, subject(node), summary)
+        .then(format!("swarm-manager node ps --no-trunc {}", name(node)));
+    Some(match store.task(id) {
+        Some(task) => with_error_of(problem, task),
+        None => problem,
+    })
+}
+
+/// The fault of a disk that explains why a manager is down while its agent is up.
+pub(super) fn disk_fault(found: &HostFindings) -> Option<String> {
+    unwritable(found).or_else(|| {
+        found
+            .disks
+            .iter()
+            .find(|it| it.percent >= 100)
+            .map(fullness)
+    })
+}
+
+fn unwritable(found: &HostFindings) -> Option<String> {
+    let disk = found.unwritable.first()?;
+    Some(format!("cannot write to {}: {}", disk.path, disk.error))
+}
+
+fn fullness(disk: &FullDisk) -> String {
+    let FullDisk { path, percent, .. } = disk;
+    if disk.is_of_inodes {
+        format!("the file system of {path} has used {percent} % of its inodes")
+    } else {
+        format!("the file system of {path} is {percent} % full")
+    }
+}
+
+/// The consumer is not public, because it may be a volume or a container of no service.
+fn with_full_disk(problem: Problem, disk: &FullDisk) -> Problem {
+    let mut problem = problem.because(fullness(disk));
+    problem.is_error = disk.percent >= 100;
+    if !disk.consumer.is_empty() {
+        problem.cause = format!("{}; the largest part is {}", problem.cause, disk.consumer);
+    }
+    problem
+}
