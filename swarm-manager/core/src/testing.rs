@@ -13,8 +13,9 @@ use swarm_model::{
     store::{Capacity, Change, Object, Store, Transaction},
     time::Timestamp,
     types::{
-        Availability, CertificateIssuer, ClusterSpec, FileKind, FileReference, Node, NodeState,
-        Role, Service, ServiceSpec, Task, TaskState, TaskStatus, Version,
+        Availability, CertificateIssuer, ClusterSpec, Condition, ConditionKind, Culprit, FileKind,
+        FileReference, Node, NodeState, Role, Service, ServiceSpec, Task, TaskState, TaskStatus,
+        Version,
     },
 };
 
@@ -50,6 +51,8 @@ pub(crate) struct Cluster {
     pub(crate) conduct: Conduct,
     /// Nodes whose agents do not respond.
     pub(crate) silent: Vec<NodeId>,
+    /// Nodes on which every start fails, with the culprit that their agents name.
+    pub(crate) broken: Vec<(NodeId, Culprit)>,
     /// Nodes whose kernels are not programmed.
     pub(crate) stuck: Vec<NodeId>,
     /// Whether the leader examines all slots of a service in every step.
@@ -71,6 +74,7 @@ impl Cluster {
             conduct: healthy,
             silent: Vec::new(),
             stuck: Vec::new(),
+            broken: Vec::new(),
             is_forgetful: false,
         };
         let first = nodes.first().copied().unwrap_or("n1");
@@ -201,11 +205,21 @@ impl Cluster {
         } else {
             TaskState::Shutdown
         };
-        let status = TaskStatus {
+        let mut status = TaskStatus {
             timestamp: self.now,
             state: next,
             ..TaskStatus::default()
         };
+        let broken = self.broken.iter().find(|it| it.0 == task.node);
+        if let Some((_, culprit)) =
+            broken.filter(|_| task.is_wanted() && next >= TaskState::Running)
+        {
+            // The node's clock is far behind.
+            (status.state, status.timestamp) = (TaskState::Failed, Timestamp(1));
+            status.set_conditions([
+                Condition::new(ConditionKind::StartFailed, "no start").caused_by(*culprit)
+            ]);
+        }
         (next > state).then(|| (task.id.clone(), status))
     }
 

@@ -168,6 +168,10 @@ impl Leader {
         let mut draft = Draft::with_capacity(store, now, self.capacity);
         let times = HeartbeatTimes::of(store);
         let late = self.sessions.detect(&mut draft, times, uptime);
+        let expiry = self
+            .placements
+            .starts
+            .mark_nodes(&mut draft, &self.dirty.nodes);
         for node in draft.touched_nodes() {
             self.note_node(store, &node.id);
         }
@@ -201,6 +205,7 @@ impl Leader {
             transaction,
             rest: [
                 late,
+                expiry,
                 timer,
                 removed,
                 task_move,

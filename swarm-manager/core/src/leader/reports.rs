@@ -20,7 +20,7 @@ use swarm_model::{
 use super::{
     Leader, Left, Machine, Opening, SessionId, attach, duplicates, report_limits, session,
 };
-use crate::volumes;
+use crate::{scheduler, volumes};
 
 /// Time between two writes of reports while there are many.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -197,6 +197,7 @@ impl Leader {
             Report::Tasks(statuses) => {
                 for (id, status) in statuses {
                     session::take_status(draft, node, id, status.clone());
+                    scheduler::excuse_failed_start(draft, &self.placements, id);
                 }
             }
             Report::Attach(request) => attach::decide(draft, node, request)?,

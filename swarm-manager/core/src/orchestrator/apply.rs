@@ -65,6 +65,11 @@ pub(super) fn apply_plan(
                 );
                 task.status.set_conditions([Condition::new(kind, text)]);
             }),
+            Action::Excuse { task } => {
+                draft.edit_task(&task, |task| task.excused = true);
+                // In the same transaction, or an excused task could go on to run.
+                barrier.stop(draft, &task, TaskState::Shutdown);
+            }
             Action::Status(status) => write_status(draft, &service.id, status),
             Action::RollBack { message, failed } => roll_back(draft, &service.id, message, &failed),
         }
@@ -79,7 +84,8 @@ fn completes(
     action: &Action,
     replaced: Option<&SlotKey>,
 ) -> bool {
-    let (Action::Stop { task, .. } | Action::Enforce { task }) = action else {
+    let (Action::Stop { task, .. } | Action::Enforce { task } | Action::Excuse { task }) = action
+    else {
         return false;
     };
     let task = draft.task(task).filter(|task| task.is_wanted());

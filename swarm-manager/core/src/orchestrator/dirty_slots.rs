@@ -10,7 +10,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use swarm_model::{
     id::{NodeId, ServiceId, TaskId},
     store::Draft,
-    types::{Node, Service, ServiceMode, Task, TaskState},
+    types::{Service, ServiceMode, Task, TaskState},
 };
 
 use super::{
@@ -133,7 +133,9 @@ fn stable_task<'t>(context: Context<'_>, slot: &Slot<'t>, plan: &Plan) -> Option
         && !task.draining
         && !plan.stopping.contains(&task.id)
         && earlier.iter().all(|task| reaper::is_dead(task))
-        && context.node(&task.node).is_some_and(Node::accepts_tasks)
+        && context
+            .node(&task.node)
+            .is_some_and(|it| it.accepts_tasks() && !it.cannot_start_tasks())
         && !restart::has_lost_node(context, task)
         && !update::watches(context, slot, task)
         && reaper::surplus(&slot.tasks, reaper::limit(context.draft)).is_empty();

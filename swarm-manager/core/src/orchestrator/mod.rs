@@ -56,6 +56,8 @@ enum Action {
     Release { task: TaskId },
     /// Note in the task's status that its node no longer fits it.
     Enforce { task: TaskId },
+    /// See [`swarm_model::types::Task::excused`].
+    Excuse { task: TaskId },
     /// Record the progress of the update.
     Status(UpdateStatus),
     /// Return to the previous specification, because of this task.

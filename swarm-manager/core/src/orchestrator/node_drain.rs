@@ -109,6 +109,7 @@ fn progress<'t>(slot: &Slot<'t>, leaving: &Task) -> Move<'t> {
     let is_present = |task: &&Task| !task.status.state.is_terminal();
     let newest = live.filter(is_present).last().unwrap_or(newest);
     match newest.status.state {
+        _ if newest.excused => Move::Waits(None),
         TaskState::Rejected => Move::Waits(Some(newest)),
         TaskState::Complete
         | TaskState::Shutdown

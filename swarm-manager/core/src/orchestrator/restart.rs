@@ -31,7 +31,10 @@ use super::{
     slots::{Slot, SlotKey},
     update::is_paused,
 };
-use crate::volumes::{self, Hold};
+use crate::{
+    scheduler::is_stranded,
+    volumes::{self, Hold},
+};
 
 /// How long a replacement waits at most for the old task to stop.
 const OLD_TASK_TIMEOUT: Duration = Duration::from_mins(1);
@@ -54,6 +57,7 @@ pub(super) fn is_finished(slot: &Slot<'_>) -> bool {
 /// node.
 pub(super) fn ended_by_itself(task: &Task) -> bool {
     match task.status.state {
+        _ if task.excused => false,
         TaskState::Complete | TaskState::Failed => true,
         TaskState::Rejected => !task.status.has(ConditionKind::ConstraintsViolated),
         TaskState::New
@@ -111,7 +115,7 @@ fn restarts(slot: &Slot<'_>, task: &Task, policy: &RestartPolicy) -> u64 {
     let of_version = slot
         .tasks
         .iter()
-        .filter(|other| other.spec_version == task.spec_version);
+        .filter(|other| other.spec_version == task.spec_version && !other.excused);
     // The first task of a version is no restart, nor is one that rebalancing has made.
     let replacements = of_version.skip(1).filter(|other| !other.rebalanced);
     let recent = replacements.filter(|other| {
@@ -128,6 +132,8 @@ enum Loss {
     Node,
     /// The node no longer meets the constraints.
     Constraints,
+    /// The node cannot start the task, and another one can.
+    Sickness,
 }
 
 fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
@@ -151,6 +157,9 @@ fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
     let is_free = hold == Hold::Free;
     if is_down || is_ending || (is_free && node.spec.availability == Availability::Drain) {
         return Some(Loss::Node);
+    }
+    if is_stranded(context.draft, context.placements, task) {
+        return Some(Loss::Sickness);
     }
     (is_free && constraint_enforcer::violates(context, task, node)).then_some(Loss::Constraints)
 }
@@ -200,6 +209,10 @@ pub(super) fn reconcile_slot(
             plan.actions.push(Action::Enforce {
                 task: task.id.clone(),
             });
+        }
+        if loss(context, task) == Some(Loss::Sickness) {
+            let task = task.id.clone();
+            plan.actions.push(Action::Excuse { task });
         }
         if ended || replaced || !may_return(context, task) {
             plan.stop(&task.id, TaskState::Shutdown);
@@ -301,7 +314,7 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
         return;
     }
     let stopping = |other: &&Task| {
-        other.id != task.id
+        other.id != task.id && !other.excused
             && !other.status.state.is_terminal()
             // A draining task is about to be stopped: its desired state is written once the nodes
             // have acknowledged.

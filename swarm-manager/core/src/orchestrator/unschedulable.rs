@@ -35,6 +35,7 @@ pub(super) fn lacked_capacity_before(context: Context<'_>, slot: &Slot<'_>) -> b
 pub(super) fn frees_capacity(context: Context<'_>, slot: &Slot<'_>) -> bool {
     slot.tasks.iter().any(|task| {
         (task.draining || !task.is_wanted())
+            && !task.excused
             && !task.status.state.is_terminal()
             && restart::reachable(context, &task.node)
     })

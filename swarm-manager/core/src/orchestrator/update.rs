@@ -28,7 +28,10 @@ use super::{
     slots::{Slot, SlotKey},
     unschedulable,
 };
-use crate::volumes::{self, Hold};
+use crate::{
+    scheduler::is_fault_of_node,
+    volumes::{self, Hold},
+};
 
 /// Where a slot stands in the update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +162,7 @@ pub(super) fn dirty(context: Context<'_>, task: &Task) -> bool {
 fn fresh<'t>(context: Context<'_>, slot: &'t Slot<'_>) -> impl Iterator<Item = &'t Task> {
     let version = context.service.spec_version;
     let tasks = slot.tasks.iter().copied();
-    tasks.filter(move |task| task.spec_version == version)
+    tasks.filter(move |task| task.spec_version == version && !task.excused)
 }
 
 /// Where the slot stands. Unless an update is `running`, only a task of an older specification
@@ -269,7 +272,10 @@ impl Progress<'_> {
     /// Whether a task that the update made ended by itself before it ran, or within the monitored
     /// time after. Restarts of such tasks are the restart policy's and do not count.
     fn has_failed(&self, task: &Task) -> bool {
+        // The update of a global service has skipped the node, and begins again after its recovery.
+        let was_skipped = is_fault_of_node(task) && task.meta.updated_at < self.began;
         task.early_ends == 0
+            && !was_skipped
             && restart::ended_by_itself(task)
             && backoff::ran_for(task).is_none_or(|ran| ran <= self.monitor())
     }

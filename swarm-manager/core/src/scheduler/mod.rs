@@ -4,10 +4,12 @@
 
 mod candidate;
 mod explain;
+mod failed_starts;
 mod filter;
 mod homes;
 mod host_ports;
 mod placements;
+mod sick_nodes;
 mod spread;
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
@@ -26,10 +28,12 @@ use swarm_model::{
 use crate::volumes;
 pub(crate) use candidate::Candidate;
 use explain::{Reason, Refusals};
+pub(crate) use failed_starts::is_fault_of_node;
 use filter::Filters;
 use homes::Verdict;
 pub(crate) use homes::room_for;
 pub(crate) use placements::Placements;
+pub(crate) use sick_nodes::{excuse_failed_start, is_stranded, skipped_by_update};
 pub(crate) use spread::Ranking;
 
 /// Places the waiting tasks. The status of those that fit no node says why. Returns when the first
@@ -174,12 +178,18 @@ fn place_group(draft: &mut Draft<'_>, placements: &mut Placements, ids: &[TaskId
             Err(reason) => refusals.count(reason),
         }
     }
+    let avoided = sick_nodes::avoided(draft, placements, &first, &fitting);
     // A renamed database spreads away from its earlier self, as a replica would.
     let taken = volumes::instance_nodes(draft, &first);
-    if fitting.iter().filter(|it| !taken.contains(&it.id)).count() >= ids.len() {
+    if fitting
+        .iter()
+        .filter(|it| !taken.contains(&it.id) && !avoided.contains(&it.id))
+        .count()
+        >= ids.len()
+    {
         fitting.retain(|it| !taken.contains(&it.id));
     }
-    let mut ranking = Ranking::new(&first, &fitting, placements, draft.now());
+    let mut ranking = Ranking::new(&first, &fitting, &avoided, placements, draft.now());
     let mut ids = ids.iter().peekable();
     while let Some(id) = ids.peek()
         && let Some(node) = ranking.best()

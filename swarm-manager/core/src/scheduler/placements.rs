@@ -9,7 +9,7 @@ use swarm_model::{
     types::{GenericResource, PortConfig, Protocol, Resources, Task, TaskState},
 };
 
-use super::generic_resources::Claimed;
+use super::{failed_starts::FailedStarts, generic_resources::Claimed};
 
 /// What is in use on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -93,6 +93,7 @@ pub(crate) struct Placements {
     nodes: BTreeMap<NodeId, Usage>,
     tasks: BTreeMap<TaskId, Footprint>,
     failures: BTreeMap<ServiceId, BTreeMap<NodeId, Vec<Failure>>>,
+    pub(crate) starts: FailedStarts,
     unused: Usage,
 }
 
@@ -125,6 +126,7 @@ impl Placements {
     pub(crate) fn account(&mut self, task: &Task) -> bool {
         let held = self.forget(&task.id);
         self.remember_failure(task);
+        self.starts.note(task);
         // A task of a global service has a node from the start, but uses it only after the
         // scheduler has placed it.
         let placed = task.status.state >= TaskState::Assigned;
@@ -167,6 +169,7 @@ impl Placements {
     /// Forgets the failures of a service that was removed.
     pub(crate) fn forget_service(&mut self, service: &ServiceId) {
         self.failures.remove(service);
+        self.starts.forget_service(service);
     }
 
     fn remember_failure(&mut self, task: &Task) {
@@ -178,7 +181,8 @@ impl Placements {
         if failures.iter().any(|known| known.task == task.id) {
             return;
         }
-        let at = task.status.timestamp;
+        // The status has the time of the node's clock.
+        let at = task.meta.updated_at;
         failures.retain(|known| at.since(known.at) <= FAILURE_MEMORY);
         failures.push(Failure {
             task: task.id.clone(),

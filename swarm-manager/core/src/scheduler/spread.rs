@@ -1,6 +1,6 @@
 //! Ranks nodes. Tasks are spread evenly over the values of the spread preferences; among equal
 //! nodes the one with the fewest tasks of the service is best, then the one with the fewest tasks.
-//! Nodes where the service failed often come last.
+//! Nodes where the service failed often come last in their branch, and sick nodes last of all.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -25,6 +25,9 @@ type Rank = (u64, u64, u64, NodeId);
 pub(crate) struct Ranking {
     ranks: BTreeMap<NodeId, (Vec<String>, Rank)>,
     root: Branch,
+    /// The nodes that get a task only when `root` has none left.
+    avoided: BTreeSet<NodeId>,
+    last_resort: Branch,
 }
 
 /// Nodes with the same values of the preferences so far.
@@ -40,12 +43,15 @@ impl Ranking {
     pub(crate) fn new(
         task: &Task,
         nodes: &[&Node],
+        avoided: &BTreeSet<NodeId>,
         placements: &Placements,
         now: Timestamp,
     ) -> Self {
         let mut ranking = Self {
             ranks: BTreeMap::new(),
             root: Branch::default(),
+            avoided: avoided.clone(),
+            last_resort: Branch::default(),
         };
         for node in nodes {
             // Each preference is a level of recursion, and earlier releases stored any number.
@@ -58,35 +64,46 @@ impl Ranking {
                 usage.tasks,
                 node.id.clone(),
             );
-            ranking.root.insert(&path, rank.clone(), rank.1);
+            ranking.tree(&node.id).insert(&path, rank.clone(), rank.1);
             ranking.ranks.insert(node.id.clone(), (path, rank));
         }
         ranking
     }
 
+    fn tree(&mut self, node: &NodeId) -> &mut Branch {
+        if self.avoided.contains(node) {
+            &mut self.last_resort
+        } else {
+            &mut self.root
+        }
+    }
+
     /// The best node.
     pub(crate) fn best(&self) -> Option<NodeId> {
-        self.root.best().map(|rank| rank.3.clone())
+        self.root
+            .best()
+            .or_else(|| self.last_resort.best())
+            .map(|rank| rank.3.clone())
     }
 
     /// Removes a node that cannot take another task.
     pub(super) fn remove(&mut self, node: &NodeId) {
         if let Some((path, rank)) = self.ranks.remove(node) {
-            self.root.remove(&path, &rank);
+            self.tree(node).remove(&path, &rank);
         }
     }
 
     /// Lowers the rank of a node that got a task.
     pub(crate) fn placed(&mut self, node: &NodeId) {
         if let Some((path, rank)) = self.ranks.remove(node) {
-            self.root.remove(&path, &rank);
+            self.tree(node).remove(&path, &rank);
             let next = (
                 rank.0,
                 rank.1.saturating_add(1),
                 rank.2.saturating_add(1),
                 rank.3,
             );
-            self.root.insert(&path, next.clone(), 1);
+            self.tree(node).insert(&path, next.clone(), 1);
             self.ranks.insert(node.clone(), (path, next));
         }
     }

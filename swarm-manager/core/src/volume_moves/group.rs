@@ -239,7 +239,12 @@ impl Group {
             Some((task.clone(), peers))
         });
         let (task, peers) = with_peers.max_by_key(|it| it.1.len()).unwrap_or_default();
-        let mut ranking = Ranking::new(&task, nodes, placements, draft.now());
+        let sick = nodes
+            .iter()
+            .filter(|it| it.is_sick())
+            .map(|it| it.id.clone())
+            .collect();
+        let mut ranking = Ranking::new(&task, nodes, &sick, placements, draft.now());
         for node in peers.iter().filter_map(|it| destination(draft, it)) {
             ranking.placed(&node);
         }

@@ -146,12 +146,14 @@ pub(crate) fn places(draft: &Draft<'_>, task: &Task) -> Result<Vec<Place>, Condi
     }
     if places.is_empty() {
         places.extend(place_of_local_data(draft, task).map_err(unavailable)?);
-        let liked = replica_copy(draft, task).or_else(|| neighbour(draft, task));
+        let copy = replica_copy(draft, task);
+        let liked = copy.or_else(|| neighbour(draft, task));
         places.extend(liked.map(|(volume, node)| Place {
             data: format!("volume {}", volume.name),
             node: node.clone(),
             is_required: false,
-            is_tentative: true,
+            // A sick node rejects every task, and keeps those whose data it has.
+            is_tentative: copy.is_none() || !node.is_sick(),
             awaited_until: None,
         }));
     }

@@ -6,6 +6,7 @@
 //! that is up to date, or whose device is only missing for now.
 
 use alloc::{collections::BTreeSet, vec::Vec};
+use core::time::Duration;
 
 use swarm_model::{
     devices::{HostAccess, Refusal},
@@ -20,6 +21,10 @@ use crate::orchestrator::{
     slots::{SlotKey, Slots},
     update,
 };
+use crate::scheduler::skipped_by_update;
+
+/// The time between passes while a node is skipped. Its failed starts expire without an event.
+const SKIP_RECHECK: Duration = Duration::from_mins(1);
 
 pub(in crate::orchestrator) fn decide(
     context: Context<'_>,
@@ -63,6 +68,11 @@ pub(in crate::orchestrator) fn decide(
     remove_tasks_of_removed_nodes(context, slots, plan);
     if context.service.spec.mode.is_job() {
         return;
+    }
+    let fits = |node: &Node| context.fits(node);
+    for node in skipped_by_update(context.draft, context.placements, context.service, fits) {
+        updatable.remove(&node);
+        plan.wake_at(context.now + SKIP_RECHECK);
     }
     let updatable = slots.by_key.iter().filter(|(key, _slot)| {
         let SlotKey::Node(node) = key else {

@@ -319,7 +319,10 @@ impl Replicas {
         let checked = self.candidate.check(node, world.placements);
         checked.map_err(|why| (why, reconnects))?;
         let now = world.draft.now();
-        if self.avoids_failures && self.candidate.keeps_failing(node, world.placements, now) {
+        if node.is_sick() {
+            Err(("is sick", true))
+        } else if self.avoids_failures && self.candidate.keeps_failing(node, world.placements, now)
+        {
             Err(("the service has often failed on it", true))
         } else if is_early(&node.id) {
             Err(("has not been ready for long enough", true))

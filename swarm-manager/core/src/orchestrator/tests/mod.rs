@@ -14,6 +14,7 @@ mod node_down;
 mod node_drain;
 mod rollback;
 mod shutdown;
+mod sick_nodes;
 mod unschedulable;
 mod update_config;
 
