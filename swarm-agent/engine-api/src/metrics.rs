@@ -32,7 +32,11 @@ use swarm_model::{
 use tokio::{net::TcpListener, sync::Mutex};
 
 use crate::http::request::now;
-use crate::{Api, HostError, TaskScope, http::error::ApiError, routes::current_problems};
+use crate::{
+    Api, HostError, TaskScope,
+    http::error::ApiError,
+    routes::{current_problems, system::from_containerd},
+};
 
 /// The label by which Docker's containers name their service.
 const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
@@ -76,11 +80,15 @@ async fn scrape(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
 /// All metrics that can be collected. A part that cannot is left out and named.
 async fn collect(api: &Api) -> String {
     let mut metrics = Metrics::default();
-    metrics.add_host(&api.system.facts().await);
+    let facts = api.system.facts().await;
+    metrics.add_host(&facts);
     api.events.add_metrics(&mut metrics);
     let membership = api.swarm.membership().await;
     let mut parts = vec![
-        ("containers", is_added(&containers(api, &mut metrics).await)),
+        (
+            "containers",
+            is_added(&from_containerd(&facts, containers(api, &mut metrics)).await),
+        ),
         (
             "node",
             is_added(&api.system.collect_metrics(&mut metrics).await),

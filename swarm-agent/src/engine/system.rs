@@ -1,5 +1,7 @@
 //! [`System`]: the host's properties, its disk usage and its metrics.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, System};
 use swarm_agent_executor::{self as executor, Limit};
@@ -16,12 +18,17 @@ use crate::cluster::{
     membership::failed,
 };
 
+/// Most commands begin with `/info`, so it does not wait long for a containerd that hangs.
+const RUNTIME_TIMEOUT: Duration = Duration::from_secs(3);
+
 #[async_trait]
 impl System for LocalHost {
     async fn facts(&self) -> HostFacts {
         let mut facts = self.member.parts().facts.engine.clone();
         facts.socket_plugins = self.member.parts().plugins.socket_names();
-        if let Ok(runtime) = self.executor().runtime().await {
+        if let Ok(Ok(runtime)) =
+            tokio::time::timeout(RUNTIME_TIMEOUT, self.executor().runtime()).await
+        {
             add_runtime(&mut facts, runtime);
         }
         facts

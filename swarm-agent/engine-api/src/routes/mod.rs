@@ -18,7 +18,7 @@ mod page;
 mod plugins;
 mod release;
 mod swarm;
-mod system;
+pub(crate) mod system;
 mod volumes;
 
 use axum::{

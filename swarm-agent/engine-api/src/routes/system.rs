@@ -1,5 +1,7 @@
 //! `/_ping`, `/version`, `/info` and `/system/df`.
 
+use std::time::Duration;
+
 use axum::{
     Extension,
     extract::State,
@@ -83,16 +85,20 @@ async fn info(State(api): State<Api>, Extension(caller): Extension<Caller>) -> H
     };
     let swarm = SwarmInfo::new(&membership, cluster);
     // Clients ask for this before they list nodes or join, so it must work while containerd is
-    // down.
+    // down or hangs.
     let mut warnings = facts::warnings(&swarm);
     let mut warn = |what: &str, error: HostError| {
         warnings.push(format!("WARNING: {what} cannot be counted: {error}"));
     };
-    let containers = api.containers.containers().await.unwrap_or_else(|error| {
+    let (containers, images) = tokio::join!(
+        from_containerd(&facts, api.containers.containers()),
+        from_containerd(&facts, api.images.images())
+    );
+    let containers = containers.unwrap_or_else(|error| {
         warn("containers", error);
         Vec::new()
     });
-    let images = api.images.images().await.unwrap_or_else(|error| {
+    let images = images.unwrap_or_else(|error| {
         warn("images", error);
         Vec::new()
     });
@@ -104,6 +110,25 @@ async fn info(State(api): State<Api>, Extension(caller): Extension<Caller>) -> H
     let mut shown = serde_json::json!(info);
     shown[INFO_ROLE] = caller.role.name().into();
     ok(&shown)
+}
+
+/// Waits for a part of a reply that can do without it: only briefly if containerd has not even sent
+/// its version.
+pub(crate) async fn from_containerd<T>(
+    facts: &facts::HostFacts,
+    part: impl Future<Output = Result<T, HostError>>,
+) -> Result<T, HostError> {
+    let limit = Duration::from_secs(if facts.containerd_version.is_empty() {
+        1
+    } else {
+        20
+    });
+    tokio::time::timeout(limit, part)
+        .await
+        .map_err(|_| HostError::Failed {
+            what: String::from("containerd"),
+            reason: String::from("no reply"),
+        })?
 }
 
 async fn cluster_facts(api: &Api) -> Result<ClusterFacts, ControlError> {
