@@ -2,6 +2,7 @@
 
 use std::{env, fs, path::Path};
 
+use swarm_testkit::lab::{Lab, Plan};
 use swarm_tests_netns::Swarm;
 
 #[test]
@@ -23,4 +24,12 @@ fn the_logs_and_the_drop_counters_of_every_host_outlive_the_lab() {
     for counters in ["host1/counters.txt", "host2/counters.txt"].map(read) {
         assert!(counters.contains("vip_opening"), "{counters}");
     }
+}
+
+#[test]
+#[should_panic(expected = "host1/state/manager.log: src/a.rs:1:2: a bug")]
+fn a_panic_in_a_log_fails_the_test() {
+    let lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    let report = "thread 'tokio-rt-worker' (7) panicked at src/a.rs:1:2:\na bug\n";
+    fs::write(lab.host(1).state_dir().join("manager.log"), report).unwrap();
 }

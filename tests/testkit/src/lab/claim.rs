@@ -98,9 +98,17 @@ impl Drop for Claim {
         if self.kept {
             return;
         }
+        let panics = super::panics::find(&self.slot.directory);
         if let Err(error) = teardown::remove(&self.slot) {
             eprintln!("lab {} is not wholly gone: {error:#}", self.slot.number);
         }
+        for panic in &panics {
+            eprintln!("panic in {panic}");
+        }
+        assert!(
+            panics.is_empty() || std::thread::panicking(),
+            "the lab's logs have panics: {panics:?}"
+        );
     }
 }
 

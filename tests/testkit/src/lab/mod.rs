@@ -21,6 +21,7 @@ mod faults;
 mod host;
 mod image;
 mod network;
+mod panics;
 mod provider;
 mod registry;
 mod registry_proxy;
