@@ -1,5 +1,6 @@
 //! Containers go on while the agent or containerd does not, and nothing that happened is forgotten.
 
+mod lost_replies;
 mod power_cut;
 
 use futures::StreamExt;

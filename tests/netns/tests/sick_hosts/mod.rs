@@ -3,6 +3,7 @@
 
 mod clocks;
 mod clones;
+mod hangs;
 mod health;
 mod name_servers;
 mod registry;
