@@ -126,5 +126,6 @@ pub(super) fn is_same_task(old: Option<&Assignment>, new: Option<&Assignment>) -
     old.service == new.service
         && old.service_annotations == new.service_annotations
         && old.attachments == new.attachments
+        && old.spec_version == new.spec_version
         && old.endpoint == new.endpoint
 }

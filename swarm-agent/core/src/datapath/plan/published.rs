@@ -57,7 +57,10 @@ pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut Desired
     }
     // After the mesh: should a port of the mesh get the number that was chosen for a task, then the
     // task keeps it on its node.
-    for task in view.tasks.values() {
+    // A prepared replacement may have the ports of the old task, which keeps them until it ends.
+    let mut tasks: Vec<_> = view.tasks.values().collect();
+    tasks.sort_by_key(|task| core::cmp::Reverse(task.spec_version));
+    for task in tasks {
         planner.host_ports(task);
     }
     let allow_list = |own: Option<&[IpNet]>| list_number(view, &mut planner.lists, own);

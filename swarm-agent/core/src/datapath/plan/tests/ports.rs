@@ -148,3 +148,40 @@ fn a_tasks_interfaces_name_the_ports_that_lead_to_it() {
         assert_eq!([interface.ingress_ports, interface.host_ports], expected);
     }
 }
+
+#[test]
+fn a_prepared_replacement_gets_a_host_mode_port_only_when_the_old_task_has_ended() {
+    for name in ['b', 'z'] {
+        let (mut assignments, mut facts) = (labelled(&[]), without_networks());
+        let mut tasks = swarm_model::assignments::tasks(&assignments);
+        let old = tasks.find(|it| it.id == id('t')).unwrap().clone();
+        drop(tasks);
+        let new = Task {
+            id: id(name),
+            spec_version: 1,
+            ..old
+        };
+        assignments.insert(AssignmentKey::Task(id(name)), Assignment::Task(new));
+        let is_old = |it: &LocalInterface| it.owner == Owner::Task(id('t'));
+        let of_old = facts
+            .interfaces
+            .iter()
+            .find(|it| is_old(it))
+            .unwrap()
+            .clone();
+        let leads_to = |facts: &LocalFacts, ifindex| {
+            let maps = plan(&assignments, facts);
+            maps.published[&port(32_767)].service
+                == maps.interfaces[&InterfaceKey::v4(ifindex)].host_ports
+        };
+        facts.interfaces.push(LocalInterface {
+            owner: Owner::Task(id(name)),
+            address: Ipv4Addr::new(172, 17, 0, 9),
+            ifindex: 99,
+            ..of_old.clone()
+        });
+        assert!(leads_to(&facts, of_old.ifindex) && !leads_to(&facts, 99));
+        facts.interfaces.retain(|it| !is_old(it));
+        assert!(leads_to(&facts, 99));
+    }
+}
