@@ -1,9 +1,10 @@
 //! Reconciles each service's tasks with its spec. One pass examines the tasks of a service
 //! (`dirty_slots` says which) and decides what to create, stop, release and delete. It is
 //! level-triggered: the same state gives the same decisions, however often or why it runs. `mode`
-//! has the rules of each service mode, `restart` and `update` replace tasks, `barrier` drains them
-//! before they stop, and `apply` writes the resulting plan. `changes` has what an update and a
-//! rollback do to the service itself, and `rebalance` works across services.
+//! has the rules of each service mode, `restart` and `update` replace tasks, `handover` orders the
+//! steps of a stop-first update, `barrier` drains tasks before they stop, and `apply` writes the
+//! resulting plan. `changes` has what an update and a rollback do to the service itself, and
+//! `rebalance` works across services.
 //!
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A
 //! slot holds one task after another, because a restart or an update makes a new task beside the
@@ -309,6 +310,7 @@ mod backoff;
 mod barrier;
 mod constraint_enforcer;
 mod dirty_slots;
+mod handover;
 mod mode;
 mod node_drain;
 #[cfg(test)]

@@ -27,12 +27,12 @@ use swarm_model::{
 };
 
 use super::{
-    Action, Context, NewTask, Plan, backoff, constraint_enforcer,
+    Action, Context, NewTask, Plan, backoff, constraint_enforcer, handover,
     slots::{Slot, SlotKey},
     update::is_paused,
 };
 use crate::{
-    scheduler::is_stranded,
+    scheduler::{fits_beside, is_stranded},
     volumes::{self, Hold},
 };
 
@@ -310,7 +310,8 @@ fn delay(task: &Task) -> Duration {
 fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) {
     let created_at = task.meta.created_at;
     let pause = task.start_after.since(created_at);
-    if !plan.has_passed(created_at, pause, context.now) {
+    if !plan.has_passed(created_at, pause, context.now) || handover::holds_back(context, slot, task)
+    {
         return;
     }
     let stopping = |other: &&Task| {
@@ -321,9 +322,21 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
             && (!other.is_wanted() || other.draining || plan.stopping.contains(&other.id))
             && reachable(context, &other.node)
     };
-    let waits = slot.tasks.iter().any(stopping);
-    if waits && !plan.has_passed(created_at, pause + OLD_TASK_TIMEOUT, context.now) {
-        return;
+    let stopping: Vec<&Task> = slot.tasks.iter().copied().filter(stopping).collect();
+    for old in stopping {
+        // An update may stop the old task long after it has made the new one.
+        let from = if old.spec_version < task.spec_version {
+            created_at.max(old.meta.updated_at)
+        } else {
+            created_at
+        };
+        let is_about_to_stop = old.spec_version < task.spec_version && old.is_wanted();
+        if is_about_to_stop
+            || !plan.has_passed(from, pause + OLD_TASK_TIMEOUT, context.now)
+            || (old.node == task.node && !fits_beside(context.draft, context.placements, task))
+        {
+            return;
+        }
     }
     plan.actions.push(Action::Release {
         task: task.id.clone(),

@@ -41,17 +41,17 @@ pub(super) fn frees_capacity(context: Context<'_>, slot: &Slot<'_>) -> bool {
     })
 }
 
-/// Whether `old` has to end before the slot's new task can get a node. While `capacity_expected`,
-/// the new task waits for that instead.
+/// Whether `old` has to end before the slot's start-first task can get a node. While
+/// `capacity_expected`, the new task waits for that instead.
 pub(super) fn blocks_replacement(
     context: Context<'_>,
     slot: &Slot<'_>,
     old: &Task,
     capacity_expected: bool,
 ) -> bool {
-    let mut waiting = slot
-        .live()
-        .filter(|new| is_unschedulable(new) && !dirty(context, new));
+    let mut waiting = slot.live().filter(|new| {
+        new.desired_state != TaskState::Ready && is_unschedulable(new) && !dirty(context, new)
+    });
     (old.draining || !capacity_expected)
         && waiting.any(|new| fits_instead(context.draft, context.placements, new, old))
 }

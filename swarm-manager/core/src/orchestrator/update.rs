@@ -3,7 +3,7 @@
 //!
 //! Each new task is watched from the moment it runs. It has failed if it ends within the monitored
 //! time, or without ever running; the failure action of the service says what follows. While a node
-//! still pulls its image, the update waits.
+//! still pulls its image, the update waits, and the old task runs on (see [`handover`]).
 //!
 //! Progress is read from the stored tasks, so a new leader continues where the old one was. A slot
 //! is *dirty* while it only has tasks of the old specification, *moving* from the creation of its
@@ -24,7 +24,7 @@ use swarm_model::{
 };
 
 use super::{
-    Action, Context, NewTask, Plan, backoff, restart,
+    Action, Context, NewTask, Plan, backoff, handover, restart,
     slots::{Slot, SlotKey},
     unschedulable,
 };
@@ -195,6 +195,7 @@ fn stage(
         (false, _) if !running || unschedulable::lacked_capacity_before(context, slot) => {
             Stage::Clean
         }
+        (false, _) if live().any(is_further_attempt) => Stage::Moving,
         (false, _) => {
             let done = fresh(context, slot).filter_map(done_at).min();
             match (done, fresh(context, slot).next()) {
@@ -204,6 +205,12 @@ fn stage(
             }
         }
     }
+}
+
+/// Whether the update has made the task after another one that failed, and it has yet to run. A
+/// restart has a time for its start.
+fn is_further_attempt(task: &Task) -> bool {
+    task.early_ends > 0 && task.start_after.is_zero() && task.status.state < TaskState::Running
 }
 
 /// When the task ran, or ended without running; `None` until then.
@@ -319,8 +326,9 @@ impl Progress<'_> {
     /// Moves slots on and begins as many new ones as the parallelism allows.
     fn advance(&self, context: Context<'_>, plan: &mut Plan) {
         let mut slots = self.stages.iter();
-        let capacity_expected =
-            slots.any(|(_key, slot, _stage)| unschedulable::frees_capacity(context, slot));
+        let capacity_expected = slots.any(|(_key, slot, _stage)| {
+            unschedulable::frees_capacity(context, slot) || handover::is_under_way(context, slot)
+        });
         let mut busy = 0u64;
         for (_key, slot, stage) in &self.stages {
             match stage {
@@ -365,8 +373,8 @@ impl Progress<'_> {
         begun > 0
     }
 
-    /// Stops the old tasks of a moving slot: at once, or with start-first when the new one runs or
-    /// needs their place.
+    /// Stops the old tasks of a moving slot: when the new one is prepared, or with start-first when
+    /// it runs or needs their place.
     fn stop_old(
         &self,
         context: Context<'_>,
@@ -375,9 +383,14 @@ impl Progress<'_> {
         plan: &mut Plan,
     ) {
         let runs = |task: &Task| !dirty(context, task) && task.status.state == TaskState::Running;
-        let ready = self.stops_first(context, slot) || slot.live().any(runs);
+        // The order may have been changed since the new task was made.
+        let stops_first =
+            self.stops_first(context, slot) || handover::held_task(context, slot).is_some();
         for old in slot.live().filter(|task| dirty(context, task)) {
-            if ready || unschedulable::blocks_replacement(context, slot, old, capacity_expected) {
+            let is_due = (stops_first
+                && handover::may_stop(context, slot, old, capacity_expected, plan))
+                || slot.live().any(runs);
+            if is_due || unschedulable::blocks_replacement(context, slot, old, capacity_expected) {
                 plan.stop(&old.id, TaskState::Shutdown);
             }
         }
@@ -390,7 +403,7 @@ impl Progress<'_> {
     }
 
     /// Makes the slot's new task. Returns false if one failed beside the old task before
-    /// (start-first) and its pause is not over, and while the slot's data moves to a node that
+    /// and its pause is not over, and while the slot's data moves to a node that
     /// meets the new constraints.
     fn begin(&self, context: Context<'_>, key: &SlotKey, slot: &Slot<'_>, plan: &mut Plan) -> bool {
         let awaits_move = |task: &Task| {
@@ -416,7 +429,10 @@ impl Progress<'_> {
             ..NewTask::at_once(key.clone())
         });
         if stop_first {
-            for task in slot.live() {
+            for task in slot
+                .live()
+                .filter(|it| !handover::is_worth_keeping(context, it))
+            {
                 plan.stop(&task.id, TaskState::Shutdown);
             }
         }

@@ -12,7 +12,7 @@ use swarm_model::{
     types::{Drivers, FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
 };
 
-use super::{explain::Reason, placements::Usage};
+use super::{explain::Reason, overlap::Quantity, placements::Usage};
 
 /// The requirements of a task, prepared once to check many nodes.
 pub(super) struct Filters {
@@ -111,16 +111,25 @@ impl Filters {
         }
     }
 
+    /// Whether the node's other tasks leave the task its resources and ports.
+    pub(super) fn has_room(&self, node: &Node, usage: &Usage) -> bool {
+        self.fits(node, usage) && self.ports_free(usage)
+    }
+
     /// The user-defined resources that the task gets on this node. `None` if too few are left.
     pub(super) fn generic(&self, node: &Node, usage: &Usage) -> Option<Vec<GenericResource>> {
         let missing = missing_devices(node);
         if missing.is_empty() {
-            return usage.claimed.choose(&self.generic, generic_resources(node));
+            return usage
+                .claimed
+                .choose(&self.generic, generic_resources(node), &usage.overlap);
         }
         let mut present = generic_resources(node).to_vec();
         let is_missing = |name: &str| missing.iter().any(|it| it == name);
         present.retain(|item| !item.cdi_device().is_some_and(is_missing));
-        usage.claimed.choose(&self.generic, &present)
+        usage
+            .claimed
+            .choose(&self.generic, &present, &usage.overlap)
     }
 
     fn lacks_devices(&self, node: &Node, usage: &Usage) -> Option<Reason> {
@@ -134,7 +143,9 @@ impl Filters {
     }
 
     fn fits(&self, node: &Node, usage: &Usage) -> bool {
-        let reserved = usage.reserved;
+        let mut reserved = usage.reserved;
+        reserved.nano_cpus -= usage.overlap.of(&Quantity::NanoCpus);
+        reserved.memory_bytes -= usage.overlap.of(&Quantity::MemoryBytes);
         let have = node.description.as_ref().map(|found| found.resources);
         let have = have.unwrap_or_default();
         let wanted = self.reservations;
@@ -147,7 +158,10 @@ impl Filters {
                 have.memory_bytes,
                 reserved.memory_bytes,
             )
-            && (usage.claimed.choose(&self.generic, generic_resources(node))).is_some()
+            && (usage
+                .claimed
+                .choose(&self.generic, generic_resources(node), &usage.overlap))
+            .is_some()
     }
 
     /// Whether the node's agent knows everything that the task needs.
@@ -177,6 +191,13 @@ impl Filters {
     }
 
     fn below_limit(&self, usage: &Usage) -> bool {
-        self.max_replicas == 0 || usage.of_service(&self.service) < self.max_replicas
+        let twice = || {
+            usage
+                .overlap
+                .of(&Quantity::Replicas(self.service.clone()))
+                .unsigned_abs()
+        };
+        self.max_replicas == 0
+            || usage.of_service(&self.service).saturating_sub(twice()) < self.max_replicas
     }
 }

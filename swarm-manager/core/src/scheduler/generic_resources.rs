@@ -2,7 +2,7 @@
 //! to one task at a time.
 
 use alloc::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     format,
     string::{String, ToString as _},
     vec::Vec,
@@ -15,20 +15,22 @@ use swarm_model::{
     types::{Controller, Decision, GenericResource, Task},
 };
 
+use super::overlap::{Overlap, Quantity};
 use crate::volumes::hostname;
 
 /// The items of a node that its tasks have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Claimed {
     counts: BTreeMap<String, i64>,
-    items: BTreeSet<GenericResource>,
+    /// An item is here twice while an update hands it over.
+    items: Vec<GenericResource>,
 }
 
 impl Claimed {
     pub(super) fn add(&mut self, resources: &[GenericResource]) {
         for resource in resources {
             match resource {
-                GenericResource::Named { .. } => drop(self.items.insert(resource.clone())),
+                GenericResource::Named { .. } => self.items.push(resource.clone()),
                 GenericResource::Counted { kind, count } => self.change(kind, *count),
             }
         }
@@ -37,7 +39,11 @@ impl Claimed {
     pub(super) fn remove(&mut self, resources: &[GenericResource]) {
         for resource in resources {
             match resource {
-                GenericResource::Named { .. } => drop(self.items.remove(resource)),
+                GenericResource::Named { .. } => {
+                    if let Some(index) = self.items.iter().position(|it| it == resource) {
+                        self.items.remove(index);
+                    }
+                }
                 GenericResource::Counted { kind, count } => {
                     self.change(kind, count.saturating_neg());
                 }
@@ -59,6 +65,7 @@ impl Claimed {
         &self,
         wanted: &[GenericResource],
         offered: &[GenericResource],
+        overlap: &Overlap,
     ) -> Option<Vec<GenericResource>> {
         let is_named =
             |request: &&GenericResource| matches!(request, GenericResource::Named { .. });
@@ -69,7 +76,7 @@ impl Claimed {
         }
         for request in wanted {
             if let GenericResource::Counted { kind, count } = request {
-                let more = self.items(kind, *count, offered, &chosen)?;
+                let more = self.items(kind, *count, offered, &chosen, overlap)?;
                 chosen.extend(more);
             }
         }
@@ -88,9 +95,11 @@ impl Claimed {
         wanted: i64,
         offered: &[GenericResource],
         chosen: &[GenericResource],
+        overlap: &Overlap,
     ) -> Option<Vec<GenericResource>> {
         let offered = offered.iter().filter(|offer| offer.kind() == kind);
         let taken = self.counts.get(kind).copied().unwrap_or_default();
+        let taken = taken.saturating_sub(overlap.of(&Quantity::Generic(kind.into())));
         let has_count = |offer: &&GenericResource| match offer {
             GenericResource::Counted { count, .. } => count.saturating_sub(taken) >= wanted,
             GenericResource::Named { .. } => false,

@@ -10,7 +10,7 @@ use swarm_model::{
     types::{Availability, Condition, ConditionKind, Node, NodeState, Task},
 };
 
-use super::{Placements, explain::Reason, filter::Filters};
+use super::{Placements, explain::Reason, filter::Filters, replacement::usage_for};
 use crate::volumes::{Place, hostname, places, returning};
 
 /// What becomes of a task with volumes.
@@ -56,7 +56,7 @@ fn verdict_at(
         return None;
     }
     let filters = Filters::new(task, draft);
-    let mut usage = placements.usage(&node.id).clone();
+    let mut usage = usage_for(draft, placements, &filters, task, &node).into_owned();
     for other in returning(draft, task, &node.id) {
         if Filters::new(other, draft).check(&node, &usage).is_ok() {
             usage.add(other, &[]);

@@ -8,7 +8,9 @@ mod failed_starts;
 mod filter;
 mod homes;
 mod host_ports;
+mod overlap;
 mod placements;
+mod replacement;
 mod sick_nodes;
 mod spread;
 
@@ -33,6 +35,8 @@ use filter::Filters;
 use homes::Verdict;
 pub(crate) use homes::room_for;
 pub(crate) use placements::Placements;
+use replacement::{Predecessors, usage_for};
+pub(crate) use replacement::{fits_after_updates, fits_beside, fits_now};
 pub(crate) use sick_nodes::{excuse_failed_start, is_stranded, skipped_by_update};
 pub(crate) use spread::Ranking;
 
@@ -171,10 +175,18 @@ fn place_group(draft: &mut Draft<'_>, placements: &mut Placements, ids: &[TaskId
     };
     let filters = Filters::new(&first, draft);
     let mut refusals = Refusals::default();
+    let old = Predecessors::of(draft, ids);
     let mut fitting: Vec<&Node> = Vec::new();
     for node in draft.nodes() {
         match filters.check(node, placements.usage(&node.id)) {
             Ok(()) => fitting.push(node),
+            Err(_)
+                if old
+                    .heir_on(draft, placements, &filters, ids, &node.id)
+                    .is_some() =>
+            {
+                fitting.push(node);
+            }
             Err(reason) => refusals.count(reason),
         }
     }
@@ -189,13 +201,18 @@ fn place_group(draft: &mut Draft<'_>, placements: &mut Placements, ids: &[TaskId
     {
         fitting.retain(|it| !taken.contains(&it.id));
     }
-    let mut ranking = Ranking::new(&first, &fitting, &avoided, placements, draft.now());
-    let mut ids = ids.iter().peekable();
-    while let Some(id) = ids.peek()
+    let mut ranking = old.left_out(placements, |it| {
+        Ranking::new(&first, &fitting, &avoided, it, draft.now())
+    });
+    let mut rest = ids.iter().peekable();
+    let is_unplaced = |draft: &Draft<'_>, id| draft.task(id).is_some_and(|it| it.node.is_empty());
+    while let Some(&next) = rest.peek()
         && let Some(node) = ranking.best()
     {
-        if !draft.may_touch(id) {
-            ids.next();
+        let heir = old.heir_on(draft, placements, &filters, ids, &node);
+        let id = heir.filter(|it| draft.may_touch(it)).unwrap_or(next);
+        if !draft.may_touch(next) || !is_unplaced(draft, next) {
+            rest.next();
         } else if let Err(reason) = assign(draft, placements, &filters, id, &node) {
             // The node has become full with earlier tasks of the group.
             if let Some(reason) = reason {
@@ -204,12 +221,13 @@ fn place_group(draft: &mut Draft<'_>, placements: &mut Placements, ids: &[TaskId
             ranking.remove(&node);
         } else {
             ranking.placed(&node);
-            ids.next();
         }
     }
     let reasons = refusals.condition();
-    for id in ids {
-        draft.explain_task(id, &reasons);
+    for id in rest {
+        if is_unplaced(draft, id) {
+            draft.explain_task(id, &reasons);
+        }
     }
 }
 
@@ -223,7 +241,7 @@ fn assign(
     node: &NodeId,
 ) -> Result<(), Option<Reason>> {
     let (task, found) = draft.task(id).zip(draft.node(node)).ok_or(None)?;
-    filters.check(found, placements.usage(node))?;
+    filters.check(found, &usage_for(draft, placements, filters, task, found))?;
     assign_unchecked(draft, placements, filters, task.clone(), node)
 }
 
@@ -236,10 +254,10 @@ fn assign_unchecked(
     node: &NodeId,
 ) -> Result<(), Option<Reason>> {
     let found = draft.node(node).ok_or(None)?;
-    let usage = placements.usage(node);
+    let usage = usage_for(draft, placements, filters, &task, found);
     task.node = node.clone();
-    task.generic_resources = filters.generic(found, usage).unwrap_or_default();
-    if !host_ports::number(draft, found, usage, &mut task) {
+    task.generic_resources = filters.generic(found, &usage).unwrap_or_default();
+    if !host_ports::number(draft, found, &usage, &mut task) {
         return Err(Some(Reason::HostPort));
     }
     let next = TaskStatus {

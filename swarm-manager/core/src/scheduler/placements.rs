@@ -9,7 +9,13 @@ use swarm_model::{
     types::{GenericResource, PortConfig, Protocol, Resources, Task, TaskState},
 };
 
-use super::{failed_starts::FailedStarts, generic_resources::Claimed};
+use super::{
+    failed_starts::FailedStarts,
+    {
+        generic_resources::Claimed,
+        overlap::{Demand, Overlap},
+    },
+};
 
 /// What is in use on a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +25,9 @@ pub(crate) struct Usage {
     pub(super) reserved: Resources,
     pub(super) claimed: Claimed,
     services: BTreeMap<ServiceId, u64>,
-    pub(super) host_ports: BTreeMap<(Protocol, u16), TaskId>,
+    /// The number of tasks with each port: two while an update hands it over.
+    pub(super) host_ports: BTreeMap<(Protocol, u16), u32>,
+    pub(super) overlap: Overlap,
 }
 
 impl Usage {
@@ -31,27 +39,32 @@ impl Usage {
     pub(super) fn add(&mut self, task: &Task, claimed: &[GenericResource]) {
         add(&mut self.reserved, task.spec.resources.reservations);
         self.claimed.add(claimed);
+        self.overlap
+            .count(&task.service, &Demand::of(task, claimed), 1);
         if task.is_wanted() {
             self.tasks = self.tasks.saturating_add(1);
             let of_service = self.services.entry(task.service.clone()).or_default();
             *of_service = of_service.saturating_add(1);
         }
         for port in host_ports(task) {
-            self.host_ports
+            *self
+                .host_ports
                 .entry((port.protocol, port.published_port))
-                .or_insert_with(|| task.id.clone());
+                .or_default() += 1;
         }
     }
 
-    fn release(&mut self, task: &TaskId, footprint: &Footprint) {
+    fn release(&mut self, footprint: &Footprint) {
         subtract(&mut self.reserved, footprint.reserved);
         self.claimed.remove(&footprint.claimed);
+        self.overlap
+            .count(&footprint.service, &footprint.demand, -1);
         if footprint.wanted {
             self.discount(&footprint.service);
         }
         for port in &footprint.host_ports {
-            if self.host_ports.get(port) == Some(task) {
-                self.host_ports.remove(port);
+            if let Some(tasks @ 2..) = self.host_ports.remove(port) {
+                self.host_ports.insert(*port, tasks - 1);
             }
         }
     }
@@ -77,6 +90,7 @@ struct Footprint {
     reserved: Resources,
     claimed: Vec<GenericResource>,
     host_ports: Vec<(Protocol, u16)>,
+    demand: Demand,
 }
 
 /// A task that failed on a node.
@@ -116,7 +130,7 @@ impl Placements {
         let mut usage = self.usage(node).clone();
         for task in tasks {
             if let Some(footprint) = self.tasks.get(&task.id) {
-                usage.release(&task.id, footprint);
+                usage.release(footprint);
             }
         }
         usage
@@ -146,6 +160,7 @@ impl Placements {
             wanted: task.is_wanted(),
             reserved: task.spec.resources.reservations,
             claimed: task.generic_resources.clone(),
+            demand: Demand::of(task, &task.generic_resources),
             host_ports: host_ports(task)
                 .map(|port| (port.protocol, port.published_port))
                 .collect(),
@@ -161,7 +176,7 @@ impl Placements {
             return false;
         };
         if let Some(usage) = self.nodes.get_mut(&footprint.node) {
-            usage.release(task, &footprint);
+            usage.release(&footprint);
         }
         true
     }

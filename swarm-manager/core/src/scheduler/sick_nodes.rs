@@ -14,6 +14,7 @@ use swarm_model::{
 use super::{
     Candidate, Placements,
     failed_starts::{is_failed_start, is_fault_of_node},
+    replacement::fits_as_replacement,
 };
 use crate::volumes;
 
@@ -65,7 +66,8 @@ fn has_better_node(draft: &Draft<'_>, placements: &Placements, task: &Task) -> b
         it.id != task.node
             && !it.is_sick()
             && !failed.contains(&it.id)
-            && candidate.check(it, placements).is_ok()
+            && (candidate.check(it, placements).is_ok()
+                || fits_as_replacement(draft, placements, task, it))
     };
     !is_bound && draft.nodes().any(is_better)
 }

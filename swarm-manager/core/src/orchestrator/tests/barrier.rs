@@ -156,11 +156,12 @@ fn removing_a_service_takes_its_tasks_with_it() {
 #[test]
 fn stop_first_waits_for_a_task_that_still_drains() {
     let (mut cluster, service) = serving(&["n1"]);
+    cluster.stuck.push(id::<NodeId>("n1"));
     update_with(&mut cluster, &service, UpdateConfig::default());
-    cluster.settle();
+    cluster.run();
     assert_eq!(
         cluster.table(&service),
-        ["1 n1 running/running v1 draining", "1 n1 assigned/ready v2"]
+        ["1 n1 running/running v1 draining", "1 n1 ready/ready v2"]
     );
 }
 

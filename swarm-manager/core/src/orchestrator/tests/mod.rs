@@ -7,6 +7,7 @@ mod crash_loop;
 mod cron;
 mod devices;
 mod dirty_slots;
+mod handover;
 mod health;
 mod jobs;
 mod monitor;
@@ -355,7 +356,7 @@ fn stop_first_replaces_one_slot_after_the_other() {
     assert_eq!(
         cluster.table(&id),
         [
-            "1 n1 running/shutdown v1",
+            "1 n1 running/running v1",
             "1 n1 assigned/ready v2",
             "2 n2 running/running v1"
         ]

@@ -64,7 +64,7 @@ fn a_broken_image_that_takes_long_to_pull_stops_the_update_at_the_first_slot() {
 #[test]
 fn an_update_waits_while_the_image_is_pulled() {
     let found = updated(slow_image::<1000>, UpdateOrder::StopFirst, None, 15);
-    assert_eq!(found, (UpdateState::Updating, 2));
+    assert_eq!(found, (UpdateState::Updating, 3));
     let found = updated(slow_image::<1000>, UpdateOrder::StopFirst, Some(30), 80);
     assert_eq!(found, (UpdateState::Completed, 0));
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::fixtures::{port, publish};
 
 /// Settings with which a node has room for one task.
-const EXCLUSIVE: [fn(&mut ServiceSpec); 4] = [
+pub(super) const EXCLUSIVE: [fn(&mut ServiceSpec); 4] = [
     |spec| {
         let mut host = port(80, 80);
         host.publish_mode = PublishMode::Host;
@@ -24,7 +24,7 @@ fn gpu() -> GenericResource {
     }
 }
 
-fn exclusive(
+pub(super) fn exclusive(
     nodes: &[&str],
     mode: ServiceMode,
     order: UpdateOrder,
@@ -49,12 +49,12 @@ fn exclusive(
     (cluster, id)
 }
 
-fn replicas(replicas: u64) -> ServiceMode {
+pub(super) fn replicas(replicas: u64) -> ServiceMode {
     ServiceMode::Replicated { replicas }
 }
 
 /// The state of the update, and the specifications of the tasks that run.
-fn outcome(cluster: &Cluster, id: &ServiceId) -> (UpdateState, Vec<u64>) {
+pub(super) fn outcome(cluster: &Cluster, id: &ServiceId) -> (UpdateState, Vec<u64>) {
     let state = cluster.service(id).update_status.as_ref().unwrap().state;
     let tasks = cluster.running(id).into_iter();
     (state, tasks.map(|task| task.spec_version).collect())
@@ -113,7 +113,7 @@ fn start_first_waits_for_the_place_that_the_slot_before_frees() {
 }
 
 #[test]
-fn stop_first_stops_one_task_only_for_a_specification_that_fits_nowhere() {
+fn stop_first_stops_no_task_for_a_specification_that_fits_nowhere() {
     let order = UpdateOrder::StopFirst;
     let (mut cluster, id) = exclusive(&["n1", "n2"], replicas(3), order, EXCLUSIVE[1]);
     let mut settings = cluster.store.cluster().unwrap().clone();
@@ -127,5 +127,8 @@ fn stop_first_stops_one_task_only_for_a_specification_that_fits_nowhere() {
         spec.task.resources.reservations.memory_bytes = 9 << 30;
     });
     cluster.pass(7 * SECOND);
-    assert_eq!(outcome(&cluster, &id), (UpdateState::Updating, [1].into()));
+    assert_eq!(
+        outcome(&cluster, &id),
+        (UpdateState::Updating, [1, 1].into())
+    );
 }

@@ -8,8 +8,9 @@ const QUARTER: u32 = 250_000;
 
 /// New tasks cannot start in the first so many slots.
 fn failing<const SLOTS: u64>(task: &Task, _now: Timestamp) -> TaskState {
-    if task.slot <= SLOTS && task.status.state < TaskState::Running {
-        TaskState::Rejected
+    let starts = task.desired_state == TaskState::Running && task.status.state < TaskState::Running;
+    if task.slot <= SLOTS && starts {
+        TaskState::Failed
     } else {
         task.desired_state
     }
@@ -41,6 +42,37 @@ fn an_update_tolerates_its_failure_ratio_and_no_more() {
     assert_eq!(updated(failing::<1>, QUARTER), (UpdateState::Completed, 0));
     assert_eq!(updated(failing::<1>, QUARTER - 1), (UpdateState::Paused, 3));
     assert_eq!(updated(failing::<2>, QUARTER), (UpdateState::Paused, 2));
+}
+
+#[test]
+fn a_tolerated_rejection_keeps_its_old_task_and_is_tried_again_while_the_others_go_on() {
+    let (mut cluster, id) = started(&["n1"], 4);
+    cluster.conduct = |task, _| {
+        if (task.slot, task.spec_version) == (1, 2) {
+            TaskState::Rejected
+        } else {
+            task.desired_state
+        }
+    };
+    update_with(
+        &mut cluster,
+        &id,
+        UpdateConfig {
+            max_failure_ratio_ppm: QUARTER,
+            ..UpdateConfig::default()
+        },
+    );
+    for expected in [(UpdateState::Updating, 1), (UpdateState::Completed, 0)] {
+        cluster.pass(12 * SECOND);
+        assert_eq!(
+            (
+                state(&cluster, &id).unwrap().0,
+                running(&cluster, &id, "nginx:1")
+            ),
+            expected
+        );
+        cluster.conduct = failing::<0>;
+    }
 }
 
 /// Four tasks whose rollback has just begun. Their update had the default settings.

@@ -152,8 +152,13 @@ fn a_service_stays_with_its_own_copy_until_the_operator_chooses() {
     world.change(&VolumeChange::Move("n1".into())).unwrap();
     assert_eq!([world.places(&app), world.places(&db)], [["n1"], ["n3"]]);
     world.update(&db, |spec| *spec = labelled(spec.clone(), POLICY, "keep"));
-    assert_eq!(world.restart(&db), [""; 0]);
-    assert!(world.errors(&db)[0].contains("this service has its own copy on n3"));
+    assert_eq!(world.restart(&db), ["n3"], "the old task runs on");
+    assert!(
+        world
+            .errors(&db)
+            .concat()
+            .contains("this service has its own copy on n3")
+    );
     world.adopt("n3", false).unwrap();
     assert_eq!([world.places(&app), world.places(&db)], [["n3"]; 2]);
 }
@@ -313,7 +318,13 @@ fn the_policy_of_another_service_parts_no_task_from_its_data() {
     spec.task.container.mounts = [mount("files")].into();
     world.create(spec);
     world.update(&db, |spec| spec.task.container.mounts.push(mount("files")));
-    assert!(world.errors(&db)[0].starts_with("volume files is on n3, and volume data on n2"));
+    assert_eq!(world.places(&db), ["n2"]);
+    assert!(
+        world
+            .errors(&db)
+            .concat()
+            .contains("volume files is on n3, and volume data on n2")
+    );
     world.change(&VolumeChange::Move("n3".into())).unwrap();
     assert_eq!(world.places(&db), ["n3"]);
 }

@@ -78,7 +78,7 @@ fn an_update_is_stop_first_whatever_its_order() {
     let tasks = world.cluster.store.tasks_of_service(&db);
     let mut desired: Vec<TaskState> = tasks.map(|task| task.desired_state).collect();
     desired.sort();
-    assert_eq!(desired, [TaskState::Ready, TaskState::Shutdown]);
+    assert_eq!(desired, [TaskState::Ready, TaskState::Running]);
 }
 
 #[test]
