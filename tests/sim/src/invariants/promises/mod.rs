@@ -8,6 +8,7 @@
 //! | `writers` | No directory has two instances of a database. |
 //! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. None is paused while it can complete. |
 //! | `changes` | No accepted change is undone, except by a rollback of that change. |
+//! | `updates` | No serving task is stopped for an image that does not exist. |
 //! | `named` | When the faults end, the swarm converges or names what it waits for. |
 
 pub(crate) mod changes;
@@ -15,6 +16,7 @@ pub(crate) mod data;
 pub(crate) mod jobs;
 pub(crate) mod named;
 pub(crate) mod standby;
+mod updates;
 pub(crate) mod writers;
 
 use swarm_model::store::{Event, Store};
@@ -50,6 +52,7 @@ impl Promises {
         }
         self.data.note(store, events, author, count);
         jobs::check_paused(store, events, count)?;
+        updates::check(store, events, count)?;
         changes::check(events, author, count)
     }
 }
