@@ -22,7 +22,7 @@ use crate::{
     cluster::{context::Parts, node_key::NodeKey},
     config::{Options, containers::connect_containerd},
     engine::{Installed, LocalHost},
-    host::facts::HostFacts,
+    host::{facts::HostFacts, health},
     network::{Network, dns_standby::Standby},
     plugins::ManagedPlugins,
     state::{StateDir, make_dir},
@@ -46,6 +46,19 @@ fn check_kernel(options: &Options) -> anyhow::Result<()> {
         tracing::warn!("{warning}");
     }
     Ok(())
+}
+
+/// The checks also run outside of a swarm, so that a node's first session has their findings.
+fn watch_health(parts: &Parts) {
+    let directories = health::Directories {
+        state: parts.options.state_dir.clone(),
+        containers: parts.options.containers_dir(),
+        run: parts.options.run_dir.clone(),
+        of_containerd: Vec::new(),
+    };
+    let findings = parts.network.plane().findings().clone();
+    let checks = health::run(findings, Arc::clone(&parts.executor), directories);
+    swarm_loops::spawn_until("health", std::future::pending(), checks);
 }
 
 /// Serves until SIGTERM or SIGINT, or until the host has another address.
@@ -95,6 +108,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let networks = Arc::clone(parts.network.plugins());
     let managed = ManagedPlugins::resume(directory, runner, callable, executor, networks).await;
     let state_dir = parts.options.state_dir.clone();
+    watch_health(&parts);
     let host = LocalHost::resume(parts).await?;
     let maintenance = crate::engine::admin::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");

@@ -2,18 +2,22 @@
 
 use std::{io, path::Path};
 
-/// Bytes, as `df` counts them: blocks that are reserved for root are in neither figure.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Space {
-    pub(crate) used: u64,
-    pub(crate) total: u64,
-}
+pub(crate) use swarm_agent_core::findings::Space;
 
 pub(crate) fn space(path: &Path) -> io::Result<Space> {
+    Ok(bytes_and_inodes(path)?.0)
+}
+
+pub(super) fn bytes_and_inodes(path: &Path) -> io::Result<(Space, Space)> {
     let found = nix::sys::statvfs::statvfs(path)?;
     let used = found.blocks().saturating_sub(found.blocks_free());
-    Ok(Space {
+    let bytes = Space {
         used: used.saturating_mul(found.fragment_size()),
         total: (used + found.blocks_available()).saturating_mul(found.fragment_size()),
-    })
+    };
+    let inodes = Space {
+        used: found.files().saturating_sub(found.files_free()),
+        total: found.files(),
+    };
+    Ok((bytes, inodes))
 }

@@ -8,6 +8,7 @@ pub(crate) mod facts;
 pub(crate) mod findings;
 pub(crate) mod firewall;
 pub(crate) mod freezer;
+pub(crate) mod health;
 pub(crate) mod interfaces;
 pub(crate) mod port_conflicts;
 pub(crate) mod route;

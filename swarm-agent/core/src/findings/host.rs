@@ -1,4 +1,4 @@
-//! The thresholds from which a node reports its disks, its certificate and denied connections.
+//! The thresholds from which a node reports its certificate and denied connections.
 
 use alloc::{format, vec::Vec};
 use core::time::Duration;
@@ -8,21 +8,11 @@ use swarm_model::{
     ca::Validity,
     matrix::{Counts, EdgeRow, PartyKind},
     time::Timestamp,
-    types::{Denial, FullDisk, HostFindings},
+    types::{Denial, HostFindings},
 };
 
 /// How long a denial is reported after its last packet.
 pub const DENIAL_WINDOW: Duration = Duration::from_mins(1);
-/// The use from which a disk is reported.
-const FULL_PERCENT: u16 = 90;
-
-/// `used` and `total` are as `df` counts them. Like `df`, this rounds up.
-pub fn full_disk(path: &str, used: u64, total: u64) -> Option<FullDisk> {
-    let percent = (u128::from(used) * 100).div_ceil(u128::from(total).max(1));
-    let percent = u16::try_from(percent).unwrap_or(u16::MAX);
-    let path = path.into();
-    (percent >= FULL_PERCENT).then_some(FullDisk { path, percent })
-}
 
 /// The end of a certificate in the last tenth of its life. Its renewal is due before 80 %.
 pub fn overdue_certificate(validity: Validity, now: Timestamp) -> Option<Timestamp> {

@@ -1,6 +1,7 @@
 //! What a node contributes to the list of problems: the faults that only its agent can see, and the
 //! state of the managers while they have no leader.
 
+mod health;
 mod host;
 mod identity;
 mod leaderless;
@@ -9,7 +10,8 @@ mod paths;
 mod tests;
 mod tunnels;
 
-pub use host::{DENIAL_WINDOW, denials, full_disk, overdue_certificate};
+pub use health::{ProbeRecord, Space, full_disk, may_report_gone};
+pub use host::{DENIAL_WINDOW, denials, overdue_certificate};
 pub use identity::{duplicate, unauthenticated};
 pub use leaderless::{unavailable, without_leader};
 pub use paths::{PathMonitor, Probe};

@@ -128,10 +128,7 @@ fn a_node_with_some_lost_peers_is_not_cut_off_and_forgets_those_that_leave() {
 }
 
 #[test]
-fn disks_and_certificates_are_reported_in_their_last_tenth() {
-    let percent = |used, total| full_disk("/a", used, total).map(|it| it.percent);
-    let found = [(890, 1000), (891, 1000), (9, 9), (0, 0)].map(|(a, b)| percent(a, b));
-    assert_eq!(found, [None, Some(90), Some(100), None]);
+fn a_certificate_is_reported_in_its_last_tenth() {
     let validity = Validity {
         not_before: at(0),
         not_after: at(100),

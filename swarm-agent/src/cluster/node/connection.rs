@@ -24,17 +24,12 @@ use crate::{
         node_key::NodeKey,
     },
     config::Options,
-    host::{
-        devices,
-        facts::HostFacts,
-        findings::{Findings, full_disks},
-        firewall, port_conflicts,
-    },
+    host::{devices, facts::HostFacts, findings::Findings, firewall, port_conflicts},
     state::{KnownManager, Machine, NodeState, StateDir},
     worker,
 };
 
-/// The time between two checks of the disks and the certificate.
+/// The time between two checks of the certificate.
 const CHECK_PERIOD: Duration = Duration::from_secs(15);
 
 /// Connects to the managers of the swarm, once the node's private key is open.
@@ -116,8 +111,8 @@ impl Connection {
         self.opened.send_replace(Some(Arc::clone(&certificates)));
         let identity = certificates.identity();
         let cdi_spec_dirs = self.options.containers.cdi_spec_dirs.clone();
-        let checks = check_host(self.findings.clone(), &self.options, Arc::clone(identity));
-        swarm_loops::spawn_until("host-checks", node_stopped(stop.clone()), checks);
+        let checks = check_certificate(self.findings.clone(), Arc::clone(identity));
+        swarm_loops::spawn_until("certificate-check", node_stopped(stop.clone()), checks);
         let skew = report_clock_skew(self.sessions.subscribe(), self.findings.clone());
         swarm_loops::spawn("clock-skew", skew);
         self.leader
@@ -168,26 +163,12 @@ impl Connection {
     }
 }
 
-/// Keeps the findings about the disks and the certificate up to date.
-fn check_host(
-    findings: Findings,
-    options: &Options,
-    identity: Arc<Identity>,
-) -> impl Future<Output = ()> + use<> {
-    let volumes = options.containers_dir().join("volumes");
-    let directories = [options.state_dir.clone(), volumes, options.run_dir.clone()];
-    async move {
-        loop {
-            let directories = directories.clone();
-            let disks = spawn_blocking(move || full_disks(&directories)).await;
-            findings.update(|found| {
-                found.disks = disks.unwrap_or_default();
-                found.dead_name_servers = swarm_agent_net::dns::dead_name_servers();
-                found.certificate_expires =
-                    overdue_certificate(identity.this_node().validity(), now());
-            });
-            sleep(CHECK_PERIOD).await;
-        }
+/// Keeps the finding about the certificate up to date.
+async fn check_certificate(findings: Findings, identity: Arc<Identity>) {
+    loop {
+        let overdue = overdue_certificate(identity.this_node().validity(), now());
+        findings.update(|found| found.certificate_expires = overdue);
+        sleep(CHECK_PERIOD).await;
     }
 }
 
