@@ -53,9 +53,10 @@ impl StepError {
                 .caused_by(Culprit::Image),
             Self::Volume(_) => Condition::new(ConditionKind::VolumeUnavailable, text),
             Self::Device(_) => Condition::new(ConditionKind::NotAllowed, text),
-            Self::Network(_) | Self::DataPath(_) | Self::Refused(_) | Self::File(_) => {
-                Condition::other(text)
+            Self::Network(_) | Self::DataPath(_) => {
+                Condition::new(ConditionKind::NetworkFailed, text)
             }
+            Self::Refused(_) | Self::File(_) => Condition::other(text),
         }
     }
 }

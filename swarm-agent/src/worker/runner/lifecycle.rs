@@ -13,6 +13,7 @@ use swarm_model::{
     types::{Condition, ConditionKind, Volume},
 };
 use tokio::{sync::watch, time::sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{Runner, Step, StepError, failure::condition};
 
@@ -63,6 +64,7 @@ impl Runner {
                 Ok(Start::Waits(kind, text)) => self.report_error(Condition::new(kind, text)),
                 Ok(Start::Runs { pid }) => {
                     self.container_status().pid = pid;
+                    self.note_successful_start();
                     self.publish_host_ports();
                     if self.steps.leave() {
                         self.local.status.set_conditions([]);
@@ -75,7 +77,7 @@ impl Runner {
                 Err(error @ ExecutorError::Unreachable { .. }) => {
                     self.report_error(condition(&error));
                 }
-                Err(error) => return Some(Outcome::Failed(condition(&error))),
+                Err(error) => return Some(Outcome::Failed(self.failed_start(&error).await)),
             }
             tokio::select! {
                 () = sleep(pauses.pause()) => {}
@@ -212,6 +214,10 @@ impl Runner {
         let code = exit_code(exit);
         match &exit.error {
             Some(error) => Outcome::Failed(Condition::other(error)),
+            None if exit.oom_of_host => Outcome::OutOfMemory {
+                code,
+                limit_bytes: 0,
+            },
             None if exit.oom_killed => Outcome::OutOfMemory {
                 code,
                 limit_bytes: self.task.spec.resources.limits.memory_bytes,
@@ -220,8 +226,14 @@ impl Runner {
         }
     }
 
+    /// The wait has a task of its own, because recording an exit blocks on a frozen disk.
     async fn try_to_wait(&self) -> Result<Exit, ExecutorError> {
-        self.host.executor.wait(&self.container_id()?).await
+        let (id, host) = (self.container_id()?, self.host.clone());
+        let wait = swarm_loops::spawn("task-exit", async move { host.executor.wait(&id).await });
+        match AbortOnDropHandle::new(wait).await {
+            Ok(exit) => exit,
+            Err(_agent_exits) => std::future::pending().await,
+        }
     }
 
     /// Stops the container if it runs, and returns when it is certain that no process of it is

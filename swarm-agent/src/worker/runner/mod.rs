@@ -10,6 +10,7 @@ mod log_losses;
 mod plugins;
 mod readiness;
 mod secrets;
+mod sick_host;
 mod steps;
 mod stopping;
 
@@ -123,7 +124,7 @@ impl Runner {
                 Action::Advance(_) => Some(Outcome::Done),
                 Action::Prepare => self.unless_stopped(Self::prepare).await,
                 Action::Start => self.start().await,
-                Action::Wait => self.unless_stopped(Self::wait_with_log_losses).await,
+                Action::Wait => self.unless_stopped(Self::wait_for_end).await,
                 Action::Shutdown => Some(self.shutdown().await),
             };
             self.steps.leave();
