@@ -38,7 +38,7 @@ use swarm_model::{
 use swarm_proto::client::AgentEvent;
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    time::{Instant, MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, timeout},
 };
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
@@ -57,6 +57,9 @@ pub(crate) use volumes::{VolumeRecords, Volumes, check_standby, send_to_standby}
 
 /// Time between two sweeps for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);
+
+/// How long the data path waits for new assignments to be saved.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Most commands, or notifications, that are taken at once.
 const MAX_COMMANDS: usize = 64;
@@ -121,6 +124,9 @@ pub(crate) struct Worker {
     /// Whether the assignments are those of some session, now or before a restart. Until then
     /// nothing that runs here is touched: neither its containers nor the kernel's maps.
     assigned: bool,
+    /// Whether a disk that is slow or frozen has yet to take the assignments. Meanwhile the data path
+    /// and the names follow them, and tasks and volumes do not.
+    awaits_disk: bool,
     local: LocalTasks,
     /// Whether a manager has sent the assignments to this agent. Saved ones lack secrets and
     /// configs.
@@ -171,6 +177,7 @@ impl Worker {
             named: Assignments::new(),
             local: readable(state.local_tasks(), "the last states of the tasks")
                 .unwrap_or_default(),
+            awaits_disk: false,
             has_files: false,
             unseen: false,
             persister: Persister::new(state),
@@ -227,7 +234,7 @@ impl Worker {
                 }
                 Ok(()) = lost.changed(), if !self.assignments.is_empty() => drop(self.follow().await),
                 () = Shutdown::next_poll(self.shutdown.as_mut()) => self.poll_shutdown().await,
-                () = self.persister.written() => {}
+                () = self.persister.written() => self.resume_after_write().await,
             }
         }
     }
@@ -269,6 +276,7 @@ impl Worker {
             }
             Command::Clear(done) => {
                 self.assignments.clear();
+                self.awaits_disk = false;
                 self.session = None;
                 self.follow().await;
                 self.clearing = Some(done);
@@ -300,12 +308,16 @@ impl Worker {
         }
         self.host.network.bans().assign(bans, snapshot).await;
         self.persister.assignments_changed();
-        if has_own {
+        if has_own && !self.awaits_disk {
             // An agent that finds a container without knowing its task would end it, and without
             // its network it would cut it off. With an older record it would undo a volume's stamp.
-            self.persister
-                .save_all(&self.assignments, &self.local)
-                .await;
+            let saved = self.persister.save_all(&self.assignments, &self.local);
+            let limit = if self.assigned {
+                SAVE_TIMEOUT
+            } else {
+                Duration::MAX
+            };
+            self.awaits_disk = timeout(limit, saved).await.is_err();
         }
         let programmed = if std::mem::replace(&mut self.assigned, true) {
             self.follow().await
@@ -319,6 +331,16 @@ impl Worker {
         }
         if snapshot {
             self.start_sweep();
+        }
+    }
+
+    /// Lets the tasks follow the assignments once the disk responds again.
+    async fn resume_after_write(&mut self) {
+        if std::mem::take(&mut self.awaits_disk) {
+            self.persister
+                .save_all(&self.assignments, &self.local)
+                .await;
+            self.follow().await;
         }
     }
 
@@ -393,7 +415,9 @@ impl Worker {
         if self.shutdown.as_ref().is_some_and(Shutdown::is_over) {
             return false; // the data path is being removed
         }
-        Volumes::follow(&self.host, &self.assignments, false);
+        if !self.awaits_disk {
+            Volumes::follow(&self.host, &self.assignments, false);
+        }
         let in_service = Arc::new(self.in_service());
         let programmed = match self.host.network.assign(Arc::clone(&in_service)).await {
             Ok(()) => true,
@@ -402,6 +426,10 @@ impl Worker {
                 false
             }
         };
+        if self.awaits_disk {
+            self.follow_names(&in_service);
+            return programmed;
+        }
         let tasks: Vec<Task> = swarm_model::assignments::tasks(&self.assignments)
             .cloned()
             .collect();
@@ -464,7 +492,7 @@ impl Worker {
             .sweep
             .as_ref()
             .is_some_and(|sweep| !sweep.is_finished());
-        if self.assigned && !in_progress {
+        if self.assigned && !self.awaits_disk && !in_progress {
             let sweep = sweep::run(Arc::clone(&self.host.executor), self.reports.clone());
             self.sweep = Some(AbortOnDropHandle::new(swarm_loops::spawn("sweep", sweep)));
         }
