@@ -10,6 +10,7 @@ pub(crate) mod requests;
 mod sabotage;
 pub(crate) mod scheduling_requests;
 pub(crate) mod session;
+pub(crate) mod sickness;
 pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 pub(crate) mod transport;

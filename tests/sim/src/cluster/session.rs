@@ -251,14 +251,19 @@ fn describe(host: &Host) -> NodeDescription {
     }
 }
 
-/// The description, if the report about the ingress address has changed.
+/// The description, if the host's health or the report about the ingress address has changed.
 fn new_description(host: &Host) -> Option<Box<NodeDescription>> {
-    let own = &mut lock(&host.worker).ingress;
-    (std::mem::replace(&mut own.reported, own.report.clone()) != own.report).then(|| {
-        let mut description = describe(host);
-        description.findings.ingress.extend(own.report.clone());
-        Box::new(description)
-    })
+    let (mut findings, report) = {
+        let worker = &mut *lock(&host.worker);
+        let report = worker.ingress.report.clone();
+        let is_new = std::mem::replace(&mut worker.ingress.reported, report.clone()) != report;
+        (worker.sickness.take_change() || is_new).then(|| (worker.sickness.findings(), report))?
+    };
+    let mut description = describe(host);
+    findings.ingress.extend(report);
+    findings.routes = description.findings.routes;
+    description.findings = findings;
+    Some(Box::new(description))
 }
 
 /// The agent's side of a host: supervises its tasks.

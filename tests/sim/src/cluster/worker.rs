@@ -12,7 +12,7 @@ use swarm_model::{
 };
 
 use crate::{
-    cluster::{ingress::Ingress, volumes::Volumes},
+    cluster::{ingress::Ingress, sickness::Sickness, volumes::Volumes},
     env::Env,
     invariants::promises::changes::MISSING,
 };
@@ -47,6 +47,7 @@ pub(crate) struct Worker {
     programmed: Option<u64>,
     pub(crate) volumes: Volumes,
     pub(crate) ingress: Ingress,
+    pub(crate) sickness: Sickness,
 }
 
 impl Worker {
@@ -58,6 +59,7 @@ impl Worker {
             programmed: None,
             volumes,
             ingress: Ingress::default(),
+            sickness: Sickness::default(),
         }
     }
 
@@ -67,6 +69,7 @@ impl Worker {
         self.programmed = None;
         self.volumes.connected();
         self.ingress.reported = None;
+        self.sickness.reported = None;
     }
 
     /// New assignments.
@@ -157,6 +160,7 @@ impl Worker {
                 continue;
             }
             let outcome = match action {
+                _ if self.sickness.blocks(&task, action) => continue,
                 Action::Advance(_) => Outcome::Done,
                 Action::Prepare if container.image.contains(MISSING) => {
                     let missing = Condition::new(ConditionKind::NoImage, "No such image");
@@ -170,7 +174,10 @@ impl Worker {
                 }
                 Action::Rest => continue,
                 Action::Prepare | Action::Start | Action::Shutdown => {
-                    let outcome = env.chance(DONE).then(|| self.volumes.act(&task, action));
+                    let failure = self.sickness.failure(action);
+                    let outcome = env
+                        .chance(DONE)
+                        .then(|| failure.or_else(|| self.volumes.act(&task, action)));
                     let Some(outcome) = outcome.flatten() else {
                         continue;
                     };

@@ -9,6 +9,7 @@
 //! | `jobs` | No job runs twice for one cause, unless its node stayed away beyond its wait. None is paused while it can complete. |
 //! | `changes` | No accepted change is undone, except by a rollback of that change. |
 //! | `updates` | No serving task is stopped for an image that does not exist. |
+//! | `suspicions` | A sick node keeps the tasks that serve, and those whose data it has. |
 //! | `named` | When the faults end, the swarm converges or names what it waits for. |
 
 pub(crate) mod changes;
@@ -16,6 +17,7 @@ pub(crate) mod data;
 pub(crate) mod jobs;
 pub(crate) mod named;
 pub(crate) mod standby;
+pub(crate) mod suspicions;
 mod updates;
 pub(crate) mod writers;
 
@@ -33,6 +35,7 @@ pub(crate) struct Promises {
     pub(crate) data: data::Ledger,
     pub(crate) jobs: jobs::Runs,
     pub(crate) standby: standby::Copies,
+    suspicions: suspicions::Suspicions,
 }
 
 impl Promises {
@@ -51,6 +54,7 @@ impl Promises {
             return Ok(());
         }
         self.data.note(store, events, author, count);
+        self.suspicions.check(store, events, count)?;
         jobs::check_paused(store, events, count)?;
         updates::check(store, events, count)?;
         changes::check(events, author, count)

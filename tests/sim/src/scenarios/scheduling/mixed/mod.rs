@@ -5,6 +5,7 @@ mod clones;
 mod commands;
 mod faults;
 mod ordinary;
+mod sick_hosts;
 mod stack;
 
 use std::{
@@ -52,7 +53,10 @@ pub(super) async fn run(cluster: &Arc<Cluster>) -> Result<(), String> {
     }
     let ordinary = ordinary::deploy(cluster).await?;
     cluster.chaos.store(true, Ordering::Relaxed);
-    let faults = vec![start(faults::run(Arc::clone(cluster)))];
+    let faults = vec![
+        start(faults::run(Arc::clone(cluster))),
+        start(sick_hosts::run(Arc::clone(cluster))),
+    ];
     let operator = vec![start(commands::run(Arc::clone(cluster), ordinary.clone()))];
     let lasts = cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
     chaos::endure(cluster, lasts, faults, operator).await?;

@@ -20,7 +20,10 @@ use crate::{
         scheduling_requests::SchedulingRequest, worker::SLOW,
     },
     env::{Env, lock},
-    invariants::promises::changes::{APP, MISSING},
+    invariants::promises::{
+        changes::{APP, MISSING},
+        suspicions::BYSTANDER,
+    },
 };
 
 pub(super) const MIGRATE: &str = "m-migrate";
@@ -160,7 +163,11 @@ pub(super) async fn deploy(cluster: &Arc<Cluster>) -> Result<(), String> {
     let databases = DATABASES
         .each_ref()
         .map(|it| it.spec(&cluster.env, it.names[0]));
-    for spec in databases.into_iter().chain([migrate, app, backup]) {
+    let bystander = ServiceSpec::replicated(BYSTANDER, "web:1", 3);
+    for spec in databases
+        .into_iter()
+        .chain([migrate, app, backup, bystander])
+    {
         insist(cluster, spec.into()).await?;
     }
     Ok(())
