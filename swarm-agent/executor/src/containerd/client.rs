@@ -41,15 +41,12 @@ impl Api {
             reason,
             timed_out: false,
         };
-        let channel = tokio::time::timeout(REPLY_TIMEOUT, containerd_client::connect(socket))
-            .await
-            .map_err(|error| unreachable(error.to_string()))?
-            .map_err(|error| unreachable(root_cause(&error)))?;
+        let channel = open(socket).await?;
         let value = namespace
             .parse()
             .map_err(|_| unreachable(format!("\"{namespace}\" cannot be a namespace")))?;
         let api = Self {
-            channel: TimedChannel::new(channel, socket),
+            channel,
             namespace: value,
             socket: socket.to_owned(),
         };
@@ -74,6 +71,15 @@ impl Api {
         let invalid = |_| Error::invalid_setting(format!("\"{namespace}\" cannot be a namespace"));
         Ok(Self {
             namespace: namespace.parse().map_err(invalid)?,
+            ..self.clone()
+        })
+    }
+
+    /// For a stream with a slow reader, which would use up the HTTP/2 window of the shared
+    /// connection and make other calls time out.
+    pub(crate) async fn on_own_connection(&self) -> Result<Self, Error> {
+        Ok(Self {
+            channel: open(&self.socket).await?,
             ..self.clone()
         })
     }
@@ -172,6 +178,22 @@ impl Api {
     pub(crate) fn version(&self) -> VersionClient<TimedChannel> {
         VersionClient::new(self.channel.clone())
     }
+}
+
+async fn open(socket: &Path) -> Result<TimedChannel, Error> {
+    let (reason, timed_out) =
+        match tokio::time::timeout(REPLY_TIMEOUT, Box::pin(containerd_client::connect(socket)))
+            .await
+        {
+            Ok(Ok(channel)) => return Ok(TimedChannel::new(channel, socket)),
+            Ok(Err(error)) => (root_cause(&error), false),
+            Err(_) => (format!("no connection within {REPLY_TIMEOUT:?}"), true),
+        };
+    Err(Error::Unreachable {
+        socket: socket.to_owned(),
+        reason,
+        timed_out,
+    })
 }
 
 /// Whether the call may have taken effect despite this status.

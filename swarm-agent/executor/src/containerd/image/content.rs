@@ -140,9 +140,9 @@ impl Api {
             offset: i64::try_from(offset).unwrap_or(i64::MAX),
             size: 0,
         });
-        let response = self.content().read(request).await;
+        let api = self.on_own_connection().await?;
+        let response = api.content().read(request).await;
         let messages = response.map_err(self.failed("read content"))?.into_inner();
-        let api = self.clone();
         let chunks = messages.map(move |message| match message {
             Ok(chunk) => Ok(chunk.data.into()),
             Err(status) => Err(api.failed("read content")(status).into()),
