@@ -141,6 +141,39 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
     no_key_belongs_to_nobody(&swarm);
 }
 
+/// With two managers, every election and every commit needs both.
+#[test]
+fn managers_of_two_releases_form_one_quorum_and_hand_over_to_each_other() {
+    let lab = Lab::start(&Plan::of_previous_release(2).unwrap()).unwrap();
+    let mut swarm = Swarm::with_defaults(lab, 2).unwrap();
+    let old = swarm.lab.host(2).manager_pid().unwrap();
+    install(&mut swarm, 2, &Plan::from_environment(2).unwrap());
+    let mut leads = until_restarted(&swarm, 2, old);
+    for _ in 0..2 {
+        let old = swarm.lab.host(leads).manager_pid().unwrap();
+        end_manager(&swarm, leads, Signal::SIGTERM);
+        leads = until_restarted(&swarm, leads, old);
+    }
+    for host in swarm.lab.hosts() {
+        let log = fs::read_to_string(host.state_dir().join("manager.log")).unwrap();
+        assert!(
+            log.contains("this manager is the leader") && !log.contains("transfer timed out"),
+            "{log}"
+        );
+    }
+}
+
+/// Waits until a host has another manager process, and a write succeeds. Returns the leader.
+fn until_restarted(swarm: &Swarm, number: usize, old: i32) -> usize {
+    let host = swarm.lab.host(number);
+    wait::until("a write after the restart", CONVERGE_TIMEOUT, || {
+        anyhow::ensure!(host.manager_pid()? != old, "the old manager still runs");
+        host.swarm(&["swarm", "join-token", "--rotate", "worker"])?;
+        leader(swarm, number)
+    })
+    .unwrap()
+}
+
 /// Whether the state on a manager's disk refuses binaries of the previous release.
 fn needs_this_release(swarm: &Swarm, number: usize) -> bool {
     let path = swarm.lab.host(number).state_dir().join("manager/seal.key");
