@@ -118,7 +118,7 @@ impl Health {
             Suspect {
                 failed_probes: 0,
                 is_trial_due: false,
-                _probes: AbortOnDropHandle::new(tokio::spawn(probes)),
+                _probes: AbortOnDropHandle::new(swarm_loops::spawn("name-server-probes", probes)),
             }
         });
     }
