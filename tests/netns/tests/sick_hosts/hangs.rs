@@ -243,6 +243,13 @@ fn a_hung_bind_source_is_named_and_does_not_keep_the_agent_from_exiting() {
         &format!("--name=files --mount=type=bind,src={source},dst=/data"),
     );
     site.swarm.start("other", 1, "").unwrap();
+    let names_step = |tasks: String| tasks.contains("its mounts since");
+    wait::until_true("the task to name its step", CONVERGE_TIMEOUT, || {
+        site.swarm
+            .run("service ps --no-trunc files")
+            .is_ok_and(names_step)
+    })
+    .unwrap();
     site.diagnose(
         1,
         "missing-replicas",
