@@ -111,7 +111,7 @@ impl Connection {
         self.opened.send_replace(Some(Arc::clone(&certificates)));
         let identity = certificates.identity();
         let cdi_spec_dirs = self.options.containers.cdi_spec_dirs.clone();
-        let checks = check_certificate(self.findings.clone(), Arc::clone(identity));
+        let checks = refresh_findings(self.findings.clone(), Arc::clone(identity));
         swarm_loops::spawn_until("certificate-check", node_stopped(stop.clone()), checks);
         let skew = report_clock_skew(self.sessions.subscribe(), self.findings.clone());
         swarm_loops::spawn("clock-skew", skew);
@@ -163,11 +163,14 @@ impl Connection {
     }
 }
 
-/// Keeps the finding about the certificate up to date.
-async fn check_certificate(findings: Findings, identity: Arc<Identity>) {
+/// Keeps the findings about the certificate and the name servers up to date.
+async fn refresh_findings(findings: Findings, identity: Arc<Identity>) {
     loop {
         let overdue = overdue_certificate(identity.this_node().validity(), now());
-        findings.update(|found| found.certificate_expires = overdue);
+        findings.update(|found| {
+            found.certificate_expires = overdue;
+            found.dead_name_servers = swarm_agent_net::dns::dead_name_servers();
+        });
         sleep(CHECK_PERIOD).await;
     }
 }
