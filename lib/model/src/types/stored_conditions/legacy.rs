@@ -3,8 +3,7 @@
 
 use alloc::{string::String, vec::Vec};
 
-use super::{Condition, ConditionKind as Kind, Culprit, SEPARATOR};
-use crate::types::TaskState;
+use crate::types::{Condition, ConditionKind as Kind, Culprit, TaskState, condition::SEPARATOR};
 
 /// The beginning of a sentence, a text that it also contains, and its kind. The first match counts.
 type Row = (&'static str, &'static str, Kind);
