@@ -114,14 +114,17 @@ fn a_task_is_replaced_only_after_its_container_has_ended() {
     assert!(!log.contains(&0x1b), "colours in a log file");
     swarm.lab.kill_containerd().unwrap();
     let host = swarm.manager();
-    host.swarm(&["service", "update", "--detach", "--force", "db"])
-        .unwrap();
+    // An update would not stop the task, because its replacement cannot be prepared.
+    swarm.run("node update --availability=drain host1").unwrap();
     wait::until("the reason of the delay", CONVERGE_TIMEOUT, || {
         let tasks = host.swarm(&["service", "ps", "--no-trunc", "db"])?;
         anyhow::ensure!(tasks.contains("the container may still run"), "{tasks}");
         Ok(())
     })
     .unwrap();
+    swarm
+        .run("node update --availability=active host1")
+        .unwrap();
     assert!(runs(old.pid));
     swarm.lab.start_containerd().unwrap();
     wait::until("the replacement", CONVERGE_TIMEOUT, || {
