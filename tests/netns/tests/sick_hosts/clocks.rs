@@ -19,7 +19,9 @@ const DAY: i64 = 24 * HOUR;
 fn swarm(hosts: usize, managers: usize) -> Swarm {
     let mut lab = Lab::start(&Plan::from_environment(hosts).unwrap()).unwrap();
     let library = lab.directory().join("clock.so").display().to_string();
-    let words = ["-shared", "-fPIC", "-o", &library, "-x", "c", "-"];
+    let words = [
+        "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", &library, "-x", "c", "-",
+    ];
     let built = run_with_stdin(Command::new("cc"), &words, include_str!("clock.c")).unwrap();
     assert!(built.status.success(), "{built:?}");
     for host in lab.hosts_mut() {

@@ -20,7 +20,9 @@ fn preload(lab: &mut Lab) -> PathBuf {
     let switch = lab.directory().join("slow");
     let library = format!("{}.so", switch.display());
     let define = format!("-DSWITCH=\"{}\"", switch.display());
-    let words = ["-shared", "-fPIC", &define, "-o", &library, "-xc", "-"];
+    let words = [
+        "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", &define, "-o", &library, "-xc", "-",
+    ];
     let built = run_with_stdin(Command::new("cc"), &words, include_str!("slow_sync.c")).unwrap();
     assert!(built.status.success(), "{built:?}");
     for host in lab.hosts_mut() {
