@@ -38,7 +38,7 @@ pub enum NotManager {
         "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it."
     )]
     Locked,
-    /// It is a worker whose certificate has expired.
+    /// The node is a worker whose certificate has expired.
     #[error("Swarm certificates have expired. To replace them, leave the swarm and join again.")]
     Expired,
 }

@@ -73,7 +73,7 @@ impl StateDir {
         self.root.join(DUPLICATE_FILE)
     }
 
-    /// Why this machine is marked as a duplicate, if it is.
+    /// The reason for which this machine is marked as a duplicate, if it is.
     pub(crate) fn duplicate(&self) -> Option<String> {
         fs::read_to_string(self.duplicate_file()).ok()
     }

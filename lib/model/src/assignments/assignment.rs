@@ -170,7 +170,7 @@ impl EndpointInfo {
         }
     }
 
-    /// Those of a service's endpoints that get new connections: the serving ones, else those of
+    /// The endpoints of a service that get new connections: the serving ones, else those of
     /// unknown health, else the draining ones.
     pub fn backends<'e>(endpoints: impl Iterator<Item = &'e Self>) -> Vec<&'e Self> {
         let (mut serving, mut draining) = (Vec::new(), Vec::new());

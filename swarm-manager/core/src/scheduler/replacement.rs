@@ -60,7 +60,7 @@ pub(super) fn usage_for<'p>(
 pub(super) struct Predecessors(Vec<(Task, TaskId)>);
 
 impl Predecessors {
-    /// Those of the service of `group`. Empty unless one of these tasks is a replacement.
+    /// The predecessors in the service of `group`. Empty unless a task of `group` is a replacement.
     pub(super) fn of(draft: &Draft<'_>, group: &[TaskId]) -> Self {
         let mut group = group.iter().filter_map(|id| draft.task(id));
         let Some(first) = group.find(|it| is_held(draft, it) && it.start_after.is_zero()) else {

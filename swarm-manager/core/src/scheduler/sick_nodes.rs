@@ -18,7 +18,7 @@ use super::{
 };
 use crate::volumes;
 
-/// Those of `nodes` that get the task only if no other one can take it.
+/// The nodes that get the task only if no other one can take it.
 pub(super) fn avoided(
     draft: &Draft<'_>,
     placements: &Placements,
