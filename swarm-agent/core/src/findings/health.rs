@@ -59,12 +59,15 @@ pub fn full_disk(path: &str, bytes: Space, inodes: Space) -> Option<FullDisk> {
 }
 
 /// Whether a task whose process is gone has failed, although the runtime cannot report its exit. Others
-/// wait for that report: their data is here, or their exit code decides whether they run again.
-pub fn may_report_gone(task: &Task) -> bool {
-    let restart = task.spec.restart.as_ref();
-    task.job_iteration.is_none()
-        && restart.is_none_or(|it| it.condition == RestartCondition::Any)
-        && is_stateless(&task.spec.container)
+/// wait for that report: their data is here, or their exit code decides whether they run again. A
+/// server is not meant to succeed, so under `on-failure` its end counts as a failure.
+pub fn may_report_gone(task: &Task, is_server: bool) -> bool {
+    let restarts = match task.spec.restart.as_ref().map(|it| it.condition) {
+        None | Some(RestartCondition::Any) => true,
+        Some(RestartCondition::OnFailure) => is_server,
+        Some(RestartCondition::None) => false,
+    };
+    restarts && task.job_iteration.is_none() && is_stateless(&task.spec.container)
 }
 
 #[cfg(test)]
@@ -101,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_stateless_task_that_always_restarts_ends_without_its_exit_code() {
+    fn only_a_stateless_task_that_is_meant_to_stay_ends_without_its_exit_code() {
         let [plain, mut job, mut once, mut db] = <[Task; 4]>::default();
         job.job_iteration = Some(Version(1));
         once.spec.restart.get_or_insert_default().condition = RestartCondition::OnFailure;
@@ -113,9 +116,11 @@ mod tests {
             kind,
             ..Mount::default()
         });
-        assert_eq!(
-            [&plain, &job, &once, &db].map(may_report_gone),
-            [true, false, false, false]
-        );
+        for is_server in [false, true] {
+            assert_eq!(
+                [&plain, &job, &once, &db].map(|it| may_report_gone(it, is_server)),
+                [true, false, is_server, false]
+            );
+        }
     }
 }

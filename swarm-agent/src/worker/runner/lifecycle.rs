@@ -180,7 +180,7 @@ impl Runner {
     }
 
     /// The results of the container's health check; `None` if it has none.
-    fn health(&self) -> Option<watch::Receiver<Health>> {
+    pub(super) fn health(&self) -> Option<watch::Receiver<Health>> {
         self.host.executor.health(&self.container_id().ok()?)
     }
 

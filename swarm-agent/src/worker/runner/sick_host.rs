@@ -40,11 +40,18 @@ impl Runner {
             outcome = self.wait_with_log_losses() => return outcome,
             () = gone => {}
         }
+        let text = "the task's process has ended, and its sick node cannot get the exit code";
+        let gone = Condition::new(ConditionKind::ProcessGone, text);
+        let is_server = self.container_status().listens || self.health().is_some();
+        if !may_report_gone(&self.task, is_server) {
+            self.local.status.set_conditions([gone]);
+            self.send_status();
+            return self.end().await;
+        }
         // The kernel has killed the rest of the PID namespace before its first process went.
         self.may_run = false;
         self.container_status().exit_code = -1;
-        let text = "the task's process has ended, and its sick node cannot get the exit code";
-        Outcome::Failed(Condition::new(ConditionKind::ProcessGone, text))
+        Outcome::Failed(gone)
     }
 
     /// Polls only while the host is sick.
@@ -52,7 +59,7 @@ impl Runner {
         let pid = self.local.status.container.as_ref().map_or(0, |it| it.pid);
         let process = PathBuf::from(format!("/proc/{pid}"));
         // The absence of a process that was never visible here says nothing.
-        let is_watched = may_report_gone(&self.task) && process.exists();
+        let is_watched = process.exists();
         let mut found = self.findings().subscribe();
         async move {
             while is_watched && found.wait_for(HostFindings::prevent_starts).await.is_ok() {

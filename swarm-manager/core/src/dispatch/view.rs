@@ -211,7 +211,8 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
     let serving = task.status.state == TaskState::Running;
     let container = task.status.container.as_ref();
     let unhealthy = container.is_some_and(|container| container.unhealthy);
-    let draining = task.draining || !task.is_wanted() || unhealthy;
+    let is_gone = task.status.has(ConditionKind::ProcessGone);
+    let draining = task.draining || !task.is_wanted() || unhealthy || is_gone;
     let health_unknown = serving && !draining && task.status.has(ConditionKind::HealthUnknown);
     let mode = task.endpoint.as_ref().map(|endpoint| endpoint.spec.mode);
     if mode == Some(EndpointMode::DnsRoundRobin) && serving && !draining {

@@ -125,7 +125,11 @@ fn until_update(swarm: &Swarm, service: &str, state: &str) {
 fn under_a_dead_containerd_a_dead_task_is_replaced_unless_it_has_data() {
     let mut site = site(lab(2), 1);
     let web = site.swarm.tasks().unwrap();
-    let only = start_unbound(&site.swarm, "only", "");
+    let only = start_unbound(
+        &site.swarm,
+        "only",
+        "--restart-condition=on-failure --publish=8081:80",
+    );
     let db = start_unbound(&site.swarm, "db", "--mount=source=data,target=/data");
     site.swarm
         .lab
@@ -137,6 +141,11 @@ fn under_a_dead_containerd_a_dead_task_is_replaced_unless_it_has_data() {
     end(&only);
     end(&db);
     site.diagnose(1, "node-sick", &["host2", "cannot connect to containerd"]);
+    site.diagnose(
+        1,
+        "missing-replicas",
+        &["db", "0 of 1", "process has ended"],
+    );
     until_on(&site.swarm, "only", &[1]);
     assert_avoided(&site.swarm);
     site.swarm

@@ -33,7 +33,9 @@ impl Sickness {
         self.fault == Some(Fault::DeadContainerd)
             && match action {
                 Action::Prepare | Action::Start | Action::Shutdown => true,
-                Action::Wait => self.found.is_none() || !may_report_gone(task),
+                Action::Wait => {
+                    self.found.is_none() || !may_report_gone(task, task.endpoint.is_some())
+                }
                 Action::Rest | Action::Advance(_) => false,
             }
     }

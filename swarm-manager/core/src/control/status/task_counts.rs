@@ -42,8 +42,8 @@ pub fn task_counts(store: &Store, service: &Service, now: Timestamp) -> TaskCoun
         if run.is_some() && task.status.state == TaskState::Complete {
             counts.completed += 1;
         } else if task.is_wanted() && !is_lost(store, task, now) {
-            let runs = task.status.state == TaskState::Running;
-            counts.running += u64::from(runs && store.node(&task.node).is_some_and(is_up));
+            counts.running +=
+                u64::from(has_process(task) && store.node(&task.node).is_some_and(is_up));
             nodes.insert(&task.node);
         }
     }
@@ -56,6 +56,11 @@ pub fn task_counts(store: &Store, service: &Service, now: Timestamp) -> TaskCoun
         ServiceMode::Global | ServiceMode::GlobalJob => nodes.len() as u64,
     };
     counts
+}
+
+/// A task on a sick node stays Running after its process has ended, until the exit code is known.
+pub(super) fn has_process(task: &Task) -> bool {
+    task.status.state == TaskState::Running && !task.status.has(ConditionKind::ProcessGone)
 }
 
 /// Whether a service is meant to exit with 0 and stay ended, as older stacks run their jobs. One

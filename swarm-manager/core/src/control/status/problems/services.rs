@@ -15,7 +15,7 @@ use swarm_model::{
 use super::GRACE;
 use crate::control::status::{
     ejections::Ejections,
-    task_counts::{is_one_shot, task_counts, with_step_time},
+    task_counts::{has_process, is_one_shot, task_counts, with_step_time},
 };
 
 /// The crash-loop count from which a task is a problem even while it runs.
@@ -169,9 +169,7 @@ impl Review<'_> {
     }
 
     fn runs(&self, task: &Task) -> bool {
-        task.is_wanted()
-            && task.status.state == TaskState::Running
-            && self.down_node(task).is_none()
+        task.is_wanted() && has_process(task) && self.down_node(task).is_none()
     }
 
     /// Whether a task that has not started has an error, or has spent too long on one step.
