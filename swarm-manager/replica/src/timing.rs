@@ -16,13 +16,15 @@ pub const JOIN_SILENCE: Duration = Duration::from_mins(1);
 pub const REACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Heartbeats are frequent, so that a killed leader is replaced within a second. A follower starts
 /// an election when it has had no contact with the leader for the maximum election timeout (the
-/// leader's lease) plus a random time between minimum and maximum: 450 to 600 ms in total. The
-/// minimum is also the time limit for a pre-vote.
+/// leader's lease) plus a random time between minimum and maximum: 450 to 600 ms in total.
 pub const HEARTBEAT_MS: u64 = 100;
 /// See [`HEARTBEAT_MS`].
 pub const ELECTION_MIN_MS: u64 = 150;
 /// See [`HEARTBEAT_MS`].
 pub const ELECTION_MAX_MS: u64 = 300;
+/// How long a manager may take to reply to a heartbeat or a pre-vote: the lease, which a later reply
+/// could not renew. Distant or overloaded managers exceed openraft's default, the heartbeat interval.
+pub const REPLY_TIMEOUT: Duration = Duration::from_millis(ELECTION_MAX_MS);
 /// The time for an election, as a multiple of the sync of this manager's vote. On a healthy disk
 /// that is less than [`ELECTION_MIN_MS`], and has no effect.
 pub const BACKOFF_SYNCS: u32 = 10;

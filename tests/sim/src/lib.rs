@@ -31,5 +31,5 @@ pub use scenarios::concurrent_membership::a_demotion_during_a_join;
 pub use scenarios::run::{Options, Outcome, has_volumes, run};
 pub use scenarios::scheduling::stacks::ordinary_stacks;
 pub use scenarios::settings::changing_settings;
-pub use scenarios::slow_disks::failover_with_syncs_of;
+pub use scenarios::slow_disks::{failover_with_round_trips_of, failover_with_syncs_of};
 pub use scenarios::suspended_managers::suspended_managers;

@@ -65,6 +65,11 @@ impl Network {
         state.delay = (100, delay_ms * 1000);
     }
 
+    /// Makes a round trip between two hosts take up to this long, and at least nine tenths of it.
+    pub(crate) fn set_round_trip(&self, millis: u64) {
+        lock(&self.state).delay = (millis * 450, millis * 500);
+    }
+
     /// Cuts the link from one host to another.
     pub(crate) fn cut(&self, from: HostId, to: HostId) {
         lock(&self.state).cut.insert((from, to));

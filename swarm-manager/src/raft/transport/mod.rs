@@ -28,7 +28,7 @@ use swarm_manager_replica::{
     ElectionBackoff, SharedStore, appends,
     batches::Bandwidth,
     messages::{AppendReply, Candidacy},
-    timing::{STALL, VOTE_TIMEOUT},
+    timing::{REPLY_TIMEOUT, STALL, VOTE_TIMEOUT},
 };
 use swarm_model::{error::Reason, feature_level, id::NodeId};
 use swarm_proto::{
@@ -306,10 +306,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn append_entries(
         &mut self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         if rpc.entries.is_empty() {
-            let (link, limit) = (&self.peer.control, option.hard_ttl());
+            let (link, limit) = (&self.peer.control, REPLY_TIMEOUT);
             let send = |mut client: RaftClient<Channel>, message| async move {
                 client.append_entries(message).await
             };
@@ -357,11 +357,11 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.catch_up().await;
         let rpc = Candidacy::from(rpc);
-        let (link, limit) = (&self.peer.control, option.hard_ttl());
+        let (link, limit) = (&self.peer.control, REPLY_TIMEOUT);
         self.call(link, &rpc, limit, |mut client, message| async move {
             client.pre_vote(message).await
         })

@@ -18,8 +18,10 @@ use openraft::{
     },
 };
 use swarm_manager_replica::{
-    ElectionBackoff, Message, SharedStore, appends, batches::Bandwidth, messages::Candidacy,
-    timing::VOTE_TIMEOUT,
+    ElectionBackoff, Message, SharedStore, appends,
+    batches::Bandwidth,
+    messages::Candidacy,
+    timing::{REPLY_TIMEOUT, VOTE_TIMEOUT},
 };
 use swarm_model::id::NodeId;
 
@@ -162,12 +164,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn append_entries(
         &mut self,
         mut rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let origin = sender_of(&rpc.vote, Message::Entries);
         let handle = |raft: RaftNode, rpc| async move { raft.append_entries(rpc).await.ok() };
         let Some(to) = self.to.filter(|_| !rpc.entries.is_empty()) else {
-            let reply = self.call(option.hard_ttl(), origin, rpc.clone(), handle);
+            let reply = self.call(REPLY_TIMEOUT, origin, rpc.clone(), handle);
             return reply.await?.into_result(&rpc);
         };
         let batch = lock(&self.from.bandwidths)
@@ -219,10 +221,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let origin = sender_of(&rpc.vote, Message::PreVote);
-        self.call(option.hard_ttl(), origin, rpc, |raft, rpc| async move {
+        self.call(REPLY_TIMEOUT, origin, rpc, |raft, rpc| async move {
             raft.pre_vote(rpc.into()).await.ok()
         })
         .await

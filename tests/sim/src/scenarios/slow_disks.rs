@@ -1,5 +1,5 @@
-//! The leader dies while the managers' disks are slow. Another one is elected, stays, takes writes
-//! and compacts its log, and no task is replaced.
+//! The leader dies while the managers' disks or replies are slow. Another one is elected, stays,
+//! takes writes and compacts its log, and no task is replaced.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,14 +26,30 @@ const POLL: Duration = Duration::from_millis(10);
 
 /// Gives the disks of the hosts these sync times, in turn. Returns the duration of the failover.
 pub fn failover_with_syncs_of(seed: u64, syncs: &[Duration]) -> Result<Duration, String> {
+    failover(seed, |cluster| {
+        for (host, sync) in cluster.hosts.iter().zip(syncs.iter().cycle()) {
+            host.disk.set_delay(*sync);
+        }
+    })
+}
+
+/// Returns the duration of a failover among distant or overloaded managers.
+pub fn failover_with_round_trips_of(seed: u64, millis: u64) -> Result<Duration, String> {
+    failover(seed, |cluster| cluster.network.set_round_trip(millis))
+}
+
+fn failover(seed: u64, slow_down: impl FnOnce(&Cluster)) -> Result<Duration, String> {
     let cluster = Cluster::new(Env::new(seed, None, false), HOSTS);
-    let outcome = SimRuntime::with_seed(seed).block_on(script(&cluster, syncs));
+    let outcome = SimRuntime::with_seed(seed).block_on(script(&cluster, slow_down));
     let violation = cluster.history.violation();
     cluster.break_cycles();
     violation.map_or(outcome, Err)
 }
 
-async fn script(cluster: &Arc<Cluster>, syncs: &[Duration]) -> Result<Duration, String> {
+async fn script(
+    cluster: &Arc<Cluster>,
+    slow_down: impl FnOnce(&Cluster),
+) -> Result<Duration, String> {
     form(cluster).await?;
     let create = Request::CreateService {
         name: "s-web".to_owned(),
@@ -44,9 +60,7 @@ async fn script(cluster: &Arc<Cluster>, syncs: &[Duration]) -> Result<Duration, 
     send_request(cluster, 0, create).await.ok_or("no service")?;
     until(cluster, "the service", || running(cluster).len() == HOSTS).await?;
     let tasks = running(cluster);
-    for (host, sync) in cluster.hosts.iter().zip(syncs.iter().cycle()) {
-        host.disk.set_delay(*sync);
-    }
+    slow_down(cluster);
     let killed = elapsed();
     cluster.kill(cluster.leader().ok_or("no first leader")?.host);
     let leader = within(ELECTION_TIMEOUT, working_leader(cluster)).await;
