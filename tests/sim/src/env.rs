@@ -54,6 +54,8 @@ pub enum Sabotage {
     UpdateNotHeld,
     /// The replacement of a crashed task waits as a rollout does.
     ReplacementHeld,
+    /// The tasks of a node that becomes sick are stopped.
+    SickNodeDrained,
     /// A task that is moved leaves the traffic before its successor runs.
     MoveStopsFirst,
     /// A move takes two tasks of its service at once.

@@ -11,7 +11,7 @@ use crate::env::Sabotage;
 /// Changes a transaction that is about to be applied to the store.
 type Bug = fn(&mut Transaction, &Store);
 
-const BUGS: [(Sabotage, Bug); 10] = [
+const BUGS: [(Sabotage, Bug); 11] = [
     (Sabotage::AddressTwice, give_address_twice),
     (Sabotage::RemovalsForgotten, forget_removals),
     (Sabotage::ContentOverwritten, overwrite_content),
@@ -22,6 +22,7 @@ const BUGS: [(Sabotage, Bug); 10] = [
     (Sabotage::ReplacementHeld, hold_replacements),
     (Sabotage::MoveStopsFirst, stop_first),
     (Sabotage::TwoMovesAtOnce, move_another_task),
+    (Sabotage::SickNodeDrained, drain_sick_nodes),
 ];
 
 /// `None` if the sabotage is planted elsewhere.
@@ -196,6 +197,26 @@ fn move_another_task(transaction: &mut Transaction, store: &Store) {
         })
     });
     if let Some(task) = second {
+        put(transaction, Object::Task(task));
+    }
+}
+
+fn drain_sick_nodes(transaction: &mut Transaction, store: &Store) {
+    let mut tasks = Vec::new();
+    for object in objects(transaction) {
+        if let Object::Node(node) = object
+            && node.is_sick()
+        {
+            tasks.extend(
+                store
+                    .tasks_of_node(&node.id)
+                    .filter(|it| it.is_wanted())
+                    .cloned(),
+            );
+        }
+    }
+    for mut task in tasks {
+        task.draining = true;
         put(transaction, Object::Task(task));
     }
 }

@@ -146,3 +146,13 @@ fn a_move_that_stops_first_and_two_moves_at_once_are_found() {
         assert_found(Feature::Rebalancing, sabotage, first, text);
     }
 }
+
+#[test]
+fn a_sick_node_that_loses_its_serving_tasks_is_found() {
+    assert_found(
+        Feature::Mixed,
+        Sabotage::SickNodeDrained,
+        0,
+        "is stopped without a reason",
+    );
+}
