@@ -31,7 +31,7 @@ const SERVICES: [(&str, &str, u16); 2] = [("host1", "x86_64", 8001), ("arm", "aa
 
 type Step = fn(&Swarm, &Guest) -> anyhow::Result<()>;
 
-const STEPS: [(&str, Step); 6] = [
+const STEPS: [(&str, Step); 7] = [
     ("the machine boots, and passes its check", check),
     ("it joins an x86-64 manager", join),
     (
@@ -43,6 +43,7 @@ const STEPS: [(&str, Step); 6] = [
         "an image for one platform stays off the other node",
         platforms,
     ),
+    ("a reservation protects its task under cgroup v2", memory),
     ("LRO is off until a later agent leaves", lro),
 ];
 
@@ -187,6 +188,40 @@ fn platforms(swarm: &Swarm, _: &Guest) -> anyhow::Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// The machine's root may set negative OOM scores, which that of a container may not.
+fn memory(swarm: &Swarm, guest: &Guest) -> anyhow::Result<()> {
+    // The parent cgroup of the containers stands for the host's memory.
+    guest.sh("echo 300M >/sys/fs/cgroup/swarm/memory.max")?;
+    let hold = |name: &str, flags: &str, mebibytes: u32| {
+        let words = format!(
+            "service create --detach --init --name={name} --constraint=node.hostname==arm --restart-condition=none {flags} both sh -c"
+        );
+        let script =
+            format!("busybox mkfifo /f; exec busybox dd if=/dev/zero bs={mebibytes}M 1<>/f");
+        let words: Vec<_> = words.split(' ').chain([script.as_str()]).collect();
+        swarm.manager().swarm(&words)
+    };
+    let of_db = |file: &str| swarm.run(&format!("service exec db busybox cat {file}"));
+    hold("db", "--reserve-memory=220M --limit-memory=220M", 180)?;
+    wait::until("the database to have its memory", TIMEOUT, || {
+        let bytes: u64 = of_db("/sys/fs/cgroup/memory.current")?.trim().parse()?;
+        ensure!(bytes >= 180 << 20, "{bytes}");
+        Ok(())
+    })?;
+    for (name, flag, cause) in [
+        ("neighbour", "--limit-memory=200M", "the node has no more"),
+        ("small", "--limit-memory=32M", "the limit is 32 MiB"),
+    ] {
+        hold(name, flag, 150)?;
+        until_prints(cause, || {
+            swarm.run(&format!("service ps --no-trunc {name}"))
+        })?;
+    }
+    let score: i32 = of_db("/proc/1/oom_score_adj")?.trim().parse()?;
+    ensure!(score < 0, "the database has the score {score}");
+    swarm.run("service rm db neighbour small").map(drop)
 }
 
 fn lro(_: &Swarm, guest: &Guest) -> anyhow::Result<()> {
