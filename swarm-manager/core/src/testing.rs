@@ -365,7 +365,7 @@ pub(crate) fn new_node(name: &str, role: Role) -> NewNode {
     }
 }
 
-fn name_of(node: &NodeId) -> String {
+pub(crate) fn name_of(node: &NodeId) -> String {
     node.as_str().trim_end_matches('0').to_string()
 }
 

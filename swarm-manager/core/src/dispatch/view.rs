@@ -87,14 +87,24 @@ pub(super) fn volumes<'s>(store: &'s Store, node: &'s NodeId) -> impl Iterator<I
                 let mounts = |task: &&Task| mounted(task).iter().any(|it| it.name == volume.name);
                 let live = store.tasks_of_node(&volume.node).filter(|it| is_live(it));
                 let running = live.filter(|task| task.status.state == TaskState::Running);
-                tasks.extend(
-                    running
-                        .filter(mounts)
-                        .map(|it| with_current_credentials(store, it)),
-                );
+                for task in running.filter(mounts) {
+                    tasks.push(with_current_credentials(store, task));
+                    tasks.extend(with_next_image(store, task).filter(|_| volume.moving.is_some()));
+                }
             }
             VolumeInfo { volume, tasks }
         })
+}
+
+/// The task as its replacement would be, if an unfinished update gives that another image.
+fn with_next_image(store: &Store, task: &Task) -> Option<Task> {
+    let next = &store.service(&task.service)?.serving_spec().task;
+    let is_same = next.container.image == task.spec.container.image
+        && next.local_image == task.spec.local_image;
+    (!is_same).then(|| Task {
+        spec: next.clone(),
+        ..task.clone()
+    })
 }
 
 /// The task with its service's registry credentials, whose renewal replaces no task. The credentials

@@ -197,14 +197,19 @@ fn stage(
         }
         (false, _) if live().any(is_further_attempt) => Stage::Moving,
         (false, _) => {
-            let done = fresh(context, slot).filter_map(done_at).min();
-            match (done, fresh(context, slot).next()) {
+            let tried = || fresh(context, slot).filter(|task| !is_withdrawn(task));
+            match (tried().filter_map(done_at).min(), tried().next()) {
                 (Some(at), _) => Stage::Done(at),
                 (None, Some(_)) => Stage::Moving,
                 (None, None) => Stage::Clean,
             }
         }
     }
+}
+
+/// Whether the task was taken off its node before it ran, which says nothing about the release.
+fn is_withdrawn(task: &Task) -> bool {
+    !task.is_wanted() && task.started.is_none() && !restart::ended_by_itself(task)
 }
 
 /// Whether the update has made the task after another one that failed, and it has yet to run. A

@@ -1,9 +1,10 @@
 //! Stop-first updates prepare the new task before they stop the old one.
 
 use swarm_model::{
+    assignments,
     store::{Object, Transaction},
     time::Timestamp,
-    types::{Condition, ConditionKind, FeatureLevel, SLOW_STEP, ServiceSpec, Task},
+    types::{Condition, ConditionKind, FeatureLevel, MovePhase, SLOW_STEP, ServiceSpec, Task},
 };
 
 use super::{
@@ -11,6 +12,7 @@ use super::{
     *,
 };
 use crate::{
+    dispatch::assignments_for,
     leader::Report,
     testing::healthy,
     volumes::tests::{World, database},
@@ -321,4 +323,43 @@ fn a_pull_on_a_node_that_falls_sick_is_repeated_in_the_old_tasks_place() {
             "1 n1 preparing/ready v2"
         ]
     );
+}
+
+#[test]
+fn a_drain_during_the_pull_does_not_end_the_update_or_lose_its_rollback() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let (mut cluster, id) = exclusive(&["n1", "n2", "n3"], replicas(1), order, |spec| {
+            spec.update.as_mut().unwrap().failure_action = FailureAction::Rollback;
+        });
+        cluster.conduct = stalls;
+        cluster.update(&id, release);
+        cluster.run();
+        let node = of_version(&cluster, &id, 2).node;
+        let name = crate::testing::name_of(&node);
+        cluster.edit_node(&name, |it| it.spec.availability = Availability::Drain);
+        cluster.pass(10 * SECOND);
+        assert_eq!(outcome(&cluster, &id).0, UpdateState::Updating, "{order:?}");
+        cluster.conduct = |task, _| match (task.spec_version, task.desired_state) {
+            (2, TaskState::Running) => TaskState::Failed,
+            (_, desired) => desired,
+        };
+        cluster.pass(10 * SECOND);
+        let (state, running) = outcome(&cluster, &id);
+        assert_eq!((state, running.len()), (UpdateState::RollbackCompleted, 1));
+    }
+}
+
+#[test]
+fn the_target_of_a_move_also_pulls_the_image_of_an_unfinished_update() {
+    let (mut world, db) = World::with(database("db", "move"));
+    let old = world.cluster.service(&db).spec.task.container.image.clone();
+    world.cluster.conduct = stalls;
+    world.update(&db, release);
+    world.stalls_in = Some(MovePhase::Copying);
+    world.set("n2", Availability::Drain);
+    let target = &world.volume().moving.as_ref().unwrap().target;
+    let assigned = assignments_for(&world.cluster.store, target);
+    let tasks = assignments::volumes(&assigned).flat_map(|it| &it.tasks);
+    let images: Vec<&str> = tasks.map(|it| &*it.spec.container.image).collect();
+    assert_eq!(images, [&old, "new"]);
 }
