@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use swarm_model::{
     feature_level::{self, PREPARE_BEFORE_STOP},
-    types::{Attachment, ConditionKind, NodeState, Task, TaskState},
+    types::{Attachment, ConditionKind, Node, NodeState, Task, TaskState},
 };
 
 use super::{
@@ -61,9 +61,17 @@ pub(super) fn may_stop(
         return false;
     };
     if new.status.state >= TaskState::Assigned {
-        return new.status.state >= TaskState::Ready;
+        return new.status.state >= TaskState::Ready && !awaits_recovery(context, new);
     }
     (old.draining || !capacity_expected) && may_be_deadlocked(context, new, old, plan)
+}
+
+/// Whether the task's node can start nothing. If no node can, the check itself may be wrong.
+fn awaits_recovery(context: Context<'_>, new: &Task) -> bool {
+    context
+        .node(&new.node)
+        .is_some_and(Node::cannot_start_tasks)
+        && (context.draft.nodes()).any(|it| it.accepts_tasks() && !it.cannot_start_tasks())
 }
 
 /// Whether a task without a node may wait for something that only old tasks can free, as when two

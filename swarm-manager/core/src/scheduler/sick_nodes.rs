@@ -116,7 +116,8 @@ pub(crate) fn is_stranded(draft: &Draft<'_>, placements: &Placements, task: &Tas
 }
 
 /// The nodes that the update of a global service leaves for later, because they cannot start its
-/// task. None if they are no minority, or if several fail that pass their agents' checks.
+/// task. None if all are sick. A node that passes its agent's checks must be the only such one, and
+/// the sick ones a minority.
 pub(crate) fn skipped_by_update(
     draft: &Draft<'_>,
     placements: &Placements,
@@ -135,11 +136,18 @@ pub(crate) fn skipped_by_update(
         .nodes()
         .filter(|it| it.cannot_start_tasks() || failed.contains(&it.id));
     let sick: Vec<&Node> = sick.filter(is_eligible).collect();
-    let unexplained = sick.iter().filter(|it| !it.cannot_start_tasks()).count();
-    if sick.is_empty()
-        || unexplained > 1
-        || 2 * sick.len() >= draft.nodes().filter(is_eligible).count()
-    {
+    if sick.is_empty() {
+        return BTreeSet::new();
+    }
+    let passes =
+        |it: &Node| (it.description.as_ref()).is_none_or(|it| !it.findings.show_sickness());
+    let eligible = draft.nodes().filter(is_eligible).count();
+    let is_fault_of_nodes = match sick.iter().filter(|it| passes(it)).count() {
+        0 => sick.len() < eligible,
+        1 => 2 * sick.len() < eligible,
+        _ => false,
+    };
+    if !is_fault_of_nodes {
         return BTreeSet::new();
     }
     sick.iter().map(|it| it.id.clone()).collect()

@@ -222,3 +222,46 @@ fn the_update_of_a_global_service_comes_to_a_sick_node_after_its_recovery() {
     }
     assert_eq!(versions(&cluster), [3]);
 }
+
+#[test]
+fn the_update_of_a_global_service_skips_a_sick_majority_but_not_all_nodes() {
+    let mut cluster = Cluster::new(&NODES);
+    let monitor = global_service(&mut cluster);
+    set_sick(&mut cluster, "n1", true);
+    for (node, expected) in [("n2", [1, 1, 2]), ("n3", [3, 3, 3])] {
+        set_sick(&mut cluster, node, true);
+        let state = roll(&mut cluster, &monitor, UpdateOrder::StopFirst);
+        let versions = cluster
+            .running(&monitor)
+            .into_iter()
+            .map(|it| it.spec_version);
+        assert_eq!(
+            (state, versions.collect::<Vec<_>>()),
+            (UpdateState::Completed, expected.into())
+        );
+    }
+}
+
+#[test]
+fn an_update_stops_no_task_whose_replacement_is_bound_to_a_node_that_starts_nothing() {
+    let mut cluster = Cluster::new(&NODES);
+    let mut spec = service_spec("web", 1);
+    spec.task.placement.constraints = ["node.hostname==n2".into()].into();
+    let web = cluster.create(spec).unwrap();
+    cluster.run();
+    set_sick(&mut cluster, "n2", true);
+    roll(&mut cluster, &web, UpdateOrder::StopFirst);
+    assert_eq!(
+        cluster.table(&web),
+        ["1 n2 running/running v1", "1 n2 ready/ready v2"]
+    );
+    let found = control::findings(
+        &cluster.store,
+        &control::Observations::default(),
+        cluster.now,
+    );
+    assert_eq!(found.problems[0].cause, "node n2 is sick");
+    set_sick(&mut cluster, "n2", false);
+    cluster.run();
+    assert_eq!(cluster.running(&web)[0].spec_version, 2);
+}

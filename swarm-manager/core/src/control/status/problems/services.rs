@@ -264,11 +264,16 @@ impl Review<'_> {
             return None;
         }
         let is_new = |task: &&Task| task.spec_version == self.service.spec_version;
+        let sick_node = |task: &Task| {
+            self.store
+                .node(&task.node)
+                .filter(|it| it.cannot_start_tasks())
+        };
         let is_late = |task: &&Task| {
             let is_old = task.status.state < TaskState::Ready
                 && self.now.since(task.meta.created_at) >= GRACE;
             let is_slow = task.status.has(ConditionKind::SlowStep) && self.is_stuck(task);
-            is_live(task) && (is_old || is_slow)
+            is_live(task) && (is_old || is_slow || sick_node(task).is_some())
         };
         let task = self.slots.iter().find_map(|slot| {
             let mut new = slot.iter().copied().filter(is_new);
@@ -285,7 +290,10 @@ impl Review<'_> {
         );
         let problem = with_error_of(self.problem(ProblemKind::RolloutBlocked, summary), task);
         if problem.cause.is_empty() && is_live(task) {
-            return Some(problem.because(format!("it is still {}", task.status.state.name())));
+            return Some(problem.because(match sick_node(task) {
+                Some(node) => format!("node {} is sick", name(node)),
+                None => format!("it is still {}", task.status.state.name()),
+            }));
         }
         Some(problem)
     }
