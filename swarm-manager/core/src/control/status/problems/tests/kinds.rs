@@ -294,7 +294,7 @@ const OF_NODES: &[Row] = &[
     (ProblemKind::ClockSkew, "n1: its clock differs from most nodes'",
         |it| { it.seen.nodes[0].manager.as_mut().unwrap().leader = true; for node in 1..3 { it.reported(node).clock_skew_secs = 600; } },
         |it| for node in 1..3 { it.reported(node).clock_skew_secs = 0; }),
-    (ProblemKind::DuplicateNode, "the one at 192.0.2.9 has a copy",
+    (ProblemKind::DuplicateNode, "the one at 192.0.2.9 runs no tasks",
         |it| it.seen.duplicates = [(id("n2"), [192, 0, 2, 9].into())].into(), |it| it.seen.duplicates.clear()),
     (ProblemKind::NameServer, "n1: a name server is dead: DNS queries to 192.0.2.53 get no reply",
         |it| it.reported(0).dead_name_servers = vec![[192, 0, 2, 53].into()], |it| it.reported(0).dead_name_servers.clear()),
