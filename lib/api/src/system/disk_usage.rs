@@ -100,6 +100,11 @@ impl DiskUsage {
     ) -> Self {
         let layers: BTreeSet<&(String, u64)> =
             images.iter().flat_map(|image| &image.layers).collect();
+        // An image's size includes its manifest and configuration. Clients subtract it from the sum.
+        let metadata = images.iter().map(|image| {
+            let of_layers = image.layers.iter().map(|(_, size)| size).sum();
+            image.size.saturating_sub(of_layers)
+        });
         let container = |it: &Container| ContainerSummary::with_sizes(it, images, sizes, now);
         let volume = |volume: &NodeVolume| Volume {
             usage_data: Some(UsageData {
@@ -113,7 +118,11 @@ impl DiskUsage {
             ..Volume::from_volume(volume)
         };
         Self {
-            layers_size: layers.into_iter().map(|(_, size)| size).sum(),
+            layers_size: layers
+                .into_iter()
+                .map(|(_, size)| *size)
+                .chain(metadata)
+                .sum(),
             images: images
                 .iter()
                 .map(|image| ImageSummary::with_sizes(image, images, containers))
@@ -198,6 +207,17 @@ impl DiskUsage {
 mod tests {
     use super::*;
     use crate::container::ContainerMount;
+
+    #[test]
+    fn the_sum_of_the_images_includes_their_manifests() {
+        let image = Image {
+            size: 8,
+            layers: vec![("x".to_owned(), 5)],
+            ..Image::default()
+        };
+        let usage = DiskUsage::new(&[image], &[], &[], &DiskSizes::default(), Timestamp(1));
+        assert_eq!(usage.layers_size, 8);
+    }
 
     #[test]
     fn the_disk_usage_counts_layers_once_and_knows_users() {
