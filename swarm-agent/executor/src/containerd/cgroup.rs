@@ -95,6 +95,15 @@ pub(crate) fn signal(cgroups_path: &str, process: Pid, signal: u32) -> bool {
     !processes(cgroups_path).contains(&process) || kill(process, signal).is_ok()
 }
 
+/// Sets `oom_score_adj` for all processes of the container, whose children inherit it.
+pub(crate) fn set_oom_score(cgroups_path: &str, score: i64) {
+    for process in processes(cgroups_path) {
+        if let Err(error) = fs::write(format!("/proc/{process}/oom_score_adj"), score.to_string()) {
+            tracing::debug!(%process, %error, "cannot set an OOM score; the process may have ended");
+        }
+    }
+}
+
 pub(crate) fn is_empty(cgroups_path: &str) -> bool {
     processes(cgroups_path).is_empty()
 }

@@ -53,6 +53,7 @@ use tokio_stream::wrappers::BroadcastStream;
 use self::client::Api;
 use self::container::attach::Attachments;
 use self::container::health::{Monitors, ProbeCounters};
+use self::container::oom_scores::OomScores;
 use self::container::unfinished::UnfinishedSet;
 use self::container::volumes::mounts::Claims;
 use self::image::pull::Pulls;
@@ -186,6 +187,7 @@ struct Engine {
     mounting: KeyedLock,
     claims: Claims,
     unfinished: UnfinishedSet,
+    oom_scores: OomScores,
     monitors: Monitors,
     probes: ProbeCounters,
     freezes: crate::Freezes,
@@ -454,6 +456,7 @@ impl Engine {
             mounting: KeyedLock::default(),
             claims: Claims::default(),
             unfinished: UnfinishedSet::default(),
+            oom_scores: OomScores::default(),
             monitors: Monitors::default(),
             probes: ProbeCounters::default(),
             freezes: crate::Freezes::default(),

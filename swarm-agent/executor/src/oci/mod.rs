@@ -26,7 +26,7 @@ pub(crate) mod host_edits;
 pub(crate) mod init;
 pub(crate) mod linux;
 pub(crate) mod mounts;
-mod oom_score;
+pub(crate) mod oom_score;
 pub(crate) mod plugin;
 pub(crate) mod process;
 pub(crate) mod seccomp;

@@ -42,7 +42,7 @@ async fn a_container_has_the_nodes_ulimits_and_not_the_oom_score_of_containerd()
     executor.create(&task, &setup).await.unwrap();
     executor.start(&task).await.unwrap();
     wait_for_line(&executor, &task, "ready").await;
-    let expected = format!("700\n4096\n2\n{}\n", default_oom_score());
+    let expected = String::from("700\n4096\n2\n0\n");
     assert_eq!(
         output(&executor, &task).await["stdout"],
         format!("{expected}ready\n")

@@ -34,17 +34,6 @@ use crate::support::{
     DEADLINE, World, id, output, read, run_script, shell, standalone, wait_for_line, within,
 };
 
-/// The score of a task without a reservation, which depends on whether scores can be negative here.
-fn default_oom_score() -> i32 {
-    let mut lower = std::process::Command::new("sh");
-    lower.args(["-c", "echo -1000 > /proc/self/oom_score_adj"]);
-    if lower.output().unwrap().status.success() {
-        0
-    } else {
-        1000
-    }
-}
-
 /// The same container with another specification.
 fn with(setup: &ContainerSetup, spec: ContainerSpec) -> ContainerSetup {
     ContainerSetup {
@@ -134,8 +123,7 @@ async fn a_container_sees_what_was_asked_for() {
     )
     .await;
     // Docker's 14 capabilities; a masked file is empty.
-    let score = default_oom_score();
-    let expected = format!("CapBnd:\t00000000a80425fb\n0\n{score}\n0\nno mount\nno ns\n1\n1\n");
+    let expected = String::from("CapBnd:\t00000000a80425fb\n0\n0\n0\nno mount\nno ns\n1\n1\n");
     assert_eq!((code, printed), (0, expected));
 }
 

@@ -107,6 +107,7 @@ impl Engine {
                 // containerd knows no status if the shim hangs.
                 && (runs || engine.is_running_by_history(&id))
             {
+                engine.add_oom_score(&id, &record);
                 Self::monitor(engine, &id, record);
             }
         }

@@ -231,6 +231,7 @@ impl Engine {
         record: Option<&Record>,
         mut history: History,
     ) -> Result<(), Error> {
+        self.remove_oom_score(id);
         self.wait_for_log_shim(id).await;
         self.remove_streams(id)?;
         self.remove_tmpfs(id).await?;

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `create`, `rootfs`, `init_files`, `snapshot_mount` | from a spec to a container |
 //! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
+//! | `oom_scores` | memory reservations on hosts without negative OOM scores |
 //! | `unfinished` | operations in which a call has got no reply |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `standalone` | the settings that only standalone containers have |
@@ -23,6 +24,7 @@ pub(crate) mod health;
 mod init_files;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
+pub(crate) mod oom_scores;
 pub(crate) mod pause;
 mod prepare_start;
 pub(crate) mod record;

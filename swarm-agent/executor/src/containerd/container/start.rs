@@ -126,6 +126,7 @@ impl Engine {
         }
         let syncing =
             standalone.map(|_| tokio::task::spawn_blocking(move || directory.sync_history()));
+        self.add_oom_score(id, record);
         let pid = self.start_task(id).await;
         if let Some(syncing) = syncing {
             tolerate("sync a container's state", joined(syncing).await)?;
