@@ -240,7 +240,7 @@ impl Runner {
     /// left. Until then the task keeps its state, and its status says what is in the way. Returns
     /// how the container ended, if that is known.
     pub(super) async fn end_container(&mut self) -> Option<Exit> {
-        let mut pauses = RETRY;
+        let (mut pauses, mut has_failed) = (RETRY, false);
         while self.may_run {
             match self.try_to_end().await {
                 Ok(exit) => {
@@ -253,6 +253,9 @@ impl Runner {
                         text,
                         ..condition(&error)
                     });
+                    if !std::mem::replace(&mut has_failed, true) {
+                        self.failed_stop(&error).await;
+                    }
                     sleep(pauses.pause()).await;
                 }
             }

@@ -1,5 +1,5 @@
-//! A runner's part in the health of its node: it has the runtime tested after a failed start, and
-//! notices the end of a process that a sick host cannot report.
+//! A runner's part in the health of its node: it has the runtime tested after a failed start or stop,
+//! and notices the end of a process that a sick host cannot report.
 
 use std::{future::pending, path::PathBuf, time::Duration};
 
@@ -31,6 +31,13 @@ impl Runner {
             return found.caused_by(Culprit::Runtime);
         }
         found
+    }
+
+    /// Makes a trial start if the runtime has refused a stop: no other start may come before that.
+    pub(super) async fn failed_stop(&self, error: &ExecutorError) {
+        if matches!(error, ExecutorError::Containerd { .. }) {
+            health::is_runtime_broken(self.findings(), &*self.host.executor).await;
+        }
     }
 
     /// Waits for the end of a task that runs.

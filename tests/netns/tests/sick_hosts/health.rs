@@ -12,7 +12,7 @@ use nix::{
 };
 use serde_json::Value;
 use swarm_testkit::{
-    lab::{Disk, Lab, Layer, Plan, Start},
+    lab::{Disk, Lab, Layer, Plan, Start, write_script},
     processes, wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, api};
@@ -211,6 +211,20 @@ fn a_broken_runc_on_one_node_pauses_neither_an_update_nor_a_rollback() {
 }
 
 #[test]
+fn a_runc_that_cannot_even_stop_a_task_is_named_before_any_start_fails() {
+    let site = site(lab(2), 1);
+    let (swarm, lab) = (&site.swarm, &site.swarm.lab);
+    swarm.start("old", SICK, "").unwrap();
+    let containerd = lab.containerd_of(lab.host(SICK));
+    let directory = containerd.socket().parent().unwrap();
+    write_script(directory, "bin/runc", "#!/bin/sh\nexit 127\n").unwrap();
+    swarm.run("service scale --detach old=0").unwrap();
+    site.diagnose(1, "node-sick", &["host2", "exit status 127"]);
+    containerd.repair_runc().unwrap();
+    until_recovered(&site);
+}
+
+#[test]
 fn a_bad_image_pauses_its_update_and_makes_no_node_sick() {
     let site = site(lab(2), 1);
     let swarm = &site.swarm;
@@ -257,6 +271,15 @@ fn hold_memory(swarm: &Swarm, name: &str, flags: &str, mebibytes: u32) {
 fn a_reservation_protects_its_task_and_a_kill_names_the_limit_or_the_node() {
     let site = site(lab(2), 1);
     let swarm = &site.swarm;
+    let web = swarm.tasks().unwrap();
+    let has_dockers_scores = || {
+        for task in &web {
+            let score = fs::read_to_string(format!("/proc/{}/oom_score_adj", task.pid))?;
+            ensure!(score == "0\n", score);
+        }
+        Ok(())
+    };
+    has_dockers_scores().unwrap();
     // The parent cgroup of the host's containers stands for its memory.
     let cgroup = swarm.lab.host(SICK).containerd_namespace();
     let set = |v1: &str, v2: &str, value: &str| {
@@ -297,6 +320,8 @@ fn a_reservation_protects_its_task_and_a_kill_names_the_limit_or_the_node() {
     }
     site.until_healed();
     assert!(is_alive(&db));
+    swarm.run("service rm db").unwrap();
+    wait::until("the default scores", CONVERGE_TIMEOUT, has_dockers_scores).unwrap();
 }
 
 #[test]
