@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-/// How long a commit may take.
-pub const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a commit may take. During a compaction it waits for four syncs, of up to 2 s each.
+/// Callers give up after 10 s.
+pub const WRITE_TIMEOUT: Duration = Duration::from_secs(9);
 /// How long one call of a joining manager waits for it to catch up. It then calls again.
 pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// A learner has caught up when it gets what the leader had in this time. As a voter it then delays
