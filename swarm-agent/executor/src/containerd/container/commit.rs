@@ -14,7 +14,7 @@ use swarm_agent_images::registry::Search;
 use swarm_executor_base::sys::blocking::blocking;
 use tokio::sync::OwnedMutexGuard;
 
-use super::init_files;
+use super::rootfs::init_files;
 use super::unfinished::Unfinished;
 use crate::containerd::image::content::{KEEPS_IMAGE, UNCOMPRESSED_LABEL};
 use crate::containerd::image::lease::Lease;

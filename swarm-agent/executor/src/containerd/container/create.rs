@@ -22,9 +22,8 @@ use swarm_model::types::{Mount, MountKind, Ulimit, VolumeDriver, VolumeMount};
 use tokio::sync::broadcast;
 use tonic::Code;
 
-use super::init_files;
 use super::record::{Record, visible_labels};
-use super::rootfs::{Mounted, Root};
+use super::rootfs::{Mounted, Root, init_files};
 use super::unfinished::Unfinished;
 use super::volumes::fill::{COPY, fill};
 use super::volumes::host_mounts::check_binds;

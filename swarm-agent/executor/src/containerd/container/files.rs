@@ -21,7 +21,7 @@ use oci_spec::runtime::{Mount as OciMount, Spec};
 use swarm_executor_base::sys::blocking::blocking;
 
 use super::record::runtime_spec;
-use super::snapshot_mount;
+use super::rootfs::snapshot_mount;
 use crate::containerd::Engine;
 use crate::executor::Status;
 use crate::oci::{is_read_only, mounts, owner};

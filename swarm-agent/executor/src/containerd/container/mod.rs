@@ -2,7 +2,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `create`, `rootfs`, `init_files`, `snapshot_mount` | from a spec to a container |
+//! | `create`, `rootfs` | from a spec to a container |
 //! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
 //! | `oom_scores` | memory reservations on hosts without negative OOM scores |
 //! | `unfinished` | operations in which a call has got no reply |
@@ -21,7 +21,6 @@ pub(crate) mod diff;
 pub(crate) mod exec;
 pub(crate) mod files;
 pub(crate) mod health;
-mod init_files;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
 pub(crate) mod oom_scores;
@@ -29,7 +28,6 @@ pub(crate) mod pause;
 mod prepare_start;
 pub(crate) mod record;
 pub(crate) mod rootfs;
-pub(crate) mod snapshot_mount;
 mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;

@@ -9,12 +9,12 @@ use std::path::Path;
 use containerd_client::types::Mount;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps};
 
-use super::rootfs::Mounted;
+use super::Mounted;
 use crate::{Error, Timestamp};
 
 /// Adds the files to a new snapshot that is not mounted. Equal calls make equal files, so a commit
 /// can leave them out. `scratch` is a directory that does not exist.
-pub(super) fn add(snapshot: &[Mount], scratch: &Path, created_at: Timestamp) -> Result<(), Error> {
+pub(crate) fn add(snapshot: &[Mount], scratch: &Path, created_at: Timestamp) -> Result<(), Error> {
     let option = |name: &str| {
         let mut options = snapshot.iter().flat_map(|mount| &mount.options);
         options.find_map(|option| option.strip_prefix(name))

@@ -6,6 +6,9 @@
 //! file, never to the host's), nothing but regular files is opened, and what is copied goes where
 //! no container can reach it yet.
 
+pub(super) mod init_files;
+pub(super) mod snapshot_mount;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
@@ -18,7 +21,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MntFlags, umount2};
 use swarm_executor_base::sys::dir_tree::descriptor_path;
 
-use super::snapshot_mount::{mount, read_only};
+use self::snapshot_mount::{mount, read_only};
 use crate::Error;
 use crate::oci::user::Accounts;
 

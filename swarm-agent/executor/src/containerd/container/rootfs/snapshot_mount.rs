@@ -11,7 +11,7 @@ use nix::sched::{CloneFlags, unshare};
 /// The smallest page, without the terminating zero. The kernel would cut off the rest.
 const MAX_DATA_BYTES: usize = 4095;
 
-pub(super) fn mount(snapshot: &Mount, target: &Path) -> io::Result<()> {
+pub(crate) fn mount(snapshot: &Mount, target: &Path) -> io::Result<()> {
     // Such as `format/mkdir/overlay`, which the erofs snapshotter of containerd 2.2 returns.
     if snapshot.r#type.contains('/') {
         return Err(io::Error::other(format!(
