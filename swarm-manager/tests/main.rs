@@ -14,6 +14,7 @@ mod backup;
 mod certificates;
 mod daemon;
 mod damaged_files;
+mod distant_managers;
 mod durability;
 mod failover;
 mod fake_agent;

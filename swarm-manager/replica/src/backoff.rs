@@ -1,5 +1,5 @@
-//! The backoff of elections. openraft's timeouts are fixed, and short for the sake of failover. An
-//! election takes five syncs in a row, so on slow disks the next one would always interrupt it.
+//! The backoff of elections. Election timeouts are short for the sake of failover. An election
+//! takes five syncs in a row, so on slow disks the next one would always interrupt it.
 //!
 //! A manager that has stored a vote therefore neither grants nor counts pre-votes for a while, and
 //! no quorum with it starts another election. Votes are never withheld, so safety is not affected.

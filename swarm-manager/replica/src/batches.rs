@@ -1,6 +1,6 @@
 //! Fits the leader's `AppendEntries` requests to the link of a follower. The bandwidth is estimated
 //! from the replies. A request carries what the link should take in half a second, but at least one
-//! entry, and its timeout grows with its size and with the follower's sync time.
+//! entry, and its timeout grows with its size and with the follower's latency.
 
 use std::time::Duration;
 
@@ -41,13 +41,13 @@ pub struct Batch {
     pub timeout: Duration,
     /// Whether entries were left out.
     is_cut: bool,
-    /// The part of the round trip that is due to the follower's disk.
-    sync: Duration,
+    /// The part of the round trip that is due to the follower's distance and disk.
+    latency: Duration,
 }
 
 impl Bandwidth {
     /// Drops entries from the end of a request until the link can carry it.
-    pub fn fit<C: Types>(self, request: &mut AppendEntriesRequest<C>, sync: Duration) -> Batch {
+    pub fn fit<C: Types>(self, request: &mut AppendEntriesRequest<C>, latency: Duration) -> Batch {
         let (mut bytes, mut kept) = (0_u32, 0);
         for entry in &request.entries {
             let total = bytes.saturating_add(u32::try_from(size_of(entry)).unwrap_or(u32::MAX));
@@ -60,8 +60,8 @@ impl Bandwidth {
         request.entries.truncate(kept);
         Batch {
             bytes,
-            timeout: self.timeout(bytes, sync),
-            sync,
+            timeout: self.timeout(bytes, latency),
+            latency,
             is_cut,
         }
     }
@@ -70,9 +70,9 @@ impl Bandwidth {
         self.0 / BATCHES_PER_SECOND
     }
 
-    fn timeout(self, bytes: u32, sync: Duration) -> Duration {
+    fn timeout(self, bytes: u32, latency: Duration) -> Duration {
         APPEND_TIMEOUT
-            + sync.min(MAX_BACKOFF) * TOLERANCE
+            + latency.min(MAX_BACKOFF) * TOLERANCE
             + Duration::from_secs(bytes.into()) * TOLERANCE / self.0
     }
 
@@ -80,7 +80,7 @@ impl Bandwidth {
     /// failed sooner says nothing about the link, and neither does a small one that was quick.
     pub fn observe(&mut self, batch: &Batch, took: Duration, has_reply: bool) {
         let on_link = if has_reply {
-            took.saturating_sub(batch.sync)
+            took.saturating_sub(batch.latency)
         } else {
             took
         };
@@ -102,19 +102,19 @@ mod tests {
     use super::*;
 
     /// Sends 50 MB in entries of one size. Returns the seconds that it takes, and the timeouts.
-    fn transfer(link: u32, entry: u32, sync: Duration) -> (u64, u32) {
+    fn transfer(link: u32, entry: u32, latency: Duration) -> (u64, u32) {
         let (mut bandwidth, mut left) = (Bandwidth::default(), 50_000_000_u32);
         let (mut time, mut timeouts) = (Duration::ZERO, 0);
         while left > 0 {
             let bytes = (bandwidth.batch_bytes() / entry).max(1) * entry;
             let batch = Batch {
                 bytes,
-                timeout: bandwidth.timeout(bytes, sync),
-                sync,
+                timeout: bandwidth.timeout(bytes, latency),
+                latency,
                 is_cut: false,
             };
             let needed =
-                sync + Duration::from_millis(20) + Duration::from_secs(bytes.into()) / link;
+                latency + Duration::from_millis(20) + Duration::from_secs(bytes.into()) / link;
             let has_reply = needed <= batch.timeout;
             bandwidth.observe(&batch, needed.min(batch.timeout), has_reply);
             time += needed.min(batch.timeout);

@@ -15,7 +15,7 @@ use swarm_model::{
 };
 use tokio::sync::{broadcast, watch};
 
-use crate::types::RaftId;
+use crate::{links::Links, types::RaftId};
 
 /// Transactions that a slow listener may be behind before it misses some.
 const BACKLOG: usize = 1024;
@@ -60,6 +60,7 @@ pub struct SharedStore {
     refusing: Arc<Mutex<BTreeSet<RaftId>>>,
     /// The time that the disks of the other members need for a sync, by their latest replies.
     sync_times: Arc<Mutex<BTreeMap<RaftId, Duration>>>,
+    links: Arc<Links>,
     log_sizes: Arc<Mutex<LogSizes>>,
     observer: Arc<OnceLock<Observer<Store>>>,
     recorder: Arc<OnceLock<Observer<Applied>>>,
@@ -77,6 +78,7 @@ impl SharedStore {
             levels: Arc::default(),
             refusing: Arc::default(),
             sync_times: Arc::default(),
+            links: Arc::default(),
             log_sizes: Arc::default(),
             observer: Arc::default(),
             recorder: Arc::default(),
@@ -128,6 +130,16 @@ impl SharedStore {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         times.get(&member).copied().unwrap_or_default()
+    }
+
+    /// The links to the other members.
+    pub fn links(&self) -> &Links {
+        &self.links
+    }
+
+    /// The time after which a member acknowledges a small entry.
+    pub fn latency(&self, member: RaftId) -> Duration {
+        self.sync_time(member) + self.links.round_trip(member)
     }
 
     /// The members whose hosts refused the last connection.

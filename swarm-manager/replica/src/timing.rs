@@ -1,5 +1,5 @@
 //! All timeouts and intervals. They depend on each other, so they are in one place. The simulator
-//! uses the same values.
+//! uses the same values. Those that wait for a reply grow by [`Links::slack`](crate::Links::slack).
 
 use std::time::Duration;
 
@@ -13,21 +13,19 @@ pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 pub const CATCH_UP_ROUND: Duration = Duration::from_millis(500);
 /// A learner whose manager has not asked to become a voter for this long is removed.
 pub const JOIN_SILENCE: Duration = Duration::from_mins(1);
-/// How long a joining manager may take to reply at its advertised address.
+/// How long a manager may take to accept a connection and reply to a ping.
 pub const REACH_TIMEOUT: Duration = Duration::from_secs(5);
-/// Heartbeats are frequent, so that a killed leader is replaced within a second. A follower starts
-/// an election when it has had no contact with the leader for the maximum election timeout (the
-/// leader's lease) plus a random time between minimum and maximum: 450 to 600 ms in total.
+/// How often the round-trip time to each member is measured.
+pub const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// Heartbeats are frequent, so that a killed leader is replaced within a second.
 pub const HEARTBEAT_MS: u64 = 100;
-/// See [`HEARTBEAT_MS`].
-pub const ELECTION_MIN_MS: u64 = 150;
-/// See [`HEARTBEAT_MS`].
-pub const ELECTION_MAX_MS: u64 = 300;
-/// How long a manager may take to reply to a heartbeat or a pre-vote: the lease, which a later reply
-/// could not renew. Distant or overloaded managers exceed openraft's default, the heartbeat interval.
-pub const REPLY_TIMEOUT: Duration = Duration::from_millis(ELECTION_MAX_MS);
+/// The leader's lease on fast links. It is also the timeout of a heartbeat or a pre-vote, since a
+/// later reply could not renew it. An election begins after one and a half to two leases of silence.
+pub const LEASE: Duration = Duration::from_millis(300);
+/// The lease on the slowest links. Two of these are SwarmKit's election timeout.
+pub const MAX_LEASE_MS: u64 = 5000;
 /// The time for an election, as a multiple of the sync of this manager's vote. On a healthy disk
-/// that is less than [`ELECTION_MIN_MS`], and has no effect.
+/// that is less than half a [`LEASE`], and has no effect.
 pub const BACKOFF_SYNCS: u32 = 10;
 /// The longest time for an election after this manager's vote: SwarmKit's election timeout.
 pub const MAX_BACKOFF: Duration = Duration::from_secs(10);
@@ -38,9 +36,6 @@ pub const VOTE_TIMEOUT: Duration = Duration::from_secs(20);
 pub const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the transfer of a snapshot may make no progress.
 pub const STALL: Duration = Duration::from_secs(15);
-/// A leader without a majority pauses its heartbeats for this long. Followers that receive its
-/// messages but cannot reply to it can then elect another leader.
-pub const QUORUM_PROBE_MS: u64 = 700;
 /// A leader that no majority has replied to for this long stops acting as the leader. The others
 /// have elected a new one by then.
 pub const QUORUM_SILENCE: Duration = Duration::from_secs(1);
@@ -61,6 +56,8 @@ pub const AWAY_AFTER: Duration = Duration::from_secs(3);
 pub const REMOVAL_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long these lists need not be requested again. This is enough for an election.
 pub const REMOVAL_SYNC_TTL: Duration = Duration::from_secs(2);
+/// The length of an election, with a pause of its winner, in leases.
+pub const LEASES_PER_ELECTION: u32 = 6;
 /// How long a request waits for the election of a leader.
 pub const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A manager that has been silent for this long counts as unreachable.

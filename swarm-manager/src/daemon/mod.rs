@@ -26,7 +26,6 @@ use openraft::{Instant as _, async_runtime::watch::WatchReceiver as _};
 use swarm_manager_replica::{
     compaction,
     drive::{self, DriveHandle},
-    ticks,
     timing::UNREACHABLE_AFTER,
 };
 use swarm_model::{
@@ -212,7 +211,7 @@ impl Running {
             .and_then(|all| all.get(&manager.raft_id));
         let responds = last_reply.is_some_and(|last| {
             last.as_ref()
-                .is_some_and(|moment| moment.elapsed() < UNREACHABLE_AFTER)
+                .is_some_and(|moment| moment.elapsed() < UNREACHABLE_AFTER + self.raft.slack())
         });
         manager.reachability = if manager.leader || responds {
             Reachability::Reachable
@@ -523,14 +522,11 @@ impl Manager {
         Ok(running)
     }
 
-    /// Starts the tasks that compact the log, pause Raft's timer, rotate the disk's keys and notice
-    /// a failure of Raft.
+    /// Starts the tasks that compact the log, rotate the disk's keys and notice a failure of Raft.
     fn spawn_upkeep(self: &Arc<Self>, running: &Arc<Running>) {
         let stopped = || running.stop.clone().cancelled_owned();
         let compaction = compaction::run((*running.raft).clone());
         swarm_loops::spawn_until("compaction", stopped(), compaction);
-        let ticks = ticks::run((*running.raft).clone());
-        swarm_loops::spawn_until("raft-ticks", stopped(), ticks);
         let keep = autolock::keep(Arc::clone(self), Arc::clone(running));
         swarm_loops::spawn_until("autolock", stopped(), keep);
         let plugins = network_plugins::run(Arc::clone(running));

@@ -9,7 +9,7 @@ use std::{
 };
 
 pub(crate) use swarm_manager_replica::Leadership;
-use swarm_manager_replica::config;
+use swarm_manager_replica::{config, timers};
 use swarm_proto::tls;
 use tokio::{
     runtime::{Builder, Handle, Runtime},
@@ -57,6 +57,7 @@ pub(crate) struct RaftNode {
     removal_sync: Arc<RemovalSync>,
     past_events: PastEvents,
     rivals: Rivals,
+    _timers: Arc<AbortOnDropHandle<()>>,
 }
 
 impl Deref for RaftNode {
@@ -106,6 +107,8 @@ impl RaftNode {
         let node = node.map_err(|error| StartError::Raft(error.to_string()))?;
         let removal_sync = RemovalSync::new(node.clone(), db.clone(), identity);
         transport.set_removal_sync(&removal_sync);
+        let timers =
+            swarm_loops::spawn("raft-timers", timers::run(node.clone(), transport.clone()));
         Ok(Self {
             node,
             this,
@@ -113,6 +116,7 @@ impl RaftNode {
             removal_sync,
             past_events,
             rivals: transport.rivals,
+            _timers: Arc::new(AbortOnDropHandle::new(timers)),
         })
     }
 

@@ -27,7 +27,8 @@ use crate::{
     platform::Platform,
     timing::{
         CATCH_UP_ROUND, CATCH_UP_TIMEOUT, FIRST_REPLIES_TIMEOUT, HAND_OVER_TIMEOUT, JOIN_SILENCE,
-        LOST_AFTER, TRANSFER_TARGET_CONTACT, UNREACHABLE_AFTER, WRITE_DRAIN_TIMEOUT, WRITE_TIMEOUT,
+        LOST_AFTER, METRICS_PAUSE, TRANSFER_TARGET_CONTACT, UNREACHABLE_AFTER, WRITE_DRAIN_TIMEOUT,
+        WRITE_TIMEOUT,
     },
     types::{Member, RaftId},
 };
@@ -69,6 +70,10 @@ impl<P: Platform> RaftNode<P> {
         if wait.metrics(is_known, "a new learner").await.is_err() {
             return false;
         }
+        // A distant voter would cost the leader its lease, unless that has grown before.
+        while !self.store().links().is_measured(id) && self.members().contains_key(&id) {
+            P::Types::sleep(METRICS_PAUSE).await;
+        }
         loop {
             let (began, goal) = (P::Types::now(), self.progress().last);
             let is_over =
@@ -78,7 +83,7 @@ impl<P: Platform> RaftNode<P> {
             if !ended.is_ok_and(|metrics| matched(&metrics).is_some()) {
                 return false;
             }
-            if began.elapsed() <= CATCH_UP_ROUND + 2 * self.store().sync_time(id) {
+            if began.elapsed() <= CATCH_UP_ROUND + 2 * self.store().latency(id) {
                 return true;
             }
         }
@@ -120,6 +125,7 @@ impl<P: Platform> RaftNode<P> {
         &self,
         change: ChangeMembers<RaftId, Member>,
     ) -> Result<(), ControlError> {
+        self.check_lease()?;
         let change = self.raft().change_membership(change, false);
         match P::Types::timeout(WRITE_TIMEOUT, change).await {
             Ok(Ok(_written)) => Ok(()),
@@ -148,7 +154,7 @@ impl<P: Platform> RaftNode<P> {
         let is_lost = |id: &RaftId| {
             let last = heartbeat.get(id).copied().flatten();
             let silence = last.map_or(led, |moment| moment.elapsed().min(led));
-            *id != self.raft_id() && silence >= LOST_AFTER
+            *id != self.raft_id() && silence >= LOST_AFTER + self.slack()
         };
         let refusing = self.store().refusing();
         let lost = |(id, member): (RaftId, Member)| {
@@ -175,7 +181,7 @@ impl<P: Platform> RaftNode<P> {
             check_quorum_without(&voters, &self.responsive(), &id)
         };
         let enough = async { while check().is_err() && metrics.changed().await.is_ok() {} };
-        if P::Types::timeout(FIRST_REPLIES_TIMEOUT, enough)
+        if P::Types::timeout(FIRST_REPLIES_TIMEOUT + self.slack(), enough)
             .await
             .is_err()
         {
@@ -192,7 +198,8 @@ impl<P: Platform> RaftNode<P> {
         let heartbeat = self.raft().metrics().borrow_watched().heartbeat.clone();
         let last_reply = heartbeat.into_iter().flatten();
         let others = last_reply.filter_map(|(id, last)| {
-            let lately = last.is_some_and(|moment| moment.elapsed() < UNREACHABLE_AFTER);
+            let lately =
+                last.is_some_and(|moment| moment.elapsed() < UNREACHABLE_AFTER + self.slack());
             lately.then_some(id)
         });
         others.chain([self.raft_id()]).collect()
@@ -213,13 +220,11 @@ impl<P: Platform> RaftNode<P> {
     pub async fn transfer_leadership(&self) -> Option<RaftId> {
         self.transfer_target()?;
         let alone = Arc::clone(&self.writing).write_owned();
-        let finished = P::Types::timeout(WRITE_DRAIN_TIMEOUT, alone).await;
+        let finished = P::Types::timeout(WRITE_DRAIN_TIMEOUT + self.slack(), alone).await;
         if finished.is_err() {
             tracing::warn!("transferring the leadership with writes still in flight");
         }
         let target = self.transfer_target()?;
-        // After one election timeout, openraft would compete with a slow successor.
-        let _abstention = self.abstain();
         if let Err(error) = self.raft().trigger().transfer_leader(target).await {
             tracing::warn!(%error, "cannot transfer the leadership");
             return None;
@@ -229,7 +234,7 @@ impl<P: Platform> RaftNode<P> {
                 .current_leader
                 .is_some_and(|id| id != self.raft_id())
         };
-        let wait = self.raft().wait(Some(HAND_OVER_TIMEOUT));
+        let wait = self.raft().wait(Some(HAND_OVER_TIMEOUT + self.slack()));
         match wait.metrics(other, "another leader").await {
             Ok(_) => Some(target),
             Err(error) => {
@@ -247,7 +252,8 @@ impl<P: Platform> RaftNode<P> {
         let (replication, heartbeat) = (metrics.replication?, metrics.heartbeat?);
         let responds = |id: &RaftId| {
             let last_reply = heartbeat.get(id).copied().flatten();
-            last_reply.is_some_and(|moment| moment.elapsed() < TRANSFER_TARGET_CONTACT)
+            last_reply
+                .is_some_and(|moment| moment.elapsed() < TRANSFER_TARGET_CONTACT + self.slack())
         };
         let matched = |id: &RaftId| {
             let matched = replication.get(id).copied().flatten();

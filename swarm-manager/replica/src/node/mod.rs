@@ -15,7 +15,8 @@ use std::{
 };
 
 use openraft::{
-    Config, ConfigError, Instant as _, ReadPolicy, SnapshotPolicy, WatchSender as _,
+    Config, ConfigError, Instant as _, LinearizerOption, ReadPolicy, SnapshotPolicy,
+    WatchSender as _,
     alias::{InstantOf, WatchReceiverOf, WatchSenderOf},
     async_runtime::watch::WatchReceiver as _,
     errors::Fatal,
@@ -38,9 +39,9 @@ use crate::{
     platform::{Platform, Raft, SnapshotOf},
     store::SharedStore,
     timing::{
-        AWAY_AFTER, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, LEADER_SILENCE,
-        LEADER_WAIT_TIMEOUT, METRICS_PAUSE, NON_MEMBER_SILENCE, QUORUM_CHECK, QUORUM_PROBE_MS,
-        QUORUM_SILENCE, REMOVAL_SYNC_TTL, WRITE_TIMEOUT,
+        AWAY_AFTER, HEARTBEAT_MS, LEADER_SILENCE, LEADER_WAIT_TIMEOUT, LEASE, LEASES_PER_ELECTION,
+        MAX_LEASE_MS, METRICS_PAUSE, NON_MEMBER_SILENCE, QUORUM_CHECK, QUORUM_SILENCE,
+        REMOVAL_SYNC_TTL, WRITE_TIMEOUT,
     },
     types::{Command, Member, Membership, RaftId, Vote},
 };
@@ -50,10 +51,10 @@ pub fn config() -> Result<Arc<Config>, Box<ConfigError>> {
     let config = Config {
         cluster_name: "swarm".to_owned(),
         heartbeat_interval: HEARTBEAT_MS,
-        election_timeout_min: ELECTION_MIN_MS,
-        election_timeout_max: ELECTION_MAX_MS,
+        // Upper bounds: `timers` starts the elections.
+        election_timeout_min: MAX_LEASE_MS / 2,
+        election_timeout_max: MAX_LEASE_MS,
         enable_pre_vote: Some(true),
-        quorum_loss_probe_interval: Some(QUORUM_PROBE_MS),
         // A restarted leader may have been replaced meanwhile, so it has to win an election like
         // every other member.
         enable_leader_restore: Some(false),
@@ -267,13 +268,13 @@ impl<P: Platform> RaftNode<P> {
     /// Whether a majority replied to this leader recently. A new leader has not received any
     /// replies yet.
     fn has_quorum(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let alone = metrics.membership_config.voter_ids().count() == 1;
-        alone
-            || metrics
-                .last_quorum_acked
-                .is_none_or(|last| last.elapsed() < QUORUM_SILENCE)
+        self.quorum_silence()
+            .is_none_or(|silence| silence < QUORUM_SILENCE + self.slack())
+    }
+
+    /// See [`Links::slack`](crate::Links::slack).
+    pub fn slack(&self) -> Duration {
+        self.store.links().slack()
     }
 
     fn contact(&self) -> MutexGuard<'_, ContactSender<P>> {
@@ -287,8 +288,9 @@ impl<P: Platform> RaftNode<P> {
         };
         let sender = self.contact();
         let contact = sender.borrow_watched();
-        let lately =
-            |last: &Contact<P>| last.leader == leader && last.at.elapsed() < LEADER_SILENCE;
+        let lately = |last: &Contact<P>| {
+            last.leader == leader && last.at.elapsed() < LEADER_SILENCE + self.slack()
+        };
         leader == self.raft_id || contact.as_ref().is_some_and(lately)
     }
 
@@ -393,6 +395,7 @@ impl<P: Platform> RaftNode<P> {
         // The leadership transfer has not begun to wait for this write, so the next leader gets it.
         let _writing = self.writing.try_read().map_err(|_handing_over| moving())?;
         compatibility::check(&self.store.read(), &transaction)?;
+        self.check_lease()?;
         let write = self.raft.client_write(Command::new(transaction));
         match P::Types::timeout(WRITE_TIMEOUT, write).await {
             Ok(Ok(written)) => written.data.map(|()| Some(written.log_id.index)),
@@ -404,7 +407,9 @@ impl<P: Platform> RaftNode<P> {
     /// Returns once this store contains everything that was committed before the call. Works only
     /// on the leader.
     pub async fn linearize(&self) -> Result<(), ControlError> {
-        let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        let policy =
+            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(LEASE + self.slack());
+        let read = self.raft.ensure_linearizable(policy);
         match P::Types::timeout(WRITE_TIMEOUT, read).await {
             Ok(Ok(read)) => {
                 self.backoff.note_commit(read.log_id().leader_id);
@@ -494,7 +499,9 @@ impl<P: Platform> RaftNode<P> {
     pub fn needs_removal_sync(&self) -> bool {
         let silence = *self.silence();
         let was_away = !silence.had_contact || silence.contact_at.elapsed() >= AWAY_AFTER;
-        let is_fresh = |asked: InstantOf<P::Types>| asked.elapsed() < REMOVAL_SYNC_TTL;
+        let is_fresh = |asked: InstantOf<P::Types>| {
+            asked.elapsed() < REMOVAL_SYNC_TTL + self.slack() * LEASES_PER_ELECTION
+        };
         was_away
             && !silence.queried_at.is_some_and(is_fresh)
             && !matches!(self.leadership(), Leadership::Here { .. })

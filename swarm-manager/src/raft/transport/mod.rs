@@ -28,7 +28,8 @@ use swarm_manager_replica::{
     ElectionBackoff, SharedStore, appends,
     batches::Bandwidth,
     messages::{AppendReply, Candidacy},
-    timing::{REPLY_TIMEOUT, STALL, VOTE_TIMEOUT},
+    timers::Ping,
+    timing::{LEASE, STALL, VOTE_TIMEOUT},
 };
 use swarm_model::{error::Reason, feature_level, id::NodeId};
 use swarm_proto::{
@@ -37,7 +38,7 @@ use swarm_proto::{
 };
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Code, Response, Status, transport::Channel};
 
 use super::{
     storage::snapshot::{SnapshotData, chunks, header},
@@ -85,15 +86,15 @@ impl Transport {
     pub(super) fn set_removal_sync(&self, removals: &Arc<RemovalSync>) {
         self.removals.get_or_init(|| Arc::downgrade(removals));
     }
-}
 
-impl RaftNetworkFactory<TypeConfig> for Transport {
-    type Network = Connection;
+    fn slack(&self) -> Duration {
+        self.store.links().slack()
+    }
 
-    async fn new_client(&mut self, target: RaftId, node: &Member) -> Connection {
+    fn peer(&self, target: RaftId, node: &Member) -> Arc<Peer> {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         let known = peers.get(&target).filter(|peer| peer.member == *node);
-        let peer = known.cloned().unwrap_or_else(|| {
+        known.cloned().unwrap_or_else(|| {
             let link = || Link::new(node.clone(), Arc::clone(&self.identity));
             let peer = Arc::new(Peer {
                 member: node.clone(),
@@ -103,10 +104,32 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
             });
             peers.insert(target, Arc::clone(&peer));
             peer
-        });
+        })
+    }
+}
+
+impl Ping for Transport {
+    async fn ping(&self, id: RaftId, member: &Member) -> bool {
+        let peer = self.peer(id, member);
+        let Ok(mut client) = peer.control.client(self.slack()) else {
+            return false;
+        };
+        let reply = client.get_leader(wire::Empty {}).await;
+        peer.control.replied();
+        // Releases before 0.5.0 lack the call, and say so just as fast.
+        reply
+            .err()
+            .is_none_or(|status| status.code() == Code::Unimplemented)
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Transport {
+    type Network = Connection;
+
+    async fn new_client(&mut self, target: RaftId, node: &Member) -> Connection {
         Connection {
             target,
-            peer,
+            peer: self.peer(target, node),
             all: self.clone(),
             stream: AppendStream::default(),
         }
@@ -162,13 +185,13 @@ impl Link {
         }
     }
 
-    /// The client for a new call.
-    fn client(&self) -> io::Result<RaftClient<Channel>> {
+    /// The client for a new call. The slack counts twice: for the handshakes and for the reply.
+    fn client(&self, slack: Duration) -> io::Result<RaftClient<Channel>> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         if state
             .waiting_since
-            .is_some_and(|since| now - since > SILENCE)
+            .is_some_and(|since| now - since > SILENCE + slack * 2)
         {
             state.client = connect(&self.member, &self.identity).map_err(|error| error.to_string());
             state.waiting_since = None;
@@ -256,7 +279,7 @@ impl Connection {
                 body: encode(request)?,
                 ..RaftMessage::default()
             };
-            let reply = send(link.client()?, message).await;
+            let reply = send(link.client(self.all.slack())?, message).await;
             link.replied();
             let reply = reply.inspect_err(|status| self.note_refusal(status));
             let reply = reply.map_err(io::Error::other)?;
@@ -308,16 +331,19 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        if self.all.store.links().is_paused() {
+            return Err(unreachable(&io::Error::other("paused without a majority")));
+        }
         if rpc.entries.is_empty() {
-            let (link, limit) = (&self.peer.control, REPLY_TIMEOUT);
+            let (link, limit) = (&self.peer.control, LEASE + self.all.slack());
             let send = |mut client: RaftClient<Channel>, message| async move {
                 client.append_entries(message).await
             };
             let reply = self.call(link, &rpc, limit, send).await?;
             return AppendReply::into_result(reply, &rpc);
         }
-        let sync = self.all.store.sync_time(self.target);
-        let (batch, began) = (self.peer.bandwidth().fit(&mut rpc, sync), Instant::now());
+        let latency = self.all.store.latency(self.target);
+        let (batch, began) = (self.peer.bandwidth().fit(&mut rpc, latency), Instant::now());
         let mut stream = std::mem::take(&mut self.stream);
         let reply = self
             .call(&self.peer.bulk, &rpc, batch.timeout, |client, message| {
@@ -361,7 +387,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.catch_up().await;
         let rpc = Candidacy::from(rpc);
-        let (link, limit) = (&self.peer.control, REPLY_TIMEOUT);
+        let (link, limit) = (&self.peer.control, LEASE + self.all.slack());
         self.call(link, &rpc, limit, |mut client, message| async move {
             client.pre_vote(message).await
         })
@@ -390,7 +416,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let send = async {
             self.check_wanted()?;
-            let mut client = self.peer.bulk.client()?;
+            let mut client = self.peer.bulk.client(self.all.slack())?;
             let (chunks, moved) = stream_snapshot(self.target, &vote, &snapshot)?;
             let reply = moving(moved, client.install_snapshot(chunks)).await?;
             self.peer.bulk.replied();

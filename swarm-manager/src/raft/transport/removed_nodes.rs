@@ -129,7 +129,7 @@ impl Requester {
             .map_err(|error| unusable(error.to_string()))?;
         let mut remote = RaftClient::new(channel);
         let removed = within(
-            REMOVAL_SYNC_TIMEOUT,
+            REMOVAL_SYNC_TIMEOUT + self.node.slack(),
             remote.get_removed_nodes(wire::Empty {}),
         )
         .await?;

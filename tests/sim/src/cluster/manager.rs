@@ -11,7 +11,7 @@ use swarm_manager_core::dispatch::Feed;
 use swarm_manager_replica::{
     ElectionBackoff, Leadership, LogStore, Platform, Written, compaction, config,
     drive::{self, DriveHandle},
-    ticks,
+    timers,
     timing::{LEADER_WAIT_TIMEOUT, REACH_TIMEOUT},
     write,
 };
@@ -115,7 +115,7 @@ impl Process {
         };
         let config = config().map_err(|error| error.to_string())?;
         let log = LogStore(db.clone(), backoff.clone());
-        let raft = openraft::Raft::new(raft_id, config, transport, log, machine);
+        let raft = openraft::Raft::new(raft_id, config, transport.clone(), log, machine);
         let raft = raft.await.map_err(|error| error.to_string())?;
         let platform = SimPlatform {
             cluster: Arc::clone(cluster),
@@ -143,7 +143,7 @@ impl Process {
         cluster.set_process(host, Some(Arc::clone(&process)));
         spawn(Arc::clone(&process).watch_leadership());
         spawn(leading.run());
-        spawn(ticks::run(raft.clone()));
+        spawn(timers::run(raft.clone(), transport));
         spawn(compaction::run(raft));
         Ok(process)
     }

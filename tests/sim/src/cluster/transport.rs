@@ -21,7 +21,8 @@ use swarm_manager_replica::{
     ElectionBackoff, Message, SharedStore, appends,
     batches::Bandwidth,
     messages::Candidacy,
-    timing::{REPLY_TIMEOUT, VOTE_TIMEOUT},
+    timers::Ping,
+    timing::{LEASE, VOTE_TIMEOUT},
 };
 use swarm_model::id::NodeId;
 
@@ -68,6 +69,20 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
     }
 }
 
+impl Ping for Transport {
+    async fn ping(&self, _id: RaftId, member: &Member) -> bool {
+        let (cluster, from) = (&self.cluster, self.host);
+        let Some(to) = cluster.host_at(member) else {
+            return false;
+        };
+        cluster.host(from).thawed().await;
+        cluster.network.datagram(from, to).await;
+        cluster.host(to).thawed().await;
+        cluster.network.datagram(to, from).await;
+        cluster.process(to).is_some()
+    }
+}
+
 /// The connection to one other member.
 pub(crate) struct Connection {
     from: Transport,
@@ -105,6 +120,10 @@ fn sender_of(vote: &Vote, what: Message) -> (RaftId, Message) {
 }
 
 impl Connection {
+    fn lease(&self) -> Duration {
+        LEASE + self.from.store.links().slack()
+    }
+
     /// One exchange.
     async fn call<Q, A, F>(
         &self,
@@ -166,16 +185,19 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        if self.from.store.links().is_paused() {
+            return Err(unreachable("paused without a majority"));
+        }
         let origin = sender_of(&rpc.vote, Message::Entries);
         let handle = |raft: RaftNode, rpc| async move { raft.append_entries(rpc).await.ok() };
         let Some(to) = self.to.filter(|_| !rpc.entries.is_empty()) else {
-            let reply = self.call(REPLY_TIMEOUT, origin, rpc.clone(), handle);
+            let reply = self.call(self.lease(), origin, rpc.clone(), handle);
             return reply.await?.into_result(&rpc);
         };
         let batch = lock(&self.from.bandwidths)
             .entry(to)
             .or_default()
-            .fit(&mut rpc, self.from.store.sync_time(self.target));
+            .fit(&mut rpc, self.from.store.latency(self.target));
         let (network, began) = (&self.from.cluster.network, elapsed());
         let exchange = async {
             network
@@ -224,7 +246,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let origin = sender_of(&rpc.vote, Message::PreVote);
-        self.call(REPLY_TIMEOUT, origin, rpc, |raft, rpc| async move {
+        self.call(self.lease(), origin, rpc, |raft, rpc| async move {
             raft.pre_vote(rpc.into()).await.ok()
         })
         .await
@@ -261,7 +283,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             cluster.network.carry([self.from.host, to], size).await;
         }
         let sent = self.call(
-            option.hard_ttl(),
+            option.hard_ttl() + self.from.store.links().slack(),
             sender_of(&vote, Message::Snapshot),
             (vote, snapshot),
             |raft, rpc| async move { raft.install_snapshot(rpc.0, rpc.1).await.ok() },

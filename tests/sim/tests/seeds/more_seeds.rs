@@ -11,12 +11,14 @@ fn more_clusters_elect_a_leader_with_slow_syncs() {
 
 #[test]
 fn a_leader_stays_although_each_reply_comes_after_the_next_heartbeat_is_due() {
-    for seed in 0..10 {
-        let took = swarm_tests_sim::failover_with_round_trips_of(seed, 140);
-        assert!(
-            took.as_ref().is_ok_and(|it| it.as_secs() < 5),
-            "seed {seed}: {took:?}"
-        );
+    for (millis, limit) in [(140, 5), (400, 10), (1000, 20)] {
+        for seed in 0..10 {
+            let took = swarm_tests_sim::failover_with_round_trips_of(seed, millis);
+            assert!(
+                took.as_ref().is_ok_and(|it| it.as_secs() < limit),
+                "{millis} ms, seed {seed}: {took:?}"
+            );
+        }
     }
 }
 

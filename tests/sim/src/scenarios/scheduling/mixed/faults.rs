@@ -24,6 +24,7 @@ const OUTAGE_MS: (u64, u64) = (3000, 9000);
 const LONG: Duration = Duration::from_mins(6);
 /// Bytes per second. The swarm's state is as much smaller than a real one as this is slower.
 const SLOW_LINK: u32 = 40_000;
+const MAX_ROUND_TRIP_MS: u64 = 1000;
 const SLOW_SYNC_MS: (u64, u64) = (100, 2000);
 const CONFIG_BYTES: usize = 150_000;
 /// How long a write may take without any fault but a slow link.
@@ -45,6 +46,14 @@ pub(super) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
             4 => nemesis::kill_agent(&cluster, host, lasts),
             5 if env.chance(500) => super::clones::boot(&cluster, host, lasts).await,
             5 => nemesis::kill(&cluster, cluster.leader().map_or(host, |it| it.host)),
+            6 if env.chance(500) => {
+                let millis = env.below(MAX_ROUND_TRIP_MS) + 1;
+                env.trace(format_args!("FAULT round trips take {millis} ms"));
+                cluster.network.set_round_trip(millis);
+                sleep(lasts).await;
+                cluster.network.set_round_trip(2);
+                Vec::new()
+            }
             6 => {
                 env.trace(format_args!("FAULT slow link of host {host}"));
                 cluster.network.set_rate(host, Some(SLOW_LINK));
