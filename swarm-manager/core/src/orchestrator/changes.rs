@@ -46,9 +46,11 @@ pub(crate) fn update(
             && (is_other || before.has_untried_change)
             && is_untried(store, before, now);
         service.author = author.into();
+        // A creation has no author. Its image has never run, so no rollback may lead to it.
+        let replaces_first = before.spec_version == 1 && !keeps_image;
         if !is_held {
             service.previous_spec = Some(before.spec.clone());
-        } else if is_other {
+        } else if is_other && !replaces_first {
             service.waiting_specs.push(before.spec.clone());
             let surplus = service.waiting_specs.len().saturating_sub(MAX_WAITING);
             service.waiting_specs.drain(..surplus);

@@ -10,7 +10,7 @@ use swarm_model::{
         in_force_for_agents,
         start::{AFTER, RELEASE},
     },
-    store::{Capacity, Object, Transaction},
+    store::{Capacity, Object, Store, Transaction},
     time::Timestamp,
     types::{
         Availability, FailureAction, FeatureLevel, FileKind, Labels, Outcome, RestartCondition,
@@ -22,6 +22,7 @@ use swarm_model::{
 use crate::{
     control,
     fixtures::{attach, id, port, publish, service_spec},
+    orchestrator::changes,
     testing::Cluster,
 };
 
@@ -197,6 +198,19 @@ fn crashes_drains_and_scaling_get_the_old_template_while_an_update_waits() {
     cluster.update(&app, |spec| label(spec, "other", "label"));
     end(&mut cluster, &app, TaskState::Failed);
     assert_eq!(images(&cluster, &app), ["2"; 2]);
+}
+
+#[test]
+fn no_rollback_leads_to_a_first_image_that_never_ran() {
+    let mut cluster = swarm();
+    let app = cluster.create(member("app", "migrate:completed")).unwrap();
+    let (before, store) = (cluster.service(&app), Store::default());
+    for (image, has_rollback) in [("nginx:1", true), ("2", false)] {
+        let mut spec = before.spec.clone();
+        spec.task.container.image = image.into();
+        let updated = changes::update(&store, before, spec, "pipeline", Timestamp(1));
+        assert_eq!(updated.rollback_spec().is_some(), has_rollback, "{image}");
+    }
 }
 
 #[test]
