@@ -62,7 +62,7 @@ impl Links {
         pings.unwrap_or_default().round_trip()
     }
 
-    /// What is added to each timeout that waits for another manager. Heartbeats are sent one at a
+    /// The extension of each timeout that waits for another manager. Heartbeats are sent one at a
     /// time, so the last acknowledged one is up to two round trips and one interval old. The lease
     /// has room for a third round trip.
     pub fn slack(&self) -> Duration {
