@@ -105,11 +105,14 @@ fn runs(pid: u32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }
 
-/// A database must not run beside its replacement, because both use the same volume.
+/// A database must not run beside its replacement, because both write to the same directory.
 #[test]
 fn a_task_is_replaced_only_after_its_container_has_ended() {
     let mut swarm = Swarm::up(1).unwrap();
-    let old = swarm.create("db", 1, &[]).unwrap().remove(0);
+    let data = swarm.lab.directory().join("data");
+    fs::create_dir(&data).unwrap();
+    let mount = format!("--mount=type=bind,src={},dst=/data", data.display());
+    let old = swarm.create("db", 1, &[&mount]).unwrap().remove(0);
     let log = fs::read(swarm.manager().state_dir().join("manager.log")).unwrap();
     assert!(!log.contains(&0x1b), "colours in a log file");
     swarm.lab.kill_containerd().unwrap();
