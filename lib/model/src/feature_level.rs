@@ -58,6 +58,9 @@ pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 /// [`swarm_abi::mac::Handoff`].
 pub const FAILOVER: FeatureLevel = FeatureLevel(4);
 
+/// The first level whose nodes also return a datagram for which their task has no socket.
+pub const UDP_HANDOFF: FeatureLevel = FeatureLevel(6);
+
 /// The first level whose agents serve [`crate::agent_call`].
 pub const AGENT_CALLS: FeatureLevel = FeatureLevel(3);
 

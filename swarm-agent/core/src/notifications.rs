@@ -89,6 +89,7 @@ pub fn withdraw<'t>(set: &Assignments, ended: impl Iterator<Item = &'t TaskId>) 
             let withdrawn = Assignment::Endpoint(EndpointInfo {
                 serving: false,
                 discoverable: false,
+                stopping: false,
                 ..endpoint.clone()
             });
             in_service.insert(key_of(&withdrawn), withdrawn);
@@ -106,6 +107,7 @@ pub fn avoid(set: &mut Assignments, node: &NodeId) {
         let avoided = Assignment::Endpoint(EndpointInfo {
             draining: true,
             health_unknown: false,
+            stopping: false,
             ..endpoint.clone()
         });
         set.insert(key_of(&avoided), avoided);

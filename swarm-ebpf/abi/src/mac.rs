@@ -114,7 +114,8 @@ pub enum HandoffStep {
     Listening,
 }
 
-/// A step of failover. It replaces the task's MAC address in a SYN between nodes.
+/// A step of failover. It replaces the task's MAC address in a SYN between nodes, or in a datagram
+/// for a stopping task, which is only offered or refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Handoff {
     /// What the receiver does or learns.

@@ -147,6 +147,9 @@ pub struct EndpointInfo {
     /// it for one that is about to stop.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub health_unknown: bool,
+    /// Whether it is draining only because of a planned stop, so it can finish its UDP sessions.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub stopping: bool,
 }
 
 /// What an endpoint takes part in. One that is gone is in no assignments.
@@ -209,6 +212,7 @@ impl Default for EndpointInfo {
             ipv6: None,
             has_net_admin: false,
             health_unknown: false,
+            stopping: false,
         }
     }
 }

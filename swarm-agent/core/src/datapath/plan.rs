@@ -29,9 +29,9 @@ use swarm_abi::{
     Addr,
     allow_list::{AllowedKey, AllowedValue, SUB_INTERFACES},
     maps::{
-        ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, EndpointKey, LocalAddressKey, LocalAddressValue,
-        NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO, PEER_GRO_REPLIES,
-        PEER_POLICY, PEER_UNKNOWN, PeerKey, PeerValue,
+        ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, EndpointKey, LocalAddressKey,
+        LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_FAILOVER, PEER_GRO,
+        PEER_GRO_REPLIES, PEER_POLICY, PEER_UNKNOWN, PeerKey, PeerValue,
     },
 };
 use swarm_model::{
@@ -235,6 +235,10 @@ impl Planner {
         let identity = (endpoint.service.as_ref()).and_then(|id| self.identities.get(id));
         let identity = identity.copied().unwrap_or(PEER_UNKNOWN);
         let remote = peer.map(|peer| remote_endpoint(endpoint, &network, peer, identity));
+        let keeps_sessions = endpoint.stopping
+            && flags & ENDPOINT_DRAINING != 0
+            && peer.is_none_or(|peer| peer.feature_level >= feature_level::UDP_HANDOFF);
+        let flags = flags | flag(keeps_sessions, ENDPOINT_STOPPING);
         (self.endpoints).set(key(&network, endpoint), remote, flags, &mut self.draft);
     }
 }

@@ -23,7 +23,7 @@ pub struct EndpointValue {
     /// Host side of its veth when on this node, else 0.
     pub ifindex: u32,
     /// [`ENDPOINT_HOST`], [`ENDPOINT_RESTRICTED`], [`ENDPOINT_DRAINING`], [`ENDPOINT_PROTECTED`],
-    /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`].
+    /// [`ROUTER`], [`ENDPOINT_IPV6_ONLY`], [`ENDPOINT_STOPPING`].
     pub flags: u32,
     /// Its MAC address (02:42:a:b:c:d).
     pub mac: [u8; 6],
@@ -48,9 +48,12 @@ pub const ENDPOINT_HOST: u32 = 1;
 /// reach it.
 pub const ENDPOINT_RESTRICTED: u32 = 4;
 
-/// [`EndpointValue::flags`]: a task that gets no new connections and no datagrams, because it is
-/// draining.
+/// [`EndpointValue::flags`]: a task that gets no new flows, because it is draining.
 pub const ENDPOINT_DRAINING: u32 = 8;
+
+/// [`EndpointValue::flags`]: a draining task that keeps its two-way UDP flows while it has their
+/// socket. It is healthy, and its node returns the datagrams that find no socket.
+pub const ENDPOINT_STOPPING: u32 = 1024;
 
 /// [`EndpointValue::flags`]: its interface has a [policy](InterfaceValue::policy) of either
 /// direction.

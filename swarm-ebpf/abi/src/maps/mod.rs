@@ -42,8 +42,8 @@ pub use ejections::{
 };
 pub use endpoints::{
     ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_IPV6_ONLY, ENDPOINT_PROTECTED, ENDPOINT_RESTRICTED,
-    EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey, InterfaceValue,
-    NET_ADMIN, ROUTER, SourceKey, SourceValue,
+    ENDPOINT_STOPPING, EndpointKey, EndpointValue, HOST_ROUTED, INTERNAL, ISOLATED, InterfaceKey,
+    InterfaceValue, NET_ADMIN, ROUTER, SourceKey, SourceValue,
 };
 pub use ipsec::{
     IPSEC_BYPASS, IPSEC_IN, IPSEC_KERNEL, IPSEC_OUT, IPSEC_REQUIRED, IPSEC_SELECTORS, IpsecEnds,

@@ -58,7 +58,8 @@ pub struct SocketLbState {
     pub proto: u8,
     /// 1 once a datagram of the backend was received.
     pub is_replied: u8,
-    /// 1 once a TCP socket has sent its SYN, or [`Self::SENT_DATA`].
+    /// 1 once a TCP socket has sent its SYN, or [`Self::SENT_DATA`]. For UDP 0,
+    /// [`Self::AWAITS_FLOW`] or [`Self::PER_PACKET`].
     pub has_sent: u8,
     /// 1 for a socket of a host process that has named a published port. Only its SYNs use this
     /// value.
@@ -71,6 +72,10 @@ pub struct SocketLbState {
 impl SocketLbState {
     /// [`Self::has_sent`]: the SYN had data (TCP Fast Open), so it stays with its backend.
     pub const SENT_DATA: u8 = 2;
+    /// [`Self::has_sent`]: the backend is stopping, and the next datagram makes a flow to it.
+    pub const AWAITS_FLOW: u8 = 3;
+    /// [`Self::has_sent`]: that datagram was sent, and all further ones are translated per packet.
+    pub const PER_PACKET: u8 = 4;
 }
 
 /// `tcp_sockets` and `udp_sockets` value. The key is the socket's cookie.

@@ -242,6 +242,11 @@ fn an_unhealthy_task_gets_no_new_connections_while_it_is_stopped() {
     let set = assignments_for(&cluster.store, &id("n1"));
     let line = "endpoint 10.0.0.5 on n1 serving draining";
     assert!(lines(&set).iter().any(|found| found == line), "{set:?}");
+    assert!(
+        set.values()
+            .filter_map(Assignment::endpoint)
+            .all(|it| !it.stopping)
+    );
 }
 
 #[test]

@@ -247,6 +247,7 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
         serving,
         draining: draining || health_unknown,
         health_unknown,
+        stopping: serving && draining && !unhealthy && !is_gone,
         weight: traffic::weight(&node.spec.annotations.labels).unwrap_or(1),
         discoverable,
         ipv6: None, // that of its host number

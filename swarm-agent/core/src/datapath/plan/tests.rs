@@ -16,7 +16,8 @@ use swarm_abi::maps::{
     PublishedKey, PublishedValue, ServiceKey, SourceKey, SourceValue, fallback_table,
 };
 use swarm_abi::maps::{
-    CLIENT_AFFINITY, DSR, ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, INGRESS_VNI, MAGLEV_SIZE,
+    CLIENT_AFFINITY, DSR, ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, ENDPOINT_STOPPING, INGRESS_VNI,
+    MAGLEV_SIZE,
 };
 use swarm_model::{
     assignments::{Assignment, AssignmentKey, EndpointInfo, Former, Peer, ServiceInfo},
@@ -87,6 +88,7 @@ fn endpoint(
         weight: 1,
         discoverable: false,
         health_unknown: false,
+        stopping: false,
         has_net_admin: false,
         ipv6: None,
     };
@@ -517,4 +519,28 @@ fn a_task_that_gets_no_new_connections_is_marked() {
     };
     assert_eq!(retired([false, true]), [false, true]);
     assert_eq!(retired([false, false]), [false, false]);
+}
+
+#[test]
+fn a_stopping_task_keeps_udp_flows_unless_its_node_is_older_or_seems_lost() {
+    let keeps = |feature_level, seems_lost| {
+        let mut assignments = labelled(&[]);
+        let (key, draining) = endpoint('n', [10, 0, 1, 6], 'b', true);
+        let stopping = EndpointInfo {
+            stopping: true,
+            ..draining.endpoint().unwrap().clone()
+        };
+        assignments.insert(key, Assignment::Endpoint(stopping));
+        let mut peer = assignments.peer(&id('b')).unwrap().clone();
+        peer.feature_level = feature_level;
+        assignments.insert(AssignmentKey::Peer(id('b')), Assignment::Peer(peer));
+        if seems_lost {
+            crate::notifications::avoid(&mut assignments, &id('b'));
+        }
+        let maps = plan(&assignments, &facts());
+        maps.endpoints[&endpoint_key(4097, [10, 0, 1, 6])].flags & ENDPOINT_STOPPING != 0
+    };
+    assert!(keeps(feature_level::UDP_HANDOFF, false));
+    assert!(!keeps(feature_level::UDP_HANDOFF, true));
+    assert!(!keeps(feature_level::FAILOVER, false));
 }

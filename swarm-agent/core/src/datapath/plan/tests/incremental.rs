@@ -84,6 +84,7 @@ impl Dice {
             weight: self.pick(&[1, 1, 3]),
             discoverable: self.one_in(4),
             health_unknown: self.one_in(4),
+            stopping: self.one_in(2),
             ipv6: (self.one_in(4)).then(|| Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 9, host)),
             has_net_admin: self.one_in(2),
         })
