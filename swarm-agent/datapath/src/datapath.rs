@@ -538,8 +538,11 @@ impl DataPath {
     }
 
     fn attach_task(&mut self, hook: Hook) -> Result<(), DataPathError> {
-        // The VXLAN device gets the packets of other nodes that IPsec has protected.
-        let name = if hook == Hook::Task(self.config.programs.tunnel_ifindex) {
+        // The VXLAN devices get packets of other nodes: those that IPsec has protected, and
+        // coalesced replies.
+        let config = &self.config.programs;
+        let devices = [config.tunnel_ifindex, config.decap_device_ifindex].map(Hook::Task);
+        let name = if devices.contains(&hook) {
             loader::UNDERLAY_INGRESS
         } else {
             loader::TASK_INGRESS

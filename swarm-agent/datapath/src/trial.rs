@@ -19,6 +19,8 @@ pub fn try_programs(probe: &Probe) -> Result<(), DataPathError> {
         node_addr,
         announced_addr: node_addr,
         tunnel_ifindex: u32::MAX,
+        decap_veth_ifindex: u32::MAX - 1,
+        decap_device_ifindex: u32::MAX - 2,
         random_ports: 1,
         ..Config::UNSET
     })?;

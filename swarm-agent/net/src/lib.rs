@@ -7,6 +7,7 @@
 //! "The host" means the network namespace of the calling thread. An agent that was started inside a
 //! namespace therefore works like one on its own host.
 
+pub mod decap;
 pub mod dns;
 mod error;
 pub mod host_pair;

@@ -20,7 +20,7 @@ use crate::netlink::link::{Link, Mac, VethPair};
 use crate::netlink::plugin_link::PluginLink;
 use crate::netlink::sub_interface::{SubInterface, SubLink};
 use crate::netns::{Netns, NetnsDir};
-use crate::{sysctl, vxlan};
+use crate::{decap, sysctl, vxlan};
 
 /// The requested properties of a task's namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -172,6 +172,7 @@ impl Sandboxes {
     /// Names of all task namespaces on this host, including those made by earlier agent processes.
     pub fn list(&self) -> Result<Vec<String>, NetError> {
         let mut names = self.directory.list()?;
+        names.retain(|name| name != decap::NAMESPACE);
         names.extend(self.shared.list()?);
         Ok(names)
     }
@@ -487,6 +488,8 @@ pub fn is_overlay_interface(ifname: &str) -> bool {
         host_pair::GATEWAY_NAME,
         host_pair::GATEWAY_DATAPATH_NAME,
         vxlan::NAME,
+        decap::VETH_NAME,
+        decap::DEVICE_NAME,
     ];
     own.contains(&ifname) || is_task_interface(ifname)
 }

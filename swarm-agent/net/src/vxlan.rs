@@ -28,21 +28,32 @@ pub async fn ensure(netlink: &Netlink, port: u16) -> Result<u32, NetError> {
         // The ports of WireGuard move with it.
         remove(netlink).await?;
     }
-    let message = LinkMessageBuilder::<LinkVxlan>::new(NAME)
+    let added = netlink.handle().link().add(device(NAME, port).build());
+    added
+        .execute()
+        .await
+        .map_err(failed("create vxlan", NAME))?;
+    let host = Netns::current()?;
+    host.run_in_async(|| sysctl::disable_ipv6(NAME)).await??;
+    index_of(netlink, NAME).await
+}
+
+/// The request for a device that takes every VNI in both IP families.
+pub(crate) fn device(name: &str, port: u16) -> LinkMessageBuilder<LinkVxlan> {
+    LinkMessageBuilder::<LinkVxlan>::new(name)
         .collect_metadata(true)
         .learning(false)
         .port(port)
         .udp_zero_csum6_rx(true)
-        .build();
-    let added = netlink.handle().link().add(message).execute().await;
-    added.map_err(failed("create vxlan", NAME))?;
-    let host = Netns::current()?;
-    host.run_in_async(|| sysctl::disable_ipv6(NAME)).await??;
-    let link = netlink.link_by_name(NAME).await?;
-    let link = link.ok_or_else(|| NetError::Vanished {
-        object: NAME.to_owned(),
-    })?;
-    Ok(link.index)
+}
+
+/// The index of a device that was just created.
+pub(crate) async fn index_of(netlink: &Netlink, name: &str) -> Result<u32, NetError> {
+    let link = netlink.link_by_name(name).await?;
+    link.map(|link| link.index)
+        .ok_or_else(|| NetError::Vanished {
+            object: name.to_owned(),
+        })
 }
 
 /// Activates or deactivates the interface.

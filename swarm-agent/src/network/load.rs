@@ -5,13 +5,21 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use swarm_abi::{Addr, config::Config};
 use swarm_agent_core::datapath::{HostNetwork, LocalFacts, container_mtu};
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig};
-use swarm_agent_net::{NetError, host_pair, netlink::addr::Underlay, netns::current_cookie, vxlan};
+use swarm_agent_net::{
+    NetError, NetnsDir,
+    decap::{self, DecapLinks},
+    host_pair,
+    netlink::addr::Underlay,
+    netns::current_cookie,
+    vxlan,
+};
 use swarm_model::assignments::Assignments;
 use tokio::task::JoinSet;
 use tracing::warn;
 
 use super::{
-    Network, NetworkError, big_tcp, host_endpoint::HostEndpoint, lock, nics, vxlan_device,
+    Network, NetworkError, big_tcp, decap::Decapsulator, host_endpoint::HostEndpoint, lock, nics,
+    vxlan_device,
 };
 use crate::{
     host::{interfaces, rules},
@@ -71,8 +79,12 @@ impl Network {
             Some(node) => vxlan_device::create(netlink, node.data_path_port).await,
             None => None,
         };
+        let decapsulator = self
+            .create_decapsulator(own, node.filter(|_| vxlan.is_some()))
+            .await;
+        let links = decapsulator.as_ref().map(|it| it.links).unwrap_or_default();
         let network = rules::read(netlink, own).await?;
-        let config = self.config(programs(own, node, vxlan)?, &network);
+        let config = self.config(programs(own, node, vxlan, links)?, &network);
         plane.load(config, self.facts(node, network)).await?;
         let sandboxes = self.sandboxes()?.clone();
         let (mut assignments, mut host_endpoint) = (None, None);
@@ -93,6 +105,12 @@ impl Network {
             let device = vxlan_device::follow(netlink.clone(), plane.clone(), ifindex);
             watchers.spawn(swarm_loops::supervised("vxlan-device", device));
         }
+        if let Some(decapsulator) = decapsulator {
+            watchers.spawn(swarm_loops::supervised(
+                "decap",
+                decapsulator.keep(plane.clone()),
+            ));
+        }
         Ok(slot.insert(Loaded {
             address: own,
             mtu: container_mtu(underlay.mtu, own.is_ipv6()),
@@ -101,6 +119,31 @@ impl Network {
             host_endpoint,
             watchers,
         }))
+    }
+
+    /// `None` outside a swarm, and after a failure.
+    async fn create_decapsulator(
+        &self,
+        own: IpAddr,
+        node: Option<&NodeState>,
+    ) -> Option<Decapsulator> {
+        let links = DecapLinks {
+            port: node?.data_path_port,
+            is_underlay_v6: own.is_ipv6(),
+            ..DecapLinks::default()
+        };
+        let made = Decapsulator::create(self.netlink.clone(), self.options.namespaces_dir(), links);
+        let report = |error: &NetError| {
+            warn!(%error, "cannot create the namespace for decapsulation; a NIC with tunnel offload may corrupt downloads through the routing mesh");
+        };
+        made.await.inspect_err(report).ok()
+    }
+
+    /// Removes its namespace and interfaces, once its watcher has ended. Returns why that failed.
+    pub(super) async fn remove_decapsulator(&self) -> Option<String> {
+        let directory = NetnsDir::open(self.options.namespaces_dir()).ok()?;
+        let error = decap::remove(&self.netlink, &directory).await.err()?;
+        Some(format!("the namespace for decapsulation: {error}"))
     }
 
     fn config(&self, programs: Config, network: &HostNetwork) -> DataPathConfig {
@@ -162,6 +205,7 @@ impl Network {
             problems.push(format!("the host's veth pair: {error}"));
         }
         problems.extend(self.remove_tunnels().await);
+        problems.extend(self.remove_decapsulator().await);
         problems
     }
 
@@ -173,7 +217,12 @@ impl Network {
 }
 
 /// The constants of the programs. Outside a swarm they take no UDP port for VXLAN.
-fn programs(own: IpAddr, node: Option<&NodeState>, vxlan: Option<u32>) -> Result<Config, NetError> {
+fn programs(
+    own: IpAddr,
+    node: Option<&NodeState>,
+    vxlan: Option<u32>,
+    decap: DecapLinks,
+) -> Result<Config, NetError> {
     let mut packet_id = [0; 2];
     getrandom::fill(&mut packet_id).map_err(|error| NetError::System {
         action: "get random numbers",
@@ -185,6 +234,8 @@ fn programs(own: IpAddr, node: Option<&NodeState>, vxlan: Option<u32>) -> Result
         data_path_port: node.map_or(0, |node| node.data_path_port),
         packet_id: u16::from_ne_bytes(packet_id),
         tunnel_ifindex: vxlan.unwrap_or_default(),
+        decap_veth_ifindex: decap.veth,
+        decap_device_ifindex: decap.device,
         random_ports: 1,
         announced_addr: Addr::from(node.map_or(own, |node| node.data_path_addr)),
         ..Config::UNSET

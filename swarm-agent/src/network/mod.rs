@@ -19,6 +19,7 @@ mod bans;
 mod big_tcp;
 mod connect;
 pub(crate) mod datapath;
+mod decap;
 pub(crate) mod dns_standby;
 mod gateway;
 mod host_endpoint;

@@ -63,6 +63,7 @@ impl Network {
         {
             problems.push(format!("data path: {error}"));
         }
+        problems.extend(self.remove_decapsulator().await);
         problems.extend(self.remove_unused_namespaces(|_| false).await);
         problems
     }

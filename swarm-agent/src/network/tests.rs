@@ -179,7 +179,7 @@ async fn containers_keep_their_connections_while_the_host_joins_and_leaves_a_swa
 
     assert_eq!(network.leave().await, [""; 0]);
     let mut expected = before;
-    expected.retain(|name| name != "swtunnel");
+    expected.retain(|name| name != "swtunnel" && !name.starts_with("swdecap"));
     assert_eq!(our_interfaces(&network).await, expected);
     assert!(network.namespace(&task).unwrap().is_none());
     assert_eq!(network.addresses().address_of(&task), None);

@@ -89,6 +89,10 @@ pub struct Config {
     pub has_xfrm: u16,
     /// Whether the CPU may reorder two loads, as arm64 does. With 0 the verifier removes the barriers.
     pub reorders_loads: u16,
+    /// Index of the veth to the namespace that decapsulates coalesced replies; 0 if there is none.
+    pub decap_veth_ifindex: u32,
+    /// Index of the VXLAN device through which those replies come back.
+    pub decap_device_ifindex: u32,
     /// The size and the secret of the flow table.
     pub flows: FlowLayout,
 }
@@ -142,6 +146,8 @@ impl Config {
         remote_flows_per_second: REMOTE_FLOWS_PER_SECOND,
         has_xfrm: 0,
         reorders_loads: cfg!(not(target_arch = "x86_64")) as u16,
+        decap_veth_ifindex: 0,
+        decap_device_ifindex: 0,
         flows: FlowLayout::seeded(capacity::FORWARD_SETS, 0),
     };
 }

@@ -192,8 +192,9 @@ layout! { LAYOUT:
         flows_per_client: u32 = 48,
         announced_addr: Addr = 52, random_ports: u16 = 68, logs: u16 = 70,
         kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76, remote_flows_per_second: u32 = 80, has_xfrm: u16 = 84, reorders_loads: u16 = 86,
-        flows: FlowLayout = 88,
-    } = 192;
+        decap_veth_ifindex: u32 = 88, decap_device_ifindex: u32 = 92,
+        flows: FlowLayout = 96,
+    } = 200;
 }
 
 /// FNV-1a over every size and offset, the numbers of counters and the schema version.

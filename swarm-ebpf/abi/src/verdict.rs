@@ -150,7 +150,7 @@ numbered! {
         SynReturned = "syn returned to the balancing node",
         /// Such a SYN, sent on to the same backend or to another.
         SynResent = "returned syn sent to a backend",
-        /// A reply that GRO has coalesced, handed to the node's VXLAN device for decapsulation.
+        /// A reply that GRO has coalesced, handed to a VXLAN device for decapsulation.
         PublishedCoalesced = "published: coalesced reply to the vxlan device",
     }
 }

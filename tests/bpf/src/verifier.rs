@@ -65,6 +65,8 @@ pub fn full_config() -> Result<Config> {
         host_netns_cookie: 1,
         route_flags: ROUTE_WITH_SOURCE,
         tunnel_ifindex: 2,
+        decap_veth_ifindex: 3,
+        decap_device_ifindex: 4,
         random_ports: 1,
         logs: 1,
         kept_ports_end: 32_768,

@@ -233,7 +233,7 @@ impl Netlink {
 }
 
 impl VethPair<'_> {
-    fn message(&self) -> LinkMessage {
+    pub(crate) fn message(&self) -> LinkMessage {
         let mut peer = LinkMessageBuilder::<LinkUnspec>::new()
             .name(self.peer_name)
             .mtu(self.mtu)
