@@ -6,7 +6,7 @@
 )]
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -229,6 +229,37 @@ fn a_task_may_have_as_many_waiting_queries_as_in_docker() {
             query_udp("last.test.").metadata.response_code
         };
         assert_eq!(inside(&task, flood).await, ResponseCode::Refused);
+        resolver.stop().await;
+    });
+}
+
+#[test]
+fn queries_that_wait_over_tcp_delay_no_other() {
+    support::on_a_fresh_host("swnet-t", |run_dir| async move {
+        let directory = NetnsDir::open(run_dir.join("netns")).unwrap();
+        let task = directory.ensure("task").unwrap();
+        let netlink = Netlink::open_in(&task).await.unwrap();
+        netlink.set_up("lo").await.unwrap();
+        let silent = inside(&task, || TcpListener::bind("127.0.0.1:0").unwrap()).await;
+        let servers = Servers::OfTask(vec![silent.local_addr().unwrap()]);
+        let shared = Arc::new(SharedNames::new(NameTable::default()));
+        let resolver = start(directory.find("task").unwrap().unwrap(), shared, servers).await;
+        let flood = move || {
+            let query = request("mute.test.");
+            let frame = [&[0, u8::try_from(query.len()).unwrap()], &query[..]].concat();
+            let waiting = [(); 100].map(|()| {
+                let mut client = TcpStream::connect(RESOLVER).unwrap();
+                client.write_all(&frame).unwrap();
+                (client, silent.accept().unwrap())
+            });
+            waiting[0].0.set_nonblocking(true).unwrap();
+            waiting[0].0.peek(&mut [0]).map_err(|error| error.kind())
+        };
+        // All were forwarded before the first has timed out.
+        assert_eq!(
+            inside(&task, flood).await,
+            Err(std::io::ErrorKind::WouldBlock)
+        );
         resolver.stop().await;
     });
 }

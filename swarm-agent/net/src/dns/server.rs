@@ -8,7 +8,7 @@ use hickory_proto::op::ResponseCode;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::client::{read_frame, write_frame};
@@ -20,10 +20,13 @@ use crate::netns::Netns;
 
 /// How long a resolver that hands over waits for upstream servers to reply.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximal number of open connections per task.
-const MAX_CONNECTIONS: usize = 64;
+/// Maximal number of open connections per task. A stub resolver with `use-vc` opens one for each
+/// query.
+const MAX_CONNECTIONS: usize = MAX_FORWARDS;
 /// Maximal number of requests per task that wait for upstream servers, as in Docker.
 const MAX_FORWARDS: usize = 1024;
+/// The least time between two warnings about that limit.
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// A connection without a request for this long is closed (RFC 7766 section 6.2.3).
 const IDLE: Duration = Duration::from_secs(10);
 /// Maximal size of a request in bytes. Ordinary queries are far smaller.
@@ -39,6 +42,8 @@ pub struct Resolver {
 
 /// The state that the UDP and TCP loops share.
 struct Service {
+    /// The name of the namespace, which is the ID of its task or container.
+    owner: String,
     names: Arc<dyn Names>,
     upstreams: Upstreams,
     /// Once it is cancelled, no further query is read.
@@ -55,6 +60,7 @@ impl Resolver {
     ) -> Self {
         let draining = CancellationToken::new();
         let service = Arc::new(Service {
+            owner: namespace.name().to_owned(),
             names,
             upstreams: Upstreams::new(servers, namespace),
             draining: draining.clone(),
@@ -85,7 +91,7 @@ impl Resolver {
     /// progress have their replies.
     pub fn drain(self) -> impl Future<Output = ()> {
         self.draining.cancel();
-        let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
         async move { drop(tokio::time::timeout_at(deadline, self.loops.join_all()).await) }
     }
 }
@@ -116,6 +122,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, service: Arc<Service>) {
     let forwards = Arc::new(Semaphore::new(MAX_FORWARDS));
     // Aborts the requests in progress when this loop is dropped.
     let mut in_flight = JoinSet::new();
+    let mut warned: Option<Instant> = None;
     while let Some(received) = service.next(socket.recv_from(&mut buffer)).await {
         let (length, client) = match received {
             Ok(received) => received,
@@ -134,6 +141,13 @@ async fn serve_udp(socket: Arc<UdpSocket>, service: Arc<Service>) {
             Decision::Reply(reply) => send(&socket, &reply, client).await,
             Decision::Forward => match Arc::clone(&forwards).try_acquire_owned() {
                 Err(_) => {
+                    if warned.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+                        warned = Some(Instant::now());
+                        tracing::warn!(
+                            container = service.owner,
+                            "refusing DNS queries: {MAX_FORWARDS} of this container already wait for a name server"
+                        );
+                    }
                     send_decision(&socket, refuse(request, ResponseCode::Refused), client).await;
                 }
                 Ok(permit) => {
