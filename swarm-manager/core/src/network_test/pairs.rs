@@ -36,6 +36,8 @@ pub struct Member {
     /// The address from which its agent reaches the managers.
     pub(super) session_address: Option<IpAddr>,
     takes_bursts: bool,
+    /// Whether coalesced replies of the mesh pass its firewall, as they do in 0.5.0 alone.
+    pub(super) filters_replies: bool,
     pub request: ProbeRequest,
 }
 
@@ -160,6 +162,7 @@ fn candidate(node: &Node, name: &str) -> Result<Member, String> {
         address,
         session_address: status.addr,
         takes_bursts: agent.feature_level >= feature_level::TCP_BURSTS,
+        filters_replies: agent.feature_level == feature_level::COALESCED_REPLIES,
         request: ProbeRequest {
             encrypts: !agent.tunnel_keys.is_empty(),
             ..ProbeRequest::default()

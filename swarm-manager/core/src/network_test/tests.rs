@@ -16,7 +16,9 @@ use swarm_agent_core::{
     network_test::{Fixture, Prober, ROUND, Role},
 };
 use swarm_model::{
-    agent_call::{CallFailure, NetworkTestReport, PROBE_PORT, ProbeObservations, ProbePath},
+    agent_call::{
+        CallFailure, LostBurst, NetworkTestReport, PROBE_PORT, ProbeObservations, ProbePath,
+    },
     id::NodeId,
     types::{FeatureLevel, NodeState, Protocol},
 };
@@ -126,6 +128,30 @@ fn a_path_that_loses_some_probes_fails_with_its_loss() {
         matches!(losses.iter().sum(), 55..=75) && losses.len() <= 2,
         "{losses:?}"
     );
+}
+
+#[test]
+fn lost_bursts_are_blamed_on_a_firewall_only_where_they_pass_one() {
+    for (level, is_reply, advice) in [
+        (5, true, "port 4789 on lo"),
+        (5, false, "NIC"),
+        (6, true, "NIC"),
+    ] {
+        let mut cluster = cluster(&["a", "b"]);
+        cluster.edit_node("n1x", |node| {
+            node.description.as_mut().unwrap().feature_level = FeatureLevel(level);
+        });
+        let test = of_swarm(&cluster);
+        let mut outcomes = probe(&test, true, |_, _, _, _| true);
+        let seen = seen_by(&test, &mut outcomes, "a").as_mut().unwrap();
+        let partner = seen.links[0].partner;
+        seen.lost_bursts.push(LostBurst { partner, is_reply });
+        let found = report(&test, &outcomes).problems;
+        assert!(
+            found.len() == 1 && found[0].message.contains(advice),
+            "{found:?}"
+        );
+    }
 }
 
 #[test]
