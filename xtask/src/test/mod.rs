@@ -33,6 +33,8 @@ use crate::{
 const BUILD_GIB: (u64, u64) = (8, 20);
 /// The release that stands for a node without the features of 0.4.0.
 const OLDEST_PEER: &str = "0.3.0";
+/// The release that must fail the comparison with netfilter.
+const PREVIOUS_TABLE: &str = "0.5.0";
 /// The seed of `full-properties`, if that is not to be a new one.
 const REPLAYED_SEED: &str = "SWARM_PROPERTY_SEED";
 
@@ -168,6 +170,11 @@ fn provide(kind: Kind, tests: &mut Command) -> anyhow::Result<()> {
     let releases = [
         (kind.has_upgrade(), release::previous()?, "SWARM_PREVIOUS"),
         (kind.has_oldest_peer(), OLDEST_PEER.into(), "SWARM_OLDEST"),
+        (
+            kind.has_oldest_peer(),
+            PREVIOUS_TABLE.into(),
+            "SWARM_PREVIOUS_TABLE",
+        ),
     ];
     for (_, version, prefix) in releases.into_iter().filter(|it| it.0) {
         let binaries = release::build(&version)?;

@@ -84,6 +84,13 @@ impl Plan {
         Self::with_binaries(hosts, "SWARM_OLDEST_AGENT", "SWARM_OLDEST_MANAGER")
     }
 
+    /// The same with those of 0.5.0, whose flow table loses ordinary traffic. Only the release tier
+    /// has them.
+    pub fn of_previous_table(hosts: usize) -> anyhow::Result<Self> {
+        let agent = "SWARM_PREVIOUS_TABLE_AGENT";
+        Self::with_binaries(hosts, agent, "SWARM_PREVIOUS_TABLE_MANAGER")
+    }
+
     fn with_binaries(hosts: usize, agent: &str, manager: &str) -> anyhow::Result<Self> {
         let binary = |variable: &str| {
             std::env::var_os(variable)
