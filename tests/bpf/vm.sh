@@ -8,6 +8,7 @@
 #     HELPERS=$tests COMMAND="$tests load::" tests/bpf/vm.sh target/kernels/bookworm
 #
 # With ARCH=aarch64 the directory is a whole root of that architecture. FILES is a further tree for the machine, and further arguments are QEMU's.
+# APPEND has further options for the kernel.
 set -euo pipefail
 kernel=$1
 shift
@@ -45,7 +46,7 @@ if [ "${ARCH:-}" = aarch64 ]; then
     console=ttyAMA0
 else
     for tool in busybox ethtool ip modprobe nsenter; do add "$(command -v $tool)" bin/$tool; done
-    (cd "$kernel" && cp -r --parents "lib/modules/$release"/modules.* "lib/modules/$release"/kernel/{net,drivers/net,crypto,lib,arch/x86/crypto} "$root")
+    (cd "$kernel" && cp -r --parents "lib/modules/$release"/modules.* "lib/modules/$release"/kernel/{net,drivers/net,crypto,lib,arch/x86/crypto,fs/overlayfs} "$root")
     # Without cx16, because QEMU's emulation of that instruction breaks newer kernels.
     qemu=(qemu-system-x86_64 -cpu 'max,-cx16')
     console=ttyS0
@@ -76,4 +77,4 @@ chmod +x "$root/init"
 (cd "$root" && find . | cpio --quiet -o -H newc) > "$root.cpio"
 trap 'rm -rf "$root" "$root.cpio"' EXIT
 "${qemu[@]}" -m 3000 -smp 2 -nographic -no-reboot -nic none "$@" \
-    -kernel "$(find "$kernel" -type f -name "vmlinuz*")" -initrd "$root.cpio" -append "console=$console quiet cryptomgr.notests panic=-1" < /dev/null
+    -kernel "$(find "$kernel" -type f -name "vmlinuz*")" -initrd "$root.cpio" -append "console=$console quiet cryptomgr.notests panic=-1 ${APPEND:-}" < /dev/null

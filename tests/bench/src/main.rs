@@ -26,7 +26,7 @@ use crate::{
     datapath::{
         baseline, docker, encrypted, families,
         forwarding::{bans, xdp},
-        ipvs, load_balancing, loading, memory, netkit,
+        load_balancing, loading, memory,
         objects::Object,
         overlay, probes, programs,
     },
@@ -97,16 +97,12 @@ enum Name {
     Bans,
     /// sockperf, iperf3, wrk and dnsperf, beside a swarm of dockerd
     Docker,
-    /// A VIP and the routing mesh beside IPVS
-    Ipvs,
     /// The idle maps of a host with 1.5 GB
     Memory,
     /// An agent's CPU time at its first start and at a restart
     Loading,
     /// The CPU time of an idle agent with and without background probes, and of its health checks
     Probes,
-    /// Tasks on veth pairs beside tasks on netkit pairs
-    Netkit,
     /// An encrypted network beside plain WireGuard
     Encrypted,
     /// A write after the leader was killed, frozen or cut off
@@ -152,8 +148,6 @@ fn main() -> anyhow::Result<ExitCode> {
             | Name::Docker
             | Name::Xdp
             | Name::Bans
-            | Name::Ipvs
-            | Name::Netkit
     ) {
         stay_on_one_core()?;
     }
@@ -202,11 +196,9 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             "docker",
             &docker::measure(agent, manager, dockerd?, rounds)?,
         ),
-        Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
         Name::Memory => report("memory", &memory::measure(agent, manager)?),
         Name::Probes => report("probes", &probes::measure(agent, manager, rounds)?),
         Name::Loading => report("loading", &loading::measure(agent, manager, rounds)?),
-        Name::Netkit => report("netkit", &netkit::measure(rounds)?),
         Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
         Name::Raft => report("raft", &raft::measure(&manager, rounds)?),
         Name::Control => report(

@@ -5,17 +5,13 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::chart;
+use super::{chart, instructions};
 use crate::{
     build::{self, Compiler},
     process,
     setup::{self, Need, apt},
-    test::kernels,
 };
 
-/// The parts of `datapath` that run under an emulated kernel, because not every machine's own has
-/// what they compare with.
-const EMULATED: [&str; 2] = ["ipvs", "netkit"];
 /// The benchmarks that load the eBPF object themselves, and so can compare it with other files.
 const WITH_OBJECTS: [&str; 2] = ["programs", "xdp"];
 
@@ -34,13 +30,13 @@ const MEASURING: [&str; 9] = [
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which benchmark: datapath (the next nine), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
-    /// netkit, bans, encrypted, loading, probes, failover, raft, control, no-loss, import, volume, lost-host, conntrack,
+    /// Which benchmark: datapath (the next eight), overlay, families, addresses, programs, xdp, memory, docker, ipvs,
+    /// bans, encrypted, loading, probes, failover, raft, control, no-loss, import, volume, lost-host, conntrack,
     /// update-gap, scale, cron, page; or chart, which draws docs/performance.svg
     name: String,
     /// The files of earlier runs with --json (chart)
     #[arg(value_name = "FILE", required_if_eq("name", "chart"), conflicts_with_all = MEASURING)]
-    rows: Vec<PathBuf>,
+    files: Vec<PathBuf>,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -69,6 +65,8 @@ pub(crate) struct Options {
     /// Measure binaries that are optimised without LTO and rebuild quickly, for experiments
     #[arg(long, conflicts_with = "debug")]
     incremental: bool,
+    #[command(flatten)]
+    counting: instructions::Options,
 }
 
 impl Options {
@@ -84,14 +82,22 @@ impl Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        options.name == "ipvs" || options.counting == instructions::Options::default(),
+        "only ipvs takes --binaries, --rows, --ours and --profile"
+    );
     if options.name == "chart" {
-        return chart::run(&options.rows);
+        return chart::run(&options.files);
     }
     anyhow::ensure!(
-        options.rows.is_empty(),
+        options.files.is_empty(),
         "only chart reads files: write one with --json FILE"
     );
     check_against(&options.name, &options.against)?;
+    let json = options.json.as_deref();
+    if options.name == "ipvs" {
+        return instructions::run(&options.counting, &counted_binaries(options)?, json, "");
+    }
     setup::machine::check(build::SIZE_GIB)?;
     setup::run(&[Need::Lab, Need::Test])?;
     // The clients and simulated agents share the CPUs with what they measure, so they are compiled
@@ -108,14 +114,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         ensure_load_generators()?;
     }
     match options.name.as_str() {
-        part if EMULATED.contains(&part) => return emulate(&program, &[part], options, ""),
         "datapath" => {
             // A missed target does not keep the other rows from being measured.
-            let here = process::run(&mut command(&program, binaries, options)?);
+            let here = process::run(&mut command(&program, &binaries, options)?);
             let earlier = options.json.as_ref().map(std::fs::read_to_string);
             let earlier = earlier.transpose()?.unwrap_or_default();
-            let emulated = emulate(&program, &EMULATED, options, &earlier);
-            return here.and(emulated);
+            let counted = instructions::run(&options.counting, &binaries, json, &earlier);
+            return here.and(counted);
         }
         "encrypted" => {
             apt::ensure("wireguard-tools", "wg")?;
@@ -123,7 +128,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         }
         _ => {}
     }
-    Err(process::exec(&mut command(&program, binaries, options)?))
+    Err(process::exec(&mut command(&program, &binaries, options)?))
 }
 
 /// The public tools of `docker`.
@@ -134,51 +139,23 @@ fn ensure_load_generators() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Measures these of [`EMULATED`] in one boot. `earlier` are the rows of JSON that come before
-/// theirs.
-fn emulate(program: &Path, parts: &[&str], options: &Options, earlier: &str) -> anyhow::Result<()> {
-    const START: &str = "under an emulated kernel";
-    let ipvsadm = apt::ensure("ipvsadm", "ipvsadm")?;
-    let tool = ipvsadm.display();
-    let (program, names, rounds) = (program.display(), parts.join(" "), options.rounds);
-    let script = format!(
-        "modprobe -a vxlan ip_vs_rr
-        ln -s {tool} /bin/; echo {START}
-        for part in {names}; do
-            {program} $part --supervised --agent - --manager - --rounds {rounds} --json /dev/console
-        done"
-    );
-    let mut machine = kernels::machine("bookworm-backports")?;
-    let text = process::output(
-        machine
-            .env("HELPERS", format!("{program} {tool}"))
-            .env("COMMAND", script),
-    )?;
-    let (json, rest): (Vec<&str>, Vec<&str>) = text.lines().partition(|line| line.starts_with('{'));
-    // The kernel's messages start with their time in brackets.
-    let shown = rest.iter().skip_while(|line| !line.contains(START));
-    for line in shown.filter(|line| !line.starts_with('[')) {
-        println!("{line}");
+/// The binaries of `ipvs`.
+fn counted_binaries(options: &Options) -> anyhow::Result<build::Binaries> {
+    if let Some(directory) = &options.counting.binaries {
+        return existing_binaries("--binaries", directory);
     }
-    if let Some(file) = &options.json {
-        std::fs::write(file, format!("{earlier}{}\n", json.join("\n")))?;
-    }
-    for part in parts {
-        let has_rows = text.contains(&format!(r#""bench":"{part}""#));
-        anyhow::ensure!(has_rows, "{part} has measured nothing:\n{text}");
-    }
-    anyhow::ensure!(!text.contains("MISSED"), "a target was missed");
-    Ok(())
+    setup::run(&[])?;
+    build::build(options.compiler(), &[])
 }
 
 fn command(
     program: &Path,
-    binaries: build::Binaries,
+    binaries: &build::Binaries,
     options: &Options,
 ) -> anyhow::Result<std::process::Command> {
     let mut bench = process::command(program);
-    bench.arg(&options.name).arg("--agent").arg(binaries.agent);
-    bench.arg("--manager").arg(binaries.manager);
+    bench.arg(&options.name).arg("--agent").arg(&binaries.agent);
+    bench.arg("--manager").arg(&binaries.manager);
     bench.arg("--rounds").arg(options.rounds.to_string());
     bench.arg("--trials").arg(options.trials.to_string());
     bench.arg("--nodes").arg(&options.nodes);
@@ -234,10 +211,14 @@ fn baseline(against: &str, by: Compiler) -> anyhow::Result<build::Binaries> {
     if !Path::new(against).is_dir() {
         return build::commit::build(against, by);
     }
-    let binaries = build::Binaries::in_directory(&std::path::absolute(against)?);
+    existing_binaries("--against", Path::new(against))
+}
+
+fn existing_binaries(option: &str, directory: &Path) -> anyhow::Result<build::Binaries> {
+    let binaries = build::Binaries::in_directory(&std::path::absolute(directory)?);
     for binary in [&binaries.agent, &binaries.manager] {
         let shown = binary.display();
-        anyhow::ensure!(binary.is_file(), "--against: {shown} does not exist");
+        anyhow::ensure!(binary.is_file(), "{option}: {shown} does not exist");
     }
     Ok(binaries)
 }

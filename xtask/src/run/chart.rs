@@ -13,7 +13,7 @@ const OUTPUT: &str = "docs/performance.svg";
 type Headline = (&'static str, [&'static str; 3]);
 
 #[rustfmt::skip]
-const GROUPS: [(&str, &[Headline]); 5] = [
+const GROUPS: [(&str, &[Headline]); 6] = [
     ("Against Docker Swarm", &[
         ("HTTP requests, task to task", ["wrk: address", "req/s", "Docker, address"]),
         ("HTTP connections, task to task", ["wrk, close: address", "con/s", "Docker, address"]),
@@ -22,11 +22,17 @@ const GROUPS: [(&str, &[Headline]); 5] = [
         ("Time to start 50 replicas", ["50 replicas run", "s", "dockerd"]),
         ("Memory at rest", ["memory at rest (PSS)", "MiB", "dockerd"]),
     ]),
-    ("Against IPVS, under emulation", &[
-        ("Time of a request, virtual IP", ["VIP", "us/req", "IPVS, VIP"]),
-        ("Connections, virtual IP", ["VIP", "con/s", "IPVS, VIP"]),
-        ("Time of a request, routing mesh", ["mesh", "us/req", "IPVS, mesh"]),
-        ("Connections, routing mesh", ["mesh", "con/s", "IPVS, mesh"]),
+    ("Instructions, against Docker Swarm with IPVS", &[
+        ("A request, virtual IP", ["vip/request", "instructions", "Docker"]),
+        ("A connection, virtual IP", ["vip/connection", "instructions", "Docker"]),
+        ("A request, routing mesh", ["mesh-remote/request", "instructions", "Docker"]),
+        ("A connection, routing mesh", ["mesh-remote/connection", "instructions", "Docker"]),
+        ("A MiB in 1,500-byte frames", ["vip-frames/download", "instructions", "Docker"]),
+        ("An encrypted MiB", ["encrypted/download", "instructions", "Docker"]),
+    ]),
+    ("Instructions, against bare IPVS", &[
+        ("A request, virtual IP", ["vip/request", "instructions", "bare IPVS"]),
+        ("A connection, virtual IP", ["vip/connection", "instructions", "bare IPVS"]),
     ]),
     ("Against nftables on the same path", &[
         ("Connections, task on the same node", ["port, task here", "con/s", "nftables, here"]),
@@ -104,6 +110,8 @@ fn bar(rows: &[Value], &(label, [name, unit, peer]): &Headline) -> Result<Option
     let unit = match unit {
         "us" | "us/req" => " µs".to_owned(),
         "req/s" | "con/s" => "/s".to_owned(),
+        // The title of the group has this unit.
+        "instructions" => String::new(),
         _ => format!(" {unit}"),
     };
     Ok(Some(Bar {

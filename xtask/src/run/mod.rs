@@ -5,5 +5,6 @@ mod chart;
 pub(crate) mod compat;
 pub(crate) mod demo;
 pub(crate) mod fuzz;
+mod instructions;
 pub(crate) mod sim;
 pub(crate) mod soak;

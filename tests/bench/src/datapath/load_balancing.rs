@@ -43,8 +43,6 @@ const PORT: u16 = 7000;
 pub(crate) struct Measured {
     name: &'static str,
     route: Route,
-    /// A turn has this many times fewer exchanges and connections.
-    shortening: usize,
     exchange_us: Vec<f64>,
     /// Connections of one client, one after the other.
     per_second: Vec<f64>,
@@ -91,7 +89,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         wait::until(&what, CONVERGE_TIMEOUT, || one.exchange(100))?;
     }
     repeat(&mut all, rounds)?;
-    let mut rows = rows(&all, &COMPARED)?;
+    let mut rows = rows(&all)?;
     rows.extend(at_once(&mut all, rounds)?);
     let route = |name| find(&all, name).map(|it| &it.route);
     for (name, ours, peer) in [
@@ -139,7 +137,7 @@ fn at_once(all: &mut [Measured], rounds: u32) -> anyhow::Result<Vec<Row>> {
     COMPARED_AT_ONCE.into_iter().map(row).collect()
 }
 
-pub(crate) fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
+fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
     for round in 1..=rounds {
         println!("round {round} of {rounds}");
         for _ in 0..TURNS {
@@ -154,18 +152,9 @@ impl Measured {
         Self {
             name,
             route,
-            shortening: 1,
             exchange_us: Vec::new(),
             per_second: Vec::new(),
             at_once: Vec::new(),
-        }
-    }
-
-    /// With shorter turns, for an emulated machine.
-    pub(crate) fn shortened(self) -> Self {
-        Self {
-            shortening: 10,
-            ..self
         }
     }
 
@@ -176,11 +165,11 @@ impl Measured {
 
     pub(crate) fn connect(&self) -> anyhow::Result<Rounds> {
         let Route { from, frontend, to } = &self.route;
-        connect_often(from, *frontend, to, CONNECTIONS / self.shortening).context(self.name)
+        connect_often(from, *frontend, to, CONNECTIONS).context(self.name)
     }
 
     fn measure(&mut self) -> anyhow::Result<()> {
-        let exchanged = self.exchange(EXCHANGES / self.shortening)?;
+        let exchanged = self.exchange(EXCHANGES)?;
         self.exchange_us.push(middle(&exchanged));
         let connected = self.connect()?;
         self.per_second.push(1e6 / middle(&connected));
@@ -207,9 +196,9 @@ fn find<'a>(all: &'a [Measured], name: &str) -> anyhow::Result<&'a Measured> {
     found.with_context(|| format!("no route is called `{name}`"))
 }
 
-pub(crate) fn rows(all: &[Measured], compared: &[Compared]) -> anyhow::Result<Vec<Row>> {
+fn rows(all: &[Measured]) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for &(ours, peer, [time, rate]) in compared {
+    for (ours, peer, [time, rate]) in COMPARED {
         let (one, other) = (find(all, ours)?, find(all, peer)?);
         let row = |unit, pick: fn(&Measured) -> &Vec<f64>, target| Row {
             name: ours,

@@ -12,18 +12,6 @@ use swarm_testkit::{
     traffic::{Endpoint, Frontend},
 };
 
-/// Makes namespaces and removes them at its end.
-pub(crate) trait Namespaces {
-    /// A new one, with its name.
-    fn namespace(&self, role: &str) -> anyhow::Result<(String, Netns)>;
-}
-
-impl Namespaces for Lab {
-    fn namespace(&self, role: &str) -> anyhow::Result<(String, Netns)> {
-        Self::namespace(self, role)
-    }
-}
-
 /// Two endpoints and the link between them.
 #[derive(Debug)]
 pub(crate) struct Path {
@@ -109,13 +97,13 @@ pub(crate) fn bridge(lab: &Lab) -> anyhow::Result<Path> {
 }
 
 /// Two hosts on a cable, each with bridge and VXLAN device, each with a container, MTU 1450.
-pub(crate) fn vxlan_on_bridge(lab: &impl Namespaces) -> anyhow::Result<Path> {
+pub(crate) fn vxlan_on_bridge(lab: &Lab) -> anyhow::Result<Path> {
     let underlay = [Ipv4Addr::new(10, 78, 2, 1), Ipv4Addr::new(10, 78, 2, 2)];
     overlay_between(lab, joined(lab, ["vxlan-a", "vxlan-b"], underlay)?)
 }
 
 /// Gives two hosts, each with its name, such an overlay.
-fn overlay_between(lab: &impl Namespaces, hosts: [(String, Endpoint); 2]) -> anyhow::Result<Path> {
+fn overlay_between(lab: &Lab, hosts: [(String, Endpoint); 2]) -> anyhow::Result<Path> {
     let underlay = hosts.each_ref().map(|(_, host)| host.address);
     let mut places = Vec::new();
     for (index, (host, _)) in hosts.iter().enumerate() {
@@ -201,7 +189,7 @@ pub(crate) fn execute(netns: &Netns, words: &str) -> anyhow::Result<String> {
 
 /// Two namespaces with a cable between them.
 fn joined(
-    lab: &impl Namespaces,
+    lab: &Lab,
     roles: [&str; 2],
     addresses: [Ipv4Addr; 2],
 ) -> anyhow::Result<[(String, Endpoint); 2]> {

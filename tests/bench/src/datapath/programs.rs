@@ -168,7 +168,7 @@ fn to_address(cluster: &Cluster) -> Route {
 }
 
 /// The route from a task to the VIP of a service whose only task is on the other node.
-pub(crate) fn to_vip(cluster: &mut Cluster) -> Result<Route> {
+fn to_vip(cluster: &mut Cluster) -> Result<Route> {
     world::backend(&mut cluster.node_a, NUMBER, VNI, FAR)?;
     world::service(&mut cluster.node_a, VIP, NUMBER, &[NUMBER])?;
     Ok(Route {
