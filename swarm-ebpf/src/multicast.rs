@@ -7,7 +7,6 @@
 //! the position of that node in the group's list. A task cannot set it: the kernel clears the mark
 //! of a packet that leaves a network namespace.
 
-use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::EthHdr;
 use swarm_abi::maps::{
     ENDPOINT_PROTECTED, HOST_ROUTED, InterfaceValue, LOCAL_MEMBERS, PARTY_MULTICAST,
@@ -15,7 +14,7 @@ use swarm_abi::maps::{
 use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
 
-use crate::forward::encap::{self, Tunnel};
+use crate::forward::encap::{self};
 use crate::global::{Outcome, global};
 use crate::observe::ends;
 use crate::packet::{Bytes, Packet};
@@ -73,25 +72,24 @@ pub fn from_task(cx: Context, packet: Packet, sender: &InterfaceValue) -> Outcom
             packet.copy_to(host.ifindex)?;
         }
     }
-    let (to, dst) = (Tunnel::current(cx), &cx.tuple.dst);
+    let dst = &cx.tuple.dst;
     let group = if is_for_all(dst) {
         Addr::BROADCAST
     } else {
         *dst
     };
-    if maps::member(cx, vni, &group, position + 1, &mut to.node) {
+    if maps::member(cx, vni, &group, position + 1).is_some() {
         packet.set_mark(MARK | (position + 1));
         let repeated = packet.repeat();
         packet.set_mark(0);
         repeated?;
     }
-    if !maps::member(cx, vni, &group, position, &mut to.node) {
+    let Some(node) = maps::member(cx, vni, &group, position) else {
         return Ok(Verdict::MulticastLocal);
-    }
-    to.mac = mac::of_group(dst);
+    };
     // The kernel looks up no neighbour for a frame that is addressed to a group.
     packet.store(0, &[0_u8; 6])?;
-    encap::to_node(cx, packet, vni, &to.node, &to.mac)?;
+    encap::to_node(cx, packet, vni, node, &mac::of_group(dst))?;
     Ok(Verdict::MulticastRemote)
 }
 
@@ -121,15 +119,10 @@ pub fn to_local(cx: Context, packet: Packet, vni: u32) -> Result<u32, DropReason
 /// Returns `false` at the end of the list.
 #[global]
 fn copy_to_member(cx: Context, packet: Packet, vni: u32, position: u32) -> bool {
-    let FiveTuple {
-        src: list,
-        dst: name,
-        ..
-    } = &mut cx.other().tuple;
-    *list = Addr::NONE;
-    if !maps::member(cx, vni, list, position, name) {
+    cx.other().tuple.src = Addr::NONE;
+    let Some(name) = maps::member(cx, vni, &cx.other().tuple.src, position) else {
         return false;
-    }
+    };
     if let Some(member) = maps::endpoint(cx, vni, name)
         && member.is_local()
         && member.ifindex != packet.ifindex()

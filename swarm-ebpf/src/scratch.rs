@@ -19,14 +19,7 @@ pub enum Slot {
     Moment,
     /// Other headers: a quoted packet's, or the packet's after the program.
     OtherParsed,
-    /// The interface through which the packet has come.
-    Sender,
-    /// Any other interface, until the next one is looked up.
-    Interface,
-    /// An endpoint, until the next one is looked up.
-    Endpoint,
-    /// A published port, until the next one is looked up.
-    Port,
+
     /// See `conntrack::Scratch` for each field.
     Conntrack,
     /// The other end of the packet's VXLAN.

@@ -7,13 +7,12 @@
 //!
 //! If no backend takes the SYN, the hash's own gets it anyway, and its kernel refuses it.
 
-use swarm_abi::Addr;
 use swarm_abi::ejection::Rank;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::lb::maglev_slot;
 use swarm_abi::mac::{self, Handoff, HandoffStep};
 use swarm_abi::maps::{
-    Hints, INGRESS_FORWARD_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
+    Hints, INGRESS_FORWARD_VNI, INGRESS_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -46,20 +45,27 @@ pub fn reconsiders(cx: Context, task: &Endpoint, flow: &Scratch, backend_count: 
     let is_reconsidered = (flow.is_unanswered || flow.may_be_new) && backend_count > 1;
     if is_reconsidered {
         let search = Search::current(cx);
-        if flow.is_unanswered {
-            search.after_silence(task.key.vni, task.name_be());
+        let vni = if flow.this.value.is_forwarded() {
+            INGRESS_VNI
         } else {
-            search.prefer(task.key.vni, task.name_be());
+            flow.this.value.vni
+        };
+        if flow.is_unanswered {
+            search.after_silence(vni, task.name_be());
+        } else {
+            search.prefer(vni, task.name_be());
         }
     }
     is_reconsidered
 }
 
-/// The backend for the current packet, whose [`Search`] was prepared.
+/// The backend for the current packet, whose [`Search`] was prepared. That has its network and its
+/// IPv4 address afterwards.
 #[inline(always)]
 pub fn choose(cx: Context, packet: Packet, tcp_flags: u8) -> Result<&'static Endpoint, DropReason> {
     place(cx, packet, tcp_flags)?;
-    Ok(maps::last_endpoint(cx))
+    let search = Search::current(cx);
+    maps::endpoint_v4(cx, search.vni, search.backend_be).ok_or(DropReason::NoBackend)
 }
 
 #[global(place_flow)]
@@ -151,7 +157,7 @@ fn consider(search: &mut Search, step: u32) -> Result<bool, DropReason> {
 #[global(offer_to_backend)]
 fn offer(cx: Context, packet: Packet) -> bool {
     let search = Search::current(cx);
-    match maps::endpoint(cx, search.vni, &Addr::from_be32(search.backend_be)) {
+    match maps::endpoint_v4(cx, search.vni, search.backend_be) {
         found if search.is_last => return found.is_some(),
         Some(task) if !task.is_local() => {
             if maps::peer_flags(cx, &task.node) & PEER_FAILOVER != 0 {

@@ -63,14 +63,6 @@ pub fn select_published(
     published: &PublishedValue,
 ) -> Result<&'static Endpoint, DropReason> {
     let hash = hash_published(published, &cx.tuple);
-    find_backend(cx, published.service, published.backend_count, hash)?;
-    Ok(maps::last_endpoint(cx))
-}
-
-#[global]
-fn find_backend(cx: Context, service: u32, backends: u32, hash: u32) -> Result<(), DropReason> {
-    let backend = maglev::select(cx, service, backends, hash)?;
-    maps::endpoint(cx, backend.vni, &backend.addr)
-        .map(drop)
-        .ok_or(DropReason::NoBackend)
+    let backend = maglev::select(cx, published.service, published.backend_count, hash)?;
+    maps::endpoint(cx, backend.vni, &backend.addr).ok_or(DropReason::NoBackend)
 }

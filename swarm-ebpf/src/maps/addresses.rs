@@ -6,7 +6,7 @@ use swarm_abi::maps::{
 };
 use swarm_abi::{Addr, config};
 
-use super::endpoints::{Endpoint, endpoint, interface};
+use super::endpoints::{Endpoint, endpoint, endpoint_v4, interface};
 use crate::global::global;
 use crate::scratch::Context;
 
@@ -82,9 +82,7 @@ pub fn host_endpoint_for(cx: Context, vni: u32, addr: &Addr) -> Option<&'static 
 /// The node as the gateway of its local networks.
 #[inline(always)]
 pub fn gateway_endpoint(cx: Context) -> Option<&'static Endpoint> {
-    // Not a constant: see `global`.
-    let own = core::hint::black_box(Addr::v4(config::PORTS_CLIENT));
-    endpoint(cx, GATEWAY_VNI, &own)
+    endpoint_v4(cx, GATEWAY_VNI, u32::from_ne_bytes(config::PORTS_CLIENT))
 }
 
 /// Whether a host process can have this address outside the overlay.

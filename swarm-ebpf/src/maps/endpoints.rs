@@ -1,5 +1,4 @@
-//! Lookups of endpoints and interfaces for the packet programs. The results are in the
-//! context, each until the next lookup of its kind.
+//! Lookups of endpoints and interfaces for the packet programs.
 
 use core::ops::Deref;
 use swarm_abi::maps::{
@@ -8,13 +7,12 @@ use swarm_abi::maps::{
 use swarm_abi::{Addr, mac};
 
 use crate::global::global;
-use crate::scratch::{self, Context, Slot};
+use crate::scratch::Context;
 
-/// An entry of `endpoints`.
-#[repr(C)]
+/// A value of `endpoints`.
+#[repr(transparent)]
 pub struct Endpoint {
-    pub key: EndpointKey,
-    pub value: EndpointValue,
+    value: EndpointValue,
 }
 
 impl Deref for Endpoint {
@@ -27,13 +25,13 @@ impl Deref for Endpoint {
 }
 
 impl Endpoint {
-    /// Its address in a family, or [`Addr::NONE`]. See [`Self::has`].
+    /// Its address in a family, if it was found by this IPv4 address. See [`Self::has`].
     #[inline(always)]
-    pub fn addr(&self, is_v6: bool) -> &Addr {
-        if self.key.addr.is_v4() == is_v6 {
-            &self.value.other
+    pub fn addr(&self, name_be: u32, is_v6: bool) -> Addr {
+        if is_v6 {
+            self.other
         } else {
-            &self.key.addr
+            Addr::from_be32(name_be)
         }
     }
 
@@ -41,7 +39,7 @@ impl Endpoint {
     #[inline(always)]
     pub fn has(&self, is_v6: bool) -> bool {
         if is_v6 {
-            !self.addr(true).is_none()
+            !self.other.is_none()
         } else {
             self.flags & ENDPOINT_IPV6_ONLY == 0
         }
@@ -62,82 +60,40 @@ impl Endpoint {
 }
 
 /// The endpoint with an address. A link-local one finds the entry for IPv4, from which it follows.
-#[inline(always)]
+#[inline(never)]
 pub fn endpoint(cx: Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
-    find_endpoint(cx, vni, addr).then(|| last_endpoint(cx))
-}
-
-/// The result of the last lookup, which must have succeeded.
-#[inline(always)]
-pub fn last_endpoint(cx: Context) -> &'static Endpoint {
-    cx.get(Slot::Endpoint)
-}
-
-#[global]
-fn find_endpoint(cx: Context, vni: u32, addr: &Addr) -> bool {
-    let Some(Endpoint { key, value }) = Context::look_up().map(|cx| cx.get(Slot::Endpoint)) else {
-        return false;
-    };
-    key.vni = vni;
-    match mac::link_local_owner(addr) {
-        Some(name) => key.addr = Addr::v4(name),
-        None => key.addr = *addr,
+    let mut key = EndpointKey { vni, addr: *addr };
+    if let Some(name) = mac::link_local_owner(addr) {
+        key.addr = Addr::v4(name);
     }
-    let found = cx.side().endpoint(key);
-    found.map(|found| scratch::copy(value, found)).is_some()
+    let value = cx.side().endpoint(&key)?;
+    // SAFETY: `Endpoint` is transparent.
+    Some(unsafe { &*core::ptr::from_ref(value).cast() })
+}
+
+/// The endpoint with an IPv4 address, network byte order.
+#[inline(never)]
+pub fn endpoint_v4(cx: Context, vni: u32, name_be: u32) -> Option<&'static Endpoint> {
+    let addr = Addr::from_be32(name_be);
+    let value = cx.side().endpoint(&EndpointKey { vni, addr })?;
+    // SAFETY: `Endpoint` is transparent.
+    Some(unsafe { &*core::ptr::from_ref(value).cast() })
 }
 
 /// The endpoint that a MAC address names.
 #[inline(always)]
 pub fn endpoint_named(cx: Context, vni: u32, mac: [u8; 6]) -> Option<&'static Endpoint> {
-    endpoint(cx, vni, &Addr::v4(mac::address(mac)?))
+    endpoint_v4(cx, vni, u32::from_ne_bytes(mac::address(mac)?))
 }
 
-/// Whether there is such an endpoint. The last result of [`endpoint`] stays.
+/// Whether there is such an endpoint.
 #[global]
 pub fn has_endpoint(cx: Context, vni: u32, addr: &Addr) -> bool {
     (cx.side().endpoint(&EndpointKey { vni, addr: *addr })).is_some()
 }
 
-/// The host's end of the veth of the endpoint with this IPv4 address. The last result of
-/// [`endpoint`] stays.
-#[global]
-pub fn endpoint_interface(cx: Context, vni: u32, name_be: u32) -> Option<u32> {
-    let addr = Addr::from_be32(name_be);
-    Some(cx.side().endpoint(&EndpointKey { vni, addr })?.ifindex)
-}
-
-/// The result of the last call of [`sender`], which must have succeeded.
-#[inline(always)]
-pub fn last_sender(cx: Context) -> &'static InterfaceValue {
-    cx.get(Slot::Sender)
-}
-
-/// The interface through which the current packet has come.
-#[inline(always)]
-pub fn sender(cx: Context, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
-    interface_in(cx, Slot::Sender, ifindex, is_v6)
-}
-
-/// Another interface.
-#[inline(always)]
+/// The task or node behind a veth.
+#[inline(never)]
 pub fn interface(cx: Context, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
-    interface_in(cx, Slot::Interface, ifindex, is_v6)
-}
-
-#[inline(always)]
-fn interface_in(
-    cx: Context,
-    slot: Slot,
-    ifindex: u32,
-    is_v6: bool,
-) -> Option<&'static InterfaceValue> {
-    let place = cx.get(slot);
-    find_interface(cx, ifindex, is_v6, place).then_some(place)
-}
-
-#[global]
-fn find_interface(cx: Context, ifindex: u32, is_v6: bool, place: &mut InterfaceValue) -> bool {
-    let found = cx.side().interface(&InterfaceKey::new(ifindex, is_v6));
-    found.map(|found| scratch::copy(place, found)).is_some()
+    cx.side().interface(&InterfaceKey::new(ifindex, is_v6))
 }

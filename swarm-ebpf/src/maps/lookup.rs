@@ -1,4 +1,4 @@
-//! Lookups in the agent's tables that return a number or a copy, for the packet programs.
+//! Further lookups in the agent's tables, for the packet programs.
 
 use aya_ebpf::btf_maps::lpm_trie::Key;
 use swarm_abi::Addr;
@@ -35,16 +35,15 @@ pub fn service_at(cx: Context, vni: u32, addr: &Addr, place: &mut ServiceValue) 
     found.map(|found| *place = *found).is_some()
 }
 
-/// Copies an entry of a group's list. Returns whether there is one.
-#[global(find_member)]
-pub fn member(cx: Context, vni: u32, group: &Addr, position: u32, place: &mut Addr) -> bool {
+/// An entry of a group's list.
+#[inline(never)]
+pub fn member(cx: Context, vni: u32, group: &Addr, position: u32) -> Option<&'static Addr> {
     let key = MemberKey {
         vni,
         group: *group,
         position,
     };
-    let found = cx.side().member(&key);
-    found.map(|found| *place = found.addr).is_some()
+    Some(&cx.side().member(&key)?.addr)
 }
 
 /// Whether a client is on a list of `allowed`.

@@ -20,8 +20,7 @@ pub(crate) use self::addresses::{
 };
 pub(crate) use self::barrier::{compare_and_swap, read_barrier};
 pub(crate) use self::endpoints::{
-    Endpoint, endpoint, endpoint_interface, endpoint_named, has_endpoint, interface, last_endpoint,
-    last_sender, sender,
+    Endpoint, endpoint, endpoint_named, endpoint_v4, has_endpoint, interface,
 };
 pub(crate) use self::hash::{insert_lru, on_stack, read};
 pub(crate) use self::lookup::{
@@ -30,9 +29,7 @@ pub(crate) use self::lookup::{
 };
 pub(crate) use self::moment::begin_packet;
 pub(crate) use self::nodes::{node, node_entry, node_port};
-pub(crate) use self::ports::{
-    copy_published_at, is_published, port_on, published_at, published_port,
-};
+pub(crate) use self::ports::{is_published, port_on, published_at, published_on, published_port};
 pub(crate) use self::records::Records;
 pub(crate) use self::tables::Side;
 pub(crate) use self::vip_clients::{

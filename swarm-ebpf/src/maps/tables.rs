@@ -5,6 +5,9 @@
 //! one, flips [`Meta::flips`], and waits for an RCU grace period before it touches the other. A
 //! program keeps the [`Side`] with which it has begun. It sees all of one plan, and every value stays
 //! as it is until the program returns.
+//!
+//! So lookups return references into the tables. A global function cannot return one; those that need
+//! a stack frame for their key are `#[inline(never)]` instead.
 
 #[cfg(target_arch = "bpf")]
 use aya_ebpf::btf_maps::ArrayOfMaps;

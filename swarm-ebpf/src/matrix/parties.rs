@@ -96,7 +96,7 @@ pub fn complete_dropped(cx: Context, packet: Packet, ends: &mut Ends, is_from_ta
 
 #[inline(always)]
 fn from_task(cx: Context, packet: Packet, ends: &mut Ends) -> bool {
-    let Some(sender) = maps::sender(cx, packet.ifindex(), !ends.tuple.src.is_v4()) else {
+    let Some(sender) = maps::interface(cx, packet.ifindex(), !ends.tuple.src.is_v4()) else {
         ends.destination = PARTY_UNKNOWN;
         return false;
     };

@@ -13,7 +13,6 @@
 //! A node replies before it checks anything about the client, and the balancing node notes the
 //! reply before it looks for the client's flow. Otherwise a client could make a backend seem silent.
 
-use swarm_abi::Addr;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::mac::{self, Handoff, HandoffStep};
 use swarm_abi::maps::{INGRESS_FORWARD_VNI, INGRESS_VNI};
@@ -38,7 +37,7 @@ fn step_of(cx: Context, from: &Tunnel) -> Result<Handoff, DropReason> {
 #[inline(always)]
 fn task_of(cx: Context, handoff: Handoff, vni: u32) -> Option<&'static Endpoint> {
     if vni == INGRESS_FORWARD_VNI {
-        maps::endpoint(cx, INGRESS_VNI, &Addr::from_be32(handoff.subject))
+        maps::endpoint_v4(cx, INGRESS_VNI, handoff.subject)
     } else {
         maps::endpoint(cx, vni, &cx.tuple.dst)
     }

@@ -135,9 +135,9 @@ fn select_backend(cx: Context, packet: Packet, port: &PublishedValue) -> Result<
     let task = failover::choose(cx, packet, cx.tcp_flags)?;
     let value = &mut scratch.this.value;
     let is_v6 = !task.has(false);
-    (value.vni, value.dport_be) = (task.key.vni, port.target_port_be);
-    value.dst = *task.addr(is_v6);
-    value.mac = mac::of_addr(&task.key.addr);
+    (value.vni, value.dport_be) = (Search::current(cx).vni, port.target_port_be);
+    value.dst = task.addr(Search::current(cx).backend_be, is_v6);
+    value.mac = mac::of(Search::current(cx).backend_be.to_ne_bytes());
     value.src = if is_v6 || port.flags & STANDALONE != 0 {
         maps::interface(cx, task.ifindex, is_v6)
             .ok_or(DropReason::NoBackend)?

@@ -41,10 +41,16 @@ pub fn from_task(cx: Context, packet: Packet, sender: &InterfaceValue) -> Option
     }
     prepare_socket(cx, packet, sender.vni)?;
     let backend = failover::choose(cx, packet, cx.tcp_flags).ok()?;
-    if *backend.addr(cx.is_v6) == cx.tuple.dst {
+    if is_destination(cx, backend) {
         return None;
     }
     Some(redirect(cx, packet, sender, backend, true))
+}
+
+/// Whether the packet is addressed to the backend that the search has found.
+#[global(is_for_found_backend)]
+fn is_destination(cx: Context, backend: &Endpoint) -> bool {
+    backend.addr(Search::current(cx).backend_be, cx.is_v6) == cx.tuple.dst
 }
 
 #[inline(always)]
@@ -161,8 +167,8 @@ fn redirect(
         conntrack::create(cx, packet, Kind::Vip)?;
     }
     if is_socket {
-        let own = maps::endpoint_interface(cx, client.vni, client.name_be);
-        maps::note_moved_socket(own.ok_or(DropReason::NoEndpoint)?);
+        let own = maps::endpoint_v4(cx, client.vni, client.name_be);
+        maps::note_moved_socket(own.ok_or(DropReason::NoEndpoint)?.ifindex);
     }
     let counted = service_stats::key(search.key.service, backend.mac);
     service_stats::segment(cx, counted, packet.len(), true);
@@ -175,8 +181,12 @@ pub fn after_refusal(cx: Context, packet: Packet, vni: u32) -> Outcome {
     if vni == INGRESS_VNI && conntrack::find_opening(cx, Kind::Nat, vni) {
         return host_access::after_refusal(cx, packet).map(as_resent);
     }
-    let is_socket = prepare_returned(cx, packet, vni)?;
-    let client = maps::last_sender(cx);
+    let has_flow = find_returned(cx, vni);
+    let client = maps::endpoint(cx, vni, &conntrack::scratch(cx).this.key.src)
+        .filter(|client| client.is_local());
+    let client = client.and_then(|client| maps::interface(cx, client.ifindex, cx.is_v6));
+    let client = client.ok_or(DropReason::NoFlow)?;
+    let is_socket = prepare_returned(cx, packet, vni, client, has_flow)?;
     let backend = failover::choose(cx, packet, cx.tcp_flags)?;
     redirect(cx, packet, client, backend, is_socket).map(as_resent)
 }
@@ -186,19 +196,29 @@ fn as_resent(_: Verdict) -> Verdict {
     Verdict::SynResent
 }
 
-/// Finds the client of a returned SYN, and prepares its search. Only a SYN that this node has sent
-/// has a flow or a connecting socket. Returns whether it is a socket's that has got a backend.
-#[global(prepare_returned_syn)]
-fn prepare_returned(cx: Context, packet: Packet, vni: u32) -> Result<bool, DropReason> {
-    let (scratch, search) = (conntrack::scratch(cx), Search::current(cx));
+/// Writes the key of a returned SYN as its client has sent it. Returns whether it has a flow.
+#[global(find_returned_syn)]
+fn find_returned(cx: Context, vni: u32) -> bool {
     let has_flow = conntrack::find_opening(cx, Kind::Vip, vni);
     if !has_flow {
-        (cx.tuple).write_key(&mut scratch.this.key, vni, FLOW_FORWARD);
+        cx.tuple
+            .write_key(&mut conntrack::scratch(cx).this.key, vni, FLOW_FORWARD);
     }
+    has_flow
+}
+
+/// Prepares the search for a client's returned SYN. Only a SYN that this node has sent
+/// has a flow or a connecting socket. Returns whether it is a socket's that has got a backend.
+#[global(prepare_returned_syn)]
+fn prepare_returned(
+    cx: Context,
+    packet: Packet,
+    vni: u32,
+    client: &InterfaceValue,
+    has_flow: bool,
+) -> Result<bool, DropReason> {
+    let (scratch, search) = (conntrack::scratch(cx), Search::current(cx));
     let key = &scratch.this.key;
-    let client = maps::endpoint(cx, vni, &key.src).filter(|client| client.is_local());
-    let client = client.and_then(|client| maps::sender(cx, client.ifindex, cx.is_v6));
-    let client = client.ok_or(DropReason::NoFlow)?;
     cx.parsed().peer = client.identity;
     ends::source(cx, client.party);
     let mut service = ServiceValue::default();

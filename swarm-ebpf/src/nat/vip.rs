@@ -72,7 +72,7 @@ pub fn to_backend(
 /// Translates a client's packet as the flow in the scratch memory says, and sends it.
 #[inline(always)]
 pub(super) fn send_translated(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
-    let (vni, node) = (backend.key.vni, &backend.node);
+    let (vni, node) = (conntrack::scratch(cx).this.value.vni, &backend.node);
     if !backend.is_local() && path_mtu::is_too_long(cx, packet, vni, node)? {
         return path_mtu::reject(cx, packet, vni, node, Sender::Task);
     }
@@ -86,7 +86,13 @@ fn send(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
         return deliver::local(cx, packet, backend, Verdict::VipLocal);
     }
     ends::destination(cx, backend.party, 0);
-    encap::to_node(cx, packet, backend.key.vni, &backend.node, &backend.mac)?;
+    encap::to_node(
+        cx,
+        packet,
+        conntrack::scratch(cx).this.value.vni,
+        &backend.node,
+        &backend.mac,
+    )?;
     Ok(Verdict::VipRemote)
 }
 
@@ -121,7 +127,7 @@ fn create_flow(
     Ok(backend)
 }
 
-/// Begins a flow to a backend, with the key in the scratch memory.
+/// Begins a flow to the backend that the search has found, with the key in the scratch memory.
 #[global(vip_lead_to)]
 pub(super) fn lead_to(
     cx: Context,
@@ -132,9 +138,9 @@ pub(super) fn lead_to(
         return Err(DropReason::NoBackend);
     }
     let scratch = conntrack::scratch(cx);
-    scratch.begin(backend.key.vni);
+    scratch.begin(Search::current(cx).vni);
     let value = &mut scratch.this.value;
-    value.dst = *backend.addr(cx.is_v6);
+    value.dst = backend.addr(Search::current(cx).backend_be, cx.is_v6);
     // A client that is the backend itself would drop a packet from its own address.
     if value.dst == client.addr {
         value.src = client.gateway;

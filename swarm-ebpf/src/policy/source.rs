@@ -36,7 +36,7 @@ pub fn check_icmp_error(cx: Context, packet: Packet) -> Result<(), DropReason> {
 /// those that leave its network.
 #[global]
 fn is_own_error(cx: Context, packet: Packet) -> bool {
-    let Some(sender) = maps::sender(cx, packet.ifindex(), cx.is_v6) else {
+    let Some(sender) = maps::interface(cx, packet.ifindex(), cx.is_v6) else {
         return false;
     };
     sender.flags & ENDPOINT_HOST != 0

@@ -29,7 +29,7 @@ use swarm_abi::maps::{
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use crate::forward::{encap, flow_notes, host_route};
-use crate::global::{Outcome, global};
+use crate::global::Outcome;
 use crate::lb::Search;
 use crate::maps::Endpoint;
 use crate::nat::{masquerade, mesh, moved, related_dispatch, vip};
@@ -116,7 +116,7 @@ fn sender(cx: Context, packet: Packet, is_v6: bool) -> Result<&'static Interface
     } else {
         DropReason::UnknownInterface
     };
-    maps::sender(cx, packet.ifindex(), is_v6).ok_or(unknown)
+    maps::interface(cx, packet.ifindex(), is_v6).ok_or(unknown)
 }
 
 /// Handles a frame that was not parsed for this reason.
@@ -253,19 +253,14 @@ fn send(cx: Context, packet: Packet, interface: &InterfaceValue, endpoint: &Endp
 }
 
 /// The task to which the frame is addressed, if that is a router and not the sender.
-#[inline(always)]
+#[inline(never)]
 fn next_hop(cx: Context, packet: Packet, interface: &InterfaceValue) -> Option<&'static Endpoint> {
-    find_router(cx, packet, interface).then(|| maps::last_endpoint(cx))
-}
-
-#[global]
-fn find_router(cx: Context, packet: Packet, interface: &InterfaceValue) -> bool {
     let mac = packet
         .load(0)
         .ok()
         .filter(|mac| *mac != mac::of_addr(&interface.gateway));
     let router = mac.and_then(|mac| maps::endpoint_named(cx, interface.vni, mac));
-    router.is_some_and(|router| router.flags & ROUTER != 0 && router.ifindex != packet.ifindex())
+    router.filter(|router| router.flags & ROUTER != 0 && router.ifindex != packet.ifindex())
 }
 
 /// Sends a packet to or from a router. No cache has it: the frame decides its way.

@@ -110,15 +110,19 @@ fn advertise(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome
         return Err(DropReason::NoEndpoint);
     }
     // A task that is a router is known by the MAC address of its IPv4 address.
-    let named =
-        maps::endpoint(cx, interface.vni, target).map_or(&*target, |found| found.addr(false));
+    let mac = match maps::endpoint(cx, interface.vni, target) {
+        Some(found) => {
+            mac::link_local_owner(target).map_or_else(|| mac::of_addr(&found.other), mac::of)
+        }
+        None => mac::of_addr(target),
+    };
     let flags = SOLICITED
         | if *target == interface.gateway {
             ROUTER
         } else {
             0
         };
-    send_advertisement(cx, packet, target, mac::of_addr(named), flags)
+    send_advertisement(cx, packet, target, mac, flags)
 }
 
 /// Turns a solicitation into its advertisement and sends it back.

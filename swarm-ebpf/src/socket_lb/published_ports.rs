@@ -90,8 +90,7 @@ fn rewrite(side: Side, sock: SockAddr) -> bool {
     let Some(mut addr) = own_address(side, sock) else {
         return false;
     };
-    let mut published = PublishedValue::default();
-    let mut is_published = maps::copy_published_at(side, &addr, proto, port_be, &mut published);
+    let mut published = maps::published_on(side, &addr, proto, port_be);
     // `localhost` may be either address. A socket for IPv6 takes both, unless its process has said
     // otherwise.
     if addr == Addr::LOOPBACK {
@@ -101,12 +100,12 @@ fn rewrite(side: Side, sock: SockAddr) -> bool {
             return false;
         }
         addr = LOCALHOST;
-        is_published =
-            is_published || maps::copy_published_at(side, &addr, proto, port_be, &mut published);
+        published = published.or_else(|| maps::published_on(side, &addr, proto, port_be));
     }
-    if !is_published || is_taken(sock.context(), &addr, proto, port_be) {
+    let Some(published) = published.filter(|_| !is_taken(sock.context(), &addr, proto, port_be))
+    else {
         return false;
-    }
+    };
     let cookie = sock.cookie();
     let tuple = FiveTuple {
         src: config::announced_addr(), // as other nodes see this client
@@ -122,13 +121,13 @@ fn rewrite(side: Side, sock: SockAddr) -> bool {
     };
     let mut backend_be = 0;
     let is_direct = proto == ipproto::TCP && !sock.has_source();
-    let Ok(vni) = select(side, &published, hash, is_direct, &mut backend_be) else {
+    let Ok(vni) = select(side, published, hash, is_direct, &mut backend_be) else {
         service_stats::no_backend(published.service);
         return false;
     };
     let (to, to_port_be) = if is_direct && vni == INGRESS_VNI {
         service_stats::connected(published.service, backend_be);
-        remember(sock, &published, backend_be);
+        remember(sock, published, backend_be);
         (Addr::from_be32(backend_be), published.target_port_be)
     } else if published.flags & STANDALONE != 0 {
         (maps::PORTS_GATEWAY, published.alias_port_be)

@@ -11,6 +11,7 @@ use crate::conntrack::{self, Kind, related};
 use crate::forward::encap::Tunnel;
 use crate::forward::{deliver, flow_notes};
 use crate::global::{Outcome, global};
+use crate::lb::Search;
 use crate::maps::{self, Endpoint};
 use crate::packet::Packet;
 use crate::policy;
@@ -50,6 +51,7 @@ pub fn from_ingress_node(cx: Context, packet: Packet, from: &mut Tunnel) -> Outc
         flow_notes::get(cx).is_untracked = true;
     }
     if known.is_none() {
+        (Search::current(cx).vni, Search::current(cx).backend_be) = (INGRESS_VNI, task.name_be());
         prepare_local_flow(cx, packet, task, published.ok_or(DropReason::NotPublished)?)?;
         scratch.this.value.node = from.node;
         conntrack::create(cx, packet, Kind::Port)?;
@@ -61,7 +63,7 @@ pub fn from_ingress_node(cx: Context, packet: Packet, from: &mut Tunnel) -> Outc
 
 #[inline(always)]
 fn is_named(task: &Endpoint, mac: &[u8; 6]) -> bool {
-    mac::address(*mac).is_some_and(|name| *task.addr(false) == Addr::v4(name))
+    mac::address(*mac).is_some_and(|name| task.name_be() == u32::from_ne_bytes(name))
 }
 
 /// The task that the packet's flow leads to, if that is the named one. An open connection keeps its

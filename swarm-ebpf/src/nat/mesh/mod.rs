@@ -42,6 +42,7 @@ use swarm_abi::verdict::{DropReason, Verdict};
 use crate::conntrack::{self, rewrite};
 use crate::forward::deliver;
 use crate::global::{Outcome, global};
+use crate::lb::Search;
 use crate::maps::{self, Endpoint};
 use crate::packet::Packet;
 use crate::policy;
@@ -85,7 +86,8 @@ fn has_wrong_family(cx: Context, packet: Packet, task: &Endpoint, flow: &FlowVal
         && listens_on_ipv6(cx, packet, task.ifindex, flow.dport_be)
 }
 
-/// Writes into the scratch memory what a client's packet becomes for a task of this node.
+/// Writes into the scratch memory what a client's packet becomes for the task of this node that
+/// the search names.
 #[global]
 fn prepare_local_flow(
     cx: Context,
@@ -94,7 +96,7 @@ fn prepare_local_flow(
     port: &PublishedValue,
 ) -> Result<(), DropReason> {
     let scratch = conntrack::scratch(cx);
-    scratch.begin(task.key.vni);
+    scratch.begin(Search::current(cx).vni);
     let client = &cx.tuple.src;
     let mut is_v6 = if task.has(cx.is_v6) {
         cx.is_v6
@@ -106,7 +108,7 @@ fn prepare_local_flow(
         is_v6 = listens_on_ipv6(cx, packet, task.ifindex, port.target_port_be);
     }
     let value = &mut scratch.this.value;
-    value.dst = *task.addr(is_v6);
+    value.dst = task.addr(Search::current(cx).backend_be, is_v6);
     value.dport_be = port.target_port_be;
     // A client may have an address elsewhere that belongs to one of the task's networks as well:
     // the task would look for it beside itself, and take it for a neighbour or a VIP.

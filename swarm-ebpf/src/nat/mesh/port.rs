@@ -42,17 +42,14 @@ pub fn of_packet(cx: Context) -> Option<&'static Port> {
 fn describe(cx: Context, key: u32, port: &mut Port) -> bool {
     let (tuple, side) = (&cx.tuple, cx.side());
     let is_served = maps::port_on(side, tuple.proto, tuple.dport_be).is_some()
-        && maps::is_local_address(cx, &tuple.dst)
-        && maps::copy_published_at(
-            side,
-            &tuple.dst,
-            tuple.proto,
-            tuple.dport_be,
-            &mut port.published,
-        );
-    if !is_served {
+        && maps::is_local_address(cx, &tuple.dst);
+    let Some(published) = is_served
+        .then(|| maps::published_on(side, &tuple.dst, tuple.proto, tuple.dport_be))
+        .flatten()
+    else {
         return false;
-    }
+    };
+    scratch::copy(&mut port.published, published);
     (port.stamp, port.key) = (cx.table_stamp(), key);
     scratch::copy(&mut port.addr, &tuple.dst);
     port.has_checks = port.published.allow_list != 0

@@ -8,7 +8,6 @@
 //! result ([`MeshProbe`]). Nothing is stored before the end. If no node has the connection, the
 //! hash decides.
 
-use swarm_abi::Addr;
 use swarm_abi::conntrack::tcp_window;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::mac::MeshProbe;
@@ -27,7 +26,7 @@ use crate::maps::Endpoint;
 use crate::packet::Packet;
 use crate::rate_limit::{self, Sender};
 use crate::scratch::Context;
-use crate::{config, ip, lb, maps, policy};
+use crate::{config, lb, maps, policy};
 
 /// Whether a client's packet belongs to a connection that has a task already.
 #[inline(always)]
@@ -110,7 +109,7 @@ pub fn advance(cx: Context, packet: Packet, next: &mut Tunnel) -> Result<(), Dro
             (lb::select_published(cx, port)?, port, 0)
         }
         (Some(MeshProbe::Found(task_be)), Some(port)) => {
-            let task = maps::endpoint(cx, INGRESS_VNI, &Addr::from_be32(task_be));
+            let task = maps::endpoint_v4(cx, INGRESS_VNI, task_be);
             (task.ok_or(DropReason::NoBackend)?, port, FLOW_CONTINUED)
         }
         _ => return Err(DropReason::NotPublished),
@@ -143,7 +142,7 @@ fn own_task(cx: Context) -> Option<u32> {
     let is_known = find(cx) && is_certain(cx, conntrack::found(cx)?);
     let flow = Some(&conntrack::scratch(cx).this.value)
         .filter(|flow| is_known && flow.state & FLOW_REPLIED != 0 && flow.vni == INGRESS_VNI)?;
-    Some(ip::name(backend_of(cx, flow)?.addr(false)))
+    Some(backend_of(cx, flow)?.name_be())
 }
 
 /// The task of the flow that this node has for the packet. It stays if no other node knows better.

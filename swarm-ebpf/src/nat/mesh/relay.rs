@@ -308,7 +308,7 @@ fn find_task(cx: Context, backend: &mut Backend) -> bool {
             .filter(|it| it.vni == INGRESS_VNI)
             .map_or(0, |it| ip::name(&it.addr));
     }
-    let task = maps::endpoint(cx, INGRESS_VNI, &Addr::from_be32(backend.name_be));
+    let task = maps::endpoint_v4(cx, INGRESS_VNI, backend.name_be);
     let Some(task) = task.filter(|task| !task.is_local()) else {
         return false;
     };

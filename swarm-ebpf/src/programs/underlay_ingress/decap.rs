@@ -13,6 +13,7 @@ use crate::forward::encap::{self, Tunnel};
 use crate::forward::flow_notes;
 use crate::global::{Outcome, global};
 use crate::lb::Search;
+use crate::maps::Endpoint;
 use crate::nat::mesh::probe;
 use crate::nat::{handoff, mesh, vip};
 use crate::observe::ends;
@@ -82,9 +83,7 @@ pub(super) fn decapsulate(cx: Context, packet: Packet) -> Outcome {
         multicast::to_local(cx, packet, vni)?;
         return Ok(Verdict::MulticastLocal);
     }
-    find_destination(cx, from, vni)?;
-    shrink(cx, packet)?;
-    vip::deliver(cx, packet, vni, maps::last_endpoint(cx))
+    to_endpoint(cx, packet, from, vni)
 }
 
 /// Parses what follows the outer UDP header, and returns the VNI.
@@ -145,16 +144,28 @@ fn from_mesh(cx: Context, packet: Packet, next: &mut Tunnel) -> Outcome {
     mesh::from_ingress_node(cx, packet, next)
 }
 
-/// Looks up the inner destination. It must be an endpoint of this node in that network, or a router
-/// that the frame names, and the inner source one behind the node that sent the packet. Checked
-/// while the packet is whole, so that a drop leaves evidence.
-#[global]
-fn find_destination(cx: Context, from: &Tunnel, vni: u32) -> Result<(), DropReason> {
+/// Delivers a packet to its inner destination, or to the router that its frame names.
+#[inline(always)]
+fn to_endpoint(cx: Context, packet: Packet, from: &Tunnel, vni: u32) -> Outcome {
     let source = policy::check_inner_source(cx, vni, &from.node);
     let addressed = maps::endpoint(cx, vni, &cx.tuple.dst);
     let endpoint = addressed
         .or_else(|| maps::endpoint_named(cx, vni, from.mac).filter(|it| it.flags & ROUTER != 0));
     let endpoint = endpoint.ok_or(DropReason::UnknownVni)?;
+    check_destination(cx, endpoint, source, addressed.is_some())?;
+    shrink(cx, packet)?;
+    vip::deliver(cx, packet, vni, endpoint)
+}
+
+/// The destination must be an endpoint of this node, and the inner source one behind the node that
+/// sent the packet. Checked while the packet is whole, so that a drop leaves evidence.
+#[inline(always)]
+fn check_destination(
+    cx: Context,
+    endpoint: &Endpoint,
+    source: Result<u32, DropReason>,
+    is_addressed: bool,
+) -> Result<(), DropReason> {
     if !endpoint.is_local() {
         return Err(DropReason::NotLocal);
     }
@@ -168,6 +179,6 @@ fn find_destination(cx: Context, from: &Tunnel, vni: u32) -> Result<(), DropReas
         };
     }
     // The flow cache's key lacks the MAC addresses that name a router.
-    flow_notes::get(cx).is_untracked = addressed.is_some() && source & ROUTER == 0;
+    flow_notes::get(cx).is_untracked = is_addressed && source & ROUTER == 0;
     Ok(())
 }
