@@ -35,7 +35,8 @@
 //! | `maps`, `socket` | the maps, the clock and the per-CPU records; socket addresses, lookups and storage |
 //! | `ip` | the IP families, and the only place that narrows an address |
 //! | `packet` | bounds-checked access to packet data |
-//! | `config`, `scratch`, `global` | load-time constants; a packet's context; global BPF functions |
+//! | `scratch` | a packet's context |
+//! | `config`, `global`, `shared` | load-time constants; global BPF functions; memory that others write |
 //!
 //! # Two builds
 //!
@@ -96,5 +97,6 @@ mod rate_limit;
 mod reply;
 mod route;
 mod scratch;
+mod shared;
 mod socket;
 mod socket_lb;

@@ -11,6 +11,7 @@ use super::{Kind, table, track};
 use crate::global::global;
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::shared::{Shared, load};
 use crate::{config, maps};
 
 /// Ends the flow that was found, because a new one takes its key. Its connection is closing, or it
@@ -28,7 +29,7 @@ fn supersede(cx: Context) {
     if place.way.is_established() {
         track::close(cx);
     }
-    if found(cx).is_some_and(|flow| flow.proto == ipproto::UDP && !flow.is_forwarded()) {
+    if found(cx).is_some_and(|flow| load!(flow.proto) == ipproto::UDP && !flow.is_forwarded()) {
         place.change(place.way.superseded());
     } else {
         table::remove(place);
@@ -55,7 +56,7 @@ pub fn forget(cx: Context, kind: Kind) {
 
 /// The flow whose replies have the 5-tuple that those of the new flow would have.
 #[inline(always)]
-pub fn rival(cx: Context, kind: Kind) -> Option<&'static mut Flow> {
+pub fn rival(cx: Context, kind: Kind) -> Option<&'static Shared<Flow>> {
     find_rival(cx, kind).then(|| scratch(cx).rival.flow())?
 }
 
@@ -72,8 +73,8 @@ fn find_rival(cx: Context, kind: Kind) -> bool {
 pub fn free_reply_key(cx: Context, kind: Kind, now_s: u32) -> bool {
     let scratch = scratch(cx);
     rival(cx, kind).is_none_or(|rival| {
-        let is_unused =
-            !scratch.rival.way.is_established() && timeout::is_port_reusable(rival, now_s);
+        let is_unused = !scratch.rival.way.is_established()
+            && timeout::is_port_reusable(&rival.snapshot(), now_s);
         (is_unused || rival.has_key(&scratch.this.key)) && table::remove(&mut scratch.rival)
     })
 }

@@ -14,6 +14,7 @@ use crate::global::global;
 use crate::observe::explain::Reason;
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::shared::{Shared, field, store};
 
 /// How many ports are tried for one flow before its packet is dropped.
 const ATTEMPTS: u64 = 48;
@@ -66,7 +67,8 @@ fn insert(cx: Context, kind: Kind) -> bool {
         return false;
     };
     flow.translate(&scratch.this.value);
-    (flow.backend_be, flow.stamp) = (scratch.this.value.backend_be(), cx.now_s());
+    store!(flow.backend_be, scratch.this.value.backend_be());
+    store!(flow.stamp, cx.now_s());
     if !table::claim_reply(&scratch.other.key, kind, scratch.found.slot) {
         table::abandon(scratch.found.slot);
         scratch.found.way = Way::FREE;
@@ -82,7 +84,8 @@ fn insert(cx: Context, kind: Kind) -> bool {
 pub fn create_forwarded(cx: Context, backend_be: u32, state: u8, outer_sport_be: u16) {
     collision::remove_previous(cx);
     if let Some(flow) = begin(cx, Kind::Port, state) {
-        (flow.backend_be, flow.outer_sport_be) = (backend_be, outer_sport_be);
+        store!(flow.backend_be, backend_be);
+        store!(flow.outer_sport_be, outer_sport_be);
         table::publish(&scratch(cx).found);
         Reason::Opened.note_with(u16::from_be(cx.tuple.sport_be).into(), 0);
     }
@@ -90,20 +93,26 @@ pub fn create_forwarded(cx: Context, backend_be: u32, state: u8, outer_sport_be:
 
 /// Claims a slot, and writes what the first packet says about its flow.
 #[inline(always)]
-fn begin(cx: Context, kind: Kind, state: u8) -> Option<&'static mut Flow> {
+fn begin(cx: Context, kind: Kind, state: u8) -> Option<&'static Shared<Flow>> {
     let scratch = scratch(cx);
     table::claim(cx, &scratch.this.key, kind, &mut scratch.found);
     let flow = found(cx)?;
-    flow.state = state | tcp_state::initial(cx.tcp_flags);
-    if tcp::is_syn(cx.tcp_flags) && cx.has_payload() {
-        flow.state |= FLOW_SYN_DATA;
-    }
-    flow.acked = if state & FLOW_DSR == 0 {
-        cx.acked
-    } else {
-        cx.seq
-    };
-    (flow.reply_acked, flow.seen_s) = (cx.seq, cx.now_s());
+    let has_data = tcp::is_syn(cx.tcp_flags) && cx.has_payload();
+    let of_data = if has_data { FLOW_SYN_DATA } else { 0 };
+    store!(
+        flow.state,
+        state | of_data | tcp_state::initial(cx.tcp_flags)
+    );
+    store!(
+        flow.acked,
+        if state & FLOW_DSR == 0 {
+            cx.acked
+        } else {
+            cx.seq
+        }
+    );
+    store!(flow.reply_acked, cx.seq);
+    store!(flow.seen_s, cx.now_s());
     Some(flow)
 }
 
@@ -114,7 +123,7 @@ pub fn set_ingress_node(cx: Context, node: &Addr) {
     let scratch = scratch(cx);
     scratch.this.value.node = *node;
     if let Some(flow) = found(cx).filter(|flow| !flow.is_forwarded()) {
-        flow.to.node = *node;
-        flow.serial = flow.serial.wrapping_add(1);
+        store!(flow.to.node, *node);
+        field!(flow.serial).add(1);
     }
 }

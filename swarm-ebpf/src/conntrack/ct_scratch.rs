@@ -11,6 +11,7 @@ use swarm_abi::maps::Flow;
 use super::snat_ports::Pool;
 use super::table::Found;
 use crate::scratch::{Context, Slot};
+use crate::shared::Shared;
 use crate::socket::sk_lookup::Query;
 
 /// Keys and translations under construction, and the results of the last lookup.
@@ -82,6 +83,6 @@ pub fn scratch(cx: Context) -> &'static mut Scratch {
 
 /// The record of the flow that the last lookup has found.
 #[inline(always)]
-pub fn found(cx: Context) -> Option<&'static mut Flow> {
+pub fn found(cx: Context) -> Option<&'static Shared<Flow>> {
     scratch(cx).found.flow()
 }

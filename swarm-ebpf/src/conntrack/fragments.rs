@@ -12,6 +12,7 @@ use super::ct_scratch::scratch;
 use crate::global::global;
 use crate::maps;
 use crate::scratch::Context;
+use crate::shared::SharedMap;
 
 /// The agent does not use this map.
 #[btf_map(name = "fragments")]
@@ -48,9 +49,7 @@ pub fn find_first(cx: Context, kind: Kind, vni: u32, direction: u8) -> bool {
         return false;
     };
     cx.write_fragment_key(key, vni);
-    // SAFETY: plain data; the element lives as long as the map.
-    let copy = |element: *const FlowValue| crate::scratch::copy(value, unsafe { &*element });
-    maps::read(|| FRAGMENTS.get_ptr(&*key), copy).is_some()
+    maps::read(|| FRAGMENTS.shared(&*key), |first| first.copy_to(value)).is_some()
         && value.state == translated_by(kind, direction)
         && cx.now_s().saturating_sub(value.seen_s) <= TIMEOUT_S
 }

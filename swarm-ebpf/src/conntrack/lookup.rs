@@ -10,6 +10,7 @@ use super::ct_scratch::{found, scratch};
 use super::{Kind, fragments, table, track};
 use crate::global::global;
 use crate::scratch::Context;
+use crate::shared::{load, store};
 
 /// Finds the place of the flow whose initiator has sent the packet, and reads nothing of it.
 #[inline(always)]
@@ -116,7 +117,8 @@ pub fn find_opening(cx: Context, kind: Kind, vni: u32) -> bool {
     let scratch = scratch(cx);
     (cx.tuple).write_reversed_key(&mut scratch.this.key, vni, FLOW_REPLY);
     table::find(&scratch.this.key, kind, &mut scratch.found);
-    let flow = found(cx).filter(|it| it.reply_acked == cx.seq && it.state & FLOW_REPLIED == 0);
+    let flow = found(cx)
+        .filter(|it| load!(it.reply_acked) == cx.seq && load!(it.state) & FLOW_REPLIED == 0);
     flow.is_some_and(|flow| {
         flow.write_key(&mut scratch.this.key);
         read(cx)
@@ -132,6 +134,6 @@ pub fn has_waited_for_reply(cx: Context) -> bool {
     if before.state & FLOW_REPLIED != 0 || !(1..=10).contains(&now_s.wrapping_sub(before.seen_s)) {
         return false;
     }
-    let waiting = found(cx).filter(|flow| now_s.saturating_sub(flow.stamp) >= 3);
-    waiting.map(|flow| flow.stamp = now_s).is_some()
+    let waiting = found(cx).filter(|flow| now_s.saturating_sub(load!(flow.stamp)) >= 3);
+    waiting.map(|flow| store!(flow.stamp, now_s)).is_some()
 }

@@ -10,7 +10,7 @@
 //!
 //! A flow remains unconfirmed while its set is full or its client has reached its quota.
 //!
-//! - `table`: ways and records; `ct_scratch`: a packet's view of its flow;
+//! - `table`, `record`: ways and records; `ct_scratch`: a packet's view of its flow;
 //! - `lookup`, `track`, `create`: the life of a flow; `quota`: the limits for one client;
 //! - `snat_ports`, `snat_preferred`, `collision`: its source port;
 //! - `rewrite`, `related`, `fragments`: the translation of packets.
@@ -21,6 +21,7 @@ mod ct_scratch;
 pub mod fragments;
 mod lookup;
 mod quota;
+mod record;
 pub mod related;
 pub mod rewrite;
 pub mod snat_ports;

@@ -13,6 +13,7 @@ use swarm_abi::maps::{FlowKey, QuotaKey, QuotaUsage};
 use super::{Kind, snat_ports};
 use crate::global::global;
 use crate::maps::{self, QUOTAS};
+use crate::shared::{SharedMap, field, load, store};
 use crate::{config, scratch};
 
 /// The client of a flow with this forward key and state.
@@ -32,22 +33,20 @@ pub fn charge(key: &FlowKey, kind: u32, state: u8) -> bool {
     let Some(client) = client(key, kind, state) else {
         return false;
     };
-    let Some(usage) = QUOTAS.get_ptr_mut(client) else {
+    let Some(usage) = QUOTAS.shared(client) else {
         // A full map evicts.
         let _full = maps::insert_lru(&QUOTAS, client, &maps::on_stack(QuotaUsage { flows: 1 }), 0);
         return true;
     };
-    // SAFETY: plain data; the element lives as long as the map.
-    let usage = unsafe { &mut *usage };
     let mut limit = client.limit(config::flows_per_client());
     if kind == QuotaKey::HALF_OPEN {
         limit = snat_ports::half_open_limit();
     } else if kind == Kind::Nat as u32 {
         limit = limit.min(snat_ports::established_limit());
     }
-    let is_within_quota = usage.flows < limit;
+    let is_within_quota = load!(usage.flows) < limit;
     if is_within_quota {
-        usage.flows += 1;
+        field!(usage.flows).add(1);
     }
     is_within_quota
 }
@@ -55,9 +54,7 @@ pub fn charge(key: &FlowKey, kind: u32, state: u8) -> bool {
 /// The reverse.
 #[global(release_quota)]
 pub fn release(key: &FlowKey, kind: u32, state: u8) {
-    if let Some(usage) = client(key, kind, state).and_then(|client| QUOTAS.get_ptr_mut(client)) {
-        // SAFETY: as above.
-        let usage = unsafe { &mut *usage };
-        usage.flows = usage.flows.saturating_sub(1);
+    if let Some(usage) = client(key, kind, state).and_then(|client| QUOTAS.shared(client)) {
+        store!(usage.flows, load!(usage.flows).saturating_sub(1));
     }
 }

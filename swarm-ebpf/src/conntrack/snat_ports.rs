@@ -7,12 +7,12 @@ use swarm_abi::config::{
     FIRST_UNPRIVILEGED_PORT,
 };
 use swarm_abi::hdr::ipproto;
-use swarm_abi::maps::Hints;
 
 use super::ct_scratch::{Scratch, scratch};
 use super::table;
 use crate::global::global;
 use crate::scratch::Context;
+use crate::shared::{field, load, store};
 use crate::{config, maps};
 
 /// How many of the attempts for one flow take the next port in turn. The others take a random one.
@@ -110,11 +110,12 @@ pub fn skip(cx: Context, more: u32) -> u32 {
     let (socket, Some(hints)) = (hash_source(cx, u16::MAX), maps::hints()) else {
         return 0;
     };
-    let entry = &mut hints.skipped_ports[socket as usize % Hints::SOCKETS];
-    let is_own = (*entry ^ socket) & !COUNT == 0;
-    let skipped = (if is_own { *entry } else { 0 }).wrapping_add(more) & COUNT;
+    let place = field!(hints.skipped_ports).at(socket as usize);
+    let entry = place.get();
+    let is_own = (entry ^ socket) & !COUNT == 0;
+    let skipped = (if is_own { entry } else { 0 }).wrapping_add(more) & COUNT;
     if more != 0 {
-        *entry = (socket & !COUNT) | skipped;
+        place.set((socket & !COUNT) | skipped);
     }
     skipped
 }
@@ -145,8 +146,9 @@ fn size(min: u16, max: u16) -> u32 {
 #[inline(always)]
 fn next_sequential() -> u32 {
     maps::hints().map_or(0, |hints| {
-        hints.next_port = hints.next_port.wrapping_add(1);
-        hints.next_port.wrapping_sub(1)
+        let number = load!(hints.next_port);
+        store!(hints.next_port, number.wrapping_add(1));
+        number
     })
 }
 

@@ -16,6 +16,7 @@ use super::{Kind, collision, quota, table};
 use crate::global::global;
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::shared::{Shared, load};
 use crate::{config, maps};
 
 /// How many high ports are tried for one flow.
@@ -90,7 +91,8 @@ fn has_client(cx: Context) -> bool {
     table::find(key, Kind::Port, &mut scratch.rival);
     (scratch.rival.flow()).is_some_and(|flow| {
         is_live(cx, flow)
-            && (flow.is_forwarded() || maps::has_endpoint(cx, flow.to.vni, &flow.to.dst))
+            && (flow.is_forwarded()
+                || maps::has_endpoint(cx, load!(flow.to.vni), &load!(flow.to.dst)))
     })
 }
 
@@ -102,14 +104,15 @@ fn free_reply_direction(cx: Context) -> bool {
     collision::rival(cx, Kind::Nat).is_none_or(|rival| {
         !is_live(cx, rival)
             || rival.has_key(&scratch.this.key)
-            || (!maps::has_endpoint(cx, rival.vni, &rival.src) && table::remove(&mut scratch.rival))
+            || (!maps::has_endpoint(cx, load!(rival.vni), &load!(rival.src))
+                && table::remove(&mut scratch.rival))
     })
 }
 
 /// Whether a UDP flow has not timed out.
 #[inline(always)]
-fn is_live(cx: Context, flow: &Flow) -> bool {
-    flow.is_established() || !timeout::is_stale(flow, cx.now_s())
+fn is_live(cx: Context, flow: &Shared<Flow>) -> bool {
+    flow.is_established() || !timeout::is_stale(&flow.snapshot(), cx.now_s())
 }
 
 /// There are few high ports. One that the server may still have is left alone, so a high rate of
@@ -119,12 +122,13 @@ fn try_high_port(cx: Context, packet: Packet, attempt: u32) -> bool {
     let (scratch, now_s) = (scratch(cx), cx.now_s());
     scratch.set_source_port(snat_ports::high(cx, attempt));
     let is_used = collision::rival(cx, Kind::Nat).is_some_and(|rival| {
-        if rival.proto == ipproto::UDP && rival.has_key(&scratch.this.key) {
+        if load!(rival.proto) == ipproto::UDP && rival.has_key(&scratch.this.key) {
             return false;
         }
         rival.is_established()
-            || !timeout::is_port_reusable(rival, now_s)
-            || (rival.proto == ipproto::TCP && timeout::idle_s(rival.seen_s, now_s) <= TIME_WAIT_S)
+            || !timeout::is_port_reusable(&rival.snapshot(), now_s)
+            || (load!(rival.proto) == ipproto::TCP
+                && timeout::idle_s(load!(rival.seen_s), now_s) <= TIME_WAIT_S)
     });
     let is_free = !is_used && !collision::is_host_port(cx, packet, true);
     if is_free && attempt != 0 && scratch.this.key.proto == ipproto::UDP {

@@ -3,15 +3,14 @@
 //! A writer owns a record between two compare-and-swaps of its way: the first claims the way, and
 //! the second publishes or frees it. Any CPU may write the state of a live flow.
 
-use core::ptr;
-
 use swarm_abi::conntrack::table::{self, FlowSet, Hash, Kind, MAX_ESTABLISHED, Offer, WAYS, Way};
 use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLY, Flow, FlowKey};
 
 use crate::config;
 use crate::global::global;
-use crate::maps::{EVICTIONS, FLOW_SETS, FLOWS, compare_and_swap, read_barrier};
+use crate::maps::{EVICTIONS, FLOW_SETS, FLOWS, read_barrier};
 use crate::scratch::Context;
+use crate::shared::{Shared, SharedMap, field, load, store};
 
 /// The place of a flow, as it was when the flow was looked up or created.
 #[derive(Clone, Copy)]
@@ -27,7 +26,7 @@ pub struct Found {
 impl Found {
     /// The record, unless there is no flow.
     #[inline(always)]
-    pub fn flow(&self) -> Option<&'static mut Flow> {
+    pub fn flow(&self) -> Option<&'static Shared<Flow>> {
         flow(self.slot).filter(|_| self.way.is_live())
     }
 
@@ -49,30 +48,28 @@ impl Found {
     }
 }
 
-/// The record in a slot.
+/// The record in a slot. A write into one that was just given to another flow is corrected by that
+/// flow's next packet.
 #[inline(always)]
-pub fn flow(slot: u32) -> Option<&'static mut Flow> {
-    // SAFETY: plain data that lives as long as the map. A write into a record that was just given
-    // to another flow is corrected by that flow's next packet.
-    FLOWS.get_ptr_mut(slot).map(|flow| unsafe { &mut *flow })
+pub fn flow(slot: u32) -> Option<&'static Shared<Flow>> {
+    FLOWS.shared(slot)
 }
 
 #[inline(always)]
-fn way_in(set: *mut FlowSet, position: usize) -> *mut u64 {
-    set.cast::<u64>().wrapping_add(position % WAYS)
+fn way_in(set: &Shared<FlowSet>, position: usize) -> &Shared<u64> {
+    field!(set.ways).at(position)
 }
 
 /// The way at a position. That of a forward key is its flow's slot.
 #[inline(always)]
-fn way(position: u32) -> Option<*mut u64> {
-    let set = FLOW_SETS.get_ptr_mut(position / WAYS as u32)?;
+fn way(position: u32) -> Option<&'static Shared<u64>> {
+    let set = FLOW_SETS.shared(position / WAYS as u32)?;
     Some(way_in(set, position as usize))
 }
 
 #[inline(always)]
-fn read(way: *mut u64) -> Way {
-    // SAFETY: a word of the map. Volatile, because other CPUs write it.
-    Way(unsafe { ptr::read_volatile(way) })
+fn read(way: &Shared<u64>) -> Way {
+    Way(way.get())
 }
 
 /// Reads the way of a slot before its record, whose address does not depend on this word.
@@ -85,9 +82,8 @@ fn acquire(slot: u32) -> Option<Way> {
 
 /// Compare-and-swap, which is a full barrier.
 #[inline(always)]
-fn swap(way: *mut u64, from: Way, to: Way) -> bool {
-    // SAFETY: an aligned word of the map.
-    unsafe { compare_and_swap(way, from.0, to.0) }
+fn swap(way: &Shared<u64>, from: Way, to: Way) -> bool {
+    way.compare_and_swap(from.0, to.0)
 }
 
 /// The keyed hash of a key.
@@ -117,16 +113,15 @@ pub fn find(key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
 /// whose value is not used.
 #[inline(always)]
 fn prefetch(slot: u32) {
-    if let Some(flow) = FLOWS.get_ptr(slot) {
-        // SAFETY: the first byte of an element of the map.
-        unsafe { ptr::read_volatile(flow.cast::<u8>()) };
+    if let Some(flow) = FLOWS.shared(slot) {
+        load!(flow.vni);
     }
 }
 
 /// The first way of a set with a hash's tag, other than `own`.
 #[inline(always)]
 fn tagged(set: u32, hash: Hash, own: Way) -> Way {
-    let Some(set) = FLOW_SETS.get_ptr_mut(set) else {
+    let Some(set) = FLOW_SETS.shared(set) else {
         return Way::FREE;
     };
     let mut ways = (0..WAYS).map(|position| read(way_in(set, position)));
@@ -143,14 +138,15 @@ fn open(key: &FlowKey, tagged: Way, slot: u32, found: &mut Found) -> Option<()> 
         flow.has_reply_key(key)
     };
     (is_same && own.is_live())
-        .then(|| (found.way, found.slot, found.serial) = (own, slot, flow.serial))
+        .then(|| (found.way, found.slot, found.serial) = (own, slot, load!(flow.serial)))
 }
 
 /// Describes the flow in a slot, if that has the serial number in `found`.
 #[inline(always)]
 pub fn reopen(found: &mut Found) -> Option<()> {
     found.way = acquire(found.slot)?;
-    (found.flow()?.serial == found.serial).then_some(())
+    let flow = found.flow()?;
+    (load!(flow.serial) == found.serial).then_some(())
 }
 
 /// Of equal victims [`Offer::of`] selects the last, so the positions are rotated to make that `home`.
@@ -159,7 +155,7 @@ pub fn reopen(found: &mut Found) -> Option<()> {
 fn offer(cx: Context, set: u32, home: u32) -> u32 {
     const POSITION: u32 = WAYS as u32 - 1;
     let (tick, first) = (table::tick(cx.now_ns()), home.wrapping_add(1));
-    FLOW_SETS.get_ptr_mut(set).map_or(0, |set| {
+    FLOW_SETS.shared(set).map_or(0, |set| {
         let way = |position| read(way_in(set, first as usize + position));
         let Offer(offer) = Offer::of(way, tick);
         (offer & !POSITION) | (offer.wrapping_add(first) & POSITION)
@@ -193,14 +189,13 @@ pub fn claim(cx: Context, key: &FlowKey, kind: Kind, found: &mut Found) -> bool 
     }
     if victim.is_live() {
         clear(flow, slot);
-        if let Some(evictions) = EVICTIONS.get_ptr_mut(kind as u32) {
-            // SAFETY: this CPU's own element.
-            unsafe { (*evictions).flows += 1 };
+        if let Some(evictions) = EVICTIONS.shared(kind as u32) {
+            field!(evictions.flows).add(1);
         }
     }
     flow.begin(kind, key);
     found.way = Way::forward(hash, slot, table::tick(cx.now_ns()));
-    (found.slot, found.serial) = (slot, flow.serial);
+    (found.slot, found.serial) = (slot, load!(flow.serial));
     true
 }
 
@@ -231,7 +226,7 @@ pub fn claim_reply(key: &FlowKey, kind: Kind, slot: u32) -> bool {
     let (Some(way), Some(flow)) = (way(position), flow(slot)) else {
         return false;
     };
-    flow.reply_way = position;
+    store!(flow.reply_way, position);
     swap(way, Way::FREE, own)
         && tagged(first, hash, own) == Way::FREE
         && tagged(second, hash, own) == Way::FREE
@@ -240,7 +235,7 @@ pub fn claim_reply(key: &FlowKey, kind: Kind, slot: u32) -> bool {
 /// Eight times the number of a set's free ways, plus the position of one.
 #[global]
 fn free_ways(set: u32) -> u32 {
-    let Some(set) = FLOW_SETS.get_ptr_mut(set) else {
+    let Some(set) = FLOW_SETS.shared(set) else {
         return 0;
     };
     let free = (0..WAYS).filter(|position| read(way_in(set, *position)) == Way::FREE);
@@ -269,9 +264,9 @@ pub fn abandon(slot: u32) {
 
 /// Clears the record of a claimed slot, and frees the way of its reply key.
 #[inline(always)]
-fn clear(flow: &mut Flow, slot: u32) {
+fn clear(flow: &Shared<Flow>, slot: u32) {
     if !flow.is_forwarded()
-        && let Some(way) = way(flow.reply_way)
+        && let Some(way) = way(load!(flow.reply_way))
         && let reply = read(way)
         && reply.slot(0, FLOW_REPLY) == slot
     {
@@ -283,10 +278,8 @@ fn clear(flow: &mut Flow, slot: u32) {
 /// Whether the set of a slot has room for one more established flow.
 #[global]
 pub fn has_room_to_establish(slot: u32) -> bool {
-    FLOW_SETS
-        .get_ptr_mut(slot / WAYS as u32)
-        .is_some_and(|set| {
-            let is_established = |position| u32::from(read(way_in(set, position)).is_established());
-            (0..WAYS).map(is_established).sum::<u32>() < MAX_ESTABLISHED
-        })
+    FLOW_SETS.shared(slot / WAYS as u32).is_some_and(|set| {
+        let is_established = |position| u32::from(read(way_in(set, position)).is_established());
+        (0..WAYS).map(is_established).sum::<u32>() < MAX_ESTABLISHED
+    })
 }

@@ -15,30 +15,31 @@ use crate::global::global;
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
 use crate::scratch::Context;
+use crate::shared::{Shared, field, load, store};
 
 /// Whether the packet leaves an established flow as it is, except for [`acknowledge`] and the
 /// timestamp. That holds for nearly all packets.
 #[inline(always)]
-pub fn is_mid_flow(cx: Context, flow: &Flow) -> bool {
+pub fn is_mid_flow(cx: Context, flow: &Shared<Flow>) -> bool {
     const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
     flow.is_established()
         && cx.tcp_flags & (tcp::SYN | tcp::FIN | tcp::RST) == 0
-        && flow.state & (OPEN | FLOW_RST) == OPEN
+        && load!(flow.state) & (OPEN | FLOW_RST) == OPEN
 }
 
 /// Records what a packet has acknowledged, or where its own side is, if the other one is not seen.
 #[inline(always)]
-pub fn acknowledge(cx: Context, flow: &mut Flow, is_reply: bool) {
-    if !is_reply && flow.state & FLOW_DSR != 0 {
-        if tcp_window::is_in_window(cx.seq, flow.acked) {
-            flow.acked = cx.seq;
+pub fn acknowledge(cx: Context, flow: &Shared<Flow>, is_reply: bool) {
+    if !is_reply && load!(flow.state) & FLOW_DSR != 0 {
+        if tcp_window::is_in_window(cx.seq, load!(flow.acked)) {
+            store!(flow.acked, cx.seq);
         }
     } else if cx.tcp_flags & tcp::ACK != 0 {
         // Most data segments acknowledge nothing new, and leave the shared cache line clean.
-        if is_reply && flow.reply_acked != cx.acked {
-            flow.reply_acked = cx.acked;
-        } else if !is_reply && flow.acked != cx.acked {
-            flow.acked = cx.acked;
+        if is_reply {
+            field!(flow.reply_acked).update(cx.acked);
+        } else {
+            field!(flow.acked).update(cx.acked);
         }
     }
 }
@@ -51,13 +52,14 @@ pub fn update(cx: Context, is_reply: bool) -> bool {
     };
     // Tasks cannot spoof their addresses, so a task's SYN ends a connection that is closing.
     if place.way.is_established() {
-        let is_outside = flow.kind == Kind::Port as u8;
-        if is_reply || is_outside || !tcp_state::is_reopened(flow.state, cx.tcp_flags, false) {
+        let is_outside = load!(flow.kind) == Kind::Port as u8;
+        if is_reply || is_outside || !tcp_state::is_reopened(load!(flow.state), cx.tcp_flags, false)
+        {
             established(cx, flow, is_reply);
             return true;
         }
         close(cx);
-    } else if timeout::is_stale(flow, cx.now_s()) {
+    } else if timeout::is_stale(&flow.snapshot(), cx.now_s()) {
         return false;
     } else if place.way.is_due(tick(cx.now_ns())) {
         place.change(place.way.used(tick(cx.now_ns())));
@@ -71,24 +73,25 @@ pub fn update(cx: Context, is_reply: bool) -> bool {
 
 /// After the second FIN, or a RST that is certain, the flow is no longer established.
 #[inline(always)]
-fn established(cx: Context, flow: &mut Flow, is_reply: bool) {
+fn established(cx: Context, flow: &Shared<Flow>, is_reply: bool) {
     let flags = cx.tcp_flags;
     if !is_reply && is_forged(cx, flow) {
         return Reason::Forged.note_with(cx.seq, cx.acked);
     }
+    let before = load!(flow.state);
     let state = if is_reply {
-        tcp_state::after_reply(flow.state, flags)
+        tcp_state::after_reply(before, flags)
     } else {
-        tcp_state::after_forward(flow.state, flags)
+        tcp_state::after_forward(before, flags)
     };
-    let is_changed = state != flow.state;
+    let is_changed = state != before;
     if is_changed && tcp::is_syn(flags) {
         return flow.touch(state, cx.now_s());
     }
     let expected = if is_reply || state & FLOW_DSR != 0 {
-        flow.acked
+        load!(flow.acked)
     } else {
-        flow.reply_acked
+        load!(flow.reply_acked)
     };
     if is_changed && !tcp_window::is_in_window(cx.seq, expected) {
         return;
@@ -107,11 +110,11 @@ fn established(cx: Context, flow: &mut Flow, is_reply: bool) {
 /// Whether neither number of an outside client's segment fits its flow. Only the task's node can
 /// tell, because it sees every segment.
 #[inline(always)]
-fn is_forged(cx: Context, flow: &Flow) -> bool {
-    !tcp_window::continues(flow, cx.tcp_flags, cx.seq, cx.acked)
-        && flow.kind == Kind::Port as u8
-        && flow.to.vni == INGRESS_VNI
-        && !tcp_window::is_in_window(cx.seq, flow.reply_acked)
+fn is_forged(cx: Context, flow: &Shared<Flow>) -> bool {
+    !tcp_window::continues(&flow.snapshot(), cx.tcp_flags, cx.seq, cx.acked)
+        && load!(flow.kind) == Kind::Port as u8
+        && load!(flow.to.vni) == INGRESS_VNI
+        && !tcp_window::is_in_window(cx.seq, load!(flow.reply_acked))
 }
 
 /// A masqueraded connection keeps its port when the task opens it again, because the server may
@@ -119,17 +122,17 @@ fn is_forged(cx: Context, flow: &Flow) -> bool {
 /// replies with a RST, which ends TIME_WAIT, and the server accepts the task's second SYN if it comes
 /// from the same port.
 #[inline(always)]
-fn unconfirmed_forward(cx: Context, flow: &mut Flow) -> bool {
+fn unconfirmed_forward(cx: Context, flow: &Shared<Flow>) -> bool {
     let (scratch, flags) = (scratch(cx), cx.tcp_flags);
-    let is_outside = flow.kind == Kind::Port as u8;
-    scratch.is_reopened = tcp_state::is_reopened(flow.state, flags, is_outside);
-    if scratch.is_reopened && flow.kind != Kind::Nat as u8 {
+    let is_outside = load!(flow.kind) == Kind::Port as u8;
+    scratch.is_reopened = tcp_state::is_reopened(load!(flow.state), flags, is_outside);
+    if scratch.is_reopened && load!(flow.kind) != Kind::Nat as u8 {
         return false;
     }
     if tcp::is_syn(flags) {
         note_syn(cx, flow);
     }
-    let before = flow.state;
+    let before = load!(flow.state);
     if !follows_reply(cx, flow) {
         return true;
     }
@@ -142,8 +145,8 @@ fn unconfirmed_forward(cx: Context, flow: &mut Flow) -> bool {
     acknowledge(cx, flow, false);
     // The programs see one side only of a connection that the node's own stack has, and an off-path
     // sender could invent any number of them.
-    if tcp_state::confirms(state, flow.proto, flags)
-        && !(is_outside && !flow.is_forwarded() && flow.to.vni == MASQUERADE_VNI)
+    if tcp_state::confirms(state, load!(flow.proto), flags)
+        && !(is_outside && !flow.is_forwarded() && load!(flow.to.vni) == MASQUERADE_VNI)
     {
         confirm(cx);
     }
@@ -152,22 +155,23 @@ fn unconfirmed_forward(cx: Context, flow: &mut Flow) -> bool {
 
 /// Records the number of a SYN, and whether the SYN may go to another backend.
 #[inline(always)]
-fn note_syn(cx: Context, flow: &mut Flow) {
+fn note_syn(cx: Context, flow: &Shared<Flow>) {
     let scratch = scratch(cx);
-    scratch.is_unanswered = tcp_window::is_syn_unanswered(flow, cx.seq, cx.now_s());
-    scratch.may_move = tcp_window::is_syn_unaccepted(flow, cx.seq);
+    scratch.is_unanswered = tcp_window::is_syn_unanswered(&flow.snapshot(), cx.seq, cx.now_s());
+    scratch.may_move = tcp_window::is_syn_unaccepted(&flow.snapshot(), cx.seq);
     // With DSR this node cannot tell whether the flow's last connection has ended.
-    scratch.may_be_new = flow.state & (FLOW_DSR | FLOW_SYN_DATA) == FLOW_DSR;
+    scratch.may_be_new = load!(flow.state) & (FLOW_DSR | FLOW_SYN_DATA) == FLOW_DSR;
     if scratch.is_reopened {
-        (flow.state, flow.stamp) = (0, cx.now_s());
+        store!(flow.state, 0);
+        store!(flow.stamp, cx.now_s());
     }
-    if cx.has_payload() && flow.state & FLOW_CONTINUED == 0 {
-        flow.state |= FLOW_SYN_DATA;
+    if cx.has_payload() && load!(flow.state) & FLOW_CONTINUED == 0 {
+        store!(flow.state, load!(flow.state) | FLOW_SYN_DATA);
     }
-    if flow.reply_acked != cx.seq {
-        flow.reply_acked = cx.seq;
-        if flow.state & FLOW_DSR != 0 {
-            flow.acked = cx.seq;
+    if load!(flow.reply_acked) != cx.seq {
+        store!(flow.reply_acked, cx.seq);
+        if load!(flow.state) & FLOW_DSR != 0 {
+            store!(flow.acked, cx.seq);
         }
     }
 }
@@ -175,22 +179,23 @@ fn note_syn(cx: Context, flow: &mut Flow) {
 /// Whether a client's segment can follow the replies that it has got. Off-path senders who have not
 /// seen them could otherwise open or close a connection in its name.
 #[inline(always)]
-fn follows_reply(cx: Context, flow: &Flow) -> bool {
+fn follows_reply(cx: Context, flow: &Shared<Flow>) -> bool {
     let flags = cx.tcp_flags;
-    if flow.state & FLOW_DSR != 0 {
-        let is_credible = flags & tcp::FIN == 0 || tcp_window::is_in_window(cx.seq, flow.acked);
+    if load!(flow.state) & FLOW_DSR != 0 {
+        let is_credible =
+            flags & tcp::FIN == 0 || tcp_window::is_in_window(cx.seq, load!(flow.acked));
         return flags & tcp::RST == 0 && is_credible;
     }
-    if flow.state & FLOW_REPLIED == 0 {
+    if load!(flow.state) & FLOW_REPLIED == 0 {
         return flags & tcp::RST == 0; // about a segment that was not a reply
     }
-    flags & tcp::ACK == 0 || tcp_window::is_in_window(cx.acked, flow.acked)
+    flags & tcp::ACK == 0 || tcp_window::is_in_window(cx.acked, load!(flow.acked))
 }
 
 #[inline(always)]
-fn unconfirmed_reply(cx: Context, flow: &mut Flow) -> bool {
+fn unconfirmed_reply(cx: Context, flow: &Shared<Flow>) -> bool {
     let flags = cx.tcp_flags;
-    if tcp_state::is_closed(flow.state) && tcp::is_syn_or_rst(flags) {
+    if tcp_state::is_closed(load!(flow.state)) && tcp::is_syn_or_rst(flags) {
         // This is a reply in a newer connection with the same 5-tuple that is not translated, so
         // the closed flow is obsolete.
         if !flow.is_forwarded() {
@@ -198,18 +203,18 @@ fn unconfirmed_reply(cx: Context, flow: &mut Flow) -> bool {
         }
         return false;
     }
-    let awaits_reply = flow.proto == ipproto::TCP && flow.state & FLOW_REPLIED == 0;
-    if awaits_reply && !tcp_window::is_valid_first_reply(flags, cx.acked, flow.reply_acked) {
+    let awaits_reply = load!(flow.proto) == ipproto::TCP && load!(flow.state) & FLOW_REPLIED == 0;
+    if awaits_reply && !tcp_window::is_valid_first_reply(flags, cx.acked, load!(flow.reply_acked)) {
         return true;
     }
     if tcp::is_syn_ack(flags) {
         service_stats::accepted(cx.acked);
         // The client's next segment has to acknowledge this one.
-        if flow.state & FLOW_DSR == 0 {
-            flow.acked = cx.seq;
+        if load!(flow.state) & FLOW_DSR == 0 {
+            store!(flow.acked, cx.seq);
         }
     }
-    flow.touch(tcp_state::after_reply(flow.state, flags), cx.now_s());
+    flow.touch(tcp_state::after_reply(load!(flow.state), flags), cx.now_s());
     acknowledge(cx, flow, true);
     true
 }
@@ -221,15 +226,19 @@ fn confirm(cx: Context) {
         return;
     };
     flow.write_key(&mut scratch.other.key);
-    let (key, kind, place) = (&scratch.other.key, flow.kind.into(), &mut scratch.found);
-    if flow.kind == Kind::Nat as u8 && flow.proto == ipproto::TCP {
-        quota::release(key, QuotaKey::HALF_OPEN, flow.state);
+    let (key, kind, place) = (
+        &scratch.other.key,
+        load!(flow.kind).into(),
+        &mut scratch.found,
+    );
+    if load!(flow.kind) == Kind::Nat as u8 && load!(flow.proto) == ipproto::TCP {
+        quota::release(key, QuotaKey::HALF_OPEN, load!(flow.state));
     }
-    if !table::has_room_to_establish(place.slot) || !quota::charge(key, kind, flow.state) {
+    if !table::has_room_to_establish(place.slot) || !quota::charge(key, kind, load!(flow.state)) {
         return Reason::OverQuota.note();
     }
     if place.change(place.way.established()) {
-        flow.flags |= Flow::ESTABLISHED;
+        store!(flow.flags, load!(flow.flags) | Flow::ESTABLISHED);
         Reason::Established.note();
     }
 }
@@ -240,11 +249,11 @@ pub(super) fn close(cx: Context) {
     let (scratch, Some(flow)) = (scratch(cx), found(cx)) else {
         return;
     };
-    flow.flags &= !Flow::ESTABLISHED;
+    store!(flow.flags, load!(flow.flags) & !Flow::ESTABLISHED);
     flow.write_key(&mut scratch.other.key);
-    let (place, state) = (&mut scratch.found, flow.state);
+    let (place, state) = (&mut scratch.found, load!(flow.state));
     if place.change(place.way.used(tick(cx.now_ns()))) {
-        quota::release(&scratch.other.key, flow.kind.into(), state);
+        quota::release(&scratch.other.key, load!(flow.kind).into(), state);
         Reason::Closed.note();
     }
 }

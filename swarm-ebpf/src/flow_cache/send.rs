@@ -14,6 +14,7 @@ use crate::ip::{self, Family, by_family};
 use crate::observe::{ends, service_stats};
 use crate::packet::{Bytes, CsumChange, Inner, Packet};
 use crate::scratch::Context;
+use crate::shared::load;
 use crate::{config, matrix};
 
 /// Sends and counts a packet of a cached flow. `None`: the packet is unchanged, and takes the slow
@@ -87,11 +88,11 @@ fn update_flow(cx: Context, entry: &mut Entry) -> Option<()> {
     if entry.tracking == Tracking::None {
         return (entry.vip_use(entry.egress) == entry.known_vip_use).then_some(());
     }
-    let flow = table::flow(entry.slot).filter(|flow| flow.serial == entry.serial)?;
+    let flow = table::flow(entry.slot).filter(|flow| load!(flow.serial) == entry.serial)?;
     let is_reply = entry.tracking == Tracking::Reply;
     if track::is_mid_flow(cx, flow) {
         let is_plausible = entry.tracking != Tracking::Client
-            || tcp_window::continues(flow, cx.tcp_flags, cx.seq, cx.acked);
+            || tcp_window::continues(&flow.snapshot(), cx.tcp_flags, cx.seq, cx.acked);
         return is_plausible.then(|| track::acknowledge(cx, flow, is_reply));
     }
     if entry.may_have_moved {

@@ -7,6 +7,7 @@ use super::search::Search;
 use crate::global::global;
 use crate::maps::{self, EJECTIONS};
 use crate::observe::service_stats;
+use crate::shared::store;
 
 /// A static, because no stack has room for it.
 // SAFETY: integers only.
@@ -17,14 +18,14 @@ static ZERO: Ejections = unsafe { core::mem::zeroed() };
 fn renew(all: &mut Ejections, now_ms: u32) {
     all.marked_ms = now_ms;
     if let Some(hints) = maps::hints() {
-        hints.marked_ms = now_ms;
+        store!(hints.marked_ms, now_ms);
     }
 }
 
 /// Whether any backend of any service may have a mark. If not, `ejections` needs no lookup.
 #[inline(always)]
 pub fn may_have_marks(now_ns: u64) -> bool {
-    maps::hints().is_some_and(|hints| hints.has_marks((now_ns / 1_000_000) as u32))
+    maps::hints().is_some_and(|hints| hints.snapshot().has_marks((now_ns / 1_000_000) as u32))
 }
 
 #[inline(always)]

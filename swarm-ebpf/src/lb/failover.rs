@@ -12,7 +12,7 @@ use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::lb::maglev_slot;
 use swarm_abi::mac::{self, Handoff, HandoffStep};
 use swarm_abi::maps::{
-    Hints, INGRESS_FORWARD_VNI, INGRESS_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
+    INGRESS_FORWARD_VNI, INGRESS_VNI, MAGLEV_SIZE, NET_ADMIN, PEER_FAILOVER, fallback_table,
 };
 use swarm_abi::verdict::DropReason;
 
@@ -25,6 +25,7 @@ use crate::maps::{self, Endpoint};
 use crate::observe::explain::Reason;
 use crate::packet::Packet;
 use crate::scratch::{Context, Slot};
+use crate::shared::field;
 use crate::socket::sk_lookup::Query;
 
 /// How many slots are searched. With nine of ten backends down, one SYN in 850 finds none.
@@ -223,11 +224,12 @@ fn has_listener(cx: Context, packet: Packet, task: &Endpoint, port_be: u16, is_v
     query.is_received_in(packet.context(), ipproto::TCP, own.netns_id)
 }
 
-/// See [`Hints::bound_listeners`].
+/// See [`swarm_abi::maps::Hints::bound_listeners`].
 #[inline(always)]
 fn has_bound_listener(cookie: u32) -> bool {
-    let slot = cookie as usize % Hints::NAMESPACES;
-    cookie != 0 && maps::hints().is_some_and(|hints| hints.bound_listeners[slot] == cookie)
+    let slot = cookie as usize;
+    cookie != 0
+        && maps::hints().is_some_and(|hints| field!(hints.bound_listeners).at(slot).get() == cookie)
 }
 
 /// Writes what the current SYN asks of the backend's node into its inner MAC address. It is about to

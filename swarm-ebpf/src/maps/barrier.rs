@@ -3,27 +3,27 @@
 use core::hint::black_box;
 
 use crate::config;
+use crate::shared::Shared;
 
-/// Compare-and-swap. One that succeeds is a full barrier: the arm64 JIT emits `casal`, or a loop
-/// that ends with `dmb ish`.
-///
-/// # Safety
-///
-/// The word must be valid and aligned.
-#[inline(always)]
-pub unsafe fn compare_and_swap(word: *mut u64, from: u64, to: u64) -> bool {
-    #[cfg(target_arch = "bpf")]
-    {
-        use core::intrinsics::{AtomicOrdering::SeqCst, atomic_cxchg};
-        // SAFETY: the caller's.
-        unsafe { atomic_cxchg::<u64, { SeqCst }, { SeqCst }>(word, from, to) }.1
-    }
-    #[cfg(not(target_arch = "bpf"))]
-    {
-        use core::sync::atomic::{AtomicU64, Ordering::SeqCst};
-        // SAFETY: the caller's.
-        let word = unsafe { AtomicU64::from_ptr(word) };
-        word.compare_exchange(from, to, SeqCst, SeqCst).is_ok()
+impl Shared<u64> {
+    /// Compare-and-swap. One that succeeds is a full barrier: the arm64 JIT emits `casal`, or a loop
+    /// that ends with `dmb ish`.
+    #[inline(always)]
+    pub fn compare_and_swap(&self, from: u64, to: u64) -> bool {
+        let word = self.as_ptr();
+        #[cfg(target_arch = "bpf")]
+        {
+            use core::intrinsics::{AtomicOrdering::SeqCst, atomic_cxchg};
+            // SAFETY: a valid and aligned word.
+            unsafe { atomic_cxchg::<u64, { SeqCst }, { SeqCst }>(word, from, to) }.1
+        }
+        #[cfg(not(target_arch = "bpf"))]
+        {
+            use core::sync::atomic::{AtomicU64, Ordering::SeqCst};
+            // SAFETY: a valid and aligned word.
+            let word = unsafe { AtomicU64::from_ptr(word) };
+            word.compare_exchange(from, to, SeqCst, SeqCst).is_ok()
+        }
     }
 }
 
@@ -35,7 +35,6 @@ pub fn read_barrier() {
     if config::reorders_loads() {
         let mut word = 0;
         black_box(&mut word); // or the swap is optimised away
-        // SAFETY: a local variable.
-        unsafe { compare_and_swap(&raw mut word, 0, 0) };
+        Shared::from_mut(&mut word).compare_and_swap(0, 0);
     }
 }

@@ -1,28 +1,29 @@
 //! Access to the hash maps that the programs write themselves.
 
+use crate::shared::Shared;
 use aya_ebpf::btf_maps::LruHashMap;
 
 /// How many elements of one key are tried. A key is rarely written twice in a row, so the second is
 /// almost always the last.
 const ELEMENTS: u32 = 3;
 
-/// Copies from the element that `find` returns. Gives that element and what `copy` has returned.
+/// Copies from the element that `find` returns. Returns the result of `copy`.
 ///
 /// Another CPU may remove or replace the entry meanwhile, and the kernel gives its memory to another
 /// key at once. So a copy is valid only if the key still has the same element afterwards. If it has
 /// another one by then, it has existed all the time and must not count as missing.
 #[inline(always)]
-pub fn read<P: Copy + PartialEq, V>(
-    find: impl Fn() -> Option<P>,
-    mut copy: impl FnMut(P) -> V,
-) -> Option<(P, V)> {
+pub fn read<T: 'static, V>(
+    find: impl Fn() -> Option<&'static Shared<T>>,
+    mut copy: impl FnMut(&Shared<T>) -> V,
+) -> Option<V> {
     let mut element = find()?;
     for _ in 0..ELEMENTS {
         let value = copy(element);
         super::barrier::read_barrier();
         let present = find()?;
-        if present == element {
-            return Some((element, value));
+        if core::ptr::eq(present, element) {
+            return Some(value);
         }
         element = present;
     }

@@ -18,7 +18,7 @@ pub(crate) use self::addresses::{
     host_interface, is_host_address, is_local_address, is_node, is_on_ingress_network, is_on_link,
     is_own_node,
 };
-pub(crate) use self::barrier::{compare_and_swap, read_barrier};
+pub(crate) use self::barrier::read_barrier;
 pub(crate) use self::endpoints::{
     Endpoint, endpoint, endpoint_named, endpoint_v4, has_endpoint, interface,
 };
@@ -36,6 +36,7 @@ pub(crate) use self::vip_clients::{
     has_moved_sockets, note_moved_socket, note_vip_client, vip_use,
 };
 
+use crate::shared::{Shared, SharedMap};
 use aya_ebpf::bindings::{BPF_F_MMAPABLE, BPF_F_NO_PREALLOC};
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya_ebpf::macros::btf_map;
@@ -92,13 +93,12 @@ pub static EVICTIONS: PerCpuArray<Evictions, 3> = PerCpuArray::new();
 #[btf_map(name = "hints")]
 pub static HINTS: Array<Hints, 1> = Array::new();
 
-/// The hints, to change them. A CPU's change may undo that of another one to the same field.
+/// The hints. A CPU's change may undo that of another one to the same field.
 /// The hints need no barrier: each stands alone, and a stale `mtu_changes` keeps a cached MTU for
 /// one more stamp.
 #[inline(always)]
-pub(crate) fn hints() -> Option<&'static mut Hints> {
-    // SAFETY: plain data that lives as long as the map.
-    HINTS.get_ptr_mut(0).map(|hints| unsafe { &mut *hints })
+pub(crate) fn hints() -> Option<&'static Shared<Hints>> {
+    HINTS.shared(0)
 }
 
 #[btf_map(name = "vip_clients")]

@@ -7,6 +7,7 @@ use swarm_abi::maps::Meta;
 use super::tables::{META, Side, read_flips};
 use super::{HINTS, TRACED};
 use crate::scratch::{Context, Slot};
+use crate::shared::{SharedMap, load};
 
 struct Moment {
     now_ns: u64,
@@ -21,17 +22,19 @@ struct Moment {
 #[inline(always)]
 pub fn begin_packet() -> Option<Context> {
     let cx = Context::look_up()?;
-    let (moment, meta) = (cx.moment(), META.get(0)?);
+    let (moment, meta) = (cx.moment(), META.shared(0)?);
     moment.flips = read_flips(meta);
     // The agent clears a flag one grace period before it publishes what the flag would hide, so the
     // order of these two loads does not matter.
-    moment.flags = meta.flags;
+    moment.flags = load!(meta.flags);
     // SAFETY: no arguments.
     moment.now_ns = unsafe { bpf_ktime_get_coarse_ns() };
     moment.now_s = (moment.now_ns / 1_000_000_000) as u32;
-    let changes = moment.flips.wrapping_add(HINTS.get(0)?.mtu_changes);
+    let hints = HINTS.shared(0)?;
+    let changes = moment.flips.wrapping_add(load!(hints.mtu_changes));
     moment.stamp = changes.wrapping_add((moment.now_ns >> 27) as u32);
-    moment.is_traced = TRACED.get(0)?.wanted != 0;
+    let traced = TRACED.shared(0)?;
+    moment.is_traced = load!(traced.wanted) != 0;
     Some(cx)
 }
 

@@ -25,6 +25,7 @@ use swarm_abi::maps::{
 
 use super::SPARSE;
 use crate::global::Argument;
+use crate::shared::{Shared, SharedMap, load};
 
 #[btf_map(name = "meta")]
 pub static META: Array<Meta, 1> = Array::new();
@@ -32,9 +33,8 @@ pub static META: Array<Meta, 1> = Array::new();
 /// Reads [`Meta::flips`] exactly once. The address of every table depends on the result, which
 /// orders the lookups after this load on arm64.
 #[inline(always)]
-pub(super) fn read_flips(meta: &Meta) -> u32 {
-    // SAFETY: a reference.
-    unsafe { core::ptr::read_volatile(&raw const meta.flips) }
+pub(super) fn read_flips(meta: &Shared<Meta>) -> u32 {
+    load!(meta.flips)
 }
 
 /// One copy of all tables.
@@ -51,7 +51,7 @@ impl Side {
     /// For a socket program, which has no context and passes this on instead.
     #[inline(always)]
     pub fn of_socket_call() -> Self {
-        Self::of(META.get(0).map_or(0, read_flips))
+        Self::of(META.shared(0).map_or(0, read_flips))
     }
 }
 

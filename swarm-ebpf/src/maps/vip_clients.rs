@@ -1,6 +1,6 @@
 //! Which tasks have flows in the conntrack maps of VIPs. Packets of all others need no lookup there.
 
-use core::ptr;
+use crate::shared::{SharedMap, load, store};
 use swarm_abi::maps::{VipClient, vip_client};
 
 use super::VIP_CLIENTS;
@@ -8,8 +8,8 @@ use super::VIP_CLIENTS;
 /// [`VipClient::used`] of the task behind an interface.
 #[inline(always)]
 pub fn vip_use(ifindex: u32) -> u32 {
-    let client = VIP_CLIENTS.get(vip_client(ifindex));
-    client.map_or(0, |client| client.used)
+    let client = VIP_CLIENTS.shared(vip_client(ifindex));
+    client.map_or(0, |client| load!(client.used))
 }
 
 /// Whether a connection of one of its sockets was ever moved to another backend.
@@ -36,16 +36,12 @@ pub fn note_moved_socket(ifindex: u32) {
 /// store precedes the packet, which reaches another CPU only through a lock or a NIC's doorbell.
 #[inline(always)]
 fn change(ifindex: u32, new: impl FnOnce(u32) -> u32) {
-    if let Some(client) = VIP_CLIENTS.get_ptr_mut(vip_client(ifindex)) {
-        // SAFETY: inside the map's value.
-        let used = unsafe { &raw mut (*client).used };
-        // SAFETY: as above; volatile, as other CPUs read and write it meanwhile.
-        let before = unsafe { ptr::read_volatile(used) };
+    if let Some(client) = VIP_CLIENTS.shared(vip_client(ifindex)) {
+        let before = load!(client.used);
         let after = new(before);
         // All CPUs read this cache line.
         if after != before {
-            // SAFETY: as above.
-            unsafe { ptr::write_volatile(used, after) };
+            store!(client.used, after);
         }
     }
 }

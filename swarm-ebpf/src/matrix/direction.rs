@@ -18,6 +18,7 @@ use crate::observe::edge_flows::{GOLDEN, flow, flow_key, hash, hashes};
 use crate::observe::ends::{self, Ends};
 use crate::packet::Packet;
 use crate::scratch::{Context, Slot};
+use crate::shared::{Shared, SharedMap, load};
 use crate::socket::sk_lookup::Query;
 
 /// The lowest source port that Linux gives to a connection by default.
@@ -76,7 +77,7 @@ pub fn share_ports(cx: Context, ends: &mut Ends) {
         // A full map evicts.
         let _full = maps::insert_lru(&EDGE_FLOWS, &key, &first, 0);
     } else if let Some(first) = flow(key) {
-        (tuple.sport_be, tuple.dport_be) = (first.sport_be, first.dport_be);
+        (tuple.sport_be, tuple.dport_be) = (load!(first.sport_be), load!(first.dport_be));
     }
 }
 
@@ -126,7 +127,7 @@ pub fn orient_at_once(
     cx: Context,
     ends: &mut Ends,
     direction: Direction,
-) -> Option<&'static mut EdgeCounts> {
+) -> Option<&'static Shared<EdgeCounts>> {
     let is_reply = match direction {
         Direction::Unknown if cx.tcp_flags & (tcp::ACK | tcp::RST) != tcp::ACK => return None,
         Direction::Unknown => cx.tcp_flags & tcp::SYN != 0 || is_likely_reply(ends),
@@ -156,7 +157,7 @@ pub fn orient(
         && let [src, dst] = hashes(ends)
         && let Some(flow) = flow(flow_key([src, dst]))
     {
-        return set_edge(ends, flow.client != src);
+        return set_edge(ends, load!(flow.client) != src);
     }
     let is_likely_reply = is_likely_reply(ends);
     for is_reply in [is_likely_reply, !is_likely_reply] {
@@ -217,8 +218,6 @@ pub fn accepts(cx: Context, ends: &Ends) -> bool {
     );
     let connection = u64::from(client) << 32 | u64::from(cx.acked);
     let index = connection.wrapping_mul(GOLDEN) >> (64 - SLOTS.ilog2());
-    ACCEPTED.get_ptr_mut(index as u32).is_some_and(|slot| {
-        // SAFETY: plain data. Of two CPUs that write at once, one connection is remembered.
-        unsafe { slot.replace(connection) != connection }
-    })
+    // Of two CPUs that write at once, one connection is remembered.
+    (ACCEPTED.shared(index as u32)).is_some_and(|slot| slot.replace(connection) != connection)
 }

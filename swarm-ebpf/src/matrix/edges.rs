@@ -1,15 +1,14 @@
 //! The maps of the matrix. No edge is evicted for another: one that exceeds its limits counts for the
 //! other ports of its pair of parties, and if that does too, as overflow.
 
-use swarm_abi::maps::{
-    EdgeCounts, EdgeDropKey, EdgeDrops, EdgeLimits, EdgeQuota, RTT_BUCKETS, rtt_bucket,
-};
+use swarm_abi::maps::{EdgeCounts, EdgeDropKey, EdgeDrops, EdgeLimits, EdgeQuota, rtt_bucket};
 use swarm_abi::maps::{EdgeKey, EdgeQuotaKey};
 use swarm_abi::verdict::DropReason;
 
 use crate::global::global;
 use crate::maps::{EDGE_DROPS, EDGE_OVERFLOW, EDGE_QUOTAS, EDGES};
 use crate::observe::ends::Tally;
+use crate::shared::{Shared, SharedMap, field, load};
 
 /// `BPF_NOEXIST` (linux/bpf.h).
 const NEW: u64 = 1;
@@ -19,14 +18,13 @@ static ZERO: EdgeCounts = EdgeCounts::ZERO;
 
 /// The counts of an edge that exists.
 #[inline(always)]
-fn find(edge: &EdgeKey) -> Option<&'static mut EdgeCounts> {
-    // SAFETY: this CPU's own element.
-    EDGES.get_ptr_mut(edge).map(|it| unsafe { &mut *it })
+fn find(edge: &EdgeKey) -> Option<&'static Shared<EdgeCounts>> {
+    EDGES.shared(edge)
 }
 
 /// Linux 6.1 takes no argument of a global function as a key, so this makes a copy.
 #[inline(always)]
-pub fn find_of(tally: &Tally) -> Option<&'static mut EdgeCounts> {
+pub fn find_of(tally: &Tally) -> Option<&'static Shared<EdgeCounts>> {
     let edge = tally.edge;
     find(core::hint::black_box(&edge))
 }
@@ -38,7 +36,7 @@ pub fn exists(tally: &Tally) -> bool {
 
 /// The counts of an edge. Without them, the packet is counted as overflow.
 #[inline(always)]
-pub fn counts(tally: &Tally, payload: u32) -> Option<&'static mut EdgeCounts> {
+pub fn counts(tally: &Tally, payload: u32) -> Option<&'static Shared<EdgeCounts>> {
     find_of(tally).or_else(|| {
         overflow(payload);
         None
@@ -48,7 +46,11 @@ pub fn counts(tally: &Tally, payload: u32) -> Option<&'static mut EdgeCounts> {
 /// The same for an edge that may be new. `tally` is changed to the edge that stands for it.
 /// `is_answered`: its port has replied.
 #[inline(always)]
-pub fn open(tally: &mut Tally, is_answered: bool, payload: u32) -> Option<&'static mut EdgeCounts> {
+pub fn open(
+    tally: &mut Tally,
+    is_answered: bool,
+    payload: u32,
+) -> Option<&'static Shared<EdgeCounts>> {
     find_of(tally).or_else(|| {
         make(tally, is_answered);
         counts(tally, payload)
@@ -95,15 +97,14 @@ fn insert_within(tally: &Tally, pair: u32, source: u32, all: u32) -> bool {
 
 #[inline(never)]
 fn used(key: &EdgeQuotaKey) -> u32 {
-    // SAFETY: plain data.
-    (EDGE_QUOTAS.get_ptr(key)).map_or(0, |quota| unsafe { (*quota).edges })
+    (EDGE_QUOTAS.shared(key)).map_or(0, |quota| load!(quota.edges))
 }
 
 #[inline(never)]
 fn charge(key: &EdgeQuotaKey) {
-    if let Some(quota) = EDGE_QUOTAS.get_ptr_mut(key) {
-        // SAFETY: plain data. Two CPUs that count at once let the party have one edge more.
-        unsafe { (*quota).edges += 1 };
+    if let Some(quota) = EDGE_QUOTAS.shared(key) {
+        // Two CPUs that count at once let the party have one edge more.
+        field!(quota.edges).add(1);
     } else {
         let _no_memory =
             EDGE_QUOTAS.insert(key, &crate::maps::on_stack(EdgeQuota { edges: 1 }), NEW);
@@ -112,23 +113,21 @@ fn charge(key: &EdgeQuotaKey) {
 
 #[inline(never)]
 fn overflow(payload: u32) {
-    if let Some(counter) = EDGE_OVERFLOW.get_ptr_mut(0) {
-        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        let counter = unsafe { &mut *counter };
-        counter.packets += 1;
-        counter.bytes += u64::from(payload);
+    if let Some(counter) = EDGE_OVERFLOW.shared(0) {
+        field!(counter.packets).add(1);
+        field!(counter.bytes).add(u64::from(payload));
     }
 }
 
 /// Adds a sample of the round-trip time, unless it is 0.
 #[inline(always)]
-pub fn add_rtt(counts: &mut EdgeCounts, rtt_us: u32) {
+pub fn add_rtt(counts: &Shared<EdgeCounts>, rtt_us: u32) {
     if rtt_us != 0 {
-        counts.rtt_sum_us += u64::from(rtt_us);
+        field!(counts.rtt_sum_us).add(u64::from(rtt_us));
         // LLVM knows the bucket's range and would omit the mask. The verifier would then follow each
         // outcome of the comparisons, which makes loading four times as slow.
-        let bucket = &mut counts.rtt[core::hint::black_box(rtt_bucket(rtt_us)) % RTT_BUCKETS];
-        *bucket = bucket.wrapping_add(1);
+        let bucket = core::hint::black_box(rtt_bucket(rtt_us));
+        field!(counts.rtt).at(bucket).add(1);
     }
 }
 
@@ -139,14 +138,13 @@ pub fn add_drop(tally: &Tally, reason: DropReason, payload: u32) {
         edge: tally.edge,
         reason: reason.index(),
     };
-    let drops = EDGE_DROPS.get_ptr_mut(&key).or_else(|| {
+    let drops = EDGE_DROPS.shared(&key).or_else(|| {
         // This fails if another CPU was faster, or if the map is full.
         let _full = EDGE_DROPS.insert(&key, &crate::maps::on_stack(EdgeDrops { packets: 0 }), NEW);
-        EDGE_DROPS.get_ptr_mut(&key)
+        EDGE_DROPS.shared(&key)
     });
     match drops {
-        // SAFETY: this CPU's own element.
-        Some(drops) => unsafe { (*drops).packets += 1 },
+        Some(drops) => field!(drops.packets).add(1),
         None => overflow(payload),
     }
 }

@@ -26,6 +26,7 @@ use crate::observe::edge_flows;
 use crate::observe::ends::{self, Ends, Tally};
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::shared::{Shared, field};
 use crate::socket::tcp::TcpSocket;
 use crate::{conntrack, scratch};
 
@@ -60,14 +61,20 @@ pub fn count_cached(packet: Packet, is_from_task: bool, tally: &Tally, payload: 
 }
 
 #[inline(always)]
-fn add(counts: &mut EdgeCounts, tally: &Tally, payload: u32, is_reset: bool, retransmissions: u32) {
+fn add(
+    counts: &Shared<EdgeCounts>,
+    tally: &Tally,
+    payload: u32,
+    is_reset: bool,
+    retransmissions: u32,
+) {
     if tally.is_reply {
-        counts.received_bytes += u64::from(payload);
+        field!(counts.received_bytes).add(u64::from(payload));
     } else {
-        counts.sent_bytes += u64::from(payload);
+        field!(counts.sent_bytes).add(u64::from(payload));
     }
-    counts.resets += u64::from(is_reset);
-    counts.retransmissions += u64::from(retransmissions);
+    field!(counts.resets).add(u64::from(is_reset));
+    field!(counts.retransmissions).add(u64::from(retransmissions));
 }
 
 #[inline(always)]
@@ -143,7 +150,7 @@ fn count_sent(cx: Context, packet: Packet, is_from_task: bool, verdict: Verdict)
     let counts = known.or_else(|| edges::open(&mut ends.tally, is_answered, payload));
     ends.tally.is_counted = is_counted;
     if let Some(counts) = counts {
-        counts.connections += u64::from(is_new);
+        field!(counts.connections).add(u64::from(is_new));
         add(
             counts,
             &ends.tally,
@@ -238,8 +245,8 @@ fn count_drop(
     };
     // The reset for a packet that was being delivered passes the receiver's veth, and counts there.
     let has_reset = verdict != Verdict::Drop && ends.receiver == 0;
-    counts.resets += u64::from(has_reset && is_counted);
+    field!(counts.resets).add(u64::from(has_reset && is_counted));
     let socket = TcpSocket::of(packet, is_from_task && cx.tuple.proto == ipproto::TCP);
-    counts.retransmissions += u64::from(socket.retransmissions);
+    field!(counts.retransmissions).add(u64::from(socket.retransmissions));
     edges::add_drop(&ends.tally, ends.rejected.unwrap_or(reason), ends.payload);
 }

@@ -11,6 +11,7 @@ use crate::global::global;
 use crate::observe::ends::Ends;
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::shared::load;
 use crate::socket::state;
 use crate::{maps, multicast};
 
@@ -105,8 +106,8 @@ fn from_task(cx: Context, packet: Packet, ends: &mut Ends) -> bool {
         return true;
     }
     // The socket's backend may be gone.
-    if let Some(state) = state::of_packet(packet).filter(|it| it.backend == ends.tuple.dst) {
-        crate::scratch::copy(&mut ends.tuple.dst, &state.vip);
+    if let Some(state) = state::of_packet(packet).filter(|it| load!(it.backend) == ends.tuple.dst) {
+        ends.tuple.dst = load!(state.vip);
     }
     if to_network(cx, ends, sender.vni) {
         return true;

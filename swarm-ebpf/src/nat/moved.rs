@@ -20,6 +20,7 @@ use crate::packet::Packet;
 use crate::rate_limit::Sender;
 use crate::reply::reject;
 use crate::scratch::{Context, Slot};
+use crate::shared::{Shared, load, store};
 use crate::socket::state;
 use crate::{ip, policy};
 
@@ -104,22 +105,25 @@ fn prepare_socket(cx: Context, packet: Packet, vni: u32) -> Option<()> {
         conntrack::forget(cx, Kind::Vip);
     }
     let state = state::of_syn(cx, packet)?;
-    let backend_be = if state.has_sent != 0 && moved_to_be != 0 {
+    let backend_be = if load!(state.has_sent) != 0 && moved_to_be != 0 {
         moved_to_be
     } else {
-        state.backend_be
+        load!(state.backend_be)
     };
-    let had_data = state.has_sent == SocketLbState::SENT_DATA;
-    if state.has_sent != 0 && !had_data && state.opened_s != cx.now_s() {
+    let had_data = load!(state.has_sent) == SocketLbState::SENT_DATA;
+    if load!(state.has_sent) != 0 && !had_data && load!(state.opened_s) != cx.now_s() {
         search.after_silence(vni, backend_be);
     } else {
         search.prefer(vni, backend_be);
     }
-    state.has_sent = if had_data || cx.has_payload() {
-        SocketLbState::SENT_DATA
-    } else {
-        1
-    };
+    store!(
+        state.has_sent,
+        if had_data || cx.has_payload() {
+            SocketLbState::SENT_DATA
+        } else {
+            1
+        }
+    );
     search_for_socket(cx, state)?;
     if had_data {
         search.pin();
@@ -129,19 +133,19 @@ fn prepare_socket(cx: Context, packet: Packet, vni: u32) -> Option<()> {
 
 /// Has the search cover the backends of what a socket has named.
 #[global]
-fn search_for_socket(cx: Context, state: &SocketLbState) -> Option<()> {
+fn search_for_socket(cx: Context, state: &Shared<SocketLbState>) -> Option<()> {
     let search = Search::current(cx);
-    if state.is_host != 0 {
-        let port = maps::published_port(cx, ipproto::TCP, state.slot)?;
+    if load!(state.is_host) != 0 {
+        let port = maps::published_port(cx, ipproto::TCP, load!(state.slot))?;
         search.for_port(port, host_access::hash_of_host(cx, port), false);
     } else {
         let mut service = ServiceValue::default();
-        maps::service_at(cx, state.vni, &state.vip, &mut service).then_some(())?;
+        maps::service_at(cx, load!(state.vni), &load!(state.vip), &mut service).then_some(())?;
         let hash = lb::hash_vip(&cx.tuple, service.flags);
-        search.for_vip(&service, hash, state.port_be, cx.is_v6);
+        search.for_vip(&service, hash, load!(state.port_be), cx.is_v6);
     }
     // The address may be another service's by now.
-    (search.key.service == state.service).then_some(())
+    (search.key.service == load!(state.service)).then_some(())
 }
 
 /// Leads the connection whose key is in the scratch memory to a backend, and sends its SYN there.
@@ -235,6 +239,6 @@ fn prepare_returned(
     {
         return Err(DropReason::NoFlow);
     }
-    search_for_socket(cx, socket).ok_or(DropReason::NoBackend)?;
+    search_for_socket(cx, Shared::from_mut(socket)).ok_or(DropReason::NoBackend)?;
     Ok(true)
 }

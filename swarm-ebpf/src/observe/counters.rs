@@ -12,6 +12,7 @@ use crate::maps::{COUNTERS, DROPS, EVENTS, WATCHED};
 use crate::packet::Packet;
 use crate::scratch;
 use crate::scratch::Context;
+use crate::shared::{SharedMap, field, load, store};
 
 /// Counts the outcome of a program and returns the corresponding action for the kernel.
 #[inline(always)]
@@ -41,52 +42,52 @@ pub fn finish(cx: Context, packet: Packet, program: Program, length: u32, outcom
 #[inline(always)]
 pub fn verdict(program: Program, verdict: Verdict, length: u32) {
     let index = swarm_abi::verdict::counter_index(program, verdict);
-    if let Some(counter) = COUNTERS.get_ptr_mut(index) {
-        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        let counter = unsafe { &mut *counter };
-        counter.packets += 1;
-        counter.bytes += u64::from(length);
+    if let Some(counter) = COUNTERS.shared(index) {
+        field!(counter.packets).add(1);
+        field!(counter.bytes).add(u64::from(length));
     }
 }
 
 /// Counts a reason for which a process was refused to send to an address.
 #[inline(always)]
 pub fn socket_dropped(program: Program, reason: DropReason, to: &FlowKey) {
-    let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
+    let Some(count) = DROPS.shared(reason.index()) else {
         return;
     };
-    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-    let count = unsafe { &mut *count };
-    count.packets += 1;
-    count.last.flow = *to;
+    field!(count.packets).add(1);
+    field!(count.last.flow).copy_from(to);
     // SAFETY: no arguments.
-    count.last.time_ns = unsafe { bpf_ktime_get_ns() };
-    count.last.program = program.index();
-    count.last.reason = reason.index();
-    count.last.ifindex = 0;
-    count.last.length = 0;
+    let now_ns = unsafe { bpf_ktime_get_ns() };
+    store!(count.last.time_ns, now_ns);
+    store!(count.last.program, program.index());
+    store!(count.last.reason, reason.index());
+    store!(count.last.ifindex, 0);
+    store!(count.last.length, 0);
 }
 
 /// A function of its own, because the programs that drop packets have no stack left.
 #[global(count_drop)]
 fn dropped(cx: Context, packet: Packet, program: u32, reason: DropReason) {
-    let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
+    let Some(count) = DROPS.shared(reason.index()) else {
         return;
     };
-    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-    let count = unsafe { &mut *count };
-    count.packets += 1;
-    trace::write_tuple(cx, packet, &mut count.last.flow);
+    field!(count.packets).add(1);
+    let event: &mut swarm_abi::maps::Event = cx.get(scratch::Slot::Temporary);
+    event.pad = 0;
+    trace::write_tuple(cx, packet, &mut event.flow);
     // SAFETY: no arguments.
-    count.last.time_ns = unsafe { bpf_ktime_get_ns() };
-    count.last.program = program;
-    count.last.reason = reason.index();
-    count.last.ifindex = packet.ifindex();
-    count.last.length = packet.len();
-    let is_watched = WATCHED.get(0).is_some_and(|watched| watched.drops != 0);
+    event.time_ns = unsafe { bpf_ktime_get_ns() };
+    event.program = program;
+    event.reason = reason.index();
+    event.ifindex = packet.ifindex();
+    event.length = packet.len();
+    field!(count.last).copy_from(event);
+    let is_watched = WATCHED
+        .shared(0)
+        .is_some_and(|watched| load!(watched.drops) != 0);
     if is_watched && let Some(mut slot) = EVENTS.reserve(0) {
         // SAFETY: memory of the kernel's, in which any content is a valid event.
-        scratch::copy(unsafe { slot.assume_init_mut() }, &count.last);
+        scratch::copy(unsafe { slot.assume_init_mut() }, event);
         slot.submit(0);
     }
 }

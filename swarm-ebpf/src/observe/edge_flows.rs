@@ -8,6 +8,7 @@ use super::ends::{self, Ends};
 use crate::global::global;
 use crate::maps::{self, EDGE_FLOWS};
 use crate::scratch::Context;
+use crate::shared::{Shared, SharedMap, load, store};
 
 /// Seconds without a packet after which such a flow has ended, as in conntrack.
 pub const TIMEOUT_S: u32 = 180;
@@ -45,14 +46,14 @@ pub fn flow_key([one, other]: [u32; 2]) -> u64 {
 
 /// The flow with a key, even if it has timed out.
 #[inline(always)]
-pub fn flow(key: u64) -> Option<&'static mut EdgeFlow> {
-    // SAFETY: plain data. An element that is given to another key meanwhile costs one packet.
-    EDGE_FLOWS.get_ptr_mut(&key).map(|it| unsafe { &mut *it })
+pub fn flow(key: u64) -> Option<&'static Shared<EdgeFlow>> {
+    // An element that is given to another key meanwhile costs one packet.
+    EDGE_FLOWS.shared(&key)
 }
 
 #[inline(always)]
-fn is_live(cx: Context, flow: &EdgeFlow) -> bool {
-    cx.now_s().saturating_sub(flow.seen_s) <= TIMEOUT_S
+fn is_live(cx: Context, flow: &Shared<EdgeFlow>) -> bool {
+    cx.now_s().saturating_sub(load!(flow.seen_s)) <= TIMEOUT_S
 }
 
 /// Refreshes or makes the flow of a packet that was sent, and whose edge is written. Returns whether
@@ -69,9 +70,11 @@ pub fn note(cx: Context, ends: &mut Ends) -> bool {
     if let Some(flow) = flow(key) {
         let is_expired = !is_live(cx, flow);
         if is_expired {
-            (flow.responder, flow.sport_be, flow.dport_be) = (responder, sport_be, dport_be);
+            store!(flow.responder, responder);
+            store!(flow.sport_be, sport_be);
+            store!(flow.dport_be, dport_be);
         }
-        flow.seen_s = cx.now_s();
+        store!(flow.seen_s, cx.now_s());
         return is_expired && !is_reply;
     }
     let flow = EdgeFlow {
@@ -92,7 +95,10 @@ pub fn is_reply(cx: Context, without_flow: bool) -> bool {
     let (ends, dport_be) = (ends::get(cx), cx.tuple.dport_be);
     let flow = flow(flow_key(hashes_to(ends, &cx.tuple.dst, dport_be)));
     (flow.filter(|flow| is_live(cx, flow))).map_or(without_flow, |flow| {
-        (flow.responder, flow.dport_be, flow.sport_be)
-            == (ends.source, ends.tuple.sport_be, dport_be)
+        (
+            load!(flow.responder),
+            load!(flow.dport_be),
+            load!(flow.sport_be),
+        ) == (ends.source, ends.tuple.sport_be, dport_be)
     })
 }

@@ -12,6 +12,7 @@ use swarm_abi::maps::Traced;
 use crate::config;
 use crate::maps::TRACED;
 use crate::scratch::{Context, Slot};
+use crate::shared::{SharedMap, load};
 
 macro_rules! reasons {
     ($($name:ident = $text:literal,)*) => {
@@ -95,8 +96,8 @@ fn notes() -> Option<&'static mut Notes> {
         return None;
     }
     TRACED
-        .get(0)
-        .filter(|traced| traced.wanted == Traced::EXPLAINED)?;
+        .shared(0)
+        .filter(|traced| load!(traced.wanted) == Traced::EXPLAINED)?;
     // A packet that interrupts a program for sockets may take its notes.
     Some(Context::look_up()?.get(Slot::Reasons))
 }

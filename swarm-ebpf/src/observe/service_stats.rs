@@ -11,8 +11,10 @@ use swarm_abi::maps::{ServiceStats, ServiceStatsKey};
 use crate::global::global;
 use crate::maps::SERVICE_STATS;
 use crate::scratch::Context;
+use crate::shared::{Shared, SharedMap, field, load, store};
 
 /// A SYN that waits for its reply.
+#[derive(Clone, Copy)]
 struct Handshake {
     of: ServiceStatsKey,
     seq: u32,
@@ -40,23 +42,24 @@ pub fn key(service: u32, [_, _, address @ ..]: [u8; 6]) -> ServiceStatsKey {
 }
 
 #[inline(always)]
-fn count(key: ServiceStatsKey, change: impl FnOnce(&mut ServiceStats)) {
-    let stats = SERVICE_STATS.get_ptr_mut(&key).or_else(|| {
+fn count(key: ServiceStatsKey, change: impl FnOnce(&Shared<ServiceStats>)) {
+    let stats = SERVICE_STATS.shared(&key).or_else(|| {
         // This fails if another CPU was faster, or if the map is full. In that case the backend has
         // no statistics.
         let _full = SERVICE_STATS.insert(&key, &ZERO, 1);
-        SERVICE_STATS.get_ptr_mut(&key)
+        SERVICE_STATS.shared(&key)
     });
     if let Some(stats) = stats {
-        // SAFETY: this CPU's own element.
-        change(unsafe { &mut *stats });
+        change(stats);
     }
 }
 
 /// Counts a packet or a socket for which there was no backend.
 #[inline(always)]
 pub fn no_backend(service: u32) {
-    count(key(service, [0; 6]), |stats| stats.no_backend += 1);
+    count(key(service, [0; 6]), |stats| {
+        field!(stats.no_backend).add(1)
+    });
 }
 
 /// Counts a socket that was pointed at a backend.
@@ -67,7 +70,7 @@ pub fn connected(service: u32, backend_be: u32) {
             service,
             backend_be,
         },
-        |stats| stats.new_flows += 1,
+        |stats| field!(stats.new_flows).add(1),
     );
 }
 
@@ -78,17 +81,17 @@ pub fn ejected(service: u32, backend_be: u32) {
         service,
         backend_be,
     };
-    count(key, |stats| stats.ejections += 1);
+    count(key, |stats| field!(stats.ejections).add(1));
 }
 
 /// Counts a packet of a client. `is_new`: its flow has just got the backend.
 #[inline(always)]
 pub fn packet(key: ServiceStatsKey, length: u32, is_new: bool, is_request: bool) {
     count(key, |stats| {
-        stats.packets += 1;
-        stats.bytes += u64::from(length);
-        stats.new_flows += u64::from(is_new);
-        stats.requests += u64::from(is_request);
+        field!(stats.packets).add(1);
+        field!(stats.bytes).add(u64::from(length));
+        field!(stats.new_flows).add(u64::from(is_new));
+        field!(stats.requests).add(u64::from(is_request));
     });
 }
 
@@ -99,12 +102,14 @@ pub fn segment(cx: Context, key: ServiceStatsKey, length: u32, is_new: bool) {
     // A repeated SYN keeps the time of the first one: the client has waited that long.
     if tcp::is_syn(cx.tcp_flags)
         && let Some(waiting) = slot(cx.seq)
-        && (is_new || waiting.seq != cx.seq)
+        && (is_new || load!(waiting.seq) != cx.seq)
     {
-        waiting.of = key;
-        waiting.seq = cx.seq;
+        store!(waiting.of.service, key.service);
+        store!(waiting.of.backend_be, key.backend_be);
+        store!(waiting.seq, cx.seq);
         // SAFETY: no arguments.
-        waiting.sent_ns = unsafe { bpf_ktime_get_ns() };
+        let now_ns = unsafe { bpf_ktime_get_ns() };
+        store!(waiting.sent_ns, now_ns);
     }
 }
 
@@ -112,22 +117,22 @@ pub fn segment(cx: Context, key: ServiceStatsKey, length: u32, is_new: bool) {
 #[global(time_handshake)]
 pub fn accepted(acked: u32) {
     let seq = acked.wrapping_sub(1);
-    let Some(waiting) = slot(seq).filter(|waiting| waiting.seq == seq) else {
+    let Some(waiting) = slot(seq).filter(|waiting| load!(waiting.seq) == seq) else {
         return;
     };
-    let sent_ns = core::mem::take(&mut waiting.sent_ns);
+    let sent_ns = field!(waiting.sent_ns).replace(0);
     if sent_ns != 0 {
-        count(waiting.of, |stats| {
-            stats.handshakes += 1;
+        count(field!(waiting.of).snapshot(), |stats| {
+            field!(stats.handshakes).add(1);
             // SAFETY: no arguments.
-            stats.handshake_ns += (unsafe { bpf_ktime_get_ns() }).saturating_sub(sent_ns);
+            let now_ns = unsafe { bpf_ktime_get_ns() };
+            field!(stats.handshake_ns).add(now_ns.saturating_sub(sent_ns));
         });
     }
 }
 
 #[inline(always)]
-fn slot(seq: u32) -> Option<&'static mut Handshake> {
-    let waiting = HANDSHAKES.get_ptr_mut(seq % SLOTS)?;
-    // SAFETY: plain data. Two CPUs that write at once spoil one sample.
-    Some(unsafe { &mut *waiting })
+fn slot(seq: u32) -> Option<&'static Shared<Handshake>> {
+    // Two CPUs that write at once spoil one sample.
+    HANDSHAKES.shared(seq % SLOTS)
 }

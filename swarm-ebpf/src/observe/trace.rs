@@ -13,12 +13,13 @@ use crate::ip;
 use crate::maps::{FRAMES, STEPS, TRACED};
 use crate::packet::{Packet, Parsed};
 use crate::scratch::{Context, Slot};
+use crate::shared::{Shared, SharedMap, load};
 use crate::socket::SockAddr;
 
 /// The trace filter, if tracing is on.
 #[inline(always)]
-pub fn wanted() -> Option<&'static Traced> {
-    TRACED.get(0).filter(|traced| traced.wanted != 0)
+pub fn wanted() -> Option<&'static Shared<Traced>> {
+    TRACED.shared(0).filter(|traced| load!(traced.wanted) != 0)
 }
 
 /// Records a packet as it arrived.
@@ -134,7 +135,9 @@ fn record(cx: Context, packet: Packet, program: u32, when: u32) {
 fn save(cx: Context, packet: Packet, program: u32, when: u32) -> bool {
     save_tuple(cx, when, |parsed| ip::parse(packet, parsed));
     let (before, now) = (&tuples(cx)[0], &tuples(cx)[when as usize % 2]);
-    wanted().is_some_and(|it| it.wanted == Traced::COPIED && it.selects(program, before, now))
+    wanted().is_some_and(|it| {
+        load!(it.wanted) == Traced::COPIED && it.snapshot().selects(program, before, now)
+    })
 }
 
 #[inline(never)]
@@ -209,6 +212,6 @@ fn copy_tuples(step: &mut Step, before: &FlowKey, after: &FlowKey) {
 #[inline(never)]
 fn is_reported(program: u32, before: &FlowKey, after: &FlowKey) -> bool {
     wanted().is_some_and(|traced| {
-        traced.wanted != Traced::COPIED && traced.selects(program, before, after)
+        load!(traced.wanted) != Traced::COPIED && traced.snapshot().selects(program, before, after)
     })
 }

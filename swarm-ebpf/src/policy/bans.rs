@@ -12,6 +12,7 @@ use swarm_abi::verdict::DropReason;
 use crate::global::global;
 use crate::maps;
 use crate::scratch::Context;
+use crate::shared::{SharedMap, field};
 
 #[btf_map(name = "bans")]
 static BANS: LpmTrie<AllowedClient, BanValue, { capacity::BANS }> = LpmTrie::new();
@@ -60,6 +61,6 @@ fn is_banned(cx: Context, client: &Addr) -> bool {
 
 #[inline(always)]
 fn word(page: u32, index: usize) -> u64 {
-    let page = BAN_FILTER.get(page);
-    page.map_or(0, |page| page.words[index % PAGE_WORDS])
+    let page = BAN_FILTER.shared(page);
+    page.map_or(0, |page| field!(page.words).at(index).get())
 }

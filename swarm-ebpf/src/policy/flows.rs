@@ -14,24 +14,27 @@ use crate::observe::edge_flows::{self, TIMEOUT_S};
 use crate::observe::ends;
 use crate::packet::Packet;
 use crate::scratch::{self, Context, Slot};
+use crate::shared::{Shared, SharedMap, load, store};
 use crate::socket::sk_lookup::Query;
 
 /// The lowest source port that Linux gives to a connection by default.
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
 #[inline(always)]
-fn live(cx: Context, key: &FlowKey) -> Option<&'static mut PolicyFlow> {
-    // SAFETY: plain data. An element that is given to another key meanwhile costs one packet.
-    let flow = unsafe { &mut *POLICY_FLOWS.get_ptr_mut(key)? };
-    let is_live = key.proto == ipproto::TCP || cx.now_s().saturating_sub(flow.seen_s) <= TIMEOUT_S;
+fn live(cx: Context, key: &FlowKey) -> Option<&'static Shared<PolicyFlow>> {
+    // An element that is given to another key meanwhile costs one packet.
+    let flow = POLICY_FLOWS.shared(key)?;
+    let is_live =
+        key.proto == ipproto::TCP || cx.now_s().saturating_sub(load!(flow.seen_s)) <= TIMEOUT_S;
     is_live.then_some(flow)
 }
 
 /// A reply refreshes its flow, as in conntrack: a stream may go one way for long.
 #[inline(always)]
-fn refresh_if(cx: Context, flow: &mut PolicyFlow, is_reply: bool) -> bool {
+fn refresh_if(cx: Context, flow: &Shared<PolicyFlow>, is_reply: bool) -> bool {
     if is_reply {
-        (flow.seen_s, ends::get(cx).is_policy_reply) = (cx.now_s(), true);
+        store!(flow.seen_s, cx.now_s());
+        ends::get(cx).is_policy_reply = true;
     }
     is_reply
 }
@@ -42,7 +45,7 @@ fn refresh_if(cx: Context, flow: &mut PolicyFlow, is_reply: bool) -> bool {
 fn note(cx: Context, key: &FlowKey, is_outgoing: bool) {
     let (seen_s, is_outgoing) = (cx.now_s(), u32::from(is_outgoing));
     match live(cx, key) {
-        Some(flow) if flow.is_outgoing == is_outgoing => flow.seen_s = seen_s,
+        Some(flow) if load!(flow.is_outgoing) == is_outgoing => store!(flow.seen_s, seen_s),
         Some(flow) if key.proto != ipproto::TCP => drop(refresh_if(cx, flow, true)),
         // A full map evicts.
         _ => drop(maps::insert_lru(
@@ -127,7 +130,7 @@ pub(super) fn is_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bo
     tuple.write_key(key, task.vni, FLOW_REPLY);
     if let Some(flow) = live(cx, key) {
         // The task may only have been the first to send since it has a policy.
-        let is_reply = flow.is_outgoing != 0 && is_datagram_reply(cx, true);
+        let is_reply = load!(flow.is_outgoing) != 0 && is_datagram_reply(cx, true);
         return refresh_if(cx, flow, is_reply);
     }
     if tuple.proto != ipproto::TCP {
@@ -159,7 +162,7 @@ pub(super) fn is_routed_reply(cx: Context, packet: Packet, task: &InterfaceValue
     }
     tuple.write_reversed_key(key, task.vni, FLOW_REPLY);
     if let Some(flow) = live(cx, key) {
-        return refresh_if(cx, flow, flow.is_outgoing == 0);
+        return refresh_if(cx, flow, load!(flow.is_outgoing) == 0);
     }
     if tuple.proto != ipproto::TCP {
         return false;

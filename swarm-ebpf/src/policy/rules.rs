@@ -19,6 +19,7 @@ use crate::maps::{self, POLICY_VERDICTS};
 use crate::observe::explain::Reason;
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::shared::{SharedMap, field};
 
 #[inline(always)]
 pub(super) fn traffic(cx: Context, policy: u32, peer: u32, port_be: u16) -> Traffic {
@@ -83,9 +84,9 @@ pub(super) fn count(cx: Context, traffic: &Traffic, rule: u32, has_addr: bool) -
     if has_addr && !is_admitted {
         key.addr = cx.tuple.dst;
     }
-    if let Some(count) = POLICY_VERDICTS.get_ptr_mut(&key) {
-        // SAFETY: plain data. Two CPUs that count at once lose a packet.
-        unsafe { (*count).packets += 1 };
+    if let Some(count) = POLICY_VERDICTS.shared(&key) {
+        // Two CPUs that count at once lose a packet.
+        field!(count.packets).add(1);
     } else {
         // A full map evicts.
         let _full = maps::insert_lru(

@@ -10,9 +10,10 @@ use aya_ebpf::helpers::{bpf_get_netns_cookie, bpf_get_socket_cookie};
 use aya_ebpf::macros::sock_ops;
 use aya_ebpf::programs::SockOpsContext;
 use core::ffi::c_void;
-use swarm_abi::maps::{Hints, SocketLbRecord};
+use swarm_abi::maps::SocketLbRecord;
 
 use crate::maps::{self, TCP_SOCKETS};
+use crate::shared::{Shared, SharedMap, field, load, store};
 use crate::socket::state;
 
 #[sock_ops]
@@ -40,32 +41,34 @@ fn socket(context: &SockOpsContext) -> *mut c_void {
     unsafe { *place.cast::<*mut c_void>() }
 }
 
-/// See [`Hints::bound_listeners`].
+/// See [`swarm_abi::maps::Hints::bound_listeners`].
 #[inline(always)]
 fn note_listener(context: &SockOpsContext) {
     // SAFETY: null, or valid while the program runs.
-    let listener = unsafe { socket(context).cast::<bpf_sock>().as_ref() };
-    if listener.is_some_and(|it| it.bound_dev_if != 0)
+    let listener = unsafe { Shared::from_ptr(socket(context).cast::<bpf_sock>()) };
+    if listener.is_some_and(|it| load!(it.bound_dev_if) != 0)
         && let Some(hints) = maps::hints()
     {
         // SAFETY: valid context.
         let cookie = (unsafe { bpf_get_netns_cookie(context.ops.cast()) }) as u32;
-        hints.bound_listeners[cookie as usize % Hints::NAMESPACES] = cookie;
+        field!(hints.bound_listeners)
+            .at(cookie as usize)
+            .set(cookie);
     }
 }
 
 #[inline(always)]
 fn insert(context: &SockOpsContext) {
     let state = state::of_socket(socket(context));
-    let Some(state) = state.filter(|state| state.backend != state.client) else {
+    let Some(state) = state.filter(|state| load!(state.backend) != load!(state.client)) else {
         return;
     };
     // Other programs may have asked for other calls.
     let flags = context.cb_flags() | BPF_SOCK_OPS_STATE_CB_FLAG;
     if context.set_cb_flags(flags as i32).is_ok() {
         let record = SocketLbRecord {
-            state: *state,
-            seen_s: state.opened_s,
+            state: state.snapshot(),
+            seen_s: load!(state.opened_s),
             port: context.local_port() as u16,
             tcp_state: BPF_TCP_SYN_SENT as u16,
         };
@@ -79,8 +82,7 @@ fn change(context: &SockOpsContext, tcp_state: u32) {
     let cookie = cookie(context);
     if tcp_state == BPF_TCP_CLOSE {
         let _of_another_program = TCP_SOCKETS.remove(&cookie);
-    } else if let Some(record) = TCP_SOCKETS.get_ptr_mut(&cookie) {
-        // SAFETY: plain data, and the socket is locked.
-        unsafe { (*record).tcp_state = tcp_state as u16 };
+    } else if let Some(record) = TCP_SOCKETS.shared(&cookie) {
+        store!(record.tcp_state, tcp_state as u16);
     }
 }

@@ -13,6 +13,7 @@ use crate::maps;
 use crate::packet::{Bytes, Packet};
 use crate::rate_limit::Sender;
 use crate::scratch::Context;
+use crate::shared::field;
 
 /// Three periods of a holder's announcements.
 const YIELD_S: u32 = 30;
@@ -45,12 +46,13 @@ fn own_mac(
     if (0..6).all(|byte| sender[byte] == held.mac[byte]) {
         return None;
     }
+    let token = field!(hints.yielded_tokens).at(family);
+    let until_s = field!(hints.yields_until_s).at(family);
     if is_announcement {
-        hints.yielded_tokens[family] = held.token;
-        hints.yields_until_s[family] = cx.now_s() + YIELD_S;
+        token.set(held.token);
+        until_s.set(cx.now_s() + YIELD_S);
     }
-    let yields =
-        hints.yielded_tokens[family] == held.token && cx.now_s() < hints.yields_until_s[family];
+    let yields = token.get() == held.token && cx.now_s() < until_s.get();
     (!yields).then_some(held.mac)
 }
 

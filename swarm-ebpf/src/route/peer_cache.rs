@@ -14,6 +14,7 @@ use crate::global::global;
 use crate::maps::{self, Records};
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::shared::{Shared, SharedMap, field};
 use crate::{config, ip};
 
 /// A reported MTU expires after ten minutes, as in Linux (`net.ipv4.route.mtu_expires`).
@@ -106,10 +107,10 @@ fn complete(cx: Context, node: &Addr, route: &mut Route) {
 
 #[global]
 fn reported_mtu(cx: Context, node: &Addr) -> u32 {
-    let reported = PATH_MTUS.get_ptr(&PeerKey { node: *node });
-    // SAFETY: plain data. Should the element be given to another node meanwhile, then that node's
+    let reported = PATH_MTUS.shared(&PeerKey { node: *node });
+    // Should the element be given to another node meanwhile, then that node's
     // limit holds for a moment.
-    let reported = reported.map(|it| unsafe { *it });
+    let reported = reported.map(Shared::snapshot);
     let current = reported.filter(|it| cx.now_s().saturating_sub(it.seen_s) < MTU_EXPIRY_S);
     current.map_or(u32::MAX, |it| it.mtu)
 }
@@ -126,7 +127,7 @@ pub fn report_mtu(cx: Context, node: &Addr, mtu: u32) {
         0,
     );
     if let Some(hints) = maps::hints().filter(|_| is_changed) {
-        hints.mtu_changes = hints.mtu_changes.wrapping_add(1);
+        field!(hints.mtu_changes).add(1);
     }
 }
 

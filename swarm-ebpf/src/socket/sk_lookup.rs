@@ -7,6 +7,7 @@ use swarm_abi::Addr;
 use swarm_abi::hdr::ipproto;
 
 use crate::ip;
+use crate::shared::{Shared, load};
 
 /// The network namespace of the program's interface or socket: `BPF_F_CURRENT_NETNS`, which is -1
 /// (linux/bpf.h).
@@ -65,7 +66,7 @@ impl Query {
         // SAFETY: a valid context; the tuple is initialised as far as said.
         let socket = unsafe { bpf_skc_lookup_tcp(context, &raw mut self.tuple, len, netns, 0) };
         // SAFETY: null, or valid until it is released.
-        let state = unsafe { socket.as_ref() }.map(|it| it.state);
+        let state = unsafe { Shared::from_ptr(socket) }.map(|it| load!(it.state));
         let result = state == Some(BPF_TCP_SYN_SENT) && visit(socket.cast());
         release(socket, result.into()) != 0
     }
@@ -103,7 +104,8 @@ fn look_up(context: *mut c_void, query: &mut Query, proto: u8, netns: u64) -> u3
         // SAFETY: a valid context; the tuple is initialised as far as said.
         let socket = unsafe { bpf_skc_lookup_tcp(context, tuple, len, netns, 0) };
         // SAFETY: null, or valid until it is released.
-        let listens = unsafe { socket.as_ref() }.is_some_and(|it| it.state == BPF_TCP_LISTEN);
+        let listens =
+            unsafe { Shared::from_ptr(socket) }.is_some_and(|it| load!(it.state) == BPF_TCP_LISTEN);
         return release(socket, if listens { LISTENER } else { FOUND });
     }
     if proto != ipproto::UDP {
@@ -112,7 +114,8 @@ fn look_up(context: *mut c_void, query: &mut Query, proto: u8, netns: u64) -> u3
     // SAFETY: as above.
     let socket = unsafe { bpf_sk_lookup_udp(context, tuple, len, netns, 0) };
     // SAFETY: null, or valid until it is released.
-    let is_bound = unsafe { socket.as_ref() }.is_some_and(|socket| socket.src_ip4 != 0);
+    let is_bound =
+        unsafe { Shared::from_ptr(socket) }.is_some_and(|socket| load!(socket.src_ip4) != 0);
     release(socket, if is_bound { BOUND } else { FOUND })
 }
 

@@ -6,6 +6,7 @@ use core::ffi::c_void;
 use core::hint::black_box;
 use swarm_abi::Addr;
 
+use crate::shared::{Shared, field, load};
 use crate::{config, ip};
 
 /// A socket address a program may rewrite.
@@ -103,20 +104,22 @@ impl SockAddr {
     }
 
     #[inline(always)]
-    pub fn socket(self) -> Option<&'static bpf_sock> {
+    pub fn socket(self) -> Option<&'static Shared<bpf_sock>> {
         // SAFETY: the kernel passes a valid context.
         let place = unsafe { &raw const (*self.context).__bindgen_anon_1 };
         // SAFETY: as above; this pointer is all that the union has, and it is null or valid while
         // the program runs.
-        unsafe { *place.cast::<Option<&bpf_sock>>() }
+        unsafe { *place.cast::<Option<&Shared<bpf_sock>>>() }
     }
 
     /// Whether the process has bound its socket to an address.
     #[inline(always)]
     pub fn has_source(self) -> bool {
         match self.socket() {
-            Some(socket) if self.is_v6 => socket.src_ip6 != [0; 4],
-            Some(socket) => socket.src_ip4 != 0,
+            Some(socket) if self.is_v6 => {
+                (0..4).any(|word| field!(socket.src_ip6).at(word).get() != 0)
+            }
+            Some(socket) => load!(socket.src_ip4) != 0,
             None => false,
         }
     }
@@ -126,8 +129,9 @@ impl SockAddr {
     #[inline(always)]
     pub fn is_open_client(self) -> bool {
         let port = u16::from_be(self.port_be());
-        self.socket()
-            .is_some_and(|socket| socket.dst_ip4 == 0 && socket.src_port != port.into())
+        self.socket().is_some_and(|socket| {
+            load!(socket.dst_ip4) == 0 && load!(socket.src_port) != port.into()
+        })
     }
 
     /// Cookie of the socket's network namespace.

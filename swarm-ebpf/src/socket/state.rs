@@ -9,8 +9,8 @@ use super::sk_lookup::Query;
 use crate::global::global;
 use crate::maps::TCP_SOCKETS;
 use crate::packet::Packet;
-use crate::scratch;
 use crate::scratch::Context;
+use crate::shared::{Shared, SharedMap, load, store};
 
 #[cfg(target_arch = "bpf")]
 mod storage {
@@ -21,24 +21,29 @@ mod storage {
     use core::ptr;
     use swarm_abi::maps::SocketLbState;
 
+    use super::Shared;
+
     #[btf_map(name = "connected")]
     static SOCKET_LB_STATE: SkStorage<SocketLbState> = SkStorage::new();
 
     /// `create`: zeros if nothing is kept yet. aya has this call for socket programs only.
     #[inline(always)]
-    pub fn get(socket: *mut c_void, create: bool) -> Option<&'static mut SocketLbState> {
+    pub fn get(socket: *mut c_void, create: bool) -> Option<&'static Shared<SocketLbState>> {
         let map = (&raw const SOCKET_LB_STATE).cast_mut().cast();
         // SAFETY: the socket of the program's context. The flag to create is 1 (linux/bpf.h).
         let state = unsafe { bpf_sk_storage_get(map, socket, ptr::null_mut(), create.into()) };
         // SAFETY: null, or plain data that lives as long as the socket.
-        unsafe { state.cast::<SocketLbState>().as_mut() }
+        unsafe { Shared::from_ptr(state.cast()) }
     }
 }
 
 /// The host has no sockets.
 #[cfg(not(target_arch = "bpf"))]
 mod storage {
-    pub fn get(_: *mut super::c_void, _: bool) -> Option<&'static mut super::SocketLbState> {
+    pub fn get(
+        _: *mut super::c_void,
+        _: bool,
+    ) -> Option<&'static super::Shared<super::SocketLbState>> {
         None
     }
 }
@@ -47,50 +52,49 @@ use self::storage::get;
 
 /// What is kept with the socket of a call. `create`: zeros if nothing is yet.
 #[inline(always)]
-pub fn of_call(sock: SockAddr, create: bool) -> Option<&'static mut SocketLbState> {
-    get(
-        core::ptr::from_ref(sock.socket()?).cast_mut().cast(),
-        create,
-    )
+pub fn of_call(sock: SockAddr, create: bool) -> Option<&'static Shared<SocketLbState>> {
+    get(sock.socket()?.as_ptr().cast(), create)
 }
 
 /// The state of the socket that has sent a packet, if it has got a backend.
 #[inline(always)]
-pub fn of_packet(packet: Packet) -> Option<&'static mut SocketLbState> {
+pub fn of_packet(packet: Packet) -> Option<&'static Shared<SocketLbState>> {
     of_socket(packet.socket())
 }
 
 /// The same for a socket, which may be null.
 #[inline(always)]
-pub fn of_socket(socket: *mut c_void) -> Option<&'static mut SocketLbState> {
+pub fn of_socket(socket: *mut c_void) -> Option<&'static Shared<SocketLbState>> {
     if socket.is_null() {
         return None;
     }
-    get(socket, false).filter(|state| state.port_be != 0 && state.is_host == 0)
+    get(socket, false).filter(|state| load!(state.port_be) != 0 && load!(state.is_host) == 0)
 }
 
 /// Records the backend to which failover has moved the connection of a packet's socket. The
 /// statistics and the agent go by that one.
 #[global(note_moved_backend)]
 pub fn note_backend(packet: Packet, backend_be: u32) {
-    let Some(state) = of_packet(packet).filter(|state| state.backend_be != backend_be) else {
+    let Some(state) = of_packet(packet).filter(|state| load!(state.backend_be) != backend_be)
+    else {
         return;
     };
-    state.backend_be = backend_be;
+    store!(state.backend_be, backend_be);
     // SAFETY: valid context.
     let cookie = unsafe { bpf_get_socket_cookie(packet.context()) };
-    if let Some(record) = TCP_SOCKETS.get_ptr_mut(&cookie) {
-        // SAFETY: plain data. The socket is open, so the element is its own.
-        unsafe { (*record).state.backend_be = backend_be };
+    if let Some(record) = TCP_SOCKETS.shared(&cookie) {
+        // The socket is open, so the element is its own.
+        store!(record.state.backend_be, backend_be);
     }
 }
 
 /// The state of a task's or a host process's socket that sends this SYN to the backend it has got.
 #[inline(always)]
-pub fn of_syn(cx: Context, packet: Packet) -> Option<&'static mut SocketLbState> {
+pub fn of_syn(cx: Context, packet: Packet) -> Option<&'static Shared<SocketLbState>> {
     let socket = Some(packet.socket()).filter(|socket| !socket.is_null())?;
-    get(socket, false)
-        .filter(|state| cx.tuple.dst == state.backend && cx.tuple.dport_be == state.port_be)
+    get(socket, false).filter(|state| {
+        cx.tuple.dst == load!(state.backend) && cx.tuple.dport_be == load!(state.port_be)
+    })
 }
 
 /// Copies the state of the socket that waits for the reply of a query, in a task's namespace or
@@ -103,8 +107,8 @@ pub fn copy_of_connecting(
     place: &mut SocketLbState,
 ) -> bool {
     query.with_connecting(packet.context(), netns_id, |socket| {
-        let state = get(socket, false).filter(|state| state.port_be != 0);
-        state.map(|state| scratch::copy(place, state)).is_some()
+        let state = get(socket, false).filter(|state| load!(state.port_be) != 0);
+        state.map(|state| state.copy_to(place)).is_some()
     })
 }
 
@@ -112,8 +116,8 @@ pub fn copy_of_connecting(
 #[global]
 pub fn has_chosen_itself(cx: Context, packet: Packet) -> bool {
     of_packet(packet).is_some_and(|state| {
-        state.backend == state.client
-            && cx.tuple.dst == state.vip
-            && cx.tuple.dport_be == state.port_be
+        load!(state.backend) == load!(state.client)
+            && cx.tuple.dst == load!(state.vip)
+            && cx.tuple.dport_be == load!(state.port_be)
     })
 }

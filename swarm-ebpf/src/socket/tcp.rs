@@ -3,6 +3,7 @@
 
 use crate::global::global;
 use crate::packet::Packet;
+use crate::shared::{Shared, field, load};
 
 #[cfg(target_arch = "bpf")]
 mod kernel {
@@ -14,29 +15,31 @@ mod kernel {
     use core::ptr;
     use swarm_abi::maps::Retransmits;
 
+    use super::Shared;
+
     #[btf_map(name = "retransmits")]
     static RETRANSMITS: SkStorage<Retransmits> = SkStorage::new();
 
     /// `None` for a socket that is not TCP's, and for a connection request or one in `TIME_WAIT`.
     #[inline(always)]
-    pub fn info(socket: *mut c_void) -> Option<&'static bpf_tcp_sock> {
+    pub fn info(socket: *mut c_void) -> Option<&'static Shared<bpf_tcp_sock>> {
         if socket.is_null() {
             return None;
         }
         // SAFETY: the socket of the program's context.
         let info = unsafe { generated::bpf_tcp_sock(socket.cast()) };
         // SAFETY: null, or valid as long as the packet.
-        unsafe { info.as_ref() }
+        unsafe { Shared::from_ptr(info) }
     }
 
     /// Zero for a socket that has had none.
     #[inline(always)]
-    pub fn retransmits(socket: *mut c_void) -> Option<&'static mut Retransmits> {
+    pub fn retransmits(socket: *mut c_void) -> Option<&'static Shared<Retransmits>> {
         let map = (&raw const RETRANSMITS).cast_mut().cast();
         // SAFETY: the socket of the program's context. The flag to create is 1 (linux/bpf.h).
         let kept = unsafe { generated::bpf_sk_storage_get(map, socket, ptr::null_mut(), 1) };
         // SAFETY: null, or plain data that lives as long as the socket.
-        unsafe { kept.cast::<Retransmits>().as_mut() }
+        unsafe { Shared::from_ptr(kept.cast()) }
     }
 }
 
@@ -47,11 +50,13 @@ mod kernel {
     use core::ffi::c_void;
     use swarm_abi::maps::Retransmits;
 
-    pub fn info(_: *mut c_void) -> Option<&'static bpf_tcp_sock> {
+    use super::Shared;
+
+    pub fn info(_: *mut c_void) -> Option<&'static Shared<bpf_tcp_sock>> {
         None
     }
 
-    pub fn retransmits(_: *mut c_void) -> Option<&'static mut Retransmits> {
+    pub fn retransmits(_: *mut c_void) -> Option<&'static Shared<Retransmits>> {
         None
     }
 }
@@ -75,8 +80,8 @@ impl TcpSocket {
         };
         Self {
             // The kernel keeps eight times the value (`struct tcp_sock`, linux/tcp.h).
-            rtt_us: info.srtt_us.div_ceil(8),
-            retransmissions: match info.total_retrans {
+            rtt_us: load!(info.srtt_us).div_ceil(8),
+            retransmissions: match load!(info.total_retrans) {
                 0 => 0,
                 _ => take_retransmissions(packet),
             },
@@ -90,14 +95,18 @@ fn take_retransmissions(packet: Packet) -> u32 {
     let Some(info) = kernel::info(socket) else {
         return 0;
     };
-    let total = info.total_retrans;
+    let total = load!(info.total_retrans);
     let Some(kept) = kernel::retransmits(socket) else {
         return 0;
     };
-    let counted = core::mem::replace(&mut kept.counted, total);
+    let counted = field!(kept.counted).replace(total);
     if counted != 0 {
         return total.saturating_sub(counted);
     }
     // The socket may be older than the map. Its present loss is all that is new then.
-    total.min(info.lost_out.wrapping_add(info.retrans_out).wrapping_add(1))
+    total.min(
+        load!(info.lost_out)
+            .wrapping_add(load!(info.retrans_out))
+            .wrapping_add(1),
+    )
 }

@@ -11,12 +11,14 @@ use crate::maps::{TCP_SOCKETS, UDP_SOCKETS};
 use crate::observe::service_stats;
 use crate::packet::Packet;
 use crate::scratch::{self, Context};
+use crate::shared::{Shared, SharedMap, load, store};
 use crate::socket::state;
 
 #[inline(always)]
-fn sender(cx: Context, packet: Packet) -> Option<&'static mut SocketLbState> {
-    state::of_packet(packet)
-        .filter(|state| cx.tuple.dst == state.backend && cx.tuple.dport_be == state.port_be)
+fn sender(cx: Context, packet: Packet) -> Option<&'static Shared<SocketLbState>> {
+    state::of_packet(packet).filter(|state| {
+        cx.tuple.dst == load!(state.backend) && cx.tuple.dport_be == load!(state.port_be)
+    })
 }
 
 /// Whether a packet goes to the backend that its socket has got.
@@ -32,8 +34,8 @@ pub fn count_packet(cx: Context, packet: Packet) {
         return;
     };
     let backend = ServiceStatsKey {
-        service: state.service,
-        backend_be: state.backend_be,
+        service: load!(state.service),
+        backend_be: load!(state.backend_be),
     };
     service_stats::segment(cx, backend, packet.len(), false);
     flow_notes::get(cx).backend = backend;
@@ -44,20 +46,20 @@ pub fn count_packet(cx: Context, packet: Packet) {
 
 /// Writes the time into the socket's record. A UDP socket gets its record here.
 #[inline(always)]
-fn note_activity(cx: Context, packet: Packet, state: &SocketLbState, port: u16) {
+fn note_activity(cx: Context, packet: Packet, state: &Shared<SocketLbState>, port: u16) {
     // SAFETY: valid context.
     let cookie = unsafe { bpf_get_socket_cookie(packet.context()) };
     let seen_s = cx.now_s();
-    if state.proto != ipproto::TCP {
+    if load!(state.proto) != ipproto::TCP {
         let Some(record) = scratch::key::<SocketLbRecord>() else {
             return;
         };
-        scratch::copy(&mut record.state, state);
+        state.copy_to(&mut record.state);
         (record.seen_s, record.port, record.tcp_state) = (seen_s, port, 0);
         // A full map evicts.
         let _full = UDP_SOCKETS.insert(&cookie, &*record, 0);
-    } else if let Some(record) = TCP_SOCKETS.get_ptr_mut(&cookie) {
-        // SAFETY: plain data. An element that is given to another socket meanwhile is as new.
-        unsafe { (*record).seen_s = seen_s };
+    } else if let Some(record) = TCP_SOCKETS.shared(&cookie) {
+        // An element that is given to another socket meanwhile is as new.
+        store!(record.seen_s, seen_s);
     }
 }

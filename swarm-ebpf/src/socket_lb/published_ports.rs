@@ -25,6 +25,7 @@ use crate::lb::{self, Search, ejections, failover};
 use crate::maps::{self, HOST_FLOWS, Side};
 use crate::observe::explain::Reason;
 use crate::observe::{counters, service_stats, trace};
+use crate::shared::{Shared, SharedMap, store};
 use crate::socket::sk_lookup::Query;
 use crate::socket::{self, SockAddr, state};
 use crate::{config, policy};
@@ -179,10 +180,14 @@ fn remember(sock: SockAddr, port: &PublishedValue, backend_be: u32) {
     if lb::has_choice(port)
         && let Some(state) = state::of_call(sock, true)
     {
-        (state.backend, state.backend_be) = (Addr::from_be32(backend_be), backend_be);
-        (state.port_be, state.slot) = (port.target_port_be, sock.port_be());
-        (state.service, state.opened_s) = (port.service, socket::now_s());
-        (state.has_sent, state.is_host) = (0, 1);
+        store!(state.backend, Addr::from_be32(backend_be));
+        store!(state.backend_be, backend_be);
+        store!(state.port_be, port.target_port_be);
+        store!(state.slot, sock.port_be());
+        store!(state.service, port.service);
+        store!(state.opened_s, socket::now_s());
+        store!(state.has_sent, 0);
+        store!(state.is_host, 1);
     }
 }
 
@@ -196,10 +201,9 @@ pub fn from_backend(sock: SockAddr, program: Program) {
         proto: sock.proto(),
         pad: [0; 5],
     };
-    // SAFETY: plain data; the element lives as long as the map.
-    let copy = |entry: *const HostFlowValue| unsafe { *entry };
-    let verdict = match maps::read(|| HOST_FLOWS.get_ptr(&key), copy) {
-        Some((_, original)) => {
+
+    let verdict = match maps::read(|| HOST_FLOWS.shared(&key), Shared::snapshot) {
+        Some(original) => {
             sock.set(original.addr, original.port_be);
             Verdict::HostRewrite
         }

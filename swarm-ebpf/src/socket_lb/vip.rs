@@ -21,13 +21,15 @@ use crate::ip;
 use crate::lb::{self, Search, ejections, failover};
 use crate::maps::Side;
 use crate::observe::{counters, service_stats, trace};
+use crate::shared::{Shared, field, load, store};
 use crate::socket::{self, SockAddr, state};
 
 /// Whether the socket's address is one that stands for a VIP.
 #[inline(always)]
-fn is_backend(sock: SockAddr, state: &SocketLbState) -> bool {
+fn is_backend(sock: SockAddr, state: &Shared<SocketLbState>) -> bool {
     let addr = sock.addr();
-    state.port_be == sock.port_be() && (state.backend == addr || state.former == addr)
+    load!(state.port_be) == sock.port_be()
+        && (load!(state.backend) == addr || load!(state.former) == addr)
 }
 
 /// The service whose VIP a socket names, and the task's place on its network.
@@ -65,7 +67,7 @@ pub fn to_backend(sock: SockAddr, program: Program) {
     if let Some(state) = state::of_call(sock, false)
         && (sock.proto() == ipproto::TCP || is_backend(sock, state))
     {
-        state.port_be = 0;
+        store!(state.port_be, 0);
     }
     let is_translated = if is_datagram {
         sock.proto() == ipproto::UDP && sock.is_open_client()
@@ -85,9 +87,10 @@ pub fn to_backend(sock: SockAddr, program: Program) {
     let Some(state) = state::of_call(sock, true) else {
         return;
     };
-    if !is_datagram || state.vip.is_none() {
-        (state.vip, state.port_be) = (sock.addr(), sock.port_be());
-    } else if state.vip != sock.addr() || state.port_be != sock.port_be() {
+    if !is_datagram || load!(state.vip).is_none() {
+        store!(state.vip, sock.addr());
+        store!(state.port_be, sock.port_be());
+    } else if load!(state.vip) != sock.addr() || load!(state.port_be) != sock.port_be() {
         return;
     }
     let backend_be = if is_datagram {
@@ -97,7 +100,7 @@ pub fn to_backend(sock: SockAddr, program: Program) {
     };
     if backend_be == 0 {
         if !is_datagram {
-            state.port_be = 0;
+            store!(state.port_be, 0);
         }
         return;
     }
@@ -105,13 +108,20 @@ pub fn to_backend(sock: SockAddr, program: Program) {
         Addr::from_be32(backend_be),
         backend_be == ip::name(&network.client),
     );
-    if !is_datagram || backend_be != state.backend_be {
-        (state.former, state.backend, state.backend_be) = (state.backend, backend, backend_be);
-        (state.vni, state.client) = (network.vni, network.client);
-        (state.service, state.proto) = (service.service, sock.proto());
-        (state.opened_s, state.is_replied, state.has_sent) = (socket::now_s(), 0, 0);
-        if !state.vip.is_v4() && !use_ipv6(side, state) {
-            (state.port_be, state.backend_be) = (0, 0);
+    if !is_datagram || backend_be != load!(state.backend_be) {
+        store!(state.former, load!(state.backend));
+        store!(state.backend, backend);
+        store!(state.backend_be, backend_be);
+        store!(state.vni, network.vni);
+        store!(state.client, network.client);
+        store!(state.service, service.service);
+        store!(state.proto, sock.proto());
+        store!(state.opened_s, socket::now_s());
+        store!(state.is_replied, 0);
+        store!(state.has_sent, 0);
+        if !load!(state.vip).is_v4() && !use_ipv6(side, state) {
+            store!(state.port_be, 0);
+            store!(state.backend_be, 0);
             return;
         }
         if !is_itself {
@@ -119,13 +129,13 @@ pub fn to_backend(sock: SockAddr, program: Program) {
         }
     }
     if !is_itself {
-        sock.set(state.backend, state.port_be);
+        sock.set(load!(state.backend), load!(state.port_be));
         counters::verdict(program, Verdict::Shortcut, 0);
         trace::socket(
             sock,
             program,
-            state.client,
-            (state.vip, state.port_be),
+            load!(state.client),
+            (load!(state.vip), load!(state.port_be)),
             Verdict::Shortcut,
         );
     }
@@ -134,17 +144,20 @@ pub fn to_backend(sock: SockAddr, program: Program) {
 /// Replaces the IPv4 addresses of backend and client by their others. Returns `false` if one has
 /// none.
 #[inline(always)]
-fn use_ipv6(side: Side, state: &mut SocketLbState) -> bool {
-    other_address(side, state.vni, &mut state.backend)
-        && other_address(side, state.vni, &mut state.client)
+fn use_ipv6(side: Side, state: &Shared<SocketLbState>) -> bool {
+    other_address(side, load!(state.vni), field!(state.backend))
+        && other_address(side, load!(state.vni), field!(state.client))
 }
 
 #[global]
-fn other_address(side: Side, vni: u32, addr: &mut Addr) -> bool {
-    let endpoint = side.endpoint(&EndpointKey { vni, addr: *addr });
+fn other_address(side: Side, vni: u32, addr: &Shared<Addr>) -> bool {
+    let endpoint = side.endpoint(&EndpointKey {
+        vni,
+        addr: addr.get(),
+    });
     endpoint.is_some_and(|endpoint| {
-        *addr = endpoint.other;
-        !addr.is_none()
+        addr.set(endpoint.other);
+        !endpoint.other.is_none()
     })
 }
 
@@ -164,9 +177,19 @@ fn hash(service: &ServiceValue, client: &SocketLbValue) -> u32 {
 
 /// Returns the IPv4 address of a backend that is not ejected, network byte order, or 0.
 #[global(backend_for_connection)]
-fn for_connection(side: Side, state: &SocketLbState, service: &ServiceValue, hash: u32) -> u32 {
+fn for_connection(
+    side: Side,
+    state: &Shared<SocketLbState>,
+    service: &ServiceValue,
+    hash: u32,
+) -> u32 {
     let mut search = Search::on(side);
-    search.for_vip(service, hash, state.port_be, !state.vip.is_v4());
+    search.for_vip(
+        service,
+        hash,
+        load!(state.port_be),
+        !load!(state.vip).is_v4(),
+    );
     ejections::begin(&mut search);
     failover::pick(&mut search).map_or(0, |()| search.backend_be)
 }
@@ -174,14 +197,17 @@ fn for_connection(side: Side, state: &SocketLbState, service: &ServiceValue, has
 /// The same for a datagram. A socket keeps its backend as long as that one is in the service's
 /// table.
 #[global(backend_for_datagram)]
-fn for_datagram(side: Side, state: &mut SocketLbState, service: u32, hash: u32) -> u32 {
+fn for_datagram(side: Side, state: &Shared<SocketLbState>, service: u32, hash: u32) -> u32 {
     let in_slot = |slot: u16| lb::backend_in(side, service, slot.into());
-    if in_slot(state.slot).is_none_or(|(number, _)| number != state.number) {
-        let found = slot_of(side, service, state.number);
-        state.slot = found.unwrap_or_else(|| maglev_slot(hash) as u16);
+    if in_slot(load!(state.slot)).is_none_or(|(number, _)| number != load!(state.number)) {
+        let found = slot_of(side, service, load!(state.number));
+        store!(
+            state.slot,
+            found.unwrap_or_else(|| maglev_slot(hash) as u16)
+        );
     }
-    in_slot(state.slot).map_or(0, |(number, backend)| {
-        state.number = number;
+    in_slot(load!(state.slot)).map_or(0, |(number, backend)| {
+        store!(state.number, number);
         ip::name(&backend.addr)
     })
 }
@@ -200,7 +226,7 @@ pub fn restore_vip(sock: SockAddr) {
     if let Some(state) = state::of_call(sock, false)
         && is_backend(sock, state)
     {
-        state.is_replied = 1;
-        sock.set(state.vip, sock.port_be());
+        store!(state.is_replied, 1);
+        sock.set(load!(state.vip), sock.port_be());
     }
 }

@@ -26,6 +26,7 @@ use crate::maps::Endpoint;
 use crate::packet::Packet;
 use crate::rate_limit::{self, Sender};
 use crate::scratch::Context;
+use crate::shared::Shared;
 use crate::{config, lb, maps, policy};
 
 /// Whether a client's packet belongs to a connection that has a task already.
@@ -37,7 +38,7 @@ pub fn is_mid_connection(cx: Context) -> bool {
 /// Whether the flow of a client's segment may be another connection's. That one may have ended while
 /// the address was elsewhere, or an off-path sender may have opened it.
 #[inline(always)]
-pub fn may_be_another_connection(cx: Context, flow: &Flow) -> bool {
+pub fn may_be_another_connection(cx: Context, flow: &Shared<Flow>) -> bool {
     // The node's own address never moves.
     is_mid_connection(cx) && cx.tuple.dst != config::node_addr() && !is_certain(cx, flow)
 }
@@ -63,8 +64,8 @@ pub(super) fn find(cx: Context) -> bool {
 
 /// Whether a flow is that of the packet's connection.
 #[inline(always)]
-fn is_certain(cx: Context, flow: &Flow) -> bool {
-    tcp_window::is_of_flow(flow, cx.tcp_flags, cx.seq, cx.acked)
+fn is_certain(cx: Context, flow: &Shared<Flow>) -> bool {
+    tcp_window::is_of_flow(&flow.snapshot(), cx.tcp_flags, cx.seq, cx.acked)
 }
 
 /// Sends the first probe for a client's packet without a certain flow. `None` if no other node can

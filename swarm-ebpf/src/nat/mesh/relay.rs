@@ -31,6 +31,7 @@ use crate::observe::service_stats;
 use crate::packet::Bytes;
 use crate::route::{Route, ipsec};
 use crate::scratch::{self, Context};
+use crate::shared::{Shared, field, load, store};
 use crate::{config, ip, policy, rate_limit};
 
 /// The record of a backend.
@@ -106,13 +107,14 @@ impl Relayed {
 #[inline(always)]
 pub fn relay(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
     let flow = conntrack::found(cx);
-    if cx.fragment || flow.as_ref().is_some_and(|flow| !flow.is_forwarded()) {
+    if cx.fragment || flow.is_some_and(|flow| !flow.is_forwarded()) {
         return None;
     }
     let (is_new, mut relayed) = match flow {
         Some(flow) if cx.tcp_flags & tcp::SYN == 0 => (false, follow(cx, hook, port, flow)?),
         Some(flow)
-            if flow.is_established() || !tcp_state::is_reopened(flow.state, cx.tcp_flags, true) =>
+            if flow.is_established()
+                || !tcp_state::is_reopened(load!(flow.state), cx.tcp_flags, true) =>
         {
             return None;
         }
@@ -139,24 +141,27 @@ pub fn relay(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
 /// The stamp of a flow whose client passes the checks now. Flows outlive an upgrade that counts the
 /// flips from zero again.
 #[inline(always)]
-fn checked(cx: Context, flow: &Flow) -> u32 {
-    flow.checked(cx.flips().wrapping_add(LAYOUT_HASH as u32), cx.now_s())
+fn checked(cx: Context, flow: &Shared<Flow>) -> u32 {
+    flow.snapshot()
+        .checked(cx.flips().wrapping_add(LAYOUT_HASH as u32), cx.now_s())
 }
 
 #[inline(always)]
-fn follow(cx: Context, hook: impl Hook, port: &Port, flow: &mut Flow) -> Option<Relayed> {
-    if port.has_checks && flow.stamp != checked(cx, flow) {
-        admits(cx, port).then(|| flow.stamp = checked(cx, flow))?;
+fn follow(cx: Context, hook: impl Hook, port: &Port, flow: &Shared<Flow>) -> Option<Relayed> {
+    if port.has_checks && load!(flow.stamp) != checked(cx, flow) {
+        admits(cx, port).then(|| store!(flow.stamp, checked(cx, flow)))?;
     }
     let (backend, outer_sport_be) = (
-        backend(cx, hook, flow.backend_be, false)?,
-        flow.outer_sport_be,
+        backend(cx, hook, load!(flow.backend_be), false)?,
+        load!(flow.outer_sport_be),
     );
     if backend.is_draining && cx.tuple.proto == ipproto::UDP {
         return None;
     }
-    if track::is_mid_flow(cx, flow) && tcp_window::continues(flow, cx.tcp_flags, cx.seq, cx.acked) {
-        flow.touch(flow.state, cx.now_s());
+    if track::is_mid_flow(cx, flow)
+        && tcp_window::continues(&flow.snapshot(), cx.tcp_flags, cx.seq, cx.acked)
+    {
+        field!(flow.seen_s).update(cx.now_s());
         track::acknowledge(cx, flow, false);
     } else if probe::may_be_another_connection(cx, flow) || !track::update(cx, false) {
         return None;

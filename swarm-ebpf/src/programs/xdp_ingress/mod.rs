@@ -20,6 +20,7 @@ use crate::global::global;
 use crate::maps;
 use crate::observe::{counters, trace};
 use crate::scratch::Context;
+use crate::shared::load;
 
 const PROGRAM: Program = Program::XdpUnderlayIngress;
 
@@ -35,7 +36,7 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
     let length = frame.len();
     if cx.is_traced() {
         // While tracing, all packets go through the tc program, unless the filter names this one.
-        if trace::wanted().is_none_or(|traced| traced.programs >> PROGRAM.index() & 1 == 0) {
+        if trace::wanted().is_none_or(|traced| load!(traced.programs) >> PROGRAM.index() & 1 == 0) {
             counters::verdict(PROGRAM, Verdict::Pass, length);
             return XDP_PASS;
         }
