@@ -12,6 +12,9 @@ use swarm_abi::conntrack::table::Kind;
 use swarm_abi::verdict::{DropReason, Verdict};
 pub use swarm_ebpf_macros::global;
 
+/// The size of the stack (`MAX_BPF_STACK`, linux/filter.h).
+const STACK_BYTES: usize = 512;
+
 /// What has become of a packet.
 pub type Outcome = Result<Verdict, DropReason>;
 
@@ -105,10 +108,16 @@ impl<T> Argument for &mut T {
     fn from_raw(raw: *mut T) -> Option<Self> {
         // SAFETY: the caller's reference.
         let place = unsafe { raw.as_mut() }?;
-        // If a function only writes, LLVM removes the caller's initialisation, without which Linux
-        // 6.1 refuses the call.
-        // SAFETY: as above; no argument is empty.
-        unsafe { raw.cast::<mem::MaybeUninit<u8>>().read_volatile() };
+        // If a function only writes, LLVM removes the caller's initialisation of a value on the stack,
+        // without which Linux 6.1 refuses the call.
+        if size_of::<T>() <= STACK_BYTES {
+            // SAFETY: a reference; no argument is empty.
+            unsafe {
+                core::ptr::from_ref(place)
+                    .cast::<mem::MaybeUninit<u8>>()
+                    .read_volatile()
+            };
+        }
         Some(place)
     }
 }

@@ -26,7 +26,7 @@ const MARK: u32 = 0x5358_0000;
 
 /// Whether a task's packet is for a group, or for all of its subnet.
 #[inline(always)]
-pub fn is_for_group(cx: Context, sender: &InterfaceValue) -> bool {
+pub fn is_for_group(cx: &Context, sender: &InterfaceValue) -> bool {
     let dst = &cx.tuple.dst;
     let is_broadcast =
         !cx.is_v6 && ip::name(dst) == ip::name(&sender.addr) | !ip::name(&sender.netmask);
@@ -44,7 +44,7 @@ fn is_for_all(dst: &Addr) -> bool {
 
 /// Handles such a packet, or its copy for a further node.
 #[global(multicast_from_task)]
-pub fn from_task(cx: Context, packet: Packet, sender: &InterfaceValue) -> Outcome {
+pub fn from_task(cx: &mut Context, packet: Packet, sender: &InterfaceValue) -> Outcome {
     let (vni, ifindex) = (sender.vni, packet.ifindex());
     policy::check_multicast(vni, sender.flags)?;
     let position = if packet.mark() & 0xffff_0000 == MARK {
@@ -64,7 +64,8 @@ pub fn from_task(cx: Context, packet: Packet, sender: &InterfaceValue) -> Outcom
     }
     if position == 0 {
         if !policy::is_isolated(sender) {
-            rate_limit::admits_multicast(cx, ifindex, to_local(cx, packet, vni)?);
+            let copies = to_local(cx, packet, vni)?;
+            rate_limit::admits_multicast(cx, ifindex, copies);
         }
         if sender.flags & HOST_ROUTED != 0
             && let Some(host) = maps::gateway_endpoint(cx)
@@ -96,7 +97,7 @@ pub fn from_task(cx: Context, packet: Packet, sender: &InterfaceValue) -> Outcom
 /// Copies a frame of the host for a group to the local network whose gateway is its source. Returns
 /// `false` if it is another frame.
 #[inline(always)]
-pub fn from_host(cx: Context, packet: Packet) -> bool {
+pub fn from_host(cx: &mut Context, packet: Packet) -> bool {
     // The lowest bit of the first byte marks a group (IEEE 802).
     packet.load::<[u8; 6]>(0).is_ok_and(|mac| mac[0] & 1 != 0)
         && maps::source(cx, packet.ifindex(), &cx.tuple.src)
@@ -105,7 +106,7 @@ pub fn from_host(cx: Context, packet: Packet) -> bool {
 
 /// Sends a copy to each endpoint of a network on this node. Returns how many there are.
 #[global(multicast_to_local)]
-pub fn to_local(cx: Context, packet: Packet, vni: u32) -> Result<u32, DropReason> {
+pub fn to_local(cx: &mut Context, packet: Packet, vni: u32) -> Result<u32, DropReason> {
     let header = EthHdr {
         dst: mac::of_group(&cx.tuple.dst),
         src: cx.src_mac,
@@ -118,9 +119,9 @@ pub fn to_local(cx: Context, packet: Packet, vni: u32) -> Result<u32, DropReason
 
 /// Returns `false` at the end of the list.
 #[global]
-fn copy_to_member(cx: Context, packet: Packet, vni: u32, position: u32) -> bool {
-    cx.other().tuple.src = Addr::NONE;
-    let Some(name) = maps::member(cx, vni, &cx.other().tuple.src, position) else {
+fn copy_to_member(cx: &mut Context, packet: Packet, vni: u32, position: u32) -> bool {
+    cx.other.tuple.src = Addr::NONE;
+    let Some(name) = maps::member(cx, vni, &cx.other.tuple.src, position) else {
         return false;
     };
     if let Some(member) = maps::endpoint(cx, vni, name)

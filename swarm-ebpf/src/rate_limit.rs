@@ -10,7 +10,7 @@ use swarm_abi::verdict::DropReason;
 
 use crate::config;
 use crate::global::global;
-use crate::scratch::Context;
+use crate::scratch::{self, Context};
 
 /// Replies to one address in a second.
 const REPLIES_PER_ADDRESS: u32 = 1_000;
@@ -55,17 +55,11 @@ pub enum Sender {
     Client,
 }
 
-/// What was counted in one second.
-struct Bucket {
-    second: u32,
-    used: u32,
-}
-
-type Buckets = [Bucket; (MULTICAST + SENDERS) as usize];
+const _: () = assert!((MULTICAST + SENDERS) as usize <= scratch::BUCKETS);
 
 /// Counts a reply, unless there were too many in this second.
 #[inline(always)]
-pub fn check_reply(cx: Context, sender: Sender, addr: &Addr) -> Result<(), DropReason> {
+pub fn check_reply(cx: &Context, sender: Sender, addr: &Addr) -> Result<(), DropReason> {
     if !rate_limit_reply(cx, addr, sender == Sender::Client) {
         return Err(DropReason::Suppressed);
     }
@@ -75,18 +69,18 @@ pub fn check_reply(cx: Context, sender: Sender, addr: &Addr) -> Result<(), DropR
 /// Whether a new flow to another node is tracked. Without an entry, its packets still go to the
 /// backend that their hash stands for, so a flood takes no room from those that began before.
 #[inline(always)]
-pub fn admits_remote_flow(cx: Context) -> bool {
+pub fn admits_remote_flow(cx: &Context) -> bool {
     rate_limit_flow(cx, false)
 }
 
 /// Whether a flow is tracked that the node's own network stack gets.
 #[inline(always)]
-pub fn admits_host_flow(cx: Context) -> bool {
+pub fn admits_host_flow(cx: &Context) -> bool {
     rate_limit_flow(cx, true)
 }
 
 #[global]
-fn rate_limit_flow(cx: Context, is_host: bool) -> bool {
+fn rate_limit_flow(cx: &Context, is_host: bool) -> bool {
     let (index, limit) = if is_host {
         (HOST_FLOWS, HOST_FLOWS_LIMIT)
     } else {
@@ -97,20 +91,20 @@ fn rate_limit_flow(cx: Context, is_host: bool) -> bool {
 
 /// Counts copies of a task's multicast, unless there were too many in this second.
 #[global]
-pub fn admits_multicast(cx: Context, ifindex: u32, copies: u32) -> bool {
+pub fn admits_multicast(cx: &Context, ifindex: u32, copies: u32) -> bool {
     consume(cx, MULTICAST + ifindex % SENDERS, copies, MULTICAST_COPIES)
 }
 
 /// Counts a further probe for a connection, unless there were too many in this second. Otherwise
 /// each packet of a flood would visit all nodes.
 #[inline(always)]
-pub fn admits_probe(cx: Context, service: u32, bytes: u32) -> bool {
+pub fn admits_probe(cx: &Context, service: u32, bytes: u32) -> bool {
     let (index, cost) = (PROBES + service % SERVICES, 1 + bytes / PROBE_BYTES);
     consume(cx, index, cost, PROBES_LIMIT)
 }
 
 #[global]
-fn rate_limit_reply(cx: Context, addr: &Addr, is_client: bool) -> bool {
+fn rate_limit_reply(cx: &Context, addr: &Addr, is_client: bool) -> bool {
     const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
     let index = addr.fold().wrapping_mul(GOLDEN) >> (32 - BUCKETS.ilog2());
     consume(cx, index, 1, REPLIES_PER_ADDRESS)
@@ -118,19 +112,18 @@ fn rate_limit_reply(cx: Context, addr: &Addr, is_client: bool) -> bool {
 }
 
 #[inline(always)]
-fn consume(cx: Context, index: u32, cost: u32, limit: u32) -> bool {
+fn consume(cx: &Context, index: u32, cost: u32, limit: u32) -> bool {
     // Without `black_box` the compiler removes the check that the verifier needs.
     let index = core::hint::black_box(index as usize);
-    let (Some(bucket), second) = (cx.rate_limits::<Buckets>().get_mut(index), cx.now_s()) else {
+    let (Some(bucket), second) = (cx.rate_limits.get(index), cx.now_s()) else {
         return false;
     };
-    if bucket.second != second {
-        bucket.second = second;
-        bucket.used = 0;
+    if bucket.second.replace(second) != second {
+        bucket.used.set(0);
     }
-    if bucket.used >= limit {
+    if bucket.used.get() >= limit {
         return false;
     }
-    bucket.used += cost;
+    bucket.used.set(bucket.used.get() + cost);
     true
 }

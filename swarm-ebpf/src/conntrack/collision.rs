@@ -2,11 +2,10 @@
 
 use swarm_abi::conntrack::table::Way;
 use swarm_abi::conntrack::timeout;
-use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::Flow;
 
-use super::ct_scratch::{found, scratch};
+use super::ct_scratch::found;
 use super::{Kind, table, track};
 use crate::global::global;
 use crate::packet::Packet;
@@ -17,72 +16,71 @@ use crate::{config, maps};
 /// Ends the flow that was found, because a new one takes its key. Its connection is closing, or it
 /// gets another backend. A UDP flow remains for the replies that its backend still owes.
 #[inline(always)]
-pub fn remove_previous(cx: Context) {
-    if scratch(cx).found.way.is_live() {
+pub fn remove_previous(cx: &mut Context) {
+    if cx.ct.found.way.is_live() {
         supersede(cx);
     }
 }
 
 #[global(supersede_flow)]
-fn supersede(cx: Context) {
-    let place = &mut scratch(cx).found;
-    if place.way.is_established() {
+fn supersede(cx: &mut Context) {
+    if cx.ct.found.way.is_established() {
         track::close(cx);
     }
     if found(cx).is_some_and(|flow| load!(flow.proto) == ipproto::UDP && !flow.is_forwarded()) {
-        place.change(place.way.superseded());
+        cx.ct.found.change(cx.ct.found.way.superseded());
     } else {
-        table::remove(place);
+        table::remove(&mut cx.ct.found);
     }
-    place.way = Way::FREE;
+    cx.ct.found.way = Way::FREE;
 }
 
 /// Removes the flow that was found, and releases its quota.
 #[global(remove_flow)]
-pub fn remove(cx: Context) {
-    if scratch(cx).found.way.is_established() {
+pub fn remove(cx: &mut Context) {
+    if cx.ct.found.way.is_established() {
         track::close(cx);
     }
-    table::remove(&mut scratch(cx).found);
+    table::remove(&mut cx.ct.found);
 }
 
 /// Removes the flow with the key in `this`.
 #[inline(always)]
-pub fn forget(cx: Context, kind: Kind) {
-    let scratch = scratch(cx);
-    table::find(&scratch.this.key, kind, &mut scratch.found);
+pub fn forget(cx: &mut Context, kind: Kind) {
+    table::find(&cx.ct.this.key, kind, &mut cx.ct.found);
     remove_previous(cx);
 }
 
 /// The flow whose replies have the 5-tuple that those of the new flow would have.
 #[inline(always)]
-pub fn rival(cx: Context, kind: Kind) -> Option<&'static Shared<Flow>> {
-    find_rival(cx, kind).then(|| scratch(cx).rival.flow())?
+pub fn rival(cx: &mut Context, kind: Kind) -> Option<&'static Shared<Flow>> {
+    find_rival(cx, kind).then(|| cx.ct.rival.flow())?
 }
 
 #[global]
-fn find_rival(cx: Context, kind: Kind) -> bool {
-    let scratch = scratch(cx);
-    scratch.write_reply_key();
-    table::find(&scratch.other.key, kind, &mut scratch.rival)
+fn find_rival(cx: &mut Context, kind: Kind) -> bool {
+    cx.ct.write_reply_key();
+    table::find(&cx.ct.other.key, kind, &mut cx.ct.rival)
 }
 
 /// Frees the reply key of the new flow. Returns `false` if another flow still uses it. `now_s` is
 /// the time at which that flow's idle time is measured.
 #[global]
-pub fn free_reply_key(cx: Context, kind: Kind, now_s: u32) -> bool {
-    let scratch = scratch(cx);
+pub fn free_reply_key(cx: &mut Context, kind: Kind, now_s: u32) -> bool {
     rival(cx, kind).is_none_or(|rival| {
-        let is_unused = !scratch.rival.way.is_established()
+        let is_unused = !cx.ct.rival.way.is_established()
             && timeout::is_port_reusable(&rival.snapshot(), now_s);
-        (is_unused || rival.has_key(&scratch.this.key)) && table::remove(&mut scratch.rival)
+        (is_unused || rival.has_key(&cx.ct.this.key)) && table::remove(&mut cx.ct.rival)
     })
 }
 
-/// Whether a socket of the node's own processes would receive this packet.
+/// Whether a socket of the node's own processes would receive the packet.
 #[global]
-pub fn has_host_socket(cx: Context, packet: Packet, tuple: &FiveTuple) -> bool {
-    let query = (scratch(cx).query).set([&tuple.src, &tuple.dst], (tuple.sport_be, tuple.dport_be));
+pub fn has_host_socket(cx: &mut Context, packet: Packet) -> bool {
+    let tuple = &cx.parsed.tuple;
+    let query = cx
+        .query
+        .set([&tuple.src, &tuple.dst], (tuple.sport_be, tuple.dport_be));
     query.is_received(packet.context(), tuple.proto)
 }
 
@@ -90,16 +88,14 @@ pub fn has_host_socket(cx: Context, packet: Packet, tuple: &FiveTuple) -> bool {
 /// something else: a published one, whose clients would reach the task instead (if
 /// `spares_published`), the data path's, or that of one of the node's own processes.
 #[global]
-pub fn is_host_port(cx: Context, packet: Packet, spares_published: bool) -> bool {
-    let scratch = scratch(cx);
-    let (proto, value) = (scratch.this.key.proto, &scratch.this.value);
+pub fn is_host_port(cx: &mut Context, packet: Packet, spares_published: bool) -> bool {
+    let (proto, value) = (cx.ct.this.key.proto, &cx.ct.this.value);
     if value.sport_be == config::data_path_port_be()
         || (spares_published && maps::is_published(cx, proto, value.sport_be))
     {
         return true;
     }
-    scratch
-        .query
+    cx.query
         .set([&value.dst, &value.src], (value.dport_be, value.sport_be))
         .is_received(packet.context(), proto)
 }

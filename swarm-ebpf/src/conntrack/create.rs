@@ -1,14 +1,13 @@
 //! Creates a flow, and allocates a source port for it if it needs one. The last lookup must have
 //! been for its key.
 
-use swarm_abi::Addr;
 use swarm_abi::conntrack::table::Way;
 use swarm_abi::conntrack::tcp_state;
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{FLOW_DSR, FLOW_SYN_DATA, Flow};
 use swarm_abi::verdict::DropReason;
 
-use super::ct_scratch::{found, scratch};
+use super::ct_scratch::found;
 use super::{Kind, collision, fragments, snat_ports, snat_preferred, table};
 use crate::global::global;
 use crate::observe::explain::Reason;
@@ -26,13 +25,13 @@ const ATTEMPTS_BEFORE_EVICTION: u32 = 24;
 /// Creates the flow in `this`. It gets another source port if its replies could not be told apart
 /// from those of an existing flow.
 #[global(create_flow)]
-pub fn create(cx: Context, packet: Packet, kind: Kind) -> Result<(), DropReason> {
+pub fn create(cx: &mut Context, packet: Packet, kind: Kind) -> Result<(), DropReason> {
     collision::remove_previous(cx);
     let has_port = kind != Kind::Nat || snat_preferred::prepare(cx, packet);
     // Linux 6.1 follows a counter on the stack only if it has 64 bits.
     for attempt in 0..ATTEMPTS {
         if try_port(cx, packet, kind, attempt as u32, has_port) {
-            Reason::Opened.note_with(u16::from_be(scratch(cx).this.value.sport_be).into(), 0);
+            Reason::Opened.note_with(u16::from_be(cx.ct.this.value.sport_be).into(), 0);
             if cx.fragment {
                 fragments::store_first(cx, kind);
             }
@@ -44,13 +43,14 @@ pub fn create(cx: Context, packet: Packet, kind: Kind) -> Result<(), DropReason>
 
 /// Makes one attempt. `has_port`: the first one keeps the port that the flow has.
 #[global]
-fn try_port(cx: Context, packet: Packet, kind: Kind, attempt: u32, has_port: bool) -> bool {
+fn try_port(cx: &mut Context, packet: Packet, kind: Kind, attempt: u32, has_port: bool) -> bool {
     let spares_others = attempt < ATTEMPTS_BEFORE_EVICTION;
     if attempt > 0 || !has_port {
-        if ipproto::is_portless(scratch(cx).this.key.proto) {
+        if ipproto::is_portless(cx.ct.this.key.proto) {
             return false;
         }
-        scratch(cx).set_source_port(snat_ports::candidate(cx, attempt, kind == Kind::Nat));
+        let port_be = snat_ports::candidate(cx, attempt, kind == Kind::Nat);
+        cx.ct.set_source_port(port_be);
         if kind == Kind::Nat && collision::is_host_port(cx, packet, spares_others) {
             return false;
         }
@@ -61,41 +61,39 @@ fn try_port(cx: Context, packet: Packet, kind: Kind, attempt: u32, has_port: boo
 
 /// Inserts the flow in `this`, whose reply key is in `other`.
 #[global(insert_translated)]
-fn insert(cx: Context, kind: Kind) -> bool {
-    let scratch = scratch(cx);
+fn insert(cx: &mut Context, kind: Kind) -> bool {
     let Some(flow) = begin(cx, kind, 0) else {
         return false;
     };
-    flow.translate(&scratch.this.value);
-    store!(flow.backend_be, scratch.this.value.backend_be());
+    flow.translate(&cx.ct.this.value);
+    store!(flow.backend_be, cx.ct.this.value.backend_be());
     store!(flow.stamp, cx.now_s());
-    if !table::claim_reply(&scratch.other.key, kind, scratch.found.slot) {
-        table::abandon(scratch.found.slot);
-        scratch.found.way = Way::FREE;
+    if !table::claim_reply(&cx.ct.other.key, kind, cx.ct.found.slot) {
+        table::abandon(cx.ct.found.slot);
+        cx.ct.found.way = Way::FREE;
         return false;
     }
-    table::publish(&scratch.found);
+    table::publish(&cx.ct.found);
     true
 }
 
 /// Creates a flow with the key in `this` that is forwarded to a backend on another node. `state`:
 /// what is known of it besides this packet.
 #[global]
-pub fn create_forwarded(cx: Context, backend_be: u32, state: u8, outer_sport_be: u16) {
+pub fn create_forwarded(cx: &mut Context, backend_be: u32, state: u8, outer_sport_be: u16) {
     collision::remove_previous(cx);
     if let Some(flow) = begin(cx, Kind::Port, state) {
         store!(flow.backend_be, backend_be);
         store!(flow.outer_sport_be, outer_sport_be);
-        table::publish(&scratch(cx).found);
+        table::publish(&cx.ct.found);
         Reason::Opened.note_with(u16::from_be(cx.tuple.sport_be).into(), 0);
     }
 }
 
 /// Claims a slot, and writes what the first packet says about its flow.
 #[inline(always)]
-fn begin(cx: Context, kind: Kind, state: u8) -> Option<&'static Shared<Flow>> {
-    let scratch = scratch(cx);
-    table::claim(cx, &scratch.this.key, kind, &mut scratch.found);
+fn begin(cx: &mut Context, kind: Kind, state: u8) -> Option<&'static Shared<Flow>> {
+    table::claim(cx, kind);
     let flow = found(cx)?;
     let has_data = tcp::is_syn(cx.tcp_flags) && cx.has_payload();
     let of_data = if has_data { FLOW_SYN_DATA } else { 0 };
@@ -116,14 +114,12 @@ fn begin(cx: Context, kind: Kind, state: u8) -> Option<&'static Shared<Flow>> {
     Some(flow)
 }
 
-/// Records that the client of the flow that was found now sends through another node. The replies
-/// must return through the same node.
+/// Records that the client of the flow that was found now sends through the node in `this`. The
+/// replies must return through the same node.
 #[global]
-pub fn set_ingress_node(cx: Context, node: &Addr) {
-    let scratch = scratch(cx);
-    scratch.this.value.node = *node;
+pub fn set_ingress_node(cx: &Context) {
     if let Some(flow) = found(cx).filter(|flow| !flow.is_forwarded()) {
-        store!(flow.to.node, *node);
+        store!(flow.to.node, cx.ct.this.value.node);
         field!(flow.serial).add(1);
     }
 }

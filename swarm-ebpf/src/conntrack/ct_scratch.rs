@@ -1,49 +1,13 @@
 //! A packet's view of its flow, in its context.
 
-use core::cell::UnsafeCell;
-use core::marker::PhantomPinned;
-
 use swarm_abi::Addr;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::Flow;
 
-use super::snat_ports::Pool;
-use super::table::Found;
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
+pub use crate::scratch::Scratch;
 use crate::shared::Shared;
-use crate::socket::sk_lookup::Query;
-
-/// Keys and translations under construction, and the results of the last lookup.
-#[repr(C)]
-pub struct Scratch {
-    /// The place of the flow in `this`. Every lookup writes it, and so does the flow's creation.
-    pub found: Found,
-    /// Whether the packet opens a new connection with the 5-tuple of one that was closing. Every
-    /// lookup writes this and the next three.
-    pub is_reopened: bool,
-    /// Whether the packet could go to another backend without harm: it is a datagram, or a SYN that
-    /// its backend has not accepted.
-    pub may_move: bool,
-    /// Whether the packet is a retransmitted SYN to which no reply was seen.
-    pub is_unanswered: bool,
-    /// Whether it is a SYN that may begin a connection although its flow is not closed.
-    pub may_be_new: bool,
-    /// The direction of the current packet. Every lookup writes its key, and a successful one or
-    /// [`Self::begin`] its value.
-    pub this: FlowEntry,
-    /// Any other direction or flow. Any function of this directory may overwrite it.
-    pub other: FlowEntry,
-    /// The place of the flow with the key in `other`.
-    pub rival: Found,
-    /// The argument of a socket lookup, written directly before it.
-    pub query: Query,
-    /// The pool of the new flow's SNAT port. Valid only while the flow is created.
-    pub(super) pool: Pool,
-    /// Global functions change all this while their callers hold references to it, so the compiler
-    /// must not take those for exclusive or constant.
-    aliased: UnsafeCell<PhantomPinned>,
-}
 
 impl Scratch {
     /// Gives the new flow this source port, or an echo this identifier.
@@ -75,14 +39,8 @@ impl Scratch {
     }
 }
 
-/// That of the current packet.
-#[inline(always)]
-pub fn scratch(cx: Context) -> &'static mut Scratch {
-    cx.get(Slot::Conntrack)
-}
-
 /// The record of the flow that the last lookup has found.
 #[inline(always)]
-pub fn found(cx: Context) -> Option<&'static Shared<Flow>> {
-    scratch(cx).found.flow()
+pub fn found(cx: &Context) -> Option<&'static Shared<Flow>> {
+    cx.ct.found.flow()
 }

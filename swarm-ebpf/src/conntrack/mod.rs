@@ -33,7 +33,7 @@ pub use swarm_abi::conntrack::table::Kind;
 
 pub use self::collision::{forget, has_host_socket, remove};
 pub use self::create::{create, create_forwarded, set_ingress_node};
-pub use self::ct_scratch::{Scratch, found, scratch};
+pub use self::ct_scratch::{Scratch, found};
 #[cfg(target_arch = "bpf")]
 pub use self::lookup::locate_returned;
 pub use self::lookup::{

@@ -13,13 +13,14 @@ use swarm_abi::maps::{FlowKey, QuotaKey, QuotaUsage};
 use super::{Kind, snat_ports};
 use crate::global::global;
 use crate::maps::{self, QUOTAS};
+use crate::scratch::Guard;
 use crate::shared::{SharedMap, field, load, store};
 use crate::{config, scratch};
 
 /// The client of a flow with this forward key and state.
 #[inline(always)]
-fn client(key: &FlowKey, kind: u32, state: u8) -> Option<&'static QuotaKey> {
-    let place = scratch::key::<QuotaKey>()?;
+fn client(key: &FlowKey, kind: u32, state: u8) -> Option<Guard<'static, QuotaKey>> {
+    let mut place = scratch::keys()?.quota.borrow()?;
     let QuotaKey { kind, vni, addr } = quota_key(kind, key, state);
     (place.kind, place.vni) = (kind, vni);
     place.addr = addr;
@@ -33,9 +34,14 @@ pub fn charge(key: &FlowKey, kind: u32, state: u8) -> bool {
     let Some(client) = client(key, kind, state) else {
         return false;
     };
-    let Some(usage) = QUOTAS.shared(client) else {
+    let Some(usage) = QUOTAS.shared(&*client) else {
         // A full map evicts.
-        let _full = maps::insert_lru(&QUOTAS, client, &maps::on_stack(QuotaUsage { flows: 1 }), 0);
+        let _full = maps::insert_lru(
+            &QUOTAS,
+            &client,
+            &maps::on_stack(QuotaUsage { flows: 1 }),
+            0,
+        );
         return true;
     };
     let mut limit = client.limit(config::flows_per_client());
@@ -54,7 +60,7 @@ pub fn charge(key: &FlowKey, kind: u32, state: u8) -> bool {
 /// The reverse.
 #[global(release_quota)]
 pub fn release(key: &FlowKey, kind: u32, state: u8) {
-    if let Some(usage) = client(key, kind, state).and_then(|client| QUOTAS.shared(client)) {
+    if let Some(usage) = client(key, kind, state).and_then(|client| QUOTAS.shared(&*client)) {
         store!(usage.flows, load!(usage.flows).saturating_sub(1));
     }
 }

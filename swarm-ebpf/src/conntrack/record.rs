@@ -2,11 +2,10 @@
 //!
 //! Each method does what that of [`Flow`] with its name does for a copy, field by field.
 
+use crate::shared::{Shared, field, load, store};
 use swarm_abi::conntrack::table::Kind;
 use swarm_abi::maps::{FLOW_FORWARD, Flow, FlowKey, FlowValue, INGRESS_RETURN_VNI};
 use swarm_abi::{Addr, mac};
-
-use crate::shared::{Shared, field, load, store};
 
 impl Shared<Flow> {
     #[inline(always)]

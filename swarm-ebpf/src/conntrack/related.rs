@@ -14,7 +14,6 @@ use swarm_abi::maps::{FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETU
 use swarm_abi::verdict::DropReason;
 
 use super::Kind;
-use super::ct_scratch::scratch;
 use super::{fragments, lookup, rewrite};
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
@@ -25,48 +24,45 @@ use crate::scratch::Context;
 /// flow is unknown, or changes the IP family.
 #[global(translate_related)]
 pub fn translate(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     kind: Kind,
     vni: u32,
     direction: u8,
 ) -> Result<bool, DropReason> {
-    let scratch = scratch(cx);
     if cx.fragment {
-        if !fragments::find_first(cx, kind, vni, direction) || scratch.this.changes_family() {
+        if !fragments::find_first(cx, kind, vni, direction) || cx.ct.this.changes_family() {
             return Ok(false);
         }
-        let to = &scratch.this.value;
-        rewrite::addresses(cx, packet, &to.src, &to.dst, rewrite::hops(&scratch.this))?;
+        rewrite::addresses(cx, packet)?;
         return Ok(true);
     }
-    let Some(quoted) = ip::parse_quoted(cx, packet) else {
+    if !ip::parse_quoted(cx, packet) {
         return Ok(false);
-    };
+    }
     if kind == Kind::Port && vni == INGRESS_RETURN_VNI {
         // A forwarded flow has the client's direction only, and translates nothing.
-        (quoted.tuple).write_key(&mut scratch.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
-        return Ok(lookup::find(cx, kind) && scratch.this.value.is_forwarded());
+        (cx.other.tuple).write_key(&mut cx.ct.this.key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
+        return Ok(lookup::find(cx, kind) && cx.ct.this.value.is_forwarded());
     }
-    quoted
+    cx.other
         .tuple
-        .write_reversed_key(&mut scratch.this.key, vni, direction);
-    if !lookup::find(cx, kind) || scratch.this.changes_family() {
+        .write_reversed_key(&mut cx.ct.this.key, vni, direction);
+    if !lookup::find(cx, kind) || cx.ct.this.changes_family() {
         return Ok(false);
     }
-    rewrite_quote(cx, packet, quoted, &scratch.this.value)?;
+    rewrite_quote(cx, packet, &cx.other, &cx.ct.this.value)?;
     // The error comes from the flow's other end, or from a router, whose address is not translated.
-    if cx.tuple.src != quoted.tuple.dst {
-        crate::scratch::copy(&mut scratch.this.value.src, &cx.tuple.src);
+    if cx.tuple.src != cx.other.tuple.dst {
+        crate::scratch::copy(&mut cx.ct.this.value.src, &cx.parsed.tuple.src);
     }
-    let to = &scratch.this.value;
-    rewrite::addresses(cx, packet, &to.src, &to.dst, rewrite::hops(&scratch.this))?;
+    rewrite::addresses(cx, packet)?;
     Ok(true)
 }
 
 /// The reason for dropping a packet of an unknown flow.
 #[inline(always)]
-pub fn drop_reason(cx: Context) -> DropReason {
+pub fn drop_reason(cx: &Context) -> DropReason {
     if cx.fragment {
         DropReason::Fragment
     } else {
@@ -76,7 +72,7 @@ pub fn drop_reason(cx: Context) -> DropReason {
 
 #[global]
 fn rewrite_quote(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     quoted: &Parsed,
     to: &FlowValue,

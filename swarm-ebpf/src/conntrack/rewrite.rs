@@ -5,11 +5,10 @@
 
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::{icmp, ipproto, ipv6, tcp};
+use swarm_abi::mac;
 use swarm_abi::maps::{FLOW_REPLY, FlowValue, PEER_NODES, is_outside};
 use swarm_abi::verdict::DropReason;
-use swarm_abi::{Addr, mac};
 
-use super::ct_scratch::scratch;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
 use crate::packet::{Bytes, CsumChange, L3, Packet};
@@ -17,14 +16,13 @@ use crate::scratch::Context;
 
 /// Translates a packet as the flow in the scratch memory says.
 #[global(translate_packet)]
-pub fn translate(cx: Context, packet: Packet) -> Result<(), DropReason> {
-    let flow = &scratch(cx).this;
-    let to = &flow.value;
-    if cx.is_v6 == to.dst.is_v4() {
-        change_family(cx, packet, to, hops(flow))?;
+pub fn translate(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
+    if cx.is_v6 == cx.ct.this.value.dst.is_v4() {
+        change_family(cx, packet)?;
     } else {
-        addresses(cx, packet, &to.src, &to.dst, hops(flow))?;
+        addresses(cx, packet)?;
     }
+    let to = &cx.ct.this.value;
     if ipproto::is_icmp(cx.tuple.proto) {
         // One identifier stands for both ports.
         replace_word(cx, packet, icmp::ID_OFFSET, cx.tuple.sport_be, to.sport_be)?;
@@ -32,10 +30,10 @@ pub fn translate(cx: Context, packet: Packet) -> Result<(), DropReason> {
         replace_word(cx, packet, 0, cx.tuple.sport_be, to.sport_be)?;
         replace_word(cx, packet, 2, cx.tuple.dport_be, to.dport_be)?;
     }
-    let tuple = &mut cx.parsed().tuple;
+    let tuple = &mut cx.parsed.tuple;
     (tuple.sport_be, tuple.dport_be) = (to.sport_be, to.dport_be);
-    if flow.key.direction == FLOW_REPLY {
-        cx.parsed().peer = PEER_NODES;
+    if cx.ct.this.key.direction == FLOW_REPLY {
+        cx.parsed.peer = PEER_NODES;
     }
     Ok(())
 }
@@ -48,52 +46,43 @@ pub fn hops(flow: &FlowEntry) -> u8 {
     (is_outside(flow.key.vni) != is_outside(flow.value.vni)).into()
 }
 
-/// Changes the addresses of a packet, and decrements its TTL.
+/// Gives a packet the addresses of that flow, and decrements its TTL.
 #[global(rewrite_addresses)]
-pub fn addresses(
-    cx: Context,
-    packet: Packet,
-    src: &Addr,
-    dst: &Addr,
-    hops: u8,
-) -> Result<(), DropReason> {
+pub fn addresses(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
+    let (FlowValue { src, dst, .. }, hops) = (&cx.ct.this.value, hops(&cx.ct.this));
     if hops != 0 && cx.ttl <= hops {
         return Err(DropReason::TtlExpired);
     }
     if hops == 0 && cx.tuple.src == *src && cx.tuple.dst == *dst {
         return Ok(());
     }
-    let gain = update_pseudo_header(cx, packet, src, dst)?;
+    let gain = update_pseudo_header(cx, packet)?;
     by_family!(cx.is_v6, F => {
-        F::store_addrs(packet, [src, dst])?;
+        F::store_addrs(packet, [&cx.tuple.src, &cx.tuple.dst])?;
         F::update_header(packet, 0, gain, hops)
     })
 }
 
 /// Updates `parsed` and the transport checksum for new addresses. Returns what these add to a sum.
 #[inline(always)]
-fn update_pseudo_header(
-    cx: Context,
-    packet: Packet,
-    src: &Addr,
-    dst: &Addr,
-) -> Result<u16, DropReason> {
+fn update_pseudo_header(cx: &mut Context, packet: Packet) -> Result<u16, DropReason> {
+    let FlowValue { src, dst, .. } = &cx.ct.this.value;
     let gain = ip::csum_gain(&cx.tuple.src, &cx.tuple.dst, src, dst);
     let proto = cx.tuple.proto;
     if !cx.is_later_fragment && proto != ipproto::ICMP && !ipproto::is_portless(proto) {
         let change = CsumChange::address(proto == ipproto::UDP);
         packet.replace_l4(cx.l4() + ip::csum_offset(proto), 0, gain.into(), change)?;
     }
-    cx.parsed().tuple.src = *src;
-    cx.parsed().tuple.dst = *dst;
-    cx.parsed().src_mac = mac::of_addr(src);
+    cx.parsed.tuple.src = *src;
+    cx.parsed.tuple.dst = *dst;
+    cx.parsed.src_mac = mac::of_addr(src);
     Ok(gain)
 }
 
 /// Changes two bytes at `offset` of the transport header.
 #[inline(always)]
 fn replace_word(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     offset: usize,
     from: u16,
@@ -116,7 +105,8 @@ fn replace_word(
 /// Gives a TCP or UDP packet the header of the other family (RFC 7915). Fragments and ICMP errors
 /// are not translated.
 #[global]
-fn change_family(cx: Context, packet: Packet, to: &FlowValue, hops: u8) -> Result<(), DropReason> {
+fn change_family(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
+    let (to, hops) = (&cx.ct.this.value, hops(&cx.ct.this));
     let proto = cx.tuple.proto;
     if cx.fragment {
         return Err(DropReason::Fragment);
@@ -131,10 +121,10 @@ fn change_family(cx: Context, packet: Packet, to: &FlowValue, hops: u8) -> Resul
     if !has_csum || payload_len > u16::MAX - ip::V4::HEADER_LEN as u16 || cx.ip_len == 0 {
         return Err(DropReason::Rewrite);
     }
-    cx.parsed().is_v6 = !cx.is_v6;
-    cx.parsed().l4 = by_family!(cx.is_v6, F => F::L4 as u8);
-    cx.parsed().ip_len = payload_len.wrapping_add((cx.l4() - L3) as u16);
-    cx.parsed().dont_fragment = true;
+    cx.parsed.is_v6 = !cx.is_v6;
+    cx.parsed.l4 = by_family!(cx.is_v6, F => F::L4 as u8);
+    cx.parsed.ip_len = payload_len.wrapping_add((cx.l4() - L3) as u16);
+    cx.parsed.dont_fragment = true;
     packet.change_family(cx.is_v6)?;
     ip::write_header(
         packet,
@@ -143,7 +133,7 @@ fn change_family(cx: Context, packet: Packet, to: &FlowValue, hops: u8) -> Resul
         payload_len,
         cx.ttl - hops,
     )?;
-    update_pseudo_header(cx, packet, &to.src, &to.dst)?;
+    update_pseudo_header(cx, packet)?;
     if cx.tcp_flags & tcp::SYN != 0 {
         clamp_mss(cx, packet)?;
     }
@@ -153,7 +143,7 @@ fn change_family(cx: Context, packet: Packet, to: &FlowValue, hops: u8) -> Resul
 /// Keeps a connection's segments so short that they fit every IPv6 path. Stacks put this option
 /// first.
 #[inline(always)]
-fn clamp_mss(cx: Context, packet: Packet) -> Result<(), DropReason> {
+fn clamp_mss(cx: &Context, packet: Packet) -> Result<(), DropReason> {
     const KIND_AND_LEN: u16 = u16::from_ne_bytes([2, 4]);
     const MAX: u16 = (ipv6::MIN_MTU as usize - ipv6::LEN - tcp::LEN) as u16;
     packet.make_linear(cx.l4() + tcp::LEN + 4);

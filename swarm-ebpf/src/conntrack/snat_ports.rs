@@ -8,10 +8,11 @@ use swarm_abi::config::{
 };
 use swarm_abi::hdr::ipproto;
 
-use super::ct_scratch::{Scratch, scratch};
+use super::ct_scratch::Scratch;
 use super::table;
 use crate::global::global;
 use crate::scratch::Context;
+pub use crate::scratch::Pool;
 use crate::shared::{field, load, store};
 use crate::{config, maps};
 
@@ -24,17 +25,6 @@ const SHARE_DIVISOR: u32 = 4;
 
 /// Which attempts for a flow of [`Pool::Normal`] try the ports of the other pool.
 const OVERFLOW_ATTEMPTS: core::ops::Range<u32> = 16..24;
-
-/// A pool of the ports that translated flows with the node's address get.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Pool {
-    /// For tasks that complete their connections.
-    Normal,
-    /// For tasks with more than [`half_open_limit`] connections that are not established. A server
-    /// keeps such a connection for up to a minute, and accepts the next one from its port late. So
-    /// these tasks only delay each other.
-    HalfOpen,
-}
 
 /// How many connections of a task are not established before it gets the ports of
 /// [`Pool::HalfOpen`]: as many as there are of those.
@@ -56,9 +46,9 @@ pub fn established_limit() -> u32 {
 /// client can use up that range. Ports other than TCP's can be random, because an off-path sender
 /// who guesses one can spoof a reply.
 #[global(candidate_port)]
-pub fn candidate(cx: Context, attempt: u32, is_snat: bool) -> u16 {
-    let (scratch, (min, max)) = (scratch(cx), config::masquerade_ports());
-    let is_tcp = scratch.this.key.proto == ipproto::TCP;
+pub fn candidate(cx: &mut Context, attempt: u32, is_snat: bool) -> u16 {
+    let (min, max) = config::masquerade_ports();
+    let is_tcp = cx.ct.this.key.proto == ipproto::TCP;
     let mut is_sequential =
         attempt < SEQUENTIAL_ATTEMPTS && (is_tcp || !config::has_random_ports());
     let last_normal = max.wrapping_sub((size(min, max) / SHARE_DIVISOR) as u16);
@@ -66,7 +56,7 @@ pub fn candidate(cx: Context, attempt: u32, is_snat: bool) -> u16 {
         (FIRST_UNPRIVILEGED_PORT, u16::MAX)
     } else if !is_snat || !is_tcp {
         (min, max)
-    } else if scratch.pool == Pool::HalfOpen || OVERFLOW_ATTEMPTS.contains(&attempt) {
+    } else if cx.ct.pool == Pool::HalfOpen || OVERFLOW_ATTEMPTS.contains(&attempt) {
         is_sequential = false;
         (last_normal.wrapping_add(1), max)
     } else {
@@ -82,8 +72,8 @@ pub fn candidate(cx: Context, attempt: u32, is_snat: bool) -> u16 {
 
 /// A random port above the node's ephemeral range, network byte order.
 #[inline(always)]
-pub fn high(cx: Context, attempt: u32) -> u16 {
-    let is_udp = scratch(cx).this.key.proto == ipproto::UDP;
+pub fn high(cx: &mut Context, attempt: u32) -> u16 {
+    let is_udp = cx.ct.this.key.proto == ipproto::UDP;
     let skipped = if is_udp { skip(cx, 0) } else { 0 };
     choose(
         (FIRST_HIGH_PORT, u16::MAX),
@@ -94,8 +84,8 @@ pub fn high(cx: Context, attempt: u32) -> u16 {
 /// The random number of an attempt. For outbound UDP it is a keyed hash of the socket's address, so
 /// one socket has one outside port towards all peers (RFC 4787, REQ-1). STUN depends on that.
 #[global(random_port_number)]
-fn random(cx: Context, attempt: u32, is_snat: bool) -> u32 {
-    if !is_snat || scratch(cx).this.key.proto != ipproto::UDP {
+fn random(cx: &mut Context, attempt: u32, is_snat: bool) -> u32 {
+    if !is_snat || cx.ct.this.key.proto != ipproto::UDP {
         // SAFETY: no arguments.
         return unsafe { bpf_get_prandom_u32() };
     }
@@ -105,7 +95,7 @@ fn random(cx: Context, attempt: u32, is_snat: bool) -> u32 {
 /// Has the new UDP flow's socket skip so many more ports from now on, so that its later peers see
 /// the port that this one does. Returns how many it skips.
 #[global(skip_ports)]
-pub fn skip(cx: Context, more: u32) -> u32 {
+pub fn skip(cx: &mut Context, more: u32) -> u32 {
     const COUNT: u32 = 0xff;
     let (socket, Some(hints)) = (hash_source(cx, u16::MAX), maps::hints()) else {
         return 0;
@@ -121,8 +111,8 @@ pub fn skip(cx: Context, more: u32) -> u32 {
 }
 
 #[inline(always)]
-fn hash_source(cx: Context, salt: u16) -> u32 {
-    let Scratch { this, other, .. } = scratch(cx);
+fn hash_source(cx: &mut Context, salt: u16) -> u32 {
+    let Scratch { this, other, .. } = &mut cx.ct;
     crate::scratch::copy(&mut other.key, &this.key);
     (other.key.dst, other.key.dport_be) = (Addr::NONE, salt);
     (table::hash(&other.key).0 >> 32) as u32

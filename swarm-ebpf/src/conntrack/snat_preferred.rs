@@ -10,7 +10,6 @@ use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::{FLOW_FORWARD, Flow, INGRESS_FORWARD_VNI, MASQUERADE_VNI, QuotaKey};
 
-use super::ct_scratch::{Scratch, scratch};
 use super::snat_ports::{self, Pool};
 use super::{Kind, collision, quota, table};
 use crate::global::global;
@@ -26,21 +25,19 @@ const TIME_WAIT_S: u32 = 60;
 
 /// Gives the new flow a preferred source port. Returns `false` if there is none.
 #[global(prepare_snat)]
-pub fn prepare(cx: Context, packet: Packet) -> bool {
-    let scratch = scratch(cx);
-
-    let proto = scratch.this.key.proto;
+pub fn prepare(cx: &mut Context, packet: Packet) -> bool {
+    let proto = cx.ct.this.key.proto;
     if ipproto::is_portless(proto) {
         return true;
     }
     let is_over_limit =
-        proto == ipproto::TCP && !quota::charge(&scratch.this.key, QuotaKey::HALF_OPEN, 0);
-    scratch.pool = if is_over_limit {
+        proto == ipproto::TCP && !quota::charge(&cx.ct.this.key, QuotaKey::HALF_OPEN, 0);
+    cx.ct.pool = if is_over_limit {
         Pool::HalfOpen
     } else {
         Pool::Normal
     };
-    if is_over_limit || !leaves_swarm(cx, scratch) {
+    if is_over_limit || !leaves_swarm(cx) {
         return false;
     }
     (proto == ipproto::UDP && keep_source_port(cx, packet))
@@ -51,14 +48,13 @@ pub fn prepare(cx: Context, packet: Packet) -> bool {
 /// Whether the new flow leads out of the swarm. Another node drops datagrams that come from a node
 /// and from a port that it publishes (`policy::check_client_source`), except from the SNAT range.
 #[inline(always)]
-fn leaves_swarm(cx: Context, scratch: &Scratch) -> bool {
-    scratch.this.value.vni == MASQUERADE_VNI && !maps::is_peer(cx, &scratch.this.key.dst)
+fn leaves_swarm(cx: &Context) -> bool {
+    cx.ct.this.value.vni == MASQUERADE_VNI && !maps::is_peer(cx, &cx.ct.this.key.dst)
 }
 
 #[global]
-fn keep_source_port(cx: Context, packet: Packet) -> bool {
-    let scratch = scratch(cx);
-    may_keep(cx, packet.ifindex(), &scratch.this)
+fn keep_source_port(cx: &mut Context, packet: Packet) -> bool {
+    may_keep(cx, packet.ifindex(), &cx.ct.this)
         && !collision::is_host_port(cx, packet, false)
         && !has_client(cx)
         && free_reply_direction(cx)
@@ -67,7 +63,7 @@ fn keep_source_port(cx: Context, packet: Packet) -> bool {
 /// Whether the task behind an interface may send from this UDP port of the node: the port is
 /// published and leads to the same port of that task, or nothing else gets it by chance.
 #[inline(always)]
-fn may_keep(cx: Context, ifindex: u32, FlowEntry { key, value }: &FlowEntry) -> bool {
+fn may_keep(cx: &Context, ifindex: u32, FlowEntry { key, value }: &FlowEntry) -> bool {
     let port_be = key.sport_be;
     let port = maps::published_at(cx, &value.src, ipproto::UDP, port_be);
     let Some(port) = port.or_else(|| maps::published_port(cx, ipproto::UDP, port_be)) else {
@@ -83,13 +79,12 @@ fn may_keep(cx: Context, ifindex: u32, FlowEntry { key, value }: &FlowEntry) -> 
 
 /// Whether the peer is a client of this published port, and another task serves it.
 #[inline(always)]
-fn has_client(cx: Context) -> bool {
-    let scratch = scratch(cx);
-    scratch.write_reply_key();
-    let key = &mut scratch.other.key;
+fn has_client(cx: &mut Context) -> bool {
+    cx.ct.write_reply_key();
+    let key = &mut cx.ct.other.key;
     (key.vni, key.direction) = (INGRESS_FORWARD_VNI, FLOW_FORWARD);
-    table::find(key, Kind::Port, &mut scratch.rival);
-    (scratch.rival.flow()).is_some_and(|flow| {
+    table::find(key, Kind::Port, &mut cx.ct.rival);
+    (cx.ct.rival.flow()).is_some_and(|flow| {
         is_live(cx, flow)
             && (flow.is_forwarded()
                 || maps::has_endpoint(cx, load!(flow.to.vni), &load!(flow.to.dst)))
@@ -99,30 +94,30 @@ fn has_client(cx: Context) -> bool {
 /// Returns `false` if another task gets the peer's datagrams to this port. The flow of a task that
 /// is gone is removed, so that its successor gets the port at once.
 #[inline(always)]
-fn free_reply_direction(cx: Context) -> bool {
-    let scratch = scratch(cx);
+fn free_reply_direction(cx: &mut Context) -> bool {
     collision::rival(cx, Kind::Nat).is_none_or(|rival| {
         !is_live(cx, rival)
-            || rival.has_key(&scratch.this.key)
+            || rival.has_key(&cx.ct.this.key)
             || (!maps::has_endpoint(cx, load!(rival.vni), &load!(rival.src))
-                && table::remove(&mut scratch.rival))
+                && table::remove(&mut cx.ct.rival))
     })
 }
 
 /// Whether a UDP flow has not timed out.
 #[inline(always)]
-fn is_live(cx: Context, flow: &Shared<Flow>) -> bool {
+fn is_live(cx: &Context, flow: &Shared<Flow>) -> bool {
     flow.is_established() || !timeout::is_stale(&flow.snapshot(), cx.now_s())
 }
 
 /// There are few high ports. One that the server may still have is left alone, so a high rate of
 /// connections to one server spills over into the SNAT range and does not meet TIME_WAIT.
 #[global]
-fn try_high_port(cx: Context, packet: Packet, attempt: u32) -> bool {
-    let (scratch, now_s) = (scratch(cx), cx.now_s());
-    scratch.set_source_port(snat_ports::high(cx, attempt));
+fn try_high_port(cx: &mut Context, packet: Packet, attempt: u32) -> bool {
+    let now_s = cx.now_s();
+    let port_be = snat_ports::high(cx, attempt);
+    cx.ct.set_source_port(port_be);
     let is_used = collision::rival(cx, Kind::Nat).is_some_and(|rival| {
-        if load!(rival.proto) == ipproto::UDP && rival.has_key(&scratch.this.key) {
+        if load!(rival.proto) == ipproto::UDP && rival.has_key(&cx.ct.this.key) {
             return false;
         }
         rival.is_established()
@@ -131,7 +126,7 @@ fn try_high_port(cx: Context, packet: Packet, attempt: u32) -> bool {
                 && timeout::idle_s(load!(rival.seen_s), now_s) <= TIME_WAIT_S)
     });
     let is_free = !is_used && !collision::is_host_port(cx, packet, true);
-    if is_free && attempt != 0 && scratch.this.key.proto == ipproto::UDP {
+    if is_free && attempt != 0 && cx.ct.this.key.proto == ipproto::UDP {
         snat_ports::skip(cx, attempt);
     }
     is_free
@@ -141,17 +136,15 @@ fn try_high_port(cx: Context, packet: Packet, attempt: u32) -> bool {
 /// longer for it: its task is gone, and the port may be published for a successor, or a process of
 /// the node has bound the port since.
 #[global]
-pub fn is_kept_port_superseded(cx: Context, packet: Packet) -> bool {
-    let scratch = scratch(cx);
-    let (key, value) = (&scratch.this.key, &scratch.this.value);
+pub fn is_kept_port_superseded(cx: &mut Context, packet: Packet) -> bool {
+    let (key, value) = (&cx.ct.this.key, &cx.ct.this.value);
     if key.dport_be != value.dport_be {
         return false;
     }
     if !maps::has_endpoint(cx, value.vni, &value.dst) {
         return true;
     }
-    scratch
-        .query
+    cx.query
         .set([&key.src, &key.dst], (key.sport_be, key.dport_be))
         .is_received(packet.context(), ipproto::UDP)
 }

@@ -10,18 +10,8 @@ use crate::config;
 use crate::global::global;
 use crate::maps::{EVICTIONS, FLOW_SETS, FLOWS, read_barrier};
 use crate::scratch::Context;
+use crate::scratch::Found;
 use crate::shared::{Shared, SharedMap, field, load, store};
-
-/// The place of a flow, as it was when the flow was looked up or created.
-#[derive(Clone, Copy)]
-#[repr(C)]
-pub struct Found {
-    /// [`Way::FREE`] if there is no flow.
-    pub way: Way,
-    pub slot: u32,
-    /// [`Flow::serial`].
-    pub serial: u16,
-}
 
 impl Found {
     /// The record, unless there is no flow.
@@ -152,7 +142,7 @@ pub fn reopen(found: &mut Found) -> Option<()> {
 /// Of equal victims [`Offer::of`] selects the last, so the positions are rotated to make that `home`.
 /// Linux 6.1 would lose their bounds in an XOR.
 #[global(offer_of_set)]
-fn offer(cx: Context, set: u32, home: u32) -> u32 {
+fn offer(cx: &Context, set: u32, home: u32) -> u32 {
     const POSITION: u32 = WAYS as u32 - 1;
     let (tick, first) = (table::tick(cx.now_ns()), home.wrapping_add(1));
     FLOW_SETS.shared(set).map_or(0, |set| {
@@ -162,11 +152,11 @@ fn offer(cx: Context, set: u32, home: u32) -> u32 {
     })
 }
 
-/// Takes a slot for a new flow with a forward key, and begins its record. The caller completes it
-/// and calls [`publish`]. Returns `false` if other CPUs have taken the ways that it has tried.
+/// Takes a slot for a new flow with the key in `this`, and begins its record. The caller completes
+/// it and calls [`publish`]. Returns `false` if other CPUs have taken the ways that it has tried.
 #[global(claim_slot)]
-pub fn claim(cx: Context, key: &FlowKey, kind: Kind, found: &mut Found) -> bool {
-    let hash = hash(key);
+pub fn claim(cx: &mut Context, kind: Kind) -> bool {
+    let hash = hash(&cx.ct.this.key);
     let [first, second] = hash.sets(config::flow_sets(), kind, FLOW_FORWARD);
     let one = Offer(offer(cx, first, hash.home()));
     let other = if one.is_good() {
@@ -179,7 +169,7 @@ pub fn claim(cx: Context, key: &FlowKey, kind: Kind, found: &mut Found) -> bool 
     } else {
         other.slot(second)
     };
-    found.way = Way::FREE;
+    cx.ct.found.way = Way::FREE;
     let (Some(way), Some(flow)) = (way(slot), flow(slot)) else {
         return false;
     };
@@ -193,9 +183,9 @@ pub fn claim(cx: Context, key: &FlowKey, kind: Kind, found: &mut Found) -> bool 
             field!(evictions.flows).add(1);
         }
     }
-    flow.begin(kind, key);
-    found.way = Way::forward(hash, slot, table::tick(cx.now_ns()));
-    (found.slot, found.serial) = (slot, load!(flow.serial));
+    flow.begin(kind, &cx.ct.this.key);
+    cx.ct.found.way = Way::forward(hash, slot, table::tick(cx.now_ns()));
+    (cx.ct.found.slot, cx.ct.found.serial) = (slot, load!(flow.serial));
     true
 }
 

@@ -9,7 +9,7 @@ use swarm_abi::maps::{
     MASQUERADE_VNI, QuotaKey,
 };
 
-use super::ct_scratch::{found, scratch};
+use super::ct_scratch::found;
 use super::{Kind, quota, table};
 use crate::global::global;
 use crate::observe::explain::Reason;
@@ -20,7 +20,7 @@ use crate::shared::{Shared, field, load, store};
 /// Whether the packet leaves an established flow as it is, except for [`acknowledge`] and the
 /// timestamp. That holds for nearly all packets.
 #[inline(always)]
-pub fn is_mid_flow(cx: Context, flow: &Shared<Flow>) -> bool {
+pub fn is_mid_flow(cx: &Context, flow: &Shared<Flow>) -> bool {
     const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
     flow.is_established()
         && cx.tcp_flags & (tcp::SYN | tcp::FIN | tcp::RST) == 0
@@ -29,7 +29,7 @@ pub fn is_mid_flow(cx: Context, flow: &Shared<Flow>) -> bool {
 
 /// Records what a packet has acknowledged, or where its own side is, if the other one is not seen.
 #[inline(always)]
-pub fn acknowledge(cx: Context, flow: &Shared<Flow>, is_reply: bool) {
+pub fn acknowledge(cx: &Context, flow: &Shared<Flow>, is_reply: bool) {
     if !is_reply && load!(flow.state) & FLOW_DSR != 0 {
         if tcp_window::is_in_window(cx.seq, load!(flow.acked)) {
             store!(flow.acked, cx.seq);
@@ -46,12 +46,12 @@ pub fn acknowledge(cx: Context, flow: &Shared<Flow>, is_reply: bool) {
 
 /// Updates the flow that was found. Returns `false` if the packet is none of that flow after all.
 #[global(update_flow)]
-pub fn update(cx: Context, is_reply: bool) -> bool {
-    let (place, Some(flow)) = (&mut scratch(cx).found, found(cx)) else {
+pub fn update(cx: &mut Context, is_reply: bool) -> bool {
+    let Some(flow) = found(cx) else {
         return false;
     };
     // Tasks cannot spoof their addresses, so a task's SYN ends a connection that is closing.
-    if place.way.is_established() {
+    if cx.ct.found.way.is_established() {
         let is_outside = load!(flow.kind) == Kind::Port as u8;
         if is_reply || is_outside || !tcp_state::is_reopened(load!(flow.state), cx.tcp_flags, false)
         {
@@ -61,8 +61,8 @@ pub fn update(cx: Context, is_reply: bool) -> bool {
         close(cx);
     } else if timeout::is_stale(&flow.snapshot(), cx.now_s()) {
         return false;
-    } else if place.way.is_due(tick(cx.now_ns())) {
-        place.change(place.way.used(tick(cx.now_ns())));
+    } else if cx.ct.found.way.is_due(tick(cx.now_ns())) {
+        cx.ct.found.change(cx.ct.found.way.used(tick(cx.now_ns())));
     }
     if is_reply {
         unconfirmed_reply(cx, flow)
@@ -73,7 +73,7 @@ pub fn update(cx: Context, is_reply: bool) -> bool {
 
 /// After the second FIN, or a RST that is certain, the flow is no longer established.
 #[inline(always)]
-fn established(cx: Context, flow: &Shared<Flow>, is_reply: bool) {
+fn established(cx: &mut Context, flow: &Shared<Flow>, is_reply: bool) {
     let flags = cx.tcp_flags;
     if !is_reply && is_forged(cx, flow) {
         return Reason::Forged.note_with(cx.seq, cx.acked);
@@ -110,7 +110,7 @@ fn established(cx: Context, flow: &Shared<Flow>, is_reply: bool) {
 /// Whether neither number of an outside client's segment fits its flow. Only the task's node can
 /// tell, because it sees every segment.
 #[inline(always)]
-fn is_forged(cx: Context, flow: &Shared<Flow>) -> bool {
+fn is_forged(cx: &Context, flow: &Shared<Flow>) -> bool {
     !tcp_window::continues(&flow.snapshot(), cx.tcp_flags, cx.seq, cx.acked)
         && load!(flow.kind) == Kind::Port as u8
         && load!(flow.to.vni) == INGRESS_VNI
@@ -122,11 +122,11 @@ fn is_forged(cx: Context, flow: &Shared<Flow>) -> bool {
 /// replies with a RST, which ends TIME_WAIT, and the server accepts the task's second SYN if it comes
 /// from the same port.
 #[inline(always)]
-fn unconfirmed_forward(cx: Context, flow: &Shared<Flow>) -> bool {
-    let (scratch, flags) = (scratch(cx), cx.tcp_flags);
+fn unconfirmed_forward(cx: &mut Context, flow: &Shared<Flow>) -> bool {
+    let flags = cx.tcp_flags;
     let is_outside = load!(flow.kind) == Kind::Port as u8;
-    scratch.is_reopened = tcp_state::is_reopened(load!(flow.state), flags, is_outside);
-    if scratch.is_reopened && load!(flow.kind) != Kind::Nat as u8 {
+    cx.ct.is_reopened = tcp_state::is_reopened(load!(flow.state), flags, is_outside);
+    if cx.ct.is_reopened && load!(flow.kind) != Kind::Nat as u8 {
         return false;
     }
     if tcp::is_syn(flags) {
@@ -155,13 +155,12 @@ fn unconfirmed_forward(cx: Context, flow: &Shared<Flow>) -> bool {
 
 /// Records the number of a SYN, and whether the SYN may go to another backend.
 #[inline(always)]
-fn note_syn(cx: Context, flow: &Shared<Flow>) {
-    let scratch = scratch(cx);
-    scratch.is_unanswered = tcp_window::is_syn_unanswered(&flow.snapshot(), cx.seq, cx.now_s());
-    scratch.may_move = tcp_window::is_syn_unaccepted(&flow.snapshot(), cx.seq);
+fn note_syn(cx: &mut Context, flow: &Shared<Flow>) {
+    cx.ct.is_unanswered = tcp_window::is_syn_unanswered(&flow.snapshot(), cx.seq, cx.now_s());
+    cx.ct.may_move = tcp_window::is_syn_unaccepted(&flow.snapshot(), cx.seq);
     // With DSR this node cannot tell whether the flow's last connection has ended.
-    scratch.may_be_new = load!(flow.state) & (FLOW_DSR | FLOW_SYN_DATA) == FLOW_DSR;
-    if scratch.is_reopened {
+    cx.ct.may_be_new = load!(flow.state) & (FLOW_DSR | FLOW_SYN_DATA) == FLOW_DSR;
+    if cx.ct.is_reopened {
         store!(flow.state, 0);
         store!(flow.stamp, cx.now_s());
     }
@@ -179,7 +178,7 @@ fn note_syn(cx: Context, flow: &Shared<Flow>) {
 /// Whether a client's segment can follow the replies that it has got. Off-path senders who have not
 /// seen them could otherwise open or close a connection in its name.
 #[inline(always)]
-fn follows_reply(cx: Context, flow: &Shared<Flow>) -> bool {
+fn follows_reply(cx: &Context, flow: &Shared<Flow>) -> bool {
     let flags = cx.tcp_flags;
     if load!(flow.state) & FLOW_DSR != 0 {
         let is_credible =
@@ -193,13 +192,13 @@ fn follows_reply(cx: Context, flow: &Shared<Flow>) -> bool {
 }
 
 #[inline(always)]
-fn unconfirmed_reply(cx: Context, flow: &Shared<Flow>) -> bool {
+fn unconfirmed_reply(cx: &mut Context, flow: &Shared<Flow>) -> bool {
     let flags = cx.tcp_flags;
     if tcp_state::is_closed(load!(flow.state)) && tcp::is_syn_or_rst(flags) {
         // This is a reply in a newer connection with the same 5-tuple that is not translated, so
         // the closed flow is obsolete.
         if !flow.is_forwarded() {
-            table::remove(&mut scratch(cx).found);
+            table::remove(&mut cx.ct.found);
         }
         return false;
     }
@@ -221,16 +220,12 @@ fn unconfirmed_reply(cx: Context, flow: &Shared<Flow>) -> bool {
 
 /// Establishes the flow that was found, unless its set is full or its client has reached its quota.
 #[global(confirm_flow)]
-fn confirm(cx: Context) {
-    let (scratch, Some(flow)) = (scratch(cx), found(cx)) else {
+fn confirm(cx: &mut Context) {
+    let Some(flow) = found(cx) else {
         return;
     };
-    flow.write_key(&mut scratch.other.key);
-    let (key, kind, place) = (
-        &scratch.other.key,
-        load!(flow.kind).into(),
-        &mut scratch.found,
-    );
+    flow.write_key(&mut cx.ct.other.key);
+    let (key, kind, place) = (&cx.ct.other.key, load!(flow.kind).into(), &mut cx.ct.found);
     if load!(flow.kind) == Kind::Nat as u8 && load!(flow.proto) == ipproto::TCP {
         quota::release(key, QuotaKey::HALF_OPEN, load!(flow.state));
     }
@@ -245,15 +240,15 @@ fn confirm(cx: Context) {
 
 /// Makes the established flow that was found evictable. Retransmitted packets still find it.
 #[global(close_flow)]
-pub(super) fn close(cx: Context) {
-    let (scratch, Some(flow)) = (scratch(cx), found(cx)) else {
+pub(super) fn close(cx: &mut Context) {
+    let Some(flow) = found(cx) else {
         return;
     };
     store!(flow.flags, load!(flow.flags) & !Flow::ESTABLISHED);
-    flow.write_key(&mut scratch.other.key);
-    let (place, state) = (&mut scratch.found, load!(flow.state));
-    if place.change(place.way.used(tick(cx.now_ns()))) {
-        quota::release(&scratch.other.key, load!(flow.kind).into(), state);
+    flow.write_key(&mut cx.ct.other.key);
+    let (now_ns, place, state) = (cx.now_ns(), &mut cx.ct.found, load!(flow.state));
+    if place.change(place.way.used(tick(now_ns))) {
+        quota::release(&cx.ct.other.key, load!(flow.kind).into(), state);
         Reason::Closed.note();
     }
 }

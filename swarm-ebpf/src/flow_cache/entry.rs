@@ -8,10 +8,11 @@ use swarm_abi::maps::ServiceStatsKey;
 use swarm_abi::verdict::Verdict;
 
 use crate::forward::encap::Headers;
-use crate::forward::flow_notes::{self, Egress, Outer};
+use crate::forward::flow_notes::{Egress, Outer};
 use crate::observe::ends::Tally;
 use crate::route::Route;
 use crate::scratch::Context;
+use crate::scratch::{Guard, TryCell};
 use crate::{ip, maps};
 
 /// Entries on each CPU (a power of two).
@@ -80,17 +81,21 @@ pub struct Entry {
 impl Entry {
     /// Whether its key is that of the current packet.
     #[inline(always)]
-    pub fn is_of(&self, cx: Context, ifindex: u32) -> bool {
-        let (notes, own) = (flow_notes::get(cx), &self.tuple);
+    pub fn is_of(&self, cx: &Context, ifindex: u32) -> bool {
+        let own = &self.tuple;
         ip::word(own.sport_be, own.dport_be) == cx.ports_be()
             && own.src == cx.tuple.src
             && own.dst == cx.tuple.dst
             && (own.proto, self.ifindex) == (cx.tuple.proto, ifindex)
-            && self.is_encapsulated == notes.is_encapsulated
+            && self.is_encapsulated == cx.notes.is_encapsulated
             && (!self.is_encapsulated
                 || ((self.outer.vni, self.outer.macs[0], self.outer.macs[1])
-                    == (notes.outer.vni, notes.outer.macs[0], notes.outer.macs[1])
-                    && ip::is_same_node(&self.outer.node, &notes.outer.node)))
+                    == (
+                        cx.notes.outer.vni,
+                        cx.notes.outer.macs[0],
+                        cx.notes.outer.macs[1],
+                    )
+                    && ip::is_same_node(&self.outer.node, &cx.notes.outer.node)))
     }
 
     /// A number that changes when a flow may have been made for the packets of an entry without one:
@@ -105,11 +110,11 @@ impl Entry {
 
 /// No other CPU reads an entry, so it needs no barrier.
 #[btf_map(name = "flow_cache")]
-static FLOW_CACHE: PerCpuArray<Entry, CAPACITY> = PerCpuArray::new();
+static FLOW_CACHE: PerCpuArray<TryCell<Entry>, CAPACITY> = PerCpuArray::new();
 
 /// The index of the entry for the current packet.
 #[inline(always)]
-pub fn index(cx: Context, ifindex: u32) -> u32 {
+pub fn index(cx: &Context, ifindex: u32) -> u32 {
     const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
     let (src, dst) = (cx.tuple.src.words_be[3], cx.tuple.dst.words_be[3]);
     let word = (src ^ (dst >> 16) ^ (dst << 16) ^ ifindex).wrapping_mul(GOLDEN);
@@ -117,11 +122,8 @@ pub fn index(cx: Context, ifindex: u32) -> u32 {
     hash.wrapping_mul(GOLDEN) >> (32 - CAPACITY.ilog2())
 }
 
-/// An entry of this CPU.
+/// Borrows an entry of this CPU.
 #[inline(always)]
-pub fn at(index: u32) -> Option<&'static mut Entry> {
-    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-    FLOW_CACHE
-        .get_ptr_mut(index)
-        .map(|entry| unsafe { &mut *entry })
+pub fn at(index: u32) -> Option<Guard<'static, Entry>> {
+    FLOW_CACHE.get(index)?.borrow()
 }

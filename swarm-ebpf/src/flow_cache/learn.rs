@@ -1,84 +1,83 @@
 //! Makes an entry from a packet that the slow path has sent.
 
+use swarm_abi::csum;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::VipClient;
 use swarm_abi::verdict::{Program, Verdict};
-use swarm_abi::{Addr, csum};
 
 use super::entry::{self, Entry, Tracking};
-use crate::conntrack::{self, rewrite};
-use crate::forward::flow_notes::{self, Egress, Notes};
+use crate::conntrack::rewrite;
+use crate::forward::flow_notes::Egress;
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
-use crate::observe::ends;
 use crate::packet::{Bytes, Inner, L3, Packet};
-use crate::scratch::{self, Context, Slot};
+use crate::scratch::{self, Context};
 use crate::{config, maps, matrix, route};
 
 /// Counts a packet of the slow path in the traffic matrix, and caches what has become of it if the
 /// next ones of its flow can follow it.
 #[inline(always)]
-pub fn finish(cx: Context, packet: Packet, program: Program, outcome: Outcome) {
-    let (ends, notes) = (ends::get(cx), flow_notes::get(cx));
-    if !ends.is_noted {
+pub fn finish(cx: &mut Context, packet: Packet, program: Program, outcome: Outcome) {
+    if !cx.ends.is_noted {
         return;
     }
     // The key comes from the notes of the ends, which counting changes.
-    let is_learned = notes.may_be_learned
-        && notes.egress != Egress::Other
+    let is_learned = cx.notes.may_be_learned
+        && cx.notes.egress.get() != Egress::Other
         && outcome.is_ok_and(|verdict| insert(cx, packet, verdict).is_some());
     matrix::count(cx, packet, program, outcome);
-    if is_learned && let Some(entry) = entry::at(notes.index) {
-        scratch::copy(&mut entry.tally, &ends.tally);
+    if is_learned && let Some(mut entry) = entry::at(cx.notes.index) {
+        scratch::copy(&mut entry.tally, &cx.ends.tally);
     }
 }
 
 #[global(learn_flow)]
-fn insert(cx: Context, packet: Packet, verdict: Verdict) -> Option<()> {
-    let (notes, flow) = (flow_notes::get(cx), conntrack::scratch(cx));
-    let tracking = tracking(cx, verdict, notes)?;
+fn insert(cx: &mut Context, packet: Packet, verdict: Verdict) -> Option<()> {
+    let tracking = tracking(cx, verdict)?;
     // A probe's result arrives from one node and leaves for another. The key does not say that a
     // packet has come through IPsec.
-    if (notes.is_encapsulated && notes.egress == Egress::Node) || packet.is_decrypted() {
-        return None;
-    }
-    // The ingress node forwards the replies of a remote backend as they are.
-    let is_returned = verdict == Verdict::PublishedReply && notes.is_encapsulated;
-    let is_translated = tracking != Tracking::None && !is_returned;
-    if (tracking != Tracking::None && flow.found.flow()?.is_forwarded() != is_returned)
-        || (is_translated && flow.this.changes_family())
+    if (cx.notes.is_encapsulated && cx.notes.egress.get() == Egress::Node) || packet.is_decrypted()
     {
         return None;
     }
-    let entry = entry::at(notes.index)?;
+    // The ingress node forwards the replies of a remote backend as they are.
+    let is_returned = verdict == Verdict::PublishedReply && cx.notes.is_encapsulated;
+    let is_translated = tracking != Tracking::None && !is_returned;
+    if (tracking != Tracking::None && cx.ct.found.flow()?.is_forwarded() != is_returned)
+        || (is_translated && cx.ct.this.changes_family())
+    {
+        return None;
+    }
+    let entry = &mut *entry::at(cx.notes.index)?;
     entry.egress = Egress::Other; // until the entry is complete
-    scratch::copy(&mut entry.tuple, &ends::get(cx).tuple);
-    scratch::copy(&mut entry.outer, &notes.outer);
+    scratch::copy(&mut entry.tuple, &cx.ends.tuple);
+    scratch::copy(&mut entry.outer, &cx.notes.outer);
     (entry.stamp, entry.ifindex, entry.is_encapsulated) =
-        (cx.stamp(), packet.ifindex(), notes.is_encapsulated);
+        (cx.stamp(), packet.ifindex(), cx.notes.is_encapsulated);
     (entry.is_closing, entry.was_used, entry.may_have_moved) = (false, false, false);
     (entry.verdict, entry.tracking) = (verdict, tracking);
-    (entry.receiver, entry.backend) = (notes.ifindex, notes.backend);
-    (entry.slot, entry.serial) = (flow.found.slot, flow.found.serial);
+    (entry.receiver, entry.backend) = (cx.notes.ifindex.get(), cx.notes.backend);
+    (entry.slot, entry.serial) = (cx.ct.found.slot, cx.ct.found.serial);
     (entry.is_translated, entry.hops) = (is_translated, 0);
     if tracking == Tracking::None {
-        entry.known_vip_use = entry.vip_use(notes.egress);
+        entry.known_vip_use = entry.vip_use(cx.notes.egress.get());
     } else if is_translated {
-        set_translation(entry, &flow.this);
+        set_translation(entry, &cx.ct.this);
     }
-    set_egress(cx, packet, entry, notes.egress)
+    set_egress(cx, packet, entry, cx.notes.egress.get())
 }
 
 /// `None` if the flow is not cached.
 #[inline(always)]
 #[expect(clippy::wildcard_enum_match_arm, reason = "new paths are not cached")]
-fn tracking(cx: Context, verdict: Verdict, notes: &Notes) -> Option<Tracking> {
+fn tracking(cx: &Context, verdict: Verdict) -> Option<Tracking> {
+    let notes = &cx.notes;
     let is_tcp = cx.tuple.proto == ipproto::TCP;
     let (is_cached, tracking) = match verdict {
         Verdict::Encapsulate => (notes.is_untracked, Tracking::None),
         Verdict::DeliverLocal => (
-            notes.is_untracked && maps::vip_use(notes.ifindex) & VipClient::TRANSLATES == 0,
+            notes.is_untracked && maps::vip_use(notes.ifindex.get()) & VipClient::TRANSLATES == 0,
             Tracking::None,
         ),
         Verdict::PublishedLocal => (true, Tracking::Client),
@@ -110,22 +109,21 @@ fn set_translation(entry: &mut Entry, flow: &FlowEntry) {
 }
 
 #[inline(always)]
-fn set_egress(cx: Context, packet: Packet, entry: &mut Entry, egress: Egress) -> Option<()> {
-    let route = match egress {
+fn set_egress(cx: &mut Context, packet: Packet, entry: &mut Entry, egress: Egress) -> Option<()> {
+    match egress {
         Egress::Task => {
             packet.read_words(0, &mut entry.headers[..3]).ok()?;
             entry.egress = egress;
             return Some(());
         }
         Egress::Node => by_family!(config::is_underlay_v6(), U => {
-            let node: &mut Addr = cx.get(Slot::Temporary);
             packet.read_words(0, &mut entry.headers[..(L3 + U::ENCAP_LEN) / 4]).ok()?;
-            U::load_addr(packet, U::DST_OFFSET, node).ok()?;
+            U::load_addr(packet, U::DST_OFFSET, &mut cx.tunnel.node).ok()?;
             entry.is_ethernet = ip::is_v6(Inner(packet, U::ENCAP_LEN)).is_ok();
-            route::to_node(cx, packet, node).ok()?
+            let peer = route::to_node(cx, packet, &cx.tunnel.node).ok()?;
+            scratch::copy(&mut entry.route, &peer.route);
         }),
-        Egress::Outside | Egress::Other => route::found(cx),
-    };
-    scratch::copy(&mut entry.route, route);
-    (route.is_ipsec == 0).then(|| entry.egress = egress)
+        Egress::Outside | Egress::Other => scratch::copy(&mut entry.route, &cx.egress),
+    }
+    (entry.route.is_ipsec == 0).then(|| entry.egress = egress)
 }

@@ -6,8 +6,8 @@ use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::verdict::DropReason;
 
 use super::entry::{self, Entry, Tracking};
-use crate::conntrack::{self, table, track};
-use crate::forward::flow_notes::{self, Egress};
+use crate::conntrack::{table, track};
+use crate::forward::flow_notes::Egress;
 use crate::forward::{encap, path_mtu};
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family};
@@ -20,7 +20,7 @@ use crate::{config, matrix};
 /// Sends and counts a packet of a cached flow. `None`: the packet is unchanged, and takes the slow
 /// path.
 #[inline(always)]
-pub fn forward(cx: Context, packet: Packet, is_from_task: bool) -> Option<Outcome> {
+pub fn forward(cx: &mut Context, packet: Packet, is_from_task: bool) -> Option<Outcome> {
     // A SYN may get another backend than the last connection had, and may ask for one.
     if cx.tcp_flags & tcp::SYN != 0
         || !cx.is_whole_tcp_or_udp()
@@ -29,12 +29,12 @@ pub fn forward(cx: Context, packet: Packet, is_from_task: bool) -> Option<Outcom
     {
         return None;
     }
-    let (ifindex, notes) = (packet.ifindex(), flow_notes::get(cx));
-    notes.index = entry::index(cx, ifindex);
-    let entry = entry::at(notes.index)?;
+    let ifindex = packet.ifindex();
+    cx.notes.index = entry::index(cx, ifindex);
+    let entry = &mut *entry::at(cx.notes.index)?;
     let (is_current, is_theirs) = (entry.stamp == cx.stamp(), entry.is_of(cx, ifindex));
     if is_theirs && is_current {
-        notes.may_be_learned = true;
+        cx.notes.may_be_learned = true;
         return follow(cx, packet, is_from_task, entry);
     }
     if is_theirs && !entry.was_used {
@@ -43,13 +43,18 @@ pub fn forward(cx: Context, packet: Packet, is_from_task: bool) -> Option<Outcom
         (entry.stamp, entry.egress) = (cx.stamp(), Egress::Other);
     } else {
         // With more flows than entries, those that have one keep it.
-        notes.may_be_learned = !is_current || entry.is_closing || entry.egress == Egress::Other;
+        cx.notes.may_be_learned = !is_current || entry.is_closing || entry.egress == Egress::Other;
     }
     None
 }
 
 #[global(follow_cached_flow)]
-fn follow(cx: Context, packet: Packet, is_from_task: bool, entry: &mut Entry) -> Option<Outcome> {
+fn follow(
+    cx: &mut Context,
+    packet: Packet,
+    is_from_task: bool,
+    entry: &mut Entry,
+) -> Option<Outcome> {
     let may_leave = match entry.egress {
         Egress::Task => true,
         Egress::Node => path_mtu::fits(cx, packet, path_mtu::inner_mtu_by_route(&entry.route)),
@@ -65,7 +70,7 @@ fn follow(cx: Context, packet: Packet, is_from_task: bool, entry: &mut Entry) ->
         let grown = packet.grow_for_encapsulation(config::is_underlay_v6(), entry.is_ethernet);
         grown.ok()?;
     }
-    (entry.was_used, flow_notes::get(cx).may_be_learned) = (true, false);
+    (entry.was_used, cx.notes.may_be_learned) = (true, false);
     if send(cx, packet, entry).is_err() {
         return Some(Err(DropReason::Rewrite));
     }
@@ -83,7 +88,7 @@ fn follow(cx: Context, packet: Packet, is_from_task: bool, entry: &mut Entry) ->
 /// Has conntrack see the packet. `None` unless its flow is still that of the entry. The flow's
 /// timestamp stays: the slow path sets it whenever the entry has expired.
 #[inline(always)]
-fn update_flow(cx: Context, entry: &mut Entry) -> Option<()> {
+fn update_flow(cx: &mut Context, entry: &mut Entry) -> Option<()> {
     entry.is_closing |= cx.tcp_flags & (tcp::FIN | tcp::RST) != 0;
     if entry.tracking == Tracking::None {
         return (entry.vip_use(entry.egress) == entry.known_vip_use).then_some(());
@@ -98,14 +103,14 @@ fn update_flow(cx: Context, entry: &mut Entry) -> Option<()> {
     if entry.may_have_moved {
         return None; // the slow path may have to probe for it
     }
-    let found = &mut conntrack::scratch(cx).found;
+    let found = &mut cx.ct.found;
     (found.slot, found.serial) = (entry.slot, entry.serial);
     table::reopen(found)?;
     track::update(cx, is_reply).then_some(())
 }
 
 #[inline(always)]
-fn send(cx: Context, packet: Packet, entry: &mut Entry) -> Result<(), DropReason> {
+fn send(cx: &Context, packet: Packet, entry: &mut Entry) -> Result<(), DropReason> {
     let is_underlay_v6 = config::is_underlay_v6();
     if entry.egress == Egress::Node {
         by_family!(is_underlay_v6, U => {
@@ -130,7 +135,7 @@ fn send(cx: Context, packet: Packet, entry: &mut Entry) -> Result<(), DropReason
 
 /// `start`: the length of the outer headers.
 #[inline(always)]
-fn translate(cx: Context, packet: Packet, start: usize, entry: &Entry) -> Result<(), DropReason> {
+fn translate(cx: &Context, packet: Packet, start: usize, entry: &Entry) -> Result<(), DropReason> {
     if !entry.is_translated {
         return Ok(());
     }

@@ -11,11 +11,11 @@ use crate::observe::ends;
 use crate::packet::{Bytes, Packet};
 use crate::reply::reject;
 use crate::scratch::Context;
-use crate::{conntrack, ip, maps, policy, route};
+use crate::{ip, maps, policy, route};
 
 /// Delivers to an endpoint of this node, if its policy admits the packet. Returns `sent` then.
 #[global(deliver_local)]
-pub fn local(cx: Context, packet: Packet, endpoint: &EndpointValue, sent: Verdict) -> Outcome {
+pub fn local(cx: &mut Context, packet: Packet, endpoint: &EndpointValue, sent: Verdict) -> Outcome {
     let header = EthHdr {
         dst: endpoint.mac,
         src: cx.src_mac,
@@ -45,8 +45,8 @@ pub fn local(cx: Context, packet: Packet, endpoint: &EndpointValue, sent: Verdic
 /// Delivers a translated packet to the task on this node that the flow in the scratch memory leads
 /// to, or to the node itself.
 #[global(deliver_to_task)]
-pub fn to_task(cx: Context, packet: Packet, sent: Verdict) -> Outcome {
-    let to = &conntrack::scratch(cx).this.value;
+pub fn to_task(cx: &mut Context, packet: Packet, sent: Verdict) -> Outcome {
+    let to = &cx.ct.this.value;
     let endpoint = maps::endpoint(cx, to.vni, &to.dst)
         .or_else(|| maps::host_endpoint_for(cx, to.vni, &to.dst));
     let endpoint = endpoint.ok_or(DropReason::NoEndpoint)?;
@@ -62,16 +62,10 @@ pub fn to_task(cx: Context, packet: Packet, sent: Verdict) -> Outcome {
 /// Sends a packet to the outside by the node's routes. Returns `sent`, or that the sender gets an
 /// ICMP error because the packet is too long.
 #[global(deliver_to_outside)]
-pub fn to_outside(cx: Context, packet: Packet, sent: Verdict) -> Outcome {
+pub fn to_outside(cx: &mut Context, packet: Packet, sent: Verdict) -> Outcome {
     policy::check_egress(cx)?;
     let length = path_mtu::segment_len(cx, packet);
-    let (tuple, flow) = (&cx.tuple, &conntrack::scratch(cx).this.key);
-    let sender = if sent == Verdict::MasqueradeOut {
-        (&flow.src, flow.sport_be)
-    } else {
-        (&tuple.src, tuple.sport_be)
-    };
-    let mtu = route::send(cx, packet, tuple, sender, length)?;
+    let mtu = route::send(cx, packet, sent == Verdict::MasqueradeOut, length)?;
     if mtu == 0 {
         flow_notes::egress(cx, Egress::Outside, 0);
     } else if path_mtu::reject_on_egress(cx, packet, length, mtu)? {

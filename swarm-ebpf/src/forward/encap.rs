@@ -14,25 +14,8 @@ use crate::ip::{self, Family, by_family};
 use crate::lb::failover;
 use crate::packet::{Bytes, L3, Packet};
 use crate::rate_limit::Sender;
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
 use crate::{config, maps, route};
-
-/// The other end of a VXLAN packet, where no map has it.
-#[repr(C)]
-pub struct Tunnel {
-    /// [`Addr::NONE`] for this node.
-    pub node: Addr,
-    /// The inner destination.
-    pub mac: [u8; 6],
-}
-
-impl Tunnel {
-    /// The one of the current packet.
-    #[inline(always)]
-    pub fn current(cx: Context) -> &'static mut Self {
-        cx.get(Slot::Tunnel)
-    }
-}
 
 /// Whether a frame is VXLAN to this node. Writes its sender into `node` then.
 #[inline(always)]
@@ -58,7 +41,7 @@ pub fn vni_of(bytes: impl Bytes) -> Result<u32, DropReason> {
 /// gets an ICMP message with the length that fits.
 #[inline(always)]
 pub fn from_task(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     vni: u32,
     node: &Addr,
@@ -73,7 +56,7 @@ pub fn from_task(
 /// Encapsulates the packet and sends it to another node.
 #[global(encapsulate_packet)]
 pub fn to_node(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     vni: u32,
     node: &Addr,
@@ -82,8 +65,8 @@ pub fn to_node(
     if path_mtu::is_too_long(cx, packet, vni, node)? {
         return Err(DropReason::TooBig);
     }
-    let route = route::to_node(cx, packet, node)?;
-    let inner: &mut EthHdr = cx.get(Slot::Temporary);
+    let route = &mut route::to_node(cx, packet, node)?.route;
+    let inner: &mut EthHdr = &mut *cx.inner.borrow().ok_or(DropReason::Rewrite)?;
     (inner.dst, inner.src) = (*inner_dst, cx.src_mac);
     inner.ether_type_be = ip::ether_type_be(cx.is_v6);
     if tcp::is_syn(cx.tcp_flags) {
@@ -112,7 +95,7 @@ pub fn to_node(
 
 #[inline(always)]
 fn send_encrypted(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     vni: u32,
     node: &Addr,
@@ -132,7 +115,7 @@ fn send_encrypted(
 
 #[global(write_outer_headers)]
 fn write_to(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     vni: u32,
     node: &Addr,
@@ -156,7 +139,7 @@ fn udp_len(inner_len: u16) -> u16 {
 /// Writes all headers between the outer Ethernet header and the inner IP packet.
 #[inline(always)]
 pub fn write_headers(
-    cx: Context,
+    cx: &Context,
     bytes: impl Bytes,
     ends: [&Addr; 2],
     (vni, sport_be): (u32, u16),
@@ -225,13 +208,13 @@ fn send_to_vxlan_device(
 /// The outer source port of the packet's flow, by which the receiver distributes packets over its
 /// queues.
 #[global]
-pub fn flow_sport_be(cx: Context) -> u16 {
+pub fn flow_sport_be(cx: &Context) -> u16 {
     flow::outer_sport_be(cx.tuple.hash())
 }
 
 /// That of the packet. All fragments of a packet have the same one, so that they arrive in order.
 #[inline(always)]
-fn outer_sport_be(cx: Context) -> u16 {
+fn outer_sport_be(cx: &Context) -> u16 {
     if cx.fragment {
         fragment_sport_be(cx)
     } else {
@@ -240,7 +223,7 @@ fn outer_sport_be(cx: Context) -> u16 {
 }
 
 #[global]
-fn fragment_sport_be(cx: Context) -> u16 {
+fn fragment_sport_be(cx: &Context) -> u16 {
     let sport_be = (cx.id_be ^ cx.id_be >> 16) as u16;
     flow::outer_sport_be(
         FiveTuple {

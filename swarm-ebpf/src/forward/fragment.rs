@@ -15,7 +15,7 @@ use super::path_mtu;
 use crate::global::global;
 use crate::ip::{Family, V4};
 use crate::packet::{Bytes, L3, Packet};
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
 
 /// The upper half of a copy's mark. The lower half is the number of bytes that were sent.
 const MARK: u32 = 0x5357_0000;
@@ -26,19 +26,19 @@ const MAX_PAYLOAD: u32 = 4_088;
 /// Truncates the packet to a fragment that fits the path to the node, and sends a copy for the
 /// rest.
 #[inline(always)]
-pub fn send_first(cx: Context, packet: Packet, node: &Addr) -> Result<(), DropReason> {
+pub fn send_first(cx: &mut Context, packet: Packet, node: &Addr) -> Result<(), DropReason> {
     let mtu = path_mtu::inner_mtu(cx, packet, INGRESS_VNI, node)?;
     let payload = (mtu.saturating_sub(ipv4::LEN as u32) & !7).min(MAX_PAYLOAD);
     if cx.is_v6 || truncate_and_clone(cx, packet, payload).is_err() {
         return Err(DropReason::TooBig);
     }
-    cx.parsed().fragment = true;
-    cx.parsed().ip_len = (ipv4::LEN as u32 + payload) as u16;
+    cx.parsed.fragment = true;
+    cx.parsed.ip_len = (ipv4::LEN as u32 + payload) as u16;
     Ok(())
 }
 
 #[global(fragment_packet)]
-fn truncate_and_clone(cx: Context, packet: Packet, payload: u32) -> Result<(), DropReason> {
+fn truncate_and_clone(cx: &Context, packet: Packet, payload: u32) -> Result<(), DropReason> {
     let mark = packet.mark();
     packet.set_mark(MARK | payload);
     let repeated = packet.repeat();
@@ -61,10 +61,10 @@ fn truncate_and_clone(cx: Context, packet: Packet, payload: u32) -> Result<(), D
 
 /// Makes the kernel forget an unfinished checksum, and leaves the packet as it is.
 #[inline(always)]
-fn clear_csum_offload(cx: Context, packet: Packet) -> Result<(), DropReason> {
+fn clear_csum_offload(cx: &Context, packet: Packet) -> Result<(), DropReason> {
     /// More than an IP and a UDP header.
     const LEN: usize = 40;
-    let saved: &mut [u32; LEN / 4] = cx.get(Slot::Temporary);
+    let saved = &mut cx.quote.borrow().ok_or(DropReason::Rewrite)?[..LEN / 4];
     packet.make_linear(L3 + LEN);
     packet.read_words(L3, saved)?;
     packet.remove_head(LEN)?;

@@ -25,8 +25,8 @@ const MIN_MTU: u32 = 682;
 pub const ALWAYS_FITS: u16 = MIN_MTU as u16 - ENCAP_LEN as u16 - WIREGUARD_LEN as u16;
 /// Length of the longest inner packet of a network that reaches a node.
 #[global]
-pub fn inner_mtu(cx: Context, packet: Packet, vni: u32, node: &Addr) -> Result<u32, DropReason> {
-    let mtu = route::to_node(cx, packet, node)?.mtu;
+pub fn inner_mtu(cx: &Context, packet: Packet, vni: u32, node: &Addr) -> Result<u32, DropReason> {
+    let mtu = route::to_node(cx, packet, node)?.route.mtu;
     let encryption = if is_encrypted(vni) { WIREGUARD_LEN } else { 0 };
     Ok(mtu.max(min_mtu()) - ip::encap_len() as u32 - encryption)
 }
@@ -49,13 +49,18 @@ pub fn inner_mtu_by_route(route: &route::Route) -> u32 {
 
 /// Whether the packet, or each of its segments, has at most so many bytes.
 #[inline(always)]
-pub fn fits(cx: Context, packet: Packet, mtu: u32) -> bool {
+pub fn fits(cx: &Context, packet: Packet, mtu: u32) -> bool {
     segment_len(cx, packet) <= mtu
 }
 
 /// Whether a packet, or a segment of a GSO packet, exceeds the path MTU to a node.
 #[inline(always)]
-pub fn is_too_long(cx: Context, packet: Packet, vni: u32, node: &Addr) -> Result<bool, DropReason> {
+pub fn is_too_long(
+    cx: &Context,
+    packet: Packet,
+    vni: u32,
+    node: &Addr,
+) -> Result<bool, DropReason> {
     if (1..=ALWAYS_FITS).contains(&cx.ip_len) {
         return Ok(false);
     }
@@ -68,7 +73,7 @@ pub fn is_too_long(cx: Context, packet: Packet, vni: u32, node: &Addr) -> Result
 
 /// Length of the IP packet, or of each segment of a GSO one.
 #[inline(always)]
-pub fn segment_len(cx: Context, packet: Packet) -> u32 {
+pub fn segment_len(cx: &Context, packet: Packet) -> u32 {
     match packet.gso_size() {
         0 => cx.ip_len.into(),
         payload => (cx.l4() - L3) as u32 + u32::from(cx.header_len) + payload,
@@ -78,12 +83,18 @@ pub fn segment_len(cx: Context, packet: Packet) -> u32 {
 /// Replaces a packet that is too long by an ICMP message with the length that fits, to its sender.
 /// The packet must not be translated yet.
 #[inline(always)]
-pub fn reject(cx: Context, packet: Packet, vni: u32, node: &Addr, sender: Sender) -> Outcome {
+pub fn reject(cx: &Context, packet: Packet, vni: u32, node: &Addr, sender: Sender) -> Outcome {
     reject_too_long(cx, packet, vni, node, sender == Sender::Client)
 }
 
 #[global]
-fn reject_too_long(cx: Context, packet: Packet, vni: u32, node: &Addr, is_client: bool) -> Outcome {
+fn reject_too_long(
+    cx: &Context,
+    packet: Packet,
+    vni: u32,
+    node: &Addr,
+    is_client: bool,
+) -> Outcome {
     // A sender ignores errors about later fragments. The first fragment, which is as long, causes
     // an error too.
     if cx.is_later_fragment {
@@ -109,23 +120,22 @@ fn reject_too_long(cx: Context, packet: Packet, vni: u32, node: &Addr, is_client
 /// lower it.
 #[inline(always)]
 pub fn reject_on_egress(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     length: u32,
     mtu: u32,
 ) -> Result<bool, DropReason> {
     let may_be_fragmented = !cx.dont_fragment && cx.tuple.proto != ipproto::TCP;
-    let route = route::found(cx);
-    let may_leave = may_be_fragmented && length <= route::mtu_of(cx, route.ifindex);
+    let may_leave = may_be_fragmented && length <= route::mtu_of(cx, cx.egress.ifindex);
     if !may_leave && cx.is_later_fragment {
         return Err(DropReason::TooBig); // the first fragment has caused an error
     }
     if may_leave || icmp_error::send(cx, packet, icmp::FRAG_NEEDED, mtu as u16).is_err() {
-        route.send(packet)?;
+        cx.egress.send(packet)?;
         return Ok(false);
     }
     rate_limit::check_reply(cx, Sender::Task, &cx.tuple.dst)?;
-    Packet::enter(route.ifindex);
+    Packet::enter(cx.egress.ifindex);
     Ok(true)
 }
 
@@ -135,10 +145,11 @@ pub fn reject_on_egress(
 /// Such an error can be spoofed. It is ignored if it arrives through an interface behind which
 /// there is no node, or if it does not quote the identification that this node's packets have.
 #[global(learn_from_error)]
-pub fn learn(cx: Context, packet: Packet) -> bool {
-    let Some(outer) = ip::parse_quoted(cx, packet).map(|quoted| &quoted.tuple) else {
+pub fn learn(cx: &mut Context, packet: Packet) -> bool {
+    if !ip::parse_quoted(cx, packet) {
         return false;
-    };
+    }
+    let outer = &cx.other.tuple;
     if outer.proto != ipproto::UDP
         || outer.dport_be != config::data_path_port_be()
         || outer.src != config::node_addr()

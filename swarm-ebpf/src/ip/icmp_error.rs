@@ -11,10 +11,8 @@ use swarm_abi::verdict::DropReason;
 use super::Family;
 use crate::global::global;
 use crate::packet::{Bytes, L3, Packet};
-use crate::scratch::{Context, Slot};
-
-/// The most that is quoted: the headers of a first IPv6 fragment.
-type Quote = [u32; (ipv6::LEN + ipv6::FRAGMENT_LEN + udp::LEN) / 4];
+use crate::scratch::Context;
+use crate::scratch::Quote;
 
 /// More than is quoted, see [`Packet::remove_head`].
 const HEAD_LEN: usize = size_of::<Quote>() + 8;
@@ -25,7 +23,7 @@ const ADDRESS_UNREACHABLE: u8 = 3;
 /// Sends the error with this code of [`icmp::UNREACHABLE`], or its counterpart for IPv6. `mtu`: for
 /// [`icmp::FRAG_NEEDED`].
 #[global(send_icmp_error)]
-pub fn send(cx: Context, packet: Packet, code: u8, mtu: u16) -> Result<(), DropReason> {
+pub fn send(cx: &Context, packet: Packet, code: u8, mtu: u16) -> Result<(), DropReason> {
     let (kind, code) = match (cx.is_v6, code) {
         (false, _) => (icmp::UNREACHABLE, code),
         (true, icmp::FRAG_NEEDED) => (icmpv6::TOO_BIG, 0),
@@ -50,7 +48,7 @@ pub fn send(cx: Context, packet: Packet, code: u8, mtu: u16) -> Result<(), DropR
 /// `EXTENSION`: the length of the packet's extension header.
 #[inline(always)]
 fn build<F: Family, const EXTENSION: usize>(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     mut message: IcmpHdr,
 ) -> Result<(), DropReason> {
@@ -59,7 +57,7 @@ fn build<F: Family, const EXTENSION: usize>(
         (icmp::LEN + quote_len) as u16,
         F::L4 + icmp::LEN + quote_len,
     );
-    let whole: &mut Quote = cx.get(Slot::Temporary);
+    let whole: &mut Quote = &mut *cx.quote.borrow().ok_or(DropReason::Rewrite)?;
     *whole = Quote::default();
     packet.read_words(L3, &mut whole[..quote_len / 4])?;
     let mut sum =
@@ -96,7 +94,7 @@ fn sum_of(quote: &Quote) -> u32 {
 
 /// The MTU that an error reports; `None` for other errors.
 #[inline(always)]
-pub fn reported_mtu(cx: Context, packet: Packet) -> Option<u16> {
+pub fn reported_mtu(cx: &Context, packet: Packet) -> Option<u16> {
     let message: IcmpHdr = packet.load(cx.l4()).ok()?;
     let is_too_big = if cx.is_v6 {
         message.kind == icmpv6::TOO_BIG && message.id_be == 0

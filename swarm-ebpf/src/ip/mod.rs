@@ -255,22 +255,23 @@ pub fn parse_inner(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason
 
 /// The packet that an ICMP error quotes, as if an Ethernet header were before it.
 #[inline(always)]
-pub fn quoted(cx: Context, packet: Packet) -> Inner<Packet> {
+pub fn quoted(cx: &Context, packet: Packet) -> Inner<Packet> {
     Inner(packet, by_family!(cx.is_v6, F => F::HEADER_LEN) + icmp::LEN)
 }
 
-/// Parses the addresses and ports of that packet. `None` unless the packet is an error.
+/// Parses the addresses and ports of that packet into [`Context::other`]. Returns `false` unless the
+/// packet is an error.
 #[inline(always)]
-pub fn parse_quoted(cx: Context, packet: Packet) -> Option<&'static Parsed> {
-    (cx.is_error() && parse_quote(cx, packet).is_ok()).then_some(cx.other())
+pub fn parse_quoted(cx: &mut Context, packet: Packet) -> bool {
+    cx.is_error() && parse_quote(cx, packet).is_ok()
 }
 
 #[global]
-fn parse_quote(cx: Context, packet: Packet) -> Result<(), DropReason> {
-    let (quoted, parsed) = (quoted(cx, packet), cx.other());
+fn parse_quote(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
+    let quoted = quoted(cx, packet);
     packet.make_linear(quoted.1 + HEADERS_END);
-    by_family!(cx.is_v6, F => parse_ip::<F>(quoted, parsed))?;
-    transport::parse_quoted(quoted, parsed)
+    by_family!(cx.is_v6, F => parse_ip::<F>(quoted, &mut cx.other))?;
+    transport::parse_quoted(quoted, &mut cx.other)
 }
 
 /// What a checksum's sum gains when source and destination change.

@@ -18,15 +18,13 @@ use swarm_abi::verdict::DropReason;
 
 use super::search::{Ask, Origin, Search};
 use super::{ejections, maglev};
-use crate::conntrack::Scratch;
 use crate::global::global;
 use crate::ip;
 use crate::maps::{self, Endpoint};
 use crate::observe::explain::Reason;
 use crate::packet::Packet;
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
 use crate::shared::field;
-use crate::socket::sk_lookup::Query;
 
 /// How many slots are searched. With nine of ten backends down, one SYN in 850 finds none.
 const SLOTS: u64 = 64;
@@ -42,19 +40,18 @@ pub fn applies(tcp_flags: u8, backend_count: u32) -> bool {
 
 /// Whether the SYN of the known flow in the scratch memory is placed anew. Notes why.
 #[inline(always)]
-pub fn reconsiders(cx: Context, task: &Endpoint, flow: &Scratch, backend_count: u32) -> bool {
-    let is_reconsidered = (flow.is_unanswered || flow.may_be_new) && backend_count > 1;
+pub fn reconsiders(cx: &mut Context, task: &Endpoint, backend_count: u32) -> bool {
+    let is_reconsidered = (cx.ct.is_unanswered || cx.ct.may_be_new) && backend_count > 1;
     if is_reconsidered {
-        let search = Search::current(cx);
-        let vni = if flow.this.value.is_forwarded() {
+        let vni = if cx.ct.this.value.is_forwarded() {
             INGRESS_VNI
         } else {
-            flow.this.value.vni
+            cx.ct.this.value.vni
         };
-        if flow.is_unanswered {
-            search.after_silence(vni, task.name_be());
+        if cx.ct.is_unanswered {
+            cx.search.after_silence(vni, task.name_be());
         } else {
-            search.prefer(vni, task.name_be());
+            cx.search.prefer(vni, task.name_be());
         }
     }
     is_reconsidered
@@ -63,31 +60,33 @@ pub fn reconsiders(cx: Context, task: &Endpoint, flow: &Scratch, backend_count: 
 /// The backend for the current packet, whose [`Search`] was prepared. That has its network and its
 /// IPv4 address afterwards.
 #[inline(always)]
-pub fn choose(cx: Context, packet: Packet, tcp_flags: u8) -> Result<&'static Endpoint, DropReason> {
+pub fn choose(
+    cx: &mut Context,
+    packet: Packet,
+    tcp_flags: u8,
+) -> Result<&'static Endpoint, DropReason> {
     place(cx, packet, tcp_flags)?;
-    let search = Search::current(cx);
-    maps::endpoint_v4(cx, search.vni, search.backend_be).ok_or(DropReason::NoBackend)
+    maps::endpoint_v4(cx, cx.search.vni, cx.search.backend_be).ok_or(DropReason::NoBackend)
 }
 
 #[global(place_flow)]
-fn place(cx: Context, packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
-    let search = Search::current(cx);
-    if !applies(tcp_flags, search.backend_count) {
-        (search.is_last, search.has_marks) = (true, false);
-    } else if search.origin == Origin::Unanswered {
-        leave(search);
+fn place(cx: &mut Context, packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
+    if !applies(tcp_flags, cx.search.backend_count) {
+        (cx.search.is_last, cx.search.has_marks) = (true, false);
+    } else if cx.search.origin == Origin::Unanswered {
+        leave(&mut cx.search);
     } else {
-        ejections::begin(search);
+        ejections::begin(&mut cx.search);
     }
-    if search.origin == Origin::Chosen && offer(cx, packet) {
+    if cx.search.origin == Origin::Chosen && offer(cx, packet) {
         return Ok(());
     }
     for _ in 0..=u64::from(Handoff::MAX_HOPS) {
-        pick(search)?;
+        pick(&mut cx.search)?;
         if offer(cx, packet) {
             return Ok(());
         }
-        if search.is_last {
+        if cx.search.is_last {
             break;
         }
     }
@@ -156,32 +155,32 @@ fn consider(search: &mut Search, step: u32) -> Result<bool, DropReason> {
 
 /// Looks up the backend of the current search. Returns whether the packet goes there.
 #[global(offer_to_backend)]
-fn offer(cx: Context, packet: Packet) -> bool {
-    let search = Search::current(cx);
-    match maps::endpoint_v4(cx, search.vni, search.backend_be) {
-        found if search.is_last => return found.is_some(),
+fn offer(cx: &mut Context, packet: Packet) -> bool {
+    match maps::endpoint_v4(cx, cx.search.vni, cx.search.backend_be) {
+        found if cx.search.is_last => return found.is_some(),
         Some(task) if !task.is_local() => {
             if maps::peer_flags(cx, &task.node) & PEER_FAILOVER != 0 {
                 // A listener there also shows that the port is not closed everywhere.
-                let is_check = search.hops != 0 || search.has_marks && ejections::is_marked(search);
-                search.ask = if is_check { Ask::Check } else { Ask::Offer };
+                let is_check =
+                    cx.search.hops != 0 || cx.search.has_marks && ejections::is_marked(&cx.search);
+                cx.search.ask = if is_check { Ask::Check } else { Ask::Offer };
             }
             return true;
         }
         Some(task) => {
-            let (port_be, is_v6) = (search.key.port_be, search.key.is_v6 != 0);
-            if listens(cx, packet, task, port_be, is_v6, search.may_translate) {
-                if search.has_marks {
-                    ejections::listens(search);
+            let (port_be, is_v6) = (cx.search.key.port_be, cx.search.key.is_v6 != 0);
+            if listens(cx, packet, task, port_be, is_v6, cx.search.may_translate) {
+                if cx.search.has_marks {
+                    ejections::listens(&cx.search);
                 }
                 return true;
             }
         }
         None => {}
     }
-    Reason::NoListener.note_with(u16::from_be(search.key.port_be).into(), 0);
-    ejections::mark(search, true);
-    search.hops += 1;
+    Reason::NoListener.note_with(u16::from_be(cx.search.key.port_be).into(), 0);
+    ejections::mark(&mut cx.search, true);
+    cx.search.hops += 1;
     false
 }
 
@@ -189,7 +188,7 @@ fn offer(cx: Context, packet: Packet) -> bool {
 /// published port translates it to.
 #[inline(always)]
 pub fn listens(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     task: &Endpoint,
     port_be: u16,
@@ -208,7 +207,13 @@ pub fn listens(
 /// A task whose sockets cannot be looked up counts as listening. So does one that may have NAT of its
 /// own, and needs no listener on the port, and one with a listener that a lookup would miss.
 #[global]
-fn has_listener(cx: Context, packet: Packet, task: &Endpoint, port_be: u16, is_v6: bool) -> bool {
+fn has_listener(
+    cx: &mut Context,
+    packet: Packet,
+    task: &Endpoint,
+    port_be: u16,
+    is_v6: bool,
+) -> bool {
     if !task.has(is_v6) {
         return false;
     }
@@ -218,9 +223,7 @@ fn has_listener(cx: Context, packet: Packet, task: &Endpoint, port_be: u16, is_v
         return true;
     };
     // Without a source port only a listener is found.
-    let query = cx
-        .get::<Query>(Slot::Temporary)
-        .set([&own.addr, &own.addr], (0, port_be));
+    let query = cx.query.set([&own.addr, &own.addr], (0, port_be));
     query.is_received_in(packet.context(), ipproto::TCP, own.netns_id)
 }
 
@@ -235,28 +238,27 @@ fn has_bound_listener(cookie: u32) -> bool {
 /// Writes what the current SYN asks of the backend's node into its inner MAC address. It is about to
 /// leave, so whatever its client has put into it has passed this node's checks.
 #[global(ask_backend_node)]
-pub fn ask(cx: Context, vni: u32, inner_dst: &mut [u8; 6]) {
-    let search = Search::current(cx);
-    if search.ask == Ask::Nothing || cx.fragment {
+pub fn ask(cx: &Context, vni: u32, inner_dst: &mut [u8; 6]) {
+    if cx.search.ask == Ask::Nothing || cx.fragment {
         return;
     }
-    let is_check = search.ask == Ask::Check && (1..=LONGEST_CHECK).contains(&cx.ip_len);
+    let is_check = cx.search.ask == Ask::Check && (1..=LONGEST_CHECK).contains(&cx.ip_len);
     let handoff = Handoff {
         step: if is_check {
             HandoffStep::Check
         } else {
             HandoffStep::Offer
         },
-        hops: search.hops,
+        hops: cx.search.hops,
         dsr: inner_dst[0] & mac::DSR,
         subject: if vni == INGRESS_FORWARD_VNI {
-            search.backend_be
+            cx.search.backend_be
         } else {
-            search.key.service
+            cx.search.key.service
         },
     };
     *inner_dst = handoff.mac();
     if is_check {
-        ejections::checked(search);
+        ejections::checked(&cx.search);
     }
 }

@@ -13,7 +13,7 @@ use crate::scratch::Context;
 /// accepts no new connections, although others may use the same table.
 #[inline(always)]
 pub fn select(
-    cx: Context,
+    cx: &Context,
     service: u32,
     backends: u32,
     hash: u32,

@@ -59,7 +59,7 @@ pub fn hash_vip(tuple: &FiveTuple, flags: u32) -> u32 {
 /// The backend that the hash of a packet names, whether or not it is ejected.
 #[inline(always)]
 pub fn select_published(
-    cx: Context,
+    cx: &Context,
     published: &PublishedValue,
 ) -> Result<&'static Endpoint, DropReason> {
     let hash = hash_published(published, &cx.tuple);

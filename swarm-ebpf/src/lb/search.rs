@@ -1,80 +1,19 @@
-//! The state of the search for a backend that takes a new flow.
+//! Prepares the search for a backend that takes a new flow.
 
-use swarm_abi::maps::{
-    CLIENT_AFFINITY, DSR, EjectionKey, HAS_FALLBACK, PublishedValue, ServiceValue,
-};
+use swarm_abi::maps::{CLIENT_AFFINITY, DSR, HAS_FALLBACK, PublishedValue, ServiceValue};
 
 use crate::maps::Side;
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
+pub use crate::scratch::{Ask, Origin, Search};
 use crate::socket;
 
-/// What has happened to a SYN before.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
-    /// Nothing.
-    New,
-    /// It has a backend already, which is asked first.
-    Chosen,
-    /// It is a retransmission, and its backend has not replied.
-    Unanswered,
-}
-
-/// What the backend's node is asked, see [`swarm_abi::mac::HandoffStep`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Ask {
-    Nothing,
-    Offer,
-    Check,
-}
-
-/// A search. A packet's is in its context, and a socket program has its own on the stack.
-#[repr(C)]
-pub struct Search {
-    pub(super) origin: Origin,
-    pub(super) ask: Ask,
-    /// How many backends the SYN has left.
-    pub(super) hops: u8,
-    /// Whether the backend gets the SYN without being asked, because no other would take it.
-    pub(super) is_last: bool,
-    /// The backend that has not replied to this SYN, or 0.
-    pub(super) left_be: u32,
-    pub key: EjectionKey,
-    pub(super) backend_count: u32,
-    pub(super) hash: u32,
-    pub(super) side: Side,
-    /// The clock, in nanoseconds.
-    pub(super) now_ns: u64,
-    /// The network and the IPv4 address of the backend that is asked next.
-    pub vni: u32,
-    pub backend_be: u32,
-    /// Its [`Rank`](swarm_abi::ejection::Rank).
-    pub(super) rank: u32,
-    /// Whether a retransmission stays with its backend until that is ejected. Affinity should
-    /// outlive a lost packet. With DSR the backend's reply may have been lost instead, and the
-    /// client would acknowledge its next one to another backend.
-    pub(super) is_sticky: bool,
-    /// Whether the task gets the SYN in another IP family if it listens only there.
-    pub(super) may_translate: bool,
-    /// See [`HAS_FALLBACK`].
-    pub(super) has_fallback: bool,
-    /// Whether `ejections` may have marks for the key.
-    pub has_marks: bool,
-}
-
 impl Search {
-    /// That of the current packet.
-    #[inline(always)]
-    pub fn current(cx: Context) -> &'static mut Self {
-        cx.get(Slot::Search)
-    }
-
     /// Forgets the last packet's.
     #[inline(always)]
-    pub fn reset(cx: Context) {
-        let this = Self::current(cx);
-        (this.origin, this.ask, this.hops) = (Origin::New, Ask::Nothing, 0);
-        (this.is_last, this.left_be, this.side) = (false, 0, cx.side());
-        this.now_ns = cx.now_ns();
+    pub fn reset(cx: &mut Context) {
+        (cx.search.origin, cx.search.ask, cx.search.hops) = (Origin::New, Ask::Nothing, 0);
+        (cx.search.is_last, cx.search.left_be, cx.search.side) = (false, 0, cx.side());
+        cx.search.now_ns = cx.now_ns();
     }
 
     /// A new one for a socket call.

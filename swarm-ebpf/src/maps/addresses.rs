@@ -18,13 +18,13 @@ pub const PORTS_GATEWAY: Addr = Addr::v4(config::PORTS_GATEWAY);
 
 /// The node's own attachment to the ingress network, if it has one of this family.
 #[inline(always)]
-pub fn host_interface(cx: Context, is_v6: bool) -> Option<&'static InterfaceValue> {
+pub fn host_interface(cx: &Context, is_v6: bool) -> Option<&'static InterfaceValue> {
     interface(cx, 0, is_v6)
 }
 
 /// Whether an address is this node's own, outside of the overlay.
 #[global]
-pub fn is_local_address(cx: Context, addr: &Addr) -> bool {
+pub fn is_local_address(cx: &Context, addr: &Addr) -> bool {
     (cx.side().local_address(&LocalAddressKey { addr: *addr })).is_some()
 }
 
@@ -36,14 +36,14 @@ pub fn is_on_link(addr: &Addr, interface: &InterfaceValue) -> bool {
 
 /// Whether an address belongs to the ingress network, whether or not it is in use.
 #[global]
-pub fn is_on_ingress_network(cx: Context, addr: &Addr) -> bool {
+pub fn is_on_ingress_network(cx: &Context, addr: &Addr) -> bool {
     let own = cx.side().interface(&InterfaceKey::new(0, !addr.is_v4()));
     own.is_some_and(|own| is_on_link(addr, own))
 }
 
 /// Whether an address of the ingress network is a node's.
 #[global]
-pub fn is_node(cx: Context, addr: &Addr) -> bool {
+pub fn is_node(cx: &Context, addr: &Addr) -> bool {
     let key = EndpointKey {
         vni: INGRESS_VNI,
         addr: *addr,
@@ -53,14 +53,14 @@ pub fn is_node(cx: Context, addr: &Addr) -> bool {
 
 /// Whether a task reaches its own node at this address.
 #[global]
-pub fn is_own_node(cx: Context, addr: &Addr) -> bool {
+pub fn is_own_node(cx: &Context, addr: &Addr) -> bool {
     // An operator may have given the ingress network that subnet.
     (*addr == HOST_GATEWAY && !is_on_ingress_network(cx, addr)) || is_local_address(cx, addr)
 }
 
 /// The node on the ingress network.
 #[inline(always)]
-pub fn host_endpoint(cx: Context) -> Option<&'static Endpoint> {
+pub fn host_endpoint(cx: &Context) -> Option<&'static Endpoint> {
     let own = host_interface(cx, false)?;
     endpoint(cx, own.vni, &own.addr)
 }
@@ -68,7 +68,7 @@ pub fn host_endpoint(cx: Context) -> Option<&'static Endpoint> {
 /// The node, if a flow leads to an address that it has outside the ingress network: that of one of
 /// its processes.
 #[inline(always)]
-pub fn host_endpoint_for(cx: Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
+pub fn host_endpoint_for(cx: &Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
     if !is_host_address(cx, addr) {
         return None;
     }
@@ -81,12 +81,12 @@ pub fn host_endpoint_for(cx: Context, vni: u32, addr: &Addr) -> Option<&'static 
 
 /// The node as the gateway of its local networks.
 #[inline(always)]
-pub fn gateway_endpoint(cx: Context) -> Option<&'static Endpoint> {
+pub fn gateway_endpoint(cx: &Context) -> Option<&'static Endpoint> {
     endpoint_v4(cx, GATEWAY_VNI, u32::from_ne_bytes(config::PORTS_CLIENT))
 }
 
 /// Whether a host process can have this address outside the overlay.
 #[inline(always)]
-pub fn is_host_address(cx: Context, addr: &Addr) -> bool {
+pub fn is_host_address(cx: &Context, addr: &Addr) -> bool {
     addr.is_loopback() || is_local_address(cx, addr)
 }

@@ -61,7 +61,7 @@ impl Endpoint {
 
 /// The endpoint with an address. A link-local one finds the entry for IPv4, from which it follows.
 #[inline(never)]
-pub fn endpoint(cx: Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
+pub fn endpoint(cx: &Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint> {
     let mut key = EndpointKey { vni, addr: *addr };
     if let Some(name) = mac::link_local_owner(addr) {
         key.addr = Addr::v4(name);
@@ -73,7 +73,7 @@ pub fn endpoint(cx: Context, vni: u32, addr: &Addr) -> Option<&'static Endpoint>
 
 /// The endpoint with an IPv4 address, network byte order.
 #[inline(never)]
-pub fn endpoint_v4(cx: Context, vni: u32, name_be: u32) -> Option<&'static Endpoint> {
+pub fn endpoint_v4(cx: &Context, vni: u32, name_be: u32) -> Option<&'static Endpoint> {
     let addr = Addr::from_be32(name_be);
     let value = cx.side().endpoint(&EndpointKey { vni, addr })?;
     // SAFETY: `Endpoint` is transparent.
@@ -82,18 +82,18 @@ pub fn endpoint_v4(cx: Context, vni: u32, name_be: u32) -> Option<&'static Endpo
 
 /// The endpoint that a MAC address names.
 #[inline(always)]
-pub fn endpoint_named(cx: Context, vni: u32, mac: [u8; 6]) -> Option<&'static Endpoint> {
+pub fn endpoint_named(cx: &Context, vni: u32, mac: [u8; 6]) -> Option<&'static Endpoint> {
     endpoint_v4(cx, vni, u32::from_ne_bytes(mac::address(mac)?))
 }
 
 /// Whether there is such an endpoint.
 #[global]
-pub fn has_endpoint(cx: Context, vni: u32, addr: &Addr) -> bool {
+pub fn has_endpoint(cx: &Context, vni: u32, addr: &Addr) -> bool {
     (cx.side().endpoint(&EndpointKey { vni, addr: *addr })).is_some()
 }
 
 /// The task or node behind a veth.
 #[inline(never)]
-pub fn interface(cx: Context, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
+pub fn interface(cx: &Context, ifindex: u32, is_v6: bool) -> Option<&'static InterfaceValue> {
     cx.side().interface(&InterfaceKey::new(ifindex, is_v6))
 }

@@ -13,7 +13,7 @@ use crate::scratch::Context;
 
 /// The network on which the task behind an interface has this further address.
 #[global(find_source)]
-pub fn source(cx: Context, ifindex: u32, addr: &Addr) -> Option<u32> {
+pub fn source(cx: &Context, ifindex: u32, addr: &Addr) -> Option<u32> {
     let key = SourceKey {
         ifindex,
         addr: *addr,
@@ -23,7 +23,7 @@ pub fn source(cx: Context, ifindex: u32, addr: &Addr) -> Option<u32> {
 
 /// Copies the service with this VIP. Returns whether there is one.
 #[global]
-pub fn service_at(cx: Context, vni: u32, addr: &Addr, place: &mut ServiceValue) -> bool {
+pub fn service_at(cx: &Context, vni: u32, addr: &Addr, place: &mut ServiceValue) -> bool {
     let key = ServiceKey {
         vni,
         addr: *addr,
@@ -37,7 +37,7 @@ pub fn service_at(cx: Context, vni: u32, addr: &Addr, place: &mut ServiceValue) 
 
 /// An entry of a group's list.
 #[inline(never)]
-pub fn member(cx: Context, vni: u32, group: &Addr, position: u32) -> Option<&'static Addr> {
+pub fn member(cx: &Context, vni: u32, group: &Addr, position: u32) -> Option<&'static Addr> {
     let key = MemberKey {
         vni,
         group: *group,
@@ -48,7 +48,7 @@ pub fn member(cx: Context, vni: u32, group: &Addr, position: u32) -> Option<&'st
 
 /// Whether a client is on a list of `allowed`.
 #[global]
-pub fn is_on_list(cx: Context, list: u32, client: &Addr) -> bool {
+pub fn is_on_list(cx: &Context, list: u32, client: &Addr) -> bool {
     let client = AllowedClient {
         list: AllowedClient::list_of(list, *client),
         addr: *client,
@@ -58,36 +58,36 @@ pub fn is_on_list(cx: Context, list: u32, client: &Addr) -> bool {
 
 /// An interface outside the overlay.
 #[inline(always)]
-pub fn nic(cx: Context, ifindex: u32) -> Option<&'static NicValue> {
+pub fn nic(cx: &Context, ifindex: u32) -> Option<&'static NicValue> {
     cx.side().nic(&NicKey { ifindex })
 }
 
 /// Whether an interface belongs to an encrypted tunnel.
 #[global]
-pub fn is_wireguard(cx: Context, ifindex: u32) -> bool {
+pub fn is_wireguard(cx: &Context, ifindex: u32) -> bool {
     nic(cx, ifindex).is_some_and(|nic| nic.flags & NIC_WIREGUARD != 0)
 }
 
 /// How packets are sent to another node.
 #[inline(always)]
-fn peer(cx: Context, node: &Addr) -> Option<&'static PeerValue> {
+fn peer(cx: &Context, node: &Addr) -> Option<&'static PeerValue> {
     cx.side().peer(&PeerKey { node: *node })
 }
 
 /// The [flags](PeerValue::flags) of another node.
 #[global]
-pub fn peer_flags(cx: Context, node: &Addr) -> u32 {
+pub fn peer_flags(cx: &Context, node: &Addr) -> u32 {
     peer(cx, node).map_or(0, |peer| peer.flags)
 }
 
 /// [`PeerValue::secure_ifindex`] of another node.
 #[global]
-pub fn secure_interface(cx: Context, node: &Addr) -> u32 {
+pub fn secure_interface(cx: &Context, node: &Addr) -> u32 {
     peer(cx, node).map_or(0, |peer| peer.secure_ifindex)
 }
 
 /// Whether VXLAN packets from this address are accepted.
 #[global]
-pub fn is_peer(cx: Context, node: &Addr) -> bool {
+pub fn is_peer(cx: &Context, node: &Addr) -> bool {
     peer(cx, node).is_some()
 }

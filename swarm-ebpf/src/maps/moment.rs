@@ -4,25 +4,22 @@
 use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 use swarm_abi::maps::Meta;
 
-use super::tables::{META, Side, read_flips};
+use super::tables::{META, read_flips};
 use super::{HINTS, TRACED};
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
+use crate::scratch::Side;
 use crate::shared::{SharedMap, load};
 
-struct Moment {
-    now_ns: u64,
-    now_s: u32,
-    flips: u32,
-    flags: u32,
-    stamp: u32,
-    is_traced: bool,
-}
-
 /// Begins a packet. Every packet program calls this first.
+///
+/// # Safety
+///
+/// See [`Context::look_up`].
 #[inline(always)]
-pub fn begin_packet() -> Option<Context> {
-    let cx = Context::look_up()?;
-    let (moment, meta) = (cx.moment(), META.shared(0)?);
+pub unsafe fn begin_packet<'a>() -> Option<&'a mut Context> {
+    // SAFETY: the caller's.
+    let cx = unsafe { Context::look_up() }?;
+    let (moment, meta) = (&mut cx.moment, META.shared(0)?);
     moment.flips = read_flips(meta);
     // The agent clears a flag one grace period before it publishes what the flag would hide, so the
     // order of these two loads does not matter.
@@ -39,70 +36,65 @@ pub fn begin_packet() -> Option<Context> {
 }
 
 impl Context {
-    #[inline(always)]
-    fn moment(self) -> &'static mut Moment {
-        self.get(Slot::Moment)
-    }
-
     /// Nanoseconds of the monotonic clock, as of the kernel's last tick.
     #[inline(always)]
-    pub fn now_ns(self) -> u64 {
-        self.moment().now_ns
+    pub fn now_ns(&self) -> u64 {
+        self.moment.now_ns
     }
 
     /// Seconds of that clock.
     #[inline(always)]
-    pub fn now_s(self) -> u32 {
-        self.moment().now_s
+    pub fn now_s(&self) -> u32 {
+        self.moment.now_s
     }
 
     /// [`Meta::flips`].
     #[inline(always)]
-    pub fn flips(self) -> u32 {
-        self.moment().flips
+    pub fn flips(&self) -> u32 {
+        self.moment.flips
     }
 
     /// The copy of the tables that the packet reads.
     #[inline(always)]
-    pub fn side(self) -> Side {
+    pub fn side(&self) -> Side {
         Side::of(self.flips())
     }
 
     /// The stamp of what is cached about routes and flows. It changes with the agent's tables, with
     /// a path MTU, and every 134 ms: it is the sum of three counters that only rise.
     #[inline(always)]
-    pub fn stamp(self) -> u32 {
-        self.moment().stamp
+    pub fn stamp(&self) -> u32 {
+        self.moment.stamp
     }
 
     /// The stamp of what follows from the tables alone. It changes with them, and every 4.3 s in
     /// case they were changed by hand.
     #[inline(always)]
-    pub fn table_stamp(self) -> u32 {
+    pub fn table_stamp(&self) -> u32 {
         self.flips().wrapping_add((self.now_ns() >> 32) as u32 + 1)
     }
 
     /// Whether the host may have an IPsec policy.
     #[inline(always)]
-    pub fn has_ipsec(self) -> bool {
-        self.moment().flags & Meta::NO_IPSEC == 0
+    pub fn has_ipsec(&self) -> bool {
+        self.moment.flags & Meta::NO_IPSEC == 0
     }
 
     /// See [`Meta::CONVERTING`].
     #[inline(always)]
-    pub fn is_converting(self) -> bool {
-        self.moment().flags & Meta::CONVERTING != 0
+    pub fn is_converting(&self) -> bool {
+        self.moment.flags & Meta::CONVERTING != 0
     }
 
     /// See [`Meta::INGRESS_ADDRESS`].
     #[inline(always)]
-    pub fn has_ingress_address(self) -> bool {
-        self.moment().flags & Meta::INGRESS_ADDRESS != 0
+    pub fn has_ingress_address(&self) -> bool {
+        self.moment.flags & Meta::INGRESS_ADDRESS != 0
     }
 
     /// Whether tracing is on.
     #[inline(always)]
-    pub fn is_traced(self) -> bool {
-        self.moment().is_traced
+    pub fn is_traced(&self) -> bool {
+        self.moment.is_traced
     }
 }

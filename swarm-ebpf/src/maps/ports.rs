@@ -19,14 +19,14 @@ pub fn port_on(side: Side, proto: u8, port_be: u16) -> Option<&'static Published
 
 /// What a port of this cluster leads to.
 #[inline(never)]
-pub fn published_port(cx: Context, proto: u8, port_be: u16) -> Option<&'static PublishedValue> {
+pub fn published_port(cx: &Context, proto: u8, port_be: u16) -> Option<&'static PublishedValue> {
     port_on(cx.side(), proto, port_be)
 }
 
 /// What a port leads to at one of the node's addresses.
 #[inline(always)]
 pub fn published_at(
-    cx: Context,
+    cx: &Context,
     addr: &Addr,
     proto: u8,
     port_be: u16,
@@ -58,6 +58,6 @@ pub fn published_on(
 
 /// Whether a port is published, at any address.
 #[global]
-pub fn is_published(cx: Context, proto: u8, port_be: u16) -> bool {
+pub fn is_published(cx: &Context, proto: u8, port_be: u16) -> bool {
     port_on(cx.side(), proto, port_be).is_some()
 }

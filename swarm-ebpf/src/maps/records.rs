@@ -8,6 +8,8 @@
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;
 
+use crate::scratch::{Guard, TryCell};
+
 /// A range of the array: its first index, and the bits of a position. Two keys with the same
 /// position replace each other.
 #[derive(Clone, Copy)]
@@ -26,15 +28,25 @@ impl Records {
     const fn next(self, bits: u32) -> Self {
         Self(self.0 + (1 << self.1), bits)
     }
+}
 
-    /// The record at a key's position. All zeros must be a valid `T`, and a range has one type.
+/// The type of the records in a range.
+///
+/// # Safety
+///
+/// All zeros must be a valid value, and no other type may have the range.
+pub unsafe trait Record: Sized + 'static {
+    const RANGE: Records;
+
+    /// Borrows the record at a key's position. `None` if it is still in use.
     #[inline(always)]
-    pub fn at<T>(self, key: u32) -> Option<&'static mut T> {
+    fn at(key: u32) -> Option<Guard<'static, Self>> {
         const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
-        const { assert!(size_of::<T>() <= size_of::<Element>() && align_of::<T>() <= 8) }
-        let element = RECORDS.get_ptr_mut(self.0 + (key.wrapping_mul(GOLDEN) >> (32 - self.1)))?;
-        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        Some(unsafe { &mut *element.cast() })
+        const { assert!(size_of::<TryCell<Self>>() <= size_of::<Element>() && align_of::<Self>() <= 8) }
+        let Records(first, bits) = Self::RANGE;
+        let element = RECORDS.get_ptr_mut(first + (key.wrapping_mul(GOLDEN) >> (32 - bits)))?;
+        // SAFETY: this CPU's own element, which is only ever used as this type.
+        unsafe { &*element.cast::<TryCell<Self>>() }.borrow()
     }
 }
 

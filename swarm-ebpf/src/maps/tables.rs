@@ -25,6 +25,7 @@ use swarm_abi::maps::{
 
 use super::SPARSE;
 use crate::global::Argument;
+use crate::scratch::Side;
 use crate::shared::{Shared, SharedMap, load};
 
 #[btf_map(name = "meta")]
@@ -36,11 +37,6 @@ pub static META: Array<Meta, 1> = Array::new();
 pub(super) fn read_flips(meta: &Shared<Meta>) -> u32 {
     load!(meta.flips)
 }
-
-/// One copy of all tables.
-#[derive(Clone, Copy, Debug)]
-#[repr(transparent)]
-pub struct Side(u32);
 
 impl Side {
     #[inline(always)]

@@ -23,16 +23,16 @@ use swarm_abi::verdict::{DropReason, Program, Verdict};
 use self::direction::Direction;
 use crate::global::{Outcome, global};
 use crate::observe::edge_flows;
-use crate::observe::ends::{self, Ends, Tally};
+use crate::observe::ends::{Ends, Tally};
 use crate::packet::Packet;
+use crate::scratch;
 use crate::scratch::Context;
 use crate::shared::{Shared, field};
 use crate::socket::tcp::TcpSocket;
-use crate::{conntrack, scratch};
 
 /// Counts a packet that the slow path has handled, and whose ends it has noted.
 #[inline(always)]
-pub fn count(cx: Context, packet: Packet, program: Program, outcome: Outcome) {
+pub fn count(cx: &mut Context, packet: Packet, program: Program, outcome: Outcome) {
     let is_from_task = program == Program::TaskIngress;
     match outcome {
         Ok(Verdict::Pass | Verdict::PublishedForward) => {}
@@ -109,9 +109,8 @@ fn direction_of(verdict: Verdict, is_from_task: bool) -> Option<Direction> {
 /// The packets of TCP and UDP take no further call where they can, because each costs as much as the
 /// work that it does.
 #[global(count_sent_for_edge)]
-fn count_sent(cx: Context, packet: Packet, is_from_task: bool, verdict: Verdict) {
-    let ends = ends::get(cx);
-    let Some((direction, is_counted)) = part_of_node(ends, is_from_task, verdict) else {
+fn count_sent(cx: &mut Context, packet: Packet, is_from_task: bool, verdict: Verdict) {
+    let Some((direction, is_counted)) = part_of_node(&cx.ends, is_from_task, verdict) else {
         return;
     };
     let (is_tcp, flags) = (cx.tuple.proto == ipproto::TCP, cx.tcp_flags);
@@ -121,45 +120,45 @@ fn count_sent(cx: Context, packet: Packet, is_from_task: bool, verdict: Verdict)
     }
     let socket = TcpSocket::of(packet, is_from_task && is_tcp);
     // The reply to a SYN counts for the connection.
-    if tcp::is_syn(flags) && ends.payload | socket.retransmissions == 0 {
+    if tcp::is_syn(flags) && cx.ends.payload | socket.retransmissions == 0 {
         return;
     }
-    let is_for_outside = ends.destination == PARTY_OUTSIDE;
-    if !set_ends(cx, ends, direction != Direction::Unknown)
-        || !parties::complete(cx, ends, direction)
-        || !has_container(ends)
+    let is_for_outside = cx.ends.destination == PARTY_OUTSIDE;
+    if !set_ends(cx, direction != Direction::Unknown)
+        || !parties::complete(cx, direction)
+        || !has_container(&cx.ends)
     {
         return;
     }
-    let known = direction::orient_at_once(cx, ends, direction).or_else(|| {
-        direction::orient(cx, packet, ends, direction, is_from_task);
+    let known = direction::orient_at_once(cx, direction).or_else(|| {
+        direction::orient(cx, packet, direction, is_from_task);
         None
     });
     let is_new = if is_tcp {
         // A SYN+ACK for a container counts where it is delivered.
-        may_begin && (is_for_outside || ends.receiver != 0) && direction::accepts(cx, ends)
+        may_begin && (is_for_outside || cx.ends.receiver != 0) && direction::accepts(cx)
     } else {
-        may_begin && edge_flows::note(cx, ends)
+        may_begin && edge_flows::note(cx)
     };
     if !is_counted && !is_tcp {
         return;
     }
     let is_reset = flags & tcp::RST != 0 || cx.is_error();
-    let payload = ends.payload * u32::from(is_counted);
-    let is_answered = ends.tally.is_reply && !is_reset;
-    let counts = known.or_else(|| edges::open(&mut ends.tally, is_answered, payload));
-    ends.tally.is_counted = is_counted;
+    let payload = cx.ends.payload * u32::from(is_counted);
+    let is_answered = cx.ends.tally.is_reply && !is_reset;
+    let counts = known.or_else(|| edges::open(&mut cx.ends.tally, is_answered, payload));
+    cx.ends.tally.is_counted = is_counted;
     if let Some(counts) = counts {
         field!(counts.connections).add(u64::from(is_new));
         add(
             counts,
-            &ends.tally,
+            &cx.ends.tally,
             payload,
             is_reset,
             socket.retransmissions,
         );
         // A server's measurements include the delayed acknowledgements of its client.
-        if (is_for_outside || !ends.tally.is_reply) && !tcp::is_syn_or_rst(flags) {
+        if (is_for_outside || !cx.ends.tally.is_reply) && !tcp::is_syn_or_rst(flags) {
             edges::add_rtt(counts, socket.rtt_us);
         }
     }
@@ -188,25 +187,25 @@ fn part_of_node(ends: &Ends, is_from_task: bool, verdict: Verdict) -> Option<(Di
 /// Leaves in the notes each end as it sees itself: the source before any translation, and the
 /// destination after it. Returns `false` for an ICMP error that is not counted.
 #[inline(always)]
-fn set_ends(cx: Context, ends: &mut Ends, is_translated: bool) -> bool {
-    scratch::copy(&mut ends.tuple.dst, &cx.tuple.dst);
+fn set_ends(cx: &mut Context, is_translated: bool) -> bool {
+    scratch::copy(&mut cx.ends.tuple.dst, &cx.parsed.tuple.dst);
     if cx.is_error() {
-        set_ends_of_error(cx, ends, is_translated);
+        set_ends_of_error(cx, is_translated);
         return cx.is_unreachable;
     }
-    ends.tuple.dport_be = cx.tuple.dport_be;
+    cx.ends.tuple.dport_be = cx.tuple.dport_be;
     if cx.fragment {
-        direction::share_ports(cx, ends);
+        direction::share_ports(cx);
     }
     true
 }
 
 /// Gives an ICMP error the ends of the flow that it is about. Its sender may be a router on the way.
 #[global]
-fn set_ends_of_error(cx: Context, ends: &mut Ends, is_translated: bool) {
-    ends.payload = 0;
+fn set_ends_of_error(cx: &mut Context, is_translated: bool) {
+    cx.ends.payload = 0;
     if is_translated {
-        let (tuple, flow) = (&mut ends.tuple, &conntrack::scratch(cx).this);
+        let (tuple, flow) = (&mut cx.ends.tuple, &cx.ct.this);
         scratch::copy(&mut tuple.src, &flow.key.src);
         (tuple.proto, tuple.sport_be) = (flow.key.proto, flow.key.sport_be);
         tuple.dport_be = flow.value.dport_be;
@@ -216,37 +215,40 @@ fn set_ends_of_error(cx: Context, ends: &mut Ends, is_translated: bool) {
 /// `verdict`: whether the sender has got a reply instead. The notes have the reason then.
 #[global(count_drop_for_edge)]
 fn count_drop(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     is_from_task: bool,
     verdict: Verdict,
     reason: DropReason,
 ) {
-    let ends = ends::get(cx);
     if cx.is_error() {
         return;
     }
     // A translation counts only if it has led to an endpoint.
-    if ends.destination != PARTY_OUTSIDE {
-        set_ends(cx, ends, false);
+    if cx.ends.destination != PARTY_OUTSIDE {
+        set_ends(cx, false);
     }
-    let direction = if ends.source == PARTY_OUTSIDE {
+    let direction = if cx.ends.source == PARTY_OUTSIDE {
         Direction::Request
     } else {
         Direction::Unknown
     };
-    let is_counted = parties::complete_dropped(cx, packet, ends, is_from_task);
-    if !has_container(ends) {
+    let is_counted = parties::complete_dropped(cx, packet, is_from_task);
+    if !has_container(&cx.ends) {
         return;
     }
-    direction::orient(cx, packet, ends, direction, is_from_task);
-    let Some(counts) = edges::open(&mut ends.tally, false, ends.payload) else {
+    direction::orient(cx, packet, direction, is_from_task);
+    let Some(counts) = edges::open(&mut cx.ends.tally, false, cx.ends.payload) else {
         return;
     };
     // The reset for a packet that was being delivered passes the receiver's veth, and counts there.
-    let has_reset = verdict != Verdict::Drop && ends.receiver == 0;
+    let has_reset = verdict != Verdict::Drop && cx.ends.receiver == 0;
     field!(counts.resets).add(u64::from(has_reset && is_counted));
     let socket = TcpSocket::of(packet, is_from_task && cx.tuple.proto == ipproto::TCP);
     field!(counts.retransmissions).add(u64::from(socket.retransmissions));
-    edges::add_drop(&ends.tally, ends.rejected.unwrap_or(reason), ends.payload);
+    edges::add_drop(
+        &cx.ends.tally,
+        cx.ends.rejected.unwrap_or(reason),
+        cx.ends.payload,
+    );
 }

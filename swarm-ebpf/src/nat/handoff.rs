@@ -19,23 +19,24 @@ use swarm_abi::maps::{INGRESS_FORWARD_VNI, INGRESS_VNI};
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{mesh, moved};
-use crate::forward::encap::{self, Tunnel};
+use crate::forward::encap;
 use crate::global::{Outcome, global};
-use crate::lb::{self, Search, ejections, failover};
+use crate::lb::{self, ejections, failover};
 use crate::maps::{self, Endpoint};
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::scratch::Tunnel;
 
 /// The step in a packet from another node, which must be a SYN.
 #[inline(always)]
-fn step_of(cx: Context, from: &Tunnel) -> Result<Handoff, DropReason> {
-    let handoff = Handoff::read(from.mac);
+fn step_of(cx: &Context) -> Result<Handoff, DropReason> {
+    let handoff = Handoff::read(cx.tunnel.mac);
     (handoff.filter(|_| tcp::is_syn(cx.tcp_flags) && !cx.fragment)).ok_or(DropReason::Protocol)
 }
 
 /// The task that a step is about.
 #[inline(always)]
-fn task_of(cx: Context, handoff: Handoff, vni: u32) -> Option<&'static Endpoint> {
+fn task_of(cx: &Context, handoff: Handoff, vni: u32) -> Option<&'static Endpoint> {
     if vni == INGRESS_FORWARD_VNI {
         maps::endpoint_v4(cx, INGRESS_VNI, handoff.subject)
     } else {
@@ -53,13 +54,8 @@ fn name(tunnel: &mut Tunnel, task: &Endpoint, handoff: Handoff) {
 /// Handles an offer or a check. Returns `true` if the SYN goes on to its task. Otherwise the tunnel
 /// has the reply with which it returns.
 #[global(accept_handoff)]
-pub fn accept(
-    cx: Context,
-    packet: Packet,
-    from: &mut Tunnel,
-    vni: u32,
-) -> Result<bool, DropReason> {
-    let handoff = step_of(cx, from)?;
+pub fn accept(cx: &mut Context, packet: Packet, vni: u32) -> Result<bool, DropReason> {
+    let handoff = step_of(cx)?;
     let is_mesh = vni == INGRESS_FORWARD_VNI;
     let port_be = if is_mesh {
         let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
@@ -72,13 +68,13 @@ pub fn accept(
     });
     let step = match task {
         Some(task) if handoff.step == HandoffStep::Offer => {
-            name(from, task, handoff);
+            name(&mut cx.tunnel, task, handoff);
             return Ok(true);
         }
         Some(_) => HandoffStep::Listening,
         None => HandoffStep::Refused,
     };
-    from.mac = Handoff { step, ..handoff }.mac();
+    cx.tunnel.mac = Handoff { step, ..handoff }.mac();
     Ok(false)
 }
 
@@ -88,48 +84,52 @@ const SAME_BACKEND: u32 = u32::MAX >> 4;
 /// Notes what a returned SYN says about its backend. Returns [`SAME_BACKEND`] if the tunnel now leads
 /// there, and otherwise how many backends it had left before.
 #[global(note_handoff)]
-fn note(cx: Context, from: &mut Tunnel, vni: u32) -> Result<u32, DropReason> {
-    let (handoff, search) = (step_of(cx, from)?, Search::current(cx));
+fn note(cx: &mut Context, vni: u32) -> Result<u32, DropReason> {
+    let handoff = step_of(cx)?;
     if vni == INGRESS_FORWARD_VNI {
         let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
         let port = port.ok_or(DropReason::NotPublished)?;
-        search.for_port(port, lb::hash_published(port, &cx.tuple), cx.is_v6);
-        search.backend_be = handoff.subject;
+        cx.search
+            .for_port(port, lb::hash_published(port, &cx.tuple), cx.is_v6);
+        cx.search.backend_be = handoff.subject;
     } else {
-        search.set_key(handoff.subject, cx.tuple.dport_be, cx.is_v6);
+        cx.search
+            .set_key(handoff.subject, cx.tuple.dport_be, cx.is_v6);
     }
     // A backend that is gone by now needs no mark.
     let Some(task) = task_of(cx, handoff, vni) else {
         return Ok(handoff.hops.into());
     };
-    if task.node != from.node {
+    if task.node != cx.tunnel.node {
         return Err(DropReason::ForeignSource);
     }
-    search.backend_be = task.name_be();
+    cx.search.backend_be = task.name_be();
     if handoff.step == HandoffStep::Refused {
-        ejections::mark(search, true);
+        ejections::mark(&mut cx.search, true);
         return Ok(handoff.hops.into());
     }
-    ejections::listens(search);
-    name(from, task, handoff);
+    ejections::listens(&cx.search);
+    name(&mut cx.tunnel, task, handoff);
     Ok(SAME_BACKEND)
 }
 
 /// Sends a SYN that has come back to its backend once more, or to the next one. `None` if that is a
 /// task of this node behind a published port, which the tunnel then names.
 #[inline(always)]
-pub fn resend(cx: Context, packet: Packet, from: &mut Tunnel, vni: u32) -> Option<Outcome> {
+pub fn resend(cx: &mut Context, packet: Packet, vni: u32) -> Option<Outcome> {
     let resent = |()| Verdict::SynResent;
-    let hops = match note(cx, from, vni) {
+    let hops = match note(cx, vni) {
         Err(reason) => return Some(Err(reason)),
         Ok(SAME_BACKEND) => {
-            return Some(encap::to_node(cx, packet, vni, &from.node, &from.mac).map(resent));
+            return Some(
+                encap::to_node(cx, packet, vni, &cx.tunnel.node, &cx.tunnel.mac).map(resent),
+            );
         }
         Ok(hops) => hops as u8,
     };
-    Search::current(cx).after_refusal(hops);
+    cx.search.after_refusal(hops);
     if vni == INGRESS_FORWARD_VNI {
-        return mesh::after_refusal(cx, packet, from);
+        return mesh::after_refusal(cx, packet);
     }
     Some(moved::after_refusal(cx, packet, vni))
 }

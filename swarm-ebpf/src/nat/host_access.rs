@@ -28,10 +28,10 @@ use swarm_abi::maps::{
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
-use crate::conntrack::{self, Kind, Scratch, rewrite};
+use crate::conntrack::{self, Kind, rewrite};
 use crate::forward::{deliver, encap};
 use crate::global::{Outcome, global};
-use crate::lb::{self, Search, failover};
+use crate::lb::{self, failover};
 use crate::maps::{Endpoint, HOST_GATEWAY};
 use crate::observe::{ends, service_stats};
 use crate::packet::Packet;
@@ -46,19 +46,18 @@ const TO_ITSELF: [u8; 6] = [0; 6];
 /// does. A UDP server on 0.0.0.0 would reply from the node's data path address, so datagrams keep
 /// it only for a socket that is bound to it.
 #[inline(always)]
-fn keeps_host_gateway(cx: Context, packet: Packet, scratch: &mut Scratch) -> bool {
-    let key = &scratch.this.key;
-    let query = scratch
-        .query
+fn keeps_host_gateway(cx: &mut Context, packet: Packet) -> bool {
+    let key = &cx.ct.this.key;
+    cx.query
         .set([&key.src, &key.dst], (key.sport_be, key.dport_be));
     maps::is_local_address(cx, &key.dst)
-        && (key.proto != ipproto::UDP || query.is_bound_udp(packet.context()))
+        && (key.proto != ipproto::UDP || cx.query.is_bound_udp(packet.context()))
 }
 
 /// Writes the translation of a new flow into the scratch memory, which contains the packet's
 /// addresses and ports.
 #[inline(always)]
-pub fn prepare_flow(cx: Context, packet: Packet) -> Result<(), DropReason> {
+pub fn prepare_flow(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
     prepare(cx, packet)?;
     if !admit(cx, packet.len(), true) {
         return Err(DropReason::NotAllowed);
@@ -67,26 +66,26 @@ pub fn prepare_flow(cx: Context, packet: Packet) -> Result<(), DropReason> {
 }
 
 #[global(prepare_host_access)]
-fn prepare(cx: Context, packet: Packet) -> Result<(), DropReason> {
-    let (scratch, Some(own)) = (conntrack::scratch(cx), maps::host_interface(cx, false)) else {
+fn prepare(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
+    let Some(own) = maps::host_interface(cx, false) else {
         return Err(DropReason::OwnNode);
     };
-    scratch.begin(INGRESS_VNI);
-    let key = &scratch.this.key;
+    cx.ct.begin(INGRESS_VNI);
+    let key = &cx.ct.this.key;
     if policy::is_data_path_port(key.proto, key.dport_be) {
         return Err(DropReason::DataPathPort);
     }
     let is_process = key.dst == own.gateway || key.vni == GATEWAY_VNI;
-    if key.dst == HOST_GATEWAY && !keeps_host_gateway(cx, packet, scratch) {
-        scratch.this.value.dst = if config::is_underlay_v6() {
+    if key.dst == HOST_GATEWAY && !keeps_host_gateway(cx, packet) {
+        cx.ct.this.value.dst = if config::is_underlay_v6() {
             own.addr
         } else {
             config::node_addr()
         };
     }
-    let FlowEntry { key, value } = &mut scratch.this;
+    let FlowEntry { key, value } = &cx.ct.this;
     if let Some(port) = maps::published_at(cx, &key.dst, key.proto, key.dport_be) {
-        let query = scratch
+        let query = cx
             .query
             .set([&key.src, &value.dst], (key.sport_be, key.dport_be));
         if is_process || !query.is_received(packet.context(), key.proto) {
@@ -95,50 +94,51 @@ fn prepare(cx: Context, packet: Packet) -> Result<(), DropReason> {
     }
     let own = maps::host_interface(cx, !key.dst.is_v4())
         .filter(|own| !is_process && own.gateway != key.dst);
-    value.src = own.ok_or(DropReason::OwnNode)?.gateway;
+    cx.ct.this.value.src = own.ok_or(DropReason::OwnNode)?.gateway;
     Ok(())
 }
 
 /// What chooses the backend for a client on this node. It is as other nodes see the client, so that
 /// it keeps its backend whichever node it connects to.
 #[global]
-pub(super) fn hash_of_host(cx: Context, port: &PublishedValue) -> u32 {
+pub(super) fn hash_of_host(cx: &Context, port: &PublishedValue) -> u32 {
     let src = config::announced_addr();
-    let tuple = conntrack::scratch(cx).this.key.tuple();
+    let tuple = cx.ct.this.key.tuple();
     lb::hash_published(port, &FiveTuple { src, ..tuple })
 }
 
 /// Sends a SYN that a backend has refused to the next one. Its flow is in the scratch memory.
 #[global(own_syn_refused)]
-pub(super) fn after_refusal(cx: Context, packet: Packet) -> Outcome {
-    let scratch = conntrack::scratch(cx);
-    let key = &scratch.this.key;
+pub(super) fn after_refusal(cx: &mut Context, packet: Packet) -> Outcome {
+    let key = &cx.ct.this.key;
     let port = maps::published_at(cx, &key.dst, key.proto, key.dport_be);
     let port = port.ok_or(DropReason::NotPublished)?;
     conntrack::forget(cx, Kind::Nat);
-    scratch.begin(INGRESS_VNI);
+    cx.ct.begin(INGRESS_VNI);
     select_backend(cx, packet, port)?;
     if !admit(cx, packet.len(), true) {
         return Err(DropReason::NotAllowed);
     }
     conntrack::create(cx, packet, Kind::Nat)?;
     rewrite::translate(cx, packet)?;
-    let value = &scratch.this.value;
-    deliver(cx, packet, value.vni, destination(cx, value)?)
+    let to = destination(cx, &cx.ct.this.value)?;
+    deliver(cx, packet, cx.ct.this.value.vni, to)
 }
 
 /// Leads the flow in the scratch memory to a backend of a published port.
 #[inline(always)]
-fn select_backend(cx: Context, packet: Packet, port: &PublishedValue) -> Result<(), DropReason> {
-    let scratch = conntrack::scratch(cx);
-    Search::current(cx).for_port(port, hash_of_host(cx, port), false);
+fn select_backend(
+    cx: &mut Context,
+    packet: Packet,
+    port: &PublishedValue,
+) -> Result<(), DropReason> {
+    cx.search.for_port(port, hash_of_host(cx, port), false);
     let task = failover::choose(cx, packet, cx.tcp_flags)?;
-    let value = &mut scratch.this.value;
     let is_v6 = !task.has(false);
-    (value.vni, value.dport_be) = (Search::current(cx).vni, port.target_port_be);
-    value.dst = task.addr(Search::current(cx).backend_be, is_v6);
-    value.mac = mac::of(Search::current(cx).backend_be.to_ne_bytes());
-    value.src = if is_v6 || port.flags & STANDALONE != 0 {
+    (cx.ct.this.value.vni, cx.ct.this.value.dport_be) = (cx.search.vni, port.target_port_be);
+    cx.ct.this.value.dst = task.addr(cx.search.backend_be, is_v6);
+    cx.ct.this.value.mac = mac::of(cx.search.backend_be.to_ne_bytes());
+    cx.ct.this.value.src = if is_v6 || port.flags & STANDALONE != 0 {
         maps::interface(cx, task.ifindex, is_v6)
             .ok_or(DropReason::NoBackend)?
             .gateway
@@ -155,8 +155,8 @@ fn select_backend(cx: Context, packet: Packet, port: &PublishedValue) -> Result<
 /// port has been published since. A new connection from a port that was used before gets a backend
 /// of now: the former one may be stopping. `opens`: the packet may begin a new flow.
 #[inline(always)]
-pub fn is_outdated(cx: Context, packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
-    let FlowEntry { key, value } = &scratch.this;
+pub fn is_outdated(cx: &mut Context, packet: Packet, opens: bool) -> bool {
+    let FlowEntry { key, value } = &cx.ct.this;
     if value.mac != TO_ITSELF {
         let has_moved = opens
             && key.vni != GATEWAY_VNI
@@ -165,29 +165,28 @@ pub fn is_outdated(cx: Context, packet: Packet, scratch: &mut Scratch, opens: bo
         let Some(task) = maps::endpoint(cx, value.vni, &value.dst) else {
             return true;
         };
-        let should_leave = (scratch.may_move || scratch.is_unanswered)
+        let should_leave = (cx.ct.may_move || cx.ct.is_unanswered)
             && maps::published_port(cx, key.proto, key.dport_be).is_some_and(|port| {
-                (lb::should_leave(task, scratch) && lb::has_choice(port))
-                    || failover::reconsiders(cx, task, scratch, port.backend_count)
+                (lb::should_leave(task, &cx.ct) && lb::has_choice(port))
+                    || failover::reconsiders(cx, task, port.backend_count)
             });
-        return has_moved || scratch.is_reopened || should_leave;
+        return has_moved || cx.ct.is_reopened || should_leave;
     }
     if !opens || !(maps::is_local_address(cx, &value.dst) || maps::is_node(cx, &value.dst)) {
         return opens;
     }
     // A process may have connected its socket to the client, whom it knows by the translated
     // address.
-    let query = scratch
-        .query
+    cx.query
         .set([&value.src, &value.dst], (value.sport_be, key.dport_be));
     maps::is_published(cx, key.proto, key.dport_be)
-        && !query.is_received(packet.context(), key.proto)
+        && !cx.query.is_received(packet.context(), key.proto)
 }
 
 /// Whether the flow in the scratch memory is still allowed: an allow list may have changed since it
 /// began.
 #[inline(always)]
-pub fn is_still_allowed(cx: Context, packet: Packet) -> bool {
+pub fn is_still_allowed(cx: &Context, packet: Packet) -> bool {
     admit(cx, packet.len(), false)
 }
 
@@ -195,9 +194,8 @@ pub fn is_still_allowed(cx: Context, packet: Packet) -> bool {
 /// to a published port that is restricted, and the node's address is not among those that may reach
 /// it.
 #[global]
-fn admit(cx: Context, length: u32, is_new: bool) -> bool {
-    let scratch = conntrack::scratch(cx);
-    let FlowEntry { key, value } = &scratch.this;
+fn admit(cx: &Context, length: u32, is_new: bool) -> bool {
+    let FlowEntry { key, value } = &cx.ct.this;
     if value.mac == TO_ITSELF {
         return true;
     }
@@ -218,7 +216,7 @@ fn admit(cx: Context, length: u32, is_new: bool) -> bool {
 
 /// The endpoint of the backend, or of the node itself.
 #[inline(always)]
-pub fn destination(cx: Context, value: &FlowValue) -> Result<&'static Endpoint, DropReason> {
+pub fn destination(cx: &Context, value: &FlowValue) -> Result<&'static Endpoint, DropReason> {
     if value.mac != TO_ITSELF {
         return maps::endpoint(cx, value.vni, &value.dst).ok_or(DropReason::NoBackend);
     }
@@ -227,9 +225,9 @@ pub fn destination(cx: Context, value: &FlowValue) -> Result<&'static Endpoint, 
 
 /// Delivers a translated packet. The policy of a published port has judged it before.
 #[inline(always)]
-pub fn deliver(cx: Context, packet: Packet, vni: u32, to: &Endpoint) -> Outcome {
+pub fn deliver(cx: &mut Context, packet: Packet, vni: u32, to: &Endpoint) -> Outcome {
     if to.is_local() {
-        cx.parsed().peer = PEER_NODES;
+        cx.parsed.peer = PEER_NODES;
         return deliver::local(cx, packet, to, Verdict::OwnNode);
     }
     ends::destination(cx, to.party, 0);

@@ -10,8 +10,7 @@
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::hdr::{icmp, ipproto, tcp};
 use swarm_abi::maps::{
-    ENDPOINT_HOST, FLOW_REPLY, FlowValue, GATEWAY_VNI, INGRESS_VNI, InterfaceValue, MASQUERADE_VNI,
-    NET_ADMIN,
+    ENDPOINT_HOST, FLOW_REPLY, GATEWAY_VNI, INGRESS_VNI, InterfaceValue, MASQUERADE_VNI, NET_ADMIN,
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
@@ -28,7 +27,7 @@ use crate::{maps, policy, route};
 /// Whether a packet is masqueraded. Without ports it would take what the node's own tunnel to the
 /// same peer receives, and to a node it would come from a trusted address.
 #[inline(always)]
-fn is_carried(cx: Context, sender: &InterfaceValue) -> bool {
+fn is_carried(cx: &Context, sender: &InterfaceValue) -> bool {
     let dst = &cx.tuple.dst;
     if cx.is_portless() {
         return sender.flags & NET_ADMIN != 0
@@ -41,7 +40,7 @@ fn is_carried(cx: Context, sender: &InterfaceValue) -> bool {
 
 /// Handles a packet from a task to the outside, or from a process of this node to a published port.
 #[global(masquerade_outgoing)]
-pub fn outgoing(cx: Context, packet: Packet, vni: u32, sender: &InterfaceValue) -> Outcome {
+pub fn outgoing(cx: &mut Context, packet: Packet, vni: u32, sender: &InterfaceValue) -> Outcome {
     if !is_carried(cx, sender) {
         return Err(DropReason::Protocol);
     }
@@ -52,12 +51,11 @@ pub fn outgoing(cx: Context, packet: Packet, vni: u32, sender: &InterfaceValue) 
     if !is_own && let Err(reason) = policy::check_outgoing(cx, sender) {
         return reject::forbidden(cx, packet, reason);
     }
-    let scratch = conntrack::scratch(cx);
     let opens = cx.tuple.proto != ipproto::TCP || tcp::is_syn(cx.tcp_flags);
     let is_remembered = conntrack::lookup_forward(cx, Kind::Nat, vni);
     let is_known = is_remembered
         && !is_outdated(cx, packet, opens)
-        && !(opens && is_rerouted(cx, packet, sender, &scratch.this.value));
+        && !(opens && is_rerouted(cx, packet, sender));
     if !is_known {
         if !opens && (is_remembered || is_for_own_published_port(cx, is_own)) {
             return reject::send(cx, packet, Sender::Task);
@@ -76,17 +74,16 @@ pub fn outgoing(cx: Context, packet: Packet, vni: u32, sender: &InterfaceValue) 
         }
         conntrack::create(cx, packet, Kind::Nat)?;
     }
-    let value = &scratch.this.value;
-    if value.vni != MASQUERADE_VNI {
+    if cx.ct.this.value.vni != MASQUERADE_VNI {
         if is_known && !host_access::is_still_allowed(cx, packet) {
             return Err(DropReason::NotAllowed);
         }
-        let to = host_access::destination(cx, value)?;
+        let to = host_access::destination(cx, &cx.ct.this.value)?;
         if !to.is_local() && path_mtu::is_too_long(cx, packet, INGRESS_VNI, &to.node)? {
             return path_mtu::reject(cx, packet, INGRESS_VNI, &to.node, Sender::Task);
         }
         rewrite::translate(cx, packet)?;
-        return host_access::deliver(cx, packet, value.vni, to);
+        return host_access::deliver(cx, packet, cx.ct.this.value.vni, to);
     }
     // The kernel reports a silent neighbour to the packet's source, which is the node by then.
     if is_known && conntrack::has_waited_for_reply(cx) && route::lacks_neighbour(cx, packet) {
@@ -99,7 +96,7 @@ pub fn outgoing(cx: Context, packet: Packet, vni: u32, sender: &InterfaceValue) 
 /// Whether a packet is for a published port of this node. Without a flow its connection has lost
 /// its backend, or is from before an upgrade.
 #[inline(always)]
-fn is_for_own_published_port(cx: Context, is_own: bool) -> bool {
+fn is_for_own_published_port(cx: &Context, is_own: bool) -> bool {
     let tuple = &cx.tuple;
     if is_own {
         return !snat_ports::is_in_range(tuple.dport_be); // otherwise a process replies to a task
@@ -110,11 +107,10 @@ fn is_for_own_published_port(cx: Context, is_own: bool) -> bool {
 /// Whether the known flow in the scratch memory leads nowhere any more: its backend is gone, or an
 /// address has moved to this node or away from it. `opens`: the packet may begin a new flow.
 #[global]
-fn is_outdated(cx: Context, packet: Packet, opens: bool) -> bool {
-    let scratch = conntrack::scratch(cx);
-    let FlowEntry { key, value } = &scratch.this;
+fn is_outdated(cx: &mut Context, packet: Packet, opens: bool) -> bool {
+    let FlowEntry { key, value } = &cx.ct.this;
     if value.vni != MASQUERADE_VNI {
-        return host_access::is_outdated(cx, packet, scratch, opens);
+        return host_access::is_outdated(cx, packet, opens);
     }
     // An address may come back to its interface at once, and connections outlive that.
     (opens && !maps::is_local_address(cx, &value.src)) || maps::is_local_address(cx, &key.dst)
@@ -124,15 +120,20 @@ fn is_outdated(cx: Context, packet: Packet, opens: bool) -> bool {
 /// to its destination has changed. The next router may refuse the old address. A TCP connection
 /// cannot change its address, so this is only for packets that may begin a flow.
 #[inline(always)]
-fn is_rerouted(cx: Context, packet: Packet, sender: &InterfaceValue, value: &FlowValue) -> bool {
-    value.vni == MASQUERADE_VNI
+fn is_rerouted(cx: &mut Context, packet: Packet, sender: &InterfaceValue) -> bool {
+    cx.ct.this.value.vni == MASQUERADE_VNI
         && sender.snat_addr.is_none()
-        && route::source(cx, packet, &cx.tuple).is_ok_and(|src| *src != value.src)
+        && route::with_source(cx, packet).is_ok()
+        && cx.egress.src != cx.ct.this.value.src
 }
 
 /// Writes the translation of a new flow. Returns `false` if the node has no route.
 #[inline(always)]
-fn prepare_flow(cx: Context, packet: Packet, sender: &InterfaceValue) -> Result<bool, DropReason> {
+fn prepare_flow(
+    cx: &mut Context,
+    packet: Packet,
+    sender: &InterfaceValue,
+) -> Result<bool, DropReason> {
     if sender.flags & ENDPOINT_HOST != 0 || maps::is_own_node(cx, &cx.tuple.dst) {
         return host_access::prepare_flow(cx, packet).map(|()| true);
     }
@@ -141,35 +142,35 @@ fn prepare_flow(cx: Context, packet: Packet, sender: &InterfaceValue) -> Result<
 
 #[global]
 fn prepare_outbound(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     sender: &InterfaceValue,
 ) -> Result<bool, DropReason> {
     policy::check_masquerade_destination(cx, &cx.tuple.dst)?;
-    let (Ok(mut src), scratch) = (route::source(cx, packet, &cx.tuple), conntrack::scratch(cx))
-    else {
+    if route::with_source(cx, packet).is_err() {
         return Ok(false);
-    };
+    }
     // A route of the host through a container serves only the containers that may reach that one.
     if host_route::router(cx, GATEWAY_VNI).is_some()
         && host_route::router(cx, sender.vni).is_none_or(|router| policy::is_restricted(router))
     {
         return Err(DropReason::NoRoute);
     }
+    let mut src = &cx.egress.src;
     if !sender.snat_addr.is_none() {
         src = &sender.snat_addr;
         if !maps::is_local_address(cx, src) {
             return Err(DropReason::NoRoute);
         }
     }
-    scratch.begin(MASQUERADE_VNI);
-    scratch.this.value.src = *src;
+    cx.ct.begin(MASQUERADE_VNI);
+    cx.ct.this.value.src = *src;
     Ok(true)
 }
 
 /// Whether the packet has a destination port that a masqueraded flow may have.
 #[inline(always)]
-pub fn may_be_reply(cx: Context, is_from_outside: bool) -> bool {
+pub fn may_be_reply(cx: &Context, is_from_outside: bool) -> bool {
     let may_be_kept = is_from_outside && cx.tuple.proto == ipproto::UDP;
     (cx.has_ports() && (may_be_kept || snat_ports::may_be_allocated(cx.tuple.dport_be)))
         || (is_from_outside && cx.is_portless())
@@ -179,7 +180,7 @@ pub fn may_be_reply(cx: Context, is_from_outside: bool) -> bool {
 /// [`MASQUERADE_VNI`] for packets from the outside; for others it is the network of the task or
 /// node that replies.
 #[global(masquerade_reply)]
-pub fn reply(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
+pub fn reply(cx: &mut Context, packet: Packet, vni: u32) -> Option<Outcome> {
     if cx.is_related() {
         return related_reply(cx, packet, vni);
     }
@@ -205,9 +206,9 @@ pub fn reply(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
 
 /// A flow that has kept its task's published port is no way around that port's bans and allow list.
 #[global]
-fn check_kept_port(cx: Context) -> Result<(), DropReason> {
+fn check_kept_port(cx: &Context) -> Result<(), DropReason> {
     let tuple = &cx.tuple;
-    if tuple.dport_be != conntrack::scratch(cx).this.value.dport_be {
+    if tuple.dport_be != cx.ct.this.value.dport_be {
         return Ok(());
     }
     maps::published_at(cx, &tuple.dst, tuple.proto, tuple.dport_be).map_or(Ok(()), |port| {
@@ -219,7 +220,7 @@ fn check_kept_port(cx: Context) -> Result<(), DropReason> {
 /// Translates an ICMP error or a later fragment that belongs to the replies of a masqueraded flow,
 /// and delivers it to the task. Returns `None` if the flow is unknown.
 #[inline(always)]
-pub fn related_reply(cx: Context, packet: Packet, vni: u32) -> Option<Outcome> {
+pub fn related_reply(cx: &mut Context, packet: Packet, vni: u32) -> Option<Outcome> {
     match related::translate(cx, packet, Kind::Nat, vni, FLOW_REPLY) {
         Ok(false) => None,
         Ok(true) => Some(deliver::to_task(cx, packet, Verdict::MasqueradeIn)),

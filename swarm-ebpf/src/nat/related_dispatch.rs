@@ -5,7 +5,7 @@ use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_VNI
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{host_access, masquerade, mesh};
-use crate::conntrack::{self, Kind, related};
+use crate::conntrack::{Kind, related};
 use crate::forward::{deliver, encap, fragment, path_mtu};
 use crate::global::{Outcome, global};
 use crate::packet::Packet;
@@ -13,12 +13,12 @@ use crate::scratch::Context;
 
 /// Handles a packet from a task to the outside.
 #[global(related_from_task)]
-pub fn from_task(cx: Context, packet: Packet, vni: u32) -> Outcome {
+pub fn from_task(cx: &mut Context, packet: Packet, vni: u32) -> Outcome {
     if related::translate(cx, packet, Kind::Port, vni, FLOW_REPLY)? {
-        return mesh::to_client(cx, packet, &conntrack::scratch(cx).this.value);
+        return mesh::to_client(cx, packet);
     }
     if related::translate(cx, packet, Kind::Nat, vni, FLOW_FORWARD)? {
-        let value = &conntrack::scratch(cx).this.value;
+        let value = &cx.ct.this.value;
         if value.vni != MASQUERADE_VNI {
             let to = host_access::destination(cx, value)?;
             return host_access::deliver(cx, packet, value.vni, to);
@@ -31,7 +31,7 @@ pub fn from_task(cx: Context, packet: Packet, vni: u32) -> Outcome {
 /// Handles a packet from the outside to an address of this node. Packets that belong to no
 /// translated flow are left to the node's stack.
 #[global(related_from_outside)]
-pub fn from_outside(cx: Context, packet: Packet) -> Outcome {
+pub fn from_outside(cx: &mut Context, packet: Packet) -> Outcome {
     if path_mtu::learn(cx, packet) {
         return Ok(Verdict::Pass);
     }
@@ -41,7 +41,7 @@ pub fn from_outside(cx: Context, packet: Packet) -> Outcome {
     if !related::translate(cx, packet, Kind::Port, INGRESS_FORWARD_VNI, FLOW_FORWARD)? {
         return Ok(Verdict::Pass);
     }
-    let value = &conntrack::scratch(cx).this.value;
+    let value = &cx.ct.this.value;
     if value.vni == MASQUERADE_VNI {
         return Ok(Verdict::Pass); // of a connection that the node's own stack has
     }

@@ -22,7 +22,7 @@ use super::masquerade;
 use crate::conntrack::{self, Kind, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
-use crate::lb::{self, Search, failover};
+use crate::lb::{self, failover};
 use crate::maps::Endpoint;
 use crate::observe::{ends, service_stats};
 use crate::packet::Packet;
@@ -35,7 +35,7 @@ use crate::{maps, policy};
 /// A packet from a client to a VIP.
 #[global(vip_to_backend)]
 pub fn to_backend(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     interface: &InterfaceValue,
     service: &ServiceValue,
@@ -46,10 +46,9 @@ pub fn to_backend(
     if !cx.has_ports() {
         return Err(DropReason::NoFlow);
     }
-    let scratch = conntrack::scratch(cx);
     let known = known_backend(cx, interface.vni)
-        .filter(|task| service.backend_count == 0 || !lb::should_leave(task, scratch))
-        .filter(|task| !failover::reconsiders(cx, task, scratch, service.backend_count));
+        .filter(|task| service.backend_count == 0 || !lb::should_leave(task, &cx.ct))
+        .filter(|task| !failover::reconsiders(cx, task, service.backend_count));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
         None => match create_flow(cx, packet, interface, service) {
@@ -71,8 +70,8 @@ pub fn to_backend(
 
 /// Translates a client's packet as the flow in the scratch memory says, and sends it.
 #[inline(always)]
-pub(super) fn send_translated(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
-    let (vni, node) = (conntrack::scratch(cx).this.value.vni, &backend.node);
+pub(super) fn send_translated(cx: &mut Context, packet: Packet, backend: &Endpoint) -> Outcome {
+    let (vni, node) = (cx.ct.this.value.vni, &backend.node);
     if !backend.is_local() && path_mtu::is_too_long(cx, packet, vni, node)? {
         return path_mtu::reject(cx, packet, vni, node, Sender::Task);
     }
@@ -81,7 +80,7 @@ pub(super) fn send_translated(cx: Context, packet: Packet, backend: &Endpoint) -
 }
 
 #[inline(always)]
-fn send(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
+fn send(cx: &mut Context, packet: Packet, backend: &Endpoint) -> Outcome {
     if backend.is_local() {
         return deliver::local(cx, packet, backend, Verdict::VipLocal);
     }
@@ -89,7 +88,7 @@ fn send(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
     encap::to_node(
         cx,
         packet,
-        conntrack::scratch(cx).this.value.vni,
+        cx.ct.this.value.vni,
         &backend.node,
         &backend.mac,
     )?;
@@ -98,11 +97,11 @@ fn send(cx: Context, packet: Packet, backend: &Endpoint) -> Outcome {
 
 /// The backend of a tracked flow, unless the connection is reopened or the backend is gone.
 #[inline(always)]
-fn known_backend(cx: Context, vni: u32) -> Option<&'static Endpoint> {
+fn known_backend(cx: &mut Context, vni: u32) -> Option<&'static Endpoint> {
     if !conntrack::lookup_forward(cx, Kind::Vip, vni) {
         return None;
     }
-    let value = &conntrack::scratch(cx).this.value;
+    let value = &cx.ct.this.value;
     let endpoint = maps::endpoint(cx, value.vni, &value.dst);
     // If the service was restricted meanwhile, `create_flow` refuses the packet.
     endpoint.filter(|endpoint| !policy::is_restricted(endpoint))
@@ -110,15 +109,16 @@ fn known_backend(cx: Context, vni: u32) -> Option<&'static Endpoint> {
 
 #[inline(always)]
 fn create_flow(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     interface: &InterfaceValue,
     service: &ServiceValue,
 ) -> Result<&'static Endpoint, DropReason> {
-    let (search, hash) = (Search::current(cx), lb::hash_vip(&cx.tuple, service.flags));
-    search.for_vip(service, hash, cx.tuple.dport_be, cx.is_v6);
+    let hash = lb::hash_vip(&cx.tuple, service.flags);
+    cx.search
+        .for_vip(service, hash, cx.tuple.dport_be, cx.is_v6);
     if service.backend_count != 0 && socket_state::has_chosen_itself(cx, packet) {
-        search.prefer(interface.vni, interface.name_be);
+        cx.search.prefer(interface.vni, interface.name_be);
     }
     let backend = failover::choose(cx, packet, cx.tcp_flags)?;
     policy::check_vip_backend(backend)?;
@@ -130,36 +130,33 @@ fn create_flow(
 /// Begins a flow to the backend that the search has found, with the key in the scratch memory.
 #[global(vip_lead_to)]
 pub(super) fn lead_to(
-    cx: Context,
+    cx: &mut Context,
     client: &InterfaceValue,
     backend: &Endpoint,
 ) -> Result<(), DropReason> {
     if !backend.has(cx.is_v6) {
         return Err(DropReason::NoBackend);
     }
-    let scratch = conntrack::scratch(cx);
-    scratch.begin(Search::current(cx).vni);
-    let value = &mut scratch.this.value;
-    value.dst = backend.addr(Search::current(cx).backend_be, cx.is_v6);
+    cx.ct.begin(cx.search.vni);
+    cx.ct.this.value.dst = backend.addr(cx.search.backend_be, cx.is_v6);
     // A client that is the backend itself would drop a packet from its own address.
-    if value.dst == client.addr {
-        value.src = client.gateway;
+    if cx.ct.this.value.dst == client.addr {
+        cx.ct.this.value.src = client.gateway;
     }
     if !cx.is_echo() {
-        value.sport_be = flow::vip_client_port(value.sport_be);
+        cx.ct.this.value.sport_be = flow::vip_client_port(cx.ct.this.value.sport_be);
     }
     Ok(())
 }
 
 /// Tracks a packet that the node itself sends to an endpoint.
 #[global(vip_from_node)]
-pub fn from_node(cx: Context, packet: Packet, vni: u32) -> Result<(), DropReason> {
+pub fn from_node(cx: &mut Context, packet: Packet, vni: u32) -> Result<(), DropReason> {
     if !cx.has_ports() {
         return Ok(());
     }
-    let scratch = conntrack::scratch(cx);
     if !conntrack::lookup_forward(cx, Kind::Vip, vni) {
-        scratch.begin(vni);
+        cx.ct.begin(vni);
         conntrack::create(cx, packet, Kind::Vip)?;
     }
     rewrite::translate(cx, packet)
@@ -167,7 +164,7 @@ pub fn from_node(cx: Context, packet: Packet, vni: u32) -> Result<(), DropReason
 
 /// To a task of this node (`endpoint`), which may be the client of a VIP, or to the node itself.
 #[global(vip_deliver)]
-pub fn deliver(cx: Context, packet: Packet, vni: u32, endpoint: &EndpointValue) -> Outcome {
+pub fn deliver(cx: &mut Context, packet: Packet, vni: u32, endpoint: &EndpointValue) -> Outcome {
     let mut is_reply = false;
     if endpoint.flags & ENDPOINT_HOST != 0 {
         // A task may have connected with the node's address (`host_access`).
@@ -201,14 +198,13 @@ pub fn deliver(cx: Context, packet: Packet, vni: u32, endpoint: &EndpointValue) 
 /// Whether a late reply comes from the backend that a socket's connection has left. The socket
 /// would take it, and acknowledge it to the new backend.
 #[global]
-fn is_from_left_backend(cx: Context, vni: u32) -> bool {
-    conntrack::find_unconfirmed_of_reply(cx, Kind::Vip, vni)
-        && conntrack::scratch(cx).this.value.dst != cx.tuple.src
+fn is_from_left_backend(cx: &mut Context, vni: u32) -> bool {
+    conntrack::find_unconfirmed_of_reply(cx, Kind::Vip, vni) && cx.ct.this.value.dst != cx.tuple.src
 }
 
 /// Restores the VIP as the source of a reply. `false`: the packet is not a reply in any flow.
 #[global]
-fn translate_reply(cx: Context, packet: Packet, vni: u32) -> Result<bool, DropReason> {
+fn translate_reply(cx: &mut Context, packet: Packet, vni: u32) -> Result<bool, DropReason> {
     if cx.is_related() {
         return related::translate(cx, packet, Kind::Vip, vni, FLOW_REPLY);
     }
@@ -225,7 +221,7 @@ fn translate_reply(cx: Context, packet: Packet, vni: u32) -> Result<bool, DropRe
 /// A packet to the gateway that is a reply in a connection of a task to itself: back to its sender,
 /// from the VIP.
 #[global(vip_hairpin_reply)]
-pub fn hairpin_reply(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+pub fn hairpin_reply(cx: &mut Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     let vni = interface.vni;
     if !translate_reply(cx, packet, vni)? {
         return Err(DropReason::NoEndpoint);
@@ -236,7 +232,7 @@ pub fn hairpin_reply(cx: Context, packet: Packet, interface: &InterfaceValue) ->
 
 /// Handles a packet from a client to a VIP.
 #[inline(always)]
-fn related_to_backend(cx: Context, packet: Packet, vni: u32) -> Outcome {
+fn related_to_backend(cx: &mut Context, packet: Packet, vni: u32) -> Outcome {
     if !related::translate(cx, packet, Kind::Vip, vni, FLOW_FORWARD)? {
         return Err(related::drop_reason(cx));
     }

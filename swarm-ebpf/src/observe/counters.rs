@@ -8,6 +8,7 @@ use swarm_abi::verdict::{DropReason, Program, Verdict};
 use super::trace;
 use crate::global::Outcome;
 use crate::global::global;
+use crate::ip;
 use crate::maps::{COUNTERS, DROPS, EVENTS, WATCHED};
 use crate::packet::Packet;
 use crate::scratch;
@@ -16,7 +17,13 @@ use crate::shared::{SharedMap, field, load, store};
 
 /// Counts the outcome of a program and returns the corresponding action for the kernel.
 #[inline(always)]
-pub fn finish(cx: Context, packet: Packet, program: Program, length: u32, outcome: Outcome) -> i32 {
+pub fn finish(
+    cx: &mut Context,
+    packet: Packet,
+    program: Program,
+    length: u32,
+    outcome: Outcome,
+) -> i32 {
     match outcome {
         Ok(Verdict::Pass) => {
             verdict(program, Verdict::Pass, length);
@@ -67,14 +74,13 @@ pub fn socket_dropped(program: Program, reason: DropReason, to: &FlowKey) {
 
 /// A function of its own, because the programs that drop packets have no stack left.
 #[global(count_drop)]
-fn dropped(cx: Context, packet: Packet, program: u32, reason: DropReason) {
+fn dropped(cx: &mut Context, packet: Packet, program: u32, reason: DropReason) {
     let Some(count) = DROPS.shared(reason.index()) else {
         return;
     };
     field!(count.packets).add(1);
-    let event: &mut swarm_abi::maps::Event = cx.get(scratch::Slot::Temporary);
-    event.pad = 0;
-    trace::write_tuple(cx, packet, &mut event.flow);
+    let (is_ip, event) = (ip::parse(packet, &mut cx.other).is_ok(), &mut cx.event);
+    trace::write_parsed(&cx.other, is_ip, &mut event.flow);
     // SAFETY: no arguments.
     event.time_ns = unsafe { bpf_ktime_get_ns() };
     event.program = program;

@@ -4,7 +4,7 @@
 use swarm_abi::Addr;
 use swarm_abi::maps::EdgeFlow;
 
-use super::ends::{self, Ends};
+use super::ends::Ends;
 use crate::global::global;
 use crate::maps::{self, EDGE_FLOWS};
 use crate::scratch::Context;
@@ -52,20 +52,20 @@ pub fn flow(key: u64) -> Option<&'static Shared<EdgeFlow>> {
 }
 
 #[inline(always)]
-fn is_live(cx: Context, flow: &Shared<EdgeFlow>) -> bool {
+fn is_live(cx: &Context, flow: &Shared<EdgeFlow>) -> bool {
     cx.now_s().saturating_sub(load!(flow.seen_s)) <= TIMEOUT_S
 }
 
 /// Refreshes or makes the flow of a packet that was sent, and whose edge is written. Returns whether
 /// it counts as a connection.
 #[global(note_edge_flow)]
-pub fn note(cx: Context, ends: &mut Ends) -> bool {
-    let ([src, dst], is_reply) = (hashes(ends), ends.tally.is_reply);
-    let (key, tuple) = (flow_key([src, dst]), &ends.tuple);
-    let (responder, sport_be, dport_be) = if ends.is_policy_reply {
-        (ends.source, tuple.dport_be, tuple.sport_be)
+pub fn note(cx: &Context) -> bool {
+    let ([src, dst], is_reply) = (hashes(&cx.ends), cx.ends.tally.is_reply);
+    let (key, tuple) = (flow_key([src, dst]), &cx.ends.tuple);
+    let (responder, sport_be, dport_be) = if cx.ends.is_policy_reply {
+        (cx.ends.source, tuple.dport_be, tuple.sport_be)
     } else {
-        (ends.destination, tuple.sport_be, tuple.dport_be)
+        (cx.ends.destination, tuple.sport_be, tuple.dport_be)
     };
     if let Some(flow) = flow(key) {
         let is_expired = !is_live(cx, flow);
@@ -91,14 +91,14 @@ pub fn note(cx: Context, ends: &mut Ends) -> bool {
 /// Whether the receiver of a packet that is being delivered has sent the first one of its flow. The
 /// sender's party and the ports are compared, so a collision of hashes admits no other service.
 #[global(is_edge_flow_reply)]
-pub fn is_reply(cx: Context, without_flow: bool) -> bool {
-    let (ends, dport_be) = (ends::get(cx), cx.tuple.dport_be);
-    let flow = flow(flow_key(hashes_to(ends, &cx.tuple.dst, dport_be)));
+pub fn is_reply(cx: &Context, without_flow: bool) -> bool {
+    let dport_be = cx.tuple.dport_be;
+    let flow = flow(flow_key(hashes_to(&cx.ends, &cx.tuple.dst, dport_be)));
     (flow.filter(|flow| is_live(cx, flow))).map_or(without_flow, |flow| {
         (
             load!(flow.responder),
             load!(flow.dport_be),
             load!(flow.sport_be),
-        ) == (ends.source, ends.tuple.sport_be, dport_be)
+        ) == (cx.ends.source, cx.ends.tuple.sport_be, dport_be)
     })
 }

@@ -11,8 +11,8 @@ use swarm_abi::maps::Traced;
 
 use crate::config;
 use crate::maps::TRACED;
-use crate::scratch::{Context, Slot};
-use crate::shared::{SharedMap, load};
+use crate::scratch::{self, Reasons};
+use crate::shared::{Shared, SharedMap, field, load, store};
 
 macro_rules! reasons {
     ($($name:ident = $text:literal,)*) => {
@@ -74,9 +74,9 @@ extern "C" fn log_reason(time_ns: u64, reason: u64) -> u32 {
     if let Some(notes) = notes()
         && let reason = black_box(reason) as usize
         && reason < COUNT
-        && notes.noted >> reason & 1 != 0
+        && load!(notes.noted) >> reason & 1 != 0
     {
-        let [first, second] = notes.numbers[reason];
+        let [first, second] = field!(notes.numbers).at(reason).snapshot();
         // SAFETY: a text with spaces after it.
         let text = unsafe { str::from_utf8_unchecked(&TEXTS[reason]) };
         aya_log_ebpf::debug!((), target: "", "{} {} {} {}", time_ns, first, second, text);
@@ -84,22 +84,17 @@ extern "C" fn log_reason(time_ns: u64, reason: u64) -> u32 {
     black_box(0)
 }
 
-struct Notes {
-    /// A bit for each reason.
-    noted: u32,
-    numbers: [[u32; 2]; COUNT],
-}
+const _: () = assert!(COUNT <= u32::BITS as usize);
 
 #[inline(always)]
-fn notes() -> Option<&'static mut Notes> {
+fn notes() -> Option<&'static Shared<Reasons>> {
     if !config::logs() {
         return None;
     }
     TRACED
         .shared(0)
         .filter(|traced| load!(traced.wanted) == Traced::EXPLAINED)?;
-    // A packet that interrupts a program for sockets may take its notes.
-    Some(Context::look_up()?.get(Slot::Reasons))
+    scratch::reasons()
 }
 
 impl Reason {
@@ -122,11 +117,11 @@ impl Reason {
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn note_reason(reason: u32, first: u32, second: u32) -> u32 {
-    if let Some(notes) = notes()
-        && let Some(numbers) = notes.numbers.get_mut(black_box(reason) as usize)
-    {
-        *numbers = [first, second];
-        notes.noted |= 1 << reason;
+    if let Some(notes) = notes() {
+        field!(notes.numbers)
+            .at(reason as usize)
+            .copy_from(&[first, second]);
+        store!(notes.noted, load!(notes.noted) | 1 << reason);
     }
     black_box(0)
 }
@@ -135,6 +130,6 @@ extern "C" fn note_reason(reason: u32, first: u32, second: u32) -> u32 {
 #[inline(always)]
 pub fn clear() {
     if let Some(notes) = notes() {
-        notes.noted = 0;
+        store!(notes.noted, 0);
     }
 }

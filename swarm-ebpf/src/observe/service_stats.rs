@@ -58,7 +58,7 @@ fn count(key: ServiceStatsKey, change: impl FnOnce(&Shared<ServiceStats>)) {
 #[inline(always)]
 pub fn no_backend(service: u32) {
     count(key(service, [0; 6]), |stats| {
-        field!(stats.no_backend).add(1)
+        field!(stats.no_backend).add(1);
     });
 }
 
@@ -97,7 +97,7 @@ pub fn packet(key: ServiceStatsKey, length: u32, is_new: bool, is_request: bool)
 
 /// The same, and starts the clock if the packet is a SYN.
 #[inline(always)]
-pub fn segment(cx: Context, key: ServiceStatsKey, length: u32, is_new: bool) {
+pub fn segment(cx: &Context, key: ServiceStatsKey, length: u32, is_new: bool) {
     packet(key, length, is_new, cx.is_request);
     // A repeated SYN keeps the time of the first one: the client has waited that long.
     if tcp::is_syn(cx.tcp_flags)

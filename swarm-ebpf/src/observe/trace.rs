@@ -12,7 +12,7 @@ use crate::global::{Outcome, global};
 use crate::ip;
 use crate::maps::{FRAMES, STEPS, TRACED};
 use crate::packet::{Packet, Parsed};
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
 use crate::shared::{Shared, SharedMap, load};
 use crate::socket::SockAddr;
 
@@ -24,7 +24,7 @@ pub fn wanted() -> Option<&'static Shared<Traced>> {
 
 /// Records a packet as it arrived.
 #[inline(always)]
-pub fn enter(cx: Context, packet: Packet, program: Program) {
+pub fn enter(cx: &mut Context, packet: Packet, program: Program) {
     if cx.is_traced() {
         record(cx, packet, program.index(), BEFORE);
     }
@@ -32,7 +32,7 @@ pub fn enter(cx: Context, packet: Packet, program: Program) {
 
 /// Reports what became of it.
 #[inline(always)]
-pub fn leave(cx: Context, packet: Packet, program: Program, length: u32, outcome: Outcome) {
+pub fn leave(cx: &mut Context, packet: Packet, program: Program, length: u32, outcome: Outcome) {
     if cx.is_traced() {
         let (verdict, reason) = match outcome {
             Ok(verdict) => (verdict.index(), 0),
@@ -44,7 +44,7 @@ pub fn leave(cx: Context, packet: Packet, program: Program, length: u32, outcome
 }
 
 #[global]
-fn report_packet(cx: Context, packet: Packet, program: u32, length: u32, outcome: u32) {
+fn report_packet(cx: &Context, packet: Packet, program: u32, length: u32, outcome: u32) {
     let program = if program == Program::TaskIngress.index() {
         Program::TaskIngress
     } else {
@@ -86,25 +86,13 @@ pub fn socket(
     }
 }
 
-/// The 5-tuples of the current packet.
-#[inline(always)]
-fn tuples(cx: Context) -> &'static mut [FlowKey; 2] {
-    cx.get(Slot::TraceTuples)
-}
-
-/// The index there of the packet before and after the program.
+/// The index in [`Context::traced`] of the packet before and after the program.
 pub const BEFORE: u32 = 0;
 pub const AFTER: u32 = 1;
 
 /// Writes the addresses and ports of a packet; zeros for one that is no IP.
 #[inline(always)]
-pub fn write_tuple(cx: Context, packet: Packet, key: &mut FlowKey) {
-    let is_ip = ip::parse(packet, cx.other()).is_ok();
-    write_parsed(cx.other(), is_ip, key);
-}
-
-#[inline(always)]
-fn write_parsed(parsed: &Parsed, is_ip: bool, key: &mut FlowKey) {
+pub fn write_parsed(parsed: &Parsed, is_ip: bool, key: &mut FlowKey) {
     if is_ip {
         parsed.tuple.write_key(key, 0, 0);
     } else {
@@ -115,16 +103,16 @@ fn write_parsed(parsed: &Parsed, is_ip: bool, key: &mut FlowKey) {
 /// Keeps them for the report. `parse` is called with a place for the headers.
 #[inline(always)]
 pub fn save_tuple(
-    cx: Context,
+    cx: &mut Context,
     when: u32,
     parse: impl FnOnce(&mut Parsed) -> Result<(), DropReason>,
 ) {
-    let is_ip = parse(cx.other()).is_ok();
-    write_parsed(cx.other(), is_ip, &mut tuples(cx)[when as usize % 2]);
+    let is_ip = parse(&mut cx.other).is_ok();
+    write_parsed(&cx.other, is_ip, &mut cx.traced[when as usize % 2]);
 }
 
 #[global(record_packet)]
-fn record(cx: Context, packet: Packet, program: u32, when: u32) {
+fn record(cx: &mut Context, packet: Packet, program: u32, when: u32) {
     if save(cx, packet, program, when) {
         copy(packet, program, when);
     }
@@ -132,9 +120,9 @@ fn record(cx: Context, packet: Packet, program: u32, when: u32) {
 
 /// Saves the 5-tuple of a packet, and returns whether it is to be copied.
 #[inline(always)]
-fn save(cx: Context, packet: Packet, program: u32, when: u32) -> bool {
+fn save(cx: &mut Context, packet: Packet, program: u32, when: u32) -> bool {
     save_tuple(cx, when, |parsed| ip::parse(packet, parsed));
-    let (before, now) = (&tuples(cx)[0], &tuples(cx)[when as usize % 2]);
+    let (before, now) = (&cx.traced[0], &cx.traced[when as usize % 2]);
     wanted().is_some_and(|it| {
         load!(it.wanted) == Traced::COPIED && it.snapshot().selects(program, before, now)
     })
@@ -168,8 +156,8 @@ fn copy(packet: Packet, program: u32, when: u32) {
 /// Reports the packet whose 5-tuples were saved. `outcome`: the numbers of its verdict and of the
 /// reason for a drop.
 #[inline(always)]
-pub fn report(cx: Context, program: Program, ifindex: u32, length: u32, outcome: (u32, u32)) {
-    let [before, after] = &*tuples(cx);
+pub fn report(cx: &Context, program: Program, ifindex: u32, length: u32, outcome: (u32, u32)) {
+    let [before, after] = &cx.traced;
     submit(program, [before, after], ifindex, length, outcome);
 }
 

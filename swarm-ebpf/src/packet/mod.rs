@@ -8,7 +8,7 @@ mod bytes;
 mod parsed;
 
 pub use self::bytes::{Bare, Bytes, Inner};
-pub use self::parsed::Parsed;
+pub use crate::scratch::Parsed;
 
 use aya_ebpf::bindings::bpf_adj_room_mode::{BPF_ADJ_ROOM_MAC, BPF_ADJ_ROOM_NET};
 use aya_ebpf::bindings::{

@@ -26,7 +26,7 @@ pub fn check_multicast(vni: u32, sender_flags: u32) -> Result<(), DropReason> {
 /// Whether an IPsec policy of the host keeps a received packet from the programs. Routers send
 /// their ICMP errors in clear text, and the kernel has checked the packets of WireGuard itself.
 #[inline(always)]
-pub fn is_left_to_ipsec(cx: Context, packet: Packet) -> bool {
+pub fn is_left_to_ipsec(cx: &Context, packet: Packet) -> bool {
     cx.has_ipsec()
         && !route::ipsec::admits(cx, packet, &cx.tuple)
         && !cx.is_error()
@@ -45,7 +45,7 @@ pub fn check_leaving_network(interface: &InterfaceValue) -> Result<(), DropReaso
 /// A task reaches neither the ingress network nor another local network by masquerading. The node
 /// has a route there and would be taken for the sender, although the task is not on that network.
 #[inline(always)]
-pub fn check_masquerade_destination(cx: Context, dst: &Addr) -> Result<(), DropReason> {
+pub fn check_masquerade_destination(cx: &Context, dst: &Addr) -> Result<(), DropReason> {
     if maps::is_on_ingress_network(cx, dst) || maps::is_on_list(cx, ROUTED_SUBNETS, dst) {
         return Err(DropReason::NoRoute);
     }
@@ -61,7 +61,7 @@ pub fn is_restricted(endpoint: &EndpointValue) -> bool {
 
 /// A task may send only replies to a restricted endpoint.
 #[inline(always)]
-pub fn check_task_to_endpoint(cx: Context, endpoint: &EndpointValue) -> Result<(), DropReason> {
+pub fn check_task_to_endpoint(cx: &Context, endpoint: &EndpointValue) -> Result<(), DropReason> {
     if is_restricted(endpoint) && !cx.is_reply() {
         return Err(DropReason::NotAllowed);
     }
@@ -76,7 +76,7 @@ pub fn is_isolated(sender: &InterfaceValue) -> bool {
 
 /// An isolated interface sends only replies to other containers.
 #[inline(always)]
-pub fn check_isolation(cx: Context, sender: &InterfaceValue) -> Result<(), DropReason> {
+pub fn check_isolation(cx: &Context, sender: &InterfaceValue) -> Result<(), DropReason> {
     if is_isolated(sender) && !cx.is_reply() {
         return Err(DropReason::NotAllowed);
     }
@@ -96,7 +96,7 @@ pub fn check_vip_backend(backend: &EndpointValue) -> Result<(), DropReason> {
 /// counts as the address of the node to which it has sent. A host process is always allowed: it
 /// sends to the gateway, which is not an address of the node.
 #[inline(always)]
-pub fn is_allowed_from_own_node(cx: Context, port: &PublishedValue, dst: &Addr) -> bool {
+pub fn is_allowed_from_own_node(cx: &Context, port: &PublishedValue, dst: &Addr) -> bool {
     let node = config::node_addr();
     is_allowed(
         cx,
@@ -113,7 +113,7 @@ pub fn is_allowed_from_own_node(cx: Context, port: &PublishedValue, dst: &Addr) 
 /// ICMP error about the node's own packets. Only the notifications of other agents pass, and later
 /// fragments, which are useless without the first one.
 #[inline(always)]
-pub fn check_unsolicited_to_node(cx: Context) -> Result<(), DropReason> {
+pub fn check_unsolicited_to_node(cx: &Context) -> Result<(), DropReason> {
     if !cx.is_later_fragment && !is_notification(cx) {
         return Err(DropReason::Unasked);
     }
@@ -124,7 +124,7 @@ pub fn check_unsolicited_to_node(cx: Context) -> Result<(), DropReason> {
 /// changed list also counts for connections that exist. The ingress node checks it, and the backend
 /// node again, whose own list may be shorter.
 #[inline(always)]
-pub fn check_allow_list(cx: Context, published: &PublishedValue) -> Result<(), DropReason> {
+pub fn check_allow_list(cx: &Context, published: &PublishedValue) -> Result<(), DropReason> {
     if is_allowed(cx, published, &cx.tuple.src) {
         Ok(())
     } else {
@@ -134,13 +134,13 @@ pub fn check_allow_list(cx: Context, published: &PublishedValue) -> Result<(), D
 
 /// Whether a source may reach a published port.
 #[inline(always)]
-pub fn is_allowed(cx: Context, published: &PublishedValue, source: &Addr) -> bool {
+pub fn is_allowed(cx: &Context, published: &PublishedValue, source: &Addr) -> bool {
     published.allow_list == 0 || maps::is_on_list(cx, published.allow_list, source)
 }
 
 /// Whether the agent of another node sends this packet to the agent of this one.
 #[inline(always)]
-fn is_notification(cx: Context) -> bool {
+fn is_notification(cx: &Context) -> bool {
     let tuple = &cx.tuple;
     tuple.proto == ipproto::UDP
         && tuple.sport_be == notifications::PORT.to_be()

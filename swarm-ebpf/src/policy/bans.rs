@@ -24,7 +24,7 @@ static BAN_FILTER: Array<BanFilterPage, { capacity::BAN_FILTER }> = Array::new()
 /// and a new ban empties those, so it also counts for connections that exist. The backend node
 /// checks again, because it may have bans of its own.
 #[inline(always)]
-pub fn check_bans(cx: Context) -> Result<(), DropReason> {
+pub fn check_bans(cx: &Context) -> Result<(), DropReason> {
     let client = &cx.tuple.src;
     // A node may have joined from a banned range, or got an address in one.
     if has_bans()
@@ -45,7 +45,7 @@ pub fn has_bans() -> bool {
 
 /// The end of a ban is checked here, so that it needs no agent.
 #[global]
-fn is_banned(cx: Context, client: &Addr) -> bool {
+fn is_banned(cx: &Context, client: &Addr) -> bool {
     let bit = bans::bit(client);
     let index = (bit / 64) as usize;
     if word((index / PAGE_WORDS) as u32, index) >> (bit % 64) & 1 == 0 {

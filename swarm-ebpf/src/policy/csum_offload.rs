@@ -13,7 +13,7 @@ use swarm_abi::verdict::DropReason;
 use crate::config;
 use crate::global::global;
 use crate::packet::Packet;
-use crate::scratch::{Context, Slot};
+use crate::scratch::Context;
 
 /// The checksum is not finished (`CHECKSUM_PARTIAL`, linux/skbuff.h).
 const CHECKSUM_PARTIAL: u64 = 3;
@@ -24,7 +24,7 @@ type Words = [u64; SkbLayout::BYTES / 8];
 /// Refuses a packet whose checksum would be written into its headers, except where it belongs. In
 /// the payload it does no harm: tunnels inside tasks have it there.
 #[inline(always)]
-pub fn check_csum_offload(cx: Context, packet: Packet) -> Result<(), DropReason> {
+pub fn check_csum_offload(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
     if is_csum_misplaced(cx, packet) {
         return Err(DropReason::Checksum);
     }
@@ -32,14 +32,14 @@ pub fn check_csum_offload(cx: Context, packet: Packet) -> Result<(), DropReason>
 }
 
 #[global]
-fn is_csum_misplaced(cx: Context, packet: Packet) -> bool {
+fn is_csum_misplaced(cx: &mut Context, packet: Packet) -> bool {
     let (layout, l4) = (config::skb(), cx.l4());
     let proto = if cx.is_later_fragment {
         0
     } else {
         cx.tuple.proto
     };
-    let words: &mut Words = cx.get(Slot::Temporary);
+    let words: &mut Words = &mut cx.skb;
     if layout.ip_summed == 0 {
         return false;
     }

@@ -11,17 +11,15 @@ use swarm_abi::maps::{FLOW_REPLY, FlowKey, InterfaceValue, PolicyFlow};
 use crate::global::global;
 use crate::maps::{self, POLICY_FLOWS};
 use crate::observe::edge_flows::{self, TIMEOUT_S};
-use crate::observe::ends;
 use crate::packet::Packet;
-use crate::scratch::{self, Context, Slot};
+use crate::scratch::{self, Context};
 use crate::shared::{Shared, SharedMap, load, store};
-use crate::socket::sk_lookup::Query;
 
 /// The lowest source port that Linux gives to a connection by default.
 const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
 #[inline(always)]
-fn live(cx: Context, key: &FlowKey) -> Option<&'static Shared<PolicyFlow>> {
+fn live(cx: &Context, key: &FlowKey) -> Option<&'static Shared<PolicyFlow>> {
     // An element that is given to another key meanwhile costs one packet.
     let flow = POLICY_FLOWS.shared(key)?;
     let is_live =
@@ -31,10 +29,10 @@ fn live(cx: Context, key: &FlowKey) -> Option<&'static Shared<PolicyFlow>> {
 
 /// A reply refreshes its flow, as in conntrack: a stream may go one way for long.
 #[inline(always)]
-fn refresh_if(cx: Context, flow: &Shared<PolicyFlow>, is_reply: bool) -> bool {
+fn refresh_if(cx: &mut Context, flow: &Shared<PolicyFlow>, is_reply: bool) -> bool {
     if is_reply {
         store!(flow.seen_s, cx.now_s());
-        ends::get(cx).is_policy_reply = true;
+        cx.ends.is_policy_reply = true;
     }
     is_reply
 }
@@ -42,7 +40,7 @@ fn refresh_if(cx: Context, flow: &Shared<PolicyFlow>, is_reply: bool) -> bool {
 /// Refreshes a flow, or begins it. One that the other side has begun keeps its direction, except at a
 /// SYN: the replies of a server must not let a forbidden client in.
 #[inline(always)]
-fn note(cx: Context, key: &FlowKey, is_outgoing: bool) {
+fn note(cx: &mut Context, key: &FlowKey, is_outgoing: bool) {
     let (seen_s, is_outgoing) = (cx.now_s(), u32::from(is_outgoing));
     match live(cx, key) {
         Some(flow) if load!(flow.is_outgoing) == is_outgoing => store!(flow.seen_s, seen_s),
@@ -62,21 +60,21 @@ fn note(cx: Context, key: &FlowKey, is_outgoing: bool) {
 
 /// Notes a packet that a task with a policy sends to an endpoint.
 #[global]
-pub fn note_outgoing(cx: Context, vni: u32) {
+pub fn note_outgoing(cx: &mut Context, vni: u32) {
     let may_begin = match cx.tuple.proto {
         ipproto::TCP => tcp::is_syn(cx.tcp_flags),
         ipproto::ICMP | ipproto::ICMPV6 => cx.icmp_kind == icmp::ECHO_REQUEST,
         _ => !cx.is_later_fragment,
     };
-    if may_begin && let Some(key) = scratch::key() {
-        cx.tuple.write_reversed_key(key, vni, FLOW_REPLY);
-        note(cx, key, true);
+    if may_begin && let Some(mut key) = scratch::flow_key() {
+        cx.tuple.write_reversed_key(&mut key, vni, FLOW_REPLY);
+        note(cx, &key, true);
     }
 }
 
 /// Whether [`is_reply`] needs an entry to know that a client has begun the flow of this packet.
 #[inline(always)]
-pub(super) fn needs_entry(cx: Context) -> bool {
+pub(super) fn needs_entry(cx: &Context) -> bool {
     if cx.tuple.proto != ipproto::TCP {
         return !cx.is_echo();
     }
@@ -92,26 +90,26 @@ fn is_to_server_port(tuple: &FiveTuple) -> bool {
 
 /// Notes a first fragment that was admitted, so that the later ones are too.
 #[global]
-pub(super) fn note_fragment(cx: Context, vni: u32) {
-    if let Some(key) = scratch::key() {
-        cx.write_fragment_key(key, vni);
-        note(cx, key, false);
+pub(super) fn note_fragment(cx: &mut Context, vni: u32) {
+    if let Some(mut key) = scratch::flow_key() {
+        cx.write_fragment_key(&mut key, vni);
+        note(cx, &key, false);
     }
 }
 
 /// Notes a SYN or a datagram that a task has received.
 #[global]
-pub(super) fn note_incoming(cx: Context, vni: u32) {
-    if let Some(key) = scratch::key() {
-        cx.tuple.write_key(key, vni, FLOW_REPLY);
-        note(cx, key, false);
+pub(super) fn note_incoming(cx: &mut Context, vni: u32) {
+    if let Some(mut key) = scratch::flow_key() {
+        cx.tuple.write_key(&mut key, vni, FLOW_REPLY);
+        note(cx, &key, false);
     }
 }
 
 /// Whether `edge_flows` shows a reply. `otherwise` is the result if it does not have the flow, and for
 /// TCP and echo messages, whose headers show who begins.
 #[inline(always)]
-pub(super) fn is_datagram_reply(cx: Context, otherwise: bool) -> bool {
+pub(super) fn is_datagram_reply(cx: &Context, otherwise: bool) -> bool {
     if cx.tuple.proto == ipproto::TCP || cx.is_echo() {
         return otherwise;
     }
@@ -120,15 +118,15 @@ pub(super) fn is_datagram_reply(cx: Context, otherwise: bool) -> bool {
 
 /// Whether a packet belongs to a flow that the task has begun.
 #[global(is_policy_reply)]
-pub(super) fn is_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bool {
+pub(super) fn is_reply(cx: &mut Context, packet: Packet, task: &InterfaceValue) -> bool {
     if tcp::is_syn(cx.tcp_flags) || cx.icmp_kind == icmp::ECHO_REQUEST {
         return false;
     }
-    let (tuple, Some(key)) = (&cx.tuple, scratch::key()) else {
+    let (tuple, Some(mut key)) = (&cx.parsed.tuple, scratch::flow_key()) else {
         return false;
     };
-    tuple.write_key(key, task.vni, FLOW_REPLY);
-    if let Some(flow) = live(cx, key) {
+    tuple.write_key(&mut key, task.vni, FLOW_REPLY);
+    if let Some(flow) = live(cx, &key) {
         // The task may only have been the first to send since it has a policy.
         let is_reply = load!(flow.is_outgoing) != 0 && is_datagram_reply(cx, true);
         return refresh_if(cx, flow, is_reply);
@@ -136,7 +134,7 @@ pub(super) fn is_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bo
     if tuple.proto != ipproto::TCP {
         return is_datagram_reply(cx, false);
     }
-    let query: &mut Query = cx.get(Slot::Temporary);
+    let query = &mut cx.query;
     // Without a source port only a listener is found. A connection to its port is none of the
     // task's own, also if the server has closed it since.
     let mut is_received = |sport_be| {
@@ -149,25 +147,25 @@ pub(super) fn is_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bo
 /// Whether a packet that a task sends to a router belongs to a flow that the other side has begun,
 /// or follows a first fragment that was admitted.
 #[global]
-pub(super) fn is_routed_reply(cx: Context, packet: Packet, task: &InterfaceValue) -> bool {
+pub(super) fn is_routed_reply(cx: &mut Context, packet: Packet, task: &InterfaceValue) -> bool {
     if tcp::is_syn(cx.tcp_flags) || cx.icmp_kind == icmp::ECHO_REQUEST {
         return false;
     }
-    let (tuple, Some(key)) = (&cx.tuple, scratch::key()) else {
+    let (tuple, Some(mut key)) = (&cx.parsed.tuple, scratch::flow_key()) else {
         return false;
     };
     if cx.is_later_fragment {
-        cx.write_fragment_key(key, task.vni);
-        return live(cx, key).is_some();
+        cx.write_fragment_key(&mut key, task.vni);
+        return live(cx, &key).is_some();
     }
-    tuple.write_reversed_key(key, task.vni, FLOW_REPLY);
-    if let Some(flow) = live(cx, key) {
+    tuple.write_reversed_key(&mut key, task.vni, FLOW_REPLY);
+    if let Some(flow) = live(cx, &key) {
         return refresh_if(cx, flow, load!(flow.is_outgoing) == 0);
     }
     if tuple.proto != ipproto::TCP {
         return false;
     }
-    let query: &mut Query = cx.get(Slot::Temporary);
+    let query = &mut cx.query;
     let (ends, context) = ([&tuple.dst, &tuple.src], packet.context());
     let listener = query.set(ends, (0, tuple.sport_be));
     listener.is_received_in(context, ipproto::TCP, task.netns_id)

@@ -21,7 +21,7 @@ use crate::{config, maps, route};
 
 /// Judges a packet by the egress policy of its sender.
 #[inline(always)]
-fn check_destination(cx: Context, policy: u32, is_to_node: bool) -> Result<(), DropReason> {
+fn check_destination(cx: &Context, policy: u32, is_to_node: bool) -> Result<(), DropReason> {
     let peer = if is_to_node { PEER_NODES } else { PEER_OUTSIDE };
     let traffic = traffic(cx, policy, peer, cx.tuple.dport_be);
     if !count(cx, &traffic, find_rule(cx, &traffic, &cx.tuple.dst), true) {
@@ -32,7 +32,7 @@ fn check_destination(cx: Context, policy: u32, is_to_node: bool) -> Result<(), D
 
 /// Judges a packet of `peer` by the policy of the published port that it is for.
 #[inline(always)]
-fn check_port(cx: Context, port: &NodeValue, peer: u32) -> Result<(), DropReason> {
+fn check_port(cx: &Context, port: &NodeValue, peer: u32) -> Result<(), DropReason> {
     let traffic = traffic(cx, port.policy, peer, port.target_port_be);
     if !count(cx, &traffic, find_rule(cx, &traffic, &cx.tuple.src), false) {
         return Err(DropReason::Policy);
@@ -42,7 +42,7 @@ fn check_port(cx: Context, port: &NodeValue, peer: u32) -> Result<(), DropReason
 
 /// Writes the policy of a packet's destination port. Returns whether the packet is for a node.
 #[global(find_port_policy)]
-fn find_port(cx: Context, place: &mut NodeValue) -> bool {
+fn find_port(cx: &Context, place: &mut NodeValue) -> bool {
     let tuple = &cx.tuple;
     if !maps::is_own_node(cx, &tuple.dst) {
         return maps::node_port(cx, &tuple.dst, tuple.proto, tuple.dport_be, place);
@@ -55,7 +55,7 @@ fn find_port(cx: Context, place: &mut NodeValue) -> bool {
 
 /// Judges a task's packet to the outside or to a node.
 #[global]
-pub fn check_outgoing(cx: Context, sender: &InterfaceValue) -> Result<(), DropReason> {
+pub fn check_outgoing(cx: &Context, sender: &InterfaceValue) -> Result<(), DropReason> {
     let mut port = NodeValue::default();
     let is_to_node = find_port(cx, &mut port);
     if sender.egress_policy != 0 {
@@ -70,7 +70,7 @@ pub fn check_outgoing(cx: Context, sender: &InterfaceValue) -> Result<(), DropRe
 /// Judges a reply to a masqueraded flow by the egress policy of the task behind an interface, which
 /// may have changed since the flow began. TCP is reset at the task's next segment instead.
 #[global]
-pub fn check_masqueraded_reply(cx: Context, ifindex: u32) -> Result<(), DropReason> {
+pub fn check_masqueraded_reply(cx: &Context, ifindex: u32) -> Result<(), DropReason> {
     let task = maps::interface(cx, ifindex, cx.is_v6).ok_or(DropReason::EgressPolicy)?;
     if task.egress_policy == 0 || cx.tuple.proto == ipproto::TCP || cx.is_related() {
         return Ok(());
@@ -88,7 +88,7 @@ pub fn check_masqueraded_reply(cx: Context, ifindex: u32) -> Result<(), DropReas
 /// Judges what a task with an egress policy sends out of its network through a router.
 #[global]
 pub fn check_routed(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     sender: &InterfaceValue,
 ) -> Result<(), DropReason> {
@@ -106,7 +106,7 @@ pub fn check_routed(
 /// Judges a packet that the host would forward, such as one of a virtual machine or of a VPN's
 /// client. The host may masquerade it, and the other node would then take it for this node's.
 #[global]
-pub fn check_forwarded(cx: Context, packet: Packet) -> Result<(), DropReason> {
+pub fn check_forwarded(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
     let (tuple, mut port) = (&cx.tuple, NodeValue::default());
     if !maps::node_port(cx, &tuple.dst, tuple.proto, tuple.dport_be, &mut port)
         || port.policy == 0
@@ -116,8 +116,8 @@ pub fn check_forwarded(cx: Context, packet: Packet) -> Result<(), DropReason> {
     }
     // This node may be the router between two others.
     let is_from_node = maps::node(cx, &tuple.src).is_some()
-        && route::back(cx, packet, tuple).is_ok()
-        && route::found(cx).ifindex == packet.ifindex();
+        && route::back(cx, packet).is_ok()
+        && cx.egress.ifindex == packet.ifindex();
     if is_from_node {
         return Ok(());
     }
@@ -127,7 +127,7 @@ pub fn check_forwarded(cx: Context, packet: Packet) -> Result<(), DropReason> {
 /// Drops a first fragment that is too short to be judged by [`check_forwarded`]. The host would
 /// reassemble its packet. `reason`: why it was not parsed.
 #[inline(always)]
-pub fn check_unparsed(cx: Context, reason: DropReason) -> Result<(), DropReason> {
+pub fn check_unparsed(cx: &Context, reason: DropReason) -> Result<(), DropReason> {
     if reason == DropReason::Truncated && cx.fragment && has_protected_port(cx, &cx.tuple.dst) {
         return Err(reason);
     }
@@ -136,13 +136,13 @@ pub fn check_unparsed(cx: Context, reason: DropReason) -> Result<(), DropReason>
 
 /// Whether an address is that of another node, where a published port has a policy.
 #[inline(always)]
-pub fn has_protected_port(cx: Context, addr: &Addr) -> bool {
+pub fn has_protected_port(cx: &Context, addr: &Addr) -> bool {
     maps::node(cx, addr).is_some_and(|flags| flags & NODE_PROTECTED != 0)
 }
 
 /// Who a client of a published port is to a policy: a node, if that has judged the packet.
 #[global]
-pub fn client_peer(cx: Context, is_host_mode: bool) -> u32 {
+pub fn client_peer(cx: &Context, is_host_mode: bool) -> u32 {
     let (tuple, mut port) = (&cx.tuple, NodeValue::default());
     let is_judged = maps::node(cx, &tuple.src).is_some_and(|flags| flags & NODE_JUDGES != 0)
         && maps::node_port(cx, &tuple.dst, tuple.proto, tuple.dport_be, &mut port)
@@ -157,7 +157,7 @@ pub fn client_peer(cx: Context, is_host_mode: bool) -> u32 {
 /// Nodes of 0.3.0, and those whose leader has that release, know only each other's data path
 /// addresses, and only the ports of the mesh.
 #[inline(always)]
-fn is_between_data_paths(cx: Context, src: &Addr, dst: &Addr) -> bool {
+fn is_between_data_paths(cx: &Context, src: &Addr, dst: &Addr) -> bool {
     (*src == config::announced_addr() || maps::peer_flags(cx, src) & PEER_POLICY != 0)
         && (config::is_data_path_addr(0, dst) || maps::is_peer(cx, dst))
 }

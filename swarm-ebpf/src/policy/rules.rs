@@ -13,7 +13,6 @@ use swarm_abi::maps::{
 use swarm_abi::verdict::DropReason;
 
 use super::flows;
-use crate::conntrack;
 use crate::global::global;
 use crate::maps::{self, POLICY_VERDICTS};
 use crate::observe::explain::Reason;
@@ -22,7 +21,7 @@ use crate::scratch::Context;
 use crate::shared::{SharedMap, field};
 
 #[inline(always)]
-pub(super) fn traffic(cx: Context, policy: u32, peer: u32, port_be: u16) -> Traffic {
+pub(super) fn traffic(cx: &Context, policy: u32, peer: u32, port_be: u16) -> Traffic {
     let (proto, port_be) = match cx.tuple.proto {
         ipproto::ICMP | ipproto::ICMPV6 => (ipproto::ICMP, 0),
         proto => (proto, port_be),
@@ -39,7 +38,7 @@ pub(super) fn traffic(cx: Context, policy: u32, peer: u32, port_be: u16) -> Traf
 /// The rule that admits this traffic, [`RULE_AUDITED`] or [`RULE_DENIED`]. `addr`: the peer's, which
 /// counts unless the peer is a service.
 #[global]
-pub(super) fn find_rule(cx: Context, traffic: &Traffic, addr: &Addr) -> u32 {
+pub(super) fn find_rule(cx: &Context, traffic: &Traffic, addr: &Addr) -> u32 {
     let for_peer = |peer| {
         let rule = cx
             .side()
@@ -66,7 +65,7 @@ pub(super) fn find_rule(cx: Context, traffic: &Traffic, addr: &Addr) -> u32 {
 /// Counts a verdict, and returns whether the packet passes. Of an admitted TCP connection only the
 /// SYN counts. `has_addr`: the peer's address is kept if no rule admits it.
 #[global(count_policy_verdict)]
-pub(super) fn count(cx: Context, traffic: &Traffic, rule: u32, has_addr: bool) -> bool {
+pub(super) fn count(cx: &Context, traffic: &Traffic, rule: u32, has_addr: bool) -> bool {
     let is_admitted = rule > RULE_AUDITED;
     match rule {
         RULE_DENIED => Reason::Denied.note_with(traffic.policy, traffic.peer),
@@ -101,7 +100,7 @@ pub(super) fn count(cx: Context, traffic: &Traffic, rule: u32, has_addr: bool) -
 
 /// Judges a packet for the task behind an interface.
 #[global]
-pub fn check_incoming(cx: Context, packet: Packet, ifindex: u32) -> Result<(), DropReason> {
+pub fn check_incoming(cx: &mut Context, packet: Packet, ifindex: u32) -> Result<(), DropReason> {
     // None of these begins anything, and a reset may end a connection that is forbidden now.
     if cx.peer == PEER_NODES || cx.is_related() || cx.tcp_flags & tcp::RST != 0 {
         return Ok(());
@@ -126,8 +125,8 @@ pub fn check_incoming(cx: Context, packet: Packet, ifindex: u32) -> Result<(), D
 /// reply of its task on the network `vni`. TCP is reset at the client's next segment instead, and a
 /// node has judged its own clients.
 #[global]
-pub fn is_client_admitted(cx: Context, vni: u32) -> bool {
-    let (tuple, to) = (&cx.tuple, &conntrack::scratch(cx).this.value);
+pub fn is_client_admitted(cx: &Context, vni: u32) -> bool {
+    let (tuple, to) = (&cx.tuple, &cx.ct.this.value);
     if tuple.proto == ipproto::TCP || maps::node(cx, &to.dst).is_some() {
         return true;
     }
@@ -142,14 +141,14 @@ pub fn is_client_admitted(cx: Context, vni: u32) -> bool {
 }
 
 #[inline(always)]
-fn judge(cx: Context, packet: Packet, task: &InterfaceValue) -> Result<(), DropReason> {
+fn judge(cx: &mut Context, packet: Packet, task: &InterfaceValue) -> Result<(), DropReason> {
     let (is_tcp, is_client) = (cx.tuple.proto == ipproto::TCP, cx.peer == PEER_OUTSIDE);
     if !is_tcp && !is_client && flows::is_reply(cx, packet, task) {
         return Ok(());
     }
     // The task may see its gateway in place of a client.
     let source = if is_client {
-        &conntrack::scratch(cx).this.key.src
+        &cx.ct.this.key.src
     } else {
         &cx.tuple.src
     };

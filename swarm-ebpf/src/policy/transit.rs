@@ -16,7 +16,7 @@ use crate::{config, maps, route};
 /// Lets a packet pass to the host, unless the host could turn it, or the reply to it, into VXLAN of
 /// this node.
 #[global]
-pub fn check_transit(cx: Context, packet: Packet, has_ethernet: bool) -> Outcome {
+pub fn check_transit(cx: &mut Context, packet: Packet, has_ethernet: bool) -> Outcome {
     let is_forbidden = by_family!(config::is_underlay_v6(), U => if has_ethernet {
         is_forbidden::<U>(cx, packet, packet)
     } else {
@@ -30,14 +30,14 @@ pub fn check_transit(cx: Context, packet: Packet, has_ethernet: bool) -> Outcome
 
 /// Reads the headers itself, because the host also takes packets that `ip::parse` rejects.
 #[inline(always)]
-fn is_forbidden<U: Family>(cx: Context, packet: Packet, bytes: impl Bytes) -> Option<bool> {
+fn is_forbidden<U: Family>(cx: &mut Context, packet: Packet, bytes: impl Bytes) -> Option<bool> {
     if !packet.is_for_host() || packet.protocol_be() != U::ETHER_TYPE_BE {
         return None;
     }
     packet.make_linear(U::L4 + udp::LEN);
     // A later fragment is useless without the first one.
     let (is_udp, hides_ports) = U::peek_udp(bytes).filter(|found| *found != (false, false))?;
-    let (udp, tuple): (UdpHdr, _) = (bytes.load(U::L4).ok()?, &mut cx.other().tuple);
+    let (udp, tuple): (UdpHdr, _) = (bytes.load(U::L4).ok()?, &mut cx.other.tuple);
     let port_be = config::data_path_port_be();
     // No node accepts a packet with hidden ports as VXLAN, but the reply to it need not hide them.
     let (to_port, from_port) = (
@@ -49,12 +49,13 @@ fn is_forbidden<U: Family>(cx: Context, packet: Packet, bytes: impl Bytes) -> Op
     }
     U::load_addr(bytes, U::SRC_OFFSET, &mut tuple.src).ok()?;
     U::load_addr(bytes, U::DST_OFFSET, &mut tuple.dst).ok()?;
+    let tuple = &cx.other.tuple;
     if !maps::is_peer(cx, &tuple.src) {
         return Some(to_port && maps::is_peer(cx, &tuple.dst));
     }
     // It must arrive through the interface that leads to that node.
-    let is_from_peer =
-        route::to_node(cx, packet, &tuple.src).is_ok_and(|route| route.ifindex == packet.ifindex());
+    let is_from_peer = route::to_node(cx, packet, &tuple.src)
+        .is_ok_and(|peer| peer.route.ifindex == packet.ifindex());
     Some(!is_from_peer && (from_port || maps::is_peer(cx, &tuple.dst)))
 }
 

@@ -16,7 +16,7 @@ use crate::{config, maps, route};
 
 /// VXLAN is accepted only from the nodes of the swarm.
 #[inline(always)]
-pub fn check_peer(cx: Context, node: &Addr) -> Result<(), DropReason> {
+pub fn check_peer(cx: &Context, node: &Addr) -> Result<(), DropReason> {
     if !maps::is_peer(cx, node) {
         return Err(DropReason::UnknownPeer);
     }
@@ -25,7 +25,7 @@ pub fn check_peer(cx: Context, node: &Addr) -> Result<(), DropReason> {
 
 /// VXLAN is accepted only through an interface behind which its sender can be.
 #[inline(always)]
-pub fn check_peer_interface(cx: Context, packet: Packet, node: &Addr) -> Result<(), DropReason> {
+pub fn check_peer_interface(cx: &Context, packet: Packet, node: &Addr) -> Result<(), DropReason> {
     if !route::leads_to(cx, packet, node)? {
         return Err(DropReason::UnknownPeer);
     }
@@ -36,7 +36,7 @@ pub fn check_peer_interface(cx: Context, packet: Packet, node: &Addr) -> Result<
 /// for it.
 #[inline(always)]
 pub fn check_decapsulated(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     node: &Addr,
     local: &Addr,
@@ -49,7 +49,7 @@ pub fn check_decapsulated(
 
 /// Packets of encrypted networks, and only those, arrive through WireGuard.
 #[inline(always)]
-pub fn check_encryption(cx: Context, vni: u32, ifindex: u32) -> Result<(), DropReason> {
+pub fn check_encryption(cx: &Context, vni: u32, ifindex: u32) -> Result<(), DropReason> {
     if is_encrypted(vni) != maps::is_wireguard(cx, ifindex) {
         return Err(DropReason::Cleartext);
     }
@@ -60,17 +60,17 @@ pub fn check_encryption(cx: Context, vni: u32, ifindex: u32) -> Result<(), DropR
 /// the frame of a router there. Notes who that is, and returns its flags, with [`ROUTER`] only in
 /// the second case.
 #[global]
-pub fn check_inner_source(cx: Context, vni: u32, node: &Addr) -> Result<u32, DropReason> {
+pub fn check_inner_source(cx: &mut Context, vni: u32) -> Result<u32, DropReason> {
     let (source, flags) = if let Some(source) = maps::endpoint(cx, vni, &cx.tuple.src) {
         (source, source.flags & !ROUTER)
     } else {
         let router = maps::endpoint_named(cx, vni, cx.src_mac).filter(|it| it.flags & ROUTER != 0);
         (router.ok_or(DropReason::ForeignSource)?, ROUTER)
     };
-    if source.node != *node {
+    if source.node != cx.tunnel.node {
         return Err(DropReason::ForeignSource);
     }
-    cx.parsed().peer = source.identity;
+    cx.parsed.peer = source.identity;
     ends::source(cx, source.party);
     Ok(flags)
 }
@@ -86,7 +86,7 @@ pub fn is_data_path_port(proto: u8, port_be: u16) -> bool {
 /// node would accept one to the data path port as encapsulated by this node, and the task could
 /// send into any network.
 #[inline(always)]
-pub fn check_egress(cx: Context) -> Result<(), DropReason> {
+pub fn check_egress(cx: &Context) -> Result<(), DropReason> {
     if is_data_path_port(cx.tuple.proto, cx.tuple.dport_be) {
         return Err(DropReason::DataPathPort);
     }

@@ -44,7 +44,8 @@ use crate::{flow_cache, ip, maps, multicast, policy, socket_lb};
 #[inline(always)]
 pub fn tc_task_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
-    let Some(cx) = maps::begin_packet() else {
+    // SAFETY: the only call of this packet program.
+    let Some(cx) = (unsafe { maps::begin_packet() }) else {
         return TCX_DROP;
     };
     let length = packet.len();
@@ -58,12 +59,12 @@ pub fn tc_task_ingress(context: TcContext) -> i32 {
 }
 
 #[inline(always)]
-fn handle(cx: Context, packet: Packet) -> Outcome {
+fn handle(cx: &mut Context, packet: Packet) -> Outcome {
     if packet.is_tagged() {
         // The tag would go with the packet, and choose the VLAN in which it leaves the node.
         return Err(DropReason::Protocol);
     }
-    if let Err(reason) = ip::parse(packet, cx.parsed()) {
+    if let Err(reason) = ip::parse(packet, &mut cx.parsed) {
         return without_headers(cx, packet, reason);
     }
     policy::check_csum_offload(cx, packet)?;
@@ -81,7 +82,7 @@ fn handle(cx: Context, packet: Packet) -> Outcome {
     policy::check_icmp_error(cx, packet)?;
     socket_lb::count_packet(cx, packet);
     let interface = sender(cx, packet, cx.is_v6)?;
-    cx.parsed().peer = interface.identity;
+    cx.parsed.peer = interface.identity;
     ends::source(cx, interface.party);
     if host_route::is_from_host(cx, interface) {
         if multicast::from_host(cx, packet) {
@@ -110,7 +111,11 @@ fn handle(cx: Context, packet: Packet) -> Outcome {
 }
 
 #[inline(always)]
-fn sender(cx: Context, packet: Packet, is_v6: bool) -> Result<&'static InterfaceValue, DropReason> {
+fn sender(
+    cx: &Context,
+    packet: Packet,
+    is_v6: bool,
+) -> Result<&'static InterfaceValue, DropReason> {
     let unknown = if is_v6 {
         DropReason::Protocol
     } else {
@@ -121,7 +126,7 @@ fn sender(cx: Context, packet: Packet, is_v6: bool) -> Result<&'static Interface
 
 /// Handles a frame that was not parsed for this reason.
 #[inline(always)]
-fn without_headers(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
+fn without_headers(cx: &Context, packet: Packet, reason: DropReason) -> Outcome {
     if packet.load(L3 - 2) == Ok(eth::ARP_BE) {
         packet.make_linear(L3 + arp::LEN);
         return neighbour::arp(cx, packet, sender(cx, packet, false)?);
@@ -133,7 +138,7 @@ fn without_headers(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
 }
 
 #[inline(always)]
-fn route(cx: Context, packet: Packet, interface: &InterfaceValue, source_vni: u32) -> Outcome {
+fn route(cx: &mut Context, packet: Packet, interface: &InterfaceValue, source_vni: u32) -> Outcome {
     let vni = interface.vni;
     let is_inside = maps::is_on_link(&cx.tuple.dst, interface);
     policy::check_source_network(is_inside, source_vni, vni)?;
@@ -199,7 +204,12 @@ fn route(cx: Context, packet: Packet, interface: &InterfaceValue, source_vni: u3
 
 /// An ICMP error or a later fragment follows its flow. Packets to the host may have none.
 #[inline(always)]
-fn related(cx: Context, packet: Packet, interface: &InterfaceValue, source_vni: u32) -> Outcome {
+fn related(
+    cx: &mut Context,
+    packet: Packet,
+    interface: &InterfaceValue,
+    source_vni: u32,
+) -> Outcome {
     let outcome = related_dispatch::from_task(cx, packet, source_vni);
     if !matches!(outcome, Err(DropReason::NoFlow | DropReason::Fragment)) {
         return outcome;
@@ -220,7 +230,7 @@ fn related(cx: Context, packet: Packet, interface: &InterfaceValue, source_vni: 
 /// To a task of the same network, here or on another node.
 #[inline(always)]
 fn to_endpoint(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     interface: &InterfaceValue,
     endpoint: &Endpoint,
@@ -235,13 +245,18 @@ fn to_endpoint(
     }
     // The flow cache skips conntrack and the checks above. So it is not for the node's own packets,
     // for restricted endpoints or for isolated senders.
-    flow_notes::get(cx).is_untracked =
+    cx.notes.is_untracked =
         !is_own && !policy::is_restricted(endpoint) && !policy::is_isolated(interface);
     send(cx, packet, interface, endpoint)
 }
 
 #[inline(always)]
-fn send(cx: Context, packet: Packet, interface: &InterfaceValue, endpoint: &Endpoint) -> Outcome {
+fn send(
+    cx: &mut Context,
+    packet: Packet,
+    interface: &InterfaceValue,
+    endpoint: &Endpoint,
+) -> Outcome {
     if interface.policy != 0 {
         policy::note_outgoing(cx, interface.vni);
     }
@@ -254,7 +269,7 @@ fn send(cx: Context, packet: Packet, interface: &InterfaceValue, endpoint: &Endp
 
 /// The task to which the frame is addressed, if that is a router and not the sender.
 #[inline(never)]
-fn next_hop(cx: Context, packet: Packet, interface: &InterfaceValue) -> Option<&'static Endpoint> {
+fn next_hop(cx: &Context, packet: Packet, interface: &InterfaceValue) -> Option<&'static Endpoint> {
     let mac = packet
         .load(0)
         .ok()
@@ -265,7 +280,12 @@ fn next_hop(cx: Context, packet: Packet, interface: &InterfaceValue) -> Option<&
 
 /// Sends a packet to or from a router. No cache has it: the frame decides its way.
 #[inline(always)]
-fn to_router(cx: Context, packet: Packet, interface: &InterfaceValue, to: &Endpoint) -> Outcome {
+fn to_router(
+    cx: &mut Context,
+    packet: Packet,
+    interface: &InterfaceValue,
+    to: &Endpoint,
+) -> Outcome {
     policy::check_task_to_endpoint(cx, to)?;
     if interface.egress_policy != 0
         && !maps::is_on_link(&cx.tuple.dst, interface)
@@ -280,7 +300,7 @@ fn to_router(cx: Context, packet: Packet, interface: &InterfaceValue, to: &Endpo
 
 /// What a router forwards reaches the endpoints of its network, and a host that routes through it.
 #[inline(always)]
-fn from_router(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+fn from_router(cx: &mut Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     if host_route::is_from_behind(cx, packet, interface) {
         if let Some(outcome) = masquerade::reply(cx, packet, MASQUERADE_VNI) {
             return outcome;
@@ -288,7 +308,7 @@ fn from_router(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outco
         let is_delivered = host_route::deliver_to_host(cx, packet);
         return (is_delivered.then_some(Verdict::DeliverLocal)).ok_or(DropReason::NotAllowed);
     }
-    cx.parsed().src_mac = mac::of(interface.name_be.to_ne_bytes());
+    cx.parsed.src_mac = mac::of(interface.name_be.to_ne_bytes());
     let to = maps::endpoint(cx, interface.vni, &cx.tuple.dst)
         .or_else(|| next_hop(cx, packet, interface));
     to_router(cx, packet, interface, to.ok_or(DropReason::SourceSpoofed)?)
@@ -297,7 +317,7 @@ fn from_router(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outco
 /// The gateway replies to echo requests. Whatever else is sent to it is the reply to a connection
 /// of a task to itself, or of a task to its own node.
 #[inline(always)]
-fn to_gateway(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+fn to_gateway(cx: &mut Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     if cx.icmp_kind == icmp::ECHO_REQUEST && !cx.fragment {
         return echo::reply(cx, packet, interface);
     }

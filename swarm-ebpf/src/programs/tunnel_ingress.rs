@@ -17,8 +17,10 @@ use crate::{config, maps, policy};
 pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
 
+    // SAFETY: the only call of this packet program.
+    let cx = unsafe { maps::begin_packet() };
     // What is for others stays as the programs of others expect it.
-    if maps::begin_packet().is_some_and(|cx| is_for_next_program(cx, packet)) {
+    if cx.is_some_and(|cx| is_for_next_program(cx, packet)) {
         // Without memory the next program leaves the packet to the kernel, which sends it again if
         // it is one of TCP's.
         let _no_memory = add_ethernet(packet);
@@ -29,15 +31,16 @@ pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
 
 /// Whether the packet is for this node, or may have to be dropped.
 #[inline(always)]
-fn is_for_next_program(cx: Context, packet: Packet) -> bool {
+fn is_for_next_program(cx: &mut Context, packet: Packet) -> bool {
     if !matches!(packet.protocol_be(), V4::ETHER_TYPE_BE | V6::ETHER_TYPE_BE) {
         return false;
     }
-    let dst = &mut cx.parsed().tuple.dst;
+    let dst = &mut cx.parsed.tuple.dst;
     let has_dst = by_family!(packet.protocol_be() == V6::ETHER_TYPE_BE, F => {
         packet.make_linear(F::HEADER_LEN);
         F::load_addr(Bare(packet), F::DST_OFFSET, dst).is_ok()
     });
+    let dst = &cx.tuple.dst;
     let is_own = *dst == config::announced_addr() || maps::is_local_address(cx, dst);
     (has_dst && (is_own || policy::has_protected_port(cx, dst)))
         || policy::check_transit(cx, packet, false).is_err()

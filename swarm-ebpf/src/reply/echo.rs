@@ -12,13 +12,13 @@ use crate::scratch::Context;
 
 /// Replies to a task for its gateway.
 #[global(reply_to_echo)]
-pub fn reply(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+pub fn reply(cx: &Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     send_back(cx, packet, interface.mac, mac::of_addr(&interface.gateway))
 }
 
 /// Turns an echo request into its reply, with these MAC addresses, and sends it back.
 #[inline(always)]
-pub(super) fn send_back(cx: Context, packet: Packet, dst: [u8; 6], src: [u8; 6]) -> Outcome {
+pub(super) fn send_back(cx: &Context, packet: Packet, dst: [u8; 6], src: [u8; 6]) -> Outcome {
     let from: u16 = packet.load(cx.l4())?;
     let to = u16::from_ne_bytes([
         if cx.is_v6 {

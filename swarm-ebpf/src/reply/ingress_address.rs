@@ -19,14 +19,14 @@ use crate::shared::field;
 const YIELD_S: u32 = 30;
 
 #[inline(always)]
-fn entry(cx: Context, addr: &Addr) -> Option<&'static LocalAddressValue> {
+fn entry(cx: &Context, addr: &Addr) -> Option<&'static LocalAddressValue> {
     let found = cx.side().local_address(&LocalAddressKey { addr: *addr });
     found.filter(|it| it.is_ingress != 0)
 }
 
 /// Whether the packet's destination is an ingress address.
 #[global(is_for_ingress_address)]
-pub fn is_destination(cx: Context) -> bool {
+pub fn is_destination(cx: &Context) -> bool {
     entry(cx, &cx.tuple.dst).is_some()
 }
 
@@ -34,7 +34,7 @@ pub fn is_destination(cx: Context) -> bool {
 /// programs yield. `family` is 1 for IPv6.
 #[inline(always)]
 fn own_mac(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     target: &Addr,
     family: usize,
@@ -58,7 +58,7 @@ fn own_mac(
 
 /// Handles ARP from outside. What gets no reply passes, also for the agent to see.
 #[global(reply_for_ingress_address)]
-pub fn arp(cx: Context, packet: Packet) -> Outcome {
+pub fn arp(cx: &Context, packet: Packet) -> Outcome {
     let Ok(message) = packet.load::<ArpHdr>(eth::LEN) else {
         return Ok(Verdict::Pass);
     };
@@ -71,36 +71,39 @@ pub fn arp(cx: Context, packet: Packet) -> Outcome {
 
 /// Handles neighbour discovery from outside. `None` if it gets no reply.
 #[global(advertise_ingress_address)]
-pub fn discovery(cx: Context, packet: Packet) -> Option<Outcome> {
+pub fn discovery(cx: &mut Context, packet: Packet) -> Option<Outcome> {
     let is_announcement = cx.icmp_kind == icmpv6::NEIGHBOUR_ADVERTISEMENT && !packet.is_for_host();
     let is_request = cx.icmp_kind == icmpv6::NEIGHBOUR_SOLICITATION;
-    let target = &mut cx.other().tuple.dst;
     packet
-        .read_words(neighbour::TARGET, &mut target.words_be)
+        .read_words(neighbour::TARGET, &mut cx.other.tuple.dst.words_be)
         .ok()?;
     if !(is_announcement || is_request)
         || cx.fragment
         || cx.ttl != icmpv6::NEIGHBOUR_HOPS
-        || target.is_v4()
+        || cx.other.tuple.dst.is_v4()
     {
         return None;
     }
-    let mac = own_mac(cx, packet, target, 1, is_announcement)?;
+    let mac = own_mac(cx, packet, &cx.other.tuple.dst, 1, is_announcement)?;
     let mut flags = neighbour::SOLICITED;
     if cx.tuple.src.is_none() {
         // The reply to duplicate address detection goes to all nodes (RFC 4861, section 7.2.4).
-        cx.parsed().tuple.src.words_be = [0xff02_0000_u32.to_be(), 0, 0, 1_u32.to_be()];
+        cx.parsed.tuple.src.words_be = [0xff02_0000_u32.to_be(), 0, 0, 1_u32.to_be()];
         packet.store(6, &[0x33_u8, 0x33, 0, 0, 0, 1]).ok()?;
         flags = 0;
     }
     Some(neighbour::send_advertisement(
-        cx, packet, target, mac, flags,
+        cx,
+        packet,
+        &cx.other.tuple.dst,
+        mac,
+        flags,
     ))
 }
 
 /// Handles a packet for no published port. The host would forward it, in a cloud back to itself.
 #[global(reply_at_ingress_address)]
-pub fn unpublished(cx: Context, packet: Packet) -> Outcome {
+pub fn unpublished(cx: &mut Context, packet: Packet) -> Outcome {
     match cx.tuple.proto {
         _ if cx.fragment => Err(DropReason::Unasked),
         ipproto::TCP | ipproto::UDP => reject::send(cx, packet, Sender::Client),

@@ -23,7 +23,7 @@ const OVERRIDE: u8 = 0x20;
 /// Replies to a request, but not for the sender's own address (that would break duplicate address
 /// detection).
 #[global(reply_to_arp)]
-pub fn arp(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+pub fn arp(cx: &Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     let request: ArpHdr = packet.load(eth::LEN)?;
     if request.sender == request.target {
         return announce(cx, packet);
@@ -60,7 +60,7 @@ pub(super) fn send_arp_reply(packet: Packet, request: &ArpHdr, mac: [u8; 6]) -> 
 /// for every address of its subnet, and `tc_task_ingress` reports the unused ones as unreachable.
 #[global]
 fn is_neighbour(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     interface: &InterfaceValue,
     addr: &Addr,
@@ -80,13 +80,13 @@ fn is_neighbour(
 
 /// Whether a packet is one of neighbour discovery.
 #[inline(always)]
-pub fn is_discovery(cx: Context) -> bool {
+pub fn is_discovery(cx: &Context) -> bool {
     cx.is_v6 && (icmpv6::ROUTER_SOLICITATION..=icmpv6::REDIRECT).contains(&cx.icmp_kind)
 }
 
 /// Handles such a packet.
 #[global(reply_to_discovery)]
-pub fn discovery(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+pub fn discovery(cx: &mut Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     match cx.icmp_kind {
         icmpv6::ROUTER_ADVERTISEMENT | icmpv6::REDIRECT => Err(DropReason::RouterAdvertisement),
         // Without a source it is duplicate address detection, which an address that moves here from
@@ -100,12 +100,12 @@ pub fn discovery(cx: Context, packet: Packet, interface: &InterfaceValue) -> Out
 
 /// Replies to a solicitation.
 #[inline(always)]
-fn advertise(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
+fn advertise(cx: &mut Context, packet: Packet, interface: &InterfaceValue) -> Outcome {
     if cx.fragment {
         return Err(DropReason::Fragment);
     }
-    let target = &mut cx.other().tuple.dst;
-    packet.read_words(TARGET, &mut target.words_be)?;
+    packet.read_words(TARGET, &mut cx.other.tuple.dst.words_be)?;
+    let target = &cx.other.tuple.dst;
     if target.is_v4() || !is_neighbour(cx, packet, interface, target, false) {
         return Err(DropReason::NoEndpoint);
     }
@@ -128,7 +128,7 @@ fn advertise(cx: Context, packet: Packet, interface: &InterfaceValue) -> Outcome
 /// Turns a solicitation into its advertisement and sends it back.
 #[inline(always)]
 pub(super) fn send_advertisement(
-    cx: Context,
+    cx: &Context,
     packet: Packet,
     target: &Addr,
     mac: [u8; 6],
@@ -175,7 +175,7 @@ pub fn is_group_report(packet: Packet, reason: DropReason) -> bool {
 
 /// Has the agent look at the sender's groups and addresses.
 #[global]
-pub fn announce(cx: Context, packet: Packet) -> Outcome {
+pub fn announce(cx: &Context, packet: Packet) -> Outcome {
     /// As so many copies of a multicast packet.
     const COST: u32 = 100;
     let ifindex = packet.ifindex();

@@ -11,14 +11,13 @@ use swarm_abi::verdict::{DropReason, Verdict};
 
 use crate::global::{Outcome, global};
 use crate::ip::{self, Family, by_family, icmp_error};
-use crate::observe::ends;
 use crate::packet::{Bytes, CsumChange, L3, Packet};
 use crate::rate_limit::{self, Sender};
 use crate::scratch::Context;
 
 /// Sends the reply instead of the packet, which is as its client has sent it.
 #[inline(always)]
-pub fn send(cx: Context, packet: Packet, sender: Sender) -> Outcome {
+pub fn send(cx: &mut Context, packet: Packet, sender: Sender) -> Outcome {
     // A ping gets a reply only from a backend.
     if cx.tuple.proto != ipproto::TCP && cx.tuple.proto != ipproto::UDP {
         return Err(DropReason::NoBackend);
@@ -37,7 +36,7 @@ pub fn send(cx: Context, packet: Packet, sender: Sender) -> Outcome {
 /// still runs, and fails the call at the SYN's retransmission. TCP over IPv6 gets a reset instead, so
 /// that the task tries another address at once.
 #[inline(always)]
-pub fn unreachable(cx: Context, packet: Packet) -> Outcome {
+pub fn unreachable(cx: &mut Context, packet: Packet) -> Outcome {
     let code = if cx.is_v6 {
         icmpv6::NO_ROUTE
     } else {
@@ -48,12 +47,12 @@ pub fn unreachable(cx: Context, packet: Packet) -> Outcome {
 
 /// Tells a task that the next hop is silent.
 #[inline(always)]
-pub fn host_unreachable(cx: Context, packet: Packet) -> Outcome {
+pub fn host_unreachable(cx: &mut Context, packet: Packet) -> Outcome {
     unreachable_with(cx, packet, icmp::HOST_UNREACHABLE)
 }
 
 #[inline(always)]
-fn unreachable_with(cx: Context, packet: Packet, code: u8) -> Outcome {
+fn unreachable_with(cx: &mut Context, packet: Packet, code: u8) -> Outcome {
     if cx.is_related() {
         return Err(DropReason::NoRoute);
     }
@@ -63,7 +62,7 @@ fn unreachable_with(cx: Context, packet: Packet, code: u8) -> Outcome {
 
 /// Ends a TCP connection that a policy forbids, and drops every other packet for this reason.
 #[inline(always)]
-pub fn forbidden(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
+pub fn forbidden(cx: &mut Context, packet: Packet, reason: DropReason) -> Outcome {
     if cx.tuple.proto != ipproto::TCP || tcp::is_syn(cx.tcp_flags) {
         return Err(reason);
     }
@@ -74,13 +73,13 @@ pub fn forbidden(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
 /// `code`: of the ICMP error for other protocols than TCP. `reason`: for a packet without a reply.
 #[global(reject_packet)]
 fn reject(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     is_client: bool,
     code: u8,
     reason: DropReason,
 ) -> Result<(), DropReason> {
-    ends::get(cx).rejected = Some(reason);
+    cx.ends.rejected = Some(reason);
     if cx.tcp_flags & tcp::RST != 0 || cx.is_converting() {
         return Err(reason);
     }
@@ -99,7 +98,7 @@ fn reject(
 }
 
 #[global(reset_client)]
-fn reset(cx: Context, packet: Packet) -> Result<(), DropReason> {
+fn reset(cx: &Context, packet: Packet) -> Result<(), DropReason> {
     let l4 = by_family!(cx.is_v6, F => F::L4);
     // A checksum that is unfinished would be written behind the fragment header's place.
     if cx.l4() != l4 {

@@ -14,14 +14,16 @@ use core::ffi::c_void;
 use swarm_abi::Addr;
 use swarm_abi::flow::FiveTuple;
 use swarm_abi::hdr::{EthHdr, ipproto};
-use swarm_abi::maps::LocalAddressKey;
+use swarm_abi::maps::{LocalAddressKey, NicKey};
 use swarm_abi::verdict::DropReason;
 
 use super::ipsec;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
 use crate::packet::{Bytes, LOOPBACK, Packet};
-use crate::scratch::{self, Context, Slot};
+pub use crate::scratch::Route;
+use crate::scratch::Side;
+use crate::scratch::{self, Context};
 use crate::{config, maps};
 
 /// Results of a FIB lookup (`BPF_FIB_LKUP_RET_*`, linux/bpf.h).
@@ -37,28 +39,6 @@ const SKIP_NEIGHBOUR: u32 = 4;
 
 /// The MTU of an interface whose real MTU is unknown.
 const USUAL_MTU: u32 = 1500;
-
-/// A route: interface, next hop, source address and MTU.
-#[derive(Clone, Copy)]
-pub struct Route {
-    pub ifindex: u32,
-    /// Address family of the next hop; 0: the kernel looks it up on that interface.
-    family: u32,
-    next_hop_be: [u32; 4],
-    /// The source address that belongs to this route.
-    src: Addr,
-    /// Longest IP packet.
-    pub mtu: u32,
-    /// Whether the MAC addresses are there. XDP needs them. Elsewhere the kernel can fill them in.
-    pub has_macs: u32,
-    /// Whether an IPsec policy selects the packets. They then go through the kernel's stack.
-    pub is_ipsec: u32,
-    /// From the interface to the next hop.
-    pub ethernet: EthHdr,
-    /// Whether the kernel has sent a packet to the next hop since the lookup. It checks only
-    /// neighbours that it knows to be in use.
-    pub(super) is_in_use: bool,
-}
 
 impl Route {
     /// Redirects a packet along this route.
@@ -114,16 +94,16 @@ impl Route {
     }
 }
 
-#[inline(always)]
-fn params(cx: Context) -> &'static mut bpf_fib_lookup {
-    cx.get(Slot::FibParams)
-}
-
 /// Writes the arguments of a lookup for UDP packets with these addresses. Without `has_source` the
 /// flow has no source address yet.
 #[global(prepare_fib_lookup)]
-pub fn prepare(cx: Context, src: &Addr, dst: &Addr, dport_be: u16, has_source: bool) {
-    let params = params(cx);
+pub fn prepare(
+    params: &mut bpf_fib_lookup,
+    src: &Addr,
+    dst: &Addr,
+    dport_be: u16,
+    has_source: bool,
+) {
     params.family = by_family!(!dst.is_v4(), F => F::AF);
     (params.l4_protocol, params.sport, params.dport) = (ipproto::UDP, 0, dport_be);
     // With a length the reply contains the MTU of the route; every packet is longer than this one.
@@ -144,9 +124,9 @@ pub fn prepare(cx: Context, src: &Addr, dst: &Addr, dport_be: u16, has_source: b
 
 /// The same for packets with this destination and protocol, from this address and port.
 #[inline(always)]
-fn prepare_for(cx: Context, tuple: &FiveTuple, src: &Addr, sport_be: u16) {
-    prepare(cx, src, &tuple.dst, tuple.dport_be, true);
-    let params = params(cx);
+fn prepare_for(params: &mut bpf_fib_lookup, tuple: &FiveTuple, src: &Addr, sport_be: u16) {
+    prepare(params, src, &tuple.dst, tuple.dport_be, true);
+
     (params.l4_protocol, params.sport) = (tuple.proto, sport_be);
 }
 
@@ -162,12 +142,12 @@ fn fib_lookup(context: *mut c_void, params: &mut bpf_fib_lookup, flags: u32) -> 
 /// `needs_macs`: fails if the kernel does not know the MAC address of the next hop.
 #[inline(always)]
 pub fn resolve(
-    cx: Context,
+    side: Side,
+    params: &mut bpf_fib_lookup,
     context: *mut c_void,
     route: &mut Route,
     needs_macs: bool,
 ) -> Result<(), DropReason> {
-    let params = params(cx);
     let is_v6 = params.family == ip::V6::AF;
     let flags = if needs_macs {
         config::route_flags() & !SKIP_NEIGHBOUR
@@ -179,7 +159,7 @@ pub fn resolve(
         return Err(DropReason::NoRoute);
     }
     if code == FORWARDING_IS_OFF {
-        through_own_interface(cx, route, is_v6);
+        through_own_interface(side, route, is_v6);
         return Ok(());
     }
     if code != FOUND && code != NO_NEIGHBOUR {
@@ -200,7 +180,7 @@ pub fn resolve(
         &params.__bindgen_anon_4.ipv6_dst
     });
     if config::route_flags() == 0 {
-        use_interface(cx, route, is_v6);
+        use_interface(side, route, is_v6);
     } else {
         // SAFETY: as above.
         ip::read_kernel_addr(
@@ -217,8 +197,10 @@ pub fn resolve(
 /// Gives a route the address and MTU of its interface, for kernels whose lookup does not return
 /// them. An interface without an address lends the node's.
 #[global]
-fn use_interface(cx: Context, route: &mut Route, is_v6: bool) {
-    if let Some(nic) = maps::nic(cx, route.ifindex) {
+fn use_interface(side: Side, route: &mut Route, is_v6: bool) {
+    if let Some(nic) = side.nic(&NicKey {
+        ifindex: route.ifindex,
+    }) {
         route.mtu = nic.mtu;
         scratch::copy(&mut route.src, if is_v6 { &nic.addr6 } else { &nic.addr });
     } else {
@@ -231,77 +213,75 @@ fn use_interface(cx: Context, route: &mut Route, is_v6: bool) {
 
 /// The MTU of an interface.
 #[global]
-pub fn mtu_of(cx: Context, ifindex: u32) -> u32 {
+pub fn mtu_of(cx: &Context, ifindex: u32) -> u32 {
     maps::nic(cx, ifindex).map_or(USUAL_MTU, |nic| nic.mtu)
 }
 
 #[inline(always)]
-fn through_own_interface(cx: Context, route: &mut Route, is_v6: bool) {
-    let own = cx.side().local_address(&LocalAddressKey {
+fn through_own_interface(side: Side, route: &mut Route, is_v6: bool) {
+    let own = side.local_address(&LocalAddressKey {
         addr: config::node_addr(),
     });
     route.ifindex = own.map_or(0, |own| own.ifindex);
     (route.has_macs, route.family) = (0, 0);
-    use_interface(cx, route, is_v6);
+    use_interface(side, route, is_v6);
     if is_v6 == config::is_underlay_v6() {
         route.src = config::node_addr();
     }
 }
 
-#[inline(always)]
-fn resolve_egress(
-    cx: Context,
-    context: *mut c_void,
-    needs_macs: bool,
-) -> Result<&'static mut Route, DropReason> {
-    let route = cx.get(Slot::EgressRoute);
-    resolve(cx, context, route, needs_macs)?;
-    Ok(route)
-}
-
+/// Writes the route of the packet into [`Context::egress`]. `is_masqueraded`: its source before the
+/// translation selects the route.
 #[global]
-fn find_route(
-    cx: Context,
-    packet: Packet,
-    tuple: &FiveTuple,
-    src: &Addr,
-    sport_be: u16,
-) -> Result<(), DropReason> {
-    prepare_for(cx, tuple, src, sport_be);
-    resolve_egress(cx, packet.context(), false).map(drop)
+fn find_route(cx: &mut Context, packet: Packet, is_masqueraded: bool) -> Result<(), DropReason> {
+    let params = &mut *cx.fib.borrow().ok_or(DropReason::NoRoute)?;
+    let (src, sport_be) = if is_masqueraded {
+        (&cx.ct.this.key.src, cx.ct.this.key.sport_be)
+    } else {
+        (&cx.tuple.src, cx.tuple.sport_be)
+    };
+    prepare_for(params, &cx.tuple, src, sport_be);
+    resolve(cx.side(), params, packet.context(), &mut cx.egress, false)
 }
 
-/// Finds the route from the node to the source of a packet. [`found`] has it then.
+/// Finds the route from the node to the source of a packet. [`Context::egress`] has it then.
 #[global(find_route_back)]
-pub fn back(cx: Context, packet: Packet, tuple: &FiveTuple) -> Result<(), DropReason> {
-    prepare(cx, &tuple.dst, &tuple.src, tuple.sport_be, false);
-    resolve_egress(cx, packet.context(), false).map(drop)
+pub fn back(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
+    let params = &mut *cx.fib.borrow().ok_or(DropReason::NoRoute)?;
+    prepare(
+        params,
+        &cx.tuple.dst,
+        &cx.tuple.src,
+        cx.tuple.sport_be,
+        false,
+    );
+    resolve(cx.side(), params, packet.context(), &mut cx.egress, false)
 }
 
-/// The node's address on the route that a container's packet takes.
+/// Finds the route that a container's packet takes, with the node's address on it.
 #[inline(always)]
-pub fn source(cx: Context, packet: Packet, tuple: &FiveTuple) -> Result<&'static Addr, DropReason> {
-    find_route(cx, packet, tuple, &tuple.src, tuple.sport_be)?;
-    let src = &found(cx).src;
+pub fn with_source(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
+    find_route(cx, packet, false)?;
+    let src = &cx.egress.src;
     if src.is_none() || *src == Addr::v4([0; 4]) || src.is_link_local() {
         return Err(DropReason::NoRoute);
     }
-    Ok(src)
+    Ok(())
 }
 
 /// Redirects a packet along the route to its destination. Returns 0, or the length that fits if
-/// `length` does not. `src` and `sport_be` select the route: those before masquerading.
+/// `length` does not. `is_masqueraded`: see [`find_route`].
 #[inline(always)]
 pub fn send(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
-    tuple: &FiveTuple,
-    (src, sport_be): (&Addr, u16),
+    is_masqueraded: bool,
     length: u32,
 ) -> Result<u32, DropReason> {
-    find_route(cx, packet, tuple, src, sport_be)?;
-    let route: &mut Route = cx.get(Slot::EgressRoute);
-    route.set_ipsec(cx.has_ipsec() && ipsec::selects_sent(cx, tuple));
+    find_route(cx, packet, is_masqueraded)?;
+    let is_ipsec = cx.has_ipsec() && ipsec::selects_sent(cx, &cx.tuple);
+    let route = &mut cx.egress;
+    route.set_ipsec(is_ipsec);
     if length > route.mtu {
         return Ok(route.mtu);
     }
@@ -309,18 +289,12 @@ pub fn send(
     Ok(0)
 }
 
-/// The route to the outside that was found last.
-#[inline(always)]
-pub fn found(cx: Context) -> &'static Route {
-    cx.get(Slot::EgressRoute)
-}
-
 /// Whether this node has an address outside the overlay. The map `local_addresses` is updated a
 /// moment after an address was added to the host. The routing table is consulted too, because
 /// packets of existing connections to that address must not reach the node's stack, which would
 /// reset them.
 #[global(is_own_by_route)]
-pub fn is_own(cx: Context, packet: Packet, addr: &Addr) -> bool {
+pub fn is_own(cx: &Context, packet: Packet, addr: &Addr) -> bool {
     if maps::is_local_address(cx, addr) {
         return true;
     }
@@ -328,29 +302,30 @@ pub fn is_own(cx: Context, packet: Packet, addr: &Addr) -> bool {
     if addr.is_link_local() || addr.is_multicast() {
         return false;
     }
-    prepare(cx, addr, addr, 0, false);
-    fib_lookup(packet.context(), params(cx), 0) == NOT_FORWARDED
+    cx.fib.borrow().is_some_and(|mut params| {
+        prepare(&mut params, addr, addr, 0, false);
+        fib_lookup(packet.context(), &mut params, 0) == NOT_FORWARDED
+    })
 }
 
 /// Whether the next hop of a container's packet has no MAC address in the node's neighbour table.
 #[global]
-pub fn lacks_neighbour(cx: Context, packet: Packet) -> bool {
-    prepare_for(cx, &cx.tuple, &cx.tuple.src, cx.tuple.sport_be);
-    fib_lookup(packet.context(), params(cx), 0) == NO_NEIGHBOUR
+pub fn lacks_neighbour(cx: &Context, packet: Packet) -> bool {
+    cx.fib.borrow().is_some_and(|mut params| {
+        prepare_for(&mut params, &cx.tuple, &cx.tuple.src, cx.tuple.sport_be);
+        fib_lookup(packet.context(), &mut params, 0) == NO_NEIGHBOUR
+    })
 }
 
-/// The route to a packet's destination with MAC addresses, unless it needs IPsec. `context`: of the
-/// running program.
+/// Finds the route to a packet's destination with MAC addresses, unless it needs IPsec. `context`: of
+/// the running program.
 #[cfg(target_arch = "bpf")]
 #[inline(always)]
-pub fn with_macs(
-    cx: Context,
-    context: *mut c_void,
-    tuple: &FiveTuple,
-) -> Result<&'static Route, DropReason> {
-    if ipsec::selects_sent(cx, tuple) {
+pub fn with_macs(cx: &mut Context, context: *mut c_void) -> Result<(), DropReason> {
+    if ipsec::selects_sent(cx, &cx.tuple) {
         return Err(DropReason::NoRoute);
     }
-    prepare_for(cx, tuple, &tuple.src, tuple.sport_be);
-    Ok(resolve_egress(cx, context, true)?)
+    let params = &mut *cx.fib.borrow().ok_or(DropReason::NoRoute)?;
+    prepare_for(params, &cx.tuple, &cx.tuple.src, cx.tuple.sport_be);
+    resolve(cx.side(), params, context, &mut cx.egress, true)
 }

@@ -29,7 +29,7 @@ pub const OVERHEAD: u32 = 40 + 8 + 8 + 16 + 17 + 32;
 /// `ends`, `ports_be`: the host's side first.
 #[inline(always)]
 fn find(
-    cx: Context,
+    cx: &Context,
     direction: u32,
     [local, remote]: [&Addr; 2],
     proto: u8,
@@ -38,7 +38,7 @@ fn find(
     if !cx.has_ipsec() {
         return None;
     }
-    let key: &mut IpsecKey = scratch::key()?;
+    let key: &mut IpsecKey = &mut *scratch::keys()?.ipsec.borrow()?;
     (key.prefix_len, key.ends.direction) = (IpsecEnds::BITS, direction);
     scratch::copy(&mut key.ends.local, local);
     scratch::copy(&mut key.ends.remote, remote);
@@ -54,7 +54,7 @@ fn find(
 
 /// Whether a policy selects a packet that the node sends.
 #[global(ipsec_selects_sent)]
-pub fn selects_sent(cx: Context, tuple: &FiveTuple) -> bool {
+pub fn selects_sent(cx: &Context, tuple: &FiveTuple) -> bool {
     let ports_be = [tuple.sport_be, tuple.dport_be];
     find(
         cx,
@@ -68,7 +68,7 @@ pub fn selects_sent(cx: Context, tuple: &FiveTuple) -> bool {
 
 /// Whether a policy of this direction selects a packet that the node has received, or its reply.
 #[global(ipsec_selects_received)]
-pub fn selects_received(cx: Context, tuple: &FiveTuple, direction: u32) -> bool {
+pub fn selects_received(cx: &Context, tuple: &FiveTuple, direction: u32) -> bool {
     let ports_be = [tuple.dport_be, tuple.sport_be];
     find(
         cx,
@@ -82,7 +82,7 @@ pub fn selects_received(cx: Context, tuple: &FiveTuple, direction: u32) -> bool 
 
 /// Whether a received packet needs no IPsec, or was decrypted as its policy demands.
 #[global(ipsec_admits)]
-pub fn admits(cx: Context, packet: Packet, tuple: &FiveTuple) -> bool {
+pub fn admits(cx: &Context, packet: Packet, tuple: &FiveTuple) -> bool {
     let ports_be = [tuple.dport_be, tuple.sport_be];
     find(
         cx,
@@ -99,7 +99,7 @@ pub fn admits(cx: Context, packet: Packet, tuple: &FiveTuple) -> bool {
 
 /// Whether a policy selects this node's VXLAN to another one.
 #[global(ipsec_selects_vxlan_to)]
-pub fn selects_vxlan_to(cx: Context, node: &Addr) -> bool {
+pub fn selects_vxlan_to(cx: &Context, node: &Addr) -> bool {
     let ports_be = [0, config::data_path_port_be()];
     let ends = [&config::node_addr(), node];
     find(cx, IPSEC_OUT, ends, ipproto::UDP, ports_be).is_some()
@@ -107,7 +107,7 @@ pub fn selects_vxlan_to(cx: Context, node: &Addr) -> bool {
 
 /// Whether the kernel takes VXLAN between these addresses only through a security association.
 #[global(ipsec_protects_vxlan_from)]
-pub fn protects_vxlan_from(cx: Context, node: &Addr, local: &Addr) -> bool {
+pub fn protects_vxlan_from(cx: &Context, node: &Addr, local: &Addr) -> bool {
     let ports_be = [config::data_path_port_be(), 0];
     find(cx, IPSEC_IN, [local, node], ipproto::UDP, ports_be)
         .is_some_and(|policy| policy.action == IPSEC_REQUIRED && policy.masks_be[1] == 0)

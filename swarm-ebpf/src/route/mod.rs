@@ -6,7 +6,7 @@ mod peer_cache;
 
 #[cfg(target_arch = "bpf")]
 pub use self::fib::with_macs;
-pub use self::fib::{Route, back, found, is_own, lacks_neighbour, mtu_of, send, source};
-pub use self::peer_cache::{leads_to, report_mtu, to_node};
+pub use self::fib::{Route, back, is_own, lacks_neighbour, mtu_of, send, with_source};
 #[cfg(target_arch = "bpf")]
-pub use self::peer_cache::{refresh, to_node_by};
+pub use self::peer_cache::{Peer, refresh, to_node_by};
+pub use self::peer_cache::{PeerRoute, leads_to, report_mtu, to_node};

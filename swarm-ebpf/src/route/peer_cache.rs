@@ -11,9 +11,11 @@ use swarm_abi::verdict::DropReason;
 use super::fib::{self, Route};
 use super::ipsec;
 use crate::global::global;
+use crate::maps::Record;
 use crate::maps::{self, Records};
 use crate::packet::Packet;
 use crate::scratch::Context;
+use crate::scratch::Guard;
 use crate::shared::{Shared, SharedMap, field};
 use crate::{config, ip};
 
@@ -32,71 +34,89 @@ struct ReportedMtu {
 static PATH_MTUS: LruHashMap<PeerKey, ReportedMtu, { capacity::PATH_MTUS }> = LruHashMap::new();
 
 /// The record of a route.
-struct Peer {
+pub struct Peer {
     stamp: u32,
     node: Addr,
-    route: Route,
+    pub route: Route,
 }
 
-#[inline(always)]
-fn record(node: &Addr) -> Result<&'static mut Peer, DropReason> {
-    Records::PEERS.at(node.fold()).ok_or(DropReason::NoRoute)
+// SAFETY: integers and booleans, and the only type of this range.
+unsafe impl Record for Peer {
+    const RANGE: Records = Records::PEERS;
 }
 
-/// The route to another node, until the next one is looked up. Its MTU is that of the path.
+/// The record of a node, while it is in use.
+pub type PeerRoute = Guard<'static, Peer>;
+
+/// The route to another node. Its MTU is that of the path.
 #[inline(always)]
-pub fn to_node(cx: Context, packet: Packet, node: &Addr) -> Result<&'static mut Route, DropReason> {
-    to_node_by(cx, node, || refresh_peer_route(cx, packet, node))
+pub fn to_node(cx: &Context, packet: Packet, node: &Addr) -> Result<PeerRoute, DropReason> {
+    to_node_by(cx, node, |peer| refresh_peer_route(cx, packet, node, peer))
 }
 
 /// The same for any program. `refresh` calls [`refresh`] from a global function of that program.
 #[inline(always)]
 pub fn to_node_by(
-    cx: Context,
+    cx: &Context,
     node: &Addr,
-    refresh: impl FnOnce() -> Result<(), DropReason>,
-) -> Result<&'static mut Route, DropReason> {
-    let peer = record(node)?;
+    refresh: impl FnOnce(&mut Peer) -> Result<(), DropReason>,
+) -> Result<PeerRoute, DropReason> {
+    let mut peer = Peer::at(node.fold()).ok_or(DropReason::NoRoute)?;
     if peer.stamp != cx.stamp() || !ip::is_same_node(&peer.node, node) {
-        refresh()?;
+        refresh(&mut peer)?;
     }
-    Ok(&mut peer.route)
+    Ok(peer)
 }
 
 #[global]
-fn refresh_peer_route(cx: Context, packet: Packet, node: &Addr) -> Result<(), DropReason> {
-    refresh(cx, packet.context(), node)
+fn refresh_peer_route(
+    cx: &Context,
+    packet: Packet,
+    node: &Addr,
+    peer: &mut Peer,
+) -> Result<(), DropReason> {
+    refresh(cx, packet.context(), node, peer)
 }
 
 /// Looks up the route for VXLAN packets to another node, with MAC addresses if the kernel has them.
 /// `context`: of the running program.
 #[inline(always)]
-pub fn refresh(cx: Context, context: *mut c_void, node: &Addr) -> Result<(), DropReason> {
-    let Peer {
-        stamp,
-        node: own,
-        route,
-    } = record(node)?;
-    let mut resolve = |needs_macs| {
-        fib::prepare(
-            cx,
-            &config::node_addr(),
-            node,
-            config::data_path_port_be(),
-            true,
-        );
-        fib::resolve(cx, context, route, needs_macs)
-    };
-    if resolve(true).is_err() {
-        resolve(false)?;
+pub fn refresh(
+    cx: &Context,
+    context: *mut c_void,
+    node: &Addr,
+    peer: &mut Peer,
+) -> Result<(), DropReason> {
+    if resolve(cx, context, node, &mut peer.route, true).is_err() {
+        resolve(cx, context, node, &mut peer.route, false)?;
     }
-    complete(cx, node, route);
-    (*stamp, *own) = (cx.stamp(), *node);
+    complete(cx, node, &mut peer.route);
+    peer.stamp = cx.stamp();
+    crate::scratch::copy(&mut peer.node, node);
     Ok(())
 }
 
+#[inline(never)]
+fn resolve(
+    cx: &Context,
+    context: *mut c_void,
+    node: &Addr,
+    route: &mut Route,
+    needs_macs: bool,
+) -> Result<(), DropReason> {
+    let params = &mut *cx.fib.borrow().ok_or(DropReason::NoRoute)?;
+    fib::prepare(
+        params,
+        &config::node_addr(),
+        node,
+        config::data_path_port_be(),
+        true,
+    );
+    fib::resolve(cx.side(), params, context, route, needs_macs)
+}
+
 #[global(complete_peer_route)]
-fn complete(cx: Context, node: &Addr, route: &mut Route) {
+fn complete(cx: &Context, node: &Addr, route: &mut Route) {
     // Not that of the route: a process of this node that is a client of the other one's published
     // ports learns how long its packets may be to fit into the tunnel, and the kernel would have
     // that shorten the tunnel itself.
@@ -106,7 +126,7 @@ fn complete(cx: Context, node: &Addr, route: &mut Route) {
 }
 
 #[global]
-fn reported_mtu(cx: Context, node: &Addr) -> u32 {
+fn reported_mtu(cx: &Context, node: &Addr) -> u32 {
     let reported = PATH_MTUS.shared(&PeerKey { node: *node });
     // Should the element be given to another node meanwhile, then that node's
     // limit holds for a moment.
@@ -117,7 +137,7 @@ fn reported_mtu(cx: Context, node: &Addr) -> u32 {
 
 /// Stores the MTU that a router has reported for the path to a node. A change ends all cached routes.
 #[global]
-pub fn report_mtu(cx: Context, node: &Addr, mtu: u32) {
+pub fn report_mtu(cx: &Context, node: &Addr, mtu: u32) {
     let (is_changed, seen_s) = (reported_mtu(cx, node) != mtu, cx.now_s());
     // A full map evicts.
     let _full = maps::insert_lru(
@@ -135,9 +155,9 @@ pub fn report_mtu(cx: Context, node: &Addr, mtu: u32) {
 /// packet has arrived: the routes lead there, or the agent has not marked the interface as
 /// untrusted ([`NIC_UNTRUSTED`]).
 #[global]
-pub fn leads_to(cx: Context, packet: Packet, node: &Addr) -> Result<bool, DropReason> {
+pub fn leads_to(cx: &Context, packet: Packet, node: &Addr) -> Result<bool, DropReason> {
     let ifindex = packet.ifindex();
-    if to_node(cx, packet, node)?.ifindex == ifindex {
+    if to_node(cx, packet, node)?.route.ifindex == ifindex {
         return Ok(true);
     }
     Ok(maps::nic(cx, ifindex).is_none_or(|nic| nic.flags & NIC_UNTRUSTED == 0))

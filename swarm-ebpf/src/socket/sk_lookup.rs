@@ -1,23 +1,18 @@
 //! Lookups of sockets: of the node's own processes, whose packets are not translated, and of tasks.
 
-use aya_ebpf::bindings::{BPF_TCP_LISTEN, BPF_TCP_SYN_SENT, bpf_sock, bpf_sock_tuple};
+use aya_ebpf::bindings::{BPF_TCP_LISTEN, BPF_TCP_SYN_SENT, bpf_sock};
 use aya_ebpf::helpers::{bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp};
 use core::ffi::c_void;
 use swarm_abi::Addr;
 use swarm_abi::hdr::ipproto;
 
 use crate::ip;
+pub use crate::scratch::Query;
 use crate::shared::{Shared, load};
 
 /// The network namespace of the program's interface or socket: `BPF_F_CURRENT_NETNS`, which is -1
 /// (linux/bpf.h).
 const HERE: u64 = u64::MAX;
-
-/// The argument of a lookup.
-pub struct Query {
-    tuple: bpf_sock_tuple,
-    len: u32,
-}
 
 impl Query {
     /// Without addresses.

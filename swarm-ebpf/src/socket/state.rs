@@ -90,7 +90,7 @@ pub fn note_backend(packet: Packet, backend_be: u32) {
 
 /// The state of a task's or a host process's socket that sends this SYN to the backend it has got.
 #[inline(always)]
-pub fn of_syn(cx: Context, packet: Packet) -> Option<&'static Shared<SocketLbState>> {
+pub fn of_syn(cx: &Context, packet: Packet) -> Option<&'static Shared<SocketLbState>> {
     let socket = Some(packet.socket()).filter(|socket| !socket.is_null())?;
     get(socket, false).filter(|state| {
         cx.tuple.dst == load!(state.backend) && cx.tuple.dport_be == load!(state.port_be)
@@ -114,7 +114,7 @@ pub fn copy_of_connecting(
 
 /// Whether the sender of a packet to a VIP has got its own task as the backend.
 #[global]
-pub fn has_chosen_itself(cx: Context, packet: Packet) -> bool {
+pub fn has_chosen_itself(cx: &Context, packet: Packet) -> bool {
     of_packet(packet).is_some_and(|state| {
         load!(state.backend) == load!(state.client)
             && cx.tuple.dst == load!(state.vip)

@@ -3,9 +3,8 @@
 
 use aya_ebpf::helpers::bpf_get_socket_cookie;
 use swarm_abi::hdr::{ipproto, tcp};
-use swarm_abi::maps::{ServiceStatsKey, SocketLbRecord, SocketLbState};
+use swarm_abi::maps::{ServiceStatsKey, SocketLbState};
 
-use crate::forward::flow_notes;
 use crate::global::global;
 use crate::maps::{TCP_SOCKETS, UDP_SOCKETS};
 use crate::observe::service_stats;
@@ -15,7 +14,7 @@ use crate::shared::{Shared, SharedMap, load, store};
 use crate::socket::state;
 
 #[inline(always)]
-fn sender(cx: Context, packet: Packet) -> Option<&'static Shared<SocketLbState>> {
+fn sender(cx: &Context, packet: Packet) -> Option<&'static Shared<SocketLbState>> {
     state::of_packet(packet).filter(|state| {
         cx.tuple.dst == load!(state.backend) && cx.tuple.dport_be == load!(state.port_be)
     })
@@ -23,13 +22,13 @@ fn sender(cx: Context, packet: Packet) -> Option<&'static Shared<SocketLbState>>
 
 /// Whether a packet goes to the backend that its socket has got.
 #[global(is_of_balanced_socket)]
-pub fn is_balanced(cx: Context, packet: Packet) -> bool {
+pub fn is_balanced(cx: &Context, packet: Packet) -> bool {
     sender(cx, packet).is_some()
 }
 
 /// Counts such a packet, and does nothing for others.
 #[global(count_socket_packet)]
-pub fn count_packet(cx: Context, packet: Packet) {
+pub fn count_packet(cx: &mut Context, packet: Packet) {
     let Some(state) = sender(cx, packet) else {
         return;
     };
@@ -38,7 +37,7 @@ pub fn count_packet(cx: Context, packet: Packet) {
         backend_be: load!(state.backend_be),
     };
     service_stats::segment(cx, backend, packet.len(), false);
-    flow_notes::get(cx).backend = backend;
+    cx.notes.backend = backend;
     if !tcp::is_syn(cx.tcp_flags) {
         note_activity(cx, packet, state, u16::from_be(cx.tuple.sport_be));
     }
@@ -46,12 +45,12 @@ pub fn count_packet(cx: Context, packet: Packet) {
 
 /// Writes the time into the socket's record. A UDP socket gets its record here.
 #[inline(always)]
-fn note_activity(cx: Context, packet: Packet, state: &Shared<SocketLbState>, port: u16) {
+fn note_activity(cx: &Context, packet: Packet, state: &Shared<SocketLbState>, port: u16) {
     // SAFETY: valid context.
     let cookie = unsafe { bpf_get_socket_cookie(packet.context()) };
     let seen_s = cx.now_s();
     if load!(state.proto) != ipproto::TCP {
-        let Some(record) = scratch::key::<SocketLbRecord>() else {
+        let Some(mut record) = scratch::keys().and_then(|keys| keys.socket.borrow()) else {
             return;
         };
         state.copy_to(&mut record.state);

@@ -8,10 +8,8 @@ use swarm_abi::{Addr, mac};
 
 use super::{accepts_reopen, backend_of, has_wrong_family, prepare_local_flow, to_task};
 use crate::conntrack::{self, Kind, related};
-use crate::forward::encap::Tunnel;
-use crate::forward::{deliver, flow_notes};
+use crate::forward::deliver;
 use crate::global::{Outcome, global};
-use crate::lb::Search;
 use crate::maps::{self, Endpoint};
 use crate::packet::Packet;
 use crate::policy;
@@ -19,14 +17,14 @@ use crate::scratch::Context;
 
 /// A client's packet that another node has forwarded, without its encapsulation.
 #[global]
-pub fn from_ingress_node(cx: Context, packet: Packet, from: &mut Tunnel) -> Outcome {
+pub fn from_ingress_node(cx: &mut Context, packet: Packet) -> Outcome {
     policy::check_client_source(cx)?;
     // The client may be this node itself, which connects to another one.
-    if from.mac[0] & mac::DSR != 0 && !maps::is_local_address(cx, &cx.tuple.src) {
+    if cx.tunnel.mac[0] & mac::DSR != 0 && !maps::is_local_address(cx, &cx.tuple.src) {
         // Without a node to return through, a reply goes to the client.
-        from.node = Addr::NONE;
+        cx.tunnel.node = Addr::NONE;
     }
-    from.mac[0] &= !mac::DSR;
+    cx.tunnel.mac[0] &= !mac::DSR;
     if cx.is_related() {
         if !related::translate(cx, packet, Kind::Port, INGRESS_FORWARD_VNI, FLOW_FORWARD)? {
             return Err(related::drop_reason(cx));
@@ -38,25 +36,24 @@ pub fn from_ingress_node(cx: Context, packet: Packet, from: &mut Tunnel) -> Outc
     if let Some(published) = published {
         policy::check_allow_list(cx, published)?;
     }
-    let scratch = conntrack::scratch(cx);
-    let known = known_task(cx, &from.mac)
-        .filter(|task| !has_wrong_family(cx, packet, task, &scratch.this.value));
+    let known = known_task(cx).filter(|task| !has_wrong_family(cx, packet, task));
     let task = known
-        .or_else(|| maps::endpoint_named(cx, INGRESS_VNI, from.mac))
+        .or_else(|| maps::endpoint_named(cx, INGRESS_VNI, cx.tunnel.mac))
         .ok_or(DropReason::NoEndpoint)?;
     if !task.is_local() {
         return Err(DropReason::NotLocal);
     }
-    if is_named(task, &from.mac) {
-        flow_notes::get(cx).is_untracked = true;
+    if is_named(task, &cx.tunnel.mac) {
+        cx.notes.is_untracked = true;
     }
     if known.is_none() {
-        (Search::current(cx).vni, Search::current(cx).backend_be) = (INGRESS_VNI, task.name_be());
+        (cx.search.vni, cx.search.backend_be) = (INGRESS_VNI, task.name_be());
         prepare_local_flow(cx, packet, task, published.ok_or(DropReason::NotPublished)?)?;
-        scratch.this.value.node = from.node;
+        cx.ct.this.value.node = cx.tunnel.node;
         conntrack::create(cx, packet, Kind::Port)?;
-    } else if scratch.this.value.node != from.node {
-        conntrack::set_ingress_node(cx, &from.node);
+    } else if cx.ct.this.value.node != cx.tunnel.node {
+        cx.ct.this.value.node = cx.tunnel.node;
+        conntrack::set_ingress_node(cx);
     }
     to_task(cx, packet, task, None, Verdict::PublishedDeliver)
 }
@@ -69,15 +66,16 @@ fn is_named(task: &Endpoint, mac: &[u8; 6]) -> bool {
 /// The task that the packet's flow leads to, if that is the named one. An open connection keeps its
 /// task, whichever the other node names: that one may have chosen for a spoofed packet.
 #[inline(always)]
-fn known_task(cx: Context, named: &[u8; 6]) -> Option<&'static Endpoint> {
+fn known_task(cx: &mut Context) -> Option<&'static Endpoint> {
     let has_flow = conntrack::lookup_forward(cx, Kind::Port, INGRESS_FORWARD_VNI);
-    let flow = &conntrack::scratch(cx).this.value;
+    let flow = &cx.ct.this.value;
     if !has_flow || flow.vni != INGRESS_VNI {
         return None;
     }
     let is_open = cx.tuple.proto == ipproto::TCP
         && flow.state & FLOW_CONTINUED != 0
         && !tcp_state::is_closed(flow.state);
-    backend_of(cx, flow)
-        .filter(|task| is_named(task, named) || (is_open && accepts_reopen(cx, task, flow)))
+    backend_of(cx, flow).filter(|task| {
+        is_named(task, &cx.tunnel.mac) || (is_open && accepts_reopen(cx, task, flow))
+    })
 }

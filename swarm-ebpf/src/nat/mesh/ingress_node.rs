@@ -15,10 +15,10 @@ use super::port::Port;
 use super::relay::{self, Backend, Hook};
 use super::{accepts_reopen, backend_of, has_wrong_family, prepare_local_flow, probe, to_task};
 use crate::conntrack::{self, Kind, fragments, table};
-use crate::forward::encap::{self, Tunnel};
-use crate::forward::{flow_notes, fragment, path_mtu};
+use crate::forward::encap;
+use crate::forward::{fragment, path_mtu};
 use crate::global::{Outcome, global};
-use crate::lb::{self, Search, failover};
+use crate::lb::{self, failover};
 use crate::maps::{self, Endpoint};
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
@@ -45,26 +45,26 @@ impl Hook for Packet {
     }
 
     #[inline(always)]
-    fn describe(self, cx: Context, backend: &mut Backend) {
+    fn describe(self, cx: &Context, backend: &mut Backend) {
         describe_backend(cx, self, backend);
     }
 
     #[inline(always)]
-    fn can_send(self, cx: Context, backend: &Backend) -> bool {
+    fn can_send(self, cx: &Context, backend: &Backend) -> bool {
         path_mtu::fits(cx, self, backend.mtu)
     }
 }
 
 #[global]
-fn describe_backend(cx: Context, packet: Packet, backend: &mut Backend) {
+fn describe_backend(cx: &Context, packet: Packet, backend: &mut Backend) {
     relay::describe(cx, backend, |node| route::to_node(cx, packet, node));
 }
 
 /// Looks for the flow of a client's packet, and forwards the packet if it takes the lean path.
 #[global]
-pub fn relay_packet(cx: Context, packet: Packet, port: &Port) -> Option<Outcome> {
+pub fn relay_packet(cx: &mut Context, packet: Packet, port: &Port) -> Option<Outcome> {
     conntrack::locate(cx, Kind::Port, INGRESS_FORWARD_VNI);
-    let relayed = relay::relay(cx, packet, port)?;
+    let mut relayed = relay::relay(cx, packet, port)?;
     // Growing fails if the packet is inside of a tunnel already. The general path counts it again.
     packet
         .grow_for_encapsulation(config::is_underlay_v6(), true)
@@ -79,12 +79,11 @@ pub fn relay_packet(cx: Context, packet: Packet, port: &Port) -> Option<Outcome>
 /// for. A process of the node that has the port keeps it; flows that the mesh has already are not
 /// touched.
 #[global]
-pub fn from_client(cx: Context, packet: Packet, published: &PublishedValue) -> Outcome {
-    let scratch = conntrack::scratch(cx);
+pub fn from_client(cx: &mut Context, packet: Packet, published: &PublishedValue) -> Outcome {
     let is_doubtful =
         published.backend_count != 0 && probe::is_flow_doubtful(cx, published.service);
     let mut is_known = !is_doubtful && conntrack::track_found(cx, Kind::Port);
-    if is_known && scratch.this.value.vni == MASQUERADE_VNI {
+    if is_known && cx.ct.this.value.vni == MASQUERADE_VNI {
         if !tcp::is_syn(cx.tcp_flags) {
             return Ok(Verdict::Pass);
         }
@@ -92,12 +91,12 @@ pub fn from_client(cx: Context, packet: Packet, published: &PublishedValue) -> O
         // to keep it from the port.
         is_known = false;
     }
-    if !is_known && tcp::is_syn(cx.tcp_flags) && !scratch.found.way.is_established() {
+    if !is_known && tcp::is_syn(cx.tcp_flags) && !cx.ct.found.way.is_established() {
         // The new connection may get no entry, and its next packets must not follow that of an
         // earlier one.
-        table::remove(&mut scratch.found);
+        table::remove(&mut cx.ct.found);
     }
-    if !is_known && !is_doubtful && conntrack::has_host_socket(cx, packet, &cx.tuple) {
+    if !is_known && !is_doubtful && conntrack::has_host_socket(cx, packet) {
         Reason::OwnSocket.note();
         return Ok(Verdict::Pass);
     }
@@ -119,17 +118,16 @@ pub fn from_client(cx: Context, packet: Packet, published: &PublishedValue) -> O
 
 /// Brings a client's packet to the task of its flow, or to a new one.
 #[global(serve_client)]
-fn serve(cx: Context, packet: Packet, published: &PublishedValue, is_known: bool) -> Outcome {
-    let scratch = conntrack::scratch(cx);
+fn serve(cx: &mut Context, packet: Packet, published: &PublishedValue, is_known: bool) -> Outcome {
     let known = if is_known {
-        backend_of(cx, &scratch.this.value)
+        backend_of(cx, &cx.ct.this.value)
     } else {
         None
     };
     let known = known
         .filter(|task| keeps_backend(cx, published, task))
-        .filter(|task| !has_wrong_family(cx, packet, task, &scratch.this.value))
-        .filter(|task| !failover::reconsiders(cx, task, scratch, published.backend_count));
+        .filter(|task| !has_wrong_family(cx, packet, task))
+        .filter(|task| !failover::reconsiders(cx, task, published.backend_count));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
         None => match create_flow(cx, packet, published) {
@@ -145,11 +143,11 @@ fn serve(cx: Context, packet: Packet, published: &PublishedValue, is_known: bool
     };
     let backend = service_stats::key(published.service, endpoint.mac);
     service_stats::segment(cx, backend, packet.len(), is_new);
-    flow_notes::get(cx).backend = backend;
+    cx.notes.backend = backend;
     if endpoint.is_local() {
-        if !scratch.this.value.node.is_none() {
-            let none = Addr::NONE;
-            conntrack::set_ingress_node(cx, &none);
+        if !cx.ct.this.value.node.is_none() {
+            cx.ct.this.value.node = Addr::NONE;
+            conntrack::set_ingress_node(cx);
         }
         return to_task(
             cx,
@@ -166,7 +164,13 @@ fn serve(cx: Context, packet: Packet, published: &PublishedValue, is_known: bool
 
 /// Sends a client's packet unchanged to the node of its task.
 #[inline(always)]
-fn forward(cx: Context, packet: Packet, is_dsr: bool, node: &Addr, mut mac: [u8; 6]) -> Outcome {
+fn forward(
+    cx: &mut Context,
+    packet: Packet,
+    is_dsr: bool,
+    node: &Addr,
+    mut mac: [u8; 6],
+) -> Outcome {
     if path_mtu::is_too_long(cx, packet, INGRESS_VNI, node)? {
         if cx.dont_fragment || cx.tuple.proto == ipproto::TCP {
             return path_mtu::reject(cx, packet, INGRESS_VNI, node, Sender::Client);
@@ -178,7 +182,7 @@ fn forward(cx: Context, packet: Packet, is_dsr: bool, node: &Addr, mut mac: [u8;
     // behind a bridge of this node. Nor do they have this node's IPsec policies.
     if is_dsr
         && !route::ipsec::selects_received(cx, &cx.tuple, IPSEC_OUT)
-        && route::to_node(cx, packet, node)?.ifindex == packet.ifindex()
+        && route::to_node(cx, packet, node)?.route.ifindex == packet.ifindex()
     {
         mac[0] |= mac::DSR;
     }
@@ -188,20 +192,19 @@ fn forward(cx: Context, packet: Packet, is_dsr: bool, node: &Addr, mut mac: [u8;
 
 /// Whether the known flow in the scratch memory keeps its task.
 #[inline(always)]
-fn keeps_backend(cx: Context, port: &PublishedValue, task: &EndpointValue) -> bool {
-    let scratch = conntrack::scratch(cx);
-    if lb::should_leave(task, scratch) {
+fn keeps_backend(cx: &Context, port: &PublishedValue, task: &EndpointValue) -> bool {
+    if lb::should_leave(task, &cx.ct) {
         return !lb::has_choice(port);
     }
-    accepts_reopen(cx, task, &scratch.this.value)
+    accepts_reopen(cx, task, &cx.ct.this.value)
 }
 
 /// Records that the host's network stack gets the packets of a connection. A machine or container
 /// behind the node has opened it, and the node has given it its own address and, by chance, the
 /// number of a published port.
 #[inline(always)]
-fn leave_to_host(cx: Context, packet: Packet) {
-    conntrack::scratch(cx).begin(MASQUERADE_VNI);
+fn leave_to_host(cx: &mut Context, packet: Packet) {
+    cx.ct.begin(MASQUERADE_VNI);
     // Above the rate limit, the next packet finds no flow and goes to the published port.
     if rate_limit::admits_host_flow(cx) {
         let _no_port = conntrack::create(cx, packet, Kind::Port);
@@ -212,12 +215,12 @@ fn leave_to_host(cx: Context, packet: Packet) {
 /// as it is.
 #[inline(always)]
 fn create_flow(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     published: &PublishedValue,
 ) -> Result<&'static Endpoint, DropReason> {
     let hash = lb::hash_published(published, &cx.tuple);
-    Search::current(cx).for_port(published, hash, cx.is_v6);
+    cx.search.for_port(published, hash, cx.is_v6);
     let endpoint = failover::choose(cx, packet, cx.tcp_flags)?;
     if endpoint.is_local() {
         prepare_local_flow(cx, packet, endpoint, published)?;
@@ -232,19 +235,18 @@ fn create_flow(
 /// exceed their rate limit. `state`: what is known of it besides this packet.
 #[global]
 pub(super) fn create_remote_flow(
-    cx: Context,
+    cx: &mut Context,
     published: &PublishedValue,
     task: &EndpointValue,
     state: u8,
 ) {
-    let scratch = conntrack::scratch(cx);
-    scratch.begin(INGRESS_RETURN_VNI);
-    scratch.this.value.mac = task.mac;
+    cx.ct.begin(INGRESS_RETURN_VNI);
+    cx.ct.this.value.mac = task.mac;
     if !cx.fragment && !rate_limit::admits_remote_flow(cx) {
         Reason::Flood.note();
-        if tcp::is_syn(cx.tcp_flags) && !scratch.found.way.is_established() {
+        if tcp::is_syn(cx.tcp_flags) && !cx.ct.found.way.is_established() {
             // Its next packets must not follow the flow of an earlier connection or attempt.
-            table::remove(&mut scratch.found);
+            table::remove(&mut cx.ct.found);
         }
         return;
     }
@@ -256,7 +258,7 @@ pub(super) fn create_remote_flow(
         };
     conntrack::create_forwarded(
         cx,
-        scratch.this.value.backend_be(),
+        cx.ct.this.value.backend_be(),
         state,
         encap::flow_sport_be(cx),
     );
@@ -266,9 +268,9 @@ pub(super) fn create_remote_flow(
 }
 
 /// Sends a client's SYN that a backend has refused to the next one. `None` if that is a task of this
-/// node, which `next` then names.
+/// node, which the tunnel then names.
 #[global(mesh_syn_refused)]
-pub fn after_refusal(cx: Context, packet: Packet, next: &mut Tunnel) -> Option<Outcome> {
+pub fn after_refusal(cx: &mut Context, packet: Packet) -> Option<Outcome> {
     let (port, task) = match next_backend(cx, packet) {
         Ok(found) => found,
         Err(reason) => return Some(Err(reason)),
@@ -276,7 +278,7 @@ pub fn after_refusal(cx: Context, packet: Packet, next: &mut Tunnel) -> Option<O
     let backend = service_stats::key(port.service, task.mac);
     service_stats::segment(cx, backend, packet.len(), true);
     if task.is_local() {
-        (next.node, next.mac) = (Addr::NONE, task.mac);
+        (cx.tunnel.node, cx.tunnel.mac) = (Addr::NONE, task.mac);
         return None;
     }
     create_remote_flow(cx, port, task, 0);
@@ -287,21 +289,21 @@ pub fn after_refusal(cx: Context, packet: Packet, next: &mut Tunnel) -> Option<O
 
 #[inline(always)]
 fn next_backend(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
 ) -> Result<(&'static PublishedValue, &'static Endpoint), DropReason> {
     policy::check_probe_result(cx, packet)?;
     let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
-    let (scratch, refused_be) = (conntrack::scratch(cx), Search::current(cx).backend_be);
+    let refused_be = cx.search.backend_be;
     // During a flood the SYN has no flow. One with another backend has gone on meanwhile.
     if probe::find(cx) {
-        let flow = &scratch.this.value;
+        let flow = &cx.ct.this.value;
         if !flow.is_forwarded() || flow.backend_be() != refused_be || flow.state & FLOW_REPLIED != 0
         {
             return Err(DropReason::NoFlow);
         }
     }
-    scratch.may_move = false;
+    cx.ct.may_move = false;
     let port = port.ok_or(DropReason::NotPublished)?;
     Ok((port, failover::choose(cx, packet, cx.tcp_flags)?))
 }

@@ -39,10 +39,9 @@ use swarm_abi::maps::{
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
-use crate::conntrack::{self, rewrite};
+use crate::conntrack::rewrite;
 use crate::forward::deliver;
 use crate::global::{Outcome, global};
-use crate::lb::Search;
 use crate::maps::{self, Endpoint};
 use crate::packet::Packet;
 use crate::policy;
@@ -51,13 +50,13 @@ use crate::scratch::Context;
 /// Whether a task gets what may be a new connection from the port of one that is closing. It does
 /// unless it is draining.
 #[inline(always)]
-pub fn accepts_reopen(cx: Context, task: &EndpointValue, flow: &FlowValue) -> bool {
+pub fn accepts_reopen(cx: &Context, task: &EndpointValue, flow: &FlowValue) -> bool {
     task.flags & ENDPOINT_DRAINING == 0 || !tcp_state::is_reopened(flow.state, cx.tcp_flags, false)
 }
 
 /// Where the backend of a known flow is; `None` when it is gone.
 #[inline(always)]
-pub fn backend_of(cx: Context, value: &FlowValue) -> Option<&'static Endpoint> {
+pub fn backend_of(cx: &Context, value: &FlowValue) -> Option<&'static Endpoint> {
     if value.is_forwarded() {
         maps::endpoint_named(cx, INGRESS_VNI, value.mac).filter(|task| !task.is_local())
     } else {
@@ -67,9 +66,9 @@ pub fn backend_of(cx: Context, value: &FlowValue) -> Option<&'static Endpoint> {
 
 /// Whether the task behind an interface has an IPv6 socket for the client's packet.
 #[global]
-fn listens_on_ipv6(cx: Context, packet: Packet, ifindex: u32, port_be: u16) -> bool {
+fn listens_on_ipv6(cx: &mut Context, packet: Packet, ifindex: u32, port_be: u16) -> bool {
     maps::interface(cx, ifindex, true).is_some_and(|own| {
-        let (tuple, query) = (&cx.tuple, &mut conntrack::scratch(cx).query);
+        let (tuple, query) = (&cx.parsed.tuple, &mut cx.query);
         let query = query.set([&tuple.src, &own.addr], (tuple.sport_be, port_be));
         query.is_received_in(packet.context(), tuple.proto, own.netns_id)
     })
@@ -78,26 +77,24 @@ fn listens_on_ipv6(cx: Context, packet: Packet, ifindex: u32, port_be: u16) -> b
 /// Whether a UDP flow is translated to IPv4 although its task listens on IPv6 by now. Its first
 /// datagram has come before the server's socket, and its client would keep it alive.
 #[inline(always)]
-fn has_wrong_family(cx: Context, packet: Packet, task: &Endpoint, flow: &FlowValue) -> bool {
+fn has_wrong_family(cx: &mut Context, packet: Packet, task: &Endpoint) -> bool {
     cx.is_v6
         && cx.tuple.proto == ipproto::UDP
         && task.is_local()
-        && flow.dst.is_v4()
-        && listens_on_ipv6(cx, packet, task.ifindex, flow.dport_be)
+        && cx.ct.this.value.dst.is_v4()
+        && listens_on_ipv6(cx, packet, task.ifindex, cx.ct.this.value.dport_be)
 }
 
 /// Writes into the scratch memory what a client's packet becomes for the task of this node that
 /// the search names.
 #[global]
 fn prepare_local_flow(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     task: &Endpoint,
     port: &PublishedValue,
 ) -> Result<(), DropReason> {
-    let scratch = conntrack::scratch(cx);
-    scratch.begin(Search::current(cx).vni);
-    let client = &cx.tuple.src;
+    cx.ct.begin(cx.search.vni);
     let mut is_v6 = if task.has(cx.is_v6) {
         cx.is_v6
     } else {
@@ -107,16 +104,15 @@ fn prepare_local_flow(
         // Most images listen on 0.0.0.0.
         is_v6 = listens_on_ipv6(cx, packet, task.ifindex, port.target_port_be);
     }
-    let value = &mut scratch.this.value;
-    value.dst = task.addr(Search::current(cx).backend_be, is_v6);
-    value.dport_be = port.target_port_be;
+    cx.ct.this.value.dst = task.addr(cx.search.backend_be, is_v6);
+    cx.ct.this.value.dport_be = port.target_port_be;
     // A client may have an address elsewhere that belongs to one of the task's networks as well:
     // the task would look for it beside itself, and take it for a neighbour or a VIP.
     if is_v6 != cx.is_v6
         || port.flags & MASQUERADED != 0
-        || maps::is_on_list(cx, task_subnets(task.ifindex), client)
+        || maps::is_on_list(cx, task_subnets(task.ifindex), &cx.tuple.src)
     {
-        value.src = maps::interface(cx, task.ifindex, is_v6)
+        cx.ct.this.value.src = maps::interface(cx, task.ifindex, is_v6)
             .ok_or(DropReason::NoEndpoint)?
             .gateway;
     }
@@ -127,7 +123,7 @@ fn prepare_local_flow(
 /// `None` for one of the mesh.
 #[inline(always)]
 fn to_task(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     task: &EndpointValue,
     port: Option<&PublishedValue>,
@@ -135,8 +131,8 @@ fn to_task(
 ) -> Outcome {
     if task.flags & ENDPOINT_PROTECTED != 0 {
         let own = port.filter(|port| port.flags & HOST_MODE != 0);
-        cx.parsed().port_policy = own.map_or(0, |port| port.policy);
-        cx.parsed().peer = policy::client_peer(cx, own.is_some());
+        cx.parsed.port_policy = own.map_or(0, |port| port.policy);
+        cx.parsed.peer = policy::client_peer(cx, own.is_some());
     }
     rewrite::translate(cx, packet)?;
     deliver::local(cx, packet, task, sent)

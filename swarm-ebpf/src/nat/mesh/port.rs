@@ -5,7 +5,9 @@ use swarm_abi::hdr::ipproto;
 use swarm_abi::maps::PublishedValue;
 
 use crate::global::global;
+use crate::maps::Record;
 use crate::maps::{self, Records};
+use crate::scratch::Guard;
 use crate::scratch::{self, Context};
 use crate::{ip, policy};
 
@@ -24,22 +26,27 @@ pub struct Port {
     pub ingress: [Addr; 2],
 }
 
+// SAFETY: integers and booleans, and the only type of this range.
+unsafe impl Record for Port {
+    const RANGE: Records = Records::PORTS;
+}
+
 /// The port that the packet is for, if the node serves it at that address.
 #[inline(always)]
-pub fn of_packet(cx: Context) -> Option<&'static Port> {
+pub fn of_packet(cx: &Context) -> Option<Guard<'static, Port>> {
     if cx.is_later_fragment || !matches!(cx.tuple.proto, ipproto::TCP | ipproto::UDP) {
         return None;
     }
     let key = ip::word(cx.tuple.dport_be, cx.tuple.proto.into());
-    let port: &mut Port = Records::PORTS.at(key ^ cx.tuple.dst.words_be[3].swap_bytes())?;
+    let mut port = Port::at(key ^ cx.tuple.dst.words_be[3].swap_bytes())?;
     let is_current = port.stamp == cx.table_stamp() && port.key == key && port.addr == cx.tuple.dst;
-    (is_current || describe(cx, key, port)).then_some(port)
+    (is_current || describe(cx, key, &mut port)).then_some(port)
 }
 
 /// Fills the record. One of a port that is not served stays as it is, so the host's own traffic
 /// displaces nothing.
 #[global(describe_port)]
-fn describe(cx: Context, key: u32, port: &mut Port) -> bool {
+fn describe(cx: &Context, key: u32, port: &mut Port) -> bool {
     let (tuple, side) = (&cx.tuple, cx.side());
     let is_served = maps::port_on(side, tuple.proto, tuple.dport_be).is_some()
         && maps::is_local_address(cx, &tuple.dst);

@@ -19,7 +19,7 @@ use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{backend_of, ingress_node};
 use crate::conntrack::{self, Kind};
-use crate::forward::encap::{self, Tunnel};
+use crate::forward::encap;
 use crate::forward::path_mtu;
 use crate::global::{Outcome, global};
 use crate::maps::Endpoint;
@@ -31,21 +31,21 @@ use crate::{config, lb, maps, policy};
 
 /// Whether a client's packet belongs to a connection that has a task already.
 #[inline(always)]
-pub fn is_mid_connection(cx: Context) -> bool {
+pub fn is_mid_connection(cx: &Context) -> bool {
     cx.tuple.proto == ipproto::TCP && cx.tcp_flags & tcp::SYN == 0 && !cx.fragment
 }
 
 /// Whether the flow of a client's segment may be another connection's. That one may have ended while
 /// the address was elsewhere, or an off-path sender may have opened it.
 #[inline(always)]
-pub fn may_be_another_connection(cx: Context, flow: &Shared<Flow>) -> bool {
+pub fn may_be_another_connection(cx: &Context, flow: &Shared<Flow>) -> bool {
     // The node's own address never moves.
     is_mid_connection(cx) && cx.tuple.dst != config::node_addr() && !is_certain(cx, flow)
 }
 
 /// The same for the flow that was found, if another node may know better.
 #[global]
-pub fn is_flow_doubtful(cx: Context, service: u32) -> bool {
+pub fn is_flow_doubtful(cx: &Context, service: u32) -> bool {
     let first = BackendNodeKey {
         service,
         position: 0,
@@ -56,55 +56,56 @@ pub fn is_flow_doubtful(cx: Context, service: u32) -> bool {
 
 /// Looks up the flow of a client's packet without changing it.
 #[inline(always)]
-pub(super) fn find(cx: Context) -> bool {
-    let key = &mut conntrack::scratch(cx).this.key;
-    cx.tuple.write_key(key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
+pub(super) fn find(cx: &mut Context) -> bool {
+    let key = &mut cx.ct.this.key;
+    cx.parsed
+        .tuple
+        .write_key(key, INGRESS_FORWARD_VNI, FLOW_FORWARD);
     conntrack::find(cx, Kind::Port)
 }
 
 /// Whether a flow is that of the packet's connection.
 #[inline(always)]
-fn is_certain(cx: Context, flow: &Shared<Flow>) -> bool {
+fn is_certain(cx: &Context, flow: &Shared<Flow>) -> bool {
     tcp_window::is_of_flow(&flow.snapshot(), cx.tcp_flags, cx.seq, cx.acked)
 }
 
 /// Sends the first probe for a client's packet without a certain flow. `None` if no other node can
 /// have its connection.
 #[global(start_probe)]
-pub fn start(cx: Context, packet: Packet, port: &PublishedValue) -> Option<Outcome> {
-    let next = Tunnel::current(cx);
-    next_request(cx, port, 0, next)?;
+pub fn start(cx: &mut Context, packet: Packet, port: &PublishedValue) -> Option<Outcome> {
+    next_request(cx, port, 0)?;
     let task = lb::select_published(cx, port).ok()?;
     if !task.is_local() {
-        (next.node, next.mac) = (task.node, MeshProbe::Request(0).mac());
+        (cx.tunnel.node, cx.tunnel.mac) = (task.node, MeshProbe::Request(0).mac());
     }
-    Some(match send(cx, packet, next) {
+    Some(match send(cx, packet) {
         Err(DropReason::TooBig) => {
-            path_mtu::reject(cx, packet, INGRESS_VNI, &next.node, Sender::Client)
+            path_mtu::reject(cx, packet, INGRESS_VNI, &cx.tunnel.node, Sender::Client)
         }
         outcome => outcome,
     })
 }
 
-/// Handles a probe of another node, or the result of one of this node's. `next` says where the
-/// packet has come from, and afterwards where it goes.
+/// Handles a probe of another node, or the result of one of this node's. The tunnel says where
+/// the packet has come from, and afterwards where it goes.
 #[global(advance_probe)]
-pub fn advance(cx: Context, packet: Packet, next: &mut Tunnel) -> Result<(), DropReason> {
+pub fn advance(cx: &mut Context, packet: Packet) -> Result<(), DropReason> {
     let port = maps::published_port(cx, cx.tuple.proto, cx.tuple.dport_be);
-    let (task, port, state) = match (MeshProbe::read(next.mac), port) {
+    let (task, port, state) = match (MeshProbe::read(cx.tunnel.mac), port) {
         (Some(MeshProbe::Request(position)), _) => {
-            next.mac = own_task(cx)
+            cx.tunnel.mac = own_task(cx)
                 .map_or(MeshProbe::NotFound(position), MeshProbe::Found)
                 .mac();
             return Ok(());
         }
         (Some(MeshProbe::NotFound(position)), Some(port)) => {
-            if next_request(cx, port, position, next).is_some() {
+            if next_request(cx, port, position).is_some() {
                 let is_admitted = rate_limit::admits_probe(cx, port.service, packet.len());
                 return is_admitted.then_some(()).ok_or(DropReason::Suppressed);
             }
             if let Some(task) = known_task(cx)? {
-                (next.node, next.mac) = (task.node, task.mac);
+                (cx.tunnel.node, cx.tunnel.mac) = (task.node, task.mac);
                 return Ok(());
             }
             (lb::select_published(cx, port)?, port, 0)
@@ -115,54 +116,48 @@ pub fn advance(cx: Context, packet: Packet, next: &mut Tunnel) -> Result<(), Dro
         }
         _ => return Err(DropReason::NotPublished),
     };
-    (next.node, next.mac) = (task.node, task.mac);
+    (cx.tunnel.node, cx.tunnel.mac) = (task.node, task.mac);
     finish(cx, packet, port, task, state)
 }
 
 #[inline(always)]
-fn next_request(
-    cx: Context,
-    port: &PublishedValue,
-    position: u32,
-    next: &mut Tunnel,
-) -> Option<()> {
-    next.node = cx
+fn next_request(cx: &mut Context, port: &PublishedValue, position: u32) -> Option<()> {
+    cx.tunnel.node = cx
         .side()
         .backend_node(&BackendNodeKey {
             service: port.service,
             position,
         })?
         .node;
-    next.mac = MeshProbe::Request(position + 1).mac();
+    cx.tunnel.mac = MeshProbe::Request(position + 1).mac();
     Some(())
 }
 
 /// The IPv4 address of the task of this node that has the packet's connection.
 #[inline(always)]
-fn own_task(cx: Context) -> Option<u32> {
+fn own_task(cx: &mut Context) -> Option<u32> {
     let is_known = find(cx) && is_certain(cx, conntrack::found(cx)?);
-    let flow = Some(&conntrack::scratch(cx).this.value)
+    let flow = Some(&cx.ct.this.value)
         .filter(|flow| is_known && flow.state & FLOW_REPLIED != 0 && flow.vni == INGRESS_VNI)?;
     Some(backend_of(cx, flow)?.name_be())
 }
 
 /// The task of the flow that this node has for the packet. It stays if no other node knows better.
 #[inline(always)]
-fn known_task(cx: Context) -> Result<Option<&'static Endpoint>, DropReason> {
-    let scratch = conntrack::scratch(cx);
+fn known_task(cx: &mut Context) -> Result<Option<&'static Endpoint>, DropReason> {
     if !conntrack::lookup_forward(cx, Kind::Port, INGRESS_FORWARD_VNI) {
         return Ok(None);
     }
-    if scratch.this.value.vni == MASQUERADE_VNI {
+    if cx.ct.this.value.vni == MASQUERADE_VNI {
         return Err(DropReason::NoFlow); // the node's own stack has these ports, with other numbers
     }
-    Ok(backend_of(cx, &scratch.this.value))
+    Ok(backend_of(cx, &cx.ct.this.value))
 }
 
 /// Ends the probe, and creates the flow with this state if the task is on another node.
 #[inline(always)]
 fn finish(
-    cx: Context,
+    cx: &mut Context,
     packet: Packet,
     port: &PublishedValue,
     task: &Endpoint,
@@ -179,7 +174,13 @@ fn finish(
 
 /// Sends the packet to another node.
 #[inline(always)]
-pub fn send(cx: Context, packet: Packet, next: &Tunnel) -> Outcome {
-    encap::to_node(cx, packet, INGRESS_FORWARD_VNI, &next.node, &next.mac)?;
+pub fn send(cx: &Context, packet: Packet) -> Outcome {
+    encap::to_node(
+        cx,
+        packet,
+        INGRESS_FORWARD_VNI,
+        &cx.tunnel.node,
+        &cx.tunnel.mac,
+    )?;
     Ok(Verdict::PublishedSearch)
 }

@@ -25,11 +25,13 @@ use crate::conntrack::{self, Kind, snat_ports, table, track};
 use crate::forward::{encap, path_mtu};
 use crate::global::global;
 use crate::lb::{self, Search, ejections, failover};
+use crate::maps::Record;
 use crate::maps::{self, Records};
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
 use crate::packet::Bytes;
-use crate::route::{Route, ipsec};
+use crate::route::{PeerRoute, Route, ipsec};
+use crate::scratch::Guard;
 use crate::scratch::{self, Context};
 use crate::shared::{Shared, field, load, store};
 use crate::{config, ip, policy, rate_limit};
@@ -55,6 +57,11 @@ pub struct Backend {
     pub route: Route,
 }
 
+// SAFETY: integers and booleans, and the only type of this range.
+unsafe impl Record for Backend {
+    const RANGE: Records = Records::BACKENDS;
+}
+
 /// The kind of program that relays.
 pub trait Hook: Copy {
     /// The kernel's pointer, for helpers.
@@ -64,18 +71,18 @@ pub trait Hook: Copy {
     /// The length of the frame.
     fn len(self) -> u32;
     /// Calls [`describe`] from a global function of this kind of program.
-    fn describe(self, cx: Context, backend: &mut Backend);
+    fn describe(self, cx: &Context, backend: &mut Backend);
     /// Whether the program needs the next hop's MAC address, which the kernel may have by now.
     fn awaits_neighbour(self, _route: &Route) -> bool {
         false
     }
     /// Whether the program can send the packet to a backend.
-    fn can_send(self, cx: Context, backend: &Backend) -> bool;
+    fn can_send(self, cx: &Context, backend: &Backend) -> bool;
 }
 
 /// A packet that is tracked and counted, and only has to be encapsulated.
 pub struct Relayed {
-    pub backend: &'static mut Backend,
+    pub backend: Guard<'static, Backend>,
     outer_sport_be: u16,
     /// The first two bytes of its inner destination, which [`Backend::name_be`] completes.
     mac: [u8; 2],
@@ -84,7 +91,7 @@ pub struct Relayed {
 impl Relayed {
     /// Writes its outer headers, after room was made for them.
     #[inline(always)]
-    pub fn write_headers(&self, cx: Context, bytes: impl Bytes) -> Result<(), DropReason> {
+    pub fn write_headers(&self, cx: &Context, bytes: impl Bytes) -> Result<(), DropReason> {
         let ([flags, step], [a, b, c, d]) = (self.mac, self.backend.name_be.to_ne_bytes());
         let inner = EthHdr {
             dst: [flags, step, a, b, c, d],
@@ -105,7 +112,7 @@ impl Relayed {
 /// Decides about a client's packet, whose flow [`conntrack::locate`] has looked for. `None` leaves it
 /// to the general path.
 #[inline(always)]
-pub fn relay(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
+pub fn relay(cx: &mut Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
     let flow = conntrack::found(cx);
     if cx.fragment || flow.is_some_and(|flow| !flow.is_forwarded()) {
         return None;
@@ -141,13 +148,13 @@ pub fn relay(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
 /// The stamp of a flow whose client passes the checks now. Flows outlive an upgrade that counts the
 /// flips from zero again.
 #[inline(always)]
-fn checked(cx: Context, flow: &Shared<Flow>) -> u32 {
+fn checked(cx: &Context, flow: &Shared<Flow>) -> u32 {
     flow.snapshot()
         .checked(cx.flips().wrapping_add(LAYOUT_HASH as u32), cx.now_s())
 }
 
 #[inline(always)]
-fn follow(cx: Context, hook: impl Hook, port: &Port, flow: &Shared<Flow>) -> Option<Relayed> {
+fn follow(cx: &mut Context, hook: impl Hook, port: &Port, flow: &Shared<Flow>) -> Option<Relayed> {
     if port.has_checks && load!(flow.stamp) != checked(cx, flow) {
         admits(cx, port).then(|| store!(flow.stamp, checked(cx, flow)))?;
     }
@@ -175,10 +182,10 @@ fn follow(cx: Context, hook: impl Hook, port: &Port, flow: &Shared<Flow>) -> Opt
 }
 
 #[inline(always)]
-fn open(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
+fn open(cx: &mut Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
     let number = select(cx, port);
     let backend = backend(cx, hook, (number != 0).then_some(number)?, true)?;
-    let (tuple, query) = (&cx.tuple, &mut conntrack::scratch(cx).query);
+    let (tuple, query) = (&cx.parsed.tuple, &mut cx.query);
     let query = query.set([&tuple.src, &tuple.dst], (tuple.sport_be, tuple.dport_be));
     if query.is_received(hook.context(), tuple.proto) {
         return None;
@@ -194,7 +201,7 @@ fn open(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
     } else {
         Reason::Flood.note();
         // Its next packets must not follow the flow of an earlier connection.
-        table::remove(&mut conntrack::scratch(cx).found);
+        table::remove(&mut cx.ct.found);
     }
     let is_offered =
         failover::applies(cx.tcp_flags, port.published.backend_count) && backend.has_failover;
@@ -218,7 +225,7 @@ fn open(cx: Context, hook: impl Hook, port: &Port) -> Option<Relayed> {
 
 /// The number of the backend for a packet that may begin a flow, or 0.
 #[global(select_for_relay)]
-fn select(cx: Context, port: &Port) -> u32 {
+fn select(cx: &mut Context, port: &Port) -> u32 {
     let (published, is_udp) = (&port.published, cx.tuple.proto == ipproto::UDP);
     let may_open = (is_udp || tcp::is_syn(cx.tcp_flags))
         && published.backend_count != 0
@@ -237,7 +244,7 @@ fn select(cx: Context, port: &Port) -> u32 {
 
 /// Whether the client passes all checks, and no IPsec policy of the host has a say.
 #[global(admits_client)]
-fn admits(cx: Context, port: &Port) -> bool {
+fn admits(cx: &Context, port: &Port) -> bool {
     policy::check_allow_list(cx, &port.published).is_ok()
         && policy::check_bans(cx).is_ok()
         && policy::check_client_source(cx).is_ok()
@@ -249,52 +256,52 @@ fn admits(cx: Context, port: &Port) -> bool {
 
 /// Whether a task of this node has sent from the published port, and this is its reply.
 #[global]
-fn is_reply_of_task(cx: Context) -> bool {
-    let scratch = conntrack::scratch(cx);
-    cx.tuple
-        .write_key(&mut scratch.other.key, MASQUERADE_VNI, FLOW_REPLY);
-    table::find(&scratch.other.key, Kind::Nat, &mut scratch.rival)
+fn is_reply_of_task(cx: &mut Context) -> bool {
+    cx.parsed
+        .tuple
+        .write_key(&mut cx.ct.other.key, MASQUERADE_VNI, FLOW_REPLY);
+    table::find(&cx.ct.other.key, Kind::Nat, &mut cx.ct.rival)
 }
 
 /// Whether a backend of the port has a mark, which only a search respects.
 #[global(has_port_marks)]
-fn has_marks(cx: Context, port: &Port) -> bool {
+fn has_marks(cx: &mut Context, port: &Port) -> bool {
     Search::reset(cx);
-    let search = Search::current(cx);
-    search.for_port(&port.published, 0, cx.is_v6);
-    ejections::begin(search);
-    search.has_marks
+    cx.search.for_port(&port.published, 0, cx.is_v6);
+    ejections::begin(&mut cx.search);
+    cx.search.has_marks
 }
 
 /// The record of a backend to which the program can send the packet.
 #[inline(always)]
 fn backend(
-    cx: Context,
+    cx: &Context,
     hook: impl Hook,
     key: u32,
     is_number: bool,
-) -> Option<&'static mut Backend> {
-    let backend: &mut Backend = Records::BACKENDS.at(key.swap_bytes())?;
+) -> Option<Guard<'static, Backend>> {
+    let mut backend = Backend::at(key.swap_bytes())?;
     if (backend.stamp, backend.key, backend.is_number) != (cx.stamp(), key, is_number)
         || hook.awaits_neighbour(&backend.route)
     {
         (backend.stamp, backend.key, backend.is_number) = (cx.stamp(), key, is_number);
-        hook.describe(cx, backend);
+        hook.describe(cx, &mut backend);
     }
-    (backend.is_relayed && hook.can_send(cx, backend)).then_some(backend)
+    (backend.is_relayed && hook.can_send(cx, &backend)).then_some(backend)
 }
 
 /// Completes a record that has its key. `route` looks up the route to a node.
 #[inline(always)]
 pub fn describe(
-    cx: Context,
+    cx: &Context,
     backend: &mut Backend,
-    route: impl FnOnce(&Addr) -> Result<&'static mut Route, DropReason>,
+    route: impl FnOnce(&Addr) -> Result<PeerRoute, DropReason>,
 ) {
     (backend.is_relayed, backend.route.ifindex) = (false, 0);
     if find_task(cx, backend)
-        && let Ok(route) = route(&backend.node)
+        && let Ok(peer) = route(&backend.node)
     {
+        let route = &peer.route;
         scratch::copy(&mut backend.route, route);
         (backend.mtu, backend.is_relayed) =
             (path_mtu::inner_mtu_by_route(route), route.is_ipsec == 0);
@@ -303,7 +310,7 @@ pub fn describe(
 
 /// Copies what the tables say about a backend. Returns `false` unless it is on another node.
 #[global(describe_backend_task)]
-fn find_task(cx: Context, backend: &mut Backend) -> bool {
+fn find_task(cx: &Context, backend: &mut Backend) -> bool {
     backend.name_be = backend.key;
     if backend.is_number {
         let named = cx.side().backend(&BackendKey {

@@ -3,8 +3,7 @@
 
 use swarm_abi::hdr::tcp;
 use swarm_abi::maps::{
-    FLOW_REPLIED, FLOW_REPLY, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
-    InterfaceValue,
+    FLOW_REPLIED, FLOW_REPLY, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, InterfaceValue,
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 use swarm_abi::{Addr, mac};
@@ -21,47 +20,51 @@ use crate::{maps, policy};
 /// Whether a packet that another node has returned belongs to a flow that this node has forwarded
 /// there.
 #[inline(always)]
-fn is_related_to_forwarded(cx: Context, packet: Packet) -> Result<bool, DropReason> {
+fn is_related_to_forwarded(cx: &mut Context, packet: Packet) -> Result<bool, DropReason> {
     related::translate(cx, packet, Kind::Port, INGRESS_RETURN_VNI, FLOW_REPLY)
 }
 
 /// A reply of a backend of this node; `None` when the packet belongs to no published flow.
 #[global(mesh_reply)]
-pub fn from_task(cx: Context, packet: Packet, vni: u32, via: &InterfaceValue) -> Option<Outcome> {
+pub fn from_task(
+    cx: &mut Context,
+    packet: Packet,
+    vni: u32,
+    via: &InterfaceValue,
+) -> Option<Outcome> {
     if !cx.has_ports() {
         return None;
     }
-    let scratch = conntrack::scratch(cx);
     if !conntrack::lookup_reply(cx, Kind::Port, vni) {
         return None;
     }
     if via.policy != 0 && !policy::is_client_admitted(cx, vni) {
         return Some(Err(DropReason::Policy));
     }
-    let value = &mut scratch.this.value;
+    let value = &cx.ct.this.value;
     if !value.node.is_none() && !maps::is_peer(cx, &value.node) {
         // That node is lost. Another one may have its address by now, and the flow learns that from
         // the client's next packet.
-        value.node = Addr::NONE;
+        cx.ct.this.value.node = Addr::NONE;
     }
-    Some(send_reply(cx, packet, &scratch.this.value))
+    Some(send_reply(cx, packet))
 }
 
 #[inline(always)]
-fn send_reply(cx: Context, packet: Packet, value: &FlowValue) -> Outcome {
-    let node = &value.node;
+fn send_reply(cx: &mut Context, packet: Packet) -> Outcome {
+    let node = &cx.ct.this.value.node;
     if !node.is_none() && path_mtu::is_too_long(cx, packet, INGRESS_VNI, node)? {
         return path_mtu::reject(cx, packet, INGRESS_VNI, node, Sender::Task);
     }
     rewrite::translate(cx, packet)?;
-    to_client(cx, packet, value)
+    to_client(cx, packet)
 }
 
 /// Sends a translated reply to the client (DSR, or this is the ingress node), or else to the
 /// ingress node.
 #[inline(always)]
-pub fn to_client(cx: Context, packet: Packet, value: &FlowValue) -> Outcome {
-    let node = &value.node;
+pub fn to_client(cx: &mut Context, packet: Packet) -> Outcome {
+    let node = &cx.ct.this.value.node;
     if node.is_none() {
         return deliver::to_outside(cx, packet, Verdict::PublishedReply);
     }
@@ -75,8 +78,8 @@ pub fn to_client(cx: Context, packet: Packet, value: &FlowValue) -> Outcome {
 /// reply: of a flow that this node has forwarded, even if the address has moved to another node
 /// since, or at least from a published port of this node.
 #[global]
-pub fn from_backend_node(cx: Context, packet: Packet, node: &Addr) -> Outcome {
-    if tcp::is_syn_or_rst(cx.tcp_flags) && is_from_former_backend(cx, node) {
+pub fn from_backend_node(cx: &mut Context, packet: Packet) -> Outcome {
+    if tcp::is_syn_or_rst(cx.tcp_flags) && is_from_former_backend(cx) {
         return Err(DropReason::NoFlow);
     }
     if !is_of_forwarded(cx, packet)?
@@ -92,12 +95,12 @@ pub fn from_backend_node(cx: Context, packet: Packet, node: &Addr) -> Outcome {
 /// that has taken over its address may have chosen that for a spoofed packet, while the connection
 /// goes on with its own task.
 #[global(is_flow_replaced)]
-fn is_replaced(cx: Context) -> bool {
-    conntrack::find(cx, Kind::Port) && conntrack::scratch(cx).this.value.vni == INGRESS_VNI
+fn is_replaced(cx: &mut Context) -> bool {
+    conntrack::find(cx, Kind::Port) && cx.ct.this.value.vni == INGRESS_VNI
 }
 
 #[inline(always)]
-fn is_of_forwarded(cx: Context, packet: Packet) -> Result<bool, DropReason> {
+fn is_of_forwarded(cx: &mut Context, packet: Packet) -> Result<bool, DropReason> {
     if cx.is_related() {
         return is_related_to_forwarded(cx, packet);
     }
@@ -107,10 +110,10 @@ fn is_of_forwarded(cx: Context, packet: Packet) -> Result<bool, DropReason> {
 /// Whether a reply to a SYN comes late from a node that the SYN has left. The client would
 /// acknowledge it to the new backend.
 #[global]
-pub fn is_from_former_backend(cx: Context, node: &Addr) -> bool {
+pub fn is_from_former_backend(cx: &mut Context) -> bool {
     let is_found = conntrack::find_unconfirmed_of_reply(cx, Kind::Port, INGRESS_FORWARD_VNI);
-    let flow = &conntrack::scratch(cx).this.value;
+    let flow = &cx.ct.this.value;
     is_found
         && (cx.tcp_flags & tcp::SYN != 0 || flow.state & FLOW_REPLIED == 0)
-        && backend_of(cx, flow).is_some_and(|task| task.node != *node)
+        && backend_of(cx, flow).is_some_and(|task| task.node != cx.tunnel.node)
 }

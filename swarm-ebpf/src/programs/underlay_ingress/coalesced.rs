@@ -8,11 +8,11 @@
 use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::verdict::DropReason;
 
+use crate::config;
 use crate::global::global;
 use crate::ip::{self, Family, by_family};
 use crate::packet::{Bytes, Inner, Packet};
-use crate::scratch::{Context, Slot};
-use crate::{config, conntrack};
+use crate::scratch::Context;
 
 /// For how long the replies of a flow follow a coalesced one, in units of 1.05 ms. They would
 /// overtake it otherwise.
@@ -23,12 +23,9 @@ const SECRET: usize = 4;
 
 /// Whether a returned reply goes through the device.
 #[inline(always)]
-pub(super) fn applies(cx: Context, packet: Packet) -> bool {
-    let times: &mut [u32; 128] = cx.get(Slot::Coalesced);
-    let (last, now) = (
-        &mut times[usize::from(u16::from_be(cx.tuple.dport_be)) % 128],
-        (cx.now_ns() >> 20) as u32,
-    );
+pub(super) fn applies(cx: &mut Context, packet: Packet) -> bool {
+    let now = (cx.now_ns() >> 20) as u32;
+    let last = &mut cx.coalesced[usize::from(u16::from_be(cx.parsed.tuple.dport_be)) % 128];
     if packet.gso_size() != 0 {
         *last = now;
     }
@@ -43,12 +40,10 @@ fn secret() -> [u32; 2] {
 /// Sends a reply that has passed the checks of VXLAN to the device. Returns `false` if that is down,
 /// or if a node of an earlier release has sent a frame that is not standard.
 #[global]
-pub(super) fn hand_to_device(cx: Context, packet: Packet) -> Result<bool, DropReason> {
-    let (own, port_be) = (&mut cx.other().tuple.dst, config::data_path_port_be());
+pub(super) fn hand_to_device(cx: &mut Context, packet: Packet) -> Result<bool, DropReason> {
+    let (own, port_be) = (&mut cx.other.tuple.dst, config::data_path_port_be());
     *own = config::node_addr();
-    let query = conntrack::scratch(cx)
-        .query
-        .set([own, own], (port_be, port_be));
+    let query = cx.query.set([own, own], (port_be, port_be));
     if config::tunnel_ifindex() == 0
         || ip::is_v6(Inner(packet, ip::encap_len())).is_err()
         || !query.is_received(packet.context(), ipproto::UDP)

@@ -1,7 +1,6 @@
 //! VXLAN from another node: checks the peer and the inner addresses, removes the outer headers, and
 //! passes the packet on to a task or to the routing mesh.
 
-use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_abi::Addr;
 
 use swarm_abi::mac::{Handoff, HandoffStep, MeshProbe};
@@ -9,8 +8,7 @@ use swarm_abi::maps::{ENDPOINT_HOST, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, RO
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::coalesced;
-use crate::forward::encap::{self, Tunnel};
-use crate::forward::flow_notes;
+use crate::forward::encap;
 use crate::global::{Outcome, global};
 use crate::lb::Search;
 use crate::maps::Endpoint;
@@ -18,20 +16,19 @@ use crate::nat::mesh::probe;
 use crate::nat::{handoff, mesh, vip};
 use crate::observe::ends;
 use crate::packet::{Bytes, Packet};
-use crate::scratch::{self, Context, Slot};
+use crate::scratch::{self, Context};
 use crate::{config, flow_cache, ip, maps, multicast, policy};
 
 /// The outer headers' sender is in the flow's notes, unless the VXLAN device has removed them.
 #[inline(always)]
-pub(super) fn decapsulate(cx: Context, packet: Packet) -> Outcome {
-    let (from, notes) = (Tunnel::current(cx), flow_notes::get(cx));
+pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
     let (inner, mut is_coalesced) = (ip::encap_len(), false);
     let parsed = if packet.is_from_vxlan_device() {
         if coalesced::has_returned(packet) {
-            ip::parse(packet, cx.parsed())?;
-            return mesh::from_backend_node(cx, packet, &from.node);
+            ip::parse(packet, &mut cx.parsed)?;
+            return mesh::from_backend_node(cx, packet);
         }
-        Ok(parse_decapsulated(cx, packet, from)?)
+        Ok(parse_decapsulated(cx, packet)?)
     } else {
         let parsed = parse_tunnel(cx, packet);
         is_coalesced = parsed == Ok(INGRESS_RETURN_VNI) && coalesced::applies(cx, packet);
@@ -41,66 +38,66 @@ pub(super) fn decapsulate(cx: Context, packet: Packet) -> Outcome {
         {
             return outcome;
         }
-        scratch::copy(&mut from.node, &notes.outer.node);
+        scratch::copy(&mut cx.tunnel.node, &cx.notes.outer.node);
         if let Ok(vni) = parsed {
-            (from.mac, cx.parsed().src_mac) = (packet.load(inner)?, packet.load(inner + 6)?);
+            (cx.tunnel.mac, cx.parsed.src_mac) = (packet.load(inner)?, packet.load(inner + 6)?);
             ends::from_underlay(cx, packet.len().wrapping_sub(inner as u32), vni);
         }
         parsed
     };
     Search::reset(cx);
-    let step = Handoff::read(from.mac).map(|handoff| handoff.step);
+    let step = Handoff::read(cx.tunnel.mac).map(|handoff| handoff.step);
     // Before anything else is said about what an off-path sender sends.
-    policy::check_peer(cx, &from.node)?;
-    policy::check_peer_interface(cx, packet, &from.node)?;
+    policy::check_peer(cx, &cx.tunnel.node)?;
+    policy::check_peer_interface(cx, packet, &cx.tunnel.node)?;
     let vni = parsed?;
     policy::check_encryption(cx, vni, packet.ifindex())?;
     if matches!(step, Some(HandoffStep::Refused | HandoffStep::Listening)) {
         shrink(cx, packet)?;
-        return handoff::resend(cx, packet, from, vni)
-            .unwrap_or_else(|| mesh::from_ingress_node(cx, packet, from));
+        return handoff::resend(cx, packet, vni)
+            .unwrap_or_else(|| mesh::from_ingress_node(cx, packet));
     }
-    if step.is_some() && !handoff::accept(cx, packet, from, vni)? {
+    if step.is_some() && !handoff::accept(cx, packet, vni)? {
         shrink(cx, packet)?;
-        encap::to_node(cx, packet, vni, &from.node, &from.mac)?;
+        encap::to_node(cx, packet, vni, &cx.tunnel.node, &cx.tunnel.mac)?;
         return Ok(Verdict::SynReturned);
     }
     if vni == INGRESS_FORWARD_VNI {
         shrink(cx, packet)?;
-        return from_mesh(cx, packet, from);
+        return from_mesh(cx, packet);
     }
     if is_coalesced && coalesced::hand_to_device(cx, packet)? {
         return Ok(Verdict::PublishedCoalesced);
     }
     if vni == INGRESS_RETURN_VNI {
         shrink(cx, packet)?;
-        return mesh::from_backend_node(cx, packet, &from.node);
+        return mesh::from_backend_node(cx, packet);
     }
     // The lowest bit of the first byte marks a group (IEEE 802).
-    if from.mac[0] & 1 != 0 {
-        policy::check_multicast(vni, policy::check_inner_source(cx, vni, &from.node)?)?;
+    if cx.tunnel.mac[0] & 1 != 0 {
+        policy::check_multicast(vni, policy::check_inner_source(cx, vni)?)?;
         shrink(cx, packet)?;
         multicast::to_local(cx, packet, vni)?;
         return Ok(Verdict::MulticastLocal);
     }
-    to_endpoint(cx, packet, from, vni)
+    to_endpoint(cx, packet, vni)
 }
 
 /// Parses what follows the outer UDP header, and returns the VNI.
 #[global]
-fn parse_tunnel(cx: Context, packet: Packet) -> Result<u32, DropReason> {
-    let (notes, vni) = (flow_notes::get(cx), encap::vni_of(packet)?);
-    packet.read_words(ip::encap_len(), &mut notes.outer.macs)?;
-    (notes.is_encapsulated, notes.outer.vni) = (true, vni);
-    ip::parse_inner(packet, cx.parsed())?;
+fn parse_tunnel(cx: &mut Context, packet: Packet) -> Result<u32, DropReason> {
+    let vni = encap::vni_of(packet)?;
+    packet.read_words(ip::encap_len(), &mut cx.notes.outer.macs)?;
+    (cx.notes.is_encapsulated, cx.notes.outer.vni) = (true, vni);
+    ip::parse_inner(packet, &mut cx.parsed)?;
     Ok(vni)
 }
 
 /// The same for a packet that the node's VXLAN device has taken. The device also gets what the
 /// programs have not checked, such as fragments, so only IPsec vouches for the sender.
 #[global]
-fn parse_decapsulated(cx: Context, packet: Packet, from: &mut Tunnel) -> Result<u32, DropReason> {
-    let key: &mut TunnelKey = cx.get(Slot::Temporary);
+fn parse_decapsulated(cx: &mut Context, packet: Packet) -> Result<u32, DropReason> {
+    let key = &mut cx.tunnel_key;
     let is_v6 = config::is_underlay_v6();
     (packet.read_tunnel_key(key, is_v6)).map_err(|_| DropReason::UnknownInterface)?;
     // The kernel gives an IPv4 address in native byte order here.
@@ -111,21 +108,23 @@ fn parse_decapsulated(cx: Context, packet: Packet, from: &mut Tunnel) -> Result<
             Addr::from_be32(words[0].to_be())
         };
     };
-    let local = &mut cx.parsed().tuple.dst;
+    let local = &mut cx.parsed.tuple.dst;
     // SAFETY: every content is valid.
-    read(&mut from.node, unsafe { &key.__bindgen_anon_1.remote_ipv6 });
+    read(&mut cx.tunnel.node, unsafe {
+        &key.__bindgen_anon_1.remote_ipv6
+    });
     // SAFETY: as above.
     read(local, unsafe { &key.__bindgen_anon_3.local_ipv6 });
     let vni = key.tunnel_id & 0x00ff_ffff;
-    policy::check_decapsulated(cx, packet, &from.node, local)?;
-    ip::parse(packet, cx.parsed())?;
-    (from.mac, cx.parsed().src_mac) = (packet.load(0)?, packet.load(6)?);
+    policy::check_decapsulated(cx, packet, &cx.tunnel.node, &cx.tuple.dst)?;
+    ip::parse(packet, &mut cx.parsed)?;
+    (cx.tunnel.mac, cx.parsed.src_mac) = (packet.load(0)?, packet.load(6)?);
     ends::from_underlay(cx, packet.len(), vni);
     Ok(vni)
 }
 
 #[inline(always)]
-fn shrink(cx: Context, packet: Packet) -> Result<(), DropReason> {
+fn shrink(cx: &Context, packet: Packet) -> Result<(), DropReason> {
     if packet.is_from_vxlan_device() {
         return Ok(());
     }
@@ -134,23 +133,24 @@ fn shrink(cx: Context, packet: Packet) -> Result<(), DropReason> {
 
 /// Handles a client's packet that another node has sent, for a task or as a probe.
 #[inline(always)]
-fn from_mesh(cx: Context, packet: Packet, next: &mut Tunnel) -> Outcome {
-    if MeshProbe::read(next.mac).is_some() {
-        probe::advance(cx, packet, next)?;
-        if !next.node.is_none() {
-            return probe::send(cx, packet, next);
+fn from_mesh(cx: &mut Context, packet: Packet) -> Outcome {
+    if MeshProbe::read(cx.tunnel.mac).is_some() {
+        probe::advance(cx, packet)?;
+        if !cx.tunnel.node.is_none() {
+            return probe::send(cx, packet);
         }
     }
-    mesh::from_ingress_node(cx, packet, next)
+    mesh::from_ingress_node(cx, packet)
 }
 
 /// Delivers a packet to its inner destination, or to the router that its frame names.
 #[inline(always)]
-fn to_endpoint(cx: Context, packet: Packet, from: &Tunnel, vni: u32) -> Outcome {
-    let source = policy::check_inner_source(cx, vni, &from.node);
+fn to_endpoint(cx: &mut Context, packet: Packet, vni: u32) -> Outcome {
+    let source = policy::check_inner_source(cx, vni);
     let addressed = maps::endpoint(cx, vni, &cx.tuple.dst);
-    let endpoint = addressed
-        .or_else(|| maps::endpoint_named(cx, vni, from.mac).filter(|it| it.flags & ROUTER != 0));
+    let endpoint = addressed.or_else(|| {
+        maps::endpoint_named(cx, vni, cx.tunnel.mac).filter(|it| it.flags & ROUTER != 0)
+    });
     let endpoint = endpoint.ok_or(DropReason::UnknownVni)?;
     check_destination(cx, endpoint, source, addressed.is_some())?;
     shrink(cx, packet)?;
@@ -161,7 +161,7 @@ fn to_endpoint(cx: Context, packet: Packet, from: &Tunnel, vni: u32) -> Outcome 
 /// sent the packet. Checked while the packet is whole, so that a drop leaves evidence.
 #[inline(always)]
 fn check_destination(
-    cx: Context,
+    cx: &mut Context,
     endpoint: &Endpoint,
     source: Result<u32, DropReason>,
     is_addressed: bool,
@@ -179,6 +179,6 @@ fn check_destination(
         };
     }
     // The flow cache's key lacks the MAC addresses that name a router.
-    flow_notes::get(cx).is_untracked = is_addressed && source & ROUTER == 0;
+    cx.notes.is_untracked = is_addressed && source & ROUTER == 0;
     Ok(())
 }

@@ -41,7 +41,8 @@ use crate::{flow_cache, ip, maps, policy, route};
 #[inline(always)]
 pub fn tc_underlay_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
-    let Some(cx) = maps::begin_packet() else {
+    // SAFETY: the only call of this packet program.
+    let Some(cx) = (unsafe { maps::begin_packet() }) else {
         return TCX_NEXT;
     };
     let length = packet.len();
@@ -55,7 +56,7 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
 }
 
 #[inline(always)]
-fn handle(cx: Context, packet: Packet) -> Outcome {
+fn handle(cx: &mut Context, packet: Packet) -> Outcome {
     if !packet.is_from_vxlan_device() {
         if is_of_vlan(packet)? {
             return Ok(Verdict::Pass);
@@ -68,7 +69,7 @@ fn handle(cx: Context, packet: Packet) -> Outcome {
         // program comes next.
         if !packet.is_for_host()
             || (cx.has_ipsec()
-                && ip::parse(packet, cx.parsed()).is_ok()
+                && ip::parse(packet, &mut cx.parsed).is_ok()
                 && policy::is_left_to_ipsec(cx, packet))
         {
             return Ok(Verdict::Pass);
@@ -78,15 +79,15 @@ fn handle(cx: Context, packet: Packet) -> Outcome {
 }
 
 #[inline(always)]
-fn is_vxlan(cx: Context, packet: Packet) -> bool {
+fn is_vxlan(cx: &mut Context, packet: Packet) -> bool {
     packet.make_linear(ip::encap_len() + L3);
-    encap::is_for_this_node(packet, &mut flow_notes::get(cx).outer.node)
+    encap::is_for_this_node(packet, &mut cx.notes.outer.node)
 }
 
 /// Handles a packet that is not VXLAN.
 #[inline(always)]
-fn from_outside(cx: Context, packet: Packet) -> Outcome {
-    if let Err(reason) = ip::parse(packet, cx.parsed()) {
+fn from_outside(cx: &mut Context, packet: Packet) -> Outcome {
+    if let Err(reason) = ip::parse(packet, &mut cx.parsed) {
         return unparsed(cx, packet, reason);
     }
     if let Some(outcome) = at_link_layer(cx, packet) {
@@ -102,7 +103,10 @@ fn from_outside(cx: Context, packet: Packet) -> Outcome {
         policy::check_transit(cx, packet, true)?;
     }
     let port = mesh::port::of_packet(cx);
-    if let Some(outcome) = port.and_then(|port| mesh::relay_packet(cx, packet, port)) {
+    if let Some(outcome) = port
+        .as_ref()
+        .and_then(|port| mesh::relay_packet(cx, packet, port))
+    {
         return outcome;
     }
     Search::reset(cx);
@@ -130,7 +134,7 @@ fn from_outside(cx: Context, packet: Packet) -> Outcome {
 }
 
 #[inline(always)]
-fn unparsed(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
+fn unparsed(cx: &mut Context, packet: Packet, reason: DropReason) -> Outcome {
     if cx.has_ingress_address() && packet.protocol_be() == eth::ARP_BE {
         return ingress_address::arp(cx, packet);
     }
@@ -140,7 +144,7 @@ fn unparsed(cx: Context, packet: Packet, reason: DropReason) -> Outcome {
 
 /// Neighbour discovery for an ingress address, and its frames that a switch floods to all nodes.
 #[inline(always)]
-fn at_link_layer(cx: Context, packet: Packet) -> Option<Outcome> {
+fn at_link_layer(cx: &mut Context, packet: Packet) -> Option<Outcome> {
     if !cx.has_ingress_address() {
         return None;
     }
@@ -152,7 +156,7 @@ fn at_link_layer(cx: Context, packet: Packet) -> Option<Outcome> {
 
 /// Handles a packet to one of the node's addresses that is for no published port and no flow.
 #[inline(always)]
-fn to_closed_port(cx: Context, packet: Packet) -> Outcome {
+fn to_closed_port(cx: &mut Context, packet: Packet) -> Outcome {
     if cx.has_ingress_address() && ingress_address::is_destination(cx) {
         policy::check_bans(cx)?;
         return ingress_address::unpublished(cx, packet);
@@ -163,7 +167,7 @@ fn to_closed_port(cx: Context, packet: Packet) -> Outcome {
 /// Handles a packet for a published port, whose flow [`mesh::relay_packet`] has looked for. A task may
 /// have sent from that port, and this may be its reply.
 #[inline(always)]
-fn to_port(cx: Context, packet: Packet, published: &PublishedValue) -> Outcome {
+fn to_port(cx: &mut Context, packet: Packet, published: &PublishedValue) -> Outcome {
     let is_connection = cx.tuple.proto == ipproto::TCP && conntrack::found(cx).is_some();
     if !is_connection && masquerade::may_be_reply(cx, true) {
         if let Some(outcome) = masquerade::reply(cx, packet, MASQUERADE_VNI) {
@@ -180,10 +184,10 @@ fn to_port(cx: Context, packet: Packet, published: &PublishedValue) -> Outcome {
 /// Lets a packet without a flow pass. During an upgrade its flow may not have been copied yet, and a
 /// reset would end its connection.
 #[inline(always)]
-fn to_host(cx: Context, packet: Packet) -> Outcome {
+fn to_host(cx: &mut Context, packet: Packet) -> Outcome {
     if cx.is_converting()
         && mesh::probe::is_mid_connection(cx)
-        && !conntrack::has_host_socket(cx, packet, &cx.tuple)
+        && !conntrack::has_host_socket(cx, packet)
     {
         return Err(DropReason::NoFlow);
     }
@@ -210,7 +214,7 @@ fn is_of_vlan(packet: Packet) -> Result<bool, DropReason> {
 /// node's, too, but only for its own processes. The FIB lookup does not tell an own address from one
 /// without a route, which that of an ipvlan container may be.
 #[inline(always)]
-fn at_new_address(cx: Context, packet: Packet) -> Option<&'static PublishedValue> {
+fn at_new_address(cx: &Context, packet: Packet) -> Option<&'static PublishedValue> {
     let tuple = &cx.tuple;
     let is_own = maps::is_published(cx, tuple.proto, tuple.dport_be)
         && !tuple.dst.is_loopback()

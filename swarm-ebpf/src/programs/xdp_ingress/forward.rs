@@ -16,11 +16,11 @@ use crate::route::Route;
 use crate::scratch::Context;
 
 #[inline(always)]
-pub(super) fn forward(cx: Context, frame: Frame) -> Result<Verdict, NotSent> {
-    ip::parse_bytes(frame, ip::is_v6(frame)?, cx.parsed())?;
+pub(super) fn forward(cx: &mut Context, frame: Frame) -> Result<Verdict, NotSent> {
+    ip::parse_bytes(frame, ip::is_v6(frame)?, &mut cx.parsed)?;
     let port = port::of_packet(cx).ok_or(NotSent::ToKernel)?;
     conntrack::locate(cx, Kind::Port, INGRESS_FORWARD_VNI);
-    let relayed = relay::relay(cx, frame, port).ok_or(NotSent::ToKernel)?;
+    let relayed = relay::relay(cx, frame, &port).ok_or(NotSent::ToKernel)?;
     frame.adjust_head(-(ip::encap_len() as i32))?;
     (relayed.write_headers(cx, frame))
         .and_then(|()| frame.store(0, &relayed.backend.route.ethernet))
@@ -45,7 +45,7 @@ impl Hook for Frame {
     }
 
     #[inline(always)]
-    fn describe(self, cx: Context, backend: &mut Backend) {
+    fn describe(self, cx: &Context, backend: &mut Backend) {
         describe(cx, self, backend);
     }
 
@@ -56,7 +56,7 @@ impl Hook for Frame {
 
     /// XDP sends a frame back through its own interface only.
     #[inline(always)]
-    fn can_send(self, cx: Context, backend: &Backend) -> bool {
+    fn can_send(self, cx: &Context, backend: &Backend) -> bool {
         let route = &backend.route;
         u32::from(cx.ip_len) <= backend.mtu
             && route.has_macs != 0
@@ -65,7 +65,7 @@ impl Hook for Frame {
 }
 
 #[global(xdp_describe_backend)]
-fn describe(cx: Context, frame: Frame, backend: &mut Backend) {
+fn describe(cx: &Context, frame: Frame, backend: &mut Backend) {
     relay::describe(cx, backend, |node| {
         frame::current_route_to_node(cx, frame, node)
     });

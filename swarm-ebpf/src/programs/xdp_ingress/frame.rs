@@ -8,7 +8,7 @@ use swarm_abi::verdict::DropReason;
 use crate::global::{Argument, global};
 use crate::ip;
 use crate::packet::{Bytes, Inner, Parsed};
-use crate::route::{self, Route};
+use crate::route::{self, Peer, PeerRoute};
 use crate::scratch::Context;
 
 /// Why a frame is not sent on.
@@ -104,25 +104,31 @@ impl Argument for Frame {
 /// The route to another node.
 #[inline(always)]
 pub(super) fn route_to_node(
-    cx: Context,
+    cx: &Context,
     frame: Frame,
     node: &Addr,
-) -> Result<&'static mut Route, DropReason> {
-    route::to_node_by(cx, node, || refresh_route(cx, frame, node))
+) -> Result<PeerRoute, DropReason> {
+    route::to_node_by(cx, node, |peer| refresh_route(cx, frame, node, peer))
 }
 
 /// The same after a new lookup.
 #[inline(always)]
 pub(super) fn current_route_to_node(
-    cx: Context,
+    cx: &Context,
     frame: Frame,
     node: &Addr,
-) -> Result<&'static mut Route, DropReason> {
-    refresh_route(cx, frame, node)?;
-    route::to_node_by(cx, node, || Ok(()))
+) -> Result<PeerRoute, DropReason> {
+    let mut peer = route::to_node_by(cx, node, |_| Ok(()))?;
+    refresh_route(cx, frame, node, &mut peer)?;
+    Ok(peer)
 }
 
 #[global(xdp_refresh_route)]
-fn refresh_route(cx: Context, frame: Frame, node: &Addr) -> Result<(), DropReason> {
-    route::refresh(cx, frame.context.cast(), node)
+fn refresh_route(
+    cx: &Context,
+    frame: Frame,
+    node: &Addr,
+    peer: &mut Peer,
+) -> Result<(), DropReason> {
+    route::refresh(cx, frame.context.cast(), node, peer)
 }

@@ -15,7 +15,7 @@ use aya_ebpf::programs::XdpContext;
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
 use self::frame::{Frame, NotSent};
-use crate::forward::encap::{self, Tunnel};
+use crate::forward::encap;
 use crate::global::global;
 use crate::maps;
 use crate::observe::{counters, trace};
@@ -30,7 +30,8 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
     let frame = Frame {
         context: context.ctx,
     };
-    let Some(cx) = maps::begin_packet() else {
+    // SAFETY: the only call of this packet program.
+    let Some(cx) = (unsafe { maps::begin_packet() }) else {
         return XDP_PASS;
     };
     let length = frame.len();
@@ -55,12 +56,12 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
 }
 
 #[global(xdp_save_tuple)]
-fn save_tuple(cx: Context, frame: Frame, when: u32) {
+fn save_tuple(cx: &mut Context, frame: Frame, when: u32) {
     trace::save_tuple(cx, when, |parsed| frame::parse(frame, false, parsed));
 }
 
 #[global(xdp_report)]
-fn report(cx: Context, frame: Frame, length: u32, verdict: Verdict) {
+fn report(cx: &mut Context, frame: Frame, length: u32, verdict: Verdict) {
     save_tuple(cx, frame, trace::AFTER);
     trace::report(
         cx,
@@ -72,10 +73,9 @@ fn report(cx: Context, frame: Frame, length: u32, verdict: Verdict) {
 }
 
 #[inline(always)]
-fn handle(cx: Context, frame: Frame) -> Result<Verdict, NotSent> {
-    let node = &mut Tunnel::current(cx).node;
-    if encap::is_for_this_node(frame, node) {
-        return returned::returned(cx, frame, node);
+fn handle(cx: &mut Context, frame: Frame) -> Result<Verdict, NotSent> {
+    if encap::is_for_this_node(frame, &mut cx.tunnel.node) {
+        return returned::returned(cx, frame);
     }
     forward::forward(cx, frame)
 }

@@ -8,6 +8,7 @@ use swarm_abi::verdict::Verdict;
 use super::frame::{self, Frame, NotSent, only_if};
 use crate::forward::encap;
 use crate::global::global;
+use crate::maps::Record;
 use crate::maps::Records;
 use crate::nat::mesh;
 use crate::packet::Bytes;
@@ -26,20 +27,25 @@ struct Client {
     ethernet: EthHdr,
 }
 
-/// `node` has sent the frame.
+// SAFETY: integers and booleans, and the only type of this range.
+unsafe impl Record for Client {
+    const RANGE: Records = Records::CLIENTS;
+}
+
+/// The node in [`Context::tunnel`] has sent the frame.
 #[inline(always)]
-pub(super) fn returned(cx: Context, frame: Frame, node: &Addr) -> Result<Verdict, NotSent> {
+pub(super) fn returned(cx: &mut Context, frame: Frame) -> Result<Verdict, NotSent> {
     only_if(encap::vni_of(frame)? == INGRESS_RETURN_VNI)?;
-    frame::parse(frame, true, cx.parsed())?;
+    frame::parse(frame, true, &mut cx.parsed)?;
     only_if(cx.is_whole_tcp_or_udp() && conntrack::locate_returned(cx))?;
-    let found = &conntrack::scratch(cx).found;
-    let client: &mut Client = Records::CLIENTS.at(found.slot).ok_or(NotSent::ToKernel)?;
+    let found = &cx.ct.found;
+    let client = &mut *Client::at(found.slot).ok_or(NotSent::ToKernel)?;
     let is_current = (client.stamp, client.flow) == (cx.stamp(), (found.slot, found.serial))
         && client.ifindex == frame.ifindex()
-        && ip::is_same_node(&client.node, node);
-    only_if(is_current || describe(cx, frame, node, client))?;
+        && ip::is_same_node(&client.node, &cx.tunnel.node);
+    only_if(is_current || describe(cx, frame, client))?;
     only_if(u32::from(cx.ip_len) <= client.mtu)?;
-    only_if(!(tcp::is_syn_or_rst(cx.tcp_flags) && mesh::is_from_former_backend(cx, node)))?;
+    only_if(!(tcp::is_syn_or_rst(cx.tcp_flags) && mesh::is_from_former_backend(cx)))?;
     only_if(conntrack::track::update(cx, true))?;
     frame.adjust_head(ip::encap_len() as i32)?;
     frame
@@ -50,24 +56,24 @@ pub(super) fn returned(cx: Context, frame: Frame, node: &Addr) -> Result<Verdict
 
 /// Checks the reply and fills its record. Returns `false` if the reply is left to the kernel.
 #[global(xdp_describe_client)]
-fn describe(cx: Context, frame: Frame, node: &Addr, client: &mut Client) -> bool {
-    let outer = cx.other();
-    let is_trusted = frame::parse(frame, false, outer).is_ok()
-        && outer.tuple.dst == config::node_addr()
-        && policy::check_peer(cx, node).is_ok()
+fn describe(cx: &mut Context, frame: Frame, client: &mut Client) -> bool {
+    let is_trusted = frame::parse(frame, false, &mut cx.other).is_ok()
+        && cx.other.tuple.dst == config::node_addr()
+        && policy::check_peer(cx, &cx.tunnel.node).is_ok()
         && policy::check_egress(cx).is_ok()
-        && !route::ipsec::selects_received(cx, &outer.tuple, IPSEC_IN)
-        && frame::route_to_node(cx, frame, node).is_ok_and(|it| it.ifindex == frame.ifindex());
+        && !route::ipsec::selects_received(cx, &cx.other.tuple, IPSEC_IN)
+        && frame::route_to_node(cx, frame, &cx.tunnel.node)
+            .is_ok_and(|it| it.route.ifindex == frame.ifindex());
     if !is_trusted {
         return false;
     }
-    let route = route::with_macs(cx, frame.context.cast(), &cx.tuple).ok();
-    let Some(route) = route.filter(|route| route.ifindex == frame.ifindex()) else {
+    if route::with_macs(cx, frame.context.cast()).is_err() || cx.egress.ifindex != frame.ifindex() {
         return false;
-    };
-    let found = &conntrack::scratch(cx).found;
+    }
+    let route = &cx.egress;
+    let found = &cx.ct.found;
     (client.stamp, client.flow) = (cx.stamp(), (found.slot, found.serial));
     (client.ifindex, client.mtu, client.ethernet) = (route.ifindex, route.mtu, route.ethernet);
-    scratch::copy(&mut client.node, node);
+    scratch::copy(&mut client.node, &cx.tunnel.node);
     true
 }
