@@ -26,15 +26,21 @@ pub trait Argument: Sized {
     fn into_raw(self) -> Self::Raw;
 
     /// `None` for a null pointer, which the verifier reckons with.
-    fn from_raw(raw: Self::Raw) -> Option<Self>;
+    ///
+    /// # Safety
+    ///
+    /// `raw` must come from [`Self::into_raw`], and be used only during that call.
+    unsafe fn from_raw(raw: Self::Raw) -> Option<Self>;
 }
 
 /// The result of a global function, which has 32 bits.
 pub trait Returned {
     fn encode(self) -> u32;
 
+    /// # Safety
+    ///
     /// `raw` must come from [`Self::encode`].
-    fn decode(raw: u32) -> Self;
+    unsafe fn decode(raw: u32) -> Self;
 }
 
 macro_rules! numbers {
@@ -47,7 +53,7 @@ macro_rules! numbers {
             }
 
             #[inline(always)]
-            fn decode($raw: u32) -> Self {
+            unsafe fn decode($raw: u32) -> Self {
                 $decoded
             }
         }
@@ -61,8 +67,9 @@ macro_rules! numbers {
             }
 
             #[inline(always)]
-            fn from_raw(raw: u32) -> Option<Self> {
-                Some(Self::decode(raw))
+            unsafe fn from_raw(raw: u32) -> Option<Self> {
+                // SAFETY: the caller's.
+                Some(unsafe { Self::decode(raw) })
             }
         }
     )*};
@@ -90,7 +97,7 @@ impl<T> Argument for &T {
     }
 
     #[inline(always)]
-    fn from_raw(raw: *const T) -> Option<Self> {
+    unsafe fn from_raw(raw: *const T) -> Option<Self> {
         // SAFETY: the caller's reference.
         unsafe { raw.as_ref() }
     }
@@ -105,7 +112,7 @@ impl<T> Argument for &mut T {
     }
 
     #[inline(always)]
-    fn from_raw(raw: *mut T) -> Option<Self> {
+    unsafe fn from_raw(raw: *mut T) -> Option<Self> {
         // SAFETY: the caller's reference.
         let place = unsafe { raw.as_mut() }?;
         // If a function only writes, LLVM removes the caller's initialisation of a value on the stack,
@@ -129,7 +136,7 @@ impl Returned for () {
     }
 
     #[inline(always)]
-    fn decode(_: u32) {}
+    unsafe fn decode(_: u32) {}
 }
 
 const ERROR: u32 = 1 << 30;
@@ -143,11 +150,13 @@ impl<T: Returned> Returned for Result<T, DropReason> {
     }
 
     #[inline(always)]
-    fn decode(raw: u32) -> Self {
+    unsafe fn decode(raw: u32) -> Self {
         if raw & ERROR == 0 {
-            Ok(T::decode(raw))
+            // SAFETY: the caller's.
+            Ok(unsafe { T::decode(raw) })
         } else {
-            Err(DropReason::decode(raw ^ ERROR))
+            // SAFETY: the caller's.
+            Err(unsafe { DropReason::decode(raw ^ ERROR) })
         }
     }
 }
@@ -159,7 +168,8 @@ impl<T: Returned> Returned for Option<T> {
     }
 
     #[inline(always)]
-    fn decode(raw: u32) -> Self {
-        (raw != NONE).then(|| T::decode(raw))
+    unsafe fn decode(raw: u32) -> Self {
+        // SAFETY: the caller's.
+        (raw != NONE).then(|| unsafe { T::decode(raw) })
     }
 }

@@ -41,11 +41,15 @@ pub fn global(symbol: TokenStream, item: TokenStream) -> TokenStream {
             #[cfg_attr(target_arch = "bpf", unsafe(no_mangle))]
             #[inline(never)]
             extern "C" fn #symbol(#(#names: <#types as Argument>::Raw),*) -> u32 {
-                #(let Some(#names) = <#types as Argument>::from_raw(#names) else { return 0 };)*
+                // SAFETY: the only call is below, with the results of `into_raw`.
+                #(let #names = unsafe { <#types as Argument>::from_raw(#names) };
+                let Some(#names) = #names else { return 0 };)*
                 Returned::encode(body(#(#names),*))
             }
 
-            Returned::decode(#symbol(#(Argument::into_raw(#names)),*))
+            let raw = #symbol(#(Argument::into_raw(#names)),*);
+            // SAFETY: the result of `encode`, because no reference is null.
+            unsafe { Returned::decode(raw) }
         }
     }
     .into()

@@ -60,7 +60,7 @@ impl Argument for Side {
     }
 
     #[inline(always)]
-    fn from_raw(raw: u32) -> Option<Self> {
+    unsafe fn from_raw(raw: u32) -> Option<Self> {
         Some(Self(raw))
     }
 }

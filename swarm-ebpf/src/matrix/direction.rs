@@ -48,7 +48,7 @@ impl Argument for Direction {
     }
 
     #[inline(always)]
-    fn from_raw(raw: u32) -> Option<Self> {
+    unsafe fn from_raw(raw: u32) -> Option<Self> {
         Some(match raw {
             0 => Self::Unknown,
             1 => Self::Request,

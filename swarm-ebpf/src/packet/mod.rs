@@ -65,7 +65,7 @@ impl Argument for Packet {
     }
 
     #[inline(always)]
-    fn from_raw(skb: Self::Raw) -> Option<Self> {
+    unsafe fn from_raw(skb: Self::Raw) -> Option<Self> {
         Some(Self { skb })
     }
 }

@@ -96,7 +96,7 @@ impl Argument for Frame {
     }
 
     #[inline(always)]
-    fn from_raw(context: Self::Raw) -> Option<Self> {
+    unsafe fn from_raw(context: Self::Raw) -> Option<Self> {
         Some(Self { context })
     }
 }
