@@ -1,13 +1,13 @@
 //! The marks of backends in the map `ejections`. `swarm_abi::ejection` has their rules.
 
-use swarm_abi::ejection::Rank;
+use swarm_abi::ejection::{Marks, Rank};
 use swarm_abi::maps::{EjectionKey, Ejections, MARKS, Mark};
 
 use super::search::Search;
 use crate::global::global;
 use crate::maps::{self, EJECTIONS};
 use crate::observe::service_stats;
-use crate::shared::store;
+use crate::shared::{Shared, SharedMap, field, load, store};
 
 /// A static, because no stack has room for it.
 // SAFETY: integers only.
@@ -15,8 +15,8 @@ static ZERO: Ejections = unsafe { core::mem::zeroed() };
 
 /// Notes that a mark was written.
 #[inline(always)]
-fn renew(all: &mut Ejections, now_ms: u32) {
-    all.marked_ms = now_ms;
+fn renew(all: &Shared<Ejections>, now_ms: u32) {
+    store!(all.marked_ms, now_ms);
     if let Some(hints) = maps::hints() {
         store!(hints.marked_ms, now_ms);
     }
@@ -29,32 +29,57 @@ pub fn may_have_marks(now_ns: u64) -> bool {
 }
 
 #[inline(always)]
-fn marks(key: &EjectionKey) -> Option<&'static mut Ejections> {
-    // SAFETY: plain data. Entries are never replaced or removed, and one that was just looked up is
-    // not the next to be evicted.
-    Some(unsafe { &mut *EJECTIONS.get_ptr_mut(&{ *key })? })
+fn marks(key: &EjectionKey) -> Option<&'static Shared<Ejections>> {
+    // Entries are never replaced or removed, and one that was just looked up is not the next to be
+    // evicted.
+    EJECTIONS.shared(&{ *key })
 }
 
+/// Applies a rule to a mark, and writes the fields that it has changed.
 #[inline(always)]
-fn mark_at(all: &mut Ejections, index: u32) -> &mut Mark {
-    &mut all.marks[index as usize % MARKS]
+fn change<R>(all: &Shared<Ejections>, index: u32, rule: impl FnOnce(&mut Mark) -> R) -> R {
+    let mark = field!(all.marks).at(index as usize);
+    let before = mark.snapshot();
+    let mut after = before;
+    let result = rule(&mut after);
+    macro_rules! write_changed {
+    ($($name:ident),*) => {$(
+        if after.$name != before.$name {
+            store!(mark.$name, after.$name);
+        }
+    )*};
+}
+    write_changed!(backend_be, tried_ms, checked_ms, state, unanswered);
+    result
+}
+
+impl Marks for Shared<Ejections> {
+    #[inline(always)]
+    fn mark(&self, index: usize) -> Mark {
+        field!(self.marks).at(index).snapshot()
+    }
+
+    #[inline(always)]
+    fn backend_count(&self) -> u32 {
+        load!(self.backend_count)
+    }
 }
 
 #[global(find_mark)]
-fn find(all: &Ejections, backend_be: u32, now_ms: u32) -> Option<u32> {
+fn find(all: &Shared<Ejections>, backend_be: u32, now_ms: u32) -> Option<u32> {
     Some(all.find(backend_be, now_ms)? as u32)
 }
 
 #[global(is_mark_ejected)]
-fn is_ejected_at(all: &Ejections, index: u32, now_ms: u32) -> bool {
+fn is_ejected_at(all: &Shared<Ejections>, index: u32, now_ms: u32) -> bool {
     all.is_ejected(index as usize % MARKS, now_ms)
 }
 
 /// Makes a mark for a backend. If all are in use, one is given up.
 #[global(add_mark)]
-fn add(all: &mut Ejections, backend_be: u32, now_ms: u32) -> u32 {
+fn add(all: &Shared<Ejections>, backend_be: u32, now_ms: u32) -> u32 {
     let index = (all.find_free(now_ms)).map_or_else(|| u32::from_be(backend_be), |it| it as u32);
-    mark_at(all, index).begin(backend_be);
+    change(all, index, |mark| mark.begin(backend_be));
     index % MARKS as u32
 }
 
@@ -66,8 +91,8 @@ pub fn begin(search: &mut Search) {
         && let Some(all) = marks(&search.key)
     {
         let now_ms = search.now_ms();
-        search.has_marks = all.has_marks(now_ms);
-        search.is_last = search.has_marks && all.is_closed(now_ms);
+        search.has_marks = all.snapshot().has_marks(now_ms);
+        search.is_last = search.has_marks && all.snapshot().is_closed(now_ms);
     }
 }
 
@@ -91,9 +116,9 @@ pub fn mark(search: &mut Search, has_refused: bool) {
     let backend_be = search.backend_be;
     let index = find(all, backend_be, now_ms).unwrap_or_else(|| add(all, backend_be, now_ms));
     if has_refused {
-        mark_at(all, index).refuse(now_ms);
+        change(all, index, |mark| mark.refuse(now_ms));
     } else {
-        mark_at(all, index).suspect(now_ms);
+        change(all, index, |mark| mark.suspect(now_ms));
     }
     renew(all, now_ms);
     search.has_marks = true;
@@ -106,7 +131,7 @@ pub(super) fn checked(search: &Search) {
     if let Some(all) = marks(&search.key)
         && let Some(index) = find(all, search.backend_be, now_ms)
     {
-        mark_at(all, index).check(now_ms);
+        change(all, index, |mark| mark.check(now_ms));
         renew(all, now_ms);
     }
 }
@@ -118,37 +143,41 @@ pub fn listens(search: &Search) {
         return;
     };
     if let Some(index) = find(all, search.backend_be, now_ms) {
-        mark_at(all, index).state = 0;
+        change(all, index, |mark| mark.state = 0);
     }
-    all.closed_ms = 0;
+    store!(all.closed_ms, 0);
     for index in 0..MARKS as u64 {
         eject_if_refused(all, search.key.service, index as u32, now_ms);
     }
 }
 
 #[global]
-fn eject_if_refused(all: &mut Ejections, service: u32, index: u32, now_ms: u32) {
-    if mark_at(all, index).eject_if_refused(now_ms) {
+fn eject_if_refused(all: &Shared<Ejections>, service: u32, index: u32, now_ms: u32) {
+    if change(all, index, |mark| mark.eject_if_refused(now_ms)) {
         count(all, service, index, now_ms);
     }
 }
 
 #[inline(always)]
-fn count(all: &mut Ejections, service: u32, index: u32, now_ms: u32) {
+fn count(all: &Shared<Ejections>, service: u32, index: u32, now_ms: u32) {
     if is_ejected_at(all, index, now_ms) {
-        service_stats::ejected(service, mark_at(all, index).backend_be);
+        service_stats::ejected(service, all.mark(index as usize).backend_be);
     }
 }
 
 /// The marks of a search and the index of a backend's, brought up to date.
 #[inline(always)]
-fn judge(search: &Search, backend_be: u32, now_ms: u32) -> Option<(&'static mut Ejections, u32)> {
+fn judge(
+    search: &Search,
+    backend_be: u32,
+    now_ms: u32,
+) -> Option<(&'static Shared<Ejections>, u32)> {
     let all = marks(&search.key)?;
     let index = find(all, backend_be, now_ms)?;
-    if all.backend_count != search.backend_count {
-        all.backend_count = search.backend_count;
+    if load!(all.backend_count) != search.backend_count {
+        store!(all.backend_count, search.backend_count);
     }
-    if mark_at(all, index).eject_if_silent(now_ms) {
+    if change(all, index, |mark| mark.eject_if_silent(now_ms)) {
         renew(all, now_ms);
         count(all, search.key.service, index, now_ms);
     }
@@ -160,7 +189,7 @@ fn judge(search: &Search, backend_be: u32, now_ms: u32) -> Option<(&'static mut 
 pub(super) fn has_failed(search: &Search) -> bool {
     let now_ms = search.now_ms();
     let found = judge(search, search.backend_be, now_ms);
-    found.is_some_and(|(all, index)| mark_at(all, index).is_proven(now_ms))
+    found.is_some_and(|(all, index)| all.mark(index as usize).is_proven(now_ms))
 }
 
 /// The [`Rank`] of a backend for a search.
@@ -168,9 +197,9 @@ pub(super) fn has_failed(search: &Search) -> bool {
 pub(super) fn rank(search: &Search, backend_be: u32) -> u32 {
     let now_ms = search.now_ms();
     let rank = match judge(search, backend_be, now_ms) {
-        Some((all, index)) if search.hops != 0 => mark_at(all, index).rank_for_retry(now_ms),
+        Some((all, index)) if search.hops != 0 => all.mark(index as usize).rank_for_retry(now_ms),
         Some((all, index)) if is_ejected_at(all, index, now_ms) => {
-            mark_at(all, index).try_ejected(now_ms)
+            change(all, index, |mark| mark.try_ejected(now_ms))
         }
         _ => Rank::Free,
     };
@@ -187,6 +216,6 @@ pub(super) fn close(search: &Search, is_certain: bool) {
     if let Some(all) = marks(&search.key)
         && (is_certain || all.have_all_refused(now_ms))
     {
-        all.closed_ms = now_ms;
+        store!(all.closed_ms, now_ms);
     }
 }

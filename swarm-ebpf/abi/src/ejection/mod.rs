@@ -175,36 +175,54 @@ impl Ejections {
         self.closed_ms != 0 && is_within(self.closed_ms, now_ms, REFUSAL_MS)
     }
 
+    /// The marks of the ejected backends.
+    pub fn ejected(&self, now_ms: u32) -> impl Iterator<Item = &Mark> {
+        let ejected = (0..MARKS).filter(move |index| self.is_ejected(*index, now_ms));
+        ejected.map(|index| &self.marks[index])
+    }
+}
+
+/// The rules about all marks of a value. The programs read those one by one, because other CPUs write
+/// them meanwhile and the stack has no room for a copy.
+pub trait Marks {
+    /// The mark at an index modulo [`MARKS`].
+    fn mark(&self, index: usize) -> Mark;
+
+    /// [`Ejections::backend_count`].
+    fn backend_count(&self) -> u32;
+
     /// Whether every backend has just refused.
     #[inline(always)]
-    pub fn have_all_refused(&self, now_ms: u32) -> bool {
-        let count = |sum, mark: &Mark| sum + u32::from(mark.has_refused(now_ms));
-        self.marks.iter().fold(0, count) >= self.backend_count
+    fn have_all_refused(&self, now_ms: u32) -> bool {
+        let count = |sum, mark: Mark| sum + u32::from(mark.has_refused(now_ms));
+        (0..MARKS).map(|index| self.mark(index)).fold(0, count) >= self.backend_count()
     }
 
     /// The index of a backend's mark.
     #[inline(always)]
-    pub fn find(&self, backend_be: u32, now_ms: u32) -> Option<usize> {
-        let is_its = |mark: &Mark| mark.backend_be == backend_be && mark.is_live(now_ms);
-        self.marks.iter().position(is_its)
+    fn find(&self, backend_be: u32, now_ms: u32) -> Option<usize> {
+        let is_its = |mark: Mark| mark.backend_be == backend_be && mark.is_live(now_ms);
+        (0..MARKS).map(|index| self.mark(index)).position(is_its)
     }
 
     /// The index of a mark that stands for no backend.
     #[inline(always)]
-    pub fn find_free(&self, now_ms: u32) -> Option<usize> {
-        self.marks.iter().position(|mark| !mark.is_live(now_ms))
+    fn find_free(&self, now_ms: u32) -> Option<usize> {
+        (0..MARKS)
+            .map(|index| self.mark(index))
+            .position(|mark| !mark.is_live(now_ms))
     }
 
     /// Whether the backend of a mark is ejected. Silent backends come first, and are ejected while
     /// any other is left: each SYN to one costs its client a second. Those that refuse only cost a
     /// hop, and are ejected up to half of all backends. Among each, those tried lately come first.
     #[inline(always)]
-    pub fn is_ejected(&self, index: usize, now_ms: u32) -> bool {
+    fn is_ejected(&self, index: usize, now_ms: u32) -> bool {
         // No `Option`: the compiler compares its undefined content, which the verifier refuses.
         const REFUSING: usize = 2 * MARKS;
         const UNPROVEN: usize = 4 * MARKS;
         let order = |index: usize| {
-            let mark = &self.marks[index % MARKS];
+            let mark = self.mark(index);
             if !mark.is_proven(now_ms) {
                 return UNPROVEN;
             }
@@ -214,17 +232,21 @@ impl Ejections {
         let own = order(index);
         let before = (0..MARKS).fold(0, |sum, other| sum + u32::from(order(other) < own));
         let limit = if own < REFUSING {
-            self.backend_count.saturating_sub(1)
+            self.backend_count().saturating_sub(1)
         } else {
-            self.backend_count / 2
+            self.backend_count() / 2
         };
         own < UNPROVEN && before < limit
     }
+}
 
-    /// The marks of the ejected backends.
-    pub fn ejected(&self, now_ms: u32) -> impl Iterator<Item = &Mark> {
-        let ejected = (0..MARKS).filter(move |index| self.is_ejected(*index, now_ms));
-        ejected.map(|index| &self.marks[index])
+impl Marks for Ejections {
+    fn mark(&self, index: usize) -> Mark {
+        self.marks[index % MARKS]
+    }
+
+    fn backend_count(&self) -> u32 {
+        self.backend_count
     }
 }
 
