@@ -31,7 +31,7 @@ const ELSEWHERE: [(&str, &str); 14] = [
     ("swarm_model::import", "CopyVerdict=Verdict"),
     (
         "swarm_model::agent_call",
-        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault HostUsage TaskUsage StandaloneContainer DiagnosticFile",
+        "AgentRequest VolumePass VolumeCopy ExecRequest CallInput ReplyItem ImageInfo CallFailure Connection ConnectionState ServiceTraffic DropReport PolicyTraffic Verification MapDifference ImportRequest ImportReply Survey SurveyedContainer SurveyedVolume SurveyedImage PluginCall PluginMethod PluginFailure PluginFault HostUsage TaskUsage StandaloneContainer DiagnosticFile CaptureRequest CaptureBatch CapturedFrame",
     ),
     (
         "swarm_model::assignments",

@@ -160,6 +160,21 @@ impl<T: Word> Shared<T> {
     }
 }
 
+impl Shared<u64> {
+    /// Adds to the word so that every CPU counts.
+    #[inline(always)]
+    pub fn add_atomically(&self, more: u64) {
+        #[cfg(target_arch = "bpf")]
+        {
+            use core::intrinsics::{AtomicOrdering::Relaxed, atomic_xadd};
+            // SAFETY: a valid and aligned word.
+            unsafe { atomic_xadd::<u64, u64, { Relaxed }>(self.as_ptr(), more) };
+        }
+        #[cfg(not(target_arch = "bpf"))]
+        self.add(more); // each thread has its own fake maps
+    }
+}
+
 impl Shared<Addr> {
     #[inline(always)]
     pub fn get(&self) -> Addr {

@@ -87,7 +87,7 @@ pub enum DataPathError {
     #[error("open the cgroup {}: {source}", path.display())]
     Cgroup { path: PathBuf, source: io::Error },
     /// The programs serve one trace or capture at a time.
-    #[error("another `datapath trace` or `datapath capture` runs on this node; end it first")]
+    #[error("another trace or capture runs on this node; end it first")]
     Watched,
     /// The messages of the programs cannot be read.
     #[error("read the log of the programs: {0}")]

@@ -110,13 +110,7 @@ pub(crate) enum DatapathCommand {
         explain: bool,
     },
     /// Write the packets before and after each program as pcapng, until interrupted
-    Capture {
-        #[command(flatten)]
-        filter: PacketFilter,
-        /// To this file, and not to standard output
-        #[arg(long, value_name = "FILE")]
-        write: Option<PathBuf>,
-    },
+    Capture(CaptureFlags),
     /// Print this kernel's features, and the fallback for each missing one
     Probe,
 }
@@ -138,7 +132,7 @@ pub(crate) enum Format {
 /// Selects the packets of a trace or capture.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PacketFilter {
-    /// Only packets of this service, task or address, and their replies
+    /// Only packets of this service, task, container or address, and their replies
     #[arg(long, value_name = "NAME|IP")]
     pub(crate) from: Option<String>,
     /// Only packets to this one, and their replies
@@ -150,6 +144,22 @@ pub(crate) struct PacketFilter {
     /// Only in this program; may be repeated
     #[arg(long = "program", value_name = "NAME", value_parser = program)]
     pub(crate) programs: Vec<Program>,
+}
+
+/// The flags of a capture.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct CaptureFlags {
+    #[command(flatten)]
+    pub(crate) filter: PacketFilter,
+    /// Only packets from or to this port
+    #[arg(long, value_name = "PORT")]
+    pub(crate) port: Option<u16>,
+    /// Bytes to keep of each packet; 0 for all
+    #[arg(long, value_name = "BYTES", default_value_t = swarm_api::traffic::capture::DEFAULT_LENGTH)]
+    pub(crate) length: u32,
+    /// To this file, and not to standard output
+    #[arg(long, value_name = "FILE")]
+    pub(crate) write: Option<PathBuf>,
 }
 
 fn program(name: &str) -> Result<Program, String> {

@@ -29,6 +29,7 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
         | AgentRequest::Probe(_)
         | AgentRequest::Plugin(_)
         | AgentRequest::Usage
+        | AgentRequest::Capture(_)
         | AgentRequest::Containers
         | AgentRequest::Diagnostics { .. }
         | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),

@@ -16,7 +16,7 @@ pub(crate) struct ContainerName {
     pub(crate) name: String,
 }
 
-fn file(options: &Options) -> PathBuf {
+pub(super) fn file(options: &Options) -> PathBuf {
     options.run_dir.join("container-names.json")
 }
 

@@ -1,13 +1,15 @@
 //! Collects the typed reports of this node's data path, for `swarm-agent datapath` and for calls
 //! of managers. `flows`, `traffic` and `drops` read the pinned maps, and need no running agent.
 //! `names` has the services and tasks behind the maps' numbers and addresses, and `containers`
-//! the standalone containers.
+//! the standalone containers. `sides` finds the addresses of a name, and `capture` their packets.
 
+pub(crate) mod capture;
 pub(crate) mod containers;
 mod drops;
 mod flows;
 pub(crate) mod names;
 mod policy;
+pub(crate) mod sides;
 mod traffic;
 mod verify;
 
@@ -32,8 +34,10 @@ impl Inspector {
     pub(crate) fn open(options: &Options) -> anyhow::Result<Self> {
         let observer = DataPath::attach_existing(&options.bpffs).context(NO_MAPS)?;
         // Without names, the reports still have addresses.
-        let assigned = StateDir::at(&options.state_dir).assignments();
+        let state = StateDir::at(&options.state_dir);
+        let assigned = state.assignments();
         let mut names = Names::of(&assigned.ok().flatten().unwrap_or_default());
+        names.local_tasks = state.local_tasks().unwrap_or_default();
         for container in containers::read(options) {
             names.add_container(container);
         }

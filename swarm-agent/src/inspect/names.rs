@@ -22,6 +22,7 @@ use swarm_model::{
 };
 
 use super::containers::ContainerName;
+use crate::state::LocalTasks;
 
 /// A service on one of its networks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,8 +41,8 @@ pub(crate) type PortSet = BTreeSet<(u8, u16)>;
 /// Names by VNI and address.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    services: BTreeMap<(u32, Addr), ServiceOn>,
-    tasks: BTreeMap<(u32, Addr), String>,
+    pub(super) services: BTreeMap<(u32, Addr), ServiceOn>,
+    pub(super) tasks: BTreeMap<(u32, Addr), String>,
     subnets: BTreeMap<String, NetworkAllocation>,
     /// By the name of each service that this node knows.
     published: BTreeMap<String, PortSet>,
@@ -49,6 +50,7 @@ pub(crate) struct Names {
     pub(super) peers: BTreeSet<Addr>,
     pub(super) endpoints: BTreeMap<(u32, Addr), EndpointInfo>,
     pub(super) assigned: Assignments,
+    pub(super) local_tasks: LocalTasks,
 }
 
 impl Names {
@@ -118,15 +120,14 @@ impl Names {
     }
 
     fn add_task(&mut self, endpoint: &EndpointInfo, networks: &Networks<'_>) {
-        // The name of its container is the first one: `service.slot.id`.
-        let name = endpoint
-            .names
-            .first()
-            .and_then(|name| name.rsplit_once('.'));
+        // The name of its container is the first one. That of a task is `service.slot.id`.
+        let mut name = endpoint.names.first().map(String::as_str);
+        if endpoint.service.is_some() {
+            name = name.and_then(|name| Some(name.rsplit_once('.')?.0));
+        }
         let network = networks.get(&endpoint.network).into_iter();
         for key in network.flat_map(|(it, _)| keys(*it, endpoint.address, endpoint.ipv6)) {
-            self.tasks
-                .extend(name.map(|(name, _id)| (key, name.to_owned())));
+            self.tasks.extend(name.map(|name| (key, name.to_owned())));
             self.endpoints.insert(key, endpoint.clone());
         }
     }
@@ -177,18 +178,6 @@ impl Names {
     pub(crate) fn labels(&self, packet: &FlowKey) -> [String; 2] {
         [(packet.src, packet.sport_be), (packet.dst, packet.dport_be)]
             .map(|(addr, port_be)| label(addr, u16::from_be(port_be), self.any_name(addr)))
-    }
-
-    /// The addresses of a service, those of its tasks included, or of a task.
-    pub(crate) fn addresses(&self, name: &str) -> BTreeSet<Addr> {
-        let of_service = |task: &str| task.rsplit_once('.').is_some_and(|(of, _slot)| of == name);
-        let services = self.services.iter();
-        let services = services
-            .filter(|(_, on)| on.service == name)
-            .map(|(key, _)| key.1);
-        let tasks = self.tasks.iter();
-        let tasks = tasks.filter(|(_, task)| *task == name || of_service(task));
-        services.chain(tasks.map(|(key, _)| key.1)).collect()
     }
 
     /// The service with this VIP.
@@ -331,6 +320,7 @@ mod tests {
         let endpoint = EndpointInfo {
             network: network.id.clone(),
             address: [10, 0, 0, 3].into(),
+            service: Some(service.id.clone()),
             names: vec!["web.1.bqqj5lk3tbps4j0y9m79vtsjg".to_owned()],
             ..EndpointInfo::default()
         };
@@ -353,12 +343,6 @@ mod tests {
         assert_eq!(name(3), Some("web.1"));
         assert_eq!(name(4), None);
         assert_eq!(names.name(4098, Addr::v4([10, 0, 0, 2])), None);
-        let service = names.addresses("web");
-        assert_eq!(
-            service,
-            [2, 3].map(|last| Addr::v4([10, 0, 0, last])).into()
-        );
-        assert_eq!(names.addresses("web.1").len(), 1);
         assert_eq!(names.published("web"), Some(&[(6, 8080)].into()));
         assert_eq!(names.published("wep"), None);
         assert_eq!(names.any_name(Addr::v4([10, 0, 0, 3])), Some("web.1"));

@@ -272,6 +272,11 @@ impl StateDir {
         remove(&self.root.join("manager"), |path| fs::remove_dir_all(path))
     }
 
+    /// The files of [`Self::assignments`] and [`Self::local_tasks`].
+    pub(crate) fn task_files(&self) -> [PathBuf; 2] {
+        ["assignments.json", "tasks.json"].map(|name| self.root.join(name))
+    }
+
     /// The assignments of the last session; `None` if there was none, or if they cannot be read.
     /// The managers send them again, so an unreadable file is only put aside.
     pub(crate) fn assignments(&self) -> Result<Option<Assignments>, StateError> {

@@ -13,21 +13,21 @@ use crate::conntrack::table::{FlowLayout, FlowSet, WAYS};
 use crate::flow::FlowEntry;
 use crate::maps::{
     Announcement, BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount,
-    EndpointKey, EndpointValue, Event, Evictions, FRAME_BYTES, Flow, FlowKey, FlowValue, Frame,
-    Hints, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
-    LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable, MemberKey, MemberValue, Meta, NicKey,
-    NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
-    RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue,
-    SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step,
-    Traced, Traffic, Translation, VerdictCount, VerdictKey, VipClient,
+    EndpointKey, EndpointValue, Event, Evictions, Flow, FlowKey, FlowValue, Frame, Hints,
+    HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue,
+    MAGLEV_SIZE, MaglevKey, MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey,
+    PeerValue, PolicyFlow, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey,
+    RuleValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey,
+    SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, Traffic,
+    Translation, VerdictCount, VerdictKey, VipClient,
+};
+use crate::maps::{
+    CaptureKey, CaptureValue, EjectionKey, Ejections, IPSEC_SELECTORS, IpsecEnds, IpsecKey,
+    IpsecSelector, IpsecValue, MARKS, Mark, NodeKey, NodePort, NodeValue, Watched,
 };
 use crate::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey, RTT_BUCKETS,
     Retransmits,
-};
-use crate::maps::{
-    EjectionKey, Ejections, IPSEC_SELECTORS, IpsecEnds, IpsecKey, IpsecSelector, IpsecValue, MARKS,
-    Mark, NodeKey, NodePort, NodeValue, Watched,
 };
 use crate::verdict;
 
@@ -177,14 +177,19 @@ layout! { LAYOUT:
         time_ns: u64 = 0, program: u32 = 8, reason: u32 = 12, ifindex: u32 = 16, length: u32 = 20,
         flow: FlowKey = 24, pad: u32 = 68,
     } = 72;
-    Traced { wanted: u32 = 0, one: Addr = 4, other: Addr = 20, programs: u32 = 36, subnet: Addr = 40, netmask: Addr = 56 } = 72;
+    Traced {
+        wanted: u32 = 0, one: Addr = 4, other: Addr = 20, programs: u32 = 36, subnet: Addr = 40, netmask: Addr = 56,
+        lost: u64 = 72, snap_len: u32 = 80, port_be: u16 = 84, sides: u8 = 86, is_distinct: u8 = 87,
+    } = 88;
+    CaptureKey { addr: Addr = 0, port_be: u16 = 16, proto: u8 = 18, pad: u8 = 19 } = 20;
+    CaptureValue { flags: u8 = 0 } = 1;
     Step {
         time_ns: u64 = 0, program: u32 = 8, verdict: u32 = 12, reason: u32 = 16, ifindex: u32 = 20, length: u32 = 24,
         before: FlowKey = 28, after: FlowKey = 72, pad: u32 = 116,
     } = 120;
     Frame {
-        time_ns: u64 = 0, program: u32 = 8, is_after: u32 = 12, length: u32 = 16, copied: u32 = 20, bytes: [u8; FRAME_BYTES] = 24,
-    } = 280;
+        time_ns: u64 = 0, program: u32 = 8, is_after: u32 = 12, length: u32 = 16, copied: u32 = 20,
+    } = 24;
     SkbLayout { head: u16 = 0, data: u16 = 2, csum_start: u16 = 4, ip_summed: u16 = 6 } = 8;
     Config {
         host_netns_cookie: u64 = 0, node_addr: Addr = 8, route_flags: u32 = 24, data_path_port: u16 = 28,

@@ -43,12 +43,13 @@ use aya_ebpf::macros::btf_map;
 use swarm_abi::conntrack::table::{FlowLayout, FlowSet};
 use swarm_abi::maps::{
     Announcement, Counter, DropCount, EjectionKey, Ejections, Event, Evictions, Flow, FlowKey,
-    Frame, Hints, HostFlowKey, HostFlowValue, PolicyFlow, QuotaKey, QuotaUsage, ServiceStats,
+    Hints, HostFlowKey, HostFlowValue, PolicyFlow, QuotaKey, QuotaUsage, ServiceStats,
     ServiceStatsKey, SocketLbRecord, Step, Traced, VerdictCount, VerdictKey, VipClient, Watched,
     capacity,
 };
 use swarm_abi::maps::{
-    EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey,
+    CaptureKey, CaptureValue, EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota,
+    EdgeQuotaKey,
 };
 use swarm_abi::verdict;
 
@@ -167,5 +168,6 @@ pub static TRACED: Array<Traced, 1> = Array::new();
 #[btf_map(name = "steps")]
 pub static STEPS: RingBuf<Step, { capacity::STEPS_BYTES }> = RingBuf::new();
 
-#[btf_map(name = "frames")]
-pub static FRAMES: RingBuf<Frame, { capacity::FRAMES_BYTES }> = RingBuf::new();
+#[btf_map(name = "captured")]
+pub static CAPTURED: HashMap<CaptureKey, CaptureValue, { capacity::CAPTURED }, SPARSE> =
+    HashMap::new();

@@ -1,6 +1,7 @@
-//! What the programs report: counters, statistics for each service, the ends of a packet, and traces
-//! with explanations.
+//! What the programs report: counters, statistics for each service, the ends of a packet, traces
+//! with explanations, and captures.
 
+mod capture;
 pub mod counters;
 pub mod edge_flows;
 pub mod ends;

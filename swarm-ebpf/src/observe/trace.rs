@@ -1,16 +1,15 @@
 //! Reports what the programs do with chosen packets, and copies them, while tracing is on
 //! (`swarm-agent datapath trace` and `capture`). Otherwise this costs one lookup in an array.
 
-use aya_ebpf::helpers::{bpf_ktime_get_ns, bpf_skb_load_bytes};
-use core::hint::black_box;
+use aya_ebpf::helpers::bpf_ktime_get_ns;
 use swarm_abi::Addr;
-use swarm_abi::maps::{FRAME_BYTES, FlowKey, Step, Traced};
+use swarm_abi::maps::{FlowKey, Step, Traced};
 use swarm_abi::verdict::{DropReason, Program, Verdict};
 
-use super::explain;
+use super::{capture, explain};
 use crate::global::{Outcome, global};
 use crate::ip;
-use crate::maps::{FRAMES, STEPS, TRACED};
+use crate::maps::{STEPS, TRACED};
 use crate::packet::{Packet, Parsed};
 use crate::scratch::Context;
 use crate::shared::{Shared, SharedMap, load};
@@ -113,44 +112,8 @@ pub fn save_tuple(
 
 #[global(record_packet)]
 fn record(cx: &mut Context, packet: Packet, program: u32, when: u32) {
-    if save(cx, packet, program, when) {
-        copy(packet, program, when);
-    }
-}
-
-/// Saves the 5-tuple of a packet, and returns whether it is to be copied.
-#[inline(always)]
-fn save(cx: &mut Context, packet: Packet, program: u32, when: u32) -> bool {
     save_tuple(cx, when, |parsed| ip::parse(packet, parsed));
-    let (before, now) = (&cx.traced[0], &cx.traced[when as usize % 2]);
-    wanted().is_some_and(|it| {
-        load!(it.wanted) == Traced::COPIED && it.snapshot().selects(program, before, now)
-    })
-}
-
-#[inline(never)]
-fn copy(packet: Packet, program: u32, when: u32) {
-    let Some(mut slot) = FRAMES.reserve(0) else {
-        return;
-    };
-    // SAFETY: memory of the kernel's, in which any content is a valid frame. All of it is written
-    // below: what the packet does not fill is cleared.
-    let frame = unsafe { slot.assume_init_mut() };
-    frame.length = packet.len();
-    frame.program = program;
-    frame.is_after = when;
-    frame.bytes = [0; FRAME_BYTES];
-    // SAFETY: no arguments.
-    frame.time_ns = unsafe { bpf_ktime_get_ns() };
-    // No packet is empty. Linux 6.1 believes that only of a number that cannot be 0 or too large
-    // whatever the length is.
-    let copied = packet.len().min(FRAME_BYTES as u32);
-    let copied = (black_box(copied).wrapping_sub(1) & (FRAME_BYTES as u32 - 1)) + 1;
-    let bytes = frame.bytes.as_mut_ptr().cast();
-    // SAFETY: a valid context; there is room for so many bytes.
-    let missed = unsafe { bpf_skb_load_bytes(packet.context(), 0, bytes, copied) } != 0;
-    frame.copied = if missed { 0 } else { copied };
-    slot.submit(0);
+    capture::offer(cx, packet, program, when);
 }
 
 /// Reports the packet whose 5-tuples were saved. `outcome`: the numbers of its verdict and of the

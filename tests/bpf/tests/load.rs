@@ -11,13 +11,13 @@ use swarm_abi::bans::{BanFilterPage, BanValue};
 use swarm_abi::config::Config;
 use swarm_abi::conntrack::table::{FlowLayout, FlowSet};
 use swarm_abi::maps::{
-    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
-    EndpointValue, Evictions, Flow, FlowKey, Hints, HostFlowKey, HostFlowValue, InterfaceKey,
-    InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable, MemberKey,
-    MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow, PublishedKey,
-    PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey, ServiceStats,
-    ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
-    SourceKey, SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CaptureKey, CaptureValue, Counter,
+    DropCount, EndpointKey, EndpointValue, Evictions, Flow, FlowKey, Hints, HostFlowKey,
+    HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey,
+    MaglevTable, MemberKey, MemberValue, Meta, NicKey, NicValue, PeerKey, PeerValue, PolicyFlow,
+    PublishedKey, PublishedValue, QuotaKey, QuotaUsage, RangeValue, RuleKey, RuleValue, ServiceKey,
+    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState,
+    SocketLbValue, SourceKey, SourceValue, Traced, VerdictCount, VerdictKey, VipClient, names,
 };
 use swarm_abi::maps::{
     EdgeCounts, EdgeDropKey, EdgeDrops, EdgeFlow, EdgeKey, EdgeQuota, EdgeQuotaKey, Retransmits,
@@ -96,7 +96,7 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::WATCHED, sizes::<u32, Watched>()),
         (names::TRACED, sizes::<u32, Traced>()),
         (names::STEPS, (0, 0)),
-        (names::FRAMES, (0, 0)),
+        (names::CAPTURED, sizes::<CaptureKey, CaptureValue>()),
         (names::LOGS, (0, 0)),
     ];
     assert_eq!(rows.map(|(name, _)| name), names::ALL);

@@ -1,6 +1,8 @@
 //! The `/traffic` routes: what the nodes' data paths report. Docker's API has no such routes.
 
+pub mod capture;
 pub mod matrix;
+pub mod pcapng;
 
 use std::collections::BTreeSet;
 

@@ -4,6 +4,7 @@
 //! A new kind of call is a variant of [`AgentRequest`], and of [`ReplyItem`] if it needs one. An
 //! agent that does not know a request replies [`CallFailure::Unsupported`].
 
+mod capture;
 mod containers;
 mod diagnostics;
 mod exec;
@@ -17,6 +18,7 @@ mod volumes;
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 
+pub use capture::{CaptureBatch, CaptureRequest, CapturedFrame};
 pub use containers::StandaloneContainer;
 pub use diagnostics::DiagnosticFile;
 pub use exec::{CallInput, ExecRequest, STDIN_CHUNK_BYTES, STDIN_WINDOW, exec_container};
@@ -103,6 +105,8 @@ pub enum AgentRequest {
         /// Maximal size of each log.
         max_log_bytes: u64,
     },
+    /// A service's packets, until the call is cancelled: [`ReplyItem::Captured`].
+    Capture(CaptureRequest),
 }
 
 impl AgentRequest {
@@ -111,7 +115,7 @@ impl AgentRequest {
     pub fn is_stream(&self) -> bool {
         matches!(
             self,
-            Self::Exec(_) | Self::ReadBlob { .. } | Self::ReadVolume(_)
+            Self::Exec(_) | Self::ReadBlob { .. } | Self::ReadVolume(_) | Self::Capture(_)
         )
     }
 }
@@ -158,6 +162,7 @@ pub enum ReplyItem {
     TaskUsage(TaskUsage),
     Container(StandaloneContainer),
     Diagnostic(DiagnosticFile),
+    Captured(CaptureBatch),
 }
 
 /// An image that a node has.

@@ -1,5 +1,6 @@
 //! What the `swarm-agent datapath` commands and the metrics read from a running data path.
 
+pub mod capture;
 pub mod connections;
 pub(crate) mod drops;
 pub(crate) mod dump;

@@ -1,60 +1,42 @@
-//! Streams what the programs do with selected packets, or copies of these, for `datapath trace` and
-//! `datapath capture`.
+//! Streams what the programs do with selected packets, for `datapath trace`.
 
 use std::fmt;
 use std::fs::File;
-use std::marker::PhantomData;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
+use aya::Pod;
 use aya::maps::{Array, Map, MapData, RingBuf};
-use swarm_abi::maps::{Frame, Step, Traced, names};
+use swarm_abi::maps::{Step, Traced, names};
 
 use crate::bpf::bpffs;
 use crate::error::{DataPathError, StoreError, failed};
 use crate::maps::kernel::KernelMaps;
 
-/// A record in a ring buffer: a step of a trace, or a captured frame.
-pub trait Record: Copy {
-    /// The ring buffer that the programs write it to.
-    const MAP: &'static str;
-}
-
-impl Record for Step {
-    const MAP: &'static str = names::STEPS;
-}
-
-impl Record for Frame {
-    const MAP: &'static str = names::FRAMES;
-}
-
-/// What the programs of this host do with packets, or the packets, while this exists. Its file
-/// descriptor is readable when there is something new.
-pub struct Watch<R> {
-    traced: Map,
-    records: RingBuf<MapData>,
-    kind: PhantomData<R>,
+/// What the programs of this host do with packets, while this exists. Its file descriptor is
+/// readable when there is something new.
+pub struct Watch {
+    pub(super) traced: Map,
+    pub(super) records: RingBuf<MapData>,
     /// Two readers would take each other's records.
     _lock: File,
 }
 
-impl<R: Record> Watch<R> {
+impl Watch {
     /// Makes the programs report the selected packets.
     pub fn open(bpffs: &Path, wanted: Traced) -> Result<Self, DataPathError> {
         let lock = lock(bpffs)?.ok_or(DataPathError::Watched)?;
-        let records = KernelMaps::open_one(bpffs, R::MAP)?;
-        let records = RingBuf::try_from(records).map_err(failed(R::MAP, "open"))?;
+        let records = KernelMaps::open_one(bpffs, names::STEPS)?;
+        let records = RingBuf::try_from(records).map_err(failed(names::STEPS, "open"))?;
         let traced = KernelMaps::open_one(bpffs, names::TRACED)?;
-        let kind = PhantomData;
         let mut watch = Self {
             traced,
             records,
-            kind,
             _lock: lock,
         };
         // An earlier reader may have been killed.
         report(&mut watch.traced, Traced::default())?;
-        watch.by_ref().for_each(drop);
+        while watch.records.next().is_some() {}
         report(&mut watch.traced, wanted)?;
         Ok(watch)
     }
@@ -70,10 +52,8 @@ fn lock(bpffs: &Path) -> Result<Option<File>, DataPathError> {
 /// program from forwarding.
 pub(crate) fn end_abandoned(bpffs: &Path) -> Result<(), DataPathError> {
     let mut traced = KernelMaps::open_one(bpffs, names::TRACED)?;
-    let map: Result<Array<_, Traced>, _> = (&traced).try_into();
-    let now = map.and_then(|map| map.get(&0, 0));
     // The lock is taken only then, or a reader that begins at this moment would be refused.
-    if now.map_err(failed(names::TRACED, "read"))?.wanted != 0
+    if current(&traced)?.wanted != 0
         && let Some(_lock) = lock(bpffs)?
     {
         report(&mut traced, Traced::default())?;
@@ -81,43 +61,52 @@ pub(crate) fn end_abandoned(bpffs: &Path) -> Result<(), DataPathError> {
     Ok(())
 }
 
-fn report(traced: &mut Map, wanted: Traced) -> Result<(), StoreError> {
+pub(super) fn current(traced: &Map) -> Result<Traced, StoreError> {
+    let map: Result<Array<_, Traced>, _> = traced.try_into();
+    let now = map.and_then(|map| map.get(&0, 0));
+    now.map_err(failed(names::TRACED, "read"))
+}
+
+pub(super) fn report(traced: &mut Map, wanted: Traced) -> Result<(), StoreError> {
     let map: Result<Array<_, Traced>, _> = traced.try_into();
     let mut map = map.map_err(failed(names::TRACED, "open"))?;
     map.set(0, wanted, 0)
         .map_err(failed(names::TRACED, "write"))
 }
 
-impl<R> fmt::Debug for Watch<R> {
+impl fmt::Debug for Watch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Watch").finish_non_exhaustive()
     }
 }
 
-impl<R: Record> Iterator for Watch<R> {
-    type Item = R;
+impl Iterator for Watch {
+    type Item = Step;
 
-    /// The next record, if there is one already.
-    #[expect(
-        unsafe_code,
-        reason = "aya gives the records of a ring buffer as bytes"
-    )]
-    fn next(&mut self) -> Option<R> {
-        let record = self.records.next()?;
-        // SAFETY: the record is as long as said, and a record is plain data, which may be read from
-        // any address.
-        (record.len() >= size_of::<R>())
-            .then(|| unsafe { record.as_ptr().cast::<R>().read_unaligned() })
+    /// The next step, if there is one already.
+    fn next(&mut self) -> Option<Step> {
+        split(&self.records.next()?).map(|(step, _)| step)
     }
 }
 
-impl<R> AsFd for Watch<R> {
+/// The struct with which a record begins, and the bytes after it.
+#[expect(
+    unsafe_code,
+    reason = "aya gives the records of a ring buffer as bytes"
+)]
+pub(super) fn split<T: Pod>(record: &[u8]) -> Option<(T, &[u8])> {
+    let (head, rest) = record.split_at_checked(size_of::<T>())?;
+    // SAFETY: `head` is as long as a `T`, which is plain data and may be read from any address.
+    Some((unsafe { head.as_ptr().cast::<T>().read_unaligned() }, rest))
+}
+
+impl AsFd for Watch {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.records.as_fd()
     }
 }
 
-impl<R> Drop for Watch<R> {
+impl Drop for Watch {
     fn drop(&mut self) {
         if let Err(error) = report(&mut self.traced, Traced::default()) {
             tracing::warn!(%error, "cannot switch off tracing; the programs keep reporting packets");

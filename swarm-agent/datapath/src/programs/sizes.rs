@@ -9,12 +9,11 @@ use swarm_abi::maps::{capacity, names};
 
 /// The maps that are smaller on a small host, with their full capacities. None of them limits the
 /// size of the swarm.
-const SCALED: [(&str, usize); 5] = [
+const SCALED: [(&str, usize); 4] = [
     (names::ADDRESS_PORTS, capacity::ADDRESS_PORTS),
     (names::SERVICE_STATS, capacity::SERVICE_STATS),
     (names::EVENTS, capacity::EVENTS_BYTES),
     (names::STEPS, capacity::STEPS_BYTES),
-    (names::FRAMES, capacity::FRAMES_BYTES),
 ];
 
 /// The same for LRU maps.

@@ -1,139 +1,144 @@
 //! `swarm-agent datapath capture`: the packets that the programs see, for Wireshark and tcpdump.
 //!
-//! The format is pcapng (draft-ietf-opsawg-pcapng). Each program is two interfaces in it:
-//! `tc_task_ingress in` has the packets before the program, and `tc_task_ingress out` after it.
+//! Each program is two interfaces of the pcapng stream: `tc_task_ingress in` has the packets before
+//! the program, and `tc_task_ingress out` after it. The first interface counts all lost frames.
 
 use std::{
     fs::File,
-    io::{self, IsTerminal as _, Write},
+    io::{self, IsTerminal as _, Write as _},
+    os::fd::AsFd as _,
     path::Path,
-    time::{Duration, SystemTime},
+    sync::Arc,
+    time::Duration,
 };
 
 use anyhow::{Context as _, bail};
-use nix::time::{ClockId, clock_gettime};
-use swarm_abi::{
-    maps::{FRAME_BYTES, Frame, Traced},
-    verdict::Program,
+use swarm_abi::{maps::Traced, verdict::Program};
+use swarm_api::traffic::{
+    capture::{Losses, NOT_TO_TERMINAL, snap_len},
+    pcapng,
 };
-use swarm_agent_datapath::inspect::trace::Watch;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
 
-use super::{
-    interrupt::Interrupt,
-    trace::{kernel_filter, sides},
-};
+use super::trace::{kernel_filter, sides};
 use crate::{
-    cli::{PacketFilter, output::BrokenPipe},
+    cli::{CaptureFlags, output::BrokenPipe},
     config::Options,
-    inspect::Inspector,
+    inspect::{
+        Inspector,
+        capture::{Capture, Selection, Target},
+    },
 };
 
 /// The programs that work on packets.
 const PROGRAMS: [Program; 2] = [Program::TaskIngress, Program::UnderlayIngress];
+/// How long the output may take for the buffered frames after a signal.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Writes until interrupted.
-pub(super) fn run(
-    options: &Options,
-    filter: &PacketFilter,
-    file: Option<&Path>,
-) -> anyhow::Result<()> {
-    let (bpffs, names) = (&options.bpffs, &Inspector::open(options)?.names);
-    let mut sides = sides(names, filter)?;
-    for side in &mut sides {
-        // The programs select by address alone, and frames are not filtered here.
-        if side.addresses.len() != 1 && !side.is_any() {
-            bail!("cannot capture a service with several addresses: name a task or an address");
-        }
-        side.ports.clear();
+pub(super) fn run(options: &Options, flags: &CaptureFlags) -> anyhow::Result<()> {
+    let (selection, file) = (selection(options, flags)?, flags.write.as_deref());
+    if file.is_none() && io::stdout().is_terminal() {
+        bail!(NOT_TO_TERMINAL);
     }
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let stop = CancellationToken::new();
+    let outcome = runtime.block_on(async {
+        tokio::select! {
+            biased; // the signals are caught before the capture is on
+            overdue = stop_at_signal(&stop) => overdue,
+            written = record(options, selection, file, &stop) => written,
+        }
+    });
+    runtime.shutdown_background(); // a write may block for ever
+    outcome
+}
+
+fn selection(options: &Options, flags: &CaptureFlags) -> anyhow::Result<Selection> {
+    let (filter, names) = (&flags.filter, Inspector::open(options)?.names);
+    sides(&names, filter)?; // refuses unknown names
     if let Some(other) = filter.programs.iter().find(|one| !PROGRAMS.contains(one)) {
         bail!("{other} copies no packets; `datapath trace` shows what it decides");
     }
-    let interrupt = Interrupt::catch()?;
-    let traced = kernel_filter(names, filter, &sides, Traced::COPIED)?;
-    let frames = Watch::<Frame>::open(bpffs, traced)?;
-    let mut out: Box<dyn Write> = match file {
-        Some(path) => Box::new(File::create(path).with_context(|| path.display().to_string())?),
-        None if io::stdout().is_terminal() => {
-            bail!(
-                "refusing to write pcapng to a terminal: use --write FILE, or pipe to `tcpdump -r -`"
-            )
-        }
-        None => Box::new(io::stdout().lock()),
-    };
-    write(&mut out, &header())?;
-    let running = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC)?);
-    let boot = SystemTime::UNIX_EPOCH.elapsed()?.saturating_sub(running);
-    interrupt.follow(frames, |frame| write(&mut out, &packet(&frame, boot)))
+    let named = filter.from.iter().chain(&filter.to);
+    Ok(Selection {
+        targets: named.cloned().map(Target::Name).collect(),
+        traced: Traced {
+            snap_len: snap_len(flags.length),
+            port_be: flags.port.unwrap_or_default().to_be(),
+            ..kernel_filter(&names, filter, &Default::default(), Traced::COPIED)?
+        },
+    })
 }
 
-fn write(out: &mut impl Write, bytes: &[u8]) -> anyhow::Result<()> {
-    match out.write_all(bytes).and_then(|()| out.flush()) {
+/// Cancels `stop` at a signal, and fails if the capture does not end soon afterwards.
+async fn stop_at_signal(stop: &CancellationToken) -> anyhow::Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+        _ = hangup.recv() => {}
+    }
+    stop.cancel();
+    tokio::time::sleep(FLUSH_TIMEOUT).await;
+    bail!("cannot write the last frames of the capture: its reader has stalled")
+}
+
+async fn record(
+    options: &Options,
+    selection: Selection,
+    file: Option<&Path>,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let mut blocks = header(selection.traced.snap_len);
+    // A refused capture must not truncate the file of the one that runs.
+    let capture = Capture::open(Arc::new(options.clone()), selection).await?;
+    let out = Arc::new(match file {
+        Some(path) => {
+            let file = tokio::fs::File::create(path).await; // a FIFO waits for its reader
+            file.with_context(|| path.display().to_string())?
+                .into_std()
+                .await
+        }
+        None => io::stdout().as_fd().try_clone_to_owned()?.into(),
+    });
+    let mut losses = Losses::default();
+    let forwarded = capture.forward(stop, |batch| {
+        for frame in &batch.frames {
+            let interface = 2 * u32::from(frame.is_from_underlay) + u32::from(frame.is_after);
+            blocks.extend(pcapng::packet(interface, frame));
+        }
+        if let Some(warning) = losses.record(&batch, 0, &mut blocks) {
+            warn!("{warning}");
+        }
+        write(Arc::clone(&out), std::mem::take(&mut blocks))
+    });
+    forwarded.await
+}
+
+async fn write(mut out: Arc<File>, bytes: Vec<u8>) -> anyhow::Result<()> {
+    match tokio::task::spawn_blocking(move || out.write_all(&bytes)).await? {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(BrokenPipe.into()),
         written => written.context("cannot write the capture"),
     }
 }
 
 /// The section header and the interfaces.
-fn header() -> Vec<u8> {
-    const SECTION: u32 = 0x0a0d_0d0a;
-    const BYTE_ORDER: u32 = 0x1a2b_3c4d;
-    const VERSION: u32 = 1;
-    const LENGTH_UNKNOWN: u32 = u32::MAX;
-    let words = [BYTE_ORDER, VERSION, LENGTH_UNKNOWN, LENGTH_UNKNOWN];
-    let mut all = block(SECTION, &words, &[]);
+fn header(snap_len: u32) -> Vec<u8> {
+    let mut all = pcapng::section();
     for program in PROGRAMS {
         for direction in ["in", "out"] {
-            all.extend(interface(&format!("{program} {direction}")));
+            all.extend(pcapng::interface(
+                &format!("{program} {direction}"),
+                snap_len,
+            ));
         }
     }
     all
-}
-
-fn interface(name: &str) -> Vec<u8> {
-    const INTERFACE: u32 = 1;
-    const ETHERNET: u32 = 1;
-    const NAME: u16 = 2;
-    const NANOSECONDS: [u8; 8] = [9, 0, 1, 0, 9, 0, 0, 0];
-    let length = u16::try_from(name.len()).unwrap_or_default();
-    let mut options = [NAME.to_le_bytes(), length.to_le_bytes()].concat();
-    options.extend(name.as_bytes());
-    options.resize(options.len().next_multiple_of(4), 0);
-    options.extend(NANOSECONDS);
-    options.extend([0; 4]); // the end of the options
-    let longest = u32::try_from(FRAME_BYTES).unwrap_or_default();
-    block(INTERFACE, &[ETHERNET, longest], &options)
-}
-
-fn packet(frame: &Frame, boot: Duration) -> Vec<u8> {
-    const PACKET: u32 = 6;
-    let place = PROGRAMS
-        .iter()
-        .zip(0..)
-        .find(|(program, _)| program.index() == frame.program);
-    let interface = place.map_or(0, |(_, place)| 2 * place) + frame.is_after;
-    let time = (boot + Duration::from_nanos(frame.time_ns)).as_nanos();
-    let half = |bits: u128| u32::try_from(bits & u128::from(u32::MAX)).unwrap_or_default();
-    let words = [
-        interface,
-        half(time >> 32),
-        half(time),
-        frame.copied,
-        frame.length,
-    ];
-    let bytes = usize::try_from(frame.copied).unwrap_or_default();
-    block(PACKET, &words, frame.bytes.get(..bytes).unwrap_or_default())
-}
-
-/// A block in little-endian byte order: its type and length, its content padded to four bytes, and
-/// its length again.
-fn block(kind: u32, words: &[u32], rest: &[u8]) -> Vec<u8> {
-    let padded = rest.len().next_multiple_of(4);
-    let length = u32::try_from(12 + 4 * words.len() + padded).unwrap_or_default();
-    let mut block = [kind.to_le_bytes(), length.to_le_bytes()].concat();
-    block.extend(words.iter().flat_map(|word| word.to_le_bytes()));
-    block.extend(rest);
-    block.resize(block.len() + padded - rest.len(), 0);
-    block.extend(length.to_le_bytes());
-    block
 }

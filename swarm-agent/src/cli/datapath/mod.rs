@@ -38,9 +38,7 @@ pub(crate) fn run(command: DatapathCommand, options: &Options) -> anyhow::Result
             output,
         } => top::run(options, readings, tasks, output.format),
         DatapathCommand::Trace { filter, explain } => trace::run(options, &filter, explain),
-        DatapathCommand::Capture { filter, write } => {
-            capture::run(options, &filter, write.as_deref())
-        }
+        DatapathCommand::Capture(flags) => capture::run(options, &flags),
         DatapathCommand::Verify(output) => match output.format {
             Format::Table => request(options, admin::VERIFY),
             Format::Json => request(options, admin::VERIFY_JSON),

@@ -16,27 +16,8 @@ use crate::{
     cli::{PacketFilter, admin::request, output::put},
     config::Options,
     engine::admin,
-    inspect::{
-        Inspector,
-        names::{Names, PortSet},
-        protocol,
-    },
+    inspect::{Inspector, names::Names, protocol, sides::Side},
 };
-
-/// One side of the traced packets. Empty for all.
-#[derive(Debug, Default)]
-pub(super) struct Side {
-    /// The addresses of a task or service, or a single address.
-    pub(super) addresses: BTreeSet<Addr>,
-    /// A service's published ports. A packet for a task on another node has only these.
-    pub(super) ports: PortSet,
-}
-
-impl Side {
-    pub(super) fn is_any(&self) -> bool {
-        self.addresses.is_empty() && self.ports.is_empty()
-    }
-}
 
 /// Prints until interrupted.
 pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> anyhow::Result<()> {
@@ -52,7 +33,7 @@ pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> an
     } else {
         Traced::REPORTED
     };
-    let steps = Watch::<Step>::open(bpffs, kernel_filter(names, filter, &sides, wanted)?)?;
+    let steps = Watch::open(bpffs, kernel_filter(names, filter, &sides, wanted)?)?;
     let mut log = explain.then(|| Explanations::open(bpffs)).transpose()?;
     put("tracing packets:\n")?;
     let (mut first, policies) = (None, names.policies());
@@ -134,14 +115,10 @@ pub(super) fn kernel_filter(
 }
 
 fn side(names: &Names, name: &str) -> anyhow::Result<Side> {
-    let address = name.parse::<IpAddr>().map(Addr::from);
-    let found = Side {
-        addresses: address.map_or_else(|_| names.addresses(name), |it| [it].into()),
-        ports: names.published(name).cloned().unwrap_or_default(),
-    };
+    let found = names.side(name);
     if found.is_any() {
         bail!(
-            "no service or task {name} is known to this node; it knows those of its tasks' networks"
+            "no service, task or container {name} is known to this node; it knows those of its own overlay and bridge networks"
         );
     }
     Ok(found)
@@ -194,6 +171,7 @@ fn packet(names: &Names, packet: &FlowKey) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::inspect::names::PortSet;
 
     #[test]
     fn both_directions_between_two_sides_are_traced() {

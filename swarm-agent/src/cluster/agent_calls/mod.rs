@@ -1,5 +1,6 @@
 //! Serves the calls of managers to this node's agent; see [`swarm_model::agent_call`].
 
+mod capture;
 mod containers;
 pub(crate) mod diagnostics;
 mod exec;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use swarm_agent_executor::Executor;
 use swarm_agent_plugin::Plugins;
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem, Verification},
+    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem, Verification, VolumePass},
     error::ControlError,
     types::Role,
 };
@@ -178,6 +179,7 @@ impl CallHandler {
                 let files = diagnostics::collect(options, &*self.executor, verify, max_log_bytes);
                 return diagnostics::send(Box::pin(files).await, &reply).await;
             }
+            AgentRequest::Capture(it) => return capture::run(&self.options, it, &reply).await,
             AgentRequest::Containers => containers::list(&*self.executor, &self.state).await?,
             AgentRequest::Import(step) => return self.importer.run(step, &reply).await,
             AgentRequest::Volumes { name } => {
@@ -189,23 +191,22 @@ impl CallHandler {
             AgentRequest::ProbeAddress(address) => {
                 vec![ReplyItem::Address(self.host.ingress.probe(address).await?)]
             }
-            AgentRequest::ReadVolume(pass) if pass.cycle != 0 => {
-                let (host, options) = (Arc::clone(&self.host), Arc::clone(&self.options));
-                let send =
-                    move |out: &mut dyn Write| send_to_standby(&host, &options.run_dir, &pass, out);
-                return volumes::relay(send, true, &reply).await;
-            }
-            AgentRequest::ReadVolume(pass) => {
-                let (source, disk, is_limited) = (
-                    Arc::clone(&self.source),
-                    self.options.volume_disk(),
-                    !pass.is_last,
-                );
-                let send = move |out: &mut dyn Write| source.send(&disk, &pass, out);
-                return volumes::relay(send, is_limited, &reply).await;
-            }
+            AgentRequest::ReadVolume(pass) => return self.read_volume(pass, &reply).await,
         };
         Ok(reply.send(&items).await?)
+    }
+
+    async fn read_volume(&self, pass: VolumePass, reply: &ReplySender) -> anyhow::Result<()> {
+        if pass.cycle != 0 {
+            let (host, options) = (Arc::clone(&self.host), Arc::clone(&self.options));
+            let send =
+                move |out: &mut dyn Write| send_to_standby(&host, &options.run_dir, &pass, out);
+            return volumes::relay(send, true, reply).await;
+        }
+        let (source, disk) = (Arc::clone(&self.source), self.options.volume_disk());
+        let is_limited = !pass.is_last;
+        let send = move |out: &mut dyn Write| source.send(&disk, &pass, out);
+        volumes::relay(send, is_limited, reply).await
     }
 
     async fn flows(&self, service: Option<String>, limit: u64) -> anyhow::Result<Vec<ReplyItem>> {

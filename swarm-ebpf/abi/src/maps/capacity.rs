@@ -85,6 +85,6 @@ pub const EJECTIONS: usize = 2_048;
 /// Bytes of `events` (a power of two of pages).
 pub const EVENTS_BYTES: usize = 262_144;
 /// Bytes of `steps` (a power of two of pages).
-pub const STEPS_BYTES: usize = 1_048_576;
-/// Bytes of `frames` (a power of two of pages).
-pub const FRAMES_BYTES: usize = 4_194_304;
+pub const STEPS_BYTES: usize = 4_194_304;
+/// Entries of `captured`.
+pub const CAPTURED: usize = 32_768;

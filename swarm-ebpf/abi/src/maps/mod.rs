@@ -63,7 +63,7 @@ pub use services::{
 pub use socket_lb::{
     SOCKET_LB_NETWORKS, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
 };
-pub use trace::{FRAME_BYTES, Frame, Step, Traced, Watched};
+pub use trace::{CaptureKey, CaptureValue, Frame, MAX_SNAP_LEN, Step, Traced, Watched};
 pub use underlay::{
     LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue,
     PEER_FAILOVER, PEER_GRO, PEER_GRO_REPLIES, PEER_POLICY, PeerKey, PeerValue,

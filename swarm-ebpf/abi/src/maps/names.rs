@@ -114,10 +114,10 @@ pub const EVENTS: &str = "events";
 pub const WATCHED: &str = "watched";
 /// `Array<Traced>`, one entry: whose packets are reported. The tracing command.
 pub const TRACED: &str = "traced";
-/// Ring buffer of [`super::Step`]. Programs.
+/// Ring buffer of [`super::Step`], or of [`super::Frame`] during a capture. Programs.
 pub const STEPS: &str = "steps";
-/// Ring buffer of [`super::Frame`]. Programs.
-pub const FRAMES: &str = "frames";
+/// `Hash<CaptureKey, CaptureValue>`: whose packets are copied. The capturing process.
+pub const CAPTURED: &str = "captured";
 /// Ring buffer of `aya-log`, which has chosen the name. Programs.
 pub const LOGS: &str = "AYA_LOGS";
 
@@ -227,6 +227,6 @@ pub const ALL: [&str; 52] = [
     WATCHED,
     TRACED,
     STEPS,
-    FRAMES,
+    CAPTURED,
     LOGS,
 ];

@@ -2,6 +2,7 @@
 
 use super::FlowKey;
 use crate::addr::Addr;
+use crate::hdr::ipproto;
 
 /// `traced` value, entry 0: whose packets the programs report.
 #[repr(C)]
@@ -19,6 +20,16 @@ pub struct Traced {
     pub subnet: Addr,
     /// Its mask; [`Addr::NONE`] for all packets.
     pub netmask: Addr,
+    /// Frames for which `steps` had no room. The programs count them.
+    pub lost: u64,
+    /// Maximal number of bytes that are copied of a packet.
+    pub snap_len: u32,
+    /// A port that copied packets must have; 0 for any.
+    pub port_be: u16,
+    /// The [`CaptureValue::SIDES`] that the ends of copied packets must have.
+    pub sides: u8,
+    /// 1 to copy a packet only in the forms that match by themselves, and each form once.
+    pub is_distinct: u8,
 }
 
 /// `watched` value, entry 0.
@@ -53,11 +64,40 @@ pub struct Step {
     pub pad: u32,
 }
 
-/// Bytes of a packet that are copied at most: all headers of an encapsulated packet, and the
-/// beginning of what it carries.
-pub const FRAME_BYTES: usize = 256;
+/// `captured` key: an address without a port, or a published port without an address.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct CaptureKey {
+    /// [`Addr::NONE`] for a port.
+    pub addr: Addr,
+    /// 0 for an address.
+    pub port_be: u16,
+    /// The port's IP protocol.
+    pub proto: u8,
+    /// Zero.
+    pub pad: u8,
+}
 
-/// A record of the `frames` ring buffer: a packet as a program saw it.
+/// `captured` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct CaptureValue {
+    /// [`Self::SIDES`] and [`Self::NODE`].
+    pub flags: u8,
+}
+
+impl CaptureValue {
+    /// The key belongs to the first, or to the second side of the filter.
+    pub const SIDES: [u8; 2] = [1, 2];
+    /// The address is a node's, so published ports count at it.
+    pub const NODE: u8 = 4;
+}
+
+/// The largest [`Traced::snap_len`]. Wireshark and libpcap refuse longer Ethernet frames.
+pub const MAX_SNAP_LEN: u32 = 262_144;
+
+/// A record of the `steps` ring buffer during a capture: the header of a packet as a program saw
+/// it. The packet's bytes and some padding follow.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Frame {
@@ -69,10 +109,8 @@ pub struct Frame {
     pub is_after: u32,
     /// Length of the packet.
     pub length: u32,
-    /// Bytes of it in `bytes`.
+    /// Bytes of it that follow.
     pub copied: u32,
-    /// Its beginning.
-    pub bytes: [u8; FRAME_BYTES],
 }
 
 impl Traced {
@@ -96,13 +134,41 @@ impl Traced {
         touches(self.one) && touches(self.other)
     }
 
+    #[inline(always)]
+    fn has_end_inside(&self, packet: &FlowKey) -> bool {
+        let is_inside = |end: &Addr| end.shares_prefix(&self.subnet, &self.netmask);
+        is_inside(&packet.src) || is_inside(&packet.dst)
+    }
+
     /// Whether a program reports a packet that arrived as `before` and left as `after`.
     #[inline(always)]
     pub fn selects(&self, program: u32, before: &FlowKey, after: &FlowKey) -> bool {
-        let is_inside = |end: &Addr| end.shares_prefix(&self.subnet, &self.netmask);
-        let has_end_inside = |packet: &FlowKey| is_inside(&packet.src) || is_inside(&packet.dst);
         self.has(program)
             && (self.covers(before) || self.covers(after))
-            && (has_end_inside(before) || has_end_inside(after))
+            && (self.has_end_inside(before) || self.has_end_inside(after))
+    }
+
+    /// A bit for each condition of a capture that a packet fails. `flags` are those of its two
+    /// ends in `captured`.
+    #[inline(always)]
+    pub fn mismatches(&self, packet: &FlowKey, flags: u8) -> u32 {
+        // An echo has its identifier in the place of the ports.
+        let has_port = !ipproto::is_icmp(packet.proto)
+            && (packet.sport_be == self.port_be || packet.dport_be == self.port_be);
+        u32::from(flags & self.sides != self.sides)
+            | u32::from(self.port_be != 0 && !has_port) << 1
+            | u32::from(!self.has_end_inside(packet)) << 2
+    }
+
+    /// Whether a program copies a packet, by its [`Self::mismatches`] on arrival and now.
+    /// `is_repeated`: the program has run, and has left the 5-tuple as it was.
+    #[inline(always)]
+    pub fn copies(&self, program: u32, [before, now]: [u32; 2], is_repeated: bool) -> bool {
+        let is_selected = if self.is_distinct == 0 {
+            before & now == 0
+        } else {
+            now == 0 && !is_repeated
+        };
+        self.has(program) && is_selected
     }
 }

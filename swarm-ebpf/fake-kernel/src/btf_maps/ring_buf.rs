@@ -46,6 +46,11 @@ impl<T: Copy + 'static, const MAX_ENTRIES: usize, const FLAGS: usize>
         })
     }
 
+    /// Records of another size are not kept: for them, the buffer is always full.
+    pub fn reserve_bytes(&self, _size: usize, _flags: u64) -> Option<RingBufEntry<u8>> {
+        None
+    }
+
     /// Every record that was submitted, for a test.
     pub fn records(&self) -> Vec<T> {
         self.place.with(|records: &mut Vec<T>| records.clone())

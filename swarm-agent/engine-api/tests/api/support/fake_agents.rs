@@ -50,6 +50,7 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
             return Ok(Vec::new());
         }
         AgentRequest::Exec(_)
+        | AgentRequest::Capture(_)
         | AgentRequest::Diagnostics { .. }
         | AgentRequest::ReadVolume(_)
         | AgentRequest::ProbeAddress(_)
