@@ -16,7 +16,7 @@ use swarm_api::{
 };
 pub use swarm_model::requests::TokenRotation;
 use swarm_model::{
-    agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
+    agent_call::{AgentRequest, CallFailure, Reply, ReplyItem},
     autolock::SecretKey,
     error::ControlError,
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
@@ -233,6 +233,11 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Calls the agent of any node, and waits for its whole reply.
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply;
 
-    /// Has the agent of any node do a step of an import, until the stream is dropped.
-    async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply>;
+    /// Calls the agent of any node without a time limit, until the stream is dropped. An incomplete
+    /// reply ends with a failure.
+    async fn open_agent(
+        &self,
+        node: &NodeId,
+        request: &AgentRequest,
+    ) -> BoxStream<'static, Result<ReplyItem, CallFailure>>;
 }

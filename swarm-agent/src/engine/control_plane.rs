@@ -19,7 +19,7 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_model::{
-    agent_call::{AgentRequest, CallFailure, ImportReply, ImportRequest, Reply, ReplyItem},
+    agent_call::{AgentRequest, CallFailure, Reply, ReplyItem},
     autolock::SecretKey,
     ca::join_token,
     error::{Code, ControlError},
@@ -357,20 +357,19 @@ impl ControlPlane for Cluster {
         }
     }
 
-    async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply> {
+    async fn open_agent(
+        &self,
+        node: &NodeId,
+        request: &AgentRequest,
+    ) -> BoxStream<'static, Result<ReplyItem, CallFailure>> {
         let agents = AgentsClient::new(self.member.parts().options.manager_channel());
         let (input, inputs) = tokio::sync::mpsc::channel(1);
-        let opened = agents.open(node, &AgentRequest::Import(step), inputs).await;
+        let opened = agents.open(node, request, inputs).await;
         let items = opened.unwrap_or_else(|failure| stream::iter([Err(failure)]).boxed());
-        let replies = items.filter_map(move |item| {
+        let items = items.inspect(move |_| {
             let _open = &input; // the call ends with its input
-            std::future::ready(match item {
-                Ok(ReplyItem::Import(reply)) => Some(reply),
-                Ok(_) => None,
-                Err(failure) => Some(ImportReply::Failed(failure.to_string())),
-            })
         });
-        replies.boxed()
+        items.boxed()
     }
 }
 

@@ -25,7 +25,7 @@ const MAX_TEXT_CHARS: usize = 512;
 pub(crate) enum Audit {
     /// Leaves a line only if it is refused.
     Reads(Subject),
-    /// Returns a token, a key, or the content of a file or log.
+    /// Returns a token, a key, packets, or the content of a file or log.
     Discloses(Subject),
     Changes(Subject),
 }

@@ -2,9 +2,11 @@
 
 use serde_json::{Value, json};
 use swarm_model::id::NodeId;
+use tokio::{io::AsyncBufReadExt as _, net::UnixStream};
 
+use crate::access::{begin, read_status};
 use crate::support::{
-    Engine, WORKER_TEXT, refused,
+    Engine, WORKER_TEXT, audit_log, refused, with_web,
     world::{MANAGER, WORKER, World},
 };
 
@@ -92,4 +94,41 @@ async fn a_faulty_request_for_bans_changes_nothing() {
         assert_eq!(response.status, 400, "{}", response.json());
     }
     assert_eq!(engine.world.lock().asked, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_capture_is_audited_and_names_the_node_that_is_too_old() {
+    let engine = with_web().await;
+    let service = engine.get("/services/web").await.json();
+    let id = service["ID"].as_str().unwrap();
+    for (query, status) in [
+        ("", 400),
+        ("service=nosuch", 404),
+        ("service=web&port=65536", 400),
+        ("service=web&length=-1", 400),
+    ] {
+        let response = engine.get(&format!("/traffic/capture?{query}")).await;
+        assert_eq!(response.status, status, "{query}");
+    }
+    audit_log::take();
+    let request = format!("GET /traffic/capture?service={id}&port=80&length=0");
+    let socket = UnixStream::connect(&engine.socket).await.unwrap();
+    let mut stream = begin(socket, &request, "").await;
+    assert_eq!(read_status(&mut stream).await, 200);
+    assert_eq!(
+        audit_log::take(),
+        [format!("done kind=service object=web id={id}")]
+    );
+    let mut body = Vec::new();
+    while !body.ends_with(b" nodes\n") {
+        assert_ne!(stream.read_until(b'\n', &mut body).await.unwrap(), 0);
+    }
+    let (body, worker) = (String::from_utf8_lossy(&body), hostname(&engine, WORKER));
+    for part in [
+        r#"service: "web", port: 80, snap_len: 262144"#,
+        &format!("WARNING: no packets from node {worker}: its agent or the leader is too old"),
+        "capturing on 1 of 2 nodes",
+    ] {
+        assert!(body.contains(part), "{part}: {body}");
+    }
 }

@@ -293,6 +293,7 @@ const TOP_LEVEL: &[Command] = &[
     traffic::FLOWS,
     traffic::TOP,
     traffic::DROPS,
+    traffic::capture::CAPTURE,
     traffic::VERIFY,
 ];
 

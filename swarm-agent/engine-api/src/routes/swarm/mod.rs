@@ -3,6 +3,7 @@
 
 mod all_nodes;
 mod backup;
+mod capture;
 mod cluster;
 mod containers;
 mod import;
@@ -56,6 +57,7 @@ pub(super) fn routes() -> Routes {
         .get(api_traffic::POLICY, View, Reads(Subject::Traffic), node_reports::policy)
         .get(api_traffic::matrix::PATH, View, Reads(Subject::Traffic), matrix::edges)
         .get(api_traffic::matrix::HISTORY_PATH, View, Reads(Subject::Traffic), matrix::history)
+        .get(api_traffic::capture::PATH, Admin, Discloses(Subject::Service), capture::start)
         .post(api_traffic::VERIFY, Admin, Changes(Subject::Traffic), node_reports::verify)
         .get(api_traffic::TEST, View, Reads(Subject::Traffic), network_test::last)
         .post(api_traffic::TEST, Admin, Changes(Subject::Traffic), network_test::of_swarm)

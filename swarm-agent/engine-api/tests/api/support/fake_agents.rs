@@ -1,9 +1,13 @@
 //! What the agents of the fake cluster reply to the manager's calls.
 
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
 use swarm_model::{
     agent_call::{
-        AgentRequest, CallFailure, Connection, DropReport, Reply, ReplyItem, ServiceTraffic,
-        StandaloneContainer, Verification,
+        AgentRequest, CallFailure, CaptureBatch, CapturedFrame, Connection, DropReport,
+        ImportReply, Reply, ReplyItem, ServiceTraffic, StandaloneContainer, Verification,
     },
     id::NodeId,
 };
@@ -62,4 +66,27 @@ pub(super) fn reply(node: &NodeId, request: &AgentRequest) -> Reply {
         }
     };
     (node.as_str() == MANAGER).then_some(items).ok_or(failure)
+}
+
+pub(super) type Items = BoxStream<'static, Result<ReplyItem, CallFailure>>;
+
+/// An import fails. The manager's node captures one frame, which has the request as its content.
+pub(super) fn open(node: &NodeId, request: &AgentRequest) -> Items {
+    if let AgentRequest::Import(step) = request {
+        let progress = ReplyItem::Import(ImportReply::Progress(7));
+        let failure = CallFailure::Error(format!("{node}: {step:?}"));
+        return stream::iter([Ok(progress), Err(failure)]).boxed();
+    }
+    if node.as_str() != MANAGER {
+        return stream::iter([Err(CallFailure::Unsupported)]).boxed();
+    }
+    let frame = CapturedFrame {
+        data: format!("{request:?}").into(),
+        ..CapturedFrame::default()
+    };
+    let batch = ReplyItem::Captured(CaptureBatch {
+        frames: vec![frame],
+        ..CaptureBatch::default()
+    });
+    stream::iter([Ok(batch)]).chain(stream::pending()).boxed()
 }

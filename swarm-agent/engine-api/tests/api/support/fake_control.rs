@@ -21,7 +21,7 @@ use swarm_api::{
 };
 use swarm_manager_core::control;
 use swarm_model::{
-    agent_call::{AgentRequest, ImportReply, ImportRequest, Reply},
+    agent_call::{AgentRequest, Reply},
     autolock::SecretKey,
     error::{Code, ControlError, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
@@ -573,9 +573,8 @@ impl ControlPlane for FakeControl {
         Ok(super::users::server_identity())
     }
 
-    async fn import(&self, node: &NodeId, step: ImportRequest) -> BoxStream<'static, ImportReply> {
-        let failed = ImportReply::Failed(format!("{node}: {step:?}"));
-        Box::pin(stream::iter([ImportReply::Progress(7), failed]))
+    async fn open_agent(&self, node: &NodeId, request: &AgentRequest) -> super::fake_agents::Items {
+        super::fake_agents::open(node, request)
     }
 
     async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {

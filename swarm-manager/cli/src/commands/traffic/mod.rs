@@ -1,6 +1,7 @@
 //! `flows`, `top`, `drops` and `verify`: reports of the nodes' data paths. Docker has no such
 //! commands.
 
+pub(super) mod capture;
 mod check;
 pub(super) mod map;
 pub(super) mod policy;
