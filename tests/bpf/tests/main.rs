@@ -1,5 +1,6 @@
 //! The eBPF programs in the kernel: one test binary with a module for each subject.
 
+mod capture;
 mod cgroup_programs;
 mod concurrent_updates;
 mod conntrack;

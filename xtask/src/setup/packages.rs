@@ -50,6 +50,8 @@ const TOOLS: &[Tool] = &[
     (Need::ThirdParty, "openssl", Install("openssl"), "a server's certificate"),
     (Need::ThirdParty, "ssh", Install("openssh-client"), "clients on another machine"),
     (Need::ThirdParty, "groff", Install("groff-base"), "checking the man pages"),
+    (Need::ThirdParty, "tshark", Install("tshark"), "reading captures of all nodes"),
+    (Need::ThirdParty, "jq", Install("jq"), "the recipes for bpftool"),
     (Need::Browser, "chromium", Install("chromium fonts-inter fonts-liberation"), "testing the web page"),
     (Need::Lint, "git", Install("git"), "listing the sources"),
     (Need::Lint, "shellcheck", Install("shellcheck"), "checking shell scripts"),

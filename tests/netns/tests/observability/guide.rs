@@ -1,12 +1,18 @@
 //! The command lines in `docs/operate/troubleshooting.md`.
 
-use std::{fs, process::Command};
+use std::{fs, net::TcpStream, process::Command};
 
 use anyhow::ensure;
-use swarm_testkit::wait;
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
+use swarm_testkit::{
+    lab::{Lab, Plan},
+    netns::run,
+    wait,
+};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task};
 
 use super::{Running, web};
+
+const GUIDE: &str = include_str!("../../../../docs/operate/troubleshooting.md");
 
 /// A command of the guide, for the manager's host.
 fn command(swarm: &Swarm, line: &str) -> Option<Command> {
@@ -39,8 +45,7 @@ fn every_command_of_the_debugging_guide_works() {
     for name in ["client", "db"] {
         swarm.create(name, 1, &["--network=app"]).unwrap();
     }
-    let guide = include_str!("../../../../docs/operate/troubleshooting.md");
-    let lines = guide.split(['`', '\n']).map(str::trim);
+    let lines = GUIDE.split(['`', '\n']).map(str::trim);
     let commands: Vec<_> = lines
         .filter_map(|line| Some((line, command(&swarm, line)?)))
         .collect();
@@ -89,4 +94,52 @@ fn bpftool_prints_addresses_and_ports_as_bytes() {
         published.contains(r#""target_port_be":[0,80]"#),
         "{published}"
     );
+}
+
+#[test]
+fn the_recipes_show_the_connections_tasks_and_packets_of_one_port() {
+    let mut lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
+    lab.host_mut(1).add_option("--conntrack-max=1024"); // bpftool prints every slot
+    let swarm = Swarm::on(lab).unwrap();
+    let ((tasks, _), host) = (web(&swarm), swarm.manager());
+    let other = swarm.start("other", 1, "--publish=8082:80").unwrap();
+    let client = swarm.lab.client();
+    swarm_tests_netns::until_page(&client, (host.ip(), 8082)).unwrap();
+    let connect = |port| client.run(|| Ok(TcpStream::connect((host.ip(), port))?));
+    let _open = [PUBLISHED, 8082].map(|port| connect(port).unwrap());
+    let ours = format!(
+        "{} -H unix://{}",
+        host.swarm_command().get_program().display(),
+        host.socket().display()
+    );
+    let recipe = |part: &str| {
+        let block = GUIDE.split("```").find(|it| it.contains(part)).unwrap();
+        let lines: Vec<_> = block
+            .lines()
+            .filter_map(|it| it.strip_prefix("$ "))
+            .collect();
+        let script = (lines.join("\n").replace("swarm-manager", &ours))
+            .replace("/sys/fs/bpf/swarm", &host.bpffs().display().to_string())
+            .replace("CONTAINER", &tasks[0].container);
+        let mut shell = Command::new("bash");
+        shell.args(["-c", &script]);
+        shell
+    };
+    let flows = run(&mut recipe("/flows | jq")).unwrap();
+    let is_listed = |task: &Task, list: &str| {
+        list.contains(&format!("[{}]", task.address("10.255.").unwrap()).replace('.', ","))
+    };
+    assert!(tasks.iter().any(|task| is_listed(task, &flows)), "{flows}");
+    assert!(!is_listed(&other, &flows), "{flows}");
+    let backends = run(&mut recipe("dump maglev")).unwrap();
+    assert_eq!(backends.lines().count(), tasks.len(), "{backends}");
+    assert!(
+        tasks.iter().all(|task| is_listed(task, &backends)),
+        "{backends}"
+    );
+    let tcpdump = Running::start(&swarm, &mut recipe("$ nsenter"));
+    tcpdump.until(&["listening on"]);
+    let server = (tasks[0].address("10.0.").unwrap(), 80);
+    swarm_tests_netns::until_page(&tasks[1].netns(), server).unwrap();
+    tcpdump.until(&["Flags [S]", "Flags [S.]"]);
 }

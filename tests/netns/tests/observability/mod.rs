@@ -1,6 +1,7 @@
 //! The commands with which an operator inspects live traffic.
 
 mod bundle;
+mod capture;
 mod guide;
 mod matrix;
 mod mixed_releases;
