@@ -105,6 +105,18 @@ pub fn tunnel_ifindex() -> u32 {
     read!(tunnel_ifindex)
 }
 
+/// Index of the veth to the namespace that decapsulates coalesced replies; 0 if there is none.
+#[inline(always)]
+pub fn decap_veth_ifindex() -> u32 {
+    read!(decap_veth_ifindex)
+}
+
+/// Index of the VXLAN device through which those replies come back.
+#[inline(always)]
+pub fn decap_device_ifindex() -> u32 {
+    read!(decap_device_ifindex)
+}
+
 /// Most established flows of one client.
 #[inline(always)]
 pub fn flows_per_client() -> u32 {

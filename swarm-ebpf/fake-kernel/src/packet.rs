@@ -23,6 +23,8 @@ pub struct Frame {
     pub has_partial_checksum: bool,
     /// What a program has given a copy that it has sent through the interface again.
     pub mark: u32,
+    /// Payload bytes per segment if GRO has coalesced it, else 0.
+    pub gso_size: u32,
 }
 
 impl Frame {
@@ -37,6 +39,7 @@ impl Frame {
             ifindex,
             has_partial_checksum: false,
             mark: 0,
+            gso_size: 0,
         }
     }
 }
@@ -103,6 +106,7 @@ impl Packet {
                 },
                 protocol: ether_type,
                 mark: frame.mark,
+                gso_size: frame.gso_size,
                 ifindex: frame.ifindex,
                 ingress_ifindex: frame.ifindex,
                 __bindgen_anon_2: 1, // as in the kernel's test runs

@@ -85,12 +85,32 @@ pub fn to_node(
     }
     // Growing fails if the packet is inside of a tunnel already.
     let is_v6 = config::is_underlay_v6();
-    if route.is_ipsec != 0 || packet.grow_for_encapsulation(is_v6, is_ethernet).is_err() {
+    if route.is_ipsec != 0
+        || (packet.grow_for_encapsulation(is_v6, is_ethernet).is_err()
+            && !restore_room(cx, packet)?)
+    {
         return send_to_vxlan_device(packet, vni, node, inner);
     }
     write_to(cx, packet, vni, node, inner)?;
     flow_notes::egress(cx, Egress::Node, 0);
     route.take_directly(packet)
+}
+
+/// Undoes the decapsulation of a packet that the kernel still takes for a tunnel's, such as a probe
+/// or a returned SYN. Through the VXLAN device it would pass the host's firewall. Returns `false`
+/// for other packets.
+#[global]
+fn restore_room(cx: &Context, packet: Packet) -> Result<bool, DropReason> {
+    let is_outer_v6 = config::is_underlay_v6();
+    // A change of the family would also change the GSO type of the inner packet.
+    if !cx.notes.is_encapsulated || (is_outer_v6 != cx.is_v6 && packet.gso_size() != 0) {
+        return Ok(false);
+    }
+    packet.insert_head(by_family!(cx.is_v6, F => F::ENCAP_LEN))?;
+    if is_outer_v6 != cx.is_v6 {
+        packet.change_family(is_outer_v6)?;
+    }
+    Ok(true)
 }
 
 #[inline(always)]
@@ -102,7 +122,9 @@ fn send_encrypted(
     inner: &EthHdr,
 ) -> Result<(), DropReason> {
     let (ifindex, is_v6) = (maps::secure_interface(cx, node), config::is_underlay_v6());
-    if ifindex == 0 || packet.grow_for_encapsulation(is_v6, true).is_err() {
+    if ifindex == 0
+        || (packet.grow_for_encapsulation(is_v6, true).is_err() && !restore_room(cx, packet)?)
+    {
         return Err(DropReason::NoTunnel);
     }
     write_to(cx, packet, vni, node, inner)?;

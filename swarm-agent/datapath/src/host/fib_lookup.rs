@@ -13,14 +13,7 @@ const IPV6: &str = "/proc/sys/net/ipv6/conf";
 
 /// Turns forwarding on for the loopback interface of this network namespace. Turning it off for all
 /// interfaces includes this one, so this must be called again when the kernel reports a change.
-///
-/// It also has that interface accept packets from the host's own addresses: the programs send coalesced
-/// replies to the VXLAN device that way.
 pub fn enable_fib_lookup() {
-    turn_on(
-        &Path::new(IPV4).join("lo/accept_local"),
-        "downloads through the routing mesh stall",
-    );
     for family in [IPV4, IPV6] {
         let file = Path::new(family).join("lo/forwarding");
         let enable = || fs::write(&file, "1");
@@ -45,17 +38,13 @@ pub(crate) fn has_xfrm() -> bool {
 /// loopback interface, with an address of the host as source. Before Linux 6.17, IPv6 cannot be
 /// forwarded from one interface alone.
 pub(crate) fn forward_from_loopback() {
-    turn_on(
-        &Path::new(IPV6).join("lo/force_forwarding"),
-        "containers do not reach the peers of IPsec policies",
-    );
-}
-
-fn turn_on(file: &Path, consequence: &str) {
-    if has_value(file, "0")
-        && let Err(error) = fs::write(file, "1")
-    {
-        tracing::warn!(%error, "cannot set {}; {consequence}", file.display());
+    for (family, name) in [(IPV4, "lo/accept_local"), (IPV6, "lo/force_forwarding")] {
+        let file = Path::new(family).join(name);
+        if has_value(&file, "0")
+            && let Err(error) = fs::write(&file, "1")
+        {
+            tracing::warn!(%error, "cannot set {}; containers do not reach the peers of IPsec policies", file.display());
+        }
     }
 }
 

@@ -24,10 +24,6 @@ use crate::{config, flow_cache, ip, maps, multicast, policy};
 pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
     let (inner, mut is_coalesced) = (ip::encap_len(), false);
     let parsed = if packet.is_from_vxlan_device() {
-        if coalesced::has_returned(packet) {
-            ip::parse(packet, &mut cx.parsed)?;
-            return mesh::from_backend_node(cx, packet);
-        }
         Ok(parse_decapsulated(cx, packet)?)
     } else {
         let parsed = parse_tunnel(cx, packet);
@@ -66,7 +62,7 @@ pub(super) fn decapsulate(cx: &mut Context, packet: Packet) -> Outcome {
         shrink(cx, packet)?;
         return from_mesh(cx, packet);
     }
-    if is_coalesced && coalesced::hand_to_device(cx, packet)? {
+    if is_coalesced && coalesced::hand_to_device(packet)? {
         return Ok(Verdict::PublishedCoalesced);
     }
     if vni == INGRESS_RETURN_VNI {

@@ -4,7 +4,7 @@
 //! - VXLAN to this node's data path address: from peers only, through an interface that leads to
 //!   them, and from a peer only what an endpoint behind it may have sent; decapsulated and
 //!   delivered, replies translated back to their VIP; forwarded and returned packets of published
-//!   ports by their reserved network; replies that GRO has merged by way of the VXLAN device
+//!   ports by their reserved network; replies that GRO has merged by way of a VXLAN device
 //!   (`coalesced`);
 //! - to one of this node's addresses: packets for backends on other nodes (`mesh::relay`), replies
 //!   in masqueraded flows, then published ports that no process of the node has;
@@ -35,7 +35,7 @@ use crate::observe::{counters, ends, trace};
 use crate::packet::{L3, Packet};
 use crate::reply::{ingress_address, neighbour, reject};
 use crate::scratch::Context;
-use crate::{flow_cache, ip, maps, policy, route};
+use crate::{config, flow_cache, ip, maps, policy, route};
 
 #[classifier]
 #[inline(always)]
@@ -57,6 +57,9 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
 
 #[inline(always)]
 fn handle(cx: &mut Context, packet: Packet) -> Outcome {
+    if packet.ifindex() == config::decap_device_ifindex() {
+        return coalesced::from_device(cx, packet);
+    }
     if !packet.is_from_vxlan_device() {
         if is_of_vlan(packet)? {
             return Ok(Verdict::Pass);

@@ -1,5 +1,6 @@
 //! The rules of a host's owner: the programs apply them, or the node says that they do not.
 
+mod firewall;
 mod ipsec;
 mod routing;
 
