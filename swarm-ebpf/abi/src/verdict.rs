@@ -146,10 +146,10 @@ numbered! {
         Unreachable = "no route: unreachable sent to the sender",
         /// A connection that a policy forbids was reset.
         PolicyReset = "connection reset by a policy",
-        /// A SYN that has gone back to the node that balances it, with whether its task listens.
-        SynReturned = "syn returned to the balancing node",
-        /// Such a SYN, sent on to the same backend or to another.
-        SynResent = "returned syn sent to a backend",
+        /// A SYN or datagram that has gone back to the balancing node, with whether its task listens.
+        SynReturned = "packet returned to the balancing node",
+        /// Such a packet, sent on to the same backend or to another.
+        SynResent = "returned packet sent to a backend",
         /// A reply that GRO has coalesced, handed to a VXLAN device for decapsulation.
         PublishedCoalesced = "published: coalesced reply to the vxlan device",
     }

@@ -107,16 +107,18 @@ pub fn find_unconfirmed_of_reply(cx: &mut Context, kind: Kind, vni: u32) -> bool
     find(cx, kind) && !cx.ct.found.way.is_established()
 }
 
-/// Looks up the flow that has translated this SYN, if it has had no reply. `this` has the
-/// initiator's direction afterwards.
+/// Looks up the flow that has translated a returned datagram, or a SYN without a reply. `this` has
+/// the initiator's direction afterwards.
 #[global]
 pub fn find_opening(cx: &mut Context, kind: Kind, vni: u32) -> bool {
     cx.parsed
         .tuple
         .write_reversed_key(&mut cx.ct.this.key, vni, FLOW_REPLY);
     table::find(&cx.ct.this.key, kind, &mut cx.ct.found);
-    let flow = found(cx)
-        .filter(|it| load!(it.reply_acked) == cx.seq && load!(it.state) & FLOW_REPLIED == 0);
+    let flow = found(cx).filter(|it| {
+        cx.tuple.proto == ipproto::UDP
+            || (load!(it.reply_acked) == cx.seq && load!(it.state) & FLOW_REPLIED == 0)
+    });
     flow.is_some_and(|flow| {
         flow.write_key(&mut cx.ct.this.key);
         read(cx)

@@ -3,7 +3,7 @@
 use aya_ebpf::bindings::bpf_tunnel_key as TunnelKey;
 use swarm_abi::Addr;
 use swarm_abi::flow::{self, FiveTuple};
-use swarm_abi::hdr::{EthHdr, TunnelHdr, VxlanHdr, ipproto, ipv4, tcp, udp};
+use swarm_abi::hdr::{EthHdr, TunnelHdr, VxlanHdr, ipproto, ipv4, udp};
 use swarm_abi::maps::{INGRESS_RETURN_VNI, PEER_GRO, PEER_GRO_REPLIES, is_encrypted};
 use swarm_abi::verdict::{DropReason, Verdict};
 
@@ -69,9 +69,7 @@ pub fn to_node(
     let inner: &mut EthHdr = &mut *cx.inner.borrow().ok_or(DropReason::Rewrite)?;
     (inner.dst, inner.src) = (*inner_dst, cx.src_mac);
     inner.ether_type_be = ip::ether_type_be(cx.is_v6);
-    if tcp::is_syn(cx.tcp_flags) {
-        failover::ask(cx, vni, &mut inner.dst);
-    }
+    failover::ask(cx, vni, &mut inner.dst);
     // An ingress node before 0.5.0 would forward a reply that GRO has coalesced still marked as a
     // tunnel packet, and a NIC would segment it wrongly.
     let is_ethernet = vni != INGRESS_RETURN_VNI

@@ -73,6 +73,7 @@ pub fn choose(
 fn place(cx: &mut Context, packet: Packet, tcp_flags: u8) -> Result<(), DropReason> {
     if !applies(tcp_flags, cx.search.backend_count) {
         (cx.search.is_last, cx.search.has_marks) = (true, false);
+        cx.search.ask = Ask::Nothing;
     } else if cx.search.origin == Origin::Unanswered {
         leave(&mut cx.search);
     } else {
@@ -235,13 +236,24 @@ fn has_bound_listener(cookie: u32) -> bool {
         && maps::hints().is_some_and(|hints| field!(hints.bound_listeners).at(slot).get() == cookie)
 }
 
-/// Writes what the current SYN asks of the backend's node into its inner MAC address. It is about to
-/// leave, so whatever its client has put into it has passed this node's checks.
-#[global(ask_backend_node)]
+/// Writes what the current packet asks of the backend's node into its inner MAC address. It is about
+/// to leave, so whatever its client has put into it has passed this node's checks.
+#[inline(always)]
 pub fn ask(cx: &Context, vni: u32, inner_dst: &mut [u8; 6]) {
-    if cx.search.ask == Ask::Nothing || cx.fragment {
-        return;
+    if cx.search.ask != Ask::Nothing && may_ask(cx) {
+        write_handoff(cx, vni, inner_dst);
     }
+}
+
+/// Whether a packet can carry a [`Handoff`]: a whole SYN, or a datagram with its ports.
+#[inline(always)]
+pub fn may_ask(cx: &Context) -> bool {
+    (tcp::is_syn(cx.tcp_flags) && !cx.fragment)
+        || (cx.tuple.proto == ipproto::UDP && !cx.is_later_fragment)
+}
+
+#[global(ask_backend_node)]
+fn write_handoff(cx: &Context, vni: u32, inner_dst: &mut [u8; 6]) {
     let is_check = cx.search.ask == Ask::Check && (1..=LONGEST_CHECK).contains(&cx.ip_len);
     let handoff = Handoff {
         step: if is_check {

@@ -1,7 +1,8 @@
 //! Load balancing: selects the backend of a new flow by the service's Maglev table. A SYN gets
 //! another one if that does not take it (`failover`), and skips those that have not taken others
-//! (`ejections`).
+//! (`ejections`). Some flows leave a backend that is `draining`.
 
+pub mod draining;
 pub mod ejections;
 pub mod failover;
 mod maglev;
@@ -11,23 +12,12 @@ pub use self::maglev::{backend_in, number_in};
 pub use self::search::Search;
 
 use swarm_abi::flow::FiveTuple;
-use swarm_abi::maps::{
-    CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointValue, HOST_MODE, PublishedValue,
-};
+use swarm_abi::maps::{CLIENT_AFFINITY, HOST_MODE, PublishedValue};
 use swarm_abi::verdict::DropReason;
 
-use crate::conntrack::Scratch;
 use crate::global::global;
 use crate::maps::{self, Endpoint};
 use crate::scratch::Context;
-
-/// Whether the flow in the scratch memory should get another backend because its own is draining.
-/// Datagrams have no connection that the task could close, so their client would keep sending until
-/// it is refused. A SYN would be refused at once if the task has closed its listener.
-#[inline(always)]
-pub fn should_leave(backend: &EndpointValue, scratch: &Scratch) -> bool {
-    scratch.may_move && backend.flags & ENDPOINT_DRAINING != 0
-}
 
 /// Whether a port can lead to another task. A port that was withdrawn cannot, and neither can that
 /// of a single task.

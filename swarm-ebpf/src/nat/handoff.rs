@@ -12,26 +12,30 @@
 //!
 //! A node replies before it checks anything about the client, and the balancing node notes the
 //! reply before it looks for the client's flow. Otherwise a client could make a backend seem silent.
+//!
+//! A datagram for a stopping task is an offer too (`lb::draining`). Its refusal moves its own flow,
+//! and marks no backend.
 
-use swarm_abi::hdr::{ipproto, tcp};
+use swarm_abi::hdr::ipproto;
 use swarm_abi::mac::{self, Handoff, HandoffStep};
-use swarm_abi::maps::{INGRESS_FORWARD_VNI, INGRESS_VNI};
+use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_VNI};
 use swarm_abi::verdict::{DropReason, Verdict};
 
 use super::{mesh, moved};
+use crate::conntrack::{self, Kind};
 use crate::forward::encap;
 use crate::global::{Outcome, global};
-use crate::lb::{self, ejections, failover};
+use crate::lb::{self, draining, ejections, failover};
 use crate::maps::{self, Endpoint};
 use crate::packet::Packet;
 use crate::scratch::Context;
 use crate::scratch::Tunnel;
 
-/// The step in a packet from another node, which must be a SYN.
+/// The step in a packet from another node.
 #[inline(always)]
 fn step_of(cx: &Context) -> Result<Handoff, DropReason> {
     let handoff = Handoff::read(cx.tunnel.mac);
-    (handoff.filter(|_| tcp::is_syn(cx.tcp_flags) && !cx.fragment)).ok_or(DropReason::Protocol)
+    (handoff.filter(|_| failover::may_ask(cx))).ok_or(DropReason::Protocol)
 }
 
 /// The task that a step is about.
@@ -51,20 +55,18 @@ fn name(tunnel: &mut Tunnel, task: &Endpoint, handoff: Handoff) {
     tunnel.mac[0] |= handoff.dsr;
 }
 
-/// Handles an offer or a check. Returns `true` if the SYN goes on to its task. Otherwise the tunnel
-/// has the reply with which it returns.
+/// Handles an offer or a check. Returns `true` if the packet goes on to its task. Otherwise the
+/// tunnel has the reply with which it returns.
 #[global(accept_handoff)]
 pub fn accept(cx: &mut Context, packet: Packet, vni: u32) -> Result<bool, DropReason> {
     let handoff = step_of(cx)?;
-    let is_mesh = vni == INGRESS_FORWARD_VNI;
-    let port_be = if is_mesh {
-        let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
-        port.map_or(0, |port| port.target_port_be)
-    } else {
-        cx.tuple.dport_be
-    };
-    let task = task_of(cx, handoff, vni).filter(|task| {
-        task.is_local() && failover::listens(cx, packet, task, port_be, cx.is_v6, is_mesh)
+    let task = task_of(cx, handoff, vni).filter(|task| task.is_local());
+    let task = task.filter(|task| {
+        if cx.tuple.proto == ipproto::UDP {
+            takes_datagram(cx, packet, task, vni)
+        } else {
+            takes_syn(cx, packet, task, vni == INGRESS_FORWARD_VNI)
+        }
     });
     let step = match task {
         Some(task) if handoff.step == HandoffStep::Offer => {
@@ -78,6 +80,31 @@ pub fn accept(cx: &mut Context, packet: Packet, vni: u32) -> Result<bool, DropRe
     Ok(false)
 }
 
+#[inline(always)]
+fn takes_syn(cx: &mut Context, packet: Packet, task: &Endpoint, is_mesh: bool) -> bool {
+    let port_be = if is_mesh {
+        let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
+        port.map_or(0, |port| port.target_port_be)
+    } else {
+        cx.tuple.dport_be
+    };
+    failover::listens(cx, packet, task, port_be, cx.is_v6, is_mesh)
+}
+
+/// On the mesh this node's flow says what the task would see, and whether it has replied.
+#[global]
+fn takes_datagram(cx: &mut Context, packet: Packet, task: &Endpoint, vni: u32) -> bool {
+    cx.parsed
+        .tuple
+        .write_key(&mut cx.ct.this.key, vni, FLOW_FORWARD);
+    if vni != INGRESS_FORWARD_VNI {
+        cx.ct.begin(vni);
+    } else if !conntrack::find(cx, Kind::Port) || cx.ct.this.value.state & FLOW_REPLIED == 0 {
+        return false;
+    }
+    draining::has_socket(cx, packet, task)
+}
+
 /// A result of [`note`] that is no number of backends.
 const SAME_BACKEND: u32 = u32::MAX >> 4;
 
@@ -87,7 +114,7 @@ const SAME_BACKEND: u32 = u32::MAX >> 4;
 fn note(cx: &mut Context, vni: u32) -> Result<u32, DropReason> {
     let handoff = step_of(cx)?;
     if vni == INGRESS_FORWARD_VNI {
-        let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
+        let port = maps::published_port(cx, cx.tuple.proto, cx.tuple.dport_be);
         let port = port.ok_or(DropReason::NotPublished)?;
         cx.search
             .for_port(port, lb::hash_published(port, &cx.tuple), cx.is_v6);
@@ -104,6 +131,9 @@ fn note(cx: &mut Context, vni: u32) -> Result<u32, DropReason> {
         return Err(DropReason::ForeignSource);
     }
     cx.search.backend_be = task.name_be();
+    if cx.tuple.proto == ipproto::UDP {
+        return Ok(0);
+    }
     if handoff.step == HandoffStep::Refused {
         ejections::mark(&mut cx.search, true);
         return Ok(handoff.hops.into());

@@ -31,7 +31,7 @@ use swarm_abi::verdict::{DropReason, Verdict};
 use crate::conntrack::{self, Kind, rewrite};
 use crate::forward::{deliver, encap};
 use crate::global::{Outcome, global};
-use crate::lb::{self, failover};
+use crate::lb::{self, draining, failover};
 use crate::maps::{Endpoint, HOST_GATEWAY};
 use crate::observe::{ends, service_stats};
 use crate::packet::Packet;
@@ -107,19 +107,24 @@ pub(super) fn hash_of_host(cx: &Context, port: &PublishedValue) -> u32 {
     lb::hash_published(port, &FiveTuple { src, ..tuple })
 }
 
-/// Sends a SYN that a backend has refused to the next one. Its flow is in the scratch memory.
+/// Sends a packet that a backend has refused to the next one. Its flow is in the scratch memory.
 #[global(own_syn_refused)]
 pub(super) fn after_refusal(cx: &mut Context, packet: Packet) -> Outcome {
     let key = &cx.ct.this.key;
     let port = maps::published_at(cx, &key.dst, key.proto, key.dport_be);
     let port = port.ok_or(DropReason::NotPublished)?;
-    conntrack::forget(cx, Kind::Nat);
-    cx.ct.begin(INGRESS_VNI);
-    select_backend(cx, packet, port)?;
-    if !admit(cx, packet.len(), true) {
+    let is_new = !draining::has_left(cx, Kind::Nat);
+    if is_new {
+        conntrack::forget(cx, Kind::Nat);
+        cx.ct.begin(INGRESS_VNI);
+        select_backend(cx, packet, port)?;
+    }
+    if !admit(cx, packet.len(), is_new) {
         return Err(DropReason::NotAllowed);
     }
-    conntrack::create(cx, packet, Kind::Nat)?;
+    if is_new {
+        conntrack::create(cx, packet, Kind::Nat)?;
+    }
     rewrite::translate(cx, packet)?;
     let to = destination(cx, &cx.ct.this.value)?;
     deliver(cx, packet, cx.ct.this.value.vni, to)
@@ -167,7 +172,8 @@ pub fn is_outdated(cx: &mut Context, packet: Packet, opens: bool) -> bool {
         };
         let should_leave = (cx.ct.may_move || cx.ct.is_unanswered)
             && maps::published_port(cx, key.proto, key.dport_be).is_some_and(|port| {
-                (lb::should_leave(task, &cx.ct) && lb::has_choice(port))
+                (lb::has_choice(port)
+                    && draining::should_leave(cx, packet, task, port.target_port_be))
                     || failover::reconsiders(cx, task, port.backend_count)
             });
         return has_moved || cx.ct.is_reopened || should_leave;

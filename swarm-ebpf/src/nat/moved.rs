@@ -13,7 +13,7 @@ use swarm_abi::verdict::{DropReason, Verdict};
 use super::{host_access, vip};
 use crate::conntrack::{self, Kind, Scratch};
 use crate::global::{Outcome, global};
-use crate::lb::{self, failover};
+use crate::lb::{self, draining, failover};
 use crate::maps::{self, Endpoint};
 use crate::observe::{ends, service_stats};
 use crate::packet::Packet;
@@ -181,7 +181,7 @@ fn redirect(
     vip::send_translated(cx, packet, backend)
 }
 
-/// Sends a client's SYN that a backend has refused to the next one. It is as this node has sent it.
+/// Sends a SYN or datagram that a backend has refused to the next one. It is as this node has sent it.
 #[inline(always)]
 pub fn after_refusal(cx: &mut Context, packet: Packet, vni: u32) -> Outcome {
     if vni == INGRESS_VNI && conntrack::find_opening(cx, Kind::Nat, vni) {
@@ -192,6 +192,11 @@ pub fn after_refusal(cx: &mut Context, packet: Packet, vni: u32) -> Outcome {
     let client = client.and_then(|client| maps::interface(cx, client.ifindex, cx.is_v6));
     let client = client.ok_or(DropReason::NoFlow)?;
     let is_socket = prepare_returned(cx, packet, vni, client, has_flow)?;
+    if draining::has_left(cx, Kind::Vip) {
+        let backend =
+            maps::endpoint(cx, vni, &cx.ct.this.value.dst).ok_or(DropReason::NoBackend)?;
+        return vip::send_translated(cx, packet, backend).map(as_resent);
+    }
     let backend = failover::choose(cx, packet, cx.tcp_flags)?;
     redirect(cx, packet, client, backend, is_socket).map(as_resent)
 }
@@ -238,7 +243,8 @@ fn prepare_returned(
         .query
         .set([&key.dst, &key.src], (key.dport_be, key.sport_be));
     let netns_id = (client.flags & ENDPOINT_HOST == 0).then_some(client.netns_id);
-    if !state::copy_of_connecting(packet, query, netns_id, socket)
+    if key.proto != ipproto::TCP
+        || !state::copy_of_connecting(packet, query, netns_id, socket)
         || ip::name(&socket.backend) != ip::name(&key.dst)
     {
         return Err(DropReason::NoFlow);

@@ -12,9 +12,10 @@
 //! host's firewall, so nothing comes in but replies, and the notifications of other agents.
 
 use swarm_abi::flow;
-use swarm_abi::hdr::tcp;
+use swarm_abi::hdr::{ipproto, tcp};
 use swarm_abi::maps::{
-    ENDPOINT_HOST, EndpointValue, FLOW_FORWARD, FLOW_REPLY, InterfaceValue, ServiceValue,
+    ENDPOINT_HOST, EndpointValue, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, InterfaceValue,
+    ServiceValue,
 };
 use swarm_abi::verdict::{DropReason, Verdict};
 
@@ -22,7 +23,7 @@ use super::masquerade;
 use crate::conntrack::{self, Kind, related, rewrite};
 use crate::forward::{deliver, encap, path_mtu};
 use crate::global::{Outcome, global};
-use crate::lb::{self, failover};
+use crate::lb::{self, draining, failover};
 use crate::maps::Endpoint;
 use crate::observe::{ends, service_stats};
 use crate::packet::Packet;
@@ -46,8 +47,11 @@ pub fn to_backend(
     if !cx.has_ports() {
         return Err(DropReason::NoFlow);
     }
-    let known = known_backend(cx, interface.vni)
-        .filter(|task| service.backend_count == 0 || !lb::should_leave(task, &cx.ct))
+    let known = known_backend(cx, packet, interface.vni)
+        .filter(|task| {
+            service.backend_count == 0
+                || !draining::should_leave(cx, packet, task, cx.tuple.dport_be)
+        })
         .filter(|task| !failover::reconsiders(cx, task, service.backend_count));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
@@ -97,14 +101,32 @@ fn send(cx: &mut Context, packet: Packet, backend: &Endpoint) -> Outcome {
 
 /// The backend of a tracked flow, unless the connection is reopened or the backend is gone.
 #[inline(always)]
-fn known_backend(cx: &mut Context, vni: u32) -> Option<&'static Endpoint> {
-    if !conntrack::lookup_forward(cx, Kind::Vip, vni) {
+fn known_backend(cx: &mut Context, packet: Packet, vni: u32) -> Option<&'static Endpoint> {
+    let has_flow = conntrack::lookup_forward(cx, Kind::Vip, vni)
+        || (cx.tuple.proto == ipproto::UDP && adopt_socket(cx, packet, vni));
+    if !has_flow {
         return None;
     }
     let value = &cx.ct.this.value;
     let endpoint = maps::endpoint(cx, value.vni, &value.dst);
     // If the service was restricted meanwhile, `create_flow` refuses the packet.
     endpoint.filter(|endpoint| !policy::is_restricted(endpoint))
+}
+
+/// Makes a flow of the session that a socket has with a stopping backend (`socket_lb::vip`). The
+/// backend knows the client by its own port.
+#[global]
+fn adopt_socket(cx: &mut Context, packet: Packet, vni: u32) -> bool {
+    cx.ct.begin(vni);
+    if !socket_state::take_session(cx, packet) || conntrack::create(cx, packet, Kind::Vip).is_err()
+    {
+        return false;
+    }
+    cx.ct.this.value.state = FLOW_REPLIED;
+    if let Some(flow) = conntrack::found(cx) {
+        flow.touch(FLOW_REPLIED, cx.now_s());
+    }
+    true
 }
 
 #[inline(always)]

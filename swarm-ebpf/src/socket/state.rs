@@ -10,7 +10,7 @@ use crate::global::global;
 use crate::maps::TCP_SOCKETS;
 use crate::packet::Packet;
 use crate::scratch::Context;
-use crate::shared::{Shared, SharedMap, load, store};
+use crate::shared::{Shared, SharedMap, field, load, store};
 
 #[cfg(target_arch = "bpf")]
 mod storage {
@@ -120,4 +120,20 @@ pub fn has_chosen_itself(cx: &Context, packet: Packet) -> bool {
             && cx.tuple.dst == load!(state.vip)
             && cx.tuple.dport_be == load!(state.port_be)
     })
+}
+
+/// Whether a datagram is the first that its socket leaves to per-packet translation. The flow in the
+/// scratch memory then leads to the socket's backend.
+#[global]
+pub fn take_session(cx: &mut Context, packet: Packet) -> bool {
+    let Some(state) = of_packet(packet).filter(|state| {
+        load!(state.has_sent) == SocketLbState::AWAITS_FLOW
+            && cx.tuple.dst == load!(state.vip)
+            && cx.tuple.dport_be == load!(state.port_be)
+    }) else {
+        return false;
+    };
+    store!(state.has_sent, SocketLbState::PER_PACKET);
+    field!(state.backend).copy_to(&mut cx.ct.this.value.dst);
+    true
 }

@@ -5,6 +5,9 @@
 //! without backends, connected datagram sockets, which could not follow when their backend goes,
 //! and all but the first address and port that a datagram socket names. So are the packets of a
 //! task that is its own backend, because no program would see them on the loopback interface.
+//!
+//! A datagram socket whose backend is stopping changes to that path, where it can stay until the
+//! backend closes its socket. It never changes back, which would move its next session.
 
 use aya_ebpf::helpers::bpf_get_prandom_u32;
 use swarm_abi::Addr;
@@ -18,7 +21,7 @@ use swarm_abi::verdict::{Program, Verdict};
 
 use crate::global::global;
 use crate::ip;
-use crate::lb::{self, Search, ejections, failover};
+use crate::lb::{self, Search, draining, ejections, failover};
 use crate::maps::Side;
 use crate::observe::{counters, service_stats, trace};
 use crate::shared::{Shared, field, load, store};
@@ -198,8 +201,15 @@ fn for_connection(
 /// table.
 #[global(backend_for_datagram)]
 fn for_datagram(side: Side, state: &Shared<SocketLbState>, service: u32, hash: u32) -> u32 {
+    if load!(state.has_sent) != 0 {
+        return 0;
+    }
     let in_slot = |slot: u16| lb::backend_in(side, service, slot.into());
     if in_slot(load!(state.slot)).is_none_or(|(number, _)| number != load!(state.number)) {
+        if has_stopping_session(side, state) {
+            store!(state.has_sent, SocketLbState::AWAITS_FLOW);
+            return 0;
+        }
         let found = slot_of(side, service, load!(state.number));
         store!(
             state.slot,
@@ -210,6 +220,20 @@ fn for_datagram(side: Side, state: &Shared<SocketLbState>, service: u32, hash: u
         store!(state.number, number);
         ip::name(&backend.addr)
     })
+}
+
+/// Whether a socket has had a reply from another task, which is stopping and keeps its sessions.
+#[global]
+fn has_stopping_session(side: Side, state: &Shared<SocketLbState>) -> bool {
+    let key = EndpointKey {
+        vni: load!(state.vni),
+        addr: load!(state.backend),
+    };
+    load!(state.is_replied) != 0
+        && key.addr != load!(state.client)
+        && side
+            .endpoint(&key)
+            .is_some_and(|task| draining::keeps_sessions(task.flags, load!(state.port_be)))
 }
 
 /// The first slot of a service's table with this backend.

@@ -18,7 +18,7 @@ use crate::conntrack::{self, Kind, fragments, table};
 use crate::forward::encap;
 use crate::forward::{fragment, path_mtu};
 use crate::global::{Outcome, global};
-use crate::lb::{self, failover};
+use crate::lb::{self, draining, failover};
 use crate::maps::{self, Endpoint};
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
@@ -125,7 +125,7 @@ fn serve(cx: &mut Context, packet: Packet, published: &PublishedValue, is_known:
         None
     };
     let known = known
-        .filter(|task| keeps_backend(cx, published, task))
+        .filter(|task| keeps_backend(cx, packet, published, task))
         .filter(|task| !has_wrong_family(cx, packet, task))
         .filter(|task| !failover::reconsiders(cx, task, published.backend_count));
     let (endpoint, is_new) = match known {
@@ -192,11 +192,12 @@ fn forward(
 
 /// Whether the known flow in the scratch memory keeps its task.
 #[inline(always)]
-fn keeps_backend(cx: &Context, port: &PublishedValue, task: &EndpointValue) -> bool {
-    if lb::should_leave(task, &cx.ct) {
-        return !lb::has_choice(port);
+fn keeps_backend(cx: &mut Context, packet: Packet, port: &PublishedValue, task: &Endpoint) -> bool {
+    if cx.ct.may_move && !lb::has_choice(port) {
+        return true;
     }
-    accepts_reopen(cx, task, &cx.ct.this.value)
+    !draining::should_leave(cx, packet, task, port.target_port_be)
+        && accepts_reopen(cx, task, &cx.ct.this.value)
 }
 
 /// Records that the host's network stack gets the packets of a connection. A machine or container
@@ -267,8 +268,8 @@ pub(super) fn create_remote_flow(
     }
 }
 
-/// Sends a client's SYN that a backend has refused to the next one. `None` if that is a task of this
-/// node, which the tunnel then names.
+/// Sends a client's packet that a backend has refused to the next one. `None` if that is a task of
+/// this node, which the tunnel then names.
 #[global(mesh_syn_refused)]
 pub fn after_refusal(cx: &mut Context, packet: Packet) -> Option<Outcome> {
     let (port, task) = match next_backend(cx, packet) {
@@ -293,10 +294,11 @@ fn next_backend(
     packet: Packet,
 ) -> Result<(&'static PublishedValue, &'static Endpoint), DropReason> {
     policy::check_probe_result(cx, packet)?;
-    let port = maps::published_port(cx, ipproto::TCP, cx.tuple.dport_be);
+    let port = maps::published_port(cx, cx.tuple.proto, cx.tuple.dport_be);
     let refused_be = cx.search.backend_be;
-    // During a flood the SYN has no flow. One with another backend has gone on meanwhile.
-    if probe::find(cx) {
+    // During a flood the SYN has no flow. One with another backend has gone on meanwhile. All
+    // datagrams that come back have the same hash, and so the same next backend.
+    if probe::find(cx) && cx.tuple.proto == ipproto::TCP {
         let flow = &cx.ct.this.value;
         if !flow.is_forwarded() || flow.backend_be() != refused_be || flow.state & FLOW_REPLIED != 0
         {

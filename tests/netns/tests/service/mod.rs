@@ -12,4 +12,5 @@ pub(crate) mod rebalance;
 pub(crate) mod secret_drivers;
 pub(crate) mod secrets;
 pub(crate) mod task_failures;
+pub(crate) mod udp_sessions;
 pub(crate) mod updates_and_jobs;
