@@ -68,7 +68,7 @@ pub struct Config {
     /// Index of the node's own VXLAN interface, which encapsulates what the programs cannot
     /// encapsulate; 0 if there is none.
     pub tunnel_ifindex: u32,
-    /// Most established flows that one client has of each kind.
+    /// One client's quota of each kind of established flows, see [`crate::conntrack::admission`].
     pub flows_per_client: u32,
     /// The address by which other nodes know this one. It is [`Self::node_addr`] unless a NAT
     /// translates that. Encrypted packets carry it, because no NAT sees them.
@@ -78,7 +78,7 @@ pub struct Config {
     /// Whether the programs can log their reasons. With 0 the verifier removes that code.
     pub logs: u16,
     /// Outbound UDP keeps an unpublished source port from [`FIRST_UNPRIVILEGED_PORT`] to the one
-    /// before this, if it is free. 0: none is kept.
+    /// before this, if it is free. 0: none is kept, and TCP gets no spill ports.
     pub kept_ports_end: u32,
     /// Whether outbound flows get a port from [`FIRST_HIGH_PORT`] up while one is free.
     pub prefers_high_ports: u32,

@@ -142,7 +142,7 @@ layout! { LAYOUT:
         to: Translation = 64, reply_way: u32 = 120, stamp: u32 = 124,
     } = 128;
     FlowSet { ways: [u64; WAYS] = 0 } = 64;
-    FlowLayout { secret: [u64; 12] = 0, sets: u32 = 96, pad: u32 = 100 } = 104;
+    FlowLayout { secret: [u64; 12] = 0, former_sets: u32 = 96, sets: u32 = 100 } = 104;
     Hints {
         marked_ms: u32 = 0, mtu_changes: u32 = 4, bound_listeners: [u32; Hints::NAMESPACES] = 8,
         skipped_ports: [u32; Hints::SOCKETS] = 16392, next_port: u32 = 32776,

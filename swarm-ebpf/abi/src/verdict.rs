@@ -152,6 +152,8 @@ numbered! {
         SynResent = "returned packet sent to a backend",
         /// A reply that GRO has coalesced, handed to a VXLAN device for decapsulation.
         PublishedCoalesced = "published: coalesced reply to the vxlan device",
+        /// A task's segment of an outbound connection that has no flow, answered by a reset.
+        NoFlowReset = "unknown outbound connection reset",
     }
 }
 
@@ -230,6 +232,8 @@ numbered! {
         MulticastRate = "multicast exceeds the rate limit",
         /// A packet to a published port from a banned address.
         Banned = "client is banned",
+        /// A new flow was refused, because the flow table is beyond its capacity.
+        TableFull = "the flow table is full",
     }
 }
 

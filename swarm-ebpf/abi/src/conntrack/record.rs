@@ -1,10 +1,12 @@
 //! A flow's record in the table, and its two directions as [`FlowEntry`]s.
 
 use super::table::Kind;
+use super::tcp_state;
 use crate::flow::FlowEntry;
-
+use crate::hdr::ipproto;
 use crate::maps::{
-    FLOW_FORWARD, FLOW_REPLY, Flow, FlowKey, FlowValue, INGRESS_RETURN_VNI, Translation,
+    FLOW_CONTINUED, FLOW_DSR, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, Flow, FlowKey, FlowValue,
+    INGRESS_RETURN_VNI, MASQUERADE_VNI, Translation,
 };
 use crate::{Addr, mac};
 
@@ -20,6 +22,22 @@ impl Flow {
     #[inline(always)]
     pub const fn is_established(&self) -> bool {
         self.flags & Self::ESTABLISHED != 0
+    }
+
+    /// Whether it only notes that the node's own stack has a connection at a published port. The
+    /// programs see one side of that, and an off-path sender could invent any number of them.
+    #[inline(always)]
+    pub const fn is_left_to_host(&self) -> bool {
+        self.kind == Kind::Port as u8 && !self.is_forwarded() && self.to.vni == MASQUERADE_VNI
+    }
+
+    /// Whether it is an open TCP connection of which the programs have seen both sides.
+    pub const fn is_verified(&self) -> bool {
+        const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
+        self.proto == ipproto::TCP
+            && self.state & (OPEN | FLOW_DSR) == OPEN
+            && !tcp_state::is_closed(self.state)
+            && !self.is_left_to_host()
     }
 
     /// Whether its initiator's packets have this key.

@@ -1,21 +1,25 @@
 //! The layout of the flow table: a set-associative hash table in two arrays, without locks.
 //!
 //! ```text
-//! flow_sets   | ways of forward keys: VIP, port, port, NAT | ways of reply keys, twice as many |
-//!                    | same position                              | slot in the word
-//! flows       | one record for each of those ways          | <----+
+//! flow_sets   | ways of forward keys: VIP, port, NAT | ways of reply keys, twice as many | totals |
+//!                    | same position                        | slot in the word
+//! flows       | one record for each of those ways    | <----+
 //! ```
 //!
 //! A set is one cache line of eight ways. A key may be in two sets, by a secret hash. A way is one
 //! word, which changes only by compare-and-swap. Eviction and establishment swap the same word, so
 //! an established flow is never evicted. Each [`Kind`] has sets of its own, so a flood of one kind
 //! displaces nothing of another.
+//!
+//! A new flow takes the less loaded of its two sets, and never moves. The stated capacity is half of
+//! the slots, because single sets overflow long before the table is full.
 
+use crate::maps::capacity::TRAILING_SETS;
 pub use crate::maps::capacity::{SETS_PER_FORWARD_SET, WAYS};
 use crate::maps::{FLOW_FORWARD, FlowKey, names};
 
-/// The most established flows in a set. The last way is left for new flows.
-pub const MAX_ESTABLISHED: u32 = 7;
+/// The average number of flows in a set at the stated capacity.
+const FLOWS_PER_SET: u32 = 4;
 
 /// 2^64 divided by the golden ratio, made odd.
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -42,13 +46,43 @@ impl Kind {
         Some((Self::ALL[position / 2], position % 2 == 0))
     }
 
-    /// The first of its forward sets and their number. Published ports have half of `sets`, and the
-    /// others a quarter each.
+    /// The first of its forward sets and their number. VIPs have one fifth of `sets`, and the others
+    /// two each.
     #[inline(always)]
     pub const fn share(self, sets: u32) -> (u32, u32) {
-        let (number, quarter) = (self as u32, sets / 4);
-        (quarter * (number + number / 2), quarter * (1 + number % 2))
+        // The compiler would leave a division in every lookup.
+        let fifth = ((sets as u64 * 0x3333_3334) >> 32) as u32;
+        match self {
+            Self::Vip => (0, fifth),
+            Self::Port | Self::Nat => (fifth * (2 * self as u32 - 1), 2 * fifth),
+        }
     }
+
+    /// How many of its flows a table with so many forward sets holds without refusing one.
+    #[inline(always)]
+    pub const fn capacity(self, sets: u32) -> u32 {
+        self.share(sets).1 * FLOWS_PER_SET
+    }
+}
+
+/// The length of `flow_sets` in a table with so many forward sets.
+#[inline(always)]
+pub const fn elements(sets: u32) -> u32 {
+    sets * SETS_PER_FORWARD_SET + TRAILING_SETS
+}
+
+/// The position in `flow_sets` of the number of a kind's established ways. Whoever establishes, closes
+/// or removes such a flow adds to it atomically afterwards, so it can be negative for a moment.
+#[inline(always)]
+pub const fn count_position(sets: u32, kind: Kind) -> u32 {
+    Offer(0).slot(sets * SETS_PER_FORWARD_SET + kind as u32)
+}
+
+/// The position of a word that is nonzero once a flow has had a spill port
+/// ([`super::port_reuse::spill_port`]). Until then, packets to such ports need no lookup.
+#[inline(always)]
+pub const fn spill_position(sets: u32) -> u32 {
+    Offer(0).slot(elements(sets) - 1)
 }
 
 /// `flow_layout` value, and a part of the programs' configuration. It lasts as long as the table.
@@ -57,13 +91,19 @@ impl Kind {
 pub struct FlowLayout {
     /// Random multipliers of the hash, so that a client cannot aim at a set.
     pub secret: [u64; 12],
-    /// Sets of forward keys, a multiple of four.
+    /// The forward sets of a table of release 0.5.0, which has other shares. Zero in today's, so that
+    /// release does not adopt it.
+    pub former_sets: u32,
+    /// Sets of forward keys, a multiple of five.
     pub sets: u32,
-    /// Zero.
-    pub pad: u32,
 }
 
 impl FlowLayout {
+    /// The forward sets for a capacity at published ports, and the same one outbound.
+    pub const fn sets_for(capacity: u32) -> u32 {
+        capacity.div_ceil(2 * FLOWS_PER_SET) * 5
+    }
+
     /// A layout whose secret follows from a seed. The loader replaces that secret by a random one.
     pub const fn seeded(sets: u32, mut seed: u64) -> Self {
         let (mut secret, mut at) = ([0; 12], 0);
@@ -74,8 +114,8 @@ impl FlowLayout {
         }
         Self {
             secret,
+            former_sets: 0,
             sets,
-            pad: 0,
         }
     }
 
@@ -89,9 +129,9 @@ impl FlowLayout {
         kind.share(self.sets).1 as usize * WAYS
     }
 
-    /// How many of those can be established before sets begin to overflow: 70 %.
+    /// See [`Kind::capacity`].
     pub const fn established(&self, kind: Kind) -> usize {
-        self.slots(kind) / 10 * 7
+        kind.capacity(self.sets) as usize
     }
 }
 
@@ -184,6 +224,9 @@ impl Way {
     const TICKS: u64 = 0xff_ffff;
     /// Another CPU may have read its clock so many ticks later.
     const SKEW: u64 = 32;
+    /// For how long an unconfirmed flow expects its next packet: 30 s, as netfilter gives a datagram
+    /// (`nf_conntrack_udp_timeout`).
+    const WAITING_TICKS: u64 = 28_700;
 
     /// The way of a slot while one writer owns its record.
     pub const CLAIM: Self = Self(Self::CLAIMED);
@@ -248,6 +291,22 @@ impl Way {
         Self((self.0 & !(Self::ESTABLISHED | (Self::TICKS << 8))) | (tick << 8))
     }
 
+    /// The same way for a connection that has ended at this tick. It is backdated, so a new flow evicts
+    /// it before any that [waits](Self::is_waiting).
+    #[inline(always)]
+    #[must_use]
+    pub const fn spent(self, tick: u64) -> Self {
+        self.used(tick.wrapping_sub(Self::WAITING_TICKS) & Self::TICKS)
+    }
+
+    /// The claim of a writer that is about to publish this way. No lookup finds it, but another writer
+    /// of the same key does.
+    #[inline(always)]
+    #[must_use]
+    pub const fn announced(self) -> Self {
+        Self(self.superseded().tag() << 32 | Self::CLAIMED)
+    }
+
     /// The same way for a flow that only its replies find.
     #[inline(always)]
     #[must_use]
@@ -267,6 +326,12 @@ impl Way {
         (tick + Self::SKEW).wrapping_sub(self.0 >> 8) & Self::TICKS
     }
 
+    /// Whether its unconfirmed flow still expects a packet.
+    #[inline(always)]
+    pub const fn is_waiting(self, tick: u64) -> bool {
+        self.age(tick) < Self::WAITING_TICKS
+    }
+
     /// Whether a packet should renew its age. Most packets of a busy flow then write nothing.
     #[inline(always)]
     pub const fn is_due(self, tick: u64) -> bool {
@@ -277,14 +342,14 @@ impl Way {
 /// What a set offers to a new flow. The greater one is the better offer.
 ///
 /// From the highest bits down: how little load the set has, the age of its victim, and that one's
-/// position. Established flows count twice, and those of the last four seconds once.
+/// position. An established flow weighs 4, a waiting one 3, and any other nothing. So live flows are
+/// spread evenly, and established ones also while a flood has all other ways.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Offer(pub u32);
 
-#[expect(clippy::cast_possible_truncation, reason = "29 bits at most")]
+#[expect(clippy::cast_possible_truncation, reason = "30 bits at most")]
 impl Offer {
-    const RECENT_TICKS: u64 = 4_096;
-    const MAX_LOAD: u64 = 2 * WAYS as u64;
+    const MAX_LOAD: u64 = 4 * WAYS as u64;
     /// Ages count in steps of so many bits, up to 2^21.
     const AGE_SHIFT: u64 = 3;
 
@@ -296,7 +361,7 @@ impl Offer {
         for position in 0..WAYS {
             let way = way(position);
             if !way.is_evictable() {
-                load += 2;
+                load += 4;
                 continue;
             }
             let age = if way.0 == 0 {
@@ -304,7 +369,7 @@ impl Offer {
             } else {
                 way.age(tick)
             };
-            load += age.wrapping_sub(Self::RECENT_TICKS) >> 63;
+            load += age.wrapping_sub(Way::WAITING_TICKS) >> 62; // 3 or 0, without a branch
             best = best.max(age >> Self::AGE_SHIFT << 3 | position as u64);
         }
         Self(((Self::MAX_LOAD - load) << 24 | best) as u32)
@@ -313,7 +378,7 @@ impl Offer {
     /// Whether the key's second set need not be read.
     #[inline(always)]
     pub const fn is_good(self) -> bool {
-        (self.0 >> 24) as u64 >= Self::MAX_LOAD - 4
+        (self.0 >> 24) as u64 >= Self::MAX_LOAD - 9
     }
 
     /// The slot of its victim. `set`: the index of its set.
@@ -332,7 +397,7 @@ mod tests {
     use crate::Addr;
     use crate::maps::FLOW_REPLY;
 
-    const LAYOUT: FlowLayout = FlowLayout::seeded(4_096, 1);
+    const LAYOUT: FlowLayout = FlowLayout::seeded(FlowLayout::sets_for(8_192), 1);
 
     fn hash(number: u32) -> Hash {
         LAYOUT.hash(&FlowKey {
@@ -358,38 +423,52 @@ mod tests {
     }
 
     #[test]
-    fn the_victim_is_free_or_the_least_recently_used_across_the_wrap_of_the_clock() {
+    fn the_victim_is_free_or_closed_or_the_least_recently_used_across_the_wrap_of_the_clock() {
         let at = |tick| Way::forward(hash(1), 0, tick & Way::TICKS);
         let victim = |ways: [Way; WAYS]| Offer::of(|position| ways[position], 100).slot(0);
         let mut ways = [at(50); WAYS];
         (ways[0], ways[1], ways[2]) = (at(104), Way::CLAIM, at(Way::TICKS - 900).established());
         ways[5] = at(Way::TICKS - 9);
         assert_eq!(victim(ways), 5);
+        ways[4] = ways[4].spent(100);
+        assert_eq!(victim(ways), 4);
         ways[3] = Way::FREE;
         assert_eq!(victim(ways), 3);
     }
 
     #[test]
-    fn nearly_all_flows_are_established_up_to_the_stated_capacity() {
-        let mut sets = vec![[Way::FREE; WAYS]; LAYOUT.sets as usize];
-        let flows = u32::try_from(LAYOUT.established(Kind::Port)).unwrap();
-        let overflows = |number: &u32| {
-            let [first, second] = hash(*number).sets(LAYOUT.sets, Kind::Port, FLOW_FORWARD);
-            let offer = |set: u32| (Offer::of(|position| sets[set as usize][position], 0), set);
-            let (offer, set) = if offer(first).0.is_good() {
-                offer(first)
-            } else {
-                offer(first).max(offer(second))
-            };
-            let (ways, slot) = (&mut sets[set as usize], offer.slot(0));
-            let established = ways.iter().filter(|way| way.is_established()).count();
-            let is_full = established >= MAX_ESTABLISHED as usize;
-            if !is_full {
-                ways[slot as usize] = Way::forward(hash(*number), slot, 0).established();
+    fn the_shares_are_exact_at_every_size() {
+        for capacity in [8, 65_536, 1_000_000, 1 << 26] {
+            let found = Kind::ALL.map(|kind| kind.capacity(FlowLayout::sets_for(capacity)));
+            assert_eq!(found, [capacity / 2, capacity, capacity]);
+        }
+    }
+
+    /// A random flow ends for each new one, which spreads them less evenly than one filling does.
+    #[test]
+    fn no_live_flow_is_evicted_or_refused_under_churn_at_the_stated_capacity() {
+        for established_in_four in [0, 2, 4] {
+            let mut ways = vec![Way::FREE; LAYOUT.sets as usize * WAYS];
+            let mut live = vec![None; LAYOUT.established(Kind::Port)];
+            for number in 0..100_000 {
+                let ended = usize::try_from(hash(!number).0 >> 32).unwrap() % live.len();
+                if let Some(slot) = live[ended] {
+                    ways[slot] = Way::spent(ways[slot], 0);
+                }
+                let offer = |set: u32| (Offer::of(|at| ways[set as usize * WAYS + at], 0), set);
+                let sets = hash(number).sets(LAYOUT.sets, Kind::Port, FLOW_FORWARD);
+                let [one, other] = sets.map(offer);
+                let is_first = one.0.is_good() || one.0 >= other.0;
+                let (offer, set) = if is_first { one } else { other };
+                let slot = offer.slot(set);
+                let way = &mut ways[slot as usize];
+                assert!(*way == Way::FREE || (way.is_evictable() && !way.is_waiting(0)));
+                *way = Way::forward(hash(number), slot, 0);
+                if number % 4 < established_in_four {
+                    *way = way.established();
+                }
+                live[ended] = Some(slot as usize);
             }
-            is_full
-        };
-        let overflowed = (0..flows).filter(overflows).count();
-        assert!(overflowed * 500 < flows as usize, "{overflowed} of {flows}");
+        }
     }
 }

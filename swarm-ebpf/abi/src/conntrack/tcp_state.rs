@@ -63,7 +63,7 @@ pub const fn implied_by_ack(state: u8, flags: u8) -> u8 {
 }
 
 /// Whether this packet of the initiator confirms the flow: the other side has replied before, and
-/// neither side is closing.
+/// the connection has not ended. It may be half-closed.
 ///
 /// A TCP segment must acknowledge something. The other side ignores one that does not, but resets a
 /// connection when an off-path sender, who has not seen its reply, acknowledges the wrong number.
@@ -74,7 +74,7 @@ pub const fn confirms(state: u8, proto: u8, flags: u8) -> bool {
     let is_kept = proto == ipproto::UDP
         || ipproto::is_portless(proto)
         || (proto == ipproto::TCP && flags & (tcp::SYN | tcp::ACK) == tcp::ACK);
-    is_kept && state & (FLOW_REPLIED | CLOSING) == FLOW_REPLIED
+    is_kept && state & FLOW_REPLIED != 0 && !is_closed(state)
 }
 
 /// Whether a connection has ended: both sides have sent FIN, or one has sent RST. Where the replies
@@ -84,6 +84,14 @@ pub const fn is_closed(state: u8) -> bool {
     const BOTH: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY;
     const ONE: u8 = FLOW_FIN_FORWARD | FLOW_DSR;
     state & FLOW_RST != 0 || state & BOTH == BOTH || state & ONE == ONE
+}
+
+/// Whether no packet should follow this one, which has left its connection in this state. A FIN or
+/// data is still to be acknowledged.
+#[inline(always)]
+pub const fn is_last_packet(state: u8, flags: u8, has_payload: bool) -> bool {
+    is_closed(state)
+        && (state & (FLOW_RST | FLOW_DSR) != 0 || (flags & tcp::FIN == 0 && !has_payload))
 }
 
 /// Whether a packet opens a new connection with the addresses and ports of one that is closing. The

@@ -17,6 +17,15 @@ pub const fn is_in_window(seq: u32, expected: u32) -> bool {
     seq.wrapping_sub(expected).wrapping_add(RETRANSMITTED) <= RETRANSMITTED + IN_FLIGHT
 }
 
+/// Whether a RST is within the usual receive window. Its receiver then either accepts it, because it
+/// follows data that is not acknowledged yet, or sends a challenge ACK (RFC 5961, section 3.2).
+#[inline(always)]
+pub const fn is_accepted_or_challenged(seq: u32, expected: u32) -> bool {
+    // Linux's initial window with an MTU of 1,500.
+    const WINDOW: u32 = 64_240;
+    seq.wrapping_sub(expected) < WINDOW
+}
+
 /// Whether a TCP segment is a reply to a client that has none yet. `first` is the client's initial
 /// sequence number.
 ///

@@ -1,10 +1,12 @@
+use super::port_reuse::{ATTEMPTS, Rank, spill_port};
+use super::table::{Hash, Way, tick};
 use super::tcp_state::{after_forward, after_reply, confirms, initial, is_closed, is_reopened};
 use super::tcp_window::{self, is_syn_unaccepted, is_valid_first_reply};
-use super::timeout::{Expiry, is_port_reusable, is_stale};
+use super::timeout::{Expiry, is_stale};
 use crate::hdr::{ipproto, tcp};
 use crate::maps::{
-    FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST,
-    FLOW_SYN_DATA, Flow, FlowValue,
+    FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RESUMED,
+    FLOW_RST, FLOW_SYN_DATA, Flow, FlowValue,
 };
 
 #[test]
@@ -75,7 +77,7 @@ fn a_flow_is_established_by_the_packet_after_the_first_reply() {
         (FLOW_REPLIED, ipproto::TCP, 0, false),
         (FLOW_REPLIED, ipproto::TCP, tcp::SYN | tcp::ACK, false),
         (FLOW_REPLIED | FLOW_RST, ipproto::TCP, tcp::ACK, false),
-        (FLOW_REPLIED | FLOW_FIN_REPLY, ipproto::TCP, tcp::ACK, false),
+        (FLOW_REPLIED | FLOW_FIN_REPLY, ipproto::TCP, tcp::ACK, true),
         (0, ipproto::UDP, 0, false),
         (FLOW_REPLIED, ipproto::UDP, 0, true),
         (FLOW_REPLIED, ipproto::ICMP, 0, false),
@@ -208,6 +210,7 @@ fn idle_flows_expire_by_their_kind() {
         let expiry = Expiry {
             now_s,
             connection_s,
+            is_crowded: false,
         };
         let found = (
             expiry.is_expired(&value, proto),
@@ -218,6 +221,7 @@ fn idle_flows_expire_by_their_kind() {
     let short = Expiry {
         now_s: 1000 + 2 * HOUR,
         connection_s: HOUR,
+        is_crowded: false,
     };
     assert!(short.is_expired(&seen(FLOW_REPLIED), ipproto::TCP));
 }
@@ -227,6 +231,7 @@ fn a_closing_connection_is_probed_before_it_is_removed() {
     let expiry = Expiry {
         now_s: 1000,
         connection_s: 24 * HOUR,
+        is_crowded: false,
     };
     for (state, proto, idle_s, expected) in [
         (FLOW_REPLIED | FLOW_FIN_REPLY, ipproto::TCP, 241, true),
@@ -249,18 +254,76 @@ fn a_closing_connection_is_probed_before_it_is_removed() {
 }
 
 #[test]
-fn a_port_is_reusable_when_its_connection_is_closed_or_idle() {
-    let seen = |state| flow(state, ipproto::TCP, 1000);
-    assert!(!is_port_reusable(&seen(0), 1001));
-    assert!(is_port_reusable(&seen(0), 1002));
-    assert!(
-        !is_port_reusable(&seen(FLOW_RST), 1000),
-        "a RST can be spoofed"
-    );
-    assert!(is_port_reusable(
-        &seen(FLOW_FIN_FORWARD | FLOW_FIN_REPLY),
-        1000
-    ));
+fn unconfirmed_flows_expire_unless_their_connection_is_open() {
+    const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
+    for (state, proto, limit_s) in [
+        (0, ipproto::TCP, 120),
+        (FLOW_REPLIED, ipproto::TCP, 120),
+        (OPEN | FLOW_RST, ipproto::TCP, 120),
+        (OPEN | FLOW_FIN_FORWARD | FLOW_FIN_REPLY, ipproto::TCP, 120),
+        (OPEN, ipproto::UDP, 120),
+        (OPEN | FLOW_FIN_FORWARD, ipproto::TCP, 300),
+        (OPEN | FLOW_DSR, ipproto::TCP, HOUR),
+        (FLOW_REPLIED | FLOW_RESUMED, ipproto::TCP, HOUR),
+    ] {
+        let value = flow(state, proto, 0).forward().value;
+        let found = [limit_s, limit_s + 1].map(|now_s| {
+            let expiry = Expiry {
+                now_s,
+                connection_s: HOUR,
+                is_crowded: false,
+            };
+            expiry.is_unconfirmed_expired(&value, proto)
+        });
+        assert_eq!(found, [false, true], "{state} {proto}");
+    }
+}
+
+#[test]
+fn udp_expires_earlier_in_a_crowded_table() {
+    let found = [false, true].map(|is_crowded| {
+        let expiry = Expiry {
+            now_s: 121,
+            connection_s: HOUR,
+            is_crowded,
+        };
+        expiry.is_expired(&FlowValue::default(), ipproto::UDP)
+    });
+    assert_eq!(found, [false, true]);
+}
+
+#[test]
+fn the_search_for_a_port_lasts_the_longer_the_likelier_its_flow_gets_a_packet() {
+    const FINS: u8 = FLOW_REPLIED | FLOW_FIN_FORWARD | FLOW_FIN_REPLY;
+    let used = Way::forward(Hash(1), 0, 0);
+    for (proto, state, way, idle_s, expected) in [
+        (ipproto::UDP, 0, used, 30, Some(248)),
+        (ipproto::UDP, 0, used, 31, Some(16)),
+        (ipproto::UDP, 0, used, 121, Some(0)),
+        (ipproto::UDP, FLOW_REPLIED, used, 30, Some(64)),
+        (ipproto::UDP, FLOW_REPLIED, used, 31, Some(0)),
+        (ipproto::TCP, FLOW_REPLIED, used, 3, Some(248)),
+        (ipproto::TCP, FINS, used, 0, Some(64)),
+        (ipproto::TCP, FINS, used.spent(0), 1, Some(64)),
+        (ipproto::TCP, FINS, used.spent(0), 2, Some(16)),
+        (ipproto::TCP, FLOW_REPLIED, used.established(), HOUR, None),
+    ] {
+        let now = tick(u64::from(idle_s) * 1_000_000_000);
+        let rank = Rank::of(&flow(state, proto, 0), way, idle_s, now);
+        let found = (0..ATTEMPTS).find(|attempts| rank.suffices(*attempts));
+        assert_eq!(found, expected, "{proto} {state} {idle_s}");
+    }
+}
+
+#[test]
+fn no_spill_port_is_one_that_the_host_prefers() {
+    for (first, last) in [(32_768, 60_999), (1_024, 65_535), (1_025, 65_535)] {
+        for number in 0..70_000 {
+            let port = u32::from(spill_port(number, first, last < 61_000));
+            let is_preferred = (first..=last).contains(&port) && port % 2 == first % 2;
+            assert!(port >= 1_024 && !is_preferred, "{port}");
+        }
+    }
 }
 
 #[test]
@@ -272,8 +335,8 @@ fn a_flow_with_a_packet_after_the_clock_was_read_is_not_idle() {
     let expiry = Expiry {
         now_s: 1000,
         connection_s: 0,
+        is_crowded: false,
     };
     assert!(!expiry.is_expired(&value, ipproto::TCP));
     assert!(!is_stale(&flow(0, ipproto::TCP, 1001), 1000));
-    assert!(!is_port_reusable(&flow(0, ipproto::TCP, 1001), 1000));
 }

@@ -48,13 +48,15 @@ pub const LOCAL_ADDRESSES: usize = 1_024;
 /// Entries of `nics`.
 pub const NICS: usize = 4_096;
 /// Sets of forward keys in the flow table. The loader sizes it by the host's memory.
-pub const FORWARD_SETS: u32 = 65_536;
+pub const FORWARD_SETS: u32 = 40_960;
 /// Ways of a set.
 pub const WAYS: usize = 8;
 /// Elements of `flow_sets` for each set of forward keys.
 pub const SETS_PER_FORWARD_SET: u32 = 3;
+/// Elements at the end of `flow_sets` that hold no ways, but one word about the whole table each.
+pub const TRAILING_SETS: u32 = 4;
 /// Entries of `flow_sets`.
-pub const FLOW_SETS: usize = (FORWARD_SETS * SETS_PER_FORWARD_SET) as usize;
+pub const FLOW_SETS: usize = (FORWARD_SETS * SETS_PER_FORWARD_SET + TRAILING_SETS) as usize;
 /// Entries of `flows`.
 pub const FLOWS: usize = FORWARD_SETS as usize * WAYS;
 /// Entries of `tcp_sockets`; the loader sizes it by the host's memory.

@@ -26,11 +26,12 @@ pub struct Flow {
     pub state: u8,
     /// The number of its [`Kind`](crate::conntrack::table::Kind).
     pub kind: u8,
-    /// [`Self::TRANSLATED`], [`Self::ESTABLISHED`].
+    /// [`Self::TRANSLATED`], [`Self::ESTABLISHED`], [`Self::CHALLENGED`].
     pub flags: u8,
     /// TCP: the initiator's last acknowledgement. With [`FLOW_DSR`]: its last sequence number.
     pub acked: u32,
-    /// TCP: the last acknowledgement in a reply; before the first one, the number of the SYN.
+    /// TCP: the last acknowledgement in a reply; before the first one, the number of the SYN. Other
+    /// protocols: the time of the request that got the first reply, on the clock of `seen_s`.
     pub reply_acked: u32,
     /// When a packet last matched, seconds of the monotonic clock.
     pub seen_s: u32,
@@ -54,6 +55,9 @@ impl Flow {
     pub const TRANSLATED: u8 = 1;
     /// [`Self::flags`]: no new flow can evict it.
     pub const ESTABLISHED: u8 = 2;
+    /// [`Self::flags`]: a RST has closed it that may be spoofed. The receiver's challenge ACK
+    /// establishes it again.
+    pub const CHALLENGED: u8 = 4;
 }
 
 /// [`Flow::to`]. The fields are those of [`FlowValue`].
@@ -134,7 +138,7 @@ pub struct FlowValue {
     /// of this one.
     pub mac: [u8; 6],
     /// `FLOW_REPLIED`, `FLOW_FIN_FORWARD`, `FLOW_FIN_REPLY`, `FLOW_RST`, `FLOW_DSR`,
-    /// `FLOW_CONTINUED`, `FLOW_SYN_DATA`.
+    /// `FLOW_CONTINUED`, `FLOW_SYN_DATA`, `FLOW_RESUMED`.
     pub state: u8,
     /// Zero.
     pub pad: u8,
@@ -155,6 +159,9 @@ pub const FLOW_DSR: u8 = 16;
 pub const FLOW_CONTINUED: u8 = 32;
 /// [`FlowValue::state`]: its SYN had data (TCP Fast Open), which the backend may have read.
 pub const FLOW_SYN_DATA: u8 = 64;
+/// [`FlowValue::state`]: its first reply was from the middle of a connection, which began without
+/// this flow.
+pub const FLOW_RESUMED: u8 = 128;
 
 /// `host_flows` key: what a socket of the node itself is really connected to.
 #[repr(C)]

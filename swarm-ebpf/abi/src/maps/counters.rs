@@ -89,7 +89,7 @@ pub struct Counter {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Evictions {
-    /// Unconfirmed flows that new ones have replaced.
+    /// Unconfirmed flows that new ones have replaced while they still expected a packet.
     pub flows: u64,
 }
 

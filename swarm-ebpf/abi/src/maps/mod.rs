@@ -28,8 +28,8 @@ mod vni;
 
 pub use conntrack::{
     FLOW_CONTINUED, FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED,
-    FLOW_REPLY, FLOW_RST, FLOW_SYN_DATA, Flow, FlowKey, FlowValue, HostFlowKey, HostFlowValue,
-    QuotaKey, QuotaUsage, Translation,
+    FLOW_REPLY, FLOW_RESUMED, FLOW_RST, FLOW_SYN_DATA, Flow, FlowKey, FlowValue, HostFlowKey,
+    HostFlowValue, QuotaKey, QuotaUsage, Translation,
 };
 pub use counters::{Counter, DropCount, Event, Evictions, ServiceStats, ServiceStatsKey};
 pub use edges::{
