@@ -99,6 +99,10 @@ kinds! {
         ReplacedByRestore,
         /// An eBPF map of the node is nearly full.
         MapFull,
+        /// The node's flow table is nearly full.
+        FlowTableCrowded,
+        /// The node's flow table has refused connections in the last minutes.
+        FlowsRefused,
     }
     private {
         /// No decision depends on the condition, or a later release has named its kind.

@@ -63,6 +63,9 @@ pub(super) fn problems(node: &Node, now: Timestamp) -> Vec<Problem> {
 fn warnings(node: &Node) -> impl Iterator<Item = Problem> {
     let all = node.status.conditions().into_owned().into_iter();
     let all = all.filter(|it| it.kind != ConditionKind::VolumeMoving);
+    let of_flows = [ConditionKind::FlowTableCrowded, ConditionKind::FlowsRefused];
+    let (flows, all): (Vec<_>, Vec<_>) = all.partition(|it| of_flows.contains(&it.kind));
+    let all = all.into_iter();
     let (maps, others): (Vec<_>, _) = all.partition(|it| it.kind == ConditionKind::MapFull);
     let rows = [
         (ProblemKind::MapFull, "an eBPF map is nearly full", maps),
@@ -72,6 +75,28 @@ fn warnings(node: &Node) -> impl Iterator<Item = Problem> {
     rows.map(move |(kind, summary, causes)| {
         Problem::new(kind, subject(node), summary).because(Condition::join(&causes))
     })
+    .chain((!flows.is_empty()).then(|| flow_table(node, &flows)))
+}
+
+/// The flow table is the one map that an operator can enlarge.
+fn flow_table(node: &Node, causes: &[Condition]) -> Problem {
+    let is_error = causes
+        .iter()
+        .any(|it| it.kind == ConditionKind::FlowsRefused);
+    let summary = if is_error {
+        "it refuses new connections"
+    } else {
+        "its flow table is nearly full"
+    };
+    let found = Problem::new(ProblemKind::MapFull, subject(node), summary);
+    let remedy = format!(
+        "systemctl restart swarm-agent   # on {}, with a higher SWARM_CONNTRACK_MAX in /etc/default/swarm-agent",
+        found.name
+    );
+    Problem {
+        is_error,
+        ..found.because(Condition::join(causes)).then(remedy)
+    }
 }
 
 /// The findings of a node's agent, unless they may be outdated.
