@@ -3,7 +3,7 @@
 //! An agent that finds the maps of its predecessor keeps its programs, or attaches its own at once.
 //! They read the same maps, so no packet is lost. After a change of the map layout the agent has to fill new maps
 //! first. The old programs and maps stay in use until the first plan is complete in the new maps.
-//! Both use the same flow table, which has a layout of its own.
+//! Both use the same flow table, unless its flows migrate to a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -13,16 +13,16 @@ use std::time::Duration;
 
 use swarm_abi::config::Config;
 use swarm_abi::conntrack::timeout::Expiry;
-use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, Meta, SocketLbRecord, names};
+use swarm_abi::maps::{EjectionKey, EndpointKey, Mark, SocketLbRecord, names};
 use swarm_agent_core::datapath::{DesiredMaps, EdgeReading, IdleEdges, Nic, delays_drain};
-use swarm_model::bans::BanPlan;
+use swarm_model::{bans::BanPlan, types::Condition};
 
 use crate::{
     bpf::{bpffs, syscall},
     conntrack::{
-        half_open,
+        conditions, half_open,
         keepalive::{self, Keepalive},
-        upgrade::{self, Conversion},
+        migration::{Migration, capacity, staging},
         vip_clients,
     },
     error::{DataPathError, StoreError},
@@ -38,8 +38,8 @@ use crate::{
         bans::BanMaps,
         counters::Counters,
         kernel::KernelMaps,
-        pressure::MapPressure,
         store::{MapStore, read_all},
+        tables::Interfaces,
     },
     programs::{
         links::{self, AttachMode, Hook, Links},
@@ -67,6 +67,8 @@ pub struct DataPathConfig {
     pub nics: Vec<Nic>,
     /// How long a connection may be idle before its conntrack entries expire.
     pub idle_connections: Duration,
+    /// The capacity of the flow table; `None`: by the host's memory.
+    pub conntrack_max: Option<u32>,
     /// The source ports of connections to the outside; `None`: a range outside the host's ephemeral
     /// ports.
     pub snat_ports: Option<SnatRange>,
@@ -79,6 +81,14 @@ pub struct DataPathConfig {
 impl DataPathConfig {
     fn has_xdp(&self) -> bool {
         self.ingress_hook != IngressHook::Tc
+    }
+
+    fn expiry(&self) -> Expiry {
+        Expiry {
+            now_s: syscall::monotonic_s(),
+            connection_s: u32::try_from(self.idle_connections.as_secs()).unwrap_or(u32::MAX),
+            is_crowded: false, // the sweep decides that for each kind
+        }
     }
 }
 
@@ -100,13 +110,19 @@ pub struct DataPath {
     xdp_warnings: BTreeMap<u32, String>,
     /// A warning for each interface that keeps LRO.
     lro_warnings: Vec<String>,
+    /// The reason for which the flow table has another capacity than the configured one.
+    capacity_warning: Option<String>,
+    /// The findings of the last sweep.
+    conntrack_conditions: Vec<Condition>,
+    /// The time of [`Self::open`], on the programs' clock.
+    opened: Duration,
 }
 
 impl DataPath {
     /// Loads the programs, adopts or creates the maps, and attaches to the host's interfaces,
     /// the cgroup and every task interface a former agent had attached.
     pub fn open(mut config: DataPathConfig) -> Result<Self, DataPathError> {
-        let probe = probe(&config.bpffs);
+        let (probe, original) = (probe(&config.bpffs), config.clone());
         config.programs = probe.configure(config.programs)?;
         let tcx = match config.attach {
             AttachMode::Auto => probe.tcx,
@@ -123,7 +139,8 @@ impl DataPath {
         let reserved = snat_ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
         let links = Links::open(&config.bpffs, tcx)?;
         let has_vip_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
-        upgrade::discard_stale_table(&config.bpffs)?;
+        let table = capacity::choose(&config.bpffs, config.conntrack_max)?;
+        config.programs.flows = table.layout;
         let programs = Programs::load(&config.bpffs, &config.programs, config.has_xdp())?;
         let maps = KernelMaps::open(&config.bpffs)?;
         let filled = maps.meta()?.generation > 0;
@@ -139,10 +156,17 @@ impl DataPath {
             reserved,
             xdp_warnings: BTreeMap::new(),
             lro_warnings: Vec::new(),
+            capacity_warning: table.warning,
+            conntrack_conditions: Vec::new(),
+            opened: syscall::monotonic(),
         };
         datapath.links.sweep()?;
         if filled || datapath.links.is_empty()? {
             datapath.activate()?;
+            if table.is_resumed {
+                drop(datapath);
+                return Self::open(original); // the configured capacity may be yet another
+            }
         }
         Ok(datapath)
     }
@@ -174,7 +198,7 @@ impl DataPath {
     /// already.
     pub fn attach_task_interface(&mut self, ifindex: u32) -> Result<(), DataPathError> {
         let hook = Hook::Task(ifindex);
-        if !self.active && self.links.is_pinned(hook) {
+        if !self.active && self.links.was_attached(hook) {
             return Ok(()); // activate() replaces the program once the maps are filled
         }
         self.attach_task(hook)
@@ -318,6 +342,7 @@ impl DataPath {
         let report = self.reconciler.update(&mut self.maps, desired, touched)?;
         if !self.active {
             self.activate()?;
+            self.reconciler.find_lost_backends(&self.maps, desired)?; // among migrated flows
         }
         if has_other_ports {
             let published = desired.published.keys();
@@ -391,27 +416,26 @@ impl DataPath {
     /// Removes flows that have been idle for too long or whose endpoint was removed. Must be called
     /// periodically, and also keeps LRO off. Returns the number of removed flows.
     pub fn sweep_flows(&mut self) -> Result<usize, DataPathError> {
-        let idle = self.config.idle_connections.as_secs();
-        let expiry = Expiry {
-            now_s: syscall::monotonic_s(),
-            connection_s: u32::try_from(idle).unwrap_or(u32::MAX),
-        };
+        let expiry = self.config.expiry();
         let swept = self.reconciler.sweep_flows(&mut self.maps, expiry)?;
         send_keepalives(&self.reconciler.take_keepalives());
         self.sweep_sockets()?;
         self.keep_lro_off(); // a network manager may turn it on again
+        let (pressure, drops) = (self.reconciler.pressure(&self.maps)?, self.maps.drops()?);
+        self.conntrack_conditions =
+            conditions::of_sweep(&pressure, &drops, self.opened, syscall::monotonic());
         Ok(swept)
     }
 
-    /// The maps of established flows that were almost full when [`Self::sweep_flows`] was called
-    /// last.
-    pub fn conntrack_pressure(&self) -> &[MapPressure] {
-        self.reconciler.pressure()
+    /// The lack of room for flows that [`Self::sweep_flows`] has found last.
+    pub fn conntrack_conditions(&self) -> &[Condition] {
+        &self.conntrack_conditions
     }
 
-    /// The interfaces that should have the XDP program and do not, or keep LRO, a warning each.
-    pub fn nic_warnings(&self) -> impl Iterator<Item = &String> {
-        self.xdp_warnings.values().chain(&self.lro_warnings)
+    /// The settings that have not taken effect: XDP or LRO of an interface, and the table's capacity.
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        let of_nics = self.xdp_warnings.values().chain(&self.lro_warnings);
+        of_nics.chain(&self.capacity_warning)
     }
 
     /// Switches off the tracing that a killed trace or capture has left on.
@@ -480,45 +504,44 @@ impl DataPath {
 
     /// Replaces the program of every link with this agent's and removes the maps of other layouts.
     fn activate(&mut self) -> Result<(), DataPathError> {
-        let mut former = bpffs::layouts(&self.config.bpffs)?;
-        former.retain(|name| !bpffs::LAYOUTS.contains(&name.as_str()));
-
-        self.replace_programs_keeping_flows()?;
-        self.active = true;
-        for layout in former {
-            bpffs::remove_pins(&self.config.bpffs.join(layout))?;
-        }
-        Ok(())
-    }
-
-    /// Replaces the programs, and takes over the flows of a release before the flow table.
-    fn replace_programs_keeping_flows(&mut self) -> Result<(), DataPathError> {
-        let mut conversion = Conversion::find(&self.config.bpffs);
-        if let Some(conversion) = &mut conversion {
-            self.maps.set_converting(true)?;
-            conversion.copy(&self.maps.flows()?)?;
-        }
+        let bpffs = &self.config.bpffs.clone();
+        let tasks = self.task_interfaces()?;
+        let migration = Migration::begin(bpffs, &mut self.maps, self.config.expiry())?;
         if !self.has_vip_clients {
             vip_clients::restore(&mut self.maps)?;
             self.has_vip_clients = true;
         }
-        self.replace_programs()?;
-        if let Some(conversion) = &mut conversion {
-            self.maps.wait_for_programs()?;
-            conversion.copy(&self.maps.flows()?)?;
-        }
-        if conversion.is_some() || self.maps.meta()?.flags & Meta::CONVERTING != 0 {
+        self.replace_programs(tasks)?;
+        migration.map_or(Ok(()), |it| it.finish(&self.maps))?;
+        staging::commit(bpffs)?;
+        if staging::is_converting(bpffs) {
             self.maps.set_converting(false)?;
         }
-        upgrade::pin_old_names(&self.config.bpffs)
+        self.active = true;
+        let former = bpffs::former_layouts(bpffs)?;
+        former.iter().try_for_each(|it| bpffs::remove_pins(it))
     }
 
-    /// The tasks come first: during a conversion their programs keep resets back.
-    fn replace_programs(&mut self) -> Result<(), DataPathError> {
+    /// The interfaces of [`Hook::Task`]. Filters have no pins, so the plan's interfaces count too.
+    fn task_interfaces(&self) -> Result<BTreeSet<u32>, DataPathError> {
+        let planned = self.maps.entries::<Interfaces>()?.into_keys();
+        let mut all: BTreeSet<u32> = planned.map(|key| key.ifindex).collect();
+        let config = &self.config.programs;
+        all.extend([config.tunnel_ifindex, config.decap_device_ifindex]);
         for hook in self.links.hooks()? {
-            match hook {
-                Hook::Task(_) => self.attach_task(hook)?,
-                Hook::Underlay(_) | Hook::Tunnel(_) | Hook::Driver(_) => {}
+            if let Hook::Task(ifindex) = hook {
+                all.insert(ifindex);
+            }
+        }
+        Ok(all)
+    }
+
+    /// The tasks come first: during a migration their programs keep resets back.
+    fn replace_programs(&mut self, tasks: BTreeSet<u32>) -> Result<(), DataPathError> {
+        for ifindex in tasks {
+            let attached = self.attach_task(Hook::Task(ifindex));
+            if attached.is_err() && links::interface_name(ifindex).is_ok() {
+                return attached;
             }
         }
         self.attach_nics()?;

@@ -18,7 +18,7 @@
 //! | `datapath`, `trial` | [`DataPath`]: open, apply a plan, sweep, destroy; a trial load |
 //! | `inspect` | connections, map dumps, drops and traces, for the `datapath` commands |
 //! | `reconcile` | applies a plan to the maps and verifies them |
-//! | `conntrack` | expiry and quotas of flows, and their takeover at an upgrade |
+//! | `conntrack` | expiry and quotas of flows, and their migration to a new table |
 //! | `maps`, `programs`, `host` | map access; loading and attaching; features, NICs, SNAT ports |
 //! | `bpf` | the BPF file system, bpf(2) and mapped arrays |
 //! | `error` | the errors |
@@ -56,6 +56,7 @@ pub use maps::pressure::MapPressure;
 pub use maps::store::MapStore;
 pub use programs::links::AttachMode;
 pub use programs::loader::OBJECT;
+pub use programs::sizes::CONNTRACK_MAX_RANGE;
 pub use programs::tables::link_tables;
 pub use reconcile::Reconciler;
 pub use reconcile::report::{ApplyReport, Difference, DifferenceKind, VerifyReport};

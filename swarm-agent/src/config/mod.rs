@@ -20,7 +20,7 @@ use std::{
 use clap::{Args, value_parser};
 use ipnet::IpNet;
 use sha2::{Digest as _, Sha256};
-use swarm_agent_datapath::{IngressHook, SnatRange};
+use swarm_agent_datapath::{CONNTRACK_MAX_RANGE, IngressHook, SnatRange};
 use swarm_agent_executor::{InsecureRegistry, Mirror, Proxies, Registries};
 use swarm_model::labels::traffic;
 use swarm_proto::{client::LocalClient, tls};
@@ -252,6 +252,16 @@ pub(crate) struct Options {
         value_name = "FIRST-LAST"
     )]
     pub(crate) snat_port_range: Option<SnatRange>,
+    /// Established connections that the node holds at published ports, and as many outbound [default:
+    /// by the host's memory]
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_CONNTRACK_MAX",
+        value_name = "COUNT",
+        value_parser = conntrack_max
+    )]
+    pub(crate) conntrack_max: Option<u32>,
     /// Idle timeout, in hours, of the conntrack entries of tasks and published ports
     #[arg(
         long,
@@ -334,6 +344,12 @@ fn count_of(unit: &str, text: &str, range: RangeInclusive<u32>) -> Result<u32, S
         let (least, most) = range.into_inner();
         format!("expected a multiple of 1{unit}, from {least}{unit} to {most}{unit}")
     })
+}
+
+fn conntrack_max(text: &str) -> Result<u32, String> {
+    let (least, most) = CONNTRACK_MAX_RANGE.into_inner();
+    let count = text.parse().ok().filter(|it| (least..=most).contains(it));
+    count.ok_or_else(|| format!("expected a number from {least} to {most}"))
 }
 
 fn size(text: &str) -> Result<u64, String> {

@@ -231,6 +231,8 @@ mod tests {
             ("METRICS_ADDR=9323", "\"9323\" for SWARM_METRICS_ADDR: "),
             ("APPARMOR=off", "SWARM_APPARMOR: expected auto|disabled"),
             ("IMAGE_KEEP_DAYS=1h", "for SWARM_IMAGE_KEEP_DAYS"),
+            ("CONNTRACK_MAX=0", "MAX: expected a number from 1024 to"),
+            ("CONNTRACK_MAX=1000000", ""),
             ("LOG=verbose", "SWARM_LOG: verbose is not a level"),
             ("NODE_GENERIC_RESOURCES=SSD=2 # two", "its own line"),
             ("LOG_OPTS=size=1", "--log-driver or SWARM_LOG_OPTS: "),

@@ -100,7 +100,10 @@ fn advice(reason: DropReason) -> &'static str {
             "The service has no task that can serve. `swarm-manager service ps` shows why."
         }
         R::NoFlow => {
-            "The packet belongs to a connection that was closed, or whose conntrack entry has expired. Enable keep-alive on long-lived connections."
+            "The packet belongs to a connection that was closed, or was idle for longer than --idle-connection-hours."
+        }
+        R::TableFull => {
+            "The node holds as many connections as it can, and refuses new ones. Raise SWARM_CONNTRACK_MAX in /etc/default/swarm-agent and restart the agent: open connections stay."
         }
         R::UnknownPeer => {
             "A host that is not a node of this swarm, or a node with another address than it advertised, sends to the data path port. `swarm-manager node ls` lists the nodes."

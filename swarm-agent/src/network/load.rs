@@ -156,6 +156,7 @@ impl Network {
             ingress_hook: options.ingress_hook,
             nics: network.nics.clone(),
             idle_connections: options.idle_connections(),
+            conntrack_max: options.conntrack_max,
             snat_ports: options.snat_port_range.clone(),
             reserved_ports: options.run_dir.join("reserved-ports"),
             lro_record: options.run_dir.join(LRO_RECORD),

@@ -3,13 +3,16 @@
 
 use std::fs;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
+use aya::maps::MapInfo;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{BPF_FS_MAGIC, statfs};
 use swarm_abi::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_abi::maps::names;
 
+use crate::bpf::syscall;
 use crate::error::DataPathError;
 
 /// Where distributions mount the BPF file system; sysfs has this directory for the purpose.
@@ -41,14 +44,40 @@ pub(crate) fn ensure(directory: &Path) -> Result<(), DataPathError> {
 }
 
 /// Path of a pinned map. The conntrack maps and those of the sockets have a directory of their own,
-/// so that connections survive an upgrade that changes the layout of other maps.
+/// so that connections survive an upgrade that changes the layout of other maps. A staged flow table takes
+/// precedence over the one that it will replace.
 pub(crate) fn pin_of(directory: &Path, map: &str) -> PathBuf {
+    let is_staged = |map| staged_pin(directory, map).exists();
+    if names::FLOW_TABLE.contains(&map) && is_staged(names::FLOW_LAYOUT) && is_staged(map) {
+        return staged_pin(directory, map);
+    }
+    committed_pin(directory, map)
+}
+
+/// Path of a map of a new flow table until that has all flows. A rollback removes this directory, and
+/// finds its own table in place.
+pub(crate) fn staged_pin(directory: &Path, map: &str) -> PathBuf {
+    directory.join(PIN_DIRECTORY).join(format!("next_{map}"))
+}
+
+/// Path of a pinned map, whether or not a successor is staged.
+pub(crate) fn committed_pin(directory: &Path, map: &str) -> PathBuf {
     let layout = if is_conntrack(map) || names::SOCKETS.contains(&map) {
         FLOW_PIN_DIRECTORY
     } else {
         PIN_DIRECTORY
     };
     directory.join(layout).join(map)
+}
+
+/// Opens a pinned map that any release may have made, if its values have the size of `V`.
+pub(crate) fn open_map_of<V>(pin: &Path) -> io::Result<OwnedFd> {
+    let map = syscall::open_pinned(pin)?;
+    let info = MapInfo::from_pin(pin).map_err(io::Error::other)?;
+    if info.value_size() as usize != size_of::<V>() {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    Ok(map)
 }
 
 /// Whether a map outlives an upgrade that changes the layout of other maps: the flow table, its
@@ -110,9 +139,16 @@ pub(crate) fn remove_maps(bpffs: &Path) -> Result<(), DataPathError> {
 /// Where this version pins its maps.
 pub(crate) const LAYOUTS: [&str; 2] = [PIN_DIRECTORY, FLOW_PIN_DIRECTORY];
 
+/// The directories of other versions' maps.
+pub(crate) fn former_layouts(bpffs: &Path) -> Result<Vec<PathBuf>, DataPathError> {
+    let all = layouts(bpffs)?.into_iter();
+    let former = all.filter(|name| !LAYOUTS.contains(&name.as_str()));
+    Ok(former.map(|name| bpffs.join(name)).collect())
+}
+
 /// Directories of map layouts of any version: `v`, or `f` for conntrack, and sixteen hexadecimal
 /// digits.
-pub(crate) fn layouts(bpffs: &Path) -> Result<Vec<String>, DataPathError> {
+fn layouts(bpffs: &Path) -> Result<Vec<String>, DataPathError> {
     let is_layout = |name: &String| {
         name.len() == PIN_DIRECTORY.len()
             && name

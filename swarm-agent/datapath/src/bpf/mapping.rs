@@ -45,6 +45,19 @@ impl Mapping {
         // every content.
         is_inside.then(|| unsafe { self.start.cast::<T>().wrapping_add(index).read_volatile() })
     }
+
+    /// Overwrites an element that the caller has claimed.
+    pub(crate) fn write<T: aya::Pod>(&mut self, index: usize, value: T) {
+        if (index + 1) * size_of::<T>() <= self.len {
+            // SAFETY: as in `read`, and no reference to the words is alive.
+            unsafe {
+                self.start
+                    .cast::<T>()
+                    .wrapping_add(index)
+                    .write_volatile(value);
+            }
+        }
+    }
 }
 
 impl Drop for Mapping {

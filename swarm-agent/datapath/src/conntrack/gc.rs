@@ -8,14 +8,20 @@ use swarm_abi::maps::{EndpointKey, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_V
 use swarm_abi::{Addr, conntrack::timeout::Expiry, mac};
 
 /// Whether a flow is removed. `gone`: the endpoints that were removed. `expiry` is given if idle flows
-/// of its part of the table are removed.
+/// are removed as well.
 pub(crate) fn has_ended(
     gone: &BTreeSet<EndpointKey>,
     expiry: Option<Expiry>,
+    is_established: bool,
     flow: &FlowEntry,
 ) -> bool {
-    touches(gone, flow)
-        || expiry.is_some_and(|expiry| expiry.is_expired(&flow.value, flow.key.proto))
+    let is_expired = if is_established {
+        Expiry::is_expired
+    } else {
+        Expiry::is_unconfirmed_expired
+    };
+    expiry.is_some_and(|expiry| is_expired(&expiry, &flow.value, flow.key.proto))
+        || (!gone.is_empty() && touches(gone, flow))
 }
 
 /// The task to which an established flow leads its client. `None` for the outside and the node's own
@@ -117,7 +123,7 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(has_ended(&gone, None, &half), expected, "{name}");
+            assert_eq!(has_ended(&gone, None, true, &half), expected, "{name}");
         }
     }
 
@@ -128,9 +134,10 @@ mod tests {
         let at = |now_s| Expiry {
             now_s,
             connection_s: 86_400,
+            is_crowded: false,
         };
         let ended = [None, Some(at(1100)), Some(at(2000))]
-            .map(|expiry| has_ended(&BTreeSet::new(), expiry, &idle));
+            .map(|expiry| has_ended(&BTreeSet::new(), expiry, true, &idle));
         assert_eq!(ended, [false, false, true]);
     }
 }

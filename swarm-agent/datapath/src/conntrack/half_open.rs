@@ -234,6 +234,7 @@ mod tests {
         let expiry = Expiry {
             now_s: 1000,
             connection_s: 86_400,
+            is_crowded: false,
         };
         let here = |addr| {
             let key = EndpointKey {

@@ -1,6 +1,7 @@
 //! Conntrack usage: how many established flows each client has, for its quota, and how full their
 //! maps are.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use swarm_abi::flow::{FlowEntry, quota_key};
@@ -10,10 +11,14 @@ use crate::error::StoreError;
 use crate::maps::pressure::MapPressure;
 use crate::maps::store::MapStore;
 
+/// How many clients get their count back after a sweep. The others have too few flows to be near a quota,
+/// and would evict the large ones from the LRU map.
+const COUNTED_CLIENTS: usize = 1_024;
+
 /// The counts of one sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
-    pub(crate) per_client: BTreeMap<QuotaKey, QuotaUsage>,
+    per_client: BTreeMap<QuotaKey, QuotaUsage>,
     entries: BTreeMap<&'static str, usize>,
 }
 
@@ -29,6 +34,18 @@ impl Usage {
         *self.entries.entry(map).or_default() += 1;
         let client = quota_key(kind, &half.key, half.value.state);
         self.per_client.entry(client).or_default().flows += 1;
+    }
+
+    /// Takes the counts of the clients with the most flows.
+    pub(crate) fn take_largest_clients(&mut self) -> BTreeMap<QuotaKey, QuotaUsage> {
+        let mut all: Vec<_> = std::mem::take(&mut self.per_client).into_iter().collect();
+        all.sort_unstable_by_key(|(_, usage)| Reverse(usage.flows));
+        all.into_iter().take(COUNTED_CLIENTS).collect()
+    }
+
+    /// The established flows in a map.
+    pub(crate) fn entries(&self, map: &str) -> usize {
+        self.entries.get(map).copied().unwrap_or_default()
     }
 
     /// The maps that are almost full.

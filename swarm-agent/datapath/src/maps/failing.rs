@@ -6,7 +6,7 @@ use std::io;
 
 use aya::maps::MapError;
 use swarm_abi::flow::FlowEntry;
-use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey, names};
+use swarm_abi::maps::{Meta, QuotaKey, QuotaUsage, ServiceStatsKey, names};
 
 use super::fake::MemoryStore;
 use super::{Counters, MapStore, StoreError, Table};
@@ -81,9 +81,13 @@ impl MapStore for FailingStore {
         self.inner.for_each_flow(map, visit)
     }
 
-    fn remove_flows(&mut self, map: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
+    fn remove_flows(
+        &mut self,
+        map: &'static str,
+        has_ended: &mut dyn FnMut(&FlowEntry) -> bool,
+    ) -> Result<usize, StoreError> {
         self.spend(map, "remove from")?;
-        self.inner.remove_flows(map, keys)
+        self.inner.remove_flows(map, has_ended)
     }
 
     fn flow_capacity(&self, map: &'static str) -> Result<usize, StoreError> {

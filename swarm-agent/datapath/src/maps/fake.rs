@@ -9,7 +9,7 @@ use std::io;
 use aya::maps::MapError;
 use nix::libc;
 use swarm_abi::flow::FlowEntry;
-use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
+use swarm_abi::maps::{Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
 use swarm_agent_core::datapath::DesiredMaps;
 
 use super::{Counters, MapStore, StoreError, Table};
@@ -89,11 +89,15 @@ impl MapStore for MemoryStore {
         Ok(())
     }
 
-    fn remove_flows(&mut self, map: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
-        if let Some(flows) = self.flows.get_mut(map) {
-            flows.retain(|half| !keys.contains(&half.key));
-        }
-        Ok(())
+    fn remove_flows(
+        &mut self,
+        map: &'static str,
+        has_ended: &mut dyn FnMut(&FlowEntry) -> bool,
+    ) -> Result<usize, StoreError> {
+        let flows = self.flows.get_mut(map);
+        Ok(flows.map_or(0, |flows| {
+            flows.extract_if(.., |half| has_ended(half)).count()
+        }))
     }
 
     fn flow_capacity(&self, _map: &'static str) -> Result<usize, StoreError> {

@@ -2,13 +2,13 @@
 //! (`swarm_abi::conntrack::table`): a record is written only while its way is claimed.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsFd as _, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst, fence};
 
-use swarm_abi::conntrack::table::{
-    self, FlowLayout, FlowSet, Kind, MAX_ESTABLISHED, Offer, SETS_PER_FORWARD_SET, WAYS, Way,
-};
+use swarm_abi::conntrack::table::{self, FlowLayout, FlowSet, Kind, Offer, WAYS, Way};
+use swarm_abi::conntrack::{tcp_state, timeout};
 use swarm_abi::maps::{FLOW_FORWARD, FLOW_REPLY, Flow, FlowKey, names};
 
 use crate::bpf::mapping::{self, Mapping};
@@ -16,6 +16,9 @@ use crate::bpf::{bpffs, syscall};
 
 /// How many records are mapped at a time while all are read: 1 MiB.
 const WINDOW: usize = 16 * mapping::ALIGNMENT / size_of::<Flow>();
+
+/// For how long an unconfirmed flow expects its next packet ([`Way::is_waiting`]).
+const WAITING_S: u32 = 30;
 
 /// The two arrays of the table.
 #[derive(Debug)]
@@ -44,15 +47,32 @@ impl FlowTable {
 
     /// The table that is pinned below a host's directory.
     pub fn pinned(bpffs: &Path) -> io::Result<Self> {
-        let open = |name| syscall::open_pinned(&bpffs::pin_of(bpffs, name));
-        let layout = syscall::lookup(open(names::FLOW_LAYOUT)?.as_fd(), &0_u32)?;
-        let layout = layout.filter(|layout: &FlowLayout| layout.sets != 0);
-        let layout = layout.ok_or(io::ErrorKind::NotFound)?;
+        let table = Self::at(|name| bpffs::pin_of(bpffs, name))?;
+        if table.layout.sets == 0 {
+            return Err(io::ErrorKind::NotFound.into());
+        }
+        Ok(table)
+    }
+
+    /// The table with these pins. One of release 0.5.0 supports only [`OpenTable::for_all`].
+    pub(crate) fn at(pin: impl Fn(&str) -> PathBuf) -> io::Result<Self> {
+        let layout = bpffs::open_map_of::<FlowLayout>(&pin(names::FLOW_LAYOUT))?;
+        let layout = syscall::lookup(layout.as_fd(), &0_u32)?;
+        let layout = layout.filter(|layout| *layout != FlowLayout::default());
         Ok(Self::new(
-            open(names::FLOW_RECORDS)?,
-            open(names::FLOW_SETS)?,
-            layout,
+            bpffs::open_map_of::<Flow>(&pin(names::FLOW_RECORDS))?,
+            bpffs::open_map_of::<FlowSet>(&pin(names::FLOW_SETS))?,
+            layout.ok_or(io::ErrorKind::NotFound)?,
         ))
+    }
+
+    fn forward_sets(&self) -> u32 {
+        self.layout.sets.max(self.layout.former_sets)
+    }
+
+    fn sets_of_kind(&self, kind: Kind) -> Range<u32> {
+        let (first, count) = kind.share(self.layout.sets);
+        first..first + count
     }
 
     pub fn layout(&self) -> FlowLayout {
@@ -60,7 +80,8 @@ impl FlowTable {
     }
 
     pub fn open(&self) -> io::Result<OpenTable<'_>> {
-        let len = (self.layout.sets * SETS_PER_FORWARD_SET) as usize * size_of::<FlowSet>();
+        let sets = table::elements(self.layout.sets).max(self.layout.former_sets);
+        let len = sets as usize * size_of::<FlowSet>();
         let ways = Mapping::new(self.sets.as_fd(), 0, len)?;
         Ok(OpenTable { table: self, ways })
     }
@@ -99,22 +120,18 @@ impl OpenTable<'_> {
         Ok(syscall::lookup(self.table.records.as_fd(), &slot)?.unwrap_or_default())
     }
 
-    /// The slots of a kind's flows that are established, or of those that are not.
-    fn slots(&self, kind: Kind, is_established: bool) -> impl Iterator<Item = (usize, Way)> {
-        let first = kind.share(self.table.layout.sets).0 as usize * WAYS;
-        let words = &self.ways.words()[first..first + self.table.layout.slots(kind)];
+    /// The slots in these forward sets whose ways are selected.
+    fn slots(&self, sets: Range<u32>, selects: impl Fn(Way) -> bool) -> impl Iterator<Item = u32> {
         // Nearly all sets of most nodes are empty, and a copy of one is compared at once.
-        let is_used = |first: usize| self.ways.read(first / WAYS) != Some([0_u64; WAYS]);
-        let sets = (first..).step_by(WAYS).zip(words.as_chunks::<WAYS>().0);
-        let used = sets.filter(move |(first, _)| is_used(*first));
-        let ways = used
-            .flat_map(|(first, set)| (first..).zip(set.iter().map(|word| Way(word.load(SeqCst)))));
-        ways.filter(move |(_, way)| way.is_current() && way.is_established() == is_established)
+        let used = sets.filter(|set| self.ways.read(*set as usize) != Some([0_u64; WAYS]));
+        let ways = used.flat_map(|set| self.set(set));
+        ways.filter_map(move |(slot, way)| selects(way).then_some(slot))
     }
 
-    /// How many such flows there are.
+    /// How many of a kind's flows are established, or how many are not.
     pub fn count(&self, kind: Kind, is_established: bool) -> usize {
-        self.slots(kind, is_established).count()
+        let selects = |way: Way| way.is_current() && way.is_established() == is_established;
+        self.slots(self.table.sets_of_kind(kind), selects).count()
     }
 
     /// Visits such flows. They come and go meanwhile; one may be missed.
@@ -124,30 +141,99 @@ impl OpenTable<'_> {
         is_established: bool,
         mut visit: impl FnMut(&Flow),
     ) -> io::Result<()> {
-        let (all, records) = (
-            self.table.layout.sets as usize * WAYS,
-            self.table.records.as_fd(),
-        );
-        let mut window: Option<(usize, Mapping)> = None;
-        for (slot, way) in self.slots(kind, is_established) {
-            let first = slot - slot % WINDOW;
-            if window.as_ref().is_none_or(|(start, _)| *start != first) {
-                let len = WINDOW.min(all - first) * size_of::<Flow>();
-                window = Some((
-                    first,
-                    Mapping::new(records, first * size_of::<Flow>(), len)?,
-                ));
-            }
-            let flow = window.as_ref().and_then(|(_, it)| it.read(slot - first));
-            // The load below keeps only later ones back, and the copy must be complete before it.
-            fence(SeqCst);
-            if let Some(flow) = flow
-                && Way(self.ways.words()[slot].load(SeqCst)).tag() == way.tag()
-            {
-                visit(&flow);
+        let selects = |way: Way| way.is_current() && way.is_established() == is_established;
+        self.walk(self.table.sets_of_kind(kind), selects, |flow| {
+            visit(flow);
+            Ok(false)
+        })
+        .map(drop)
+    }
+
+    /// Visits the flows of all kinds and states, so one that is established meanwhile is not missed.
+    pub(crate) fn for_all(&self, mut visit: impl FnMut(&Flow) -> io::Result<()>) -> io::Result<()> {
+        let all = 0..self.table.forward_sets();
+        self.walk(all, Way::is_current, |flow| visit(flow).map(|()| false))
+            .map(drop)
+    }
+
+    /// Removes the flows that have ended, superseded ones too, and returns their number.
+    pub(crate) fn remove_ended(
+        &self,
+        kind: Kind,
+        is_established: bool,
+        mut has_ended: impl FnMut(&Flow) -> bool,
+    ) -> io::Result<usize> {
+        let selects = |way: Way| way.is_live() && way.is_established() == is_established;
+        self.walk(self.table.sets_of_kind(kind), selects, |flow| {
+            Ok(has_ended(flow))
+        })
+    }
+
+    /// Reads the selected flows, and removes those for which `visit` returns `true`. Neither takes a
+    /// system call for each flow.
+    fn walk(
+        &self,
+        sets: Range<u32>,
+        selects: impl Fn(Way) -> bool,
+        mut visit: impl FnMut(&Flow) -> io::Result<bool>,
+    ) -> io::Result<usize> {
+        let (mut slots, mut removed) = (self.slots(sets, &selects).peekable(), 0);
+        while let Some(first) = slots.peek().map(|slot| *slot as usize / WINDOW * WINDOW) {
+            let len = WINDOW.min(self.table.forward_sets() as usize * WAYS - first);
+            let (records, size) = (self.table.records.as_fd(), size_of::<Flow>());
+            let mut window = Mapping::new(records, first * size, len * size)?;
+            while let Some(slot) = slots.next_if(|slot| (*slot as usize) < first + len) {
+                let index = slot as usize - first;
+                // A flow whose way a packet has changed since is judged again.
+                while let Some((way, flow)) = self.copy_of(slot, || window.read(index))
+                    && selects(way)
+                    && visit(&flow)?
+                {
+                    if self.claim(slot, way) {
+                        let flow = window.read(index).unwrap_or(flow);
+                        window.write(index, self.clear(slot, flow));
+                        self.swap(slot, Way::CLAIM, Way::FREE);
+                        removed += 1;
+                        break;
+                    }
+                }
             }
         }
-        Ok(())
+        Ok(removed)
+    }
+
+    /// The way and the record of a slot, unless another flow takes it while the record is read.
+    fn copy_of(&self, slot: u32, read: impl Fn() -> Option<Flow>) -> Option<(Way, Flow)> {
+        let (way, flow) = (self.way(slot), read()?);
+        // The load below keeps only later ones back, and the copy must be complete before it.
+        fence(SeqCst);
+        (self.way(slot).tag() == way.tag()).then_some((way, flow))
+    }
+
+    /// Claims a slot, unless its way has changed.
+    fn claim(&self, slot: u32, way: Way) -> bool {
+        let is_claimed = self.swap(slot, way, Way::CLAIM);
+        if is_claimed && way.is_established() {
+            self.established(slot).fetch_sub(1, SeqCst);
+        }
+        is_claimed
+    }
+
+    /// The programs' count of established flows, for the kind that a slot belongs to.
+    fn established(&self, slot: u32) -> &AtomicU64 {
+        let has_slot = |kind: &Kind| slot < Offer(0).slot(self.table.sets_of_kind(*kind).end);
+        let kind = Kind::ALL.into_iter().find(has_slot).unwrap_or(Kind::Nat);
+        self.word(table::count_position(self.table.layout.sets, kind))
+    }
+
+    /// Has the programs look for replies at spill ports if those of a former table did.
+    pub(crate) fn inherit_spill_ports(&self, former: &OpenTable<'_>) {
+        let [sets, former_sets] = [self.table.layout.sets, former.table.layout.sets];
+        if former_sets != 0 {
+            let has_spilled = former.word(table::spill_position(former_sets)).load(SeqCst);
+            self.word(table::spill_position(sets))
+                .fetch_or(has_spilled, SeqCst);
+        }
     }
 
     /// The slot, the way and the record of the flow with a forward key.
@@ -180,18 +266,52 @@ impl OpenTable<'_> {
         should_go: impl Fn(Way) -> bool,
     ) -> io::Result<bool> {
         while let Some((slot, way, _)) = self.find(kind, key)?.filter(|found| should_go(found.1)) {
-            if self.swap(slot, way, Way::CLAIM) {
-                let cleared = self.clear(slot).and_then(|flow| self.write(slot, &flow));
-                self.swap(slot, Way::CLAIM, Way::FREE);
-                return cleared.map(|()| true);
+            if self.free(slot, way)? {
+                return Ok(true);
             }
         }
         Ok(false)
     }
 
+    /// Removes the flow with a reply key if `should_go` says so.
+    pub(crate) fn free_reply_key(
+        &self,
+        kind: Kind,
+        key: &FlowKey,
+        should_go: impl Fn(&Flow) -> bool,
+    ) -> io::Result<()> {
+        let tag = self.table.layout.hash(key).tag();
+        let ways = self
+            .sets_of(kind, key)
+            .into_iter()
+            .flat_map(|set| self.set(set));
+        for (position, reply) in ways.filter(|(_, way)| way.tag() == tag) {
+            let slot = reply.slot(0, FLOW_REPLY);
+            let (way, rival) = (self.way(slot), self.record(slot)?);
+            if !way.is_live() {
+                // An agent that was killed never publishes its claim.
+                self.swap(position, reply, Way::FREE);
+            } else if rival.has_reply_key(key) && should_go(&rival) {
+                self.free(slot, way)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the flow in a slot, unless its way has changed.
+    fn free(&self, slot: u32, way: Way) -> io::Result<bool> {
+        if !self.claim(slot, way) {
+            return Ok(false);
+        }
+        let cleared = self
+            .record(slot)
+            .and_then(|flow| self.write(slot, &self.clear(slot, flow)));
+        self.swap(slot, Way::CLAIM, Way::FREE);
+        cleared.map(|()| true)
+    }
+
     /// Frees the reply way of a claimed slot, and returns its record as an unused one.
-    fn clear(&self, slot: u32) -> io::Result<Flow> {
-        let mut flow = self.record(slot)?;
+    fn clear(&self, slot: u32, mut flow: Flow) -> Flow {
         if !flow.is_forwarded()
             && let reply = self.way(flow.reply_way)
             && reply.slot(0, FLOW_REPLY) == slot
@@ -199,16 +319,15 @@ impl OpenTable<'_> {
             self.swap(flow.reply_way, reply, Way::FREE);
         }
         flow.clear();
-        Ok(flow)
+        flow
     }
 
     fn write(&self, slot: u32, flow: &Flow) -> io::Result<()> {
         syscall::update(self.table.records.as_fd(), &slot, flow)
     }
 
-    /// Inserts a flow that the table lacks. It stays unconfirmed if its set has no room for another
-    /// established one. Returns `false` if another flow has its reply key, or if a program has been
-    /// faster.
+    /// Inserts a flow that the table lacks. Returns `false` if both of its sets are full, if another flow
+    /// has its reply key, or if a program has been faster.
     pub fn insert(&self, kind: Kind, flow: &Flow) -> io::Result<bool> {
         let (key, now_ns) = (flow.forward().key, syscall::monotonic().as_nanos());
         let tick = table::tick(now_ns.try_into().unwrap_or_default());
@@ -227,41 +346,32 @@ impl OpenTable<'_> {
             return Ok(false);
         }
         let mut way = Way::forward(self.table.layout.hash(&key), slot, tick);
-        let mut flow = Flow {
-            kind: kind as u8,
-            ..*flow
-        };
-        let established = self
-            .set(set)
-            .filter(|(_, way)| way.is_established())
-            .count();
-        if flow.is_established() && established < MAX_ESTABLISHED as usize {
+        let idle_s = timeout::idle_s(flow.seen_s, syscall::monotonic_s());
+        if flow.is_established() {
             way = way.established();
-        } else {
-            flow.flags &= !Flow::ESTABLISHED;
+        } else if tcp_state::is_closed(flow.state) || idle_s > WAITING_S {
+            way = way.spent(tick);
         }
-        let is_written = self.fill(kind, slot, flow);
-        self.swap(
-            slot,
-            Way::CLAIM,
-            if matches!(is_written, Ok(true)) {
-                way
-            } else {
-                Way::FREE
-            },
-        );
+        let is_written = self.fill(kind, slot, *flow);
+        if !matches!(is_written, Ok(true)) {
+            way = Way::FREE;
+        }
+        self.swap(slot, Way::CLAIM, way);
+        self.established(slot)
+            .fetch_add(way.is_established().into(), SeqCst);
         is_written
     }
 
     /// Writes the record of a claimed slot, and takes a way for its reply key.
     fn fill(&self, kind: Kind, slot: u32, mut flow: Flow) -> io::Result<bool> {
-        let unused = self.clear(slot)?;
-        flow.serial = unused.serial;
+        let unused = self.clear(slot, self.record(slot)?);
+        (flow.kind, flow.serial) = (kind as u8, unused.serial);
         let Some(reply) = flow.reply() else {
             return self.write(slot, &flow).map(|()| true);
         };
         let own = Way::reply(self.table.layout.hash(&reply.key), slot);
-        let sets = self.sets_of(kind, &reply.key);
+        let mut sets = self.sets_of(kind, &reply.key);
+        sets.sort_by_key(|set| self.set(*set).filter(|(_, way)| *way != Way::FREE).count());
         let ways = || sets.into_iter().flat_map(|set| self.set(set));
         let free = ways().find(|(position, _)| self.swap(*position, Way::FREE, own));
         let has_rival = ways().any(|(_, way)| way.tag() == own.tag() && way != own);

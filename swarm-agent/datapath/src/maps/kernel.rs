@@ -9,8 +9,8 @@ use aya::maps::{HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap};
 use swarm_abi::conntrack::table::Kind;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::maps::{
-    Counter, DropCount, EjectionKey, Ejections, Evictions, FlowKey, Mark, Meta, QuotaKey,
-    QuotaUsage, ServiceStats, ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
+    Counter, DropCount, EjectionKey, Ejections, Evictions, Mark, Meta, QuotaKey, QuotaUsage,
+    ServiceStats, ServiceStatsKey, SocketLbRecord, VerdictCount, VerdictKey, names,
 };
 use swarm_abi::verdict::{DropReason, Program, Verdict, counter_index};
 
@@ -191,7 +191,7 @@ impl KernelMaps {
         Ok(verdicts)
     }
 
-    fn drops(&self) -> Result<BTreeMap<DropReason, DropCount>, StoreError> {
+    pub(crate) fn drops(&self) -> Result<BTreeMap<DropReason, DropCount>, StoreError> {
         let map = self.per_cpu::<DropCount>(names::DROPS)?;
         let mut drops = BTreeMap::new();
         for reason in DropReason::ALL {
@@ -262,19 +262,14 @@ impl MapStore for KernelMaps {
         read.map_err(io_failed(name, "read"))
     }
 
-    fn remove_flows(&mut self, name: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
-        if keys.is_empty() {
-            return Ok(());
-        }
+    fn remove_flows(
+        &mut self,
+        name: &'static str,
+        has_ended: &mut dyn FnMut(&FlowEntry) -> bool,
+    ) -> Result<usize, StoreError> {
         let ((kind, is_established), table) = (part(name)?, self.flows()?);
-        let remove = |key| {
-            table
-                .remove(kind, key, |way| way.is_established() == is_established)
-                .map(drop)
-        };
-        keys.iter()
-            .try_for_each(remove)
-            .map_err(io_failed(name, "remove from"))
+        let removed = table.remove_ended(kind, is_established, |flow| has_ended(&flow.forward()));
+        removed.map_err(io_failed(name, "remove from"))
     }
 
     fn flow_capacity(&self, name: &'static str) -> Result<usize, StoreError> {

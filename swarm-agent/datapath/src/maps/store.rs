@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use swarm_abi::flow::FlowEntry;
 #[cfg(doc)]
 use swarm_abi::maps::names;
-use swarm_abi::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
+use swarm_abi::maps::{Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
 use swarm_agent_core::datapath::DesiredMaps;
 
 use crate::error::StoreError;
@@ -40,8 +40,12 @@ pub trait MapStore {
         visit: &mut dyn FnMut(FlowEntry),
     ) -> Result<(), StoreError>;
 
-    /// Removes flows from one of these maps; a missing one is fine.
-    fn remove_flows(&mut self, map: &'static str, keys: &[FlowKey]) -> Result<(), StoreError>;
+    /// Visits the flows of one of these maps, removes those that have ended, and returns their number.
+    fn remove_flows(
+        &mut self,
+        map: &'static str,
+        has_ended: &mut dyn FnMut(&FlowEntry) -> bool,
+    ) -> Result<usize, StoreError>;
 
     /// The capacity of one of these maps.
     fn flow_capacity(&self, map: &'static str) -> Result<usize, StoreError>;

@@ -160,6 +160,17 @@ impl Links {
         self.directory.join(hook.pin()).exists()
     }
 
+    /// Whether an agent has attached to a task's interface before. A filter has no pin, so there the
+    /// qdisc decides. This call adds it, and the caller must attach if it was missing.
+    pub(crate) fn was_attached(&self, hook: Hook) -> bool {
+        if self.tcx {
+            return self.is_pinned(hook);
+        }
+        let has_qdisc =
+            |name: String| tc::qdisc_add_clsact(&name).is_err_and(|it| is_existing(&it));
+        interface_name(hook.ifindex()).is_ok_and(has_qdisc)
+    }
+
     /// Puts the program on an interface, replacing an older one in place.
     pub(crate) fn attach(
         &self,

@@ -7,7 +7,7 @@
 use std::fs;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io;
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use aya::maps::MapInfo;
@@ -18,10 +18,10 @@ use aya_obj::programs::{CgroupSockAddrAttachType as Call, XdpAttachType};
 use swarm_abi::config::{CONFIG_GLOBAL, Config};
 use swarm_abi::conntrack::table::FlowLayout;
 use swarm_abi::layout::PIN_DIRECTORY;
-use swarm_abi::maps::names;
+use swarm_abi::maps::{EdgeFlow, names};
 
 use crate::bpf::{bpffs, syscall};
-use crate::error::{DataPathError, StoreError, io_failed};
+use crate::error::{DataPathError, io_failed};
 use crate::maps::flow_table::FlowTable;
 use crate::programs::sizes::Sizes;
 use crate::programs::tables::link_tables;
@@ -64,27 +64,27 @@ pub(crate) struct Programs {
 
 impl Programs {
     /// Loads the programs unless they are pinned below `bpffs`, and re-uses the maps that are pinned
-    /// there. `has_xdp`: also the one for drivers.
+    /// there. A flow table with a new layout is staged. `has_xdp`: also the one for drivers.
     pub(crate) fn load(
         bpffs: &Path,
         config: &Config,
         has_xdp: bool,
     ) -> Result<Self, DataPathError> {
         let sizes = Sizes::of_host();
-        let pinned = FlowTable::pinned(bpffs).map(|table| table.layout()).ok();
-        let of = |flows| Self::of(bpffs, &sizes.configure(config, flows), has_xdp);
+        let config = &sizes.configure(config);
+        let programs = Self::of(bpffs, config, has_xdp);
         // This one is pinned last.
-        if let Some(programs) = pinned.map(of).filter(|it| it.pin(TRACK_SOCKETS).exists()) {
+        if programs.pin(TRACK_SOCKETS).exists() {
             return Ok(programs);
         }
-        discard_foreign_maps(bpffs, pinned.is_some())?;
+        discard_foreign_maps(bpffs)?;
         inherit_maps(bpffs)?;
-        let flows = match FlowTable::pinned(bpffs) {
-            Ok(table) => table.layout(),
-            Err(_) => new_layout(sizes.flow_sets())?,
-        };
-        let mut ebpf = create_maps(bpffs, sizes, &sizes.configure(config, flows))?;
-        let programs = of(flows);
+        let former = unpin_edge_flows(bpffs, sizes.edge_flows(config.flows.sets))?;
+        let mut ebpf = create_maps(bpffs, sizes, config)?;
+        if let Some(former) = former {
+            copy_edge_flows(&former, bpffs).map_err(io_failed(names::EDGE_FLOWS, "copy"))?;
+        }
+        let programs = Self::of(bpffs, config, has_xdp);
         programs.replace(&mut ebpf, has_xdp)?;
         Ok(programs)
     }
@@ -169,20 +169,9 @@ fn verify_required(ebpf: &mut Ebpf) -> Result<Vec<&'static str>, DataPathError> 
 /// Loads the programs with maps of their own, and unloads both.
 pub(crate) fn try_load(config: &Config) -> Result<(), DataPathError> {
     let sizes = Sizes::smallest();
-    let config = sizes.configure(config, new_layout(sizes.flow_sets())?);
+    let flows = FlowLayout::seeded(FlowLayout::sets_for(sizes.default_flows()), 0);
+    let config = sizes.configure(&Config { flows, ..*config });
     verify_required(&mut load_object(sizes, &config, &[])?).map(drop)
-}
-
-fn new_layout(sets: u32) -> Result<FlowLayout, StoreError> {
-    let mut layout = FlowLayout {
-        sets,
-        ..FlowLayout::default()
-    };
-    for word in &mut layout.secret {
-        let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()));
-        *word = random.map_err(io_failed(names::FLOW_LAYOUT, "draw a secret for"))?;
-    }
-    Ok(layout)
 }
 
 /// Creates the maps. `pins` has the paths and names of those that are pinned.
@@ -207,8 +196,16 @@ fn load_object(
 
 /// Creates and pins the maps that are not pinned yet.
 fn create_maps(bpffs: &Path, sizes: Sizes, config: &Config) -> Result<Ebpf, DataPathError> {
+    let has_table = FlowTable::pinned(bpffs).is_ok_and(|table| table.layout() == config.flows);
+    let pin_of = |name: &str| {
+        if !has_table && names::FLOW_TABLE.contains(&name) {
+            bpffs::staged_pin(bpffs, name)
+        } else {
+            bpffs::pin_of(bpffs, name)
+        }
+    };
     let pinned = names::ALL.into_iter().flat_map(copies);
-    let pins: Vec<_> = (pinned.map(|name| (bpffs::pin_of(bpffs, &name), name))).collect();
+    let pins: Vec<_> = (pinned.map(|name| (pin_of(&name), name))).collect();
     let ebpf = load_object(sizes, config, &pins)?;
     link_tables(&ebpf)?;
     let layout = syscall::open_pinned(&bpffs::pin_of(bpffs, names::FLOW_LAYOUT));
@@ -248,17 +245,12 @@ fn program<'a>(ebpf: &'a mut Ebpf, name: &'static str) -> Result<&'a mut Program
 /// Removes pinned maps that do not match the object. aya 0.14 re-uses a pinned map without
 /// comparing type and sizes, and would read beyond the end of its values. The name of the directory
 /// already depends on the structs; this function detects another kind of map or another capacity.
-///
-/// `has_layout`: the flow table has its size and its secret. Without them its contents mean nothing.
-fn discard_foreign_maps(bpffs: &Path, has_layout: bool) -> Result<(), DataPathError> {
+fn discard_foreign_maps(bpffs: &Path) -> Result<(), DataPathError> {
     let (mut singles, mut others): (Vec<_>, Vec<_>) = names::ALL
         .into_iter()
         .partition(|name| bpffs::is_conntrack(name));
     singles.retain(|name| !names::FLOW_TABLE.contains(name));
     others.retain(|name| !names::SOCKETS.contains(name));
-    for name in names::FLOW_TABLE.into_iter().filter(|_| !has_layout) {
-        bpffs::unpin(&bpffs::pin_of(bpffs, name))?;
-    }
     if !names::ALL
         .iter()
         .any(|name| bpffs::pin_of(bpffs, name).exists())
@@ -266,9 +258,7 @@ fn discard_foreign_maps(bpffs: &Path, has_layout: bool) -> Result<(), DataPathEr
         return Ok(());
     }
     let object = Object::parse(OBJECT)?;
-    let mut groups = singles
-        .chunks(1)
-        .chain([&names::FLOW_TABLE, &names::SOCKETS, &others[..]]);
+    let mut groups = singles.chunks(1).chain([&names::SOCKETS, &others[..]]);
     groups.try_for_each(|maps| discard_if_foreign(&object, bpffs, maps))
 }
 
@@ -299,21 +289,42 @@ fn discard_if_foreign(
 
 /// Pins those of [`INHERITED`] that another layout has, so that the old and the new programs share them.
 fn inherit_maps(bpffs: &Path) -> Result<(), DataPathError> {
-    let mut former = bpffs::layouts(bpffs)?;
-    former.retain(|layout| !bpffs::LAYOUTS.contains(&layout.as_str()));
+    let former = bpffs::former_layouts(bpffs)?;
     if former.is_empty() {
         return Ok(());
     }
     let maps = Object::parse(OBJECT)?.maps;
     for name in INHERITED {
         let fits = |old: &PathBuf| maps.get(name).is_some_and(|it| matches_pin(it, old, true));
-        let mut candidates = former.iter().map(|layout| bpffs.join(layout).join(name));
+        let mut candidates = former.iter().map(|layout| layout.join(name));
         let pin = bpffs::pin_of(bpffs, name);
         if let Some(old) = candidates.find(fits).filter(|_| !pin.exists()) {
             fs::hard_link(old, &pin).map_err(|source| bpffs::failed("pin", &pin, source))?;
         }
     }
     Ok(())
+}
+
+/// Unpins `edge_flows` and returns it, if it has another capacity.
+fn unpin_edge_flows(bpffs: &Path, entries: u32) -> Result<Option<OwnedFd>, DataPathError> {
+    let pin = bpffs::pin_of(bpffs, names::EDGE_FLOWS);
+    if !MapInfo::from_pin(&pin).is_ok_and(|map| map.max_entries() != entries) {
+        return Ok(None);
+    }
+    let map = syscall::open_pinned(&pin).map_err(io_failed(names::EDGE_FLOWS, "open"))?;
+    bpffs::unpin(&pin).map(|()| Some(map))
+}
+
+/// Copies the most recent flows last, because a smaller map evicts. Those that begin before the programs
+/// are replaced are in `policy_flows`.
+fn copy_edge_flows(former: &OwnedFd, bpffs: &Path) -> io::Result<()> {
+    let map = syscall::open_pinned(&bpffs::pin_of(bpffs, names::EDGE_FLOWS))?;
+    let mut flows: Vec<(u64, [u32; size_of::<EdgeFlow>() / 4])> = Vec::new();
+    syscall::for_each_entry(former.as_fd(), |key, flow| flows.push((key, flow)))?;
+    flows.sort_unstable_by_key(|(_, words)| words[std::mem::offset_of!(EdgeFlow, seen_s) / 4]);
+    flows
+        .iter()
+        .try_for_each(|(key, flow)| syscall::update(map.as_fd(), key, flow))
 }
 
 fn matches_pin(wanted: &aya_obj::Map, pin: &Path, any_capacity: bool) -> bool {

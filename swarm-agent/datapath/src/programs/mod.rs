@@ -2,5 +2,5 @@
 
 pub(crate) mod links;
 pub(crate) mod loader;
-mod sizes;
+pub(crate) mod sizes;
 pub(crate) mod tables;

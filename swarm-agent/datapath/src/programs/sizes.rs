@@ -2,10 +2,16 @@
 //! buffers take all of their memory at once, and a hash map 16 bytes for each possible entry.
 
 use std::fs;
+use std::ops::RangeInclusive;
 
 use swarm_abi::config::{Config, REMOTE_FLOWS_PER_SECOND};
-use swarm_abi::conntrack::table::{FlowLayout, Kind, SETS_PER_FORWARD_SET};
+use swarm_abi::conntrack::table::{self, Kind};
 use swarm_abi::maps::{capacity, names};
+
+/// The capacities of the flow table that an operator may ask for.
+pub const CONNTRACK_MAX_RANGE: RangeInclusive<u32> = 1_024..=4_194_304;
+
+const KIB_PER_GIB: u32 = 1 << 20;
 
 /// The maps that are smaller on a small host, with their full capacities. None of them limits the
 /// size of the swarm.
@@ -17,7 +23,7 @@ const SCALED: [(&str, usize); 4] = [
 ];
 
 /// The same for LRU maps.
-const LRU: [(&str, usize); 9] = [
+const LRU: [(&str, usize); 8] = [
     (names::QUOTAS, capacity::QUOTAS),
     (names::HOST_FLOWS, capacity::HOST_FLOWS),
     (names::UDP_SOCKETS, capacity::UDP_SOCKETS),
@@ -26,7 +32,6 @@ const LRU: [(&str, usize); 9] = [
     (names::EJECTIONS, capacity::EJECTIONS),
     (names::FRAGMENTS, capacity::FRAGMENTS),
     (names::PATH_MTUS, capacity::PATH_MTUS),
-    (names::EDGE_FLOWS, capacity::EDGE_FLOWS),
 ];
 
 /// Linux 6.1 gives each CPU 128 free entries of an LRU map at once, and evicts to get them. A map
@@ -44,7 +49,7 @@ const HALVED: [(&str, usize); 5] = [
 
 /// The capacities for one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Sizes {
+pub(crate) struct Sizes {
     /// The host's memory.
     kib: u32,
     /// What the capacities in [`SCALED`] and [`LRU`] are divided by (a power of two).
@@ -58,7 +63,7 @@ impl Sizes {
         Self::of("MemTotal: 0 kB", 1)
     }
 
-    pub(super) fn of_host() -> Self {
+    pub(crate) fn of_host() -> Self {
         let cpus = aya::util::nr_cpus()
             .ok()
             .and_then(|cpus| cpus.try_into().ok());
@@ -69,7 +74,6 @@ impl Sizes {
     }
 
     fn of(meminfo: &str, cpus: u32) -> Self {
-        const KIB_PER_GIB: u32 = 1 << 20;
         let total = meminfo.split_whitespace().nth(1); // "MemTotal:  24681284 kB"
         let kib: Option<u64> = total.and_then(|total| total.parse().ok());
         let kib = kib.map(|kib| kib.try_into().unwrap_or(u32::MAX));
@@ -84,11 +88,30 @@ impl Sizes {
         }
     }
 
-    /// The sets of forward keys in a new flow table: a slot for every 48 KiB of the host's memory. The
-    /// table then takes 0.3 % of that.
-    pub(super) fn flow_sets(self) -> u32 {
-        const KIB_PER_SET: u32 = 8 * 48;
-        (self.kib / KIB_PER_SET).clamp(12_288, 196_608) / 1_024 * 1_024
+    /// The default capacity of the flow table. The middle steps are netfilter's (`nf_conntrack_init_start`,
+    /// net/netfilter/nf_conntrack_core.c). The others are above its, so that no host holds less than
+    /// under release 0.5.0.
+    pub(crate) fn default_flows(self) -> u32 {
+        match self.kib.div_ceil(KIB_PER_GIB) {
+            ..=1 => 36_864,
+            2..=4 => 65_536,
+            5..=32 => 262_144,
+            _ => 589_824,
+        }
+    }
+
+    /// The largest capacity, which takes about a quarter of the memory. The kernel would kill processes
+    /// to allocate a table, and the old one exists beside it for a moment.
+    pub(crate) fn most_flows(self) -> u32 {
+        (self.kib / 3).max(self.default_flows())
+    }
+
+    /// Entries of `edge_flows`. A policy knows the replies of UDP flows by them, so there are as many as
+    /// the flow table holds.
+    pub(super) fn edge_flows(self, flow_sets: u32) -> u32 {
+        Kind::Port
+            .capacity(flow_sets)
+            .max(self.cpus * LRU_ENTRIES_PER_CPU)
     }
 
     /// Entries of `tcp_sockets`: one for every 64 KiB.
@@ -113,7 +136,8 @@ impl Sizes {
         };
         let others = [
             (names::FLOW_RECORDS, flow_sets * 8),
-            (names::FLOW_SETS, flow_sets * SETS_PER_FORWARD_SET),
+            (names::FLOW_SETS, table::elements(flow_sets)),
+            (names::EDGE_FLOWS, self.edge_flows(flow_sets)),
             (names::TCP_SOCKETS, self.sockets()),
         ];
         (SCALED.map(divided(self.divisor, 0)).into_iter())
@@ -122,17 +146,15 @@ impl Sizes {
             .chain(others)
     }
 
-    /// The configuration with the flow table and the limits that follow from the capacities.
-    pub(super) fn configure(self, config: &Config, flows: FlowLayout) -> Config {
+    /// The configuration with the limits that follow from the size of its flow table.
+    pub(super) fn configure(self, config: &Config) -> Config {
         /// For how long the table keeps a handshake while all CPUs track as many as they may.
         const HANDSHAKE_S: u32 = 3;
-        let slots = u32::try_from(flows.slots(Kind::Port)).unwrap_or(u32::MAX);
+        let slots = u32::try_from(config.flows.slots(Kind::Port)).unwrap_or(u32::MAX);
         Config {
-            // About an eighth of the established flows of published ports.
-            flows_per_client: self.sockets() / 16,
-            remote_flows_per_second: (REMOTE_FLOWS_PER_SECOND / self.divisor)
-                .min(slots / (HANDSHAKE_S * self.cpus)),
-            flows,
+            flows_per_client: Kind::Port.capacity(config.flows.sets) / 16,
+            remote_flows_per_second: (slots / (HANDSHAKE_S * self.cpus))
+                .clamp(1, REMOTE_FLOWS_PER_SECOND),
             ..*config
         }
     }
@@ -140,21 +162,34 @@ impl Sizes {
 
 #[cfg(test)]
 mod tests {
+    use swarm_abi::conntrack::table::FlowLayout;
+
     use super::*;
+
+    fn default_config(sizes: Sizes) -> Config {
+        let flows = FlowLayout::seeded(FlowLayout::sets_for(sizes.default_flows()), 0);
+        sizes.configure(&Config {
+            flows,
+            ..Config::UNSET
+        })
+    }
 
     #[test]
     fn capacities_follow_the_memory_of_the_host() {
-        for (meminfo, sets, flows_per_client, divisor) in [
-            ("MemTotal:  1480000 kB", 12_288, 4_096, 4),
-            ("MemTotal:  3950000 kB", 12_288, 4_096, 2),
-            ("MemTotal:  24681284 kB\nMemFree: 5 kB", 63_488, 24_102, 1),
-            ("MemTotal:  9000000000 kB", 196_608, 65_536, 1),
-            ("", 12_288, 4_096, 1),
+        for (meminfo, flows, flows_per_client, divisor) in [
+            ("MemTotal:  1048576 kB", 36_864, 2_304, 4),
+            ("MemTotal:  1048580 kB", 65_536, 4_096, 4),
+            ("MemTotal:  3950000 kB", 65_536, 4_096, 2),
+            ("MemTotal:  4194308 kB", 262_144, 16_384, 1),
+            ("MemTotal:  24681284 kB\nMemFree: 5 kB", 262_144, 16_384, 1),
+            ("MemTotal:  9000000000 kB", 589_824, 36_864, 1),
+            ("", 36_864, 2_304, 1),
         ] {
             let sizes = Sizes::of(meminfo, 2);
-            let config = sizes.configure(&Config::UNSET, FlowLayout::seeded(sizes.flow_sets(), 0));
-            let found = (config.flows.sets, config.flows_per_client, sizes.divisor);
-            assert_eq!(found, (sets, flows_per_client, divisor), "{meminfo}");
+            let config = default_config(sizes);
+            let held = [Kind::Port, Kind::Nat].map(|kind| config.flows.established(kind));
+            let found = (held, config.flows_per_client, sizes.divisor);
+            assert_eq!(found, ([flows; 2], flows_per_client, divisor), "{meminfo}");
         }
     }
 
@@ -166,7 +201,7 @@ mod tests {
             ("MemTotal:  64000000 kB", 32),
         ] {
             let sizes = Sizes::of(meminfo, cpus);
-            let config = sizes.configure(&Config::UNSET, FlowLayout::seeded(sizes.flow_sets(), 0));
+            let config = default_config(sizes);
             let in_three_seconds = 3 * cpus * config.remote_flows_per_second;
             assert!(
                 in_three_seconds as usize <= config.flows.slots(Kind::Port),

@@ -46,8 +46,8 @@ pub struct Reconciler {
     keepalives: Vec<Keepalive>,
     /// The keepalives of the last sweep, which are sent a second time.
     sent: Vec<Keepalive>,
-    /// See [`Self::pressure`].
-    pressure: Vec<MapPressure>,
+    /// The counts of the last sweep.
+    usage: Usage,
 }
 
 impl Reconciler {
@@ -70,9 +70,11 @@ impl Reconciler {
     ) -> Result<ApplyReport, StoreError> {
         let touched = self.scope(touched);
         // `take` leaves `None` if this plan fails. The next plan then reads the maps first.
-        let (current, is_published) = match self.known.take() {
-            Some(known) => (known, true),
-            None => (self.adopt(store, desired)?, false),
+        let (current, is_published) = if let Some(known) = self.known.take() {
+            (known, true)
+        } else {
+            self.find_lost_backends(store, desired)?;
+            (read_all(store)?, false)
         };
         self.transform(store, current, Goal { desired, touched }, is_published)
     }
@@ -82,13 +84,13 @@ impl Reconciler {
         touched.filter(|_| self.known.is_some() && self.is_complete)
     }
 
-    /// Reads the store, and finds the backends that an earlier agent has removed without their
-    /// flows: it ended before its next sweep.
-    fn adopt(
+    /// Finds the backends that an earlier agent has removed without their flows: it ended before its
+    /// next sweep.
+    pub(crate) fn find_lost_backends(
         &mut self,
-        store: &mut impl MapStore,
+        store: &impl MapStore,
         desired: &DesiredMaps,
-    ) -> Result<DesiredMaps, StoreError> {
+    ) -> Result<(), StoreError> {
         // Judged by the plan, because after an upgrade the maps may be new and empty beside old
         // flows.
         for map in names::ESTABLISHED {
@@ -98,7 +100,7 @@ impl Reconciler {
                     .extend(backend.filter(|backend| !desired.endpoints.contains_key(backend)));
             })?;
         }
-        read_all(store)
+        Ok(())
     }
 
     /// Compares the real contents of the store with `desired`, and repairs them if `repair` is set.
@@ -128,7 +130,7 @@ impl Reconciler {
         Ok(report)
     }
 
-    /// Removes established flows that have been idle for too long, and all flows of removed
+    /// Removes flows that have been idle for too long, and all flows of removed
     /// endpoints. It reads all flows, so it should be called periodically and not after each
     /// change. Returns the number of removed flows.
     pub fn sweep_flows(
@@ -139,16 +141,16 @@ impl Reconciler {
         let mut removed = 0;
         let mut usage = Usage::default();
         for map in names::FLOWS {
-            // The other maps evict by themselves.
-            let is_established = names::ESTABLISHED.contains(&map);
-            if is_established || !self.gone.is_empty() {
-                let expiry = is_established.then_some(expiry);
-                removed += self.end_flows(store, map, expiry, &mut usage)?;
-            }
+            let is_crowded = self.usage.entries(map) > store.flow_capacity(map)? / 2;
+            let expiry = Expiry {
+                is_crowded,
+                ..expiry
+            };
+            removed += self.end_flows(store, map, Some(expiry), &mut usage)?;
         }
         self.gone.clear();
-        self.pressure = usage.pressure(store)?;
-        store.set_quota_usage(&usage.per_client)?;
+        store.set_quota_usage(&usage.take_largest_clients())?;
+        self.usage = usage;
         self.sweep_statistics(store)?;
         Ok(removed)
     }
@@ -174,8 +176,8 @@ impl Reconciler {
 
     /// The maps of established flows that were almost full at the last call of
     /// [`Self::sweep_flows`].
-    pub(crate) fn pressure(&self) -> &[MapPressure] {
-        &self.pressure
+    pub(crate) fn pressure(&self, store: &impl MapStore) -> Result<Vec<MapPressure>, StoreError> {
+        self.usage.pressure(store)
     }
 
     /// The contents of the store, unless no plan was applied yet or the last one has failed.
@@ -205,25 +207,22 @@ impl Reconciler {
         expiry: Option<Expiry>,
         usage: &mut Usage,
     ) -> Result<usize, StoreError> {
-        let mut keys = Vec::new();
-        let known = self.known.as_ref();
-        let maps = known.filter(|_| names::ESTABLISHED.contains(&map));
-        store.for_each_flow(map, &mut |half| {
-            if gc::has_ended(&self.gone, expiry, &half) {
-                keys.push(half.key);
+        let is_established = names::ESTABLISHED.contains(&map);
+        let maps = self.known.as_ref().filter(|_| is_established);
+        store.remove_flows(map, &mut |half| {
+            let has_ended = gc::has_ended(&self.gone, expiry, is_established, half);
+            if is_established && !has_ended {
+                usage.visit_entry(map, half);
             }
-            usage.visit_entry(map, &half);
             if self.keepalives.len() < MAX_KEEPALIVES {
                 let keepalive = maps.and_then(|maps| {
-                    let lost = half_open::for_lost_backend(&self.gone, &half, maps);
-                    lost.or_else(|| half_open::for_closing(expiry?, &half, maps))
+                    let lost = half_open::for_lost_backend(&self.gone, half, maps);
+                    lost.or_else(|| half_open::for_closing(expiry?, half, maps))
                 });
                 self.keepalives.extend(keepalive);
             }
-        })?;
-
-        store.remove_flows(map, &keys)?;
-        Ok(keys.len())
+            has_ended
+        })
     }
 
     /// Changes the contents of the store from `current` to the goal. `is_published`: the programs

@@ -4,9 +4,9 @@
 use swarm_abi::Addr;
 use swarm_abi::flow::FlowEntry;
 use swarm_abi::maps::{
-    BackendKey, BackendValue, EndpointValue, FLOW_FIN_FORWARD, FlowKey, FlowValue, InterfaceKey,
-    InterfaceValue, MAGLEV_SIZE, PeerKey, PeerValue, ServiceKey, ServiceStats, ServiceStatsKey,
-    ServiceValue, names,
+    BackendKey, BackendValue, EndpointValue, FLOW_CONTINUED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY,
+    FLOW_REPLIED, FLOW_RST, FlowKey, FlowValue, InterfaceKey, InterfaceValue, MAGLEV_SIZE, PeerKey,
+    PeerValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, names,
 };
 
 use super::*;
@@ -147,6 +147,7 @@ fn an_update_looks_at_everything_after_a_full_map_a_repair_or_a_failure() {
 const NO_EXPIRY: Expiry = Expiry {
     now_s: 0,
     connection_s: 86_400,
+    is_crowded: false,
 };
 
 /// A connection from 10.0.1.9 to the service.
@@ -219,6 +220,67 @@ fn flows_and_statistics_end_with_their_endpoint_and_service() {
     assert!(!store.flows.values().any(Vec::is_empty));
     reconciler.apply(&mut store, &plan(&[3])).unwrap();
     assert!(store.flows.values().all(Vec::is_empty));
+}
+
+#[test]
+fn closed_and_aborted_flows_expire_and_open_connections_do_not() {
+    const OPEN: u8 = FLOW_REPLIED | FLOW_CONTINUED;
+    let flows = [
+        OPEN,
+        0,
+        OPEN | FLOW_RST,
+        OPEN | FLOW_FIN_FORWARD | FLOW_FIN_REPLY,
+    ]
+    .map(|state| {
+        let mut flow = flow(3);
+        flow.value.state = state;
+        flow
+    });
+    let mut store = MemoryStore::default();
+    store.flows.insert(names::NAT_UNCONFIRMED, flows.to_vec());
+    for (now_s, left) in [(100, 4), (150, 1), (80_000, 1)] {
+        let expiry = Expiry { now_s, ..NO_EXPIRY };
+        Reconciler::default()
+            .sweep_flows(&mut store, expiry)
+            .unwrap();
+        assert_eq!(store.flows[names::NAT_UNCONFIRMED], flows[..left]);
+    }
+}
+
+#[test]
+fn udp_sessions_expire_earlier_only_in_a_crowded_table() {
+    let mut session = flow(3);
+    session.key.proto = swarm_abi::hdr::ipproto::UDP;
+    for (sessions, expired) in [(5, 0), (6, 6)] {
+        let (mut store, mut reconciler) = (MemoryStore::default(), Reconciler::default());
+        store.capacity = Some(10);
+        store
+            .flows
+            .insert(names::NAT_FLOWS, vec![session; sessions]);
+        let sweep = |now_s| {
+            reconciler
+                .sweep_flows(&mut store, Expiry { now_s, ..NO_EXPIRY })
+                .unwrap()
+        };
+        assert_eq!([110, 140].map(sweep), [0, expired]);
+    }
+}
+
+#[test]
+fn many_small_clients_do_not_displace_the_count_of_a_large_one() {
+    let of_client = |number: u32| {
+        let mut flow = flow(3);
+        flow.key.src = Addr::v4(number.to_be_bytes());
+        flow
+    };
+    let mut store = MemoryStore::default();
+    let flows = (1..3_000).chain([2_000; 99]).map(of_client);
+    store.flows.insert(names::PORT_FLOWS, flows.collect());
+    Reconciler::default()
+        .sweep_flows(&mut store, NO_EXPIRY)
+        .unwrap();
+    let counts = store.per_client.values().map(|usage| usage.flows);
+    assert_eq!((counts.len(), counts.max()), (1_024, Some(100)));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use swarm_abi::maps::{
 };
 use swarm_agent_datapath::{DataPath, FlowTable};
 
-/// Flows of a client. The smallest table has room for them.
+/// Flows of a client. The host's table has room for them.
 const FLOWS: u32 = 12_000;
 /// With a system call for each entry it was a second; reading them all takes a tenth.
 const CHEAP: Duration = Duration::from_millis(30);

@@ -94,6 +94,7 @@ impl Host {
             ingress_hook: IngressHook::default(),
             nics: vec![nic],
             idle_connections: Duration::from_hours(24),
+            conntrack_max: Some(32_768),
             snat_ports: None,
             reserved_ports: directory.join("reserved-ports"),
             lro_record: directory.join("lro"),

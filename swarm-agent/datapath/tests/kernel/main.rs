@@ -10,4 +10,5 @@ mod edges;
 mod full_maps;
 mod host;
 mod maps;
+mod migration;
 mod restart;

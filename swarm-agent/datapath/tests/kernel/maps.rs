@@ -11,9 +11,9 @@ use swarm_abi::Addr;
 use swarm_abi::allow_list::{AllowedKey, AllowedValue};
 use swarm_abi::layout::PIN_DIRECTORY;
 use swarm_abi::maps::{
-    BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, Meta,
-    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue,
-    SourceKey, SourceValue, names,
+    BackendKey, BackendValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, Meta, PeerKey,
+    PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue, SourceKey,
+    SourceValue, names,
 };
 use swarm_agent_datapath::maps::kernel::KernelMaps;
 use swarm_agent_datapath::maps::store::read_all;
@@ -111,7 +111,7 @@ fn contract(store: &mut impl MapStore) {
     store.remove::<Peers>(&peer).unwrap();
     assert_eq!(store.entries::<Peers>().unwrap().len(), 1);
     for map in names::FLOWS {
-        store.remove_flows(map, &[FlowKey::default()]).unwrap();
+        assert_eq!(store.remove_flows(map, &mut |_| true).unwrap(), 0);
         assert!(flows(store, map).is_empty());
     }
     store

@@ -369,15 +369,8 @@ impl Plane {
     /// Warns operators which maps are almost full, which NICs refuse XDP or keep LRO, and
     /// which rules of the host are bypassed.
     fn warn(&self) {
-        let crowded = self
-            .crowded
-            .iter()
-            .chain(self.datapath.conntrack_pressure());
-        let refusals = self
-            .datapath
-            .nic_warnings()
-            .chain(&self.ban_failure)
-            .cloned();
+        let crowded = self.crowded.iter();
+        let refusals = self.datapath.warnings().chain(&self.ban_failure).cloned();
         let mut warnings: Vec<String> = refusals.collect();
         let bypassed = self.facts.network.rules.bypassed().into_iter();
         warnings.extend(bypassed.map(|(found, advice)| format!("{found}: {advice}")));
@@ -389,7 +382,8 @@ impl Plane {
         }
         let crowded = crowded.map(|it| Condition::new(ConditionKind::MapFull, it.to_string()));
         let others = warnings.into_iter().map(Condition::other);
-        let warnings: Vec<Condition> = crowded.chain(others).collect();
+        let conntrack = self.datapath.conntrack_conditions().iter().cloned();
+        let warnings: Vec<Condition> = crowded.chain(conntrack).chain(others).collect();
         self.outputs.warnings.send_if_modified(|known| {
             let is_new = *known != warnings;
             if is_new {

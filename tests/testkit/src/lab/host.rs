@@ -311,6 +311,8 @@ impl Host {
         agent.env("SWARM_IMPORT_FROM", self.dockerd_socket());
         agent.env("SWARM_PLUGIN_SOCKET_DIR", self.plugin_dir());
         agent.env("SWARM_PLUGIN_SPEC_DIRS", self.plugin_spec_dir());
+        // The table of a small host, because dozens of agents share this machine.
+        agent.env("SWARM_CONNTRACK_MAX", "65536");
         agent.envs(self.variables.iter().cloned());
         agent.args(&self.options);
         agent
